@@ -97,6 +97,9 @@ func (c *Cluster) Invoke(ctx context.Context, member string, method MethodSpec, 
 	if to == nil {
 		return nil, fmt.Errorf("%w: no live member has this name", ErrUnreachable)
 	}
+	if err := c.admit(ctx, to.sender, method); err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrUnreachable, err)
+	}
 	reply, err := c.calls.invoke(ctx, to, method, request)
 	switch {
 	case err != nil:
@@ -276,7 +279,7 @@ func (c *calls) serve(from *peer, m proto.Request) {
 		c.reply(from, m, proto.Reply{Status: proto.ReplyPending})
 		return nil
 	}
-	body, err := c.mux.Serve(context.WithValue(c.ctx, detachKey{}, detach), m.Method, m.Body)
+	body, err := c.serveAdmitted(context.WithValue(c.ctx, detachKey{}, detach), m)
 	reply := proto.Reply{Body: body}
 	if err != nil {
 		reply.Error = err.Error()

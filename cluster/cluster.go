@@ -60,6 +60,7 @@ type shared struct {
 	self    proto.Sender
 	now     func() time.Time
 	log     *zap.Logger
+	gate    Gate
 	health  *peerHealth
 	senders *senders
 	members *members
@@ -123,6 +124,7 @@ func newCluster(opts Options, keyring *memberlist.Keyring) *Cluster {
 		self:    self,
 		now:     opts.Now,
 		log:     opts.Logger,
+		gate:    opts.Gate,
 		health:  health,
 		senders: newSenders(),
 		members: newMembers(self, health, opts.Now),
@@ -295,10 +297,10 @@ func (c *Cluster) Gone(incarnation proto.Sender) bool {
 	}
 }
 
-// Serving reports whether the named node's last announced state is ready.
+// Serving reports whether the named node is this one, or a peer that serves requests; see [Member.Serves].
 func (c *Cluster) Serving(name string) bool {
 	if p := c.members.named(name); p != nil {
-		return p.meta.State == proto.Ready
+		return p.meta.State == proto.Ready && !c.gate.Unregistered(p.sender)
 	}
 	return name == c.self.Node
 }
@@ -316,7 +318,13 @@ func (c *Cluster) Address() string { return c.address }
 
 // Members returns all members sorted by name, including this node and members that failed in the last 24 hours. A
 // failed application node is listed for only a few seconds.
-func (c *Cluster) Members() []Member { return c.members.list() }
+func (c *Cluster) Members() []Member {
+	members := c.members.list()
+	for i, m := range members {
+		members[i].Unregistered = c.gate.Unregistered(proto.Sender{Node: m.Name, Incarnation: m.Incarnation})
+	}
+	return members
+}
 
 // SetState announces this node's new state. It does not wait for delivery.
 func (c *Cluster) SetState(state proto.NodeState) {

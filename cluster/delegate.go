@@ -59,6 +59,7 @@ func (d delegate) NotifyJoin(node *memberlist.Node) {
 	if p.sender != d.self {
 		d.conns.track(p) // first, so that every member has a connection
 		d.peerStreams.track(p)
+		d.gate.Joined(p.sender)
 	}
 	d.members.put(p)
 	d.broadcaster.queueHeartbeat(p.sender)

@@ -24,7 +24,12 @@ type Member struct {
 	Alive   bool // false if the member has failed; this node keeps trying to rejoin it
 
 	Incarnation uint64 // see [proto.Sender]
+	// Unregistered is set if the member and this node are known not to be registered in the same store.
+	Unregistered bool
 }
+
+// Serves reports whether the member is alive and ready, and not known to use another store.
+func (m Member) Serves() bool { return m.Alive && m.Meta.State == proto.Ready && !m.Unregistered }
 
 // StateName returns the state for the API and metrics: the name of the member's NodeState, or "failed".
 func (m Member) StateName() string {

@@ -66,6 +66,8 @@ type Options struct {
 	// Mux serves the RPCs of the members. New adds the handlers of this package, so a Mux can serve only one Cluster.
 	// Default: an empty one.
 	Mux *Mux
+	// Gate restricts RPCs to the members that share this node's store. Default: no restriction.
+	Gate Gate
 	// Channels optionally holds the handlers for what the peers pass to [Cluster.Send]. A node without any has no
 	// streams, and so sends nothing either.
 	Channels map[proto.Channel]ChannelHandler
@@ -114,6 +116,9 @@ func (o Options) complete() (Options, error) {
 	}
 	o.Logger = cmp.Or(o.Logger, zap.NewNop())
 	o.Mux = cmp.Or(o.Mux, new(Mux))
+	if o.Gate == nil {
+		o.Gate = openGate{}
+	}
 	if o.Now == nil {
 		o.Now = time.Now
 	}

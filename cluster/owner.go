@@ -2,14 +2,12 @@ package cluster
 
 import (
 	"hash/fnv"
-
-	"klatch/proto"
 )
 
 // Ready returns the names of the live members that serve requests.
 func Ready(p Peers) (names []string) {
 	for _, m := range p.Members() {
-		if m.Alive && m.Meta.State == proto.Ready {
+		if m.Serves() {
 			names = append(names, m.Name)
 		}
 	}

@@ -25,6 +25,9 @@ type MethodSpec struct {
 	// replies or calls [Detach] within this time, and further calls from the same service to that member fail fast for
 	// a second. Such calls also wait for a busy member instead of failing with [ErrBusy].
 	AckTimeout time.Duration
+	// AnyMember exempts the method from [Options.Gate]. Set it only for invalidations, and for what an operator needs
+	// to diagnose and stop a node that cannot use the store.
+	AnyMember bool
 }
 
 // Caller is the transport under [Call]. [Cluster] implements it.
@@ -85,11 +88,14 @@ func CallAll[Req, Resp any](ctx context.Context, p Peers, m Method[Req, Resp], r
 // Mux routes requests to handlers by method name. The zero value is ready to use. Register all handlers before
 // [Cluster.Start]; after that, a Mux is safe for concurrent use.
 type Mux struct {
-	handlers map[string]handlerFunc // by method name
-	serving  bool                   // set by Cluster.Start
+	handlers map[string]methodHandler // by method name
+	serving  bool                     // set by Cluster.Start
 }
 
-type handlerFunc func(ctx context.Context, request []byte) ([]byte, error)
+type methodHandler struct {
+	spec  MethodSpec
+	serve func(ctx context.Context, request []byte) ([]byte, error)
+}
 
 // Handle registers the handler of a method. It panics if the method already has one, or if the cluster has started,
 // because a request could then have been refused for lack of the handler.
@@ -100,12 +106,12 @@ func Handle[Req, Resp any](mux *Mux, m Method[Req, Resp], handler func(context.C
 	switch {
 	case mux.serving:
 		panic("cluster: handler for " + m.Name + " registered after Start")
-	case mux.handlers[m.Name] != nil:
+	case mux.handlers[m.Name].serve != nil:
 		panic("cluster: duplicate handler for " + m.Name)
 	case mux.handlers == nil:
-		mux.handlers = map[string]handlerFunc{}
+		mux.handlers = map[string]methodHandler{}
 	}
-	mux.handlers[m.Name] = func(ctx context.Context, request []byte) ([]byte, error) {
+	serve := func(ctx context.Context, request []byte) ([]byte, error) {
 		req, err := decode[Req](request)
 		if err != nil {
 			return nil, err
@@ -116,15 +122,16 @@ func Handle[Req, Resp any](mux *Mux, m Method[Req, Resp], handler func(context.C
 		}
 		return encode(resp)
 	}
+	mux.handlers[m.Name] = methodHandler{MethodSpec(m), serve}
 }
 
 // Serve runs the handler of a method on an encoded request, and returns the encoded reply.
 func (mux *Mux) Serve(ctx context.Context, method string, request []byte) ([]byte, error) {
-	serve, ok := mux.handlers[method]
+	h, ok := mux.handlers[method]
 	if !ok {
 		return nil, unknownMethod(method)
 	}
-	return serve(ctx, request)
+	return h.serve(ctx, request)
 }
 
 // detachKey is the context key of the function behind [Detach].

@@ -23,7 +23,7 @@ func (s *Service) Overview(ctx context.Context) Overview { return Summarize(s.No
 func Summarize(nodes []Node) Overview {
 	s := Overview{Verdict: judge(nodes), Unsupported: map[string]uint64{}}
 	for _, n := range nodes {
-		if n.Alive && n.Usage != "" {
+		if n.Alive && !n.Unregistered && n.Usage != "" {
 			s.Usage = n.Usage
 		}
 		for name, calls := range n.Unsupported {

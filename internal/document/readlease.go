@@ -45,7 +45,7 @@ type revocation struct {
 	Keys   []proto.Key
 }
 
-var revokeMethod = cluster.Method[revocation, struct{}]{Name: "document.revoke"}
+var revokeMethod = cluster.Method[revocation, struct{}]{Name: "document.revoke", AnyMember: true}
 
 // errLeased means that the document's read leases must be revoked before the write.
 var errLeased = errors.New("the document has read leases")

@@ -7,11 +7,10 @@ import (
 	"klatch/cluster"
 	"klatch/internal/storage/monitor"
 	"klatch/internal/telemetry/health"
-	"klatch/proto"
 )
 
 // storeReportMethod is the RPC that returns a node's view of the store's health.
-var storeReportMethod = cluster.Method[struct{}, monitor.Report]{Name: "store.report"}
+var storeReportMethod = cluster.Method[struct{}, monitor.Report]{Name: "store.report", AnyMember: true}
 
 // storeReport serves storeReportMethod.
 func (n *Node) storeReport(context.Context, struct{}) (monitor.Report, error) {
@@ -31,7 +30,7 @@ func (p storePeers) Names() []string {
 	for _, m := range p.cluster.Members() {
 		if m.Self {
 			before, after = after, nil
-		} else if m.Alive && m.Meta.State == proto.Ready {
+		} else if m.Serves() {
 			after = append(after, m.Name)
 		}
 	}

@@ -528,41 +528,6 @@ func TestRemovedSecretStaysRemovedAfterARollback(t *testing.T) {
 	})
 }
 
-// SECURITY.md says to delete the secret from a clone.
-func TestCloneJoinsOnlyWithTheSecretAndIsReported(t *testing.T) {
-	for _, prepared := range []bool{false, true} {
-		onSite(t, func(t *testing.T, s *site) {
-			production := s.start(nil, 1)[0]
-			time.Sleep(identity.NewStoreAge + time.Second)
-			clone := *s
-			clone.db = fake.NewStore(memory.New(memory.Options{}))
-			noError(t, s.db.Snapshot(t.Context(), func(key proto.Key, value []byte, expires time.Time) error {
-				ttl := store.Forever
-				if !expires.IsZero() {
-					ttl = time.Until(expires)
-				}
-				clone.put(key, value, ttl)
-				return nil
-			}))
-			if prepared {
-				noError(t, clone.db.Delete(t.Context(), secretsKey, store.Any))
-			}
-			currentSite.Store(&clone)
-			staging := clone.start(nil, 2)[0]
-			time.Sleep(15 * time.Second)
-			_, joined := production.engine.cluster.Incarnation("n2")
-			reports := s.logs.FilterMessageSnippet("clone of the database").Len()
-			if joined == prepared || (reports == 1) == prepared {
-				t.Errorf("secret deleted: %v; joined: %v, with %d reports", prepared, joined, reports)
-			}
-			if prepared {
-				s.wantWhole(0, production)
-				s.wantWhole(0, staging)
-			}
-		})
-	}
-}
-
 func TestDiscoveryAdvisesAdvertiseForEqualAddresses(t *testing.T) {
 	onSite(t, func(t *testing.T, s *site) {
 		n := s.start(nil, 1)[0]

@@ -17,6 +17,7 @@ import (
 	"klatch/internal/events"
 	"klatch/internal/membership/keyring"
 	"klatch/internal/membership/liveness"
+	"klatch/internal/membership/trust"
 	"klatch/internal/purge"
 	"klatch/internal/record"
 	"klatch/internal/secret"
@@ -67,6 +68,7 @@ type engine struct {
 	offered   Services // to the servers
 	mux       cluster.Mux
 	cluster   *cluster.Cluster
+	gate      *trust.Gate
 	keys      *keyring.Rotation
 	liveness  *liveness.Monitor
 	roster    *identity.Roster
@@ -157,6 +159,11 @@ func (e *engine) joinCluster(ctx context.Context) (err error) {
 		return err
 	}
 	e.meta.Kinds = uint8(e.records.Kinds())
+	e.gate = trust.New(trust.Options{
+		Self: e.self(), Peers: e.publisher, Registered: e.isRegistered, Problems: e.problems,
+		Apply: e.apply, RereadPurges: e.purges.RaiseBarrier, EventsLost: e.events.RaiseBarrier,
+	})
+	e.closers.pushFunc(e.gate.Close)
 	e.cluster, err = cluster.New(cluster.Options{
 		Name:        e.config.Name,
 		Label:       e.config.Cluster,
@@ -168,6 +175,7 @@ func (e *engine) joinCluster(ctx context.Context) (err error) {
 		Handler:     e.receiver(),
 		Recent:      func() []proto.Notification { return append(e.events.Cursors(), e.purges.Recent()...) },
 		Mux:         &e.mux,
+		Gate:        e.gate,
 		Channels:    e.channels(),
 		PeerKey:     e.peerKey,
 		Transport:   e.config.Transport,
@@ -200,6 +208,7 @@ func (e *engine) joinCluster(ctx context.Context) (err error) {
 
 // registerHandlers lets each service register its RPC handlers.
 func (e *engine) registerHandlers() {
+	e.gate.Register(&e.mux)
 	e.records.Register(&e.mux)
 	cluster.Handle(&e.mux, hotKeysMethod, e.warmer.serveHotKeys)
 	e.documents.Register(&e.mux)
@@ -226,7 +235,7 @@ func (e *engine) startLiveness(context.Context) error {
 		Missed:      e.cluster.Missed,
 		Down:        e.storeDown,
 		Unreachable: others.seek,
-		Listed:      e.roster.Update,
+		Listed:      e.reviewMembers,
 		Paused:      e.paused,
 		Unsettled:   e.records.HasUnsettled,
 		Taken:       func(by proto.NodeRecord) { e.refuse(e.nameTaken(by)) },

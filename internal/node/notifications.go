@@ -158,15 +158,18 @@ type receiver struct{ *engine }
 func (e *engine) receiver() receiver { return receiver{e} }
 
 // Apply implements cluster.Handler.
-func (r receiver) Apply(from proto.Sender, item proto.Notification) {
-	r.records.Apply(from, item)
-	r.tenants.Apply(item)
-	r.purges.Apply(item)
+func (r receiver) Apply(from proto.Sender, item proto.Notification) { r.gate.Apply(from, item) }
+
+// apply dispatches a notification that has passed the gate.
+func (e *engine) apply(from proto.Sender, item proto.Notification) {
+	e.records.Apply(from, item)
+	e.tenants.Apply(item)
+	e.purges.Apply(item)
 	switch it := item.(type) {
 	case proto.Event:
-		r.events.Receive(from, it)
+		e.events.Receive(from, it)
 	case proto.EventCursor:
-		r.events.Join(it)
+		e.events.Join(it)
 	}
 }
 

@@ -46,3 +46,14 @@ func (e *engine) nodeRecordKeys() liveness.Keys {
 	}
 	return e.scanStore.Keys
 }
+
+// isRegistered implements trust.Options.Registered.
+func (e *engine) isRegistered(ctx context.Context, peer proto.Sender) (bool, error) {
+	return liveness.Registered(ctx, e.nodeStore, peer)
+}
+
+// reviewMembers compares the members with the store, after each read of its index of nodes.
+func (e *engine) reviewMembers(names []string, unreachable []liveness.Node) {
+	e.roster.Update(names, unreachable)
+	e.gate.Review()
+}

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"klatch/cluster"
-	"klatch/proto"
 )
 
 // Nodes that purge one tenant at the same time would keep losing the compare-and-swap to each other, and one that
@@ -92,7 +91,7 @@ func (r *Register) writers() (names []string) {
 		return nil
 	}
 	for _, m := range members {
-		if m.Alive && m.Meta.State == proto.Ready && m.Meta.StoreID == members[self].Meta.StoreID {
+		if m.Serves() && m.Meta.StoreID == members[self].Meta.StoreID {
 			names = append(names, m.Name)
 		}
 	}

@@ -58,7 +58,7 @@ func (s *sessionCounter) run(ctx context.Context) {
 // isFirst reports whether this is the first ready node with a console.
 func (s *sessionCounter) isFirst(ctx context.Context) bool {
 	for _, m := range s.host.Bus.Members() {
-		if m.Alive && m.Meta.State == proto.Ready && (m.Self || s.hasConsole(ctx, m)) {
+		if m.Serves() && (m.Self || s.hasConsole(ctx, m)) {
 			return m.Self
 		}
 	}

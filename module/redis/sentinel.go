@@ -31,7 +31,7 @@ func redisPeers(self resp.Node, members []cluster.Member) (peers []resp.Node) {
 	published := advertised.Addr().IsLoopback()
 	for _, m := range members {
 		host, port, err := net.SplitHostPort(m.Meta.Endpoint)
-		if m.Self || !m.Alive || err != nil {
+		if m.Self || !m.Alive || m.Unregistered || err != nil {
 			continue
 		}
 		switch ip, _ := netip.ParseAddr(host); {

@@ -14,9 +14,9 @@ import (
 // The RPCs that every node serves.
 var (
 	// ReportMethod takes the number of the caller's latest sample.
-	ReportMethod   = cluster.Method[int64, Report]{Name: "admin.report"}
-	DrainMethod    = cluster.Method[struct{}, struct{}]{Name: "admin.drain"}
-	LogLevelMethod = cluster.Method[string, struct{}]{Name: "admin.log-level"}
+	ReportMethod   = cluster.Method[int64, Report]{Name: "admin.report", AnyMember: true}
+	DrainMethod    = cluster.Method[struct{}, struct{}]{Name: "admin.drain", AnyMember: true}
+	LogLevelMethod = cluster.Method[string, struct{}]{Name: "admin.log-level", AnyMember: true}
 
 	QueueMethod = cluster.Method[Subject, Queue]{Name: "admin.queue"}
 	SlowMethod  = cluster.Method[Subject, []traffic.SlowRequest]{Name: "admin.slow"}

@@ -25,7 +25,7 @@ const (
 	fetchTimeout  = 2 * time.Second
 )
 
-var valuesMethod = cluster.Method[struct{}, Settings]{Name: "settings.values"}
+var valuesMethod = cluster.Method[struct{}, Settings]{Name: "settings.values", AnyMember: true}
 
 // Settings holds a node's values of the settings that must agree, by key. Only keys that both nodes have are compared,
 // since nodes may differ in their modules and releases.

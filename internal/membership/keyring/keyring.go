@@ -75,7 +75,7 @@ type Node struct {
 }
 
 var (
-	listMethod   = cluster.Method[struct{}, report]{Name: "keyring.list"}
+	listMethod   = cluster.Method[struct{}, report]{Name: "keyring.list", AnyMember: true}
 	changeMethod = cluster.Method[Change, changeReply]{Name: "keyring.change"} // coordinates a change on all nodes
 	applyMethod  = cluster.Method[Change, report]{Name: "keyring.apply"}       // changes one node
 )

@@ -12,20 +12,14 @@ import (
 	"klatch/cluster"
 	"klatch/internal/clock"
 	"klatch/internal/membership/liveness"
-	"klatch/proto"
 )
 
-const (
-	// NewStoreAge is how long a store counts as new. It equals the TTL of a liveness record, so a crash cannot explain
-	// why a node that is listed in a new store has no record.
-	NewStoreAge = 10 * time.Second
-	// cloneChecks is how many consecutive reads of the index must lack a ready member before it is reported. After a
-	// rollback, a node registers again within three.
-	cloneChecks = 10
-)
+// NewStoreAge is how long a store counts as new. It equals the TTL of a liveness record, so a crash cannot explain
+// why a node that is listed in a new store has no record.
+const NewStoreAge = 10 * time.Second
 
 // Roster compares the store's index of nodes with the members, which normally agree. A listed node that is not a member
-// may know that the store was emptied. A member that is not listed uses a clone of the store.
+// may know that the store was emptied.
 type Roster struct {
 	Name    string // of this node
 	Seeds   []string
@@ -35,8 +29,6 @@ type Roster struct {
 	// absent has the listed nodes that are neither members nor known to use the store. A node without a record has no
 	// address.
 	absent atomic.Pointer[[]liveness.Node]
-	// unlisted counts the consecutive reads that lacked a member. It is owned by Update.
-	unlisted map[string]int
 }
 
 // Update compares the index of nodes with the members. It is called after each read of the index.
@@ -52,22 +44,6 @@ func (r *Roster) Update(names []string, unreachable []liveness.Node) {
 		}
 	}
 	r.absent.Store(&absent)
-
-	unlisted := map[string]int{}
-	for _, m := range r.Cluster.Members() {
-		if m.Self || !m.Alive || m.Meta.State != proto.Ready || slices.Contains(names, m.Name) ||
-			!slices.Contains(names, r.Name) { // a store that is full may list no nodes
-			continue
-		}
-		// Only log it: from the clone, production looks like nodes that have lost access to the store.
-		unlisted[m.Name] = r.unlisted[m.Name] + 1
-		if unlisted[m.Name] == cloneChecks {
-			r.Logger.Error("a member does not register in this node's store. If it runs on a clone of the database, "+
-				"stop it, and delete the cluster secret from the clone",
-				zap.String("member", m.Name), zap.String("address", m.Address))
-		}
-	}
-	r.unlisted = unlisted
 }
 
 // AwaitFormerNodes blocks while a new network store shows signs of nodes that used it before it was emptied. They adopt

@@ -44,6 +44,8 @@ var (
 	StoreCorrupt    = Kind{"store-corrupt", false}    // some records are unreadable
 	NetworkFile     = Kind{"network-file", false}     // the store file is on a network file system
 
+	PeerUnregistered = Kind{"peer-unregistered", false} // a member is not registered in the same store
+
 	StoreWaiting     = Kind{"store-waiting", true}      // embedded store: waiting for the other nodes
 	MemberAway       = Kind{"member-away", false}       // embedded store: too few replicas are reachable
 	NoQuorum         = Kind{"no-quorum", false}         // embedded store: too few voters respond to commit writes
@@ -65,7 +67,8 @@ var (
 
 // coreKinds lists the kinds above. Modules declare their own.
 var coreKinds = []Kind{
-	ClockOff, ClocksDiffer, UDPBlocked, PeerUnreachable, Unreachable, NameTaken, OtherStore, StoreReplaced, StoreLost,
+	ClockOff, ClocksDiffer, UDPBlocked, PeerUnreachable, PeerUnregistered, Unreachable, NameTaken,
+	OtherStore, StoreReplaced, StoreLost,
 	StoreRestoring, StoreKey, StoreWaiting, StoreDegraded, DiskSlow, Isolated, StoreDown, StoreUnconfirmed,
 	MemberAway, NoQuorum, StoreReadOnly, StandbyMissing, StoreRolledBack, StoreCorrupt, StoreFull, MemberFailed,
 	QuotaFull, DiskLow, FilesLow, NetworkFile, SettingsDiffer, StorePartial, StoreUnsafe,
