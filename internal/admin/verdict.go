@@ -65,9 +65,12 @@ func judge(nodes []Node) Verdict {
 			note(p.Name, n.Name, p.Text)
 		}
 	}
-	// List a lost quorum first: the failed nodes are only its cause, and the store errors its effect.
-	if i := slices.IndexFunc(troubles, func(t Trouble) bool { return t.Name == health.NoQuorum.Name }); i > 0 {
-		troubles = slices.Concat(troubles[i:i+1], troubles[:i], troubles[i+1:])
+	// List a lost quorum first: the failed nodes are only its cause, and the store errors its effect. A lack of CPU
+	// time comes next, because it makes the store and the network look slow.
+	for _, kind := range []health.Kind{health.CPULow, health.NoQuorum} {
+		if i := slices.IndexFunc(troubles, func(t Trouble) bool { return t.Name == kind.Name }); i > 0 {
+			troubles = slices.Concat(troubles[i:i+1], troubles[:i], troubles[i+1:])
+		}
 	}
 	v := Verdict{Well: len(troubles) == 0, Sentence: "All is well.", Troubles: troubles}
 	switch {

@@ -13,6 +13,7 @@ import (
 	"klatch/internal/budget"
 	"klatch/internal/record/pager"
 	"klatch/internal/sessiondb"
+	"klatch/internal/storage/monitor"
 	"klatch/proto"
 	"klatch/session"
 	"klatch/store"
@@ -182,6 +183,9 @@ func Of(err error) Problem {
 		return New(http.StatusServiceUnavailable, "overloaded", "The node is overloaded",
 			"The node has no memory for this request or its response. No changes were made. "+
 				"Try again, or on another node. If the error persists, raise the node's memory setting.").Retry(1)
+	case errors.Is(err, monitor.ErrCPU):
+		return New(status, "overloaded", "The node is overloaded",
+			"The node is short of CPU time. No changes were made. Try again later, or on another node.").Retry(1)
 	case errors.Is(err, store.ErrOverloaded):
 		return New(status, "overloaded", "The store is overloaded",
 			"More of this tenant's requests are waiting than the store can serve. No changes were made. "+

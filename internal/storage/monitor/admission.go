@@ -164,10 +164,13 @@ func (a *admission) count(f *flow, n int) {
 }
 
 // busy reports whether any operation is in flight.
-func (a *admission) busy() bool {
+func (a *admission) busy() bool { return a.pending() > 0 }
+
+// pending returns the number of operations that wait or are in flight.
+func (a *admission) pending() int {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return a.operations > 0
+	return a.operations
 }
 
 // hasRoom reports whether the window is open. An operation of any cost may then be sent.

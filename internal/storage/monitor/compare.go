@@ -350,6 +350,9 @@ func (c *comparison) describe(peer string) string {
 	if _, file := c.opts.Store.(store.FileConn); file || c.opts.Problems.Has(health.DiskSlow) {
 		advice = "check the disk of this node"
 	}
+	if c.opts.Problems.Has(health.CPULow) {
+		advice = "this node is short of CPU time"
+	}
 	if cause := c.cause.Load(); cause != nil && c.own.Peak() >= outlier.Failure {
 		what = fmt.Sprintf("reads or writes fail on this node (%v)", withoutKey(*cause))
 		if refused, ok := errors.AsType[*store.RefusedError](*cause); ok {

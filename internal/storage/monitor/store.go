@@ -200,6 +200,7 @@ func run[T any](
 		b = s.writes
 	}
 	p, err := b.allow(ctx, v, key, cost)
+	err = s.blameCPU(err)
 	allowed := err == nil
 	if allowed && write && s.opts.Pin != nil {
 		var pin store.Pin
@@ -333,6 +334,9 @@ func (s *Store) report() {
 		toCheck = "the cause"
 	case store.Peered:
 		toCheck = "which of the nodes that hold the data are running: klatch status names them"
+	}
+	if s.opts.Problems.Has(health.CPULow) {
+		toCheck = "the CPU of this node first, and then " + toCheck
 	}
 	if t := s.reads.fault.Load(); t != nil {
 		down = fmt.Sprintf("the store is unavailable, so sessions cannot be changed: check %s (%v)",

@@ -40,6 +40,7 @@ var (
 	StoreFull       = Kind{"store-full", false}       // the store is full or nearly full
 	QuotaFull       = Kind{"quota-full", false}       // a tenant is near a quota, or cache writes are refused
 	FilesLow        = Kind{"files-low", false}        // the process is running out of file descriptors
+	CPULow          = Kind{"cpu-low", false}          // requests queue for lack of CPU time
 	StoreReadOnly   = Kind{"store-read-only", false}  // the store serves reads but rejects writes
 	StoreCorrupt    = Kind{"store-corrupt", false}    // some records are unreadable
 	NetworkFile     = Kind{"network-file", false}     // the store file is on a network file system
@@ -71,7 +72,7 @@ var coreKinds = []Kind{
 	OtherStore, StoreReplaced, StoreLost,
 	StoreRestoring, StoreKey, StoreWaiting, StoreDegraded, DiskSlow, Isolated, StoreDown, StoreUnconfirmed,
 	MemberAway, NoQuorum, StoreReadOnly, StandbyMissing, StoreRolledBack, StoreCorrupt, StoreFull, MemberFailed,
-	QuotaFull, DiskLow, FilesLow, NetworkFile, SettingsDiffer, StorePartial, StoreUnsafe,
+	QuotaFull, DiskLow, FilesLow, CPULow, NetworkFile, SettingsDiffer, StorePartial, StoreUnsafe,
 }
 
 // Problem is an active problem on a node.
