@@ -67,7 +67,7 @@ func (m *Monitor) missed(index proto.NodeIndex, alive []proto.Sender) bool {
 	m.registrations, m.checked = index.Registrations, true
 	if first {
 		// The caller has served nothing from its cache yet, but the last writes of a dead node may still land.
-		return m.restarted.Swap(false) || len(index.Names) > len(alive)
+		return len(index.Names) > len(alive) || slices.ContainsFunc(index.Recent, m.isRecentRestart)
 	}
 	if index.Registrations < before || index.Registrations-before > uint64(len(index.Recent)) {
 		return true
@@ -131,7 +131,10 @@ func (m *Monitor) list() error {
 		}
 		return append(without(names, m.opts.Self.Node), m.opts.Self.Node)
 	})
-	m.listed = m.listed || err == nil
+	if err == nil {
+		m.listed = true
+		m.restarted = false
+	}
 	return err
 }
 
@@ -183,16 +186,26 @@ func (m *Monitor) edit(ctx context.Context, change func(names []string) []string
 	return nil
 }
 
+// restartMarker names a registration that records the restart of a failed node. Its incarnation is the time, in Unix
+// milliseconds. No such node is alive, so the running nodes report it as missed.
+const restartMarker = "#restart"
+
+// isRecentRestart reports whether a registration marks the restart of a failed node that would still be listed.
+func (m *Monitor) isRecentRestart(registered proto.Sender) bool {
+	at := time.UnixMilli(int64(registered.Incarnation))
+	return registered.Node == restartMarker && m.opts.Now().Sub(at) < pruneAfter
+}
+
 // register returns index with this node's registration. If its name was already listed at the first attempt, it also
-// registers an incarnation that never runs, so that the peers report the dead one as missed.
+// registers a restartMarker.
 func (m *Monitor) register(index proto.NodeIndex, listed bool) proto.NodeIndex {
 	if !m.attempted {
 		m.attempted = true
-		m.restarted.Store(listed)
+		m.restarted = listed
 	}
 	added := []proto.Sender{m.opts.Self}
-	if m.restarted.Load() {
-		added = append(added, proto.Sender{Node: m.opts.Self.Node})
+	if m.restarted {
+		added = append(added, proto.Sender{Node: restartMarker, Incarnation: uint64(m.opts.Now().UnixMilli())})
 	}
 	index.Registrations += uint64(len(added))
 	recent := slices.Concat(index.Recent, added)

@@ -111,11 +111,11 @@ type Monitor struct {
 	cas       store.CAS // CAS of that write
 	replaced  uint64    // the incarnation whose record this node replaced at startup
 	attempted bool      // this node may have added its name to the index
+	restarted bool      // it has found its name there, and has yet to record that
 	listed    bool      // this node has registered in the index, and its record has not expired since
 
-	restarted atomic.Bool              // an earlier incarnation had left its name in the index
-	unlisted  atomic.Bool              // a check found this node missing from the index
-	stale     atomic.Pointer[[]string] // names to prune from the index
+	unlisted atomic.Bool              // a check found this node missing from the index
+	stale    atomic.Pointer[[]string] // names to prune from the index
 
 	// Owned by the watch goroutine.
 	seen          map[string]*observed // nodes that are unreachable by gossip
