@@ -111,6 +111,7 @@ func (c *Cluster) Start() {
 	c.opts.Mux.serving = true
 	c.working.Go(func() { c.receiver.run(c.stopWorkers) })
 	c.working.Go(c.sendProbes)
+	c.working.Go(c.announceStalls)
 	c.joins.Go(c.keepJoining)
 	c.log.Info("cluster started", zap.String("name", c.self.Node), zap.String("label", c.opts.Label),
 		zap.String("address", c.address))

@@ -63,7 +63,8 @@
 //	|-- Batch 8 --------x          |  the connection breaks, and A dials again
 //	|-- Heartbeat, Last: 8 ------->|  8 is missing: raise the staleness barrier
 //
-// A sender that drops notifications, because its queue is full or it has no peer yet, skips a number.
+// A sender that drops notifications, because its queue is full or it has no peer yet, skips a number. If a connection
+// stalls for over a second, the number also travels as a datagram.
 //
 // # The staleness barrier
 //

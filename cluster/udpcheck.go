@@ -40,7 +40,7 @@ func (c *Cluster) sendProbes() {
 		for i := range min(len(peers), probedPeers) {
 			to := peers[(turn+i)%len(peers)]
 			c.conns.send(notice, to)
-			_, _ = c.transport.Transport.WriteTo(c.guard.sealPacket(datagram), to.node.Address()) // the peer notices
+			c.sendDatagram(datagram, to)
 		}
 	}
 }

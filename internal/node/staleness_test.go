@@ -147,7 +147,7 @@ func TestCachesConvergeUnderLossDuplicationAndReordering(t *testing.T) {
 			})
 		}
 		clients.Wait()
-		time.Sleep(cluster.MaxLag) // TCP may stall for longer, but the reader is then out of sync
+		time.Sleep(2 * time.Second) // long enough for a heartbeat to get through
 
 		for _, id := range ids {
 			truth := r.nodes[0].read(id, record.Latest)

@@ -1,0 +1,48 @@
+package cluster
+
+import (
+	"time"
+
+	"klatch/proto"
+)
+
+const (
+	// overdueAfter is how long a batch may go unacknowledged before its connection counts as stalled.
+	overdueAfter = 1200 * time.Millisecond
+	// stallCheckEvery is the interval of the check, and of the datagrams to a peer behind a stalled connection.
+	stallCheckEvery = 100 * time.Millisecond
+)
+
+// announceStalls sends the number of an overdue batch as a datagram, until the cluster closes. Under heavy packet loss,
+// TCP backs off for seconds. The peer then finds a gap and raises its staleness barrier, well before [MaxLag].
+func (c *Cluster) announceStalls() {
+	var sent [overdueAfter / stallCheckEvery]uint64 // the last batch number at each recent check
+	for i := 0; ; i = (i + 1) % len(sent) {
+		select {
+		case <-c.stopWorkers:
+			return
+		case <-time.After(stallCheckEvery):
+		}
+		overdue := sent[i]
+		sent[i] = c.seq.Load()
+		for _, peer := range c.members.live() {
+			if c.health.lacks(peer.sender, overdue) {
+				// Without an addressee, a heartbeat carries only its number, and is no sign of a working connection.
+				c.sendDatagram(proto.EncodeMessage(proto.Heartbeat{Sender: c.self, Last: overdue}), peer)
+			}
+		}
+	}
+}
+
+// sendDatagram sends a message over UDP only. An error is like the loss of the datagram.
+func (c *Cluster) sendDatagram(message []byte, to *peer) {
+	_, _ = c.transport.Transport.WriteTo(c.guard.sealPacket(message), to.node.Address())
+}
+
+// lacks reports whether a peer that is in contact has yet to acknowledge a batch.
+func (h *peerHealth) lacks(peer proto.Sender, batch uint64) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	link := h.known[peer]
+	return link != nil && !link.knownUntil.IsZero() && link.silent.IsZero() && link.acked < batch
+}
