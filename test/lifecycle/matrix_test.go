@@ -101,6 +101,7 @@ var peerFaults = []peerFault{
 		inject: filtering("numgen random mod 100 < 20")},
 	{name: "lost its store", stores: ^onCluster, causes: []string{"isolated", "store-degraded"}, effects: storeless,
 		inject: dropping(func(s *site, victim *machine, _ []*machine) { s.drop(victim, "tcp dport "+s.storePorts()) })},
+	// This case still fails: the node cannot send its status, so its peers list it as silent or failed.
 	{name: "short of CPU", causes: []string{"cpu-low"}, effects: []string{"silent"}, inject: (*site).starve},
 	{name: "stranger on another store", harmless: true, causes: []string{"other-store"},
 		effects: []string{"peer-unregistered"},
@@ -241,12 +242,18 @@ func stranger(open func(s, own *site) database) injection {
 	return func(s *site, contact *machine, _ []*machine) func() {
 		own := &site{
 			t: s.t, kind: s.kind, dir: s.dir, bridge: s.bridge, secret: s.secret, realSizes: true, hosts: s.hosts,
-			flags: append(slices.Clone(s.flags), "--join="+contact.ip+gossipPort),
+			flags: slices.Clone(s.flags),
 		}
 		s.hosts++
 		own.database = open(s, own)
 		m := own.firstMachine()
 		own.connectOrigin().edition.Store(1)
+		if s.kind == onCluster { // without data of its own, it would join this site's store
+			own.start(m)
+			own.awaitReady(m)
+			own.stop(m)
+		}
+		own.flags = append(own.flags, "--join="+contact.ip+gossipPort)
 		own.start(m)
 		s.await(m.name+" to join", func() error { return contact.process.shows("/v1/cluster", m.ip+gossipPort) })
 		for i := range 30 {
