@@ -7,7 +7,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgxpool"
 	"golang.org/x/sync/semaphore"
 )
@@ -19,8 +18,10 @@ const (
 	// others once it has not needed them for surplusLife.
 	idleConns   = 2
 	surplusLife = 5 * time.Second
-	// refusalPause is how long a pool does without a connection that the server has refused.
+	// refusalPause is how long a pool does without a connection that it could not open.
 	refusalPause = time.Second
+	// dialWait is how long a caller waits for a new connection before it looks for an idle one again.
+	dialWait = 100 * time.Millisecond
 )
 
 // pool shares connections between reads and writes, so that a node can work with a single one. It is safe for
@@ -40,6 +41,7 @@ type pool struct {
 func newPool(ctx context.Context, config *pgxpool.Config, d *dialer) (*pool, error) {
 	readers := config.MaxConns
 	config.MaxConns += writers
+	config.ShouldPing = shouldPing
 	d.configure(config)
 	conns, err := pgxpool.NewWithConfig(ctx, config)
 	if err != nil {
@@ -54,12 +56,12 @@ func newPool(ctx context.Context, config *pgxpool.Config, d *dialer) (*pool, err
 	}, nil
 }
 
-// acquire returns a connection, which the caller must release. If the server refuses a new one, as it does at
-// max_connections, acquire waits for one that exists. An error means that nothing was sent.
+// acquire returns a connection, which the caller must release. If a new one cannot be opened, as at max_connections
+// or without DNS, acquire waits for one that exists. An error means that nothing was sent.
 func (p *pool) acquire(ctx context.Context) (*pgxpool.Conn, error) {
 	var refusal error
 	for p.slots.Acquire(ctx, 1) == nil {
-		conn, err := p.conns.Acquire(ctx)
+		conn, err := p.takeOrDial(ctx)
 		switch {
 		case err == nil:
 			if p.inUse.Add(1) > p.keep {
@@ -68,7 +70,7 @@ func (p *pool) acquire(ctx context.Context) (*pgxpool.Conn, error) {
 			return conn, nil
 		case errors.Is(err, errPooler):
 			p.slots.Release(1)
-		case errors.As(err, new(*pgconn.PgError)) && p.established() > 0:
+		case ctx.Err() == nil && p.established() > 0:
 			refusal = err
 			time.AfterFunc(refusalPause, func() { p.slots.Release(1) })
 		default:
@@ -77,6 +79,33 @@ func (p *pool) acquire(ctx context.Context) (*pgxpool.Conn, error) {
 		}
 	}
 	return nil, notConnected(p.dialer.config, cmp.Or(refusal, context.Cause(ctx)))
+}
+
+// takeOrDial is like pgxpool.Pool.Acquire, but a dial that hangs does not keep the caller from a connection that has
+// become idle meanwhile. The dial continues in the background.
+func (p *pool) takeOrDial(ctx context.Context) (*pgxpool.Conn, error) {
+	for p.established() > 0 {
+		waiting, cancel := context.WithCancel(ctx)
+		timer := time.AfterFunc(dialWait, cancel)
+		conn, err := p.conns.Acquire(context.WithValue(waiting, dialTimerKey{}, timer))
+		timedOut := err != nil && waiting.Err() != nil && ctx.Err() == nil
+		timer.Stop()
+		cancel()
+		if !timedOut {
+			return conn, err
+		}
+	}
+	return p.conns.Acquire(ctx)
+}
+
+type dialTimerKey struct{}
+
+// shouldPing is pgxpool's default rule. It also stops the timer of takeOrDial, which must not cancel the ping.
+func shouldPing(ctx context.Context, found pgxpool.ShouldPingParams) bool {
+	if timer, ok := ctx.Value(dialTimerKey{}).(*time.Timer); ok {
+		timer.Stop()
+	}
+	return found.IdleDuration > time.Second
 }
 
 // release returns a connection to the pool, or closes it if the pool has more than it needs.

@@ -1,8 +1,12 @@
 package postgres
 
 import (
+	"context"
+	"errors"
 	"fmt"
+	"net"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	"github.com/jackc/pgx/v5/pgxpool"
@@ -15,7 +19,43 @@ func TestStoreWorksWithOneConnection(t *testing.T) {
 	t.Parallel()
 	url, user := database(t)
 	must(t, server, user, "ALTER ROLE "+user+" CONNECTION LIMIT 1")
-	s := connect(t, url+slowMachine, user)
+	useConcurrently(t, connect(t, url+slowMachine, user))
+}
+
+func TestStoreWorksWhileNewConnectionsFail(t *testing.T) {
+	t.Parallel()
+	for name, hangs := range map[string]bool{"at once": false, "by timeout": true} {
+		t.Run(name, func(t *testing.T) {
+			url, user := database(t)
+			parsed, err := parse(url + slowMachine)
+			if err != nil {
+				t.Fatal(err)
+			}
+			var blocked atomic.Bool
+			config := parsed.(*connector).config.ConnConfig
+			dial := config.DialFunc
+			config.DialFunc = func(ctx context.Context, network, address string) (net.Conn, error) {
+				if !blocked.Load() {
+					return dial(ctx, network, address)
+				}
+				if hangs {
+					<-ctx.Done()
+				}
+				return nil, errors.New("blocked by a firewall")
+			}
+			opened, err := parsed.Open(t.Context(), store.OpenOptions{User: user})
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer opened.Close()
+			blocked.Store(true)
+			useConcurrently(t, opened.(*Store))
+		})
+	}
+}
+
+// useConcurrently runs every kind of operation from many clients, and wants all to succeed.
+func useConcurrently(t *testing.T, s *Store) {
 	var clients sync.WaitGroup
 	for i := range 64 {
 		clients.Go(func() {
