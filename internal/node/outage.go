@@ -33,7 +33,8 @@ func (e *engine) checkIsolation() {
 			"start the nodes with --near.prefer=availability", strings.Join(writers, ", "))
 }
 
-// isStoreImpaired reports whether the store fails for writes or for some keys.
+// isStoreImpaired reports whether the store fails or stalls for writes, or for some keys.
 func (e *engine) isStoreImpaired() bool {
-	return e.problems.Has(health.StoreReadOnly) || e.problems.Has(health.StorePartial)
+	has := e.problems.Has
+	return has(health.StoreReadOnly) || has(health.StandbyMissing) || has(health.StorePartial)
 }
