@@ -93,6 +93,9 @@ func (s *Store) query(ctx context.Context, size int, visit func(pgx.Rows) error,
 	}
 	defer release()
 	rows, err := conn.Query(ctx, sql, args...)
+	if err != nil {
+		return queryFailed(cmp.Or(context.Cause(ctx), err))
+	}
 	defer rows.Close()
 	for err == nil && rows.Next() {
 		silence.Reset(s.timeoutFor(size))

@@ -105,6 +105,10 @@ func splitIndependent(pending []*write) (group, rest []*write) {
 func refuseOutdated(ctx context.Context, conn *pgxpool.Conn, pending []*write) []*write {
 	current := revisions{}
 	rows, err := conn.Query(ctx, selectRevisions, keysOf(stepsOf(pending)))
+	if err != nil {
+		batch.Finish(pending, queryFailed(err))
+		return nil
+	}
 	defer rows.Close()
 	for err == nil && rows.Next() {
 		err = current.add(rows)
