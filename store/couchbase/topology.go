@@ -17,6 +17,9 @@ const (
 	maxCopies = 3
 	// A server's errors are reported once they have recurred for minSymptomTime, until there was none for symptomTTL.
 	minSymptomTime, symptomTTL = time.Second, 4 * time.Second
+	// minStall tells a write that the server has timed out from one whose vBucket has moved, which gets the same status
+	// at once. It is less than durableFloor.
+	minStall = time.Second
 
 	replicaAdvice = "use two replicas on three or more servers, or none on a single server"
 )
@@ -67,12 +70,13 @@ func (s *serverState) isHealthy() bool { return s.isUp() && s.recentSymptom() ==
 // beginWrite registers a durable write. The caller must pass its result to end.
 func (s *serverState) beginWrite() (end func(error)) {
 	before := s.completed.Load()
+	began := time.Now()
 	s.writing.Add(1)
 	return func(err error) {
 		if err == nil {
 			s.completed.Add(1)
 			s.stalled.Store(false)
-		} else if timedOut(err) && s.completed.Load() == before {
+		} else if timedOut(err) && time.Since(began) >= minStall && s.completed.Load() == before {
 			s.stalled.Store(true)
 		}
 		s.writing.Add(-1)
