@@ -82,9 +82,10 @@ func (w *wiretap) DialTimeout(to string, timeout time.Duration) (net.Conn, error
 }
 
 func (w *wiretap) Shutdown() error {
+	err := w.Transport.Shutdown() // waits until its last packet and connection have been taken
 	close(w.stop)
 	w.running.Wait()
-	return w.Transport.Shutdown()
+	return err
 }
 
 func (w *wiretap) packet(b []byte) {
