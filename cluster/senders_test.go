@@ -51,6 +51,27 @@ func TestReceiverTracksBatchNumbers(t *testing.T) {
 	}
 }
 
+func TestReceiverReportsFirstContactOncePerIncarnation(t *testing.T) {
+	restarted := proto.Sender{Node: alice.Node, Incarnation: alice.Incarnation + 1}
+	rec := new(recorder)
+	r := quietReceiver(rec)
+	for _, step := range []struct {
+		name     string
+		message  proto.Message
+		contacts int
+	}{
+		{"unknown sender", proto.Batch{Sender: alice, Seq: 17}, 1},
+		{"known sender", proto.Batch{Sender: alice, Seq: 18}, 1},
+		{"new incarnation", proto.Heartbeat{Sender: restarted}, 2},
+		{"late batch of the old incarnation", proto.Batch{Sender: alice, Seq: 19}, 2},
+	} {
+		r.receive(proto.EncodeMessage(step.message), start)
+		if rec.barrierCount(BarrierFirstContact) != step.contacts || rec.barrierCount(BarrierGap) != 0 {
+			t.Errorf("%s: barriers = %v, want only %d first contacts", step.name, rec.allBarriers(), step.contacts)
+		}
+	}
+}
+
 func TestSendersResumeAfterRejoin(t *testing.T) {
 	o := newSenders()
 	o.advance(alice, 1, false, start)

@@ -12,6 +12,7 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/cluster"
+	"klatch/internal/document"
 	"klatch/internal/record/quota"
 	"klatch/internal/testkit/fake"
 	"klatch/internal/testkit/netsim"
@@ -83,6 +84,35 @@ func TestUsageIsMeasuredByANodeWithTheModule(t *testing.T) {
 			if want := m.Name() == "n2"; reports != want || counted != want {
 				t.Errorf("%s reports usage: %t, with the key: %t, want %t", m.Name(), reports, counted, want)
 			}
+		}
+	})
+}
+
+func TestValuesCannotEvictAllOtherKinds(t *testing.T) {
+	onSite(t, 1, func(t *testing.T, s *site) {
+		const documents = 40 // they need just under half of the near cache
+		s.nearBytes = 1 << 20
+		m := s.alone()
+		value := strings.Repeat("x", 10<<10)
+		for i := range documents {
+			draft := document.Draft{ContentType: "text/plain", Body: []byte(value)}
+			_, _, err := m.Documents().Put(t.Context(), fmt.Sprint(i), draft, document.Condition{})
+			must(t, err)
+		}
+		c := m.connect()
+		for range 8 { // makes the values more popular than the documents
+			for i := range 120 {
+				c.expect(fmt.Sprintf("SET k%d %s", i, value), "OK")
+			}
+		}
+
+		before := m.port.host.Records.Stats()
+		for i := range documents {
+			_, err := m.Documents().Get(t.Context(), fmt.Sprint(i), document.ReadOptions{})
+			must(t, err)
+		}
+		if misses := m.port.host.Records.Stats().Misses - before.Misses; misses > 0 || before.Bytes > s.nearBytes {
+			t.Errorf("got %d misses with %d bytes cached, want none with at most %d", misses, before.Bytes, s.nearBytes)
 		}
 	})
 }

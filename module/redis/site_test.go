@@ -38,6 +38,8 @@ type site struct {
 	// These apply to the nodes that start next.
 	skew    time.Duration // positive is ahead
 	modules []server.Module
+
+	nearBytes uint64 // if set, the size of the near cache of the nodes that start next
 }
 
 // oneWay is the latency of a healthy network.
@@ -126,6 +128,9 @@ func (s *site) start(number int, r role, assignments ...string) *member {
 	servers := node.ServersOf(m.server)
 	cfg, err := servers.Schema().Parse(texts)
 	must(s.t, err)
+	if s.nearBytes > 0 {
+		cfg.Near.MaxBytes = s.nearBytes
+	}
 	skew := s.skew
 	cfg.Now = func() time.Time { return time.Now().Add(skew) }
 	cfg.Transport, err = s.network.Transport(netsim.Addr(number))
