@@ -1,7 +1,6 @@
 package postgres
 
 import (
-	"context"
 	"fmt"
 	"net"
 	"strings"
@@ -62,14 +61,8 @@ func TestErrorsNameALockedTable(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
 	url, user := database(t)
-	other, err := connect(t, url+slowMachine, user).dialer.connect(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer other.Close(context.Background())
+	other := connect(t, url+slowMachine, user)
 	s := connect(t, url+"&timeout=1s", user)
-	if _, err := other.Exec(t.Context(), "BEGIN; LOCK klatch.records"); err != nil {
-		t.Fatal(err)
-	}
+	holdLocks(t, other, "LOCK klatch.records")
 	wantCause(t, s, "lock")
 }

@@ -84,11 +84,7 @@ func writeFailed(err error) error {
 
 // repeatable reports whether the server rolled a batch back because of contention, in which case it is safe to retry.
 func repeatable(err error) bool {
-	switch code(err) {
-	case codeSerialization, codeDeadlock, codeLockTimeout:
-		return true
-	}
-	return false
+	return code(err) == codeSerialization || code(err) == codeDeadlock
 }
 
 // operatorError describes a misconfiguration that an operator must fix before the store can be used.

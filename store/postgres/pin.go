@@ -55,8 +55,3 @@ func readPins(results pgx.BatchResults, checks []store.Pin) error {
 	}
 	return nil
 }
-
-// refusePinned fails the writes that carry pin and returns the rest.
-func refusePinned(writes []*write, pin store.Pin) []*write {
-	return refuse(writes, store.ErrReplaced, func(w *write) bool { return w.pin == pin })
-}

@@ -137,6 +137,7 @@ func TestBehindPgBouncer(t *testing.T) {
 			t.Error(err)
 		}
 	}
+	writeAmongLockedRows(t, url, name)
 }
 
 func TestDurableWriteForcesSynchronousCommit(t *testing.T) {

@@ -3,7 +3,6 @@ package postgres
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -56,17 +55,13 @@ func (s *Store) commitTransactions(ctx context.Context, conn *pgxpool.Conn, pend
 		}
 		group, rest := splitIndependent(pending)
 		_, err := s.commit(ctx, conn, stepsOf(group))
-		var conflict conflictError
-		var refused pinError
-		switch {
-		case err == nil:
+		if err == nil {
 			batch.Finish(group, nil)
 			pending = rest
-		case errors.As(err, &conflict):
-			pending = refuse(pending, err, func(tx *write) bool { return slices.Contains(tx.steps, conflict.step) })
-		case errors.As(err, &refused):
-			pending = refusePinned(pending, refused.pin)
-		default:
+			continue
+		}
+		var found bool
+		if pending, found = refuseCulprits(ctx, conn, pending, err); !found {
 			batch.Finish(group, err)
 			batch.Finish(rest, fmt.Errorf("%w: an earlier commit has failed: %v", store.ErrUnavailable, err))
 			return

@@ -14,6 +14,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"klatch/internal/batch"
+	"klatch/internal/clock"
 	"klatch/internal/storage/driver"
 	"klatch/store"
 )
@@ -68,16 +69,37 @@ func (s *Store) writeBatch(queue *batch.Queue[*write], commit commitFunc) {
 
 // commitWrites is the commitFunc for single writes and barriers.
 func (s *Store) commitWrites(ctx context.Context, conn *pgxpool.Conn, writes []*write) {
-	changed, err := s.commit(ctx, conn, writes)
-	for refused := (pinError{}); errors.As(err, &refused); {
-		writes = refusePinned(writes, refused.pin)
-		changed, err = s.commit(ctx, conn, writes)
+	for len(writes) > 0 {
+		changed, err := s.commit(ctx, conn, writes)
+		if err == nil {
+			s.finishEach(writes, changed)
+			return
+		}
+		var found bool
+		if writes, found = refuseCulprits(ctx, conn, writes, err); !found {
+			batch.Finish(writes, err)
+			return
+		}
 	}
-	if err != nil {
-		batch.Finish(writes, err)
-		return
+}
+
+// refuseCulprits fails the writes that have rolled a batch back with err, and returns the rest. found is false if err
+// concerns the whole batch.
+func refuseCulprits(ctx context.Context, conn *pgxpool.Conn, pending []*write, err error) (rest []*write, found bool) {
+	if conflict, ok := errors.AsType[conflictError](err); ok {
+		return refuse(pending, err, func(tx *write) bool { return slices.Contains(tx.steps, conflict.step) }), true
 	}
-	s.finishEach(writes, changed)
+	if refused, ok := errors.AsType[pinError](err); ok {
+		return refuse(pending, store.ErrReplaced, func(w *write) bool { return w.pin == refused.pin }), true
+	}
+	if locked, ok := errors.AsType[lockedError](err); ok {
+		return refuseLocked(ctx, conn, pending, locked), true
+	}
+	if code(err) == codeLockTimeout { // on the table or the store ID, which all of them need
+		batch.Finish(pending, err)
+		return nil, true
+	}
+	return pending, false
 }
 
 // commit applies the writes in one transaction and reports which of them changed a record.
@@ -135,7 +157,11 @@ func (s *Store) send(
 		var tag pgconn.CommandTag
 		if err == nil && w.sql != "" {
 			tag, err = results.Exec()
-			if code(err) == codeDivisionByZero {
+			switch code(err) {
+			case codeLockTimeout:
+				err = lockedError{err, w}
+				pipeline.QueuedQueries = nil // as below
+			case codeDivisionByZero:
 				err = conflictError{w}
 				pipeline.QueuedQueries = nil // or pgx would prepare them again, which takes two round trips
 			}
@@ -175,7 +201,7 @@ func begin(ctx context.Context, pipeline *pgx.Batch, server *session, durable bo
 		sql = checkDurably
 	}
 	deadline, _ := ctx.Deadline()
-	lockTimeout := max(1, time.Until(deadline).Milliseconds()/2)
+	lockTimeout := max(1, time.Until(deadline).Milliseconds()/lockWaitDivisor)
 	pipeline.Queue(sql, deadline.Add(server.ahead), strconv.FormatInt(lockTimeout, 10))
 }
 
@@ -215,16 +241,26 @@ func (s *Store) explainLosses(losers []*write) {
 	}
 }
 
-// submit queues w and waits for its result.
+// submit queues w and waits for its result. It retries a write that is blocked by a lock until the timeout.
 func (s *Store) submit(ctx context.Context, w *write) error {
 	if err := driver.Usable(ctx, s.open); err != nil {
 		return err
 	}
 	w.pin = store.PinOf(ctx)
+	queue := s.writes
 	if w.steps != nil {
-		return s.transactions.Submit(ctx, w)
+		queue = s.transactions
 	}
-	return s.writes.Submit(ctx, w)
+	for began := time.Now(); ; {
+		err := queue.Submit(ctx, w)
+		if code(err) != codeLockTimeout {
+			return err
+		}
+		pause := time.Since(began) / 2 // each attempt delays a batch
+		if time.Since(began)+pause > s.timeout || clock.Sleep(ctx, pause) != nil {
+			return fmt.Errorf("another session holds a lock in klatch.records, see pg_stat_activity: %w", err)
+		}
+	}
 }
 
 // refuse fails the writes that match with err, and returns the rest.
