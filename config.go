@@ -82,6 +82,10 @@ type Cookie struct {
 	Domain   string        // by default, only the host that set the cookie receives it
 	Secure   Secure        // the default is SecureAuto
 	SameSite http.SameSite // the default is http.SameSiteLaxMode
+
+	// Partitioned gives the application a separate cookie in each site that embeds it (CHIPS). It implies Secure, and
+	// is usually combined with http.SameSiteNoneMode.
+	Partitioned bool
 }
 
 // Secure selects when the session cookie has the Secure attribute.
@@ -153,6 +157,9 @@ func (c *Config) node() (config.Config, error) {
 		if text != "" {
 			texts[key] = text
 		}
+	}
+	if c.Cookie.Partitioned {
+		texts["cookie.partitioned"] = "true"
 	}
 	if c.Locking.All {
 		texts["session.locking"] = "exclusive"

@@ -14,13 +14,14 @@ func TestConfigFieldsEqualSettings(t *testing.T) {
 		Idle: time.Hour, FirstIdle: session.Never, Absolute: 7 * 24 * time.Hour,
 		Cookie: Cookie{
 			Name: "shop", Path: "/shop", Domain: "shop.example", Secure: SecureAlways, SameSite: http.SameSiteNoneMode,
+			Partitioned: true,
 		},
 		Locking: Locking{All: true, Exclusive: []string{"/a", "/b"}, ReadOnly: []string{"GET /"}, Wait: time.Second},
 	}
 	named := Config{Settings: map[string]string{
 		"session.idle": "1h", "session.first-idle": "never", "session.absolute": "7d",
 		"cookie.name": "shop", "cookie.path": "/shop", "cookie.domain": "shop.example",
-		"cookie.secure": "always", "cookie.same-site": "none",
+		"cookie.secure": "always", "cookie.same-site": "none", "cookie.partitioned": "true",
 		"session.locking": "exclusive", "session.exclusive": "/a,/b", "session.read-only": "GET /",
 		"session.lock-wait": "1s",
 	}}

@@ -131,6 +131,9 @@ func (c *Config) coreGroups() []setting.Group {
 				Value: setting.Choice(&cookie.SameSite, map[string]http.SameSite{
 					"lax": http.SameSiteLaxMode, "strict": http.SameSiteStrictMode, "none": http.SameSiteNoneMode}),
 				Help: "`value` of the SameSite attribute: lax, strict or none"},
+			{Key: "cookie.partitioned", Default: "false", PerTenant: true, MustAgree: true,
+				Value: setting.Bool(&cookie.Partitioned),
+				Help:  "set the Partitioned attribute, for applications that other sites embed; implies Secure"},
 		})},
 		{Title: "Sites", Settings: []setting.Setting{
 			{Key: "trusted-proxies", Value: setting.Networks(&c.TrustedProxies),

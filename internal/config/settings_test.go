@@ -23,6 +23,7 @@ func TestSettingsRejectInvalidValues(t *testing.T) {
 		"memory=63MiB":                     "--memory",
 		"session.idle=never session.max-bytes=2KiB memory=200000000": "",
 		"cookie.same-site=none cookie.secure=never":                  "--cookie",
+		"cookie.partitioned=true cookie.secure=never":                "needs Secure",
 		"cookie.path=shop":                         "begins with /",
 		"join=10.0.0.2:7946 gossip=127.0.0.1:7946": "--gossip 0.0.0.0:7946",
 		"join=10.0.0.2:7946 gossip=0.0.0.0:7946":   "",

@@ -31,7 +31,7 @@ func (p *Policy) CheckCookie() error {
 		return fmt.Errorf("%w: %w", sessiondb.ErrInvalid, err)
 	}
 	if p.Secure == SecureNever && full.needsSecure() {
-		return fmt.Errorf("%w: cookie %s needs Secure because of its prefix or SameSite=None: "+
+		return fmt.Errorf("%w: cookie %s needs Secure because of its prefix, SameSite=None or Partitioned: "+
 			"set cookie.secure to auto or always", sessiondb.ErrInvalid, full.CookieName)
 	}
 	if hasPrefix(full.CookieName, "__Host-") && (full.Path != "/" || full.Domain != "") {
@@ -45,13 +45,14 @@ func (p *Policy) CheckCookie() error {
 // session cookie.
 func (p *Policy) Cookie(r *http.Request, s *sessiondb.Session) *http.Cookie {
 	cookie := &http.Cookie{
-		Name:     p.CookieName,
-		Path:     p.Path,
-		Domain:   p.Domain,
-		SameSite: p.SameSite,
-		Secure:   p.secure(r),
-		HttpOnly: true,
-		MaxAge:   -1,
+		Name:        p.CookieName,
+		Path:        p.Path,
+		Domain:      p.Domain,
+		SameSite:    p.SameSite,
+		Secure:      p.secure(r),
+		Partitioned: p.Partitioned,
+		HttpOnly:    true,
+		MaxAge:      -1,
 	}
 	if s != nil {
 		cookie.Value = s.Token().Cookie()
@@ -62,7 +63,7 @@ func (p *Policy) Cookie(r *http.Request, s *sessiondb.Session) *http.Cookie {
 
 // needsSecure reports whether browsers reject this cookie unless it is Secure.
 func (p *Policy) needsSecure() bool {
-	return p.SameSite == http.SameSiteNoneMode ||
+	return p.SameSite == http.SameSiteNoneMode || p.Partitioned ||
 		hasPrefix(p.CookieName, "__Host-") || hasPrefix(p.CookieName, "__Secure-")
 }
 

@@ -11,11 +11,12 @@ import (
 
 // Policy configures the session middleware. The zero value is a safe default.
 type Policy struct {
-	CookieName string        // default "klatch"
-	Path       string        // default "/"
-	Domain     string        // default: only the host that sets the cookie
-	SameSite   http.SameSite // default Lax
-	Secure     Secure        // default SecureAuto
+	CookieName  string        // default "klatch"
+	Path        string        // default "/"
+	Domain      string        // default: only the host that sets the cookie
+	SameSite    http.SameSite // default Lax
+	Secure      Secure        // default SecureAuto
+	Partitioned bool          // implies Secure
 
 	// Level is the consistency level for loading the session.
 	Level sessiondb.Level

@@ -248,6 +248,7 @@ func (s *Store) cookie(ctx context.Context, name string, current *sessiondb.Sess
 
 func setCookie(w http.ResponseWriter, r *http.Request, saved *sessions.Session, value string) {
 	options := *saved.Options
-	options.Secure = options.Secure || options.SameSite == http.SameSiteNoneMode || sessionhttp.OverTLS(r)
+	needsSecure := options.SameSite == http.SameSiteNoneMode || options.Partitioned
+	options.Secure = options.Secure || needsSecure || sessionhttp.OverTLS(r)
 	http.SetCookie(w, sessions.NewCookie(saved.Name(), value, &options))
 }

@@ -467,6 +467,22 @@ func TestSaveOverwritesUnloadedSession(t *testing.T) {
 	}
 }
 
+func TestPartitionedCookieIsSecure(t *testing.T) {
+	store := newStores(pair.New(t, nil), oldKey)[0]
+	store.Options.Partitioned = true
+	for _, maxAge := range []int{60, -1} {
+		w := httptest.NewRecorder()
+		change(store, func(_ *http.Request, s *sessions.Session) any {
+			s.Values["foo"] = "bar"
+			s.Options.MaxAge = maxAge
+			return nil
+		})(w, httptest.NewRequest(http.MethodGet, "/", nil))
+		if got := w.Result().Cookies(); len(got) != 1 || !got[0].Partitioned || !got[0].Secure {
+			t.Errorf("cookies with MaxAge %d = %v, want one with Partitioned and Secure", maxAge, got)
+		}
+	}
+}
+
 func TestSaveSetsSecureOverTLS(t *testing.T) {
 	store := newStores(pair.New(t, nil), oldKey)[0]
 	for name, tt := range map[string]struct {
