@@ -107,6 +107,19 @@ func (l *connectionLog) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
+// reopener returns a function that binds the address of a listener again, and logs its failures.
+func (h *host) reopener(key string) func() (net.Listener, error) {
+	address := h.sockets[key].Addr().String()
+	logger := sampled(h.Logger)
+	return func() (net.Listener, error) {
+		socket, err := listen(key, address)
+		if err != nil {
+			logger.Error("cannot listen again after an overload", zap.Error(err))
+		}
+		return socket, err
+	}
+}
+
 // serveHTTP serves the listener configured by the setting key. It disconnects clients that read responses too slowly;
 // see package pace.
 //
@@ -116,7 +129,12 @@ func (h *host) serveHTTP(key string) (shutdown func(ctx context.Context) error) 
 	server := newHTTPServer(key, h.Logger)
 	server.Handler = h.handler(key)
 	server.TLSConfig = h.transport.config(key)
-	socket := pace.Listener(h.sockets[key], h.Config.ClientMinRate)
+	socket := h.sockets[key]
+	if key != "admin" { // operators must reach an overloaded node
+		h.gate.Protect(server)
+		socket = h.gate.Listener(socket, h.reopener(key))
+	}
+	socket = pace.Listener(socket, h.Config.ClientMinRate)
 	h.serving.Go(func() {
 		var err error
 		if server.TLSConfig == nil {

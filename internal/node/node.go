@@ -207,7 +207,7 @@ func (n *Node) startTasks(ctx context.Context, tasks *sync.WaitGroup) {
 		n.watchCluster,
 		func(ctx context.Context) { drift.Settings(n.config.ClusterWide()).Watch(ctx, e.cluster, n.problems) },
 		func(ctx context.Context) { n.storage.observed.Compare(ctx, storePeers{e.cluster}) },
-		n.storage.observed.WatchCPU,
+		func(ctx context.Context) { n.storage.observed.WatchCPU(ctx, n.servers.Waiting) },
 		n.warmUp,
 		n.becomeReady,
 	} {

@@ -9,6 +9,7 @@ import (
 	"maps"
 	"math/rand/v2"
 	"net/http"
+	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -46,7 +47,7 @@ func TestOverloadKeepsThroughput(t *testing.T) {
 				client: &http.Client{Timeout: clientTimeout, Transport: &http.Transport{MaxIdleConnsPerHost: 10_000}},
 			}
 			defer g.client.CloseIdleConnections()
-			g.checkOverload(t)
+			g.checkOverload(t, 10, 0.8, 2*time.Second)
 		})
 	}
 }
@@ -61,12 +62,73 @@ func startThrottled(t *testing.T) (n *node, sessions []string) {
 	t.Cleanup(link.Close)
 	n = launchNodes(t, 1, link.URL(database), "--store.user", database)[0]
 	n.WaitReady()
-	for range 2000 {
-		created := n.do(http.MethodPost, "/v1/sessions", kilobyteSession, []int{http.StatusCreated})
-		sessions = append(sessions, "/v1/sessions/"+created.session.ID)
-	}
+	sessions = n.seedSessions()
 	link.Throttle(300_000)
 	return n, sessions
+}
+
+// seedSessions creates sessions and returns their paths.
+func (n *node) seedSessions() (paths []string) {
+	for range 2000 {
+		created := n.do(http.MethodPost, "/v1/sessions", kilobyteSession, []int{http.StatusCreated})
+		paths = append(paths, "/v1/sessions/"+created.session.ID)
+	}
+	return paths
+}
+
+// TestOverloadOfCPU limits a node's CPU time, and offers five times the rate that it sustains. It needs root.
+func TestOverloadOfCPU(t *testing.T) {
+	for _, clients := range []string{"dialing", "pool", "haproxy"} {
+		for _, saves := range []int{100, 20} {
+			t.Run(fmt.Sprintf("%s,saves=%d", clients, saves), func(t *testing.T) { overloadCPU(t, clients, saves) })
+		}
+	}
+}
+
+// overloadCPU sends the given percentage of saves, and otherwise reads.
+func overloadCPU(t *testing.T, clients string, saves int) {
+	n := startNodes(t, 1)[0]
+	sessions := n.seedSessions()
+	g := &generator{
+		url:    "http://" + n.API,
+		client: &http.Client{Timeout: clientTimeout, Transport: &http.Transport{MaxIdleConnsPerHost: 10_000}},
+		next: func() (_, _, _ string) {
+			session := sessions[rand.N(len(sessions))]
+			if rand.N(100) < saves {
+				return http.MethodPatch, session, fmt.Sprintf(`{"attributes":{"b":%d}}`, rand.N(1000))
+			}
+			return http.MethodGet, session, ""
+		},
+	}
+	switch clients {
+	case "haproxy":
+		g.url = "http://" + runHAProxy(t, "NODE1="+n.API, "NODE2=127.0.0.1:1", "NODE3=127.0.0.1:1").nonsticky
+	case "pool":
+		g.pool = make(chan *http.Client, 2000)
+		for range cap(g.pool) {
+			client := &http.Client{Timeout: clientTimeout, Transport: &http.Transport{}}
+			g.request(client)
+			g.pool <- client
+		}
+	}
+	limitCPU(t, n.PID())
+	g.checkOverload(t, 5, 0.7, 5*time.Second) // refused clients must connect again, which takes CPU time too
+}
+
+// limitCPU confines a process to 15 % of a core, which leaves the generator enough on a small machine.
+func limitCPU(t *testing.T, pid int) {
+	root, quota := "/sys/fs/cgroup", "cpu.max"
+	if _, err := os.Stat(root + "/cpu"); err == nil { // cgroup v1
+		root, quota = root+"/cpu", "cpu.cfs_quota_us"
+	}
+	group, err := os.MkdirTemp(root, "klatch")
+	check(t, err)
+	t.Cleanup(func() {
+		check(t, os.WriteFile(root+"/cgroup.procs", fmt.Append(nil, pid), 0))
+		check(t, os.Remove(group))
+	})
+	check(t, os.WriteFile(group+"/"+quota, []byte("15000"), 0))
+	check(t, os.WriteFile(group+"/cgroup.procs", fmt.Append(nil, pid), 0))
 }
 
 // generator sends requests and records their results.
@@ -74,6 +136,7 @@ type generator struct {
 	url    string
 	next   func() (method, path, body string)
 	client *http.Client
+	pool   chan *http.Client // if set, replaces client; a request fails if none is free
 
 	clients sync.WaitGroup
 	mu      sync.Mutex // guards results
@@ -82,15 +145,16 @@ type generator struct {
 
 type exchange struct {
 	sent, received time.Time
-	status         int // 0 after a timeout
+	status         int // 0 without a response
 }
 
-func (g *generator) checkOverload(t *testing.T) {
+// checkOverload offers factor times the peak throughput, and expects the node to keep the given share of the peak.
+func (g *generator) checkOverload(t *testing.T, factor, share float64, recovery time.Duration) {
 	peak := max(g.sustain(t.Context(), 16), g.sustain(t.Context(), 64), g.sustain(t.Context(), 128))
 	began := time.Now()
-	g.offer(10*peak, 20*time.Second)
+	g.offer(factor*peak, 20*time.Second)
 	ended := time.Now()
-	g.offer(peak/2, 4*time.Second)
+	g.offer(peak/2, 2*recovery)
 	g.clients.Wait()
 
 	useful, offered, statuses := g.throughput(began.Add(warmUp), ended), 0.0, map[int]int{}
@@ -109,14 +173,14 @@ func (g *generator) checkOverload(t *testing.T) {
 		peak, offered, useful, 100*useful/peak, statuses)
 	t.Logf("afterwards, requests failed for %.2f s, and took over 250 ms for %.2f s",
 		lastFailed.Seconds(), lastSlow.Seconds())
-	if offered < 9.5*peak {
-		t.Errorf("the generator offered %.0f requests per second, want %.0f", offered, 10*peak)
+	if offered < 0.95*factor*peak {
+		t.Errorf("the generator offered %.0f requests per second, want %.0f", offered, factor*peak)
 	}
-	if useful < 0.8*peak {
-		t.Errorf("useful throughput = %.0f per second, want at least 80 %% of %.0f", useful, peak)
+	if useful < share*peak {
+		t.Errorf("useful throughput = %.0f per second, want at least %.0f", useful, share*peak)
 	}
-	if lastFailed > 2*time.Second {
-		t.Errorf("a request sent %s after the flood failed, want none after 2 s", lastFailed)
+	if lastFailed > recovery {
+		t.Errorf("a request sent %s after the flood failed, want none after %s", lastFailed, recovery)
 	}
 }
 
@@ -138,19 +202,34 @@ func (g *generator) offer(rate float64, duration time.Duration) {
 }
 
 func (g *generator) send() {
-	method, path, body := g.next()
 	r := exchange{sent: time.Now()}
-	request, _ := http.NewRequest(method, g.url+path, strings.NewReader(body))
-	if response, err := g.client.Do(request); err == nil {
-		if _, err := io.Copy(io.Discard, response.Body); err == nil {
-			r.status = response.StatusCode
+	select {
+	case client := <-g.pool:
+		r.status = g.request(client)
+		g.pool <- client
+	default:
+		if g.pool == nil {
+			r.status = g.request(g.client)
 		}
-		response.Body.Close()
 	}
 	r.received = time.Now()
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.results = append(g.results, r)
+}
+
+func (g *generator) request(client *http.Client) (status int) {
+	method, path, body := g.next()
+	request, _ := http.NewRequest(method, g.url+path, strings.NewReader(body))
+	response, err := client.Do(request)
+	if err != nil {
+		return 0
+	}
+	defer response.Body.Close()
+	if _, err := io.Copy(io.Discard, response.Body); err != nil {
+		return 0
+	}
+	return response.StatusCode
 }
 
 // throughput returns the successful responses per second within a period.

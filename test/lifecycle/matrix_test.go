@@ -101,7 +101,6 @@ var peerFaults = []peerFault{
 		inject: filtering("numgen random mod 100 < 20")},
 	{name: "lost its store", stores: ^onCluster, causes: []string{"isolated", "store-degraded"}, effects: storeless,
 		inject: dropping(func(s *site, victim *machine, _ []*machine) { s.drop(victim, "tcp dport "+s.storePorts()) })},
-	// This case still fails: the node cannot send its status, so its peers list it as silent or failed.
 	{name: "short of CPU", causes: []string{"cpu-low"}, effects: []string{"silent"}, inject: (*site).starve},
 	{name: "stranger on another store", harmless: true, causes: []string{"other-store"},
 		effects: []string{"peer-unregistered"},

@@ -114,6 +114,12 @@ func TooLarge(format string, args ...any) Problem {
 	return New(http.StatusRequestEntityTooLarge, "too-large", "Too large", format, args...)
 }
 
+// ShortOfCPU describes a request that was shed for lack of CPU time.
+func ShortOfCPU() Problem {
+	return New(http.StatusServiceUnavailable, "overloaded", "The node is overloaded",
+		"The node is short of CPU time. No changes were made. Try again later, or on another node.").Retry(1)
+}
+
 // NotFound describes an unknown path.
 func NotFound(path string) Problem {
 	return New(http.StatusNotFound, "not-found", "No such resource",
@@ -184,8 +190,7 @@ func Of(err error) Problem {
 			"The node has no memory for this request or its response. No changes were made. "+
 				"Try again, or on another node. If the error persists, raise the node's memory setting.").Retry(1)
 	case errors.Is(err, monitor.ErrCPU):
-		return New(status, "overloaded", "The node is overloaded",
-			"The node is short of CPU time. No changes were made. Try again later, or on another node.").Retry(1)
+		return ShortOfCPU()
 	case errors.Is(err, store.ErrOverloaded):
 		return New(status, "overloaded", "The store is overloaded",
 			"More of this tenant's requests are waiting than the store can serve. No changes were made. "+

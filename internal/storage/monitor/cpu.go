@@ -29,8 +29,8 @@ const (
 var ErrCPU = errors.New("the node is short of CPU time")
 
 // WatchCPU maintains health.CPULow until ctx is done. To a node that is short of CPU time, the store and the network
-// look slow, because their replies wait in the scheduler's queue.
-func (s *Store) WatchCPU(ctx context.Context) {
+// look slow, because their replies wait in the scheduler's queue. waiting counts the requests that are held back.
+func (s *Store) WatchCPU(ctx context.Context, waiting func() int) {
 	var history cpuHistory
 	runnable := []metrics.Sample{{Name: "/sched/goroutines/runnable:goroutines"}}
 	for {
@@ -41,9 +41,10 @@ func (s *Store) WatchCPU(ctx context.Context) {
 		runtime.Gosched() // a goroutine that a timer wakes skips the queue
 		delay := time.Since(due)
 		metrics.Read(runnable)
-		history.add(delay, int(runnable[0].Value.Uint64())+s.reads.admission.pending()+s.writes.admission.pending())
+		pending := s.reads.admission.pending() + s.writes.admission.pending()
+		history.add(delay, int(runnable[0].Value.Uint64())+pending+waiting())
 		s.opts.Problems.SetIf(history.low, health.CPULow, "requests are slow or fail for lack of CPU time: "+
-			"add nodes or CPUs, raise the CPU limit, or limit the connections in the load balancer")
+			"add nodes or CPUs, or raise the CPU limit")
 	}
 }
 
