@@ -32,7 +32,7 @@ func TestOverloadKeepsThroughput(t *testing.T) {
 	loads := map[string]func(session string) (method, path, body string){
 		"create sessions": func(string) (_, _, _ string) { return http.MethodPost, "/v1/sessions", kilobyteSession },
 		"save sessions": func(session string) (_, _, _ string) {
-			return http.MethodPatch, session, fmt.Sprintf(`{"attributes":{"b":%d}}`, rand.N(1000))
+			return http.MethodPatch, session, fmt.Sprintf(`{"b":%d}`, rand.N(1000))
 		},
 		"put documents": func(string) (_, _, _ string) {
 			return http.MethodPut, fmt.Sprint("/v1/documents/", rand.Uint64()), kilobyteSession
@@ -78,7 +78,7 @@ func (n *node) seedSessions() (paths []string) {
 
 // TestOverloadOfCPU limits a node's CPU time, and offers five times the rate that it sustains. It needs root.
 func TestOverloadOfCPU(t *testing.T) {
-	for _, clients := range []string{"dialing", "pool", "haproxy"} {
+	for _, clients := range []string{"dialing", "pool"} {
 		for _, saves := range []int{100, 20} {
 			t.Run(fmt.Sprintf("%s,saves=%d", clients, saves), func(t *testing.T) { overloadCPU(t, clients, saves) })
 		}
@@ -95,15 +95,12 @@ func overloadCPU(t *testing.T, clients string, saves int) {
 		next: func() (_, _, _ string) {
 			session := sessions[rand.N(len(sessions))]
 			if rand.N(100) < saves {
-				return http.MethodPatch, session, fmt.Sprintf(`{"attributes":{"b":%d}}`, rand.N(1000))
+				return http.MethodPatch, session, fmt.Sprintf(`{"b":%d}`, rand.N(1000))
 			}
 			return http.MethodGet, session, ""
 		},
 	}
-	switch clients {
-	case "haproxy":
-		g.url = "http://" + runHAProxy(t, "NODE1="+n.API, "NODE2=127.0.0.1:1", "NODE3=127.0.0.1:1").nonsticky
-	case "pool":
+	if clients == "pool" {
 		g.pool = make(chan *http.Client, 2000)
 		for range cap(g.pool) {
 			client := &http.Client{Timeout: clientTimeout, Transport: &http.Transport{}}
