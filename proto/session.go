@@ -4,10 +4,10 @@ import "time"
 
 const (
 	sessionSchema = 1
-	sessionFields = 16
+	sessionFields = 23
 	leaseFields   = 5
-
-	successorFields = 2
+	endFields     = 4
+	graceFields   = 4
 )
 
 // Lease is a lock on a session: until it expires, only its holder may change the session's attributes. A Lease is
@@ -24,11 +24,21 @@ type Lease struct {
 	Renewed Version
 }
 
-// Successor names the session that replaced this one when its ID was rotated. The old record remains readable for a
-// grace period.
-type Successor struct {
-	ID    string
-	Until time.Time // when the old record expires
+// End marks a session ID that is no longer current. Like a [Lease], it is immutable.
+type End struct {
+	At        Version   // when the ID ended
+	Deleted   bool      // the record is a tombstone; otherwise it has the state from before a rotation
+	Successor string    // the ID that a login or rotation issued in its place, if any
+	Until     time.Time // the end of the grace period after that
+}
+
+// Grace lists what has been written since a rotation, which requests with the previous ID may not change. Like a
+// [Lease], it is immutable.
+type Grace struct {
+	Until   time.Time
+	Cleared bool     // all attributes count as written
+	Written []string // attribute names
+	Added   []string // the names of counters, to which others may still add
 }
 
 // Session is a session record. Decoded records are shared between requests, so modify only a [Session.Clone].
@@ -41,7 +51,8 @@ type Session struct {
 	Created    time.Time // millisecond precision, like all times here
 	LastAccess time.Time
 	Idle       time.Duration // idle timeout; 0 means none
-	Absolute   time.Duration // absolute timeout, counted from Created; 0 means none
+	Absolute   time.Duration // absolute timeout, counted from LoggedIn; 0 means none
+	LoginAge   time.Duration // the time from Created to the last login
 	// FirstIdle, if nonzero, replaces Idle until the session's second use.
 	FirstIdle time.Duration
 
@@ -51,8 +62,14 @@ type Session struct {
 	Lease     *Lease // nil if the session is not locked
 
 	Attributes Attributes
+	Listener   string // the queue that receives the session when it ends, if any
 
-	Successor *Successor // set once the ID has been rotated
+	Nonce   uint64   // random; proves that a request read the session before it ended
+	Parent  uint64   // a hash of the ID that this one replaced, or 0
+	Request uint64   // a hash of the request that supplied the secret, or 0
+	Saves   []uint64 // hashes of the latest saves that had an idempotency key
+	Grace   *Grace   // nil if the previous ID has no access to this session
+	End     *End     // nil while the ID is current
 
 	newer *NewerElements
 }
@@ -62,6 +79,9 @@ func (s *Session) Clone() *Session {
 	c := *s
 	return &c
 }
+
+// LoggedIn returns the time of the last login, or Created if there was none.
+func (s *Session) LoggedIn() time.Time { return s.Created.Add(s.LoginAge) }
 
 // Stamp sets the version and writer for the next write, and records it in Writes.
 func (s *Session) Stamp(v Version, writer uint64) {
@@ -98,10 +118,24 @@ func (s *Session) wire(c *Codec) {
 		c.Version(&s.Lease.Renewed)
 	}
 	c.attributes(&s.Attributes)
-	if optional(c, &s.Successor, successorFields) {
-		c.String(&s.Successor.ID)
-		c.Time(&s.Successor.Until)
+	if optional(c, &s.End, endFields) {
+		c.Version(&s.End.At)
+		c.Bool(&s.End.Deleted)
+		c.String(&s.End.Successor)
+		c.Deadline(&s.End.Until)
 	}
 	c.Duration(&s.FirstIdle)
+	c.Duration(&s.LoginAge)
+	c.Uint(&s.Nonce)
+	c.Uint(&s.Parent)
+	c.Uint(&s.Request)
+	List(c, &s.Saves, 1, (*Codec).Uint)
+	if optional(c, &s.Grace, graceFields) {
+		c.Deadline(&s.Grace.Until)
+		c.Bool(&s.Grace.Cleared)
+		c.strings(&s.Grace.Written)
+		c.strings(&s.Grace.Added)
+	}
+	c.String(&s.Listener)
 	c.Newer(&s.newer)
 }

@@ -23,14 +23,16 @@ func sampleSession() *Session {
 			"blob": {Kind: Opaque, Data: []byte{0, 1, 0xff}},
 			"":     {Kind: Opaque, Data: []byte{}},
 		}, nil),
-		Successor: &Successor{ID: "next", Until: time.UnixMilli(1_700_000_002_000)},
+		LoginAge: time.Second, Nonce: 5, Parent: 6, Request: 7, Saves: []uint64{8},
+		Grace: &Grace{Cleared: true, Written: []string{"cart"}, Added: []string{"n"}},
+		End:   &End{At: 13, Deleted: true, Successor: "next", Until: time.UnixMilli(1_700_000_002_000)},
 	}
 }
 
 func TestSessionRoundTrip(t *testing.T) {
 	for name, want := range map[string]*Session{
 		"full":  sampleSession(),
-		"empty": {Created: time.UnixMilli(0), LastAccess: time.UnixMilli(0), Writes: []Write{}},
+		"empty": {Created: time.UnixMilli(0), LastAccess: time.UnixMilli(0), Writes: []Write{}, Saves: []uint64{}},
 	} {
 		got, err := DecodeSession(want.Encode())
 		if err != nil {

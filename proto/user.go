@@ -8,14 +8,14 @@ import (
 const (
 	userSchema   = 1
 	userFields   = 4
-	memberFields = 3
+	memberFields = 4
 )
 
 // User is the record that indexes a user's sessions.
 type User struct {
 	Version Version
-	// Epoch is incremented to revoke all of the user's sessions. A session that logged in under an earlier epoch is
-	// invalid.
+	// Epoch is the [Version] at which all of the user's sessions were last revoked. A session that logged in under an
+	// earlier epoch is invalid.
 	Epoch uint64
 	// Sessions lists the user's sessions, oldest first. Some may have expired or been destroyed.
 	Sessions []UserSession
@@ -25,9 +25,10 @@ type User struct {
 
 // UserSession is one session of a user.
 type UserSession struct {
-	ID    string
-	Label string    // device name shown to the user
-	Bound time.Time // when the user logged in
+	ID     string
+	Label  string    // device name shown to the user
+	Bound  time.Time // when the user logged in
+	Parent uint64    // as in Session
 }
 
 // Clone returns a mutable copy.
@@ -53,6 +54,7 @@ func (u *User) wire(c *Codec) {
 		c.String(&s.ID)
 		c.String(&s.Label)
 		c.Time(&s.Bound)
+		c.Uint(&s.Parent)
 	})
 	c.Newer(&u.newer)
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -48,9 +49,9 @@ func ParseVersion(s string) (Version, error) {
 type Clock struct {
 	now func() time.Time
 
-	mu     sync.Mutex // guards the fields below
-	last   Version    // the highest even version that was issued or observed
-	beyond Version    // the highest odd version that was issued
+	mu     sync.Mutex    // serializes changes to the fields below
+	last   atomic.Uint64 // the highest even version that was issued or observed
+	beyond Version       // the highest odd version that was issued
 }
 
 // NewClock returns a Clock that reads wall time from now.
@@ -66,9 +67,13 @@ func (c *Clock) Next(prev Version) Version {
 		c.beyond = (max(c.beyond, prev) + 1) | 1
 		return c.beyond
 	}
-	c.last = (max(c.last, prev, VersionAt(now)) + 2) &^ 1
-	return c.last
+	next := (max(c.Read(now), prev) + 2) &^ 1
+	c.last.Store(uint64(next))
+	return next
 }
+
+// Read returns the clock's value at the wall time now, without issuing a version. Later versions are higher.
+func (c *Clock) Read(now time.Time) Version { return max(Version(c.last.Load()), VersionAt(now)) }
 
 // Observe advances the clock to a version seen in the store or from a peer, but at most one second past wall time, so
 // that one bad clock cannot affect other nodes. Do not pass client-supplied versions.
@@ -76,5 +81,5 @@ func (c *Clock) Observe(v Version) {
 	limit := VersionAt(c.now().Add(maxLead))
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.last = max(c.last, min(v, limit))
+	c.last.Store(max(c.last.Load(), uint64(min(v, limit))))
 }

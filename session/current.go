@@ -28,7 +28,8 @@ type Current struct {
 	db        *sessiondb.Manager // nil without the middleware
 	readOnly  bool               // the request must not modify the session
 	request   *http.Request
-	cookies   []string // the Cookie header on arrival; the handler may modify the request's
+	cookies   []string      // the Cookie header on arrival; the handler may modify the request's
+	began     proto.Version // when the request arrived
 	policy    *sessionhttp.Policy
 	writer    *responseWriter
 	tenantErr error       // why the tenant is unknown; db is then not the request's
@@ -50,7 +51,7 @@ type Current struct {
 	lastUse time.Time          // arrival time, advanced while the request is in flight
 
 	spare        *sessiondb.Session // memory for the session of the first cookie; nil once it has been loaded
-	preloaded    bool               // a background load has been started
+	pinning      bool               // see pin
 	loadErr      error
 	loadReported bool // loadErr has been returned to the handler
 
@@ -89,7 +90,7 @@ var warnNoMiddleware = sync.OnceFunc(func() {
 // ID returns the ID by which a [Manager] and the HTTP API address the session, or "" if it has never been saved. The ID
 // is not a secret. It changes at login.
 func (c *Current) ID() string {
-	if s := c.use(); s != nil && s.Saved() {
+	if s := c.use(); s != nil && s.Saved() && !s.Hidden() {
 		return s.ID()
 	}
 	return ""
@@ -132,8 +133,8 @@ func (c *Current) Remember(persistent bool) error {
 }
 
 // Login binds the session to user, replaces its secret and ID to prevent session fixation, and saves it. The session
-// of an anonymous visitor or of the same user keeps its values. Set any new values before calling Login, so that one
-// save covers both.
+// of an anonymous visitor or of the same user keeps its values, even if it was revoked during this request. The
+// absolute timeout starts again. Set any new values before calling Login, so that one save covers both.
 //
 // If a different user is logged in, Login deletes that user's session and starts an empty one, with the default
 // timeouts and a non-persistent cookie. Only this request's unsaved changes apply to it: Set, SetTimeouts and Remember
@@ -168,7 +169,9 @@ func (c *Current) Logout(ctx context.Context) error {
 		c.end()
 	})
 	if err == nil && gone { // possibly a retry of a logout with an unknown outcome
-		err = c.deleteCookies(ctx, "")
+		if err = c.deleteCookies(ctx, ""); err == nil && c.cookieID() != "" {
+			err = c.beforeResponse(func() { c.wrote = true })
+		}
 	}
 	if err != nil {
 		return err
@@ -188,6 +191,22 @@ func (c *Current) LogoutEverywhere(ctx context.Context) error {
 		}
 	}
 	return c.Logout(ctx) // last, because a retry after a RevokeAll error needs the user
+}
+
+// LogoutOthers atomically ends the user's sessions on all other devices, for example after a password change. It also
+// replaces this session's secret, without a grace period, so a stolen copy of the cookie stops working. It does nothing
+// if no user is logged in, and otherwise saves the session and fails like [Current.Save].
+func (c *Current) LogoutOthers(ctx context.Context) error {
+	if err := c.Load(ctx); err != nil {
+		return err
+	}
+	if s := c.use(); s == nil || s.User() == "" && !s.Hidden() {
+		return nil
+	}
+	if err := c.rotate(sessiondb.Login{LogoutOthers: true}); err != nil {
+		return err
+	}
+	return c.Save(ctx)
 }
 
 // Lock acquires the session's cluster-wide lock, waiting if another request holds it. The session then shows the latest
@@ -237,6 +256,9 @@ func (c *Current) Save(ctx context.Context) error {
 	}
 	err := c.save(ctx)
 	c.unlock()
+	if !c.over {
+		c.db.Track(callbacks{c}, &c.tracking) // the save may have created a session
+	}
 	return err
 }
 
@@ -263,7 +285,7 @@ func (c *Current) edit(change func(*sessiondb.Session)) error {
 	c.access(c.context())
 	err := c.loadErr // a new session would replace the visitor's cookie
 	if c.session == nil && !c.over && err == nil {
-		c.session, err = c.db.StartVisit(sessiondb.Draft{})
+		c.session, err = c.db.StartVisit(sessiondb.Draft{Replaces: c.cookieID()})
 	}
 	s, over := c.session, c.over
 	c.mu.Unlock()

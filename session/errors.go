@@ -13,7 +13,7 @@ var (
 	// ErrNotFound means that no session has the given ID, or that it has expired.
 	ErrNotFound = errNotFound()
 
-	// ErrGone means that the session expired or was deleted after it was loaded.
+	// ErrGone means that the session expired or was deleted after the request began.
 	ErrGone = errGone()
 
 	// ErrReplaced means that a concurrent request, typically a login, gave the session a new secret. The client gets
@@ -21,7 +21,7 @@ var (
 	ErrReplaced = errReplaced()
 
 	// ErrConflict means that a concurrent request changed the same key and the save could not be merged, as with the
-	// setting session.conflict=strict.
+	// setting session.conflict=strict, or after a concurrent login.
 	ErrConflict = errConflict()
 
 	// ErrLocked means that another request held the session's lock for longer than the setting session.lock-wait, or
@@ -79,7 +79,7 @@ func Status(err error) int {
 	switch {
 	case errors.Is(err, sessiondb.ErrCorrupt), errors.Is(err, ErrNoMiddleware), errors.Is(err, ErrLate):
 		return http.StatusInternalServerError
-	case errors.Is(err, ErrReplaced):
+	case errors.Is(err, ErrReplaced) && !errors.Is(err, ErrNotFound):
 		return http.StatusConflict
 	case errors.Is(err, ErrNotFound), errors.Is(err, ErrGone):
 		return http.StatusNotFound
@@ -91,13 +91,11 @@ func Status(err error) int {
 		return http.StatusLocked
 	case errors.Is(err, ErrReadOnly):
 		return http.StatusForbidden
-	case errors.Is(err, ErrLockLost), errors.Is(err, ErrTooMany):
-		return http.StatusConflict
 	}
-	if conflict, ok := errors.AsType[*sessiondb.ConflictError](err); ok {
-		if conflict.Precondition {
-			return http.StatusPreconditionFailed
-		}
+	if conflict, ok := errors.AsType[*sessiondb.ConflictError](err); ok && conflict.Precondition {
+		return http.StatusPreconditionFailed
+	}
+	if errors.Is(err, ErrConflict) || errors.Is(err, ErrLockLost) || errors.Is(err, ErrTooMany) {
 		return http.StatusConflict
 	}
 	return http.StatusServiceUnavailable

@@ -93,7 +93,7 @@ func newNodes(t *testing.T, configure func(*sessiondb.Options)) *nodes {
 		engine := record.New(record.Options{
 			Store: n.store, Publisher: n.publisher(i), Node: fmt.Sprintf("n%d", i+1), Writer: uint64(i + 1),
 		})
-		opts := sessiondb.Options{Records: engine, NewSecret: n.secrets.next, NativeTransactions: true}
+		opts := sessiondb.Options{Records: engine, NewSecret: n.secrets.next}
 		if configure != nil {
 			configure(&opts)
 		}

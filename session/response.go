@@ -80,7 +80,7 @@ func (w *responseWriter) prepare() {
 	if !w.settled {
 		o, err := w.current.saveLast(w.current.request.Context())
 		if err != nil {
-			w.fail(err)
+			w.fail(o, err)
 			return
 		}
 		w.settle(o)
@@ -100,13 +100,18 @@ func (w *responseWriter) prepare() {
 // settle adds the cookie for the final state of the session to the header.
 func (w *responseWriter) settle(o outcome) {
 	w.settled = true
-	if c := w.current; o.setCookie {
-		w.Header().Add("Set-Cookie", c.policy.Cookie(c.request, o.session).String())
+	if o.setCookie {
+		w.addCookie(w.Header(), o)
 	}
 }
 
-// fail replaces the handler's response, including its headers, with an error page.
-func (w *responseWriter) fail(err error) {
+func (w *responseWriter) addCookie(header http.Header, o outcome) {
+	header.Add("Set-Cookie", w.current.policy.Cookie(w.current.request, o.session).String())
+}
+
+// fail replaces the handler's response, including its headers, with an error page. That still has the cookie of an
+// earlier Login or Save.
+func (w *responseWriter) fail(o outcome, err error) {
 	w.settled = true
 	w.begun = true
 	w.err = err
@@ -117,6 +122,9 @@ func (w *responseWriter) fail(err error) {
 		replace(w.to.Header(), w.outer)
 	}
 	w.mu.Unlock()
+	if o.setCookie {
+		w.addCookie(w.to.Header(), o)
+	}
 	w.current.fail(w.to, err)
 	if gin, ok := w.to.(ginWriter); ok {
 		gin.WriteHeaderNow() // until then the handler could change the status

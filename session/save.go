@@ -113,7 +113,7 @@ func (c *Current) deleteCookies(ctx context.Context, except string) error {
 		if token.Secret.ID() == except {
 			continue
 		}
-		if _, err := c.db.DeleteCookie(ctx, token); err != nil {
+		if _, err := c.db.Delete(ctx, token.Secret.ID()); err != nil {
 			return err
 		}
 	}
@@ -126,8 +126,12 @@ func (c *Current) discard(err error) {
 		c.session, c.ended = c.ended, nil
 	}
 	c.login = nil
-	if c.session != nil && (errors.Is(err, ErrGone) || !c.session.Discard()) {
+	switch {
+	case c.session == nil:
+	case !c.session.Discard():
 		c.session = nil
+	case errors.Is(err, ErrGone):
+		c.session.Hide()
 	}
 }
 

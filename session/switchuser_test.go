@@ -145,9 +145,10 @@ func TestLoginByAnotherUserWithRotatedCookie(t *testing.T) {
 }
 
 func TestLoginByAnotherUserFailsWithoutEffect(t *testing.T) {
-	for _, method := range []fake.Method{fake.Transact, fake.Delete} {
+	for _, method := range []fake.Method{fake.Transact, fake.Get} {
 		onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 			ann := n.admin()
+			n.load(1, idOf(ann))
 			n.store.Inject(method, func(*fake.Op) error {
 				n.store.Inject(method, nil)
 				return store.ErrUnavailable

@@ -49,6 +49,7 @@ func (c *Current) arrive() error {
 		return nil
 	}
 	c.lastUse = c.db.Now()
+	c.began = c.db.Begin(c.lastUse)
 	if c.exclusive(c.request, c.readOnly) {
 		s, outdated, err := c.load(c.request.Context(), c.spare, true)
 		if err != nil {
@@ -86,6 +87,10 @@ func (c *Current) access(ctx context.Context) {
 			defer cancel()
 			s, outdated, err = c.load(detached, c.spare, false)
 		}
+		if s == nil && err == nil && c.visited != nil { // the request has outlasted the tombstone; see pin
+			s = c.visited
+			s.Hide()
+		}
 		c.attach(s, outdated)
 		if err != nil {
 			c.loadErr = fmt.Errorf("loading the session: %w", err)
@@ -101,16 +106,15 @@ func (c *Current) access(ctx context.Context) {
 	}
 }
 
-// preload loads the session of a slow request in the background, in case the handler uses it later. Otherwise, a login
-// in another tab or the idle timeout could invalidate the cookie in the meantime; the handler would then start a new
-// session, whose cookie logs the user out. The caller must hold c.mu.
-func (c *Current) preload() {
-	c.preloaded = c.db.Background(sessiondb.SaveTimeout, func(ctx context.Context) {
-		s, outdated, err := c.load(ctx, new(sessiondb.Session), false)
+// pin finds the session of a slow request that has not used it yet, so that Tick can keep it alive. The handler never
+// sees this view: its first use loads the session like any other. The caller must hold c.mu.
+func (c *Current) pin() {
+	c.pinning = c.db.Background(sessiondb.SaveTimeout, func(ctx context.Context) {
+		s, _, _ := c.load(ctx, new(sessiondb.Session), false) // the first use reports a lasting error
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		if err == nil && c.spare != nil && !c.over { // after an error, the first use tries again
-			c.attach(s, outdated)
+		if c.spare != nil {
+			c.visited = s
 		}
 	})
 }
@@ -171,6 +175,14 @@ func (c *Current) tokens(found []sessiondb.Token) []sessiondb.Token {
 	return found
 }
 
+// cookieID returns the session ID of the request's first cookie, or "" if it has none.
+func (c *Current) cookieID() string {
+	if tokens := c.tokens(nil); len(tokens) > 0 {
+		return tokens[0].Secret.ID()
+	}
+	return ""
+}
+
 // load returns the first live session among the request's cookies, or nil, and whether its cookie needs an update. A
 // rotated ID is used only as a last resort: the login may have set its cookie for another path, in which case the
 // browser sends both. spare is an empty Session that load may use. load does not need c.mu.
@@ -203,21 +215,20 @@ func (c *Current) visit(
 ) (*sessiondb.Session, error) {
 	if exclusive {
 		readEarly(c.request)
-		s, err := c.db.Locker().AcquireCookie(ctx, token)
-		if !errors.Is(err, ErrGone) { // on ErrGone the ID was rotated, and grants only read access
+		s, err := c.db.Locker().AcquireCookie(ctx, token, c.began)
+		if !errors.Is(err, ErrGone) { // otherwise the request cannot save, so it needs no lock
 			return s, err
 		}
 	}
-	return c.db.LoadCookie(ctx, spare, token, c.policy.Level) // finish records the access
+	return c.db.LoadCookie(ctx, spare, token, sessiondb.LoadOptions{Level: c.policy.Level, Began: c.began})
 }
 
-// keepAlive touches the cookie's session if it is about to expire. The caller must hold c.mu.
+// keepAlive touches the request's session if it is about to expire. The caller must hold c.mu.
 func (c *Current) keepAlive(now time.Time) {
-	if c.visited == nil || c.session != c.visited {
-		return
+	if s := cmp.Or(c.session, c.visited); s != nil && s.Saved() {
+		c.lastUse = now
+		c.db.KeepAlive(s, now)
 	}
-	c.lastUse = now
-	c.db.KeepAlive(c.session, now)
 }
 
 // callbacks implements [sessiondb.Request], which keeps these methods out of the API of Current.
@@ -231,12 +242,10 @@ func (b callbacks) Tick() {
 	}
 	defer c.mu.Unlock()
 	now := c.db.Now()
-	switch {
-	case c.spare == nil:
-		c.keepAlive(now)
-	case !c.preloaded && now.Sub(c.lastUse) >= sessiondb.TickEvery:
-		c.preload()
+	if c.spare != nil && !c.pinning && now.Sub(c.lastUse) >= sessiondb.TickEvery {
+		c.pin()
 	}
+	c.keepAlive(now)
 }
 
 // LateChange reports a change that will not be saved.

@@ -42,15 +42,6 @@ type NetworkConnector interface {
 	Servers() []string
 }
 
-// EmulatingConnector is a Connector whose database has no transactions of its own. Transact then costs several round
-// trips, and nodes avoid it where single writes will do.
-type EmulatingConnector interface {
-	Connector
-
-	// EmulatesTransactions is a marker, and is never called.
-	EmulatesTransactions()
-}
-
 // Conn is an open store.
 type Conn interface {
 	Store

@@ -174,7 +174,7 @@ func (c Call) deleteSession() error {
 	if err != nil {
 		return err
 	}
-	unconfirmed, err := c.Sessions.DeleteIfMatch(c.writeContext(), c.PathValue("id"), condition)
+	unconfirmed, err := c.Sessions.DeleteIfMatch(c.writeContext(), c.PathValue("id"), condition, "")
 	if err != nil {
 		return err
 	}

@@ -131,11 +131,8 @@ func (e *engine) startRecords(context.Context) (err error) {
 		return err
 	}
 	e.services.pushFunc(e.documents.Close)
-	connector, _ := store.Parse(cfg.Store) // the store is open, so its URL is valid
-	_, emulated := connector.(store.EmulatingConnector)
 	e.sessions, err = sessiondb.New(sessiondb.Options{
 		Records: e.records, Settings: cfg.Session.Settings, Gone: e.publisher.Gone, Serving: e.publisher.Serving,
-		NativeTransactions: !emulated,
 	})
 	if err != nil {
 		return err

@@ -16,10 +16,6 @@ import (
 // ErrOutcomeUnknown means that a write was ambiguous and the record does not show whether it was applied.
 var ErrOutcomeUnknown = errors.New("it is unknown whether the change was saved")
 
-// ErrUnseen means that an ambiguous write with [Write.Once] is not in the store, but may still arrive. Write the record
-// under another key. ErrUnseen wraps ErrOutcomeUnknown.
-var ErrUnseen = fmt.Errorf("%w: the store does not have it yet", ErrOutcomeUnknown)
-
 const (
 	// WriteTimeout limits a write whose caller has set no deadline.
 	WriteTimeout = 10 * time.Second
@@ -27,8 +23,6 @@ const (
 	RetryPause = 50 * time.Millisecond
 	// maxWait limits a commit, including the resolution of an ambiguous outcome.
 	maxWait = 5 * time.Second
-	// maxReads is how many times a commit reads back a Write.Once record before returning ErrUnseen.
-	maxReads = 4
 )
 
 // Tracked is a value that lists its recent writes, so that an ambiguous write can be found in it.
@@ -50,15 +44,9 @@ type Write[V any] struct {
 
 	// Notifications are published to the peers. Default: an invalidation.
 	Notifications []proto.Notification
-	// Once forbids resending an ambiguous write that creates a record. Set it if deletes leave no tombstone, or the
-	// second attempt could resurrect a record that another client has deleted.
-	Once bool
 	// Charge is the effect on the quota, for a kind whose records differ in class. Default: see [Kind.Weigh].
 	Charge quota.Charge
 }
-
-// repeatable reports whether the write may be resent after an ambiguous outcome.
-func (w *Write[V]) repeatable() bool { return w.Base != nil || !w.Once }
 
 func (w *Write[V]) options() store.PutOptions {
 	return store.PutOptions{CAS: w.Base.cas(), TTL: w.TTL, Durability: w.Durability}
@@ -77,18 +65,16 @@ func commit[V any](ctx context.Context, records Records[V], w Write[V]) (entry *
 	// The error of a resend says nothing about the first attempt, so each one is followed by a read.
 	var ambiguous error // the error of the first attempt that may have been applied
 	sinceSent := records.durability()
-	for unseen := 0; ; {
-		if ambiguous == nil || w.repeatable() {
-			entry, err := records.Put(ctx, w)
-			switch {
-			case err == nil:
-				return entry, true, nil
-			case ambiguous != nil:
-			case errors.Is(err, store.ErrAmbiguous) && isTracked(w.Value):
-				ambiguous = err
-			default:
-				return nil, false, err
-			}
+	for {
+		entry, err := records.Put(ctx, w)
+		switch {
+		case err == nil:
+			return entry, true, nil
+		case ambiguous != nil:
+		case errors.Is(err, store.ErrAmbiguous) && isTracked(w.Value):
+			ambiguous = err
+		default:
+			return nil, false, err
 		}
 		entry, outcome, err := readBack(ctx, records, &w, sinceSent)
 		if outcome == applied || outcome == overtaken {
@@ -96,12 +82,6 @@ func commit[V any](ctx context.Context, records Records[V], w Write[V]) (entry *
 		}
 		if outcome != open {
 			return entry, outcome == applied, err
-		}
-		if !w.repeatable() && errors.Is(err, store.ErrNotFound) {
-			unseen++
-			if unseen == maxReads {
-				return nil, false, fmt.Errorf("%w: %w", ErrUnseen, ambiguous)
-			}
 		}
 		if clock.Sleep(ctx, RetryPause) != nil {
 			return nil, false, fmt.Errorf("%w: %w", ErrOutcomeUnknown, ambiguous)

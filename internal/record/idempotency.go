@@ -126,6 +126,11 @@ func WithOperation(ctx context.Context, o *Operation) context.Context {
 	return context.WithValue(ctx, contextKey{}, o)
 }
 
+// WithoutOperation returns a context for the writes that follow the one that has applied the operation in ctx.
+func WithoutOperation(ctx context.Context) context.Context {
+	return context.WithValue(ctx, contextKey{}, nil)
+}
+
 // OperationFrom returns the operation carried by ctx, or nil.
 func OperationFrom(ctx context.Context) *Operation {
 	o, _ := ctx.Value(contextKey{}).(*Operation)

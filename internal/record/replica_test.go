@@ -163,7 +163,7 @@ func TestReplicateSendsOnlyAcknowledgedWrites(t *testing.T) {
 				f.store.Inject(fake.Put|fake.Transact, c.fault)
 				began, w := time.Now(), at(2, c.text).write(f.key, store.Any)
 				if inTxn {
-					tx := Txn{engine: f.engine, writes: []anyWrite{&stagedWrite[*note]{Write: w, table: f.cache}}}
+					tx := Txn{engine: f.engine, writes: []anyWrite{&Staged[*note]{Write: w, table: f.cache}}}
 					_ = tx.send(t.Context(), []store.Change{tx.writes[0].change()}, nil)
 				} else {
 					_, _ = f.cache.Put(t.Context(), w)

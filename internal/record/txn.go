@@ -58,8 +58,10 @@ func (e *Engine) Txn(ctx context.Context, prepare func(*Txn) error) error {
 }
 
 // Stage adds a write to a transaction. At least one of its values must be [Tracked].
-func Stage[V Value](tx *Txn, t *Table[V], w Write[V]) {
-	tx.writes = append(tx.writes, &stagedWrite[V]{Write: w, table: t})
+func Stage[V Value](tx *Txn, t *Table[V], w Write[V]) *Staged[V] {
+	staged := &Staged[V]{Write: w, table: t}
+	tx.writes = append(tx.writes, staged)
+	return staged
 }
 
 // Require makes the commit depend on conditions from [Unchanged].
@@ -162,7 +164,7 @@ func (tx *Txn) send(ctx context.Context, changes []store.Change, notifications [
 	return err
 }
 
-// anyWrite is a stagedWrite of any value type.
+// anyWrite is a Staged of any value type.
 type anyWrite interface {
 	change() store.Change
 	charge() quota.Charge
@@ -176,45 +178,53 @@ type anyWrite interface {
 	commitAlone(context.Context) error
 }
 
-type stagedWrite[V Value] struct {
+// Staged is a write in a transaction.
+type Staged[V Value] struct {
 	Write[V]
+	// Entry is the result, after the commit. It is nil if the outcome was ambiguous and the CAS is unknown.
+	Entry *Entry[V]
+
 	table *Table[V]
 	fill  *fill[V]
 }
 
-func (w *stagedWrite[V]) change() store.Change {
+func (w *Staged[V]) change() store.Change {
 	return store.Change{Verb: store.Put, Key: w.Key, Value: w.Encoded, PutOptions: w.options()}
 }
 
-func (w *stagedWrite[V]) charge() quota.Charge { return w.table.charge(&w.Write) }
+func (w *Staged[V]) charge() quota.Charge { return w.table.charge(&w.Write) }
 
-func (w *stagedWrite[V]) notifications() []proto.Notification { return notificationsOf(&w.Write) }
+func (w *Staged[V]) notifications() []proto.Notification { return notificationsOf(&w.Write) }
 
-func (w *stagedWrite[V]) listsNewWrite() bool {
+func (w *Staged[V]) listsNewWrite() bool {
 	return isTracked(w.Value) && (w.Base == nil || last(w.Base.Value) != last(w.Value))
 }
 
-func (w *stagedWrite[V]) track() (*pendingWrites, proto.Version) {
+func (w *Staged[V]) track() (*pendingWrites, proto.Version) {
 	if !isTracked(w.Value) {
 		return nil, 0
 	}
 	return w.table.pending(), track(w.table.pending(), &w.Write)
 }
 
-func (w *stagedWrite[V]) beginFill() { w.fill = w.table.beginFill(w.Key) }
+func (w *Staged[V]) beginFill() { w.fill = w.table.beginFill(w.Key) }
 
-func (w *stagedWrite[V]) endFill(cas store.CAS, err error) {
+func (w *Staged[V]) endFill(cas store.CAS, err error) {
 	w.table.endWrite(w.Key, w.fill, w.Value, cas, err)
+	w.Entry = w.fill.entry
 }
 
-func (w *stagedWrite[V]) replicate() { w.table.replicate(w.Key, w.fill.entry, w.Encoded) }
+func (w *Staged[V]) replicate() { w.table.replicate(w.Key, w.fill.entry, w.Encoded) }
 
-func (w *stagedWrite[V]) readBack(ctx context.Context, sinceSent store.Barrier) (outcome, error) {
+func (w *Staged[V]) readBack(ctx context.Context, sinceSent store.Barrier) (outcome, error) {
 	_, outcome, err := readBack(ctx, w.table, &w.Write, sinceSent)
 	return outcome, err
 }
 
-func (w *stagedWrite[V]) commitAlone(ctx context.Context) error {
-	_, _, err := commit(ctx, w.table, w.Write)
+func (w *Staged[V]) commitAlone(ctx context.Context) error {
+	entry, newest, err := commit(ctx, w.table, w.Write)
+	if newest {
+		w.Entry = entry
+	}
 	return err
 }

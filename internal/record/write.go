@@ -4,30 +4,21 @@ import (
 	"context"
 	"errors"
 
-	"klatch/internal/storage/monitor"
 	"klatch/proto"
 	"klatch/store"
 )
 
 // Commit writes a record by compare-and-swap, caches it, publishes its notifications, and resolves an ambiguous
-// outcome. The store applies others atomically with the write; V must then be [Tracked]. The errors are:
+// outcome. The errors are:
 //   - store.ErrConflict if another writer came first,
 //   - store.ErrNotFound if the record to replace does not exist,
-//   - [ErrOutcomeUnknown] or [ErrUnseen] if the outcome stays unknown,
+//   - [ErrOutcomeUnknown] if the outcome stays unknown,
 //   - store.ErrAmbiguous if the write was ambiguous and V is not Tracked,
 //   - any other error of the store.
 //
 // If newest is false, another write may have followed, and entry must not be the base of the next one.
-func (t *Table[V]) Commit(
-	ctx context.Context, w Write[V], others ...store.Change,
-) (entry *Entry[V], newest bool, err error) {
-	if len(others) == 0 {
-		entry, newest, err = commit(ctx, t, w)
-	} else {
-		tx := Txn{engine: t.engine, writes: []anyWrite{&stagedWrite[V]{Write: w, table: t}}, others: others}
-		entry = &Entry[V]{Value: w.Value}
-		err = tx.commit(ctx)
-	}
+func (t *Table[V]) Commit(ctx context.Context, w Write[V]) (entry *Entry[V], newest bool, err error) {
+	entry, newest, err = commit(ctx, t, w)
 	if err != nil {
 		return nil, false, err
 	}
@@ -151,36 +142,12 @@ func (t *Table[V]) Delete(ctx context.Context, key proto.Key, cas store.CAS, n p
 	return err
 }
 
-// DeleteConfirmed is like Delete, but waits for a bounded time until every peer has dropped its entry, unless the
-// outcome is ambiguous. It returns the nodes that did not confirm. The store applies others atomically with the delete,
-// unless it has no space for them. The delete must therefore be safe to repeat without an idempotency record.
-func (t *Table[V]) DeleteConfirmed(
-	ctx context.Context, key proto.Key, cas store.CAS, n proto.Notification, others ...store.Change,
-) (unconfirmed []string, err error) {
-	n, err = t.remove(ctx, key, cas, n, others...)
-	switch {
-	case n == nil:
-	case errors.Is(err, store.ErrAmbiguous):
-		t.engine.Publish(n)
-	default:
-		unconfirmed = t.engine.Confirm(ctx, n)
-	}
-	return unconfirmed, err
-}
-
 // remove deletes a record and its cache entry. It returns the notification to publish, or nil if the record still
 // exists.
 func (t *Table[V]) remove(
-	ctx context.Context, key proto.Key, cas store.CAS, n proto.Notification, others ...store.Change,
+	ctx context.Context, key proto.Key, cas store.CAS, n proto.Notification,
 ) (proto.Notification, error) {
-	var err error
-	if len(others) > 0 {
-		deletion := store.Change{Verb: store.Delete, Key: key, PutOptions: store.PutOptions{CAS: cas}}
-		_, err = t.engine.Store.Transact(monitor.WithLane(ctx, monitor.ReleaseLane), append(others, deletion))
-	}
-	if len(others) == 0 || errors.Is(err, store.ErrNoSpace) {
-		err = t.engine.Store.Delete(ctx, key, cas)
-	}
+	err := t.engine.Store.Delete(ctx, key, cas)
 	switch {
 	case err == nil, errors.Is(err, store.ErrAmbiguous), errors.Is(err, store.ErrNotFound):
 		gone := proto.Invalidate{Key: key, Dead: true}

@@ -59,7 +59,7 @@ func (m *Manager) Browse(ctx context.Context, filter Filter, paging pager.Paging
 			Created: r.Created, LastAccess: r.LastAccess, Expires: expires,
 			Attributes: r.Attributes.Len(), Bytes: found.Bytes, userEpoch: r.UserEpoch,
 		}
-		return s, r.Successor == nil && filter.matches(s, now) // a rotated session is listed under its new ID
+		return s, r.End == nil && filter.matches(s, now) // a rotated session is listed under its new ID
 	}
 	prefix := pager.Prefix(m.tenant, proto.KindSession, filter.IDPrefix)
 	var page pager.Page[Summary]

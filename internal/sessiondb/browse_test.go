@@ -10,6 +10,7 @@ import (
 
 	"klatch/internal/record/pager"
 	"klatch/internal/testkit/fake"
+	"klatch/proto"
 	"klatch/store"
 )
 
@@ -71,7 +72,15 @@ func TestBrowseAppliesFilters(t *testing.T) {
 func TestBrowseOmitsEndedSessions(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		m := n.all[0]
-		n.store.Inject(fake.Delete, fake.Fail(store.ErrUnavailable)) // so that the ended sessions stay in the store
+		if _, err := m.Delete(t.Context(), n.create(0, nil).ID()); err != nil {
+			t.Fatal(err)
+		}
+		n.store.Inject(fake.Put, func(op *fake.Op) error {
+			if op.Key.Kind == proto.KindSession { // so that the ended sessions stay in the store
+				return store.ErrUnavailable
+			}
+			return op.Apply()
+		})
 		if _, err := m.Create(t.Context(), Draft{User: "ann", Absolute: time.Second}); err != nil {
 			t.Fatal(err)
 		}
@@ -79,9 +88,6 @@ func TestBrowseOmitsEndedSessions(t *testing.T) {
 		n.revokeAll(0, "bob")
 		rotated := n.login(0, "ann", "phone")
 		n.rotate(0, rotated)
-		if err := m.writeTombstone(t.Context(), m.key(newSecret().ID())); err != nil {
-			t.Fatal(err)
-		}
 		time.Sleep(time.Second)
 
 		if stored, err := store.Count(t.Context(), n.store, m.key("")); err != nil || stored != 5 {

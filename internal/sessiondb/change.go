@@ -18,6 +18,22 @@ const (
 	maxAttributeName = 256 // bytes
 )
 
+// edit is what a request has changed and not yet saved.
+type edit struct {
+	changes  changes
+	timeouts timeouts
+	cleared  bool // changes deletes all other attributes that the request could see
+}
+
+// hasChanges reports whether there is anything to save.
+func (e edit) hasChanges() bool { return len(e.changes) > 0 || e.timeouts != timeouts{} || e.cleared }
+
+// applyTo applies e to a cloned record and reports whether that changed.
+func (e edit) applyTo(record *proto.Session) bool {
+	changed := e.timeouts.applyTo(record)
+	return e.changes.applyTo(record) || changed
+}
+
 // changes holds unsaved attribute changes by name.
 type changes map[string]change
 
@@ -135,26 +151,13 @@ func (c changes) over(attributes proto.Attributes) proto.Attributes {
 	return attributes.With(set, remove)
 }
 
-// merge applies the changes in s to next, a clone of the latest revision. seen is the revision on which the caller
-// based them.
-func (m *Manager) merge(s *Session, seen, next *proto.Session, opts CommitOptions) (changed bool, err error) {
-	if err := m.checkConflict(s, seen, next, opts); err != nil {
-		return false, err
-	}
-	if opts.Visited {
-		next.FirstIdle = 0
-	}
-	changed = s.timeouts.applyTo(next)
-	changed = s.changes.applyTo(next) || changed
-	return changed, checkAttributes(next.Attributes)
-}
-
-// checkConflict returns a ConflictError if the latest revision violates the preconditions in opts.
+// checkConflict returns a ConflictError if the latest revision violates the preconditions in opts. seen is the
+// revision on which the caller based the changes in s.
 func (m *Manager) checkConflict(s *Session, seen, newest *proto.Session, opts CommitOptions) error {
 	if err := checkVersion(newest, opts.IfMatch); err != nil {
 		return err
 	}
-	strict := cmp.Or(opts.Conflict, m.settings.Conflict) != Merge || seen.Successor != nil // see oldid.go
+	strict := cmp.Or(opts.Conflict, m.settings.Conflict) != Merge
 	if !strict || newest.Changed == seen.Changed {
 		return nil
 	}

@@ -6,9 +6,9 @@ import (
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"klatch/internal/testkit/fake"
-	"klatch/proto"
 	"klatch/store"
 )
 
@@ -16,7 +16,7 @@ import (
 func (n *nodes) losePut(which int64) (arrive func()) {
 	var calls atomic.Int64
 	var late func() error
-	n.store.Inject(fake.Put, func(op *fake.Op) error {
+	n.store.Inject(fake.Put|fake.Transact, func(op *fake.Op) error {
 		if calls.Add(1) == which {
 			late = op.Apply
 			return store.ErrAmbiguous
@@ -60,24 +60,56 @@ func TestCreateLateWriteDoesNotResurrect(t *testing.T) {
 	}
 }
 
-func TestCreateWithGivenSecretIsNotRetried(t *testing.T) {
-	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
-		secret := Secret("a token of another package")
-		id := secret.ID()
-		arrive := n.losePut(1)
-		if _, err := n.all[0].Create(t.Context(), Draft{Secret: secret}); !errors.Is(err, ErrOutcomeUnknown) {
-			t.Errorf("error %v, want ErrOutcomeUnknown", err)
-		}
-		n.expectGone(1, id)
-		arrive()
-		n.load(1, id)
-	})
+func TestSuppliedSecretMakesRetriesIdempotent(t *testing.T) {
+	for _, kind := range []string{"create", "login", "rotation"} {
+		onVirtualTime(t, func(o *Options) { o.MaxSessions, o.OverLimit = 1, Refuse }, func(t *testing.T, n *nodes) {
+			secret, cookie := newSecret(), n.create(0, nil).Token()
+			send := func(m *Manager, request string) error {
+				if kind == "create" {
+					draft := Draft{Secret: secret, Request: request, User: "ann"}
+					draft.Attributes = map[string]Value{"n": JSON([]byte("1"))}
+					_, err := m.Create(t.Context(), draft)
+					return err
+				}
+				s, err := m.Open(t.Context(), cookie, LoadOptions{})
+				if err != nil {
+					return err
+				}
+				s.Add("n", 1)
+				login := Login{Secret: secret, Request: request}
+				if kind == "login" {
+					login.User = "ann"
+				}
+				_, err = m.Rotate(t.Context(), s, login)
+				return err
+			}
+			arrive := n.losePut(1)
+			for i := range 6 { // within the grace period, and after the alias is gone
+				if err := send(n.all[i%3], "first"); err != nil {
+					t.Fatalf("%s, attempt %d: %v", kind, i+1, err)
+				}
+				time.Sleep(time.Duration(i) * 9 * time.Second)
+			}
+			if err := send(n.all[1], "another"); !errors.Is(err, ErrExists) {
+				t.Errorf("another %s with the secret = %v, want ErrExists", kind, err)
+			}
+			n.expectContent(n.load(1, secret.ID()), map[string]string{"n": "1"})
+			if _, err := n.all[1].Delete(t.Context(), secret.ID()); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(retryWindow / 2)
+			arrive()
+			if err := send(n.all[2], "first"); !errors.Is(err, ErrExists) {
+				t.Errorf("%s retried after a logout = %v, want ErrExists", kind, err)
+			}
+			n.expectGone(0, secret.ID())
+		})
+	}
 }
 
-// The abandoned ID must be removed from the user's list, or it would count toward the limit.
 func TestCreateRetryIsIndexedOnce(t *testing.T) {
 	onVirtualTime(t, func(o *Options) { o.MaxSessions, o.OverLimit = 1, Refuse }, func(t *testing.T, n *nodes) {
-		n.losePut(2) // write 1 is the user's list, write 2 the session
+		n.losePut(1)
 		s := n.login(0, "anna", "phone")
 		if got := n.devices(1, "anna"); len(got) != 1 || got[0] != s.ID() || n.listed("anna") != 1 {
 			t.Errorf("%d sessions are listed, and %v are alive, want only %s", n.listed("anna"), got, s.ID())
@@ -85,21 +117,10 @@ func TestCreateRetryIsIndexedOnce(t *testing.T) {
 	})
 }
 
-// The first attempt unlists the oldest session to make room. When the second attempt fails, that session must be
-// relisted.
 func TestCreateFailureEvictsNoSession(t *testing.T) {
 	onVirtualTime(t, func(o *Options) { o.MaxSessions = 1 }, func(t *testing.T, n *nodes) {
 		first := n.login(0, "ann", "phone")
-		var sessions, lists atomic.Int64
-		n.store.Inject(fake.Put, func(op *fake.Op) error {
-			switch {
-			case op.Key.Kind == proto.KindSession && sessions.Add(1) == 1:
-				return store.ErrAmbiguous
-			case op.Key.Kind == proto.KindUser && lists.Add(1) == 2: // for the second attempt
-				return store.ErrUnavailable
-			}
-			return op.Apply()
-		})
+		n.store.Inject(fake.Transact, fake.Fail(store.ErrUnavailable))
 		if _, err := n.all[0].Create(t.Context(), Draft{User: "ann"}); !errors.Is(err, store.ErrUnavailable) {
 			t.Errorf("error %v, want ErrUnavailable", err)
 		}

@@ -22,3 +22,24 @@ func TestDeleteLoadedFailsIfSuccessorLookupFails(t *testing.T) {
 		n.store.Inject(fake.Get, nil)
 	})
 }
+
+func TestDeleteIsNotStarved(t *testing.T) {
+	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
+		stolen := n.create(0, nil)
+		var overtake fake.Fault
+		overtake = func(op *fake.Op) error {
+			n.store.Inject(fake.Put, nil)
+			defer n.store.Inject(fake.Put, overtake)
+			stolen.Add("n", 1)
+			if err := n.all[0].Commit(t.Context(), stolen, CommitOptions{}); err != nil {
+				t.Error(err)
+			}
+			return op.Apply()
+		}
+		n.store.Inject(fake.Put, overtake)
+		if _, err := n.all[1].Delete(t.Context(), stolen.ID()); err != nil {
+			t.Errorf("Delete() = %v, want nil", err)
+		}
+		n.expectGone(0, stolen.ID())
+	})
+}

@@ -19,9 +19,6 @@ type Options struct {
 
 	Settings // the settings of the default tenant
 
-	// NativeTransactions declares that a transaction costs the store one round trip, so that logins should use one.
-	NativeTransactions bool
-
 	// Serving reports whether a node is accepting requests. If it is not, another node may adopt its sessions. Default:
 	// always true.
 	Serving func(node string) bool
@@ -75,6 +72,7 @@ func New(opts Options) (*Manager, error) {
 	m.deadlines.Limit = m.records.MaxTimers
 	m.table = record.NewTable(m.records, record.Kind[*revision]{
 		ID: proto.KindSession, Decode: decode, Corrupt: m.corruptSession, OnNotification: m.onNotification,
+		Weigh:      (*revision).weight,
 		Replicable: func(key proto.Key, r *revision) bool { return !r.isTombstone() && m.replicates(key) },
 	})
 	m.users = record.NewTable(m.records, record.Kind[*userRecord]{

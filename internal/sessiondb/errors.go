@@ -22,6 +22,13 @@ var (
 	ErrTooMany        = errors.New("too many sessions for this user")
 )
 
+var (
+	// ErrExists means that a supplied secret belongs to another session, or to one that has recently ended.
+	ErrExists = fmt.Errorf("%w: the secret has been used before", ErrConflict)
+	// ErrNotFresh means that a request tried to bind a user to a secret that it has not issued itself.
+	ErrNotFresh = fmt.Errorf("%w: a login needs a new secret", ErrConflict)
+)
+
 // ErrCorrupt means that a session's stored record cannot be decoded. It wraps ErrNotFound, so the visitor gets a new
 // session. Deleting the session removes the record.
 var ErrCorrupt = fmt.Errorf("%w: the stored record is corrupt", ErrNotFound)

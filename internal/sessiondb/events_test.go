@@ -34,16 +34,16 @@ func (n *nodes) recordEvents() func() []proto.Cause {
 // Clients unsubscribe when they learn that a session was destroyed, so that event must not be published while the
 // session may still exist.
 func TestEventsOmitUncertainWrites(t *testing.T) {
-	onBothLogins(t, nil, func(t *testing.T, n *nodes) {
+	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		s := n.create(0, nil)
 		events := n.recordEvents()
 		short, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		n.store.Inject(fake.Delete, fake.Fail(store.ErrAmbiguous))
+		n.store.Inject(fake.Put, fake.Fail(store.ErrAmbiguous))
 		if _, err := n.all[0].Delete(short, s.ID()); !errors.Is(err, ErrOutcomeUnknown) {
 			t.Error(err)
 		}
-		n.store.Inject(fake.Delete, nil)
+		n.store.Inject(fake.Put, nil)
 		n.load(1, s.ID())
 
 		short, cancel = context.WithTimeout(t.Context(), time.Second)
@@ -60,7 +60,7 @@ func TestEventsOmitUncertainWrites(t *testing.T) {
 }
 
 func TestEventsPublishedOnceAfterLostReply(t *testing.T) {
-	onBothLogins(t, nil, func(t *testing.T, n *nodes) {
+	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		s, other := n.create(0, nil), n.create(0, nil)
 		events := n.recordEvents()
 		lost := false
@@ -81,7 +81,7 @@ func TestEventsPublishedOnceAfterLostReply(t *testing.T) {
 			t.Fatal(err)
 		}
 		n.loseDeletes(1, nil)
-		if _, err := n.all[0].DeleteIfMatch(t.Context(), other.ID(), other.Version()); err != nil {
+		if _, err := n.all[0].DeleteIfMatch(t.Context(), other.ID(), other.Version(), ""); err != nil {
 			t.Fatal(err)
 		}
 		expiring := n.create(0, nil)

@@ -14,11 +14,10 @@ const expireWithin = 5 * time.Second
 // scheduleExpiry sets a timer for a session written by this node, so that subscribers get the expiry event even if the
 // session is never read again.
 func (m *Manager) scheduleExpiry(r *revision) {
-	if deadline, ok := r.deadline(); ok {
-		m.deadlines.Set(r.key, m.records.Now(), deadline, m.expire)
-	}
-	if r.Successor != nil { // the session continues under a new ID
+	if r.End != nil {
 		m.deadlines.Yield(r.key)
+	} else if deadline, ok := r.deadline(); ok {
+		m.deadlines.Set(r.key, m.records.Now(), deadline, m.expire)
 	}
 }
 

@@ -32,8 +32,11 @@ type Tracking struct {
 	before, after *Tracking
 }
 
-// Track calls r.Tick every [TickEvery] until t.Stop is called.
+// Track calls r.Tick every [TickEvery] until t.Stop is called. It does nothing if t has been used before.
 func (m *Manager) Track(r Request, t *Tracking) {
+	if t.part != nil {
+		return
+	}
 	p := &m.inFlight.parts[rand.IntN(len(m.inFlight.parts))]
 	t.part = p
 	t.request = r

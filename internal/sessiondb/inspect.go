@@ -11,7 +11,7 @@ import (
 // the whole store and skips corrupt records. It returns errors.ErrUnsupported if the store does not support listing.
 func (m *Manager) List(ctx context.Context, visit func(*Session) error) error {
 	notRotated := func(found pager.Listed[*revision]) (*storedRevision, bool) {
-		return &storedRevision{Value: found.Value, CAS: found.CAS}, found.Value.Successor == nil
+		return &storedRevision{Value: found.Value, CAS: found.CAS}, found.Value.End == nil
 	}
 	for paging := (pager.Paging{Limit: pager.MaxLimit}); ; {
 		page, err := pager.List(ctx, m.table, m.key(""), paging, notRotated)
@@ -21,7 +21,7 @@ func (m *Manager) List(ctx context.Context, visit func(*Session) error) error {
 		for _, found := range page.Items {
 			revoked, err := m.Users().revoked(ctx, found.Value, record.Want{Level: Latest})
 			if err == nil && !revoked {
-				err = visit(view(found.Value.key.ID, found))
+				err = visit(view(found))
 			}
 			if err != nil {
 				return err

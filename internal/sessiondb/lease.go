@@ -41,8 +41,10 @@ type LeaseOptions struct {
 	After proto.Version
 	// Passive leases do not reset the idle timeout.
 	Passive bool
+	// Began and Proof are as in LoadOptions.
+	Began proto.Version
+	Proof string
 
-	loaded bool // the request has already loaded the session, so it may follow a rotation
 	saving bool // acquired for a save, which calls awaitWriteBehind or drains the queue itself
 	behind bool // acquired for a write-behind save, which StopWaiting must not abort
 }
@@ -181,14 +183,18 @@ func (l *Lease) finish(over bool) {
 	}
 }
 
-// moveTo moves the lease to the session's new ID. No other request knows that ID yet, so the lease is immediately at
-// the head of the new queue.
-func (l *Lease) moveTo(key proto.Key) {
-	if l.begin() {
-		old := l.waiter
-		l.waiter = l.locker.queues.enqueue(key)
-		l.locker.queues.remove(old)
-		l.finish(false)
+// beginMove is called during a save that may move the lease to a new ID. It takes the head of that ID's queue before
+// other requests can learn of it, since they would share the lease. The caller must call finish before endSave.
+func (l *Lease) beginMove(key proto.Key) (finish func(moved bool)) {
+	spare := l.locker.queues.enqueue(key)
+	return func(moved bool) {
+		if spare == nil { // the queue is full, so the ID was not new
+			return
+		}
+		if moved {
+			l.waiter, spare = spare, l.waiter
+		}
+		l.locker.queues.remove(spare)
 	}
 }
 

@@ -129,7 +129,7 @@ func TestAcquireFailsPromptlyAfterDelete(t *testing.T) {
 			go func() {
 				begun := time.Now()
 				_, err := n.all[node].Locker().Acquire(t.Context(), id, LeaseOptions{})
-				if !errors.Is(err, ErrNotFound) {
+				if !errors.Is(err, ErrGone) {
 					t.Error(err)
 				}
 				waits <- time.Since(begun)

@@ -150,6 +150,11 @@ func TestExpiryDeletesRecord(t *testing.T) {
 		s := n.create(0, nil)
 		time.Sleep(2 * time.Second) // expired, but still in the store
 		n.expectGone(1, s.ID())
+		if entry, err := n.all[1].table.Get(t.Context(), n.all[0].key(s.ID()), n.all[1].want(Latest)); err != nil ||
+			!entry.Value.isTombstone() {
+			t.Errorf("got the error %v, or the session, want a tombstone", err)
+		}
+		time.Sleep(ttlSlack)
 		if _, err := n.store.Store.Get(t.Context(), n.all[0].key(s.ID())); err == nil {
 			t.Error("the expired record is still in the store")
 		}

@@ -4,9 +4,9 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"sync"
 
-	"klatch/internal/clock"
 	"klatch/internal/record"
 	"klatch/internal/telemetry/tracing"
 	"klatch/proto"
@@ -31,17 +31,27 @@ type LoadOptions struct {
 	After proto.Version
 	// Passive reads, such as polling, do not reset the idle timeout.
 	Passive bool
-
-	lease proto.Version // a client's lease token, which lets it load the session by a rotated ID
+	// Began is when the request began; see [Manager.Begin]. Default: now.
+	Began proto.Version
+	// Proof is the result of [Session.Proof] for the request's earlier read, if any. It takes the place of Began.
+	Proof string
 }
 
-// Load returns the session with the given ID. It returns ErrNotFound if the session does not exist or has expired, or a
-// store error.
+// Load returns the session with the given ID. It returns ErrNotFound if the session does not exist or has ended, or a
+// store error. ErrNotFound comes with ErrReplaced if a new session would displace the cookie of a recent login.
 func (m *Manager) Load(ctx context.Context, id string, opts LoadOptions) (*Session, error) {
-	return m.loadInto(ctx, new(Session), id, opts)
+	s, err := m.loadInto(ctx, new(Session), id, opts)
+	switch {
+	case err != nil || !s.hidden:
+		return s, err
+	case s.base.Value.replaced():
+		return nil, fmt.Errorf("%w: %w", ErrNotFound, ErrReplaced)
+	}
+	return nil, ErrNotFound
 }
 
-// loadInto is like Load, but fills and returns s, which must be empty.
+// loadInto is like Load, but fills and returns s, which must be empty. It returns ErrNotFound only if the request may
+// start a new session, and otherwise a hidden view.
 func (m *Manager) loadInto(ctx context.Context, s *Session, id string, opts LoadOptions) (*Session, error) {
 	if !ValidID(id) {
 		return nil, ErrNotFound
@@ -54,72 +64,58 @@ func (m *Manager) loadInto(ctx context.Context, s *Session, id string, opts Load
 	if m.settings.WriteBehind {
 		queued = m.writeBehind.unsaved(key)
 	}
-	entry, err := m.get(ctx, key, record.Want{Level: opts.Level, After: opts.After, Arrived: now})
+	began := cmp.Or(opts.Began, m.Begin(now))
+	entry, err := m.fetch(ctx, key, record.Want{Level: opts.Level, After: opts.After, Arrived: now})
 	if err != nil {
 		return nil, err
 	}
-	if lease := entry.Value.Lease; !entry.Value.readable(now) && (lease == nil || lease.Token != opts.lease) {
+	access := accessTo(entry.Value, began, opts.Proof)
+	if forgotten(entry.Value, access, began) {
 		return nil, ErrNotFound
 	}
-	// A rotated ID is valid only while its successor exists, or the old secret would reveal the user after a logout.
-	if _, err := m.followRotations(ctx, entry, opts.Level); err != nil {
-		return nil, err
+	live := true
+	if entry.Value.End != nil {
+		records, err := m.follow(ctx, entry, opts.Level)
+		if err != nil {
+			return nil, err
+		}
+		live = records.live()
 	}
 	if !opts.Passive {
 		m.touch(entry, now)
 	}
-	s.state = view(id, entry).state
-	if m.settings.WriteBehind {
+	s.state = view(entry).state
+	s.access = access
+	if !live {
+		s.Hide()
+	} else if m.settings.WriteBehind {
 		m.writeBehind.overlay(s, queued)
 	}
 	return s, nil
 }
 
-// get returns a revision that satisfies want, or ErrNotFound. It deletes a session that has expired or was revoked.
-func (m *Manager) get(ctx context.Context, key proto.Key, want record.Want) (live *storedRevision, err error) {
-	var unpublished proto.Notification // the event of an ambiguous delete
-	err = record.Retry(ctx, func(level record.Level) error {
-		if level == record.Latest {
-			want = record.Want{Level: Latest, Arrived: m.records.Now()}
+// fetch returns a revision that satisfies want, which may be an alias or a tombstone, or ErrNotFound. It ends a session
+// that has expired or was revoked.
+func (m *Manager) fetch(ctx context.Context, key proto.Key, want record.Want) (entry *storedRevision, err error) {
+	err = record.Retry(ctx, func(level record.Level) (err error) {
+		if level == Latest {
+			want = m.want(Latest)
 		}
-		entry, revoked, err := m.getWithUser(ctx, key, want)
+		var revoked bool
+		entry, revoked, err = m.getWithUser(ctx, key, want)
 		if errors.Is(err, store.ErrNotFound) {
-			if unpublished != nil {
-				m.records.Publish(unpublished)
-			}
 			return ErrNotFound
 		}
-		if err != nil {
-			return err
-		}
-		if entry.Value.isTombstone() {
-			return ErrNotFound
-		}
-		if !revoked && !entry.Value.Expired(want.Arrived) {
-			live = entry
-			return nil
-		}
-		// Of several nodes that delete the session, only one succeeds and publishes the event. A conflict means that
-		// another request has just used the session.
-		err = m.table.Delete(ctx, key, entry.CAS, entry.Value.endEvent(revoked))
-		m.deadlines.Yield(key)
-		switch {
-		case err == nil && !revoked:
-			m.Users().unlistLater(entry.Value)
-			return ErrNotFound
-		case err == nil || errors.Is(err, store.ErrNotFound):
-			return ErrNotFound
-		case errors.Is(err, store.ErrAmbiguous) && clock.Sleep(ctx, record.RetryPause) == nil:
-			unpublished = entry.Value.endEvent(revoked)
-			return record.ErrStale
+		if err == nil && entry.Value.End == nil && (revoked || entry.Value.Expired(want.Arrived)) {
+			entry, err = m.reap(ctx, entry, revoked)
 		}
 		return err
 	})
-	return live, err
+	return entry, err
 }
 
 // getWithUser returns a session's record and whether its user has revoked it. Even a cache entry that may not be served
-// names the user, which is fixed for each ID. Both records are then read concurrently, in one round trip.
+// names the user, which rarely changes. Both records are then read concurrently, in one round trip.
 func (m *Manager) getWithUser(
 	ctx context.Context, key proto.Key, want record.Want,
 ) (entry *storedRevision, revoked bool, err error) {
@@ -155,27 +151,29 @@ func (m *Manager) getConcurrently(
 	return entry, revoked, cmp.Or(err, userErr)
 }
 
-// read is like get for a reader without a version token.
+// want describes a read without a version token.
+func (m *Manager) want(level Level) record.Want {
+	return record.Want{Level: level, Arrived: m.records.Now()}
+}
+
+// read is like fetch, but returns ErrNotFound for a tombstone.
 func (m *Manager) read(ctx context.Context, key proto.Key, level Level) (*storedRevision, error) {
-	return m.get(ctx, key, record.Want{Level: level, Arrived: m.records.Now()})
-}
-
-// newest returns the latest revision of a previously loaded session, following any rotations. It returns ErrGone if the
-// session has expired or was deleted.
-func (m *Manager) newest(ctx context.Context, key proto.Key) (*storedRevision, error) {
-	entry, err := m.read(ctx, key, Latest)
-	if err == nil {
-		entry, err = m.followRotations(ctx, entry, Latest)
-	}
-	return entry, goneIfNotFound(err)
-}
-
-// followRotations returns the record under the session's current ID, which is entry itself unless it was rotated.
-func (m *Manager) followRotations(
-	ctx context.Context, entry *storedRevision, level Level,
-) (_ *storedRevision, err error) {
-	for err == nil && entry.Value.Successor != nil {
-		entry, err = m.read(ctx, m.key(entry.Value.Successor.ID), level)
+	entry, err := m.fetch(ctx, key, m.want(level))
+	if err == nil && entry.Value.isTombstone() {
+		return nil, ErrNotFound
 	}
 	return entry, err
+}
+
+// outdated reports whether a write must not rely on entry, by what this node knows without a read.
+func (m *Manager) outdated(entry *storedRevision) bool {
+	r := entry.Value
+	if r.superseded || r.End != nil || r.Expired(m.records.Now()) {
+		return true
+	}
+	if r.User == "" {
+		return false
+	}
+	user, cached := m.users.Peek(m.Users().key(r.User))
+	return cached && user.Value.revokes(r.UserEpoch)
 }

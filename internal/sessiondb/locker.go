@@ -46,10 +46,11 @@ func (k Locker) Queued(id string) int { return k.queues.length(k.m.key(id)) }
 // Acquire locks a session and returns its latest state, blocking while a request on any node holds the lock. Requests
 // on the same node acquire it in FIFO order. The node renews the lease until the caller calls Release.
 //
-// If a login rotates the ID while Acquire is waiting, the lease is taken on the new ID. Its session shows the pre-login
-// state, and Commit saves changes to the post-login session.
+// If a login rotates the ID after the request began, the lease is taken on the new ID. Its session shows the state
+// under the old one.
 //
-// Acquire returns ErrLocked after LeaseOptions.Wait, ErrNotFound if the session does not exist, or a store error.
+// Acquire returns ErrLocked after LeaseOptions.Wait, ErrNotFound if the session does not exist, ErrGone if the request
+// could not save, or a store error.
 func (k Locker) Acquire(ctx context.Context, id string, opts LeaseOptions) (*Lease, error) {
 	own := proto.Lease{Holder: k.m.records.Node, Writer: k.m.records.Writer, TTL: ownLease}
 	w, locked, err := k.acquire(ctx, id, opts, own)
@@ -61,31 +62,40 @@ func (k Locker) Acquire(ctx context.Context, id string, opts LeaseOptions) (*Lea
 	}
 	l := &Lease{
 		locker: k, waiter: w, token: locked.Value.Lease.Token,
-		session: view(id, locked), passive: opts.Passive, lost: make(chan struct{}), busy: make(chan struct{}, 1),
+		passive: opts.Passive, lost: make(chan struct{}), busy: make(chan struct{}, 1),
 	}
-	l.session.lease = l
 	l.mu.Lock()
 	l.renewal = time.AfterFunc(renewEvery, l.renew)
 	l.mu.Unlock()
-	if w.key.ID != id && !opts.saving {
-		before, err := k.m.loadReplaced(ctx, id)
-		if err != nil {
-			_ = l.Release(ctx) // on failure the lease expires
+	if l.session, err = k.lockedView(ctx, id, locked, opts); err != nil {
+		_ = l.Release(ctx) // on failure the lease expires
+		return nil, err
+	}
+	l.session.lease = l
+	return l, nil
+}
+
+// lockedView returns what a request for id sees once it holds the lease in locked.
+func (k Locker) lockedView(
+	ctx context.Context, id string, locked *storedRevision, opts LeaseOptions,
+) (_ *Session, err error) {
+	if locked.Value.key.ID != id {
+		if locked, err = k.m.read(ctx, k.m.key(id), Latest); err != nil {
 			return nil, err
 		}
-		l.session.record = before.Value.Session
 	}
-	return l, nil
+	s := view(locked)
+	s.access = accessTo(locked.Value, 0, opts.Proof)
+	return s, nil
 }
 
 // Lock locks the session behind s and rebases s onto the latest revision.
 func (k Locker) Lock(ctx context.Context, s *Session) (*Lease, error) {
 	before := s.fork()
-	// The view was loaded by a pre-login ID, which must not grant access to the post-login session.
-	if before.record.Successor != nil {
-		return nil, ErrGone
+	if before.access == mayRead {
+		return nil, before.base.Value.gone()
 	}
-	lease, err := k.Acquire(ctx, before.id, LeaseOptions{After: before.record.Changed, loaded: true})
+	lease, err := k.Acquire(ctx, before.id, LeaseOptions{After: before.record.Changed, Proof: before.Proof()})
 	if err != nil {
 		return nil, goneIfNotFound(err)
 	}
@@ -118,13 +128,11 @@ func (k Locker) AcquireForClient(
 	}
 	k.queues.remove(w)
 	token = locked.Value.Lease.Token
-	if w.key.ID != id {
-		if locked, err = k.copyLeaseToOldID(ctx, id, locked.Value.Lease); err != nil {
-			_ = k.Release(ctx, w.key.ID, token) // on failure the lease expires
-			return 0, nil, err
-		}
+	if s, err = k.lockedView(ctx, id, locked, opts); err != nil {
+		_ = k.Release(ctx, w.key.ID, token) // on failure the lease expires
+		return 0, nil, err
 	}
-	return token, view(id, locked), nil
+	return token, s, nil
 }
 
 // Renew extends a client lease to ttl from now, or 30 s if ttl is zero. It returns ErrLockLost if the lease is no

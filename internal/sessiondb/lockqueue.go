@@ -57,10 +57,13 @@ type waiter struct {
 	queue   *lockQueue
 	head    chan struct{} // closed when the waiter reaches the head
 	leaving bool          // handOver has chosen the next holder
+
+	changed chan struct{} // may be nil; see await
+	check   func() error
 }
 
 // await blocks until w is at the head of its queue. It returns ErrLocked after maxWait or when stopped is closed. On
-// failure it dequeues w.
+// failure it dequeues w. A signal on w.changed makes it call w.check, and fail if that does.
 func (q *lockQueues) await(ctx context.Context, w *waiter, maxWait time.Duration, stopped <-chan struct{}) error {
 	if w.isHead() { // uncontended fast path; no timer needed
 		return nil
@@ -69,15 +72,19 @@ func (q *lockQueues) await(ctx context.Context, w *waiter, maxWait time.Duration
 	timeout := time.NewTimer(maxWait)
 	defer timeout.Stop()
 	var err error
-	select {
-	case <-w.head:
-		return nil
-	case <-timeout.C:
-		err = ErrLocked
-	case <-stopped:
-		err = errLeaving
-	case <-ctx.Done():
-		err = context.Cause(ctx)
+	for err == nil {
+		select {
+		case <-w.head:
+			return nil
+		case <-w.changed:
+			err = w.check()
+		case <-timeout.C:
+			err = ErrLocked
+		case <-stopped:
+			err = errLeaving
+		case <-ctx.Done():
+			err = context.Cause(ctx)
+		}
 	}
 	q.remove(w)
 	return err

@@ -1,157 +1,325 @@
 package sessiondb
 
 import (
+	"cmp"
 	"context"
+	"crypto/sha256"
+	"encoding/binary"
 	"errors"
-	"fmt"
+	"slices"
+	"time"
 
 	"klatch/internal/record"
 	"klatch/proto"
 	"klatch/store"
 )
 
-// A login writes up to three records: the user's list, the session under its new ID, and the alias under its old ID.
-// This file commits them in one transaction, so that a login takes two round trips, including the read of the user. It
-// makes one attempt, and covers only the usual case. Conflicts, locks of other requests, evictions and stores without
-// native transactions are left to saveNew and moveToNewID, which write one record at a time.
+// This file decides what a transition writes. Its first attempt starts from the revision that the request has loaded,
+// so a login takes two round trips: the read of the user, and the transaction.
 
-// errStepwise means that a login must write its records one at a time.
-var errStepwise = errors.New("the login cannot be committed in one transaction")
-
-// createAtomically is like saveNew for a session that has a user. It may return errStepwise.
-func (m *Manager) createAtomically(
-	ctx context.Context, s *Session, b *binding, opts CommitOptions, mutate mutation,
-) (*storedRevision, error) {
-	saved, err := m.commitLogin(ctx, b, func() ([]revisionWrite, error) {
-		next, events, err := m.revise(s, nil, opts.Passive, heldLease{token: opts.Lease}, mutate)
-		if err != nil {
-			return nil, err
-		}
-		next.UserEpoch = b.epoch
-		write, err := m.newWrite(s.key(m), nil, next, events...)
-		return []revisionWrite{write}, err
-	})
-	if errors.Is(err, ErrOutcomeUnknown) {
-		m.abandonID(b)
-		m.Users().unbind(b, err)
+// prepare stages one attempt of the transition.
+func (t *transition) prepare(ctx context.Context, tx *txn, lease heldLease) error {
+	old, err := t.readOld(ctx, tx.Level)
+	if err != nil {
+		return err
 	}
-	s.id, s.secret = b.session.ID, b.secret
-	return saved, err
+	if tx.Level == Latest && !t.inPlace {
+		if err := t.findExisting(ctx); !errors.Is(err, ErrNotFound) {
+			return err
+		}
+	}
+	next, err := t.inherit(old, lease)
+	if err != nil {
+		return err
+	}
+	current := t.isCurrent(old)
+	if current && tx.starved() && lease.token == 0 {
+		return ErrLocked // take the lock, since a login is slower than the saves that it competes with
+	}
+	origin := next.Parent
+	if !t.inPlace {
+		t.issue(next, old)
+	}
+	if err := t.revise(next); err != nil {
+		return err
+	}
+	if err := t.list(ctx, tx, next, origin); err != nil {
+		return err
+	}
+	var base *storedRevision
+	if t.inPlace {
+		base = old[0]
+	}
+	write := t.m.newWrite(t.key, base, next, t.m.stampChange(t.key, next, base == nil))
+	if err := t.m.checkSize(len(write.Encoded)); err != nil {
+		return err
+	}
+	tx.stage(write)
+	if t.inPlace {
+		t.invalidate(t.key)
+		err = t.unlistPrevious(ctx, tx, base.Value.User)
+	} else if old != nil {
+		t.retire(tx, old, next)
+	}
+	if err != nil {
+		return err
+	}
+	return tx.applyOnce(ctx, t.view.access)
 }
 
-// rotateAtomically is like moveToNewID. It may return errStepwise.
-func (m *Manager) rotateAtomically(ctx context.Context, r *rotation) (err error) {
-	r.next, err = m.commitLogin(ctx, r.binding, func() ([]revisionWrite, error) {
-		next, err := m.successor(r)
-		if err != nil {
+// oldID returns the ID in the request's cookie, or "" if it has none.
+func (t *transition) oldID() string {
+	if t.view.base == nil {
+		return t.view.draft.Replaces
+	}
+	return t.view.id
+}
+
+// readOld returns the chain of the old ID, or nil if there is none.
+func (t *transition) readOld(ctx context.Context, level Level) (chain, error) {
+	entry := t.view.base
+	if t.oldID() == "" || entry == nil && !t.authenticates() {
+		return nil, nil
+	}
+	if entry != nil && level != Latest && !t.m.outdated(entry) {
+		return chain{entry}, nil
+	}
+	entry, err := t.m.fetch(ctx, t.m.key(t.oldID()), t.m.want(Latest))
+	switch {
+	case errors.Is(err, ErrNotFound):
+		return nil, nil
+	case err != nil:
+		return nil, err
+	case entry.Value.superseded:
+		return nil, record.ErrStale
+	}
+	return t.m.follow(ctx, entry, Latest)
+}
+
+// findExisting returns ErrNotFound if the new ID is free, and nil if an earlier attempt of this request has taken it.
+func (t *transition) findExisting(ctx context.Context) error {
+	barrier := store.NewBarrier(t.m.records.Store)
+	entry, err := t.m.fetch(ctx, t.key, t.m.want(Latest))
+	switch {
+	case errors.Is(err, ErrCorrupt):
+		return ErrExists
+	case err != nil:
+		return err
+	case t.Request == "" || entry.Value.End != nil || entry.Value.Request != digest(t.oldID()+t.Request):
+		return ErrExists
+	}
+	t.existing = entry
+	if t.oldID() != "" { // that attempt may have failed before it told the peers
+		t.invalidate(t.m.key(t.oldID()))
+	}
+	if t.LogoutOthers {
+		t.invalidate(t.m.Users().key(entry.Value.User))
+	}
+	return record.AwaitDurable(ctx, barrier)
+}
+
+// isCurrent reports whether the request's session still has the ID by which it was loaded.
+func (t *transition) isCurrent(old chain) bool {
+	return t.view.base != nil && old != nil && old[0].Value.End == nil
+}
+
+// inherit returns a clone of the record from which the session continues, or an error if the request is too late.
+func (t *transition) inherit(old chain, lease heldLease) (*proto.Session, error) {
+	s := t.view
+	isLogin := t.authenticates() && !t.inPlace
+	switch {
+	case s.base == nil && !t.inPlace && (isLogin || t.creation || t.oldID() == ""):
+		return s.record.Clone(), nil
+	case old == nil && isLogin && t.User != "":
+		return t.startOver(&proto.Session{}), nil
+	case old == nil || s.base == nil:
+		return nil, ErrGone
+	}
+	r := old[0].Value
+	early := s.accessTo(r) != mayRead
+	revoked := r.isTombstone() && r.User != ""
+	next := r.Clone()
+	switch {
+	case !isLogin && (r.End != nil || !early):
+		return nil, r.gone()
+	case t.inPlace && t.User != "" && s.access != mayBind:
+		return nil, ErrNotFresh
+	case r.End == nil:
+		if err := cmp.Or(checkVersion(next, t.IfMatch), t.m.Locker().checkLease(r.key, next, lease)); err != nil {
 			return nil, err
 		}
-		key, created := m.stampSuccessor(r, next)
-		successor, err := m.newWrite(key, nil, next, created)
-		if err != nil {
-			return nil, err
+	case old.live(), revoked && early && t.User != "":
+		next.End = nil
+	case early && t.User == "": // the user is among the values, which are gone
+		return nil, r.gone()
+	default:
+		return t.startOver(next), nil
+	}
+	if r.User != "" && t.User != "" && t.User != r.User {
+		return t.startOver(next), nil
+	}
+	return next, nil
+}
+
+// startOver returns an empty record that has only the lock and the history of old.
+func (t *transition) startOver(old *proto.Session) *proto.Session {
+	t.startsOver = true
+	next := t.m.blankRecord()
+	next.Version, next.Changed = old.Version, old.Changed
+	next.Writes = old.Writes
+	next.Lease = old.Lease
+	next.Parent, next.Request = old.Parent, old.Request
+	return next
+}
+
+// issue prepares next for its new ID, and decides whether the old ID gets a grace period.
+func (t *transition) issue(next *proto.Session, old chain) {
+	next.Nonce = newNonce()
+	next.Parent = digest(t.oldID())
+	next.Request = 0
+	if t.Request != "" {
+		next.Request = digest(t.oldID() + t.Request)
+	}
+	next.Grace = nil
+	switch {
+	case t.startsOver, t.LogoutOthers, t.view.base == nil:
+	case t.isCurrent(old):
+		next.Grace = &proto.Grace{Until: t.m.records.Now().Add(rotateGrace)}
+	case len(old) == 2 && old.live() && t.User != "" && t.User == old.last().Value.User:
+		// The browser probably ends up with the cookie of the repeated login, so that takes over the grace period.
+		next.Grace = &proto.Grace{Until: old[0].Value.End.Until}
+	}
+}
+
+// revise applies the request's changes and the login to next.
+func (t *transition) revise(next *proto.Session) error {
+	now := t.m.records.Now()
+	next.LastAccess = later(next.LastAccess, now)
+	if !t.creation {
+		next.FirstIdle = 0
+	}
+	if t.authenticates() {
+		next.LoginAge = max(now.Sub(next.Created), 0).Truncate(time.Millisecond)
+	}
+	if t.inPlace && t.User == "" && next.User != "" { // a logout
+		next.User = ""
+		next.Nonce = newNonce()
+		next.Grace = nil
+	}
+	t.view.applyTo(next)
+	t.view.protect(next, now)
+	return checkAttributes(next.Attributes)
+}
+
+// list binds next to its user, if it has one, and puts it on the user's list in place of its old ID. origin is the
+// Parent of the old ID.
+func (t *transition) list(ctx context.Context, tx *txn, next *proto.Session, origin uint64) error {
+	users := t.m.Users()
+	name := cmp.Or(t.User, next.User)
+	if name == "" {
+		return nil
+	}
+	err := users.stage(ctx, tx, name, func(p *proto.User) (err error) {
+		if t.User == "" && p.Epoch > next.UserEpoch { // only a login escapes a revocation
+			return record.ErrStale
 		}
-		old, rotated := m.alias(r, next)
-		alias, err := m.newWrite(r.old.Value.key, r.old, old, rotated)
-		return []revisionWrite{successor, alias}, err
+		own := proto.UserSession{ID: t.key.ID, Label: t.Label, Bound: t.m.records.Now(), Parent: next.Parent}
+		isOwn := func(s proto.UserSession) bool { return s.ID == t.view.id || s.ID == own.ID }
+		i := slices.IndexFunc(p.Sessions, isOwn)
+		if i >= 0 {
+			own.Label = cmp.Or(own.Label, p.Sessions[i].Label)
+			if !t.authenticates() {
+				own.Bound = p.Sessions[i].Bound
+			}
+		}
+		t.others = slices.DeleteFunc(slices.Clone(p.Sessions), isOwn)
+		switch {
+		case t.LogoutOthers:
+			users.revoke(p)
+			p.Sessions = []proto.UserSession{own}
+		case i >= 0 && !t.authenticates():
+			p.Sessions[i] = own
+		default:
+			// After a lost response, the login form may have started a session. This still repeats that login.
+			for i, s := range t.others {
+				if origin != 0 && s.Parent == origin {
+					t.others[i].Parent = own.Parent
+				}
+			}
+			p.Sessions, t.evicted, err = users.admit(ctx, t.others, own)
+		}
+		next.User, next.UserEpoch = name, p.Epoch
+		return err
 	})
+	if t.LogoutOthers {
+		t.invalidate(users.key(name))
+	}
 	return err
 }
 
-// commitLogin lists the session of b for its user, if it has one, and commits that together with the writes that
-// prepare returns. The first of them creates the session, which commitLogin returns.
-//
-// Unlike a lone create, the transaction may be resent after an ambiguous outcome. It also changes another record, so
-// the store cannot apply it twice.
-func (m *Manager) commitLogin(
-	ctx context.Context, b *binding, prepare func() ([]revisionWrite, error),
-) (*storedRevision, error) {
-	if !m.opts.NativeTransactions {
-		return nil, errStepwise
+// unlistPrevious removes a session that keeps its ID from the list of its previous user.
+func (t *transition) unlistPrevious(ctx context.Context, tx *txn, previous string) error {
+	if previous == "" || previous == t.User {
+		return nil
 	}
-	var writes []revisionWrite
-	var others []proto.UserSession
-	err := m.records.Txn(ctx, func(tx *record.Txn) (err error) {
-		if tx.Level == Latest { // the first attempt has conflicted
-			return errStepwise
-		}
-		if b.name != "" {
-			if others, err = m.Users().stage(ctx, tx, b); err != nil {
-				return err
-			}
-		}
-		if writes, err = prepare(); err != nil {
-			return err
-		}
-		for _, w := range writes {
-			record.Stage(tx, m.table, w)
-		}
+	return t.m.Users().stage(ctx, tx, previous, func(p *proto.User) error {
+		p.Sessions = without(p.Sessions, t.key.ID)
 		return nil
 	})
-	switch {
-	case errors.Is(err, ErrOutcomeUnknown):
-		b.listed = b.name != ""
-		m.Locker().noteAmbiguousWrite(writes[len(writes)-1].Value.Version)
-		return nil, err
-	case errors.Is(err, store.ErrUnavailable):
-		return nil, err
-	case err != nil:
-		// A transaction that was applied also looks like a conflict if its reply was lost and the session has been
-		// deleted since. The ID must not be used again.
-		b.useSecret(m.opts.NewSecret())
-		return nil, errStepwise
-	}
-	for _, w := range writes {
-		m.afterWrite(w.Base, w.Value)
-	}
-	m.Users().pruneLater(b.name, others)
-	if saved, ok := m.table.Peek(writes[0].Key); ok {
-		return saved, nil
-	}
-	saved, err := m.table.Get(ctx, writes[0].Key, record.Want{Level: Latest})
-	if err != nil {
-		return nil, fmt.Errorf("%w: reading the new session: %v", ErrOutcomeUnknown, err)
-	}
-	return saved, nil
 }
 
-// stage is like bind for a transaction, and returns the user's other sessions. It returns errStepwise if the list is
-// full.
-func (u UserIndex) stage(ctx context.Context, tx *record.Txn, b *binding) (others []proto.UserSession, err error) {
-	key := u.key(b.name)
-	var old *userRecord
-	base, err := u.m.users.Get(ctx, key, record.Want{})
-	switch {
-	case err == nil:
-		old = base.Value
-	case !errors.Is(err, store.ErrNotFound):
-		return nil, err
+// retire makes the record of the old ID name next as its successor. Even without a grace period, that keeps requests
+// with the old cookie from starting a session, whose cookie would replace the new one.
+func (t *transition) retire(tx *txn, old chain, next *proto.Session) {
+	m := t.m
+	r := old[0].Value
+	end := &proto.End{At: m.records.Clock.Next(0), Successor: t.key.ID, Until: m.records.Now().Add(rotateGrace)}
+	retired := m.nextRecord(old[0])
+	retired.End = end
+	retired.Lease = nil
+	if len(old) > 1 {
+		t.lockedID = old.last().Value.key.ID
 	}
-	write, err := u.revise(old, func(p *proto.User) error {
-		others = b.without(p.Sessions)
-		if len(others) >= u.m.settings.MaxSessions {
-			return errStepwise
+	switch {
+	case t.isCurrent(old) && t.startsOver:
+		end.Deleted = true
+		tombstone := m.tombstone(r)
+		tombstone.End = end
+		tx.stageEnd(old[0], tombstone, proto.Destroyed)
+	case t.isCurrent(old):
+		tx.stage(m.newWrite(r.key, old[0], retired, proto.Event{
+			Key: r.key, Cause: proto.Rotated, Version: retired.Version, Previous: r.Changed, User: r.User,
+		}))
+	case next.Grace != nil: // a repeated login
+		end.At, end.Until = r.End.At, r.End.Until
+		tx.stage(m.newWrite(r.key, old[0], retired))
+	case r.isTombstone() && !r.replaced():
+		end.At = r.End.At
+		end.Deleted = true
+		tx.stage(m.newWrite(r.key, old[0], retired))
+	case t.startsOver && old.live(): // a change of user includes a logout
+		ended := old[0]
+		if t.view.accessTo(r) != mayRead {
+			ended = old.last()
 		}
-		p.Sessions = append(others, b.session)
-		b.epoch = p.Epoch
-		return nil
-	})
-	if err != nil {
-		return nil, err
-	}
-	write.Key, write.Base = key, base
-	record.Stage(tx, u.m.users, *write)
-	return others, nil
-}
-
-// pruneLater checks a sample of a user's sessions in the background, and unlists those that have ended.
-func (u UserIndex) pruneLater(name string, listed []proto.UserSession) {
-	if len(listed) == 0 {
+		r = ended.Value
+		tx.stageEnd(ended, m.tombstone(r), proto.Destroyed)
+	default:
 		return
 	}
-	u.m.Background(record.WriteTimeout, func(ctx context.Context) {
-		if dead := u.findDead(ctx, listed); len(dead) > 0 {
-			_ = u.unlist(ctx, name, dead...) // on failure, a later login prunes them
-		}
-	})
+	t.invalidate(r.key)
+}
+
+// invalidate has the peers confirm that they have received what the transition publishes about key.
+func (t *transition) invalidate(key proto.Key) {
+	t.invalidated = append(t.invalidated, proto.Invalidate{Key: key, Version: t.m.Begin(t.m.records.Now())})
+}
+
+// digest returns a short hash of text, or zero if text is empty.
+func digest(text string) uint64 {
+	if text == "" {
+		return 0
+	}
+	sum := sha256.Sum256([]byte(text))
+	return binary.BigEndian.Uint64(sum[:])
 }

@@ -39,7 +39,7 @@ func TestLoadReadsSessionAndUserTogether(t *testing.T) {
 
 		// A revocation that neither reaches the node nor deletes the session.
 		n.cut.Store(true)
-		n.store.Inject(fake.Delete, fake.Fail(store.ErrUnavailable))
+		n.all[1].tasks.Close()
 		n.revokeAll(1, "ann")
 		n.roundTrips(func() { n.expectGone(0, id) })
 	})
@@ -64,7 +64,7 @@ func TestLoadFailsIfUserIsUnreadable(t *testing.T) {
 func forEachLogin(t *testing.T, test func(t *testing.T, n *nodes, s *Session, login func() error)) {
 	for _, kind := range []string{"unsaved", "anonymous", "locked", "logged in"} {
 		t.Run(kind, func(t *testing.T) {
-			onVirtualTime(t, nativeTransactions, func(t *testing.T, n *nodes) {
+			onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 				s, err := n.all[0].Start(Draft{})
 				if err != nil {
 					t.Fatal(err)
@@ -108,7 +108,6 @@ func TestLoginSurvivesTransactionFaults(t *testing.T) {
 		"lost request": fake.Fail(store.ErrAmbiguous),
 		"lost reply":   fake.FailAfter(store.ErrAmbiguous),
 		"conflict":     fake.Fail(store.ErrConflict),
-		"too large":    fake.Fail(store.ErrTooLarge),
 	} {
 		t.Run(name, func(t *testing.T) {
 			forEachLogin(t, func(t *testing.T, n *nodes, s *Session, login func() error) {

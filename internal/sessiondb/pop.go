@@ -23,20 +23,23 @@ func (m *Manager) Pop(ctx context.Context, s *Session, name string, accept func(
 		return found, err
 	}
 	if fork.lease == nil {
-		if err := m.awaitWriteBehind(ctx, fork.key(m), 0); err != nil {
+		if err := m.awaitWriteBehind(ctx, m.key(fork.id), 0); err != nil {
 			return false, err
 		}
 	}
-	saved, err := m.save(ctx, fork, CommitOptions{sameID: true}, func(next *proto.Session) (bool, error) {
+	saved, err := m.save(ctx, fork, CommitOptions{}, func(next *proto.Session) (edit, error) {
+		if next.End != nil {
+			return edit{}, ErrReplaced
+		}
 		v, stored := next.Attributes.Get(name)
 		if changed {
 			v, _ = own.apply(v)
 		}
 		found = stored || changed
 		if !found {
-			return false, nil
+			return edit{}, nil
 		}
-		return changes{name: {kind: deleteValue}}.applyTo(next), accept(v)
+		return edit{changes: changes{name: {kind: deleteValue}}}, accept(v)
 	})
 	switch {
 	case errors.Is(err, ErrGone): // after a rotation, the value is left for a request with the new cookie

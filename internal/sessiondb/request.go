@@ -2,6 +2,7 @@ package sessiondb
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"klatch/proto"
@@ -26,10 +27,22 @@ func (m *Manager) StartVisit(draft Draft) (*Session, error) {
 	return s, err
 }
 
-// LoadCookie loads the session of a cookie into spare, which must be empty, and returns it. It does not record the
-// access; see [Manager.Touch].
-func (m *Manager) LoadCookie(ctx context.Context, spare *Session, token Token, level Level) (*Session, error) {
-	s, err := m.loadInto(ctx, spare, token.Secret.ID(), LoadOptions{Level: level, After: token.Version, Passive: true})
+// Open returns the session of a cookie for [Manager.Rotate]. If there is none, it returns a view on which only a login
+// succeeds.
+func (m *Manager) Open(ctx context.Context, token Token, opts LoadOptions) (*Session, error) {
+	s, err := m.LoadCookie(ctx, new(Session), token, opts)
+	if errors.Is(err, ErrNotFound) {
+		return m.Start(Draft{Replaces: token.Secret.ID()})
+	}
+	return s, err
+}
+
+// LoadCookie loads the session of a cookie into spare, which must be empty, and returns it. The view may be hidden; see
+// [Session.Hide]. LoadCookie does not record the access; see [Manager.Touch].
+func (m *Manager) LoadCookie(ctx context.Context, spare *Session, token Token, opts LoadOptions) (*Session, error) {
+	opts.After = max(opts.After, token.Version)
+	opts.Passive = true
+	s, err := m.loadInto(ctx, spare, token.Secret.ID(), opts)
 	if err != nil {
 		return nil, err
 	}
@@ -38,8 +51,8 @@ func (m *Manager) LoadCookie(ctx context.Context, spare *Session, token Token, l
 }
 
 // AcquireCookie is like Acquire for the session of a cookie. [Session.Held] returns the lease.
-func (k Locker) AcquireCookie(ctx context.Context, token Token) (*Session, error) {
-	lease, err := k.Acquire(ctx, token.Secret.ID(), LeaseOptions{After: token.Version})
+func (k Locker) AcquireCookie(ctx context.Context, token Token, began proto.Version) (*Session, error) {
+	lease, err := k.Acquire(ctx, token.Secret.ID(), LeaseOptions{After: token.Version, Began: began})
 	if err != nil {
 		return nil, err
 	}
@@ -51,8 +64,8 @@ func (k Locker) AcquireCookie(ctx context.Context, token Token) (*Session, error
 // Held returns the lease under which the view was loaded, or nil. Call it before the view is shared.
 func (s *Session) Held() *Lease { return s.lease }
 
-// UnderOldID reports whether the view was loaded by an ID that a login has rotated. Call it before the view is shared.
-func (s *Session) UnderOldID() bool { return s.record.Successor != nil }
+// UnderOldID reports whether the ID of the view was no longer current at its last load or save.
+func (s *Session) UnderOldID() bool { return s.baseRecord().End != nil }
 
 // Saved reports whether the session has ever been saved.
 func (s *Session) Saved() bool { return s.stored() != nil }
@@ -71,7 +84,7 @@ func (m *Manager) KeepAlive(s *Session, now time.Time) {
 // Adopt takes over a sticky session whose owner has stopped serving, so that the load balancer routes the session's
 // further requests to this node. On failure, the next request tries again.
 func (m *Manager) Adopt(ctx context.Context, s *Session) {
-	if !m.settings.Sticky || s.lease != nil || s.record.Successor != nil ||
+	if !m.settings.Sticky || s.lease != nil || s.record.End != nil ||
 		s.Route() == m.records.Node || m.opts.Serving(s.Route()) {
 		return
 	}

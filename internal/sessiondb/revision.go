@@ -1,6 +1,7 @@
 package sessiondb
 
 import (
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -17,7 +18,7 @@ var _ record.Tracked = (*revision)(nil)
 // revision is a decoded session record. It is shared between requests and immutable, except for touched and recorded.
 type revision struct {
 	*proto.Session
-	key proto.Key // after a rotation, may differ from the ID known to the client
+	key proto.Key
 
 	// superseded is set if another writer had already replaced this revision by the time the write was confirmed. The
 	// next save must reload first. Superseded revisions are never cached.
@@ -51,48 +52,59 @@ func (r *revision) Writes() []proto.Write { return r.Session.Writes }
 
 // Size implements record.Value.
 func (r *revision) Size() int {
-	const structs, perWrite = 304, 16 // TestCachedSessionMemory compares the result with the heap
-	return structs + r.Attributes.Size() + perWrite*cap(r.Session.Writes) +
-		len(r.User) + len(r.Route)
+	// TestCachedSessionMemory compares the result with the heap.
+	const structs, grace, perWrite, perName = 376, 80, 16, 16
+	size := structs + r.Attributes.Size() + perWrite*cap(r.Session.Writes) + len(r.User) + len(r.Route)
+	if r.Grace != nil {
+		size += grace
+		for _, name := range slices.Concat(r.Grace.Written, r.Grace.Added) {
+			size += perName + len(name)
+		}
+	}
+	return size
+}
+
+// weight returns what the record counts against its tenant's quota.
+func (r *revision) weight() int {
+	if r.isTombstone() {
+		return 0
+	}
+	return r.Size()
+}
+
+func (r *revision) isTombstone() bool { return r.End != nil && r.End.Deleted }
+
+// replaced reports whether a login or a rotation has issued another ID in place of this one.
+func (r *revision) replaced() bool { return r.End != nil && r.End.Successor != "" }
+
+// gone returns the error for a request that can no longer save to this ID.
+func (r *revision) gone() error {
+	if r.replaced() {
+		return ErrReplaced
+	}
+	return ErrGone
 }
 
 // Expired implements record.Value.
 func (r *revision) Expired(now time.Time) bool {
 	deadline, ok := r.deadline()
-	return ok && !now.Before(deadline)
+	return r.isTombstone() || ok && !now.Before(deadline)
 }
 
-// deadline returns when the record expires if left idle, or false if it never does. A rotated record is retained while
-// a client holds a lease under the old ID, because the client reaches the session through it.
+// deadline returns when the record expires if left idle, or false if it never does.
 func (r *revision) deadline() (time.Time, bool) {
-	end, ok := r.readableUntil()
-	if lease := r.Lease; r.Successor != nil && lease != nil {
-		// Peers measure the TTL from when they first saw the lease, so it may last twice as long.
-		end = later(end, lease.Renewed.Time().Add(2*lease.TTL))
+	if r.End != nil {
+		return r.End.Until, true
 	}
-	return end, ok
-}
-
-// readable reports whether the record is still readable. A rotated record is readable only for a grace period.
-func (r *revision) readable(now time.Time) bool {
-	end, _ := r.readableUntil()
-	return r.Successor == nil || now.Before(end)
-}
-
-// readableUntil returns when the record stops being readable, or false if it never does.
-func (r *revision) readableUntil() (time.Time, bool) {
 	var deadline time.Time
 	if idle := r.idle(); idle > 0 {
 		deadline = time.UnixMilli(r.touched.Load()).Add(idle + idle/idleTolerance)
 	}
 	if absolute := r.Absolute; absolute > 0 {
-		end := r.Created.Add(absolute)
+		end := r.LoggedIn().Add(absolute)
 		if deadline.IsZero() || end.Before(deadline) {
 			deadline = end
 		}
-	}
-	if next := r.Successor; next != nil && (deadline.IsZero() || next.Until.Before(deadline)) {
-		deadline = next.Until
 	}
 	return deadline, !deadline.IsZero()
 }
@@ -108,15 +120,11 @@ func (r *revision) idle() time.Duration {
 // unvisited reports whether the visitor has neither returned with the cookie nor logged in. Such sessions get a shorter
 // idle timeout, because bots never return.
 func (r *revision) unvisited() bool {
-	return r.FirstIdle > 0 && r.User == "" && r.Successor == nil
+	return r.FirstIdle > 0 && r.User == "" && r.End == nil
 }
 
-// endEvent returns the session's Destroyed event if deleted is set, and its Expired event otherwise.
-func (r *revision) endEvent(deleted bool) proto.Event {
-	cause := proto.Expired
-	if deleted {
-		cause = proto.Destroyed
-	}
+// endEvent returns the session's Destroyed or Expired event.
+func (r *revision) endEvent(cause proto.Cause) proto.Event {
 	return proto.Event{Key: r.key, Cause: cause, Previous: r.Changed, User: r.User}
 }
 
@@ -128,7 +136,7 @@ func (r *revision) claimTouch(now time.Time) (unclaim func(), claimed bool) {
 	ms := now.UnixMilli()
 	if r.unvisited() && known == r.LastAccess.UnixMilli() { // otherwise already claimed
 		ms = max(ms, known+1)
-	} else if idle == 0 || r.Successor != nil || ms-known <= int64(idle/idleTolerance/time.Millisecond) {
+	} else if idle == 0 || r.End != nil || ms-known <= int64(idle/idleTolerance/time.Millisecond) {
 		return nil, false
 	}
 	if !r.touched.CompareAndSwap(known, ms) {

@@ -8,303 +8,205 @@ import (
 	"time"
 
 	"klatch/internal/record"
+	"klatch/internal/telemetry/tracing"
 	"klatch/proto"
 	"klatch/store"
 )
 
-// rotateGrace is how long a rotated session stays readable under its old ID.
-const rotateGrace = 10 * time.Second
-
-// Login identifies the user of a session being rotated. The zero value keeps the current user.
+// Login describes a rotation. The zero value is a mere rotation, which keeps the user and the absolute deadline.
 type Login struct {
 	User  string // at most 256 bytes
 	Label string // as in Draft
-	// Unnamed marks a login with an empty User, for applications that do not disclose the user name.
+	// Unnamed marks a login with an empty User, for applications that name the user later or never.
 	Unnamed bool
-	// Remember makes the new cookie persistent. Otherwise it is like the old one, unless the user changes.
+	// Remember makes the new cookie persistent. Otherwise it is like the old one, unless the session starts over.
 	Remember bool
+	// LogoutOthers also revokes the user's other sessions, and grants the old secret no grace period.
+	LogoutOthers bool
+
+	Secret  Secret // as in Draft
+	Request string // as in Draft
+
+	IfMatch, Lease proto.Version // as in CommitOptions
+	Wait           time.Duration // as in CommitOptions
 }
 
+// authenticates reports whether l is a login rather than a mere rotation.
+func (l Login) authenticates() bool { return l.User != "" || l.Unnamed }
+
 // Rotate saves s under a new secret and ID. Call it on every login to prevent session fixation and invalidate a stolen
-// secret. unconfirmed is as for Delete.
-//
-// Requests that loaded the session earlier can still save: their changes go to the new ID, but they never learn it or
-// the new secret. For ten seconds, loading the old ID returns a read-only view of the old state. After that, or once
-// the session is gone, the old ID is invalid.
+// secret. A login restarts the absolute timeout. The session's lock moves to the new ID. unconfirmed is as for Delete.
 //
 // If another request rotated the session first, s never gains access to the result, because the old secret may be
-// compromised. A login then creates a separate session from the old state plus the changes in s, so a user who repeats
-// a login after a lost response is logged in and keeps their values. Without a login, Rotate returns ErrReplaced.
+// compromised. A login then creates a separate session from the old state, so a user who repeats a login after a lost
+// response is logged in and keeps their values. A mere rotation returns ErrReplaced.
 //
-// A login by a different user is not a rotation: it deletes the session, and starts a new one that has only the unsaved
-// changes in s.
+// After a change of user, a logout or expiry, the new session has only the unsaved changes in s.
 //
 // Rotate returns ErrInvalid if s was loaded by ID and has no secret; see [Session.Authenticate]. Other errors are as
 // for Commit.
 func (m *Manager) Rotate(ctx context.Context, s *Session, login Login) (unconfirmed []string, err error) {
-	if err := checkUser(login.User, login.Label); err != nil {
-		return nil, err
-	}
-	otherUser := s.changesUser(login)
-	defer func() {
-		if err == nil && (login.Remember || otherUser) {
-			s.Remember(login.Remember)
-		}
-	}()
-	if !otherUser && s.loginBeforeSave(login) { // no client has the secret yet
-		return nil, m.Commit(ctx, s, CommitOptions{})
-	}
-	fork := s.fork()
-	defer s.join(fork, fork.state)
-	if fork.secret == "" {
+	if s.Token().Secret == "" {
 		return nil, fmt.Errorf("%w: rotation requires the session's current secret", ErrInvalid)
 	}
-	if otherUser {
-		return m.switchUser(ctx, fork, login)
+	return (&transition{m: m, Login: login}).run(ctx, s)
+}
+
+// SetUser is like a login that keeps the secret. It returns ErrNotFresh unless the same request has issued that secret.
+//
+// With an empty login.User, it logs the user out and keeps the values. Requests that loaded the session earlier can
+// then no longer save.
+func (m *Manager) SetUser(ctx context.Context, s *Session, login Login) (unconfirmed []string, err error) {
+	return (&transition{m: m, Login: login, inPlace: true}).run(ctx, s)
+}
+
+// transition is a write that gives a session an ID or a user: a creation, a rotation or a login. It commits the
+// session, the record of its old ID and the user's list in one transaction.
+type transition struct {
+	Login
+	m        *Manager
+	creation bool // for Commit
+	inPlace  bool // for SetUser
+
+	view   *Session // a fork with the request's changes
+	secret Secret
+	key    proto.Key // of the resulting session
+
+	effects
+}
+
+// effects is what remains to be done once the transaction of a transition is committed.
+type effects struct {
+	existing    *storedRevision      // the result of an earlier attempt of the same request
+	startsOver  bool                 // the session inherits nothing
+	invalidated []proto.Notification // for the peers to confirm
+	evicted     []string             // the sessions to delete
+	others      []proto.UserSession  // the user's other sessions
+	lockedID    string               // the session that keeps the request's lock, if that does not move
+}
+
+// run performs the transition and updates s with the result.
+func (t *transition) run(ctx context.Context, s *Session) (unconfirmed []string, err error) {
+	if err := checkUser(t.User, t.Label); err != nil {
+		return nil, err
 	}
-	if fork.replaced() {
-		return nil, m.loginAgain(ctx, fork, login)
+	ctx, span := tracing.Start(ctx, "save session")
+	defer span.End()
+	began := t.m.Begin(t.m.records.Now())
+	t.view = s.fork()
+	defer s.join(t.view, t.view.state)
+	t.chooseID()
+	saved, err := t.commitOrWait(ctx)
+	if err != nil {
+		span.Fail(err)
+		return nil, fmt.Errorf("saving the session: %w", err)
 	}
-	if fork.lease == nil {
-		if err := m.awaitWriteBehind(ctx, fork.base.Value.key, 0); err != nil {
+	if t.Remember || t.startsOver {
+		s.Remember(t.Remember)
+	}
+	next := view(saved).state
+	next.secret = t.secret
+	if !t.inPlace || t.view.access == mayBind {
+		next.access = mayBind
+	}
+	if saved.Value.Lease != nil {
+		next.lease = t.view.lease
+	}
+	t.cleanUp(ctx, saved.Value.User, began)
+	t.view.state = next
+	if len(t.invalidated) == 0 {
+		return nil, nil
+	}
+	return t.m.records.Confirm(ctx, t.invalidated...), nil
+}
+
+// chooseID sets the secret and the key of the resulting session.
+func (t *transition) chooseID() {
+	s := t.view
+	switch {
+	case t.inPlace, s.base == nil && t.Secret == "": // no browser has the secret of an unsaved session
+		t.secret = s.secret
+		t.key = t.m.key(s.id)
+		return
+	case t.Secret == "":
+		t.secret = t.m.opts.NewSecret()
+	default:
+		t.secret = t.Secret
+	}
+	t.key = t.m.key(t.secret.ID())
+}
+
+// commitOrWait is like commit, but acquires the session's lock if that is necessary.
+func (t *transition) commitOrWait(ctx context.Context) (*storedRevision, error) {
+	s := t.view
+	if s.lease != nil || t.Lease != 0 {
+		return t.commit(ctx, s.lease)
+	}
+	if err := t.m.awaitWriteBehind(ctx, t.m.key(s.id), t.Wait); err != nil {
+		return nil, err
+	}
+	saved, err := t.commit(ctx, nil)
+	if !errors.Is(err, ErrLocked) {
+		return saved, err
+	}
+	lease, err := t.m.Locker().Acquire(ctx, s.id, LeaseOptions{Wait: t.Wait, saving: true})
+	switch {
+	case err == nil:
+		defer lease.Release(ctx) // on failure the lease expires
+	case !errors.Is(err, ErrGone) && !errors.Is(err, ErrNotFound): // a session that has ended needs no lock
+		return nil, err
+	}
+	return t.commit(ctx, lease)
+}
+
+// commit runs the transaction under lease, which may be nil, and returns the resulting session.
+func (t *transition) commit(ctx context.Context, lease *Lease) (saved *storedRevision, err error) {
+	held := heldLease{token: t.Lease}
+	if lease != nil {
+		if held, err = lease.beginSave(false); err != nil {
 			return nil, err
 		}
+		defer func() { lease.endSave(false, err) }()
 	}
-	secret := m.opts.NewSecret()
-	r := &rotation{session: fork, login: login, old: fork.base, lease: fork.lease, binding: &binding{
-		name:     cmp.Or(login.User, fork.base.Value.User),
-		secret:   secret,
-		session:  proto.UserSession{ID: secret.ID(), Label: login.Label, Bound: m.records.Now()},
-		replaces: fork.base.Value.key.ID,
-	}}
-	err = m.rotateAtomically(ctx, r)
-	if errors.Is(err, errStepwise) {
-		err = m.moveToNewID(ctx, r)
+	if lease != nil && !t.inPlace {
+		finishMove := lease.beginMove(t.key)
+		defer func() { finishMove(saved != nil && saved.Value.Lease != nil) }()
 	}
-	if r.lease != nil && fork.lease == nil {
-		defer r.lease.Release(ctx) // on failure the lease expires
-	}
-	if err != nil {
-		if err = m.undoRotation(ctx, r, err); errors.Is(err, ErrGone) {
-			return nil, m.loginAgain(ctx, fork, login)
+	saved, err = t.m.transact(ctx, func(tx *txn) error {
+		t.effects = effects{}
+		err := t.prepare(ctx, tx, held)
+		tx.CallerPropagates = len(t.invalidated) > 0
+		return tx.refuse(err)
+	})
+	if errors.Is(err, ErrOutcomeUnknown) && t.Secret == "" && t.authenticates() && !t.inPlace {
+		cas := store.Absent // a repeated login replaces the session
+		if t.view.base == nil {
+			cas = store.Any
 		}
-		return nil, fmt.Errorf("rotating the session ID: %w", err)
+		t.m.abandon(t.key, cas)
 	}
-	if r.lease != nil {
-		r.lease.moveTo(r.next.Value.key)
+	if saved != nil && (t.view.base == nil || t.startsOver) {
+		t.m.created.Add(1)
 	}
-	fork.state = state{
-		id: r.binding.session.ID, secret: r.binding.secret,
-		record: r.next.Value.Session, base: r.next, lease: fork.lease,
-	}
-	return m.records.Confirm(ctx, r.retired), nil
+	return cmp.Or(saved, t.existing), err
 }
 
-// rotation holds the state of an ID rotation in progress.
-type rotation struct {
-	session *Session // a fork with the request's changes
-	login   Login
-	binding *binding        // the new ID and secret, and the edit to the user's list
-	old     *storedRevision // the record under the old id
-	next    *storedRevision // the record under the new id; nil until it is written
-	lease   *Lease          // held by the request or acquired by the rotation; may be nil
-
-	retired proto.Invalidate // invalidates the revisions that precede the alias
-}
-
-// maxLostRotations is the number of CAS conflicts after which a rotation acquires the lease. A rotation needs more
-// writes than a save, so a few busy writers could otherwise starve it.
-const maxLostRotations = 3
-
-// moveToNewID writes the session under its new ID and then points the old record at it. It repeats both steps if the
-// old record changes in between.
-//
-// This is not a plain [record.Retry]: a conflict on the new record is final, and contention is resolved by acquiring
-// the lease rather than by backing off.
-func (m *Manager) moveToNewID(ctx context.Context, r *rotation) error {
-	for attempt := 1; ; attempt++ {
-		overtaken := false
-		err := m.writeSuccessor(ctx, r)
-		if err == nil {
-			err = m.writeAlias(ctx, r)
-			overtaken = errors.Is(err, store.ErrConflict)
-		}
-		switch {
-		case errors.Is(err, ErrLocked), overtaken && r.lease == nil && attempt >= maxLostRotations:
-			if r.lease, err = m.Locker().Acquire(ctx, r.old.Value.key.ID, LeaseOptions{saving: true}); err != nil {
-				return err
-			}
-			if r.lease.session.replaced() { // the lease followed another login, whose session is off limits
-				return ErrReplaced
-			}
-			r.old = r.lease.session.base
-		case overtaken:
-			newest, err := m.read(ctx, r.old.Value.key, Latest)
-			if err != nil {
-				return err
-			}
-			r.old = newest
-		default:
-			return err
+// cleanUp ends the sessions that a committed transition has displaced. It is best effort: a session over the limit
+// stays listed until it is deleted, so the next login evicts it again.
+func (t *transition) cleanUp(ctx context.Context, user string, began proto.Version) {
+	m := t.m
+	ctx = record.WithoutOperation(ctx)
+	if t.Lease != 0 && t.lockedID != "" {
+		_ = m.Locker().Release(ctx, t.lockedID, t.Lease)
+	}
+	for _, id := range t.evicted {
+		if _, err := m.delete(ctx, id, 0, began, ""); err != nil && !errors.Is(err, ErrNotFound) {
+			break
 		}
 	}
-}
-
-// undoRotation rolls back a rotation that failed with err: it deletes the new record and restores the user's session
-// list. It returns the error to report.
-func (m *Manager) undoRotation(ctx context.Context, r *rotation, err error) error {
-	if r.next != nil && !errors.Is(err, ErrOutcomeUnknown) {
-		// If the delete fails, the record lingers until it expires. That is harmless, since no client has its secret.
-		_ = m.table.Delete(ctx, r.next.Value.key, store.Any, nil)
+	if t.LogoutOthers {
+		m.Users().clearLater(user, t.others)
+	} else {
+		m.Users().pruneLater(user, t.others)
 	}
-	err = goneIfNotFound(err)
-	m.Users().unbind(r.binding, err)
-	if errors.Is(err, ErrGone) {
-		r.binding.relisting.Wait() // loginAgain updates the same list
-	}
-	return err
-}
-
-// writeSuccessor adds the new ID to the user's list, and writes the session under it.
-func (m *Manager) writeSuccessor(ctx context.Context, r *rotation) error {
-	for {
-		record, err := m.successor(r)
-		if err != nil {
-			return err
-		}
-		if r.binding.name != "" {
-			if err := m.Users().bind(ctx, r.binding); err != nil {
-				return err
-			}
-		}
-		key, event := m.stampSuccessor(r, record)
-		next, err := m.write(ctx, key, r.next, record, idempotency{}, store.Durable, event)
-		if err == nil {
-			r.next = next
-			return nil
-		}
-		if err := m.tryNewID(r.binding, err); err != nil {
-			return err
-		}
-	}
-}
-
-// successor returns the content of the record under the new ID, which includes the request's changes.
-func (m *Manager) successor(r *rotation) (*proto.Session, error) {
-	record := r.old.Value.Clone()
-	if record.Successor != nil {
-		return nil, ErrReplaced
-	}
-	// With nothing to save, a client lease can carry over to the new record. A node's lease must be released first, or
-	// a request for the new ID on that node would use it concurrently with its holder.
-	if r.lease != nil || r.session.hasChanges() || record.Lease != nil && record.Lease.Writer != 0 {
-		var lease heldLease
-		if r.lease != nil {
-			lease.token = r.lease.token
-		}
-		if err := m.Locker().checkLease(r.old.Value.key, record, lease); err != nil {
-			return nil, err
-		}
-	}
-	r.session.changes.applyTo(record)
-	r.session.timeouts.applyTo(record)
-	record.FirstIdle = 0
-	record.LastAccess = later(record.LastAccess, m.records.Now())
-	return record, checkAttributes(record.Attributes)
-}
-
-// stampSuccessor is like stampChange for the record under the new ID, whose key it returns. A login adopts the user's
-// current epoch. Any other rotation keeps the old epoch, so that an earlier RevokeAll still applies.
-func (m *Manager) stampSuccessor(r *rotation, record *proto.Session) (proto.Key, proto.Event) {
-	if r.login.User != "" {
-		record.User, record.UserEpoch = r.login.User, r.binding.epoch
-	}
-	key := m.key(r.binding.session.ID)
-	return key, m.stampChange(key, record, r.next == nil)
-}
-
-// writeAlias points the old record at the new one.
-func (m *Manager) writeAlias(ctx context.Context, r *rotation) error {
-	alias, event := m.alias(r, r.next.Value.Session)
-	if _, err := m.rewrite(ctx, r.old, alias, event); err != nil {
-		return err
-	}
-	m.Users().bound(ctx, r.binding)
-	return nil
-}
-
-// alias returns the record that points the old ID at successor, and its event. It sets r.retired.
-func (m *Manager) alias(r *rotation, successor *proto.Session) (*proto.Session, proto.Event) {
-	alias := m.nextRecord(r.old)
-	alias.Lease = successor.Lease
-	if alias.Lease != nil && alias.Lease.Writer != 0 {
-		alias.Lease = nil // only clients look up a lease under the old ID
-	}
-	alias.Successor = &proto.Successor{ID: r.binding.session.ID, Until: m.records.Now().Add(rotateGrace)}
-	r.retired = proto.Invalidate{Key: r.old.Value.key, Version: alias.Version}
-	return alias, proto.Event{
-		Key: r.old.Value.key, Cause: proto.Rotated, Version: alias.Version, Previous: alias.Changed, User: alias.User,
-	}
-}
-
-// replaced reports whether s was loaded by an ID that has been rotated. This includes a view whose save followed the
-// rotation, since the request still knows only the old secret.
-func (s *Session) replaced() bool {
-	return s.record.Successor != nil || s.base != nil && s.base.Value.key.ID != s.id
-}
-
-// loginAgain handles a login on a rotated ID by replacing s with a new session seeded from the old record. It returns
-// ErrGone if that record is no longer readable.
-func (m *Manager) loginAgain(ctx context.Context, s *Session, login Login) error {
-	if login.User == "" && !login.Unnamed {
-		return ErrReplaced
-	}
-	// The successor may be gone: with a limit of one session per user, the second of three logins evicts the first.
-	old, err := m.readOldID(ctx, s.id)
-	if err != nil {
-		return err
-	}
-	again, err := m.Start(Draft{User: login.User, Label: login.Label})
-	if err != nil {
-		return err
-	}
-	seed := old.Value
-	again.record.Idle = seed.Idle
-	again.record.Absolute = seed.Absolute
-	again.record.Attributes = seed.Attributes
-	if err := m.createWithChanges(ctx, again, s); err != nil {
-		return err
-	}
-	s.state = again.state
-	return nil
-}
-
-// createWithChanges saves the new session next with the unsaved changes in s, so that its state can replace that of s.
-func (m *Manager) createWithChanges(ctx context.Context, next, s *Session) error {
-	next.changes, next.timeouts = s.changes, s.timeouts
-	err := m.Commit(ctx, next, CommitOptions{})
-	next.changes = nil // join takes an empty map for a failed save, and would repeat the additions
-	return err
-}
-
-// Rotated reports whether the session has been rotated, or has ceased to exist, since s was loaded. If so, do not send
-// a cookie for s: its old secret would overwrite the new cookie and log the user out.
-//
-// Rotated reads the store only if another node has just modified the session. It returns false if the store is
-// unavailable.
-func (m *Manager) Rotated(ctx context.Context, s *Session) bool {
-	s = s.fork()
-	if s.base == nil || s.replaced() {
-		return s.base != nil
-	}
-	entry, ok := m.table.Peek(s.base.Value.key)
-	if !ok || entry.Value.Version < s.record.Version {
-		want := record.Want{Level: record.Session, After: s.record.Changed, Arrived: m.records.Now()}
-		newest, err := m.get(ctx, s.base.Value.key, want)
-		if err != nil {
-			return errors.Is(err, ErrNotFound)
-		}
-		entry = newest
-	}
-	return entry.Value.Successor != nil
 }

@@ -3,6 +3,7 @@ package sessiondb
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"sync"
 	"testing"
 	"time"
@@ -21,7 +22,7 @@ func (n *nodes) rotate(node int, s *Session) {
 
 // Requests in flight during a rotation can still save their changes.
 func TestRotateLetsInFlightRequestsFinish(t *testing.T) {
-	onBothLogins(t, nil, func(t *testing.T, n *nodes) {
+	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		old := n.create(0, map[string]string{"x": "0"}).ID()
 		inFlight := make([]*Session, 10)
 		for i := range inFlight {
@@ -45,10 +46,12 @@ func TestRotateLetsInFlightRequestsFinish(t *testing.T) {
 				t.Error("a request that started before the rotation learned the new ID")
 			}
 		}
+		wantBefore := maps.Clone(want)
+		delete(wantBefore, "user")
 		for node := range n.all {
 			n.expectContent(n.load(node, login.ID()), want)
 			before := n.load(node, old)
-			n.expectContent(before, map[string]string{"x": "0"})
+			n.expectContent(before, wantBefore)
 			before.Set("x", Bytes([]byte("fixated")))
 			if err := n.all[node].Commit(t.Context(), before, CommitOptions{}); !errors.Is(err, ErrGone) {
 				t.Errorf("change under the old id: error %v, want ErrGone", err)
@@ -63,7 +66,7 @@ func TestRotateLetsInFlightRequestsFinish(t *testing.T) {
 }
 
 func TestRotateConcurrentHasOneWinner(t *testing.T) {
-	onBothLogins(t, nil, func(t *testing.T, n *nodes) {
+	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		old := n.create(0, nil).ID()
 		all := []*Session{n.load(0, old), n.load(1, old), n.load(2, old)}
 		errs := make([]error, len(all))
@@ -96,7 +99,7 @@ func TestRotateConcurrentHasOneWinner(t *testing.T) {
 }
 
 func TestRotateKeepsConcurrentChanges(t *testing.T) {
-	onBothLogins(t, nil, func(t *testing.T, n *nodes) {
+	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		old := n.create(0, map[string]string{"x": "0"}).ID()
 		login, other := n.load(0, old), n.load(1, old)
 		other.Set("x", Bytes([]byte("1")))
@@ -109,7 +112,7 @@ func TestRotateKeepsConcurrentChanges(t *testing.T) {
 }
 
 func TestLogoutByOldID(t *testing.T) {
-	onBothLogins(t, nil, func(t *testing.T, n *nodes) {
+	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		old := n.create(0, nil).ID()
 		login, logout := n.load(0, old), n.load(1, old)
 		n.rotate(0, login)
@@ -127,7 +130,7 @@ func TestLogoutByOldID(t *testing.T) {
 
 // After a logout, none of the browser's earlier cookies may reveal the user on any node.
 func TestLogoutInvalidatesOldIDs(t *testing.T) {
-	onBothLogins(t, nil, func(t *testing.T, n *nodes) {
+	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		first := n.create(0, map[string]string{"user": "ann"}).ID()
 		s := n.load(0, first)
 		n.rotate(0, s)
@@ -149,7 +152,7 @@ func TestLogoutInvalidatesOldIDs(t *testing.T) {
 }
 
 func TestRotateReleasesLockPromptly(t *testing.T) {
-	onBothLogins(t, nil, func(t *testing.T, n *nodes) {
+	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		id := n.create(0, nil).ID()
 		login := n.acquire(0, id)
 		waited := make(chan time.Duration)
@@ -168,7 +171,7 @@ func TestRotateReleasesLockPromptly(t *testing.T) {
 }
 
 func TestRotateKeepsLease(t *testing.T) {
-	onBothLogins(t, nil, func(t *testing.T, n *nodes) {
+	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		id := n.create(0, nil).ID()
 		l := n.acquire(0, id)
 		n.rotate(0, l.Session())
@@ -189,7 +192,7 @@ func TestRotateKeepsLease(t *testing.T) {
 }
 
 func TestRotateFencesLateHolder(t *testing.T) {
-	onBothLogins(t, nil, func(t *testing.T, n *nodes) {
+	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		id := n.create(0, map[string]string{"x": "0"}).ID()
 		late := n.acquire(0, id)
 		late.renewal.Stop() // simulate a process pause on node 0
@@ -211,7 +214,7 @@ func TestRotateFencesLateHolder(t *testing.T) {
 }
 
 func TestRotateWithChangesWaitsForHolder(t *testing.T) {
-	onBothLogins(t, nil, func(t *testing.T, n *nodes) {
+	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		id := n.create(0, map[string]string{"x": "0"}).ID()
 		holder, login := n.acquire(0, id), n.load(1, id)
 		login.Set("x", Bytes([]byte("login")))
@@ -233,7 +236,7 @@ func TestRotateWithChangesWaitsForHolder(t *testing.T) {
 }
 
 func TestCommitFollowsHolderRotation(t *testing.T) {
-	onBothLogins(t, nil, func(t *testing.T, n *nodes) {
+	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		id := n.create(0, nil).ID()
 		holder, other := n.acquire(0, id), n.load(1, id)
 		var saving sync.WaitGroup
@@ -256,7 +259,7 @@ func TestCommitFollowsHolderRotation(t *testing.T) {
 // A rotation needs more writes than a save, so busy writers could starve it. It must lock the session after a few
 // attempts.
 func TestRotateIsNotStarved(t *testing.T) {
-	onBothLogins(t, nil, func(t *testing.T, n *nodes) {
+	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		id := n.create(0, nil).ID()
 		n.store.Inject(fake.Put|fake.Transact, fake.Delay(2*time.Millisecond))
 		login := n.load(0, id)
@@ -290,14 +293,19 @@ func TestRotateIsNotStarved(t *testing.T) {
 }
 
 func TestClientLeaseCommitsAfterRotate(t *testing.T) {
-	onBothLogins(t, nil, func(t *testing.T, n *nodes) {
+	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		s := n.create(0, nil)
 		old := s.ID()
 		token, _, err := n.all[1].Locker().AcquireForClient(t.Context(), old, LeaseOptions{})
 		if err != nil {
 			t.Fatal(err)
 		}
-		n.rotate(0, s)
+		if _, err := n.all[0].Rotate(t.Context(), s, Login{}); !errors.Is(err, ErrLocked) {
+			t.Errorf("Rotate() without the token = %v, want ErrLocked", err)
+		}
+		if _, err := n.all[0].Rotate(t.Context(), s, Login{Lease: token}); err != nil {
+			t.Fatal(err)
+		}
 		save := func(lease proto.Version) error {
 			commit := CommitOptions{Lease: lease, Release: true}
 			saved, err := n.all[2].Update(t.Context(), old, LoadOptions{}, commit, func(s *Session) error {
@@ -321,36 +329,32 @@ func TestClientLeaseCommitsAfterRotate(t *testing.T) {
 	})
 }
 
-// A client that locked the session before a login must still be able to renew and release its lease under the old ID.
+// A client that locked the session before a login must be able to release its lease after the grace period, but not
+// to save.
 func TestClientLeaseOutlivesOldID(t *testing.T) {
-	onBothLogins(t, func(o *Options) { o.Idle = 2 * time.Second }, func(t *testing.T, n *nodes) {
+	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		s := n.create(0, nil)
 		old := s.ID()
 		token, _, err := n.all[1].Locker().AcquireForClient(t.Context(), old, LeaseOptions{TTL: 20 * time.Second})
 		if err != nil {
 			t.Fatal(err)
 		}
-		n.rotate(0, s)
-		n.rotate(1, s)
-		for second := range 60 {
-			time.Sleep(time.Second)
-			n.load(0, s.ID())
-			if second%15 == 14 {
-				if err := n.all[2].Locker().Renew(t.Context(), old, token, 20*time.Second); err != nil {
-					t.Fatal(err)
-				}
+		for node := range 2 {
+			if _, err := n.all[node].Rotate(t.Context(), s, Login{Lease: token}); err != nil {
+				t.Fatal(err)
 			}
 		}
+		if err := n.all[2].Locker().Renew(t.Context(), old, token, time.Minute); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(3 * rotateGrace)
 		n.expectGone(1, old)
 		commit := CommitOptions{Lease: token}
 		if _, err := n.all[1].Update(t.Context(), old, LoadOptions{}, commit, func(s *Session) error {
 			set("1")(s)
 			return nil
-		}); err != nil {
-			t.Error(err)
-		}
-		if got := n.value(s.ID(), "x"); got != "1" {
-			t.Errorf("x = %q, want 1", got)
+		}); !errors.Is(err, ErrNotFound) {
+			t.Errorf("Update() after the grace period = %v, want ErrNotFound", err)
 		}
 		if err := n.all[0].Locker().Release(t.Context(), old, token); err != nil {
 			t.Fatal(err)

@@ -35,15 +35,8 @@ type CommitOptions struct {
 	Visited bool
 
 	behind bool // as in LeaseOptions
-	sameID bool // fail with ErrReplaced instead of following a rotation
-
-	once idempotency
-}
-
-// idempotency makes a write idempotent. The zero value does not.
-type idempotency struct {
-	operation *record.Operation
-	show      func(saved *storedRevision) *Session // builds the operation's result
+	// once commits the idempotency record of the operation in the context, with a view as its result.
+	once bool
 }
 
 // Commit merges the changes in s into the latest revision, preserving concurrent changes, and updates s with the
@@ -54,34 +47,28 @@ type idempotency struct {
 // was applied.
 func (m *Manager) Commit(ctx context.Context, s *Session, opts CommitOptions) error {
 	fork := s.fork()
+	if fork.base == nil {
+		return m.saveNew(ctx, s, fork.draft)
+	}
 	defer s.join(fork, fork.state)
-	if fork.base != nil && !fork.hasChanges() && opts.IfMatch == 0 && !opts.Release {
+	if !fork.hasChanges() && opts.IfMatch == 0 && !opts.Release {
 		return nil
 	}
-	if queued, err := m.enqueueCommit(fork, opts); queued || err != nil {
+	if queued, err := m.enqueueCommit(ctx, fork, opts); queued || err != nil {
 		return err
 	}
 	if fork.lease == nil && opts.Lease == 0 {
-		if err := m.awaitWriteBehind(ctx, fork.key(m), opts.Wait); err != nil {
+		if err := m.awaitWriteBehind(ctx, m.key(fork.id), opts.Wait); err != nil {
 			return err
 		}
 	}
-	mutate := func(next *proto.Session) (bool, error) { return m.merge(fork, fork.record, next, opts) }
-	var saved *storedRevision
-	var err error
-	if fork.base == nil {
-		if saved, err = m.saveNew(ctx, fork, opts, mutate); err == nil {
-			m.created.Add(1)
-		}
-	} else {
-		saved, err = m.save(ctx, fork, opts, mutate)
-	}
+	saved, err := m.save(ctx, fork, opts, func(next *proto.Session) (edit, error) {
+		return fork.edit, m.checkConflict(fork, fork.record, next, opts)
+	})
 	if err != nil {
 		return fmt.Errorf("saving the session: %w", err)
 	}
-	fork.state = state{
-		id: fork.id, secret: fork.secret, record: fork.recordAfter(saved), base: saved, lease: fork.lease,
-	}
+	fork.rebase(saved)
 	if opts.Release {
 		fork.DropLease()
 	}
@@ -94,41 +81,38 @@ func (m *Manager) Commit(ctx context.Context, s *Session, opts CommitOptions) er
 func (m *Manager) Update(
 	ctx context.Context, id string, load LoadOptions, opts CommitOptions, change func(*Session) error,
 ) (*Session, error) {
+	load.Began = cmp.Or(load.Began, m.Begin(m.records.Now()))
 	if opts.Lease == 0 {
 		if err := m.awaitWriteBehind(ctx, m.key(id), opts.Wait); err != nil {
 			return nil, err
 		}
 	}
-	load.lease = opts.Lease
-	loaded, err := m.Load(ctx, id, load)
+	loaded, err := m.loadInto(ctx, new(Session), id, load)
 	if err != nil {
 		return nil, err
 	}
-	var made *Session // the latest attempt
-	show := func(saved *storedRevision) *Session {
-		made.record = loaded.record
-		updated := view(id, saved)
-		updated.record = made.recordAfter(saved)
-		return updated
+	if opts.Lease != 0 { // only a request that may save gets the lock, and save checks the token
+		loaded.access = max(loaded.access, maySave)
 	}
-	opts.once = idempotency{record.OperationFrom(ctx), show}
-	saved, err := m.save(ctx, loaded, opts, func(next *proto.Session) (bool, error) {
-		// Clone the record, because change may retain the session.
-		attempt := &Session{state: state{id: id, record: next.Clone(), base: loaded.base}}
+	opts.once = true
+	saved, err := m.save(ctx, loaded, opts, func(next *proto.Session) (edit, error) {
+		attempt := &Session{state: loaded.state}
+		attempt.record = next.Clone() // change may retain the session
 		if err := change(attempt); err != nil {
-			return false, err
+			return edit{}, err
 		}
-		made = attempt.fork()
-		return m.merge(made, loaded.record, next, opts)
+		made := attempt.fork()
+		return made.edit, m.checkConflict(made, loaded.record, next, opts)
 	})
 	if err != nil {
 		return nil, fmt.Errorf("saving the session: %w", err)
 	}
-	return show(saved), nil
+	loaded.rebase(saved)
+	return loaded, nil
 }
 
-// mutation modifies a cloned record and reports whether its content changed.
-type mutation func(next *proto.Session) (changed bool, err error)
+// mutation returns the edit to apply to next, a clone of the latest revision under the request's ID.
+type mutation func(next *proto.Session) (edit, error)
 
 // save applies mutate to a session in a compare-and-swap loop:
 //
@@ -152,40 +136,38 @@ func (m *Manager) save(
 		}
 		defer func() { s.lease.endSave(opts.Release && saved != nil, err) }() // even if mutate panics
 	}
-	base, key := s.base, s.key(m)
-	outdated := base != nil && (base.Value.superseded || s.record.Successor != nil)
-	keptOldID := false
+	base, key := s.base, m.key(s.id)
+	outdated := m.outdated(base)
 	barrier := store.NewBarrier(m.records.Store)
 	var refusal error // from mutate; may be an application error, so Retry must not interpret it
-	err = record.Retry(ctx, func(level record.Level) (err error) {
-		reload := outdated || level == Latest
+	written, err := m.transact(ctx, func(tx *txn) (err error) {
+		reload := outdated || tx.Level == Latest
 		if touched := m.touchedSince(key, base); touched != nil && !outdated && refusal == nil {
 			base = touched
 			reload = false
 		}
 		if reload {
 			before := base
-			if base, err = m.newest(ctx, key); err != nil || refusal != nil && base.CAS == before.CAS {
-				return err
+			if base, err = m.fetch(ctx, key, m.want(Latest)); err != nil || refusal != nil && base.CAS == before.CAS {
+				return goneIfNotFound(err)
 			}
 			refusal = nil
-			key = base.Value.key
 		}
-		if opts.sameID && key.ID != s.id {
-			return ErrReplaced
-		}
-		next, notifications, err := m.revise(s, base, opts.Passive, lease, mutate)
-		// A lease does not prove that base is current: another node may have taken it over.
-		switch isNewest := reload || base == nil || s.lease != nil && !s.hasChanges(); {
-		case next != nil:
-			// After a rotation, write under the old ID first: the write below may pass the lease to a request that
-			// reads that record.
-			if key.ID != s.id && lease.token != 0 && !keptOldID {
-				keptOldID = true
-				m.saveUnderOldID(ctx, s.id, mutate)
-			}
-			saved, err = m.write(ctx, key, base, next, opts.once, updateDurability(base, next), notifications...)
+		records, err := m.writable(ctx, base, s.accessTo(base.Value))
+		if err != nil {
 			return err
+		}
+		writes, err := m.revise(records, opts, lease, mutate)
+		// A lease does not prove that base is current: another node may have taken it over.
+		switch isNewest := reload || s.lease != nil && !s.hasChanges(); {
+		case len(writes) > 0:
+			for _, w := range writes {
+				tx.stage(w)
+			}
+			tx.CallerPropagates = writes[0].Value.Changed == base.Value.Changed // a mere release need not wait
+			if opts.once {
+				return tx.applyOnce(ctx, s.access)
+			}
 		case !isNewest:
 			if !dependsOnRevision(err) {
 				refusal = err
@@ -204,15 +186,15 @@ func (m *Manager) save(
 	if err == nil && errors.Is(refusal, ErrLocked) && s.lease == nil {
 		return m.saveLocked(ctx, s, opts, mutate)
 	}
-	return saved, cmp.Or(err, refusal)
+	return cmp.Or(written, saved), cmp.Or(err, refusal)
 }
 
 // saveLocked saves a session locked by another request. It waits for the lease and releases it in the same write.
 func (m *Manager) saveLocked(
 	ctx context.Context, s *Session, opts CommitOptions, mutate mutation,
 ) (*storedRevision, error) {
-	lease, err := m.Locker().Acquire(ctx, s.key(m).ID, LeaseOptions{
-		saving: true, loaded: true, Wait: opts.Wait, Passive: opts.Passive, behind: opts.behind,
+	lease, err := m.Locker().Acquire(ctx, s.id, LeaseOptions{
+		saving: true, Proof: s.Proof(), Wait: opts.Wait, Passive: opts.Passive, behind: opts.behind,
 	})
 	if err != nil {
 		return nil, err
@@ -222,42 +204,64 @@ func (m *Manager) saveLocked(
 	return m.save(ctx, lease.session, opts, mutate)
 }
 
-// revise applies mutate to a clone of base, or of the new session's record if base is nil. It returns the result and
-// the notifications to publish, or nil if there is nothing to write.
-func (m *Manager) revise(
-	s *Session, base *storedRevision, passive bool, lease heldLease, mutate mutation,
-) (*proto.Session, []proto.Notification, error) {
-	if s.record.Successor != nil && lease.token == 0 {
-		return nil, nil, ErrReplaced
+// revise returns the writes that apply mutate to records, or none if there is nothing to write.
+func (m *Manager) revise(records chain, opts CommitOptions, lease heldLease, mutate mutation) ([]revisionWrite, error) {
+	next := make([]*proto.Session, len(records))
+	for i, entry := range records {
+		next[i] = entry.Value.Clone()
 	}
-	key, record := s.key(m), s.record
-	if base != nil {
-		key, record = base.Value.key, base.Value.Session
+	made, err := mutate(next[0])
+	if err := cmp.Or(err, made.checkPrecedes(records)); err != nil {
+		return nil, err
 	}
-	next := record.Clone()
-	changed, err := mutate(next)
-	if err == nil && (changed || lease.token != 0) {
-		err = m.Locker().checkLease(key, next, lease)
+	now := m.records.Now()
+	changed := made.protect(next[0], now)
+	for _, rec := range next {
+		changed = made.applyTo(rec) || changed
 	}
-	changed = changed || base == nil
+	current := next[len(next)-1]
+	if changed || lease.token != 0 {
+		err = cmp.Or(checkAttributes(current.Attributes),
+			m.Locker().checkLease(records.last().Value.key, current, lease))
+	}
 	if err != nil || !changed && !lease.release {
-		return nil, nil, err
+		return nil, err
 	}
+	if opts.Visited {
+		current.FirstIdle = 0
+	}
+	if !opts.Passive {
+		current.LastAccess = later(current.LastAccess, now)
+	}
+	writes := make([]revisionWrite, len(records))
+	for i, base := range records {
+		key := base.Value.key
+		writes[i] = m.newWrite(key, base, next[i], m.stampSave(key, next[i], changed, lease)...)
+		// A release succeeds even if MaxBytes has been lowered.
+		if err := m.checkSize(len(writes[i].Encoded)); err != nil && changed {
+			return nil, err
+		}
+	}
+	return writes, nil
+}
+
+// stampSave gives next its version, releases the lease if the save does so, and returns the notifications to publish.
+func (m *Manager) stampSave(key proto.Key, next *proto.Session, changed bool, lease heldLease) []proto.Notification {
 	var notifications []proto.Notification
 	if changed {
-		notifications = append(notifications, m.stampChange(key, next, base == nil))
+		notifications = append(notifications, m.stampChange(key, next, false))
 	} else {
 		m.stamp(next)
 	}
-	if !passive {
-		next.LastAccess = later(next.LastAccess, m.records.Now())
+	if next.End != nil { // an alias has no lease and no subscribers
+		return nil
 	}
 	if lease.release {
 		had := next.Lease
 		m.Locker().passTo(lease.nextHolder)(next)
 		notifications = append(notifications, leaseNotification(key, had, next))
 	}
-	return next, notifications, nil
+	return notifications
 }
 
 // stamp assigns record a new version written by this node.
@@ -283,109 +287,11 @@ func dependsOnRevision(err error) bool {
 	return errors.Is(err, ErrConflict) || errors.Is(err, ErrLocked) || errors.Is(err, ErrLockLost)
 }
 
-// updateDurability returns the durability of a save or a touch that replaces base, which may be nil, with next. Only
-// the attributes and the access time of an unlocked session may be lost.
-func updateDurability(base *storedRevision, next *proto.Session) store.Durability {
-	if base == nil {
-		return store.Durable
-	}
-	old := base.Value
-	if old.Lease != nil || next.Lease != nil || next.Idle != old.Idle || next.Absolute != old.Absolute {
-		return store.Durable
-	}
-	return store.Relaxed
-}
-
-// rewrite is a durable write of an existing record, without an idempotency record.
-func (m *Manager) rewrite(
-	ctx context.Context, base *storedRevision, rec *proto.Session, notifications ...proto.Notification,
-) (*storedRevision, error) {
-	return m.write(ctx, base.Value.key, base, rec, idempotency{}, store.Durable, notifications...)
-}
-
-// write stores a versioned record in place of base, or creates it if base is nil. It commits the idempotency record, if
-// any, in the same transaction. It then caches the record and notifies peers. It returns store.ErrConflict if base is
-// no longer current.
-func (m *Manager) write(
-	ctx context.Context, key proto.Key, base *storedRevision, rec *proto.Session, once idempotency,
-	durability store.Durability, notifications ...proto.Notification,
-) (*storedRevision, error) {
-	write, err := m.newWrite(key, base, rec, notifications...)
-	if err != nil {
-		return nil, err
-	}
-	write.Durability = durability
-	var others []store.Change
-	if once.operation != nil {
-		if others, err = once.operation.Prepare(ctx, once.show(&storedRevision{Value: write.Value})); err != nil {
-			return nil, err
-		}
-	}
-	saved, newest, err := m.table.Commit(ctx, write, others...)
-	switch {
-	case errors.Is(err, store.ErrNotFound):
-		return nil, fmt.Errorf("%w: %w", ErrGone, err)
-	case errors.Is(err, ErrOutcomeUnknown):
-		m.Locker().noteAmbiguousWrite(rec.Version)
-		return nil, err
-	case err != nil:
-		return nil, err
-	}
-	once.operation.Applied()
-	if !newest {
-		saved.Value = newRevision(key, rec) // write.Value may be in the cache
-		saved.Value.superseded = true
-	}
-	m.afterWrite(base, saved.Value)
-	return saved, nil
-}
-
-// newWrite returns the durable write that replaces base, which may be nil, with rec. It fails with ErrTooLarge.
-func (m *Manager) newWrite(
-	key proto.Key, base *storedRevision, rec *proto.Session, notifications ...proto.Notification,
-) (revisionWrite, error) {
-	next := newRevision(key, rec)
-	encoded := rec.Encode()
-	if rec.Changed == rec.Version { // touches and lease writes succeed even if MaxBytes has been lowered
-		if err := m.checkSize(len(encoded)); err != nil {
-			return revisionWrite{}, err
-		}
-	}
-	return revisionWrite{
-		Key: key, Base: base, Value: next, Encoded: encoded, Notifications: notifications, Once: true,
-		TTL: m.ttl(next),
-	}, nil
-}
-
-// afterWrite updates the lock queues, watches and expiry timers once next has replaced base, which may be nil.
-func (m *Manager) afterWrite(base *storedRevision, next *revision) {
-	if base != nil && base.Value.Lease != nil && next.Lease == nil {
-		m.locks.queues.wake(next.key)
-	}
-	if base != nil && (next.Successor != nil || next.Idle != base.Value.Idle || next.Absolute != base.Value.Absolute) {
-		m.watches.wake(next.key)
-	}
-	m.scheduleExpiry(next)
-}
-
 func (m *Manager) checkSize(encoded int) error {
 	if encoded > m.settings.MaxBytes {
 		return fmt.Errorf("%w: %d bytes, at most %d are allowed", ErrTooLarge, encoded, m.settings.MaxBytes)
 	}
 	return nil
-}
-
-// ttlSlack is how long the store retains an expired session, giving a node time to publish the expiry event.
-const ttlSlack = time.Minute
-
-// ttl returns the record's store TTL, a backstop in case no node deletes it. The session itself expires by the timeouts
-// in its record.
-func (m *Manager) ttl(r *revision) time.Duration {
-	deadline, ok := r.deadline()
-	if !ok {
-		return store.Forever
-	}
-	return max(deadline.Sub(m.records.Now()), 0) + ttlSlack
 }
 
 // nextRecord returns a clone of a record with a new version written by this node.

@@ -198,6 +198,7 @@ func TestCommitOutcomeUnknownAfterDelete(t *testing.T) {
 			onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 				s := n.create(0, map[string]string{"x": "0"})
 				n.store.Inject(fake.Put, func(op *fake.Op) error {
+					n.store.Inject(fake.Put, fake.Fail(store.ErrNoSpace)) // a tombstone would show the outcome
 					if applied {
 						if err := op.Apply(); err != nil {
 							t.Error(err)
@@ -298,14 +299,14 @@ func TestDeleteIfMatch(t *testing.T) {
 			t.Fatal(err)
 		}
 		var conflict *ConflictError
-		if _, err := n.all[1].DeleteIfMatch(t.Context(), first.ID(), old); !errors.As(err, &conflict) ||
+		if _, err := n.all[1].DeleteIfMatch(t.Context(), first.ID(), old, ""); !errors.As(err, &conflict) ||
 			conflict.Current != first.Version() {
 			t.Errorf("deleting with an old version: error %v, want a conflict at the current one", err)
 		}
-		if _, err := n.all[1].DeleteIfMatch(t.Context(), first.ID(), first.Version()); err != nil {
+		if _, err := n.all[1].DeleteIfMatch(t.Context(), first.ID(), first.Version(), ""); err != nil {
 			t.Errorf("DeleteIfMatch() with the current version = %v, want nil", err)
 		}
-		if _, err := n.all[1].DeleteIfMatch(t.Context(), first.ID(), first.Version()); !errors.Is(err, ErrNotFound) {
+		if _, err := n.all[1].DeleteIfMatch(t.Context(), first.ID(), first.Version(), ""); !errors.Is(err, ErrNotFound) {
 			t.Errorf("deleting again: error %v, want ErrNotFound", err)
 		}
 	})
@@ -349,7 +350,7 @@ func TestDeleteRetriesLostReplies(t *testing.T) {
 			t.Errorf("Delete() = %v, want nil", err)
 		}
 		n.loseDeletes(1, nil)
-		if _, err := n.all[0].DeleteIfMatch(t.Context(), second.ID(), second.Version()); err != nil {
+		if _, err := n.all[0].DeleteIfMatch(t.Context(), second.ID(), second.Version(), ""); err != nil {
 			t.Errorf("DeleteIfMatch() = %v, want nil", err)
 		}
 		for node := range n.all {
@@ -362,17 +363,19 @@ func TestDeleteRetriesLostReplies(t *testing.T) {
 // The first attempt is ambiguous and the retry fails outright. The error must report an unknown outcome.
 func TestDeleteReportsUnknownOutcome(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
-		first, second := n.create(0, nil), n.create(0, nil)
+		first, second, third := n.create(0, nil), n.create(0, nil), n.create(0, nil)
 		down := fake.Fail(store.ErrUnavailable)
 		n.loseDeletes(1, down)
+		n.store.Inject(fake.Get, down)
 		if _, err := n.all[0].Delete(t.Context(), first.ID()); !errors.Is(err, ErrOutcomeUnknown) {
 			t.Errorf("Delete() = %v, want ErrOutcomeUnknown", err)
 		}
 		n.loseDeletes(1, down)
-		if _, err := n.all[0].DeleteIfMatch(t.Context(), second.ID(), second.Version()); err != nil {
+		n.store.Inject(fake.Get, nil)
+		if _, err := n.all[0].DeleteIfMatch(t.Context(), second.ID(), second.Version(), ""); err != nil {
 			t.Errorf("DeleteIfMatch() = %v, want nil since the record is gone", err)
 		}
-		if _, err := n.all[0].Delete(t.Context(), n.create(0, nil).ID()); errors.Is(err, ErrOutcomeUnknown) ||
+		if _, err := n.all[0].Delete(t.Context(), third.ID()); errors.Is(err, ErrOutcomeUnknown) ||
 			!errors.Is(err, store.ErrUnavailable) {
 			t.Errorf("delete that never reached the store: error %v, want ErrUnavailable", err)
 		}

@@ -33,23 +33,46 @@ type Session struct {
 }
 
 type state struct {
-	id       string
-	secret   Secret          // empty if the session was loaded by ID
-	given    bool            // the secret came from Draft.Secret and must not be replaced
-	record   *proto.Session  // the visible revision; shared and immutable
-	base     *storedRevision // the stored revision; nil if never saved
-	changes  changes
-	timeouts timeouts
-	lease    *Lease // the request's lease, or nil
-
-	label string // see Draft.Label
+	id     string
+	secret Secret // empty if the session was loaded by ID
+	access access
+	hidden bool            // see Hide
+	record *proto.Session  // the visible revision; shared and immutable
+	base   *storedRevision // the stored revision; nil if never saved
+	draft  *Draft          // nil once it is saved
+	lease  *Lease          // the request's lease, or nil
+	edit
 }
 
 // timeouts holds the unsaved arguments of SetTimeouts. Zero leaves the stored timeout unchanged.
 type timeouts struct{ idle, absolute time.Duration }
 
-func view(id string, entry *storedRevision) *Session {
-	return &Session{state: state{id: id, record: entry.Value.Session, base: entry}}
+func view(entry *storedRevision) *Session {
+	return &Session{state: state{id: entry.Value.key.ID, access: maySave, record: entry.Value.Session, base: entry}}
+}
+
+// rebase makes the view show a revision that includes its changes.
+func (s *state) rebase(saved *storedRevision) {
+	s.base = saved
+	s.record = saved.Value.Session
+	s.hidden = false
+	s.edit = edit{}
+}
+
+// Hide empties the view of a session that has ended during its request. The view stands in for the session, so that the
+// request fails to save instead of starting a new one.
+func (s *Session) Hide() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.hidden = true
+	s.record = &proto.Session{Nonce: s.record.Nonce, End: &proto.End{}}
+}
+
+// Hidden reports whether the view is that of a session that has ended.
+func (s *Session) Hidden() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.hidden
 }
 
 // fork returns a snapshot of the view to save, so that other goroutines can keep using s in the meantime.
@@ -67,7 +90,9 @@ func (s *Session) join(fork *Session, before state) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	changes, timeouts := s.changes, s.timeouts
+	cleared := s.cleared && !before.cleared
 	s.state = fork.state
+	s.cleared = s.cleared || cleared
 	if s.changes == nil { // the fork's changes were saved
 		changes = changes.beyond(before.changes)
 	}
@@ -75,23 +100,6 @@ func (s *Session) join(fork *Session, before state) {
 	if timeouts != before.timeouts {
 		s.timeouts = timeouts
 	}
-}
-
-// loginBeforeSave binds an unsaved session to its user. If the session has been saved, it does nothing and returns
-// false.
-func (s *Session) loginBeforeSave(login Login) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.base != nil {
-		return false
-	}
-	s.record = s.record.Clone()
-	s.record.FirstIdle = 0
-	if login.User != "" {
-		s.record.User = login.User
-		s.label = login.Label
-	}
-	return true
 }
 
 // Seal is called after the request's final save. Subsequent changes are reported to late, since they will not be saved.
@@ -123,7 +131,7 @@ func (s *Session) needsSave() bool {
 func (s *Session) Discard() (stored bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.changes, s.timeouts = nil, timeouts{}
+	s.edit = edit{}
 	return s.base != nil
 }
 
@@ -134,16 +142,10 @@ func (s *Session) stored() *storedRevision {
 	return s.base
 }
 
-// DropLease detaches a released lease from the view. A request that waited for the lease across a rotation may still
-// save without it.
+// DropLease detaches a released lease from the view.
 func (s *Session) DropLease() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.lease != nil && s.record.Successor != nil {
-		record := *s.record
-		record.Successor = nil
-		s.record = &record
-	}
 	s.lease = nil
 }
 
@@ -158,16 +160,7 @@ func (s *Session) modify(change func()) {
 	}
 }
 
-// key returns the record's store key. After a rotation, its ID differs from the one known to the client.
-func (s *Session) key(m *Manager) proto.Key {
-	if s.base == nil {
-		return m.key(s.id)
-	}
-	return s.base.Value.key
-}
-
-// ID returns the session ID. It grants no access, so it is safe to use in logs and URLs. It may change until the first
-// save; see [Manager.Start].
+// ID returns the session ID. It grants no access, so it is safe to use in logs and URLs.
 func (s *Session) ID() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -196,6 +189,9 @@ func (s *Session) Version() proto.Version { return s.Token().Version }
 // Created returns the session's creation time.
 func (s *Session) Created() time.Time { return s.baseRecord().Created }
 
+// LoggedIn returns the time of the last login, or Created if there was none.
+func (s *Session) LoggedIn() time.Time { return s.baseRecord().LoggedIn() }
+
 // LastAccess returns when the session was last used. Not every access is stored, so it may lag by up to a tenth of the
 // idle timeout.
 func (s *Session) LastAccess() time.Time {
@@ -214,7 +210,7 @@ func (s *Session) Idle() time.Duration {
 	return effectiveTimeout(s.record.Idle, s.timeouts.idle)
 }
 
-// Absolute returns the absolute timeout, counted from Created; zero means never.
+// Absolute returns the absolute timeout, counted from LoggedIn; zero means never.
 func (s *Session) Absolute() time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -248,7 +244,7 @@ func (s *Session) Token() Token {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	newest := s.record
-	if s.base != nil && s.base.Value.Changed > newest.Changed && !s.replaced() { // see popped
+	if s.base != nil && s.base.Value.Changed > newest.Changed && !s.hidden { // see popped
 		newest = s.base.Value.Session
 	}
 	return Token{Secret: s.secret, Version: newest.Changed, Route: newest.Route, Remember: s.remember}
@@ -318,6 +314,7 @@ func (s *Session) change(name string, made change) { s.modify(func() { s.addChan
 // Replace sets the given attributes and removes all others.
 func (s *Session) Replace(attributes map[string]Value) {
 	s.modify(func() {
+		s.cleared = true
 		for name := range s.record.Attributes.All() {
 			s.addChange(name, change{kind: deleteValue})
 		}
@@ -330,9 +327,6 @@ func (s *Session) Replace(attributes map[string]Value) {
 		}
 	})
 }
-
-// hasChanges reports whether the view has unsaved changes.
-func (s *Session) hasChanges() bool { return len(s.changes) > 0 || s.timeouts != timeouts{} }
 
 func (s *Session) addChange(name string, made change) {
 	if s.changes == nil {

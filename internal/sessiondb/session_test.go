@@ -69,12 +69,13 @@ func (n *nodes) publisher(self int) fake.Publisher {
 	}}
 }
 
-// loseDeletes applies the next count deletes but loses their responses. After that, it injects the fault then.
+// loseDeletes applies the next count writes, such as tombstones, but loses their responses. After that, it injects
+// the fault then.
 func (n *nodes) loseDeletes(count int64, then fake.Fault) {
 	var calls atomic.Int64
-	n.store.Inject(fake.Delete, func(op *fake.Op) error {
+	n.store.Inject(fake.Put, func(op *fake.Op) error {
 		if calls.Add(1) == count {
-			n.store.Inject(fake.Delete, then)
+			n.store.Inject(fake.Put, then)
 		}
 		return fake.FailAfter(store.ErrAmbiguous)(op)
 	})
@@ -109,22 +110,6 @@ func (n *nodes) close() {
 		n.t.Error(err)
 	}
 }
-
-// onBothLogins is like onVirtualTime, but runs the test with and without native transactions.
-func onBothLogins(t *testing.T, configure func(*Options), test func(t *testing.T, n *nodes)) {
-	t.Helper()
-	t.Run("stepwise", func(t *testing.T) { onVirtualTime(t, configure, test) })
-	t.Run("atomic", func(t *testing.T) {
-		onVirtualTime(t, func(o *Options) {
-			nativeTransactions(o)
-			if configure != nil {
-				configure(o)
-			}
-		}, test)
-	})
-}
-
-func nativeTransactions(o *Options) { o.NativeTransactions = true }
 
 // onVirtualTime runs a three-node test in a synctest bubble, where time advances only when all goroutines are blocked.
 func onVirtualTime(t *testing.T, configure func(*Options), test func(t *testing.T, n *nodes)) {

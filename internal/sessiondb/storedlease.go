@@ -35,6 +35,7 @@ func (k Locker) acquire(
 	if wait > MaxLeaseWait {
 		return nil, nil, fmt.Errorf("%w: lock wait of %s: use at most %s", ErrInvalid, wait, MaxLeaseWait)
 	}
+	opts.Began = cmp.Or(opts.Began, k.m.Begin(k.m.records.Now()))
 	limit := waitLimit{until: k.m.records.Now().Add(max(wait, 0))}
 	if !opts.behind {
 		limit.stopped = k.queues.stopped
@@ -44,11 +45,10 @@ func (k Locker) acquire(
 			return nil, nil, err
 		}
 	}
-	w, known, err := k.awaitHead(ctx, k.m.key(id), limit)
+	w, err := k.awaitHead(ctx, id, k.m.key(id), opts, limit)
 	if err != nil {
 		return nil, nil, err
 	}
-	known = known || opts.loaded
 	var waits time.Time // when the request started waiting for the lease; zero if it has not
 	var span tracing.Span
 	defer func() {
@@ -61,21 +61,24 @@ func (k Locker) acquire(
 		}
 	}()
 	var held *proto.Lease
-	want := record.Want{After: opts.After}
-	attempt := func(Level) (err error) {
-		w.clearWake() // earlier signals are covered by the read in tryAcquire
-		locked, held, err = k.tryAcquire(ctx, w.key, opts.Passive, lease, want)
-		known = known || !errors.Is(err, ErrGone)
-		want = record.Want{Level: Latest} // only the first attempt may use the cache
+	level := record.Session // only the first attempt may use the cache
+	attempt := func(Level) error {
+		defer func() { level = Latest }()
+		w.clearWake() // earlier signals are covered by this read
+		entry, err := k.lockable(ctx, id, level, opts)
+		if err != nil {
+			return err
+		}
+		if entry.Value.key != w.key { // rotated: wait in the queue of the new ID
+			k.queues.remove(w)
+			w, err = k.awaitHead(ctx, id, entry.Value.key, opts, limit)
+			return cmp.Or(err, record.ErrStale)
+		}
+		locked, held, err = k.tryAcquire(ctx, entry, opts.Passive, lease, level)
 		return err
 	}
 	for woken := true; ; {
 		err = record.Retry(ctx, attempt)
-		if errors.Is(err, ErrGone) && known {
-			if w, err = k.follow(ctx, w, limit); err == nil {
-				continue
-			}
-		}
 		if locked != nil || err != nil {
 			return w, locked, err
 		}
@@ -89,9 +92,10 @@ func (k Locker) acquire(
 	}
 }
 
-// awaitHead blocks until the request is at the head of the local queue. known reports whether the ID was current when
-// the request arrived, which entitles it to follow a rotation that happens while it waits.
-func (k Locker) awaitHead(ctx context.Context, key proto.Key, limit waitLimit) (w *waiter, known bool, err error) {
+// awaitHead blocks until a request with the given ID is at the head of the local queue of key, or can no longer save.
+func (k Locker) awaitHead(
+	ctx context.Context, id string, key proto.Key, opts LeaseOptions, limit waitLimit,
+) (w *waiter, err error) {
 	w = k.queues.enqueue(key)
 	if w == nil {
 		err = ErrLocked
@@ -102,26 +106,43 @@ func (k Locker) awaitHead(ctx context.Context, key proto.Key, limit waitLimit) (
 			k.queueWaits.Observe(k.m.records.Now().Sub(began))
 			span.End()
 		}()
-		entry, failed := k.m.read(ctx, key, Local)
-		known = failed == nil && entry.Value.Successor == nil
+		w.check = func() error {
+			_, err := k.lockable(ctx, id, Local, opts)
+			if errors.Is(err, ErrGone) || errors.Is(err, ErrNotFound) {
+				return err
+			}
+			return nil
+		}
+		w.changed = make(chan struct{}, 1)
+		w.changed <- struct{}{}
+		keys := []proto.Key{k.m.key(id), key}
+		k.m.watches.add(keys, w.changed)
+		defer k.m.watches.remove(keys, w.changed)
 		err = k.queues.await(ctx, w, limit.until.Sub(began), limit.stopped)
 	}
 	if err != nil {
 		k.counts.refused.Add(1)
-		return nil, false, err
+		return nil, err
 	}
-	return w, known, nil
+	return w, nil
 }
 
-// follow moves a waiter to the queue for its session's new ID.
-func (k Locker) follow(ctx context.Context, w *waiter, limit waitLimit) (*waiter, error) {
-	newest, err := k.m.newest(ctx, w.key)
-	k.queues.remove(w)
+// lockable returns the record that holds the lease for a request with the given ID.
+func (k Locker) lockable(ctx context.Context, id string, level Level, opts LeaseOptions) (*storedRevision, error) {
+	now := k.m.records.Now()
+	entry, err := k.m.fetch(ctx, k.m.key(id), record.Want{Level: level, After: opts.After, Arrived: now})
 	if err != nil {
 		return nil, err
 	}
-	w, _, err = k.awaitHead(ctx, newest.Value.key, limit)
-	return w, err
+	access := accessTo(entry.Value, opts.Began, opts.Proof)
+	if forgotten(entry.Value, access, opts.Began) {
+		return nil, ErrNotFound
+	}
+	records, err := k.m.writable(ctx, entry, access)
+	if err != nil {
+		return nil, err
+	}
+	return records.last(), nil
 }
 
 // tryAcquire acquires the lease if it is free and returns the locked session; otherwise it returns the current lease.
@@ -131,25 +152,19 @@ func (k Locker) follow(ctx context.Context, w *waiter, limit waitLimit) (*waiter
 // of the queue, so no other local request is using it. A lease without a holder name was handed over through the store,
 // and is rewritten so that peers know where to send their requests.
 func (k Locker) tryAcquire(
-	ctx context.Context, key proto.Key, passive bool, lease proto.Lease, want record.Want,
+	ctx context.Context, entry *storedRevision, passive bool, lease proto.Lease, level Level,
 ) (locked *storedRevision, held *proto.Lease, err error) {
-	want.Arrived = k.m.records.Now()
-	entry, err := k.m.get(ctx, key, want)
-	if err != nil {
-		return nil, nil, err
-	}
+	key := entry.Value.key
 	held = entry.Value.Lease
 	own := k.holds(held)
 	switch {
-	case entry.Value.Successor != nil:
-		return nil, nil, ErrGone
 	case own && held.Holder != "" && lease.Writer != 0 && uint64(held.Renewed) > k.ambiguous.Load():
 		if !passive {
-			k.m.touch(entry, want.Arrived)
+			k.m.touch(entry, k.m.records.Now())
 		}
 		return entry, nil, nil
 	case !own && held != nil && !k.expired(key, held):
-		if want.Level != Latest { // read the store before waiting
+		if level != Latest { // read the store before waiting
 			return nil, nil, record.ErrStale
 		}
 		return nil, held, nil
@@ -265,22 +280,17 @@ func (k Locker) changeLease(
 ) error {
 	ctx = monitor.WithLane(ctx, monitor.ReleaseLane)
 	return record.Retry(ctx, func(level record.Level) error {
-		entry, err := k.m.read(ctx, key, level)
+		entry, err := k.m.fetch(ctx, key, k.m.want(level))
 		if err != nil {
 			return err
 		}
 		lease := entry.Value.Lease
-		held := lease != nil && lease.Token == token
 		switch {
-		case entry.Value.Successor != nil: // rotated: the lease is in the successor's record
-			err := k.changeLease(ctx, k.m.key(entry.Value.Successor.ID), token, change)
-			if err == nil && held {
-				next := k.m.nextRecord(entry)
-				change(next)
-				_, _ = k.m.rewrite(ctx, entry, next) // best effort; the next renewal retries
-			}
-			return err
-		case held:
+		case entry.Value.replaced(): // the lease has moved
+			return k.changeLease(ctx, k.m.key(entry.Value.End.Successor), token, change)
+		case entry.Value.isTombstone():
+			return ErrNotFound
+		case lease != nil && lease.Token == token:
 			next := k.m.nextRecord(entry)
 			change(next)
 			_, err := k.m.rewrite(ctx, entry, next, leaseNotification(key, lease, next))

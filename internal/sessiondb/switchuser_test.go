@@ -10,7 +10,7 @@ import (
 // A login waits for the lock, whose holder logs in first. Otherwise an attacker who has fixated the session could take
 // over the victim's values.
 func TestLoginWaitingForLockDoesNotFollowRotation(t *testing.T) {
-	onBothLogins(t, nil, func(t *testing.T, n *nodes) {
+	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		id := n.create(0, map[string]string{"x": "0"}).ID()
 		attacker, lease := n.load(1, id), n.acquire(0, id)
 		var running sync.WaitGroup

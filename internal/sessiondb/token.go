@@ -56,7 +56,7 @@ func (s *Session) MaxAge(now time.Time) int {
 	}
 	age := maxCookieAge
 	if absolute := s.record.Absolute; absolute > 0 {
-		age = min(age, s.record.Created.Add(absolute).Sub(now))
+		age = min(age, s.record.LoggedIn().Add(absolute).Sub(now))
 	}
 	return max(int(age/time.Second), 1)
 }

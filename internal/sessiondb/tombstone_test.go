@@ -10,7 +10,7 @@ import (
 	"klatch/store"
 )
 
-// A session's first write reaches the store only after the session has moved to a new ID.
+// A session's first write reaches the store only after it has been resent.
 func TestTombstoneBlocksLateCreate(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		var late func() error

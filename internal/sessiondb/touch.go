@@ -25,10 +25,7 @@ func (m *Manager) touch(entry *storedRevision, now time.Time) {
 	}
 	key := entry.Value.key
 	if !m.Background(touchTimeout, func(ctx context.Context) {
-		// On failure, the next read or Close retries.
-		if m.writeTouch(ctx, key, entry, unclaim, now) == nil {
-			m.Users().repair(ctx, entry.Value)
-		}
+		_ = m.writeTouch(ctx, key, entry, unclaim, now) // on failure, the next read or Close retries
 	}) {
 		unclaim()
 		m.pendingTouches.add(key, now)
@@ -42,7 +39,7 @@ func (m *Manager) touchedSince(key proto.Key, base *storedRevision) *storedRevis
 	if newer == nil || newer.Value.Changed != base.Value.Changed {
 		return nil
 	}
-	if base.Value.Lease != nil || newer.Value.Lease != nil || newer.Value.Successor != nil {
+	if base.Value.Lease != nil || newer.Value.Lease != nil || newer.Value.End != nil {
 		return nil
 	}
 	return newer
@@ -79,7 +76,7 @@ func (m *Manager) writeTouch(
 		next.LastAccess = later(next.LastAccess, now)
 		next.FirstIdle = 0
 		touched := proto.Touched{Key: key, Version: next.Version}
-		_, err = m.write(ctx, key, entry, next, idempotency{}, updateDurability(entry, next), touched)
+		_, err = m.rewrite(ctx, entry, next, touched)
 		return err
 	})
 	if err == nil || errors.Is(err, ErrGone) || errors.Is(err, ErrNotFound) {

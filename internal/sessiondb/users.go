@@ -1,16 +1,17 @@
 package sessiondb
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
-	"sync"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"klatch/internal/record"
+	"klatch/internal/telemetry/tracing"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -34,18 +35,14 @@ const (
 	// checkedPerLogin is how many listed sessions a login checks for expiry. Each login adds one entry and prunes up to
 	// four, so expired sessions do not accumulate.
 	checkedPerLogin = 4
-	// checkedWhenFull replaces checkedPerLogin when the list is full. Finding an expired session avoids evicting a live
-	// one.
-	checkedWhenFull = 100
+	// maxChecking limits the concurrent reads with which a login checks a full list.
+	maxChecking = 64
 	// clearTimeout bounds the deletion of revoked sessions from the store.
 	clearTimeout = time.Minute
-	// bindingTime is the grace period during which a listed session may be missing from the store, since a login lists
-	// a session before saving it.
-	bindingTime = time.Minute
 )
 
 // UserIndex maps each user of a tenant to that user's sessions. It enforces Settings.MaxSessions, and revokes all
-// sessions of a user with one write by incrementing the epoch in the user's record.
+// sessions of a user with one write by raising the epoch in the user's record.
 //
 // A UserIndex is a small handle that is passed by value. It is safe for concurrent use.
 type UserIndex struct{ m *Manager }
@@ -112,12 +109,10 @@ func (u UserIndex) Devices(ctx context.Context, name string) ([]Device, error) {
 		case errors.Is(err, ErrCorrupt): // one corrupt session must not hide the others
 			devices = append(devices, device)
 		case errors.Is(err, ErrNotFound):
-			if u.m.records.Now().Sub(listed.Bound) > bindingTime {
-				dead = append(dead, listed.ID)
-			}
+			dead = append(dead, listed.ID)
 		case err != nil:
 			return nil, err
-		case s.record.Successor == nil: // a rotated session is also listed under its new ID
+		case s.record.End == nil: // otherwise it has just been rotated
 			device.LastAccess = s.LastAccess()
 			device.Route = s.Route()
 			devices = append(devices, device)
@@ -137,187 +132,110 @@ func (u UserIndex) RevokeAll(ctx context.Context, name string) (unconfirmed []st
 	var ended []proto.UserSession
 	revoked, err := u.update(ctx, name, func(p *proto.User) error {
 		ended = append(ended, p.Sessions...) // append, because an earlier attempt may have been applied
-		p.Epoch++
-		p.Sessions = nil
+		u.revoke(p)
 		return nil
 	})
 	if err != nil {
 		return nil, err
 	}
-	u.m.watches.wake(u.key(name))
-	u.m.Background(clearTimeout, func(ctx context.Context) { u.clear(ctx, ended) })
+	u.clearLater(name, ended)
 	return u.m.records.Confirm(ctx, proto.Invalidate{Key: u.key(name), Version: revoked.Version}), nil
 }
 
-// clear deletes the records of revoked sessions by reading them: get deletes a revoked session and publishes the event.
-// It is best effort. A missed session is still invalid, and is removed on its next read or when it expires.
-func (u UserIndex) clear(ctx context.Context, ended []proto.UserSession) {
-	for _, s := range ended {
-		if u.m.writeBehind.closing.Err() != nil {
-			return
-		}
-		if _, err := u.m.read(ctx, u.m.key(s.ID), record.Session); errors.Is(err, store.ErrUnavailable) {
-			return
-		}
-	}
+// revoke revokes all sessions in a user's record.
+func (u UserIndex) revoke(p *proto.User) {
+	p.Epoch = uint64(u.m.records.Clock.Next(proto.Version(p.Epoch)))
+	p.Sessions = nil
 }
 
-// binding is a session that a login is adding to its user's list.
-type binding struct {
-	name    string
-	secret  Secret
-	session proto.UserSession
-	epoch   uint64 // the user's epoch when the session was added
-	listed  bool
-
-	replaces string // the pre-login session ID, if any
-	// replaced and overLimit are the sessions that bind removed from the list. They stay valid until the new session is
-	// saved.
-	replaced, overLimit []proto.UserSession
-	abandoned           []string // IDs used by earlier save attempts
-
-	relisting sync.WaitGroup // see relist
-}
-
-// useSecret changes the secret and the ID of the session.
-func (b *binding) useSecret(secret Secret) {
-	b.secret = secret
-	b.session.ID = secret.ID()
-}
-
-// without removes the session of b from listed, under all of its IDs. The session inherits its pre-login label.
-func (b *binding) without(listed []proto.UserSession) []proto.UserSession {
-	return slices.DeleteFunc(listed, func(s proto.UserSession) bool {
-		if s.ID == b.replaces {
-			b.session.Label = cmp.Or(b.session.Label, s.Label)
-			b.replaced = []proto.UserSession{s}
+// clearLater ends revoked sessions in the background by reading them, which publishes their events. It is best effort.
+// A missed session is still invalid, and is removed on its next read or when it expires.
+func (u UserIndex) clearLater(name string, ended []proto.UserSession) {
+	u.m.watches.wake(u.key(name))
+	u.m.Background(clearTimeout, func(ctx context.Context) {
+		for _, s := range ended {
+			if u.m.writeBehind.closing.Err() != nil {
+				return
+			}
+			if _, err := u.m.read(ctx, u.m.key(s.ID), record.Session); errors.Is(err, store.ErrUnavailable) {
+				return
+			}
 		}
-		return s.ID == b.replaces || s.ID == b.session.ID || slices.Contains(b.abandoned, s.ID)
 	})
 }
 
-// bind adds a session to its user's list. The caller must then save the session, and call bound on success or unbind on
-// failure.
-func (u UserIndex) bind(ctx context.Context, b *binding) error {
-	known, err := u.get(ctx, b.name, record.Want{})
-	if err != nil {
-		return err
+// admit returns the list with a new session added, and the sessions that must be deleted to keep the limit. Sessions
+// whose login has been repeated go first, because their cookies have probably been lost or overwritten.
+func (u UserIndex) admit(
+	ctx context.Context, others []proto.UserSession, added proto.UserSession,
+) (all []proto.UserSession, evicted []string, err error) {
+	limit := u.m.settings.MaxSessions
+	all = append(slices.Clone(others), added)
+	if len(all) > limit {
+		all = without(all, u.findDead(ctx, others)...)
 	}
-	gone := map[string]bool{}
-	for _, id := range u.findDead(ctx, known.Sessions) {
-		gone[id] = true
+	over := len(all) - limit
+	if over <= 0 {
+		return all, nil, nil
 	}
-	edited, err := u.update(ctx, b.name, func(p *proto.User) error {
-		p.Sessions = slices.DeleteFunc(b.without(p.Sessions), func(s proto.UserSession) bool { return gone[s.ID] })
-		if over := len(p.Sessions) + 1 - u.m.settings.MaxSessions; over > 0 {
-			if u.m.settings.OverLimit == Refuse {
-				return fmt.Errorf("%w: %d are allowed", ErrTooMany, u.m.settings.MaxSessions)
+	latest := map[uint64]string{}
+	for _, s := range all {
+		latest[s.Parent] = s.ID
+	}
+	var repeated, rest []string
+	for _, s := range all {
+		if s.Parent != 0 && latest[s.Parent] != s.ID {
+			repeated = append(repeated, s.ID)
+		} else {
+			rest = append(rest, s.ID)
+		}
+	}
+	if len(repeated) < over && u.m.settings.OverLimit == Refuse {
+		return nil, nil, fmt.Errorf("%w: %d are allowed", ErrTooMany, limit)
+	}
+	return all, slices.Concat(repeated, rest)[:over], nil
+}
+
+// findDead returns the IDs of the listed sessions that have ended. One that cannot be read counts as live.
+func (u UserIndex) findDead(ctx context.Context, listed []proto.UserSession) []string {
+	ctx = tracing.WithoutWaits(ctx)
+	dead := make([]string, len(listed))
+	var reads errgroup.Group
+	reads.SetLimit(maxChecking)
+	for i, s := range listed {
+		reads.Go(func() error {
+			if _, err := u.m.read(ctx, u.m.key(s.ID), record.Session); errors.Is(err, ErrNotFound) {
+				dead[i] = s.ID
 			}
-			// Append, because an earlier ambiguous attempt may have removed other sessions.
-			b.overLimit = append(b.overLimit, p.Sessions[:over]...)
-			p.Sessions = slices.Clone(p.Sessions[over:])
-		}
-		p.Sessions = append(p.Sessions, b.session)
-		return nil
-	})
-	if err != nil {
-		return fmt.Errorf("binding the session to its user: %w", err)
-	}
-	b.epoch, b.listed = edited.Epoch, true
-	b.overLimit = slices.DeleteFunc(b.overLimit, func(s proto.UserSession) bool { return lists(edited, s.ID) })
-	return nil
-}
-
-// findDead checks a sample of a user's sessions, and returns the IDs of those that have ended.
-func (u UserIndex) findDead(ctx context.Context, all []proto.UserSession) (dead []string) {
-	for _, listed := range u.sample(all) {
-		_, err := u.m.Load(ctx, listed.ID, LoadOptions{Passive: true})
-		if errors.Is(err, ErrNotFound) && u.m.records.Now().Sub(listed.Bound) > bindingTime {
-			dead = append(dead, listed.ID)
-		}
-	}
-	return dead
-}
-
-// sample picks random listed sessions for a login to check for expiry. It picks more if the list is full, and all of
-// them if the login would otherwise be rejected.
-func (u UserIndex) sample(all []proto.UserSession) []proto.UserSession {
-	some := checkedPerLogin
-	if len(all) >= u.m.settings.MaxSessions {
-		some = checkedWhenFull
-		if u.m.settings.OverLimit == Refuse {
-			some = len(all)
-		}
-	}
-	if len(all) <= some {
-		return all
-	}
-	drawn := make([]proto.UserSession, some)
-	for i := range drawn {
-		drawn[i] = all[rand.IntN(len(all))]
-	}
-	return drawn
-}
-
-func lists(p *proto.User, id string) bool {
-	return slices.ContainsFunc(p.Sessions, func(s proto.UserSession) bool { return s.ID == id })
-}
-
-// bound evicts the sessions over the limit once the new session is saved. If a delete fails, the remaining sessions are
-// relisted for the next login to evict.
-func (u UserIndex) bound(ctx context.Context, b *binding) {
-	for i, s := range b.overLimit {
-		if _, err := u.m.Delete(ctx, s.ID); err != nil {
-			u.relist(b, b.overLimit[i:], "")
-			return
-		}
-	}
-}
-
-// unbind reverts bind after the save failed with err, so that a failed login evicts no session. It runs in the
-// background, like relist.
-func (u UserIndex) unbind(b *binding, err error) {
-	if !b.listed {
-		return
-	}
-	back, unsaved := b.overLimit, b.session.ID
-	if !errors.Is(err, ErrGone) {
-		back = slices.Concat(back, b.replaced)
-	}
-	if errors.Is(err, ErrOutcomeUnknown) {
-		unsaved = ""
-	}
-	u.relist(b, back, unsaved)
-}
-
-// relist fixes up a user's list after a login. It removes the session with ID off, if any, and restores the sessions in
-// back unless they have since been revoked. It runs in the background; wait for b.relisting if the result matters.
-func (u UserIndex) relist(b *binding, back []proto.UserSession, off string) {
-	b.relisting.Add(1)
-	if !u.m.Background(record.WriteTimeout, func(ctx context.Context) {
-		defer b.relisting.Done()
-		// On failure, the list may omit a live session, or keep a dead one until it is next pruned.
-		_, _ = u.update(ctx, b.name, func(p *proto.User) error {
-			p.Sessions = slices.DeleteFunc(p.Sessions, func(s proto.UserSession) bool {
-				return s.ID == off || slices.Contains(b.abandoned, s.ID)
-			})
-			for _, s := range back {
-				if p.Epoch == b.epoch && !lists(p, s.ID) {
-					p.Sessions = append(p.Sessions, s)
-				}
-			}
-			sortByLogin(p)
 			return nil
 		})
-	}) {
-		b.relisting.Done()
 	}
+	_ = reads.Wait() // always nil
+	return slices.DeleteFunc(dead, func(id string) bool { return id == "" })
+}
+
+// pruneLater checks a few of a user's sessions in the background, and unlists those that have ended.
+func (u UserIndex) pruneLater(name string, listed []proto.UserSession) {
+	if len(listed) == 0 {
+		return
+	}
+	u.m.Background(record.WriteTimeout, func(ctx context.Context) {
+		rand.Shuffle(len(listed), func(i, j int) { listed[i], listed[j] = listed[j], listed[i] })
+		if dead := u.findDead(ctx, listed[:min(len(listed), checkedPerLogin)]); len(dead) > 0 {
+			_ = u.unlist(ctx, name, dead...) // on failure, a later login prunes them
+		}
+	})
+}
+
+// without removes the sessions with the given IDs from listed, in place.
+func without(listed []proto.UserSession, ids ...string) []proto.UserSession {
+	return slices.DeleteFunc(listed, func(s proto.UserSession) bool { return slices.Contains(ids, s.ID) })
 }
 
 // unlist removes sessions from a user's list.
 func (u UserIndex) unlist(ctx context.Context, name string, ids ...string) error {
 	_, err := u.update(ctx, name, func(p *proto.User) error {
-		p.Sessions = slices.DeleteFunc(p.Sessions, func(s proto.UserSession) bool { return slices.Contains(ids, s.ID) })
+		p.Sessions = without(p.Sessions, ids...)
 		return nil
 	})
 	return err
@@ -330,35 +248,23 @@ func (u UserIndex) unlistLater(ended *revision) {
 	}
 }
 
-// errListed aborts an update that has nothing to add.
-var errListed = errors.New("the session is listed, or was revoked")
-
-// repair restores a live session to its user's list. A login unlists the sessions it replaces before saving the new
-// one, so a crash in between leaves them alive but unlisted.
-func (u UserIndex) repair(ctx context.Context, live *revision) {
-	name, id := live.User, live.key.ID
-	if name == "" {
-		return
+// stage is like update, as part of a transaction.
+func (u UserIndex) stage(ctx context.Context, tx *txn, name string, change func(*proto.User) error) error {
+	var old *userRecord
+	base, err := u.m.users.Get(ctx, u.key(name), record.Want{Level: tx.Level})
+	switch {
+	case err == nil:
+		old = base.Value
+	case !errors.Is(err, store.ErrNotFound):
+		return err
 	}
-	if known, err := u.get(ctx, name, record.Want{Level: Local}); err != nil || lists(known.User, id) {
-		return
+	write, err := u.revise(old, change)
+	if err != nil {
+		return err
 	}
-	if newest, err := u.m.read(ctx, live.key, Latest); err != nil || newest.Value.Successor != nil {
-		return // gone or rotated
-	}
-	_, _ = u.update(ctx, name, func(p *proto.User) error { // on failure the next touch retries
-		if lists(p, id) || p.Epoch > live.UserEpoch {
-			return errListed
-		}
-		p.Sessions = append(p.Sessions, proto.UserSession{ID: id, Bound: live.Created})
-		sortByLogin(p)
-		return nil
-	})
-}
-
-// sortByLogin sorts the sessions by login time, oldest first.
-func sortByLogin(p *proto.User) {
-	slices.SortStableFunc(p.Sessions, func(a, b proto.UserSession) int { return a.Bound.Compare(b.Bound) })
+	write.Key, write.Base = u.key(name), base
+	record.Stage(tx.Txn, u.m.users, *write)
+	return nil
 }
 
 // update modifies a user record. change must be idempotent, because it may be called again after its result was
@@ -379,8 +285,8 @@ func (u UserIndex) revise(old *userRecord, change func(*proto.User) error) (*rec
 	if old != nil {
 		next = old.Clone()
 	}
-	if old != nil && old.corrupt { // the epoch is lost; a version exceeds any epoch, so this revokes all sessions
-		next.Epoch = uint64(u.m.records.Clock.Next(0))
+	if old != nil && old.corrupt { // the epoch is lost, but a new version exceeds it
+		u.revoke(next)
 	}
 	if err := change(next); err != nil {
 		return nil, err
@@ -406,7 +312,7 @@ func (u UserIndex) get(ctx context.Context, name string, want record.Want) (*use
 
 // revoked reports whether the session was revoked by RevokeAll.
 func (u UserIndex) revoked(ctx context.Context, r *revision, want record.Want) (bool, error) {
-	if r.User == "" {
+	if r.User == "" || r.End != nil { // an alias ends with its successor
 		return false, nil
 	}
 	known, err := u.get(ctx, r.User, record.Want{Level: want.Level, Arrived: want.Arrived})

@@ -57,7 +57,7 @@ func (n *nodes) revokeAll(node int, name string) {
 
 // A single write revokes all of a user's sessions on all nodes.
 func TestRevokeAllEndsEverySession(t *testing.T) {
-	onBothLogins(t, nil, func(t *testing.T, n *nodes) {
+	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		var sessions []*Session
 		for i := range 50 {
 			sessions = append(sessions, n.login(i%3, "ann", ""))
@@ -73,6 +73,7 @@ func TestRevokeAllEndsEverySession(t *testing.T) {
 			inFlight[i] = n.load(i%3, sessions[i].ID())
 			inFlight[i].Set("x", Bytes([]byte("late")))
 		}
+		n.all[1].tasks.Close() // which would write the tombstones
 		writes := n.store.Succeeded(fake.Put)
 		n.revokeAll(1, "ann")
 		if writes := n.store.Succeeded(fake.Put) - writes; writes != 1 {
@@ -100,7 +101,7 @@ func TestRevokeAllEndsEverySession(t *testing.T) {
 
 // A rotation without a new login must not escape an earlier revocation.
 func TestRevokeAllBeatsRotation(t *testing.T) {
-	onBothLogins(t, nil, func(t *testing.T, n *nodes) {
+	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		s := n.login(0, "ann", "phone")
 		n.revokeAll(1, "ann")
 		if _, err := n.all[0].Rotate(t.Context(), s, Login{}); err == nil {
@@ -111,7 +112,7 @@ func TestRevokeAllBeatsRotation(t *testing.T) {
 
 func TestUserIndexDropsDeadSessions(t *testing.T) {
 	const idle = 10 * time.Minute
-	onBothLogins(t, func(o *Options) { o.Idle = idle }, func(t *testing.T, n *nodes) {
+	onVirtualTime(t, func(o *Options) { o.Idle = idle }, func(t *testing.T, n *nodes) {
 		for i := range 1000 {
 			n.login(i%3, "ann", "")
 			time.Sleep(5 * time.Second)
@@ -130,7 +131,7 @@ func TestUserIndexDropsDeadSessions(t *testing.T) {
 }
 
 func TestUserIndexConcurrentLoginsAndLogouts(t *testing.T) {
-	onBothLogins(t, nil, func(t *testing.T, n *nodes) {
+	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		var mu sync.Mutex // guards living
 		var living []string
 		var users sync.WaitGroup
@@ -151,7 +152,7 @@ func TestUserIndexConcurrentLoginsAndLogouts(t *testing.T) {
 			})
 		}
 		users.Wait()
-		time.Sleep(2 * bindingTime)
+		time.Sleep(time.Minute)
 		got := n.devices(2, "ann")
 		slices.Sort(got)
 		slices.Sort(living)
@@ -162,7 +163,7 @@ func TestUserIndexConcurrentLoginsAndLogouts(t *testing.T) {
 }
 
 func TestUserIndexEnforcesMaxSessions(t *testing.T) {
-	onBothLogins(t, func(o *Options) { o.MaxSessions = 3 }, func(t *testing.T, n *nodes) {
+	onVirtualTime(t, func(o *Options) { o.MaxSessions = 3 }, func(t *testing.T, n *nodes) {
 		var ids []string
 		for i := range 5 {
 			ids = append(ids, n.login(i%3, "ann", fmt.Sprint("device ", i)).ID())
@@ -172,7 +173,7 @@ func TestUserIndexEnforcesMaxSessions(t *testing.T) {
 		}
 		n.expectGone(1, ids[0])
 	})
-	onBothLogins(t, func(o *Options) {
+	onVirtualTime(t, func(o *Options) {
 		o.MaxSessions, o.OverLimit, o.Idle = 1, Refuse, time.Minute
 	}, func(t *testing.T, n *nodes) {
 		first := n.login(0, "ann", "")
@@ -186,7 +187,7 @@ func TestUserIndexEnforcesMaxSessions(t *testing.T) {
 }
 
 func TestUserIndexListsRotatedSessionOnce(t *testing.T) {
-	onBothLogins(t, nil, func(t *testing.T, n *nodes) {
+	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		s := n.login(0, "ann", "phone")
 		n.rotate(1, s)
 		devices, err := n.all[2].Users().Devices(t.Context(), "ann")
@@ -198,7 +199,7 @@ func TestUserIndexListsRotatedSessionOnce(t *testing.T) {
 
 // A cached session is loaded without store reads, even if it belongs to a user.
 func TestLoadFromCacheSeesRevocation(t *testing.T) {
-	onBothLogins(t, nil, func(t *testing.T, n *nodes) {
+	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		id := n.login(0, "ann", "").ID()
 		n.load(0, id)
 		reads := n.store.Calls(fake.Get)
@@ -225,13 +226,13 @@ func TestLoadFromCacheSeesRevocation(t *testing.T) {
 func TestLoginFailureEvictsNoSession(t *testing.T) {
 	configure := func(o *Options) { o.MaxSessions, o.MaxBytes = 1, 2000 }
 	tooMuch := map[string]Value{"x": Bytes(make([]byte, 5000))}
-	onBothLogins(t, configure, func(t *testing.T, n *nodes) {
+	onVirtualTime(t, configure, func(t *testing.T, n *nodes) {
 		s := n.login(0, "ann", "phone")
 		_, err := n.all[1].Create(t.Context(), Draft{User: "ann", Attributes: tooMuch})
 		if !errors.Is(err, ErrTooLarge) {
 			t.Fatal(err)
 		}
-		synctest.Wait() // the failed login relists the old session in the background
+		synctest.Wait()
 		attempt := n.load(2, s.ID())
 		attempt.Set("x", tooMuch["x"])
 		if _, err := n.all[2].Rotate(t.Context(), attempt, Login{}); !errors.Is(err, ErrTooLarge) {
@@ -247,7 +248,7 @@ func TestLoginFailureEvictsNoSession(t *testing.T) {
 
 // A user limited to one session double-clicks the login button. The browser keeps the cookie from the second response.
 func TestLoginConcurrentKeepsLatest(t *testing.T) {
-	onBothLogins(t, func(o *Options) { o.MaxSessions = 1 }, func(t *testing.T, n *nodes) {
+	onVirtualTime(t, func(o *Options) { o.MaxSessions = 1 }, func(t *testing.T, n *nodes) {
 		anonymous := n.create(0, nil)
 		first, second := n.load(0, anonymous.ID()), n.load(1, anonymous.ID())
 		if _, err := n.all[0].Rotate(t.Context(), first, Login{User: "ann"}); err != nil {
@@ -266,7 +267,7 @@ func TestLoginConcurrentKeepsLatest(t *testing.T) {
 // Expired sessions remain listed because the nodes that wrote them have stopped. Logins must prune them even though the
 // first entries in the list are live.
 func TestUserIndexRepairsList(t *testing.T) {
-	onBothLogins(t, func(o *Options) { o.Idle = time.Minute }, func(t *testing.T, n *nodes) {
+	onVirtualTime(t, func(o *Options) { o.Idle = time.Minute }, func(t *testing.T, n *nodes) {
 		for range checkedPerLogin {
 			if _, err := n.all[0].Create(t.Context(), Draft{User: "ann", Idle: Never}); err != nil {
 				t.Fatal(err)
@@ -293,7 +294,7 @@ func TestUserIndexRepairsList(t *testing.T) {
 }
 
 func TestDevicesSurvivesCorruptSession(t *testing.T) {
-	onBothLogins(t, nil, func(t *testing.T, n *nodes) {
+	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		corrupt, other := n.login(0, "ann", ""), n.login(0, "ann", "")
 		_, err := n.store.Store.Put(t.Context(), n.all[0].key(corrupt.ID()), []byte("junk"),
 			store.PutOptions{CAS: store.Any, TTL: store.Forever})
@@ -313,7 +314,7 @@ func TestUserIndexRecoversFromCorruptRecord(t *testing.T) {
 		"after a revocation": func(n *nodes) { n.revokeAll(1, "ann") },
 	} {
 		t.Run(name, func(t *testing.T) {
-			onBothLogins(t, nil, func(t *testing.T, n *nodes) {
+			onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 				revoked := n.login(0, "ann", "phone")
 				key := n.all[0].key(revoked.ID())
 				record, err := n.store.Store.Get(t.Context(), key)
@@ -361,6 +362,7 @@ func TestUserIndexDefaultLimit(t *testing.T) {
 		for range defaultMaxSessions {
 			n.login(0, "ann", "")
 		}
+		synctest.Wait()
 		if got := n.listed("ann"); got != defaultMaxSessions {
 			t.Errorf("%d sessions are listed, want %d", got, defaultMaxSessions)
 		}
@@ -369,7 +371,7 @@ func TestUserIndexDefaultLimit(t *testing.T) {
 }
 
 func TestRevokeAllNotifiesSubscribers(t *testing.T) {
-	onBothLogins(t, nil, func(t *testing.T, n *nodes) {
+	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		for range 3 {
 			if _, err := n.all[0].Create(t.Context(), Draft{User: "ann", Idle: Never}); err != nil {
 				t.Fatal(err)
@@ -389,42 +391,19 @@ func TestRevokeAllNotifiesSubscribers(t *testing.T) {
 	})
 }
 
-// A node crashes between the two writes of a login, leaving the new session listed but not saved. The previous session
-// is still live and must reappear in the user's list.
+// A node fails between a login and the eviction that it causes. The surplus session must stay listed.
 func TestLoginCrashHidesNoSession(t *testing.T) {
-	for name, login := range map[string]func(*nodes, *Session) error{
-		"a new id for the same session": func(n *nodes, s *Session) error {
-			_, err := n.all[0].Rotate(n.t.Context(), n.load(0, s.ID()), Login{User: "ann"})
-			return err
-		},
-		"a login over the limit": func(n *nodes, _ *Session) error {
-			_, err := n.all[0].Create(n.t.Context(), Draft{User: "ann"})
-			return err
-		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			onVirtualTime(t, func(o *Options) { o.MaxSessions, o.Idle = 1, time.Hour }, func(t *testing.T, n *nodes) {
-				s := n.login(1, "ann", "phone")
-				writes := 0
-				n.store.Inject(fake.Put, func(op *fake.Op) error {
-					if writes++; writes > 1 {
-						return store.ErrUnavailable // simulate the crash
-					}
-					return op.Apply()
-				})
-				if err := login(n, s); err == nil {
-					t.Fatal("login succeeded, want an error")
-				}
-				synctest.Wait()
-				n.store.Inject(fake.Put, nil)
-
-				time.Sleep(10 * time.Minute)
-				n.load(2, s.ID()) // records the access
-				synctest.Wait()
-				if got := n.devices(2, "ann"); !slices.Equal(got, []string{s.ID()}) || n.listed("ann") != 1 {
-					t.Errorf("the user is shown %q, want %s; %d are listed", got, s.ID(), n.listed("ann"))
-				}
-			})
-		})
-	}
+	onVirtualTime(t, func(o *Options) { o.MaxSessions = 1 }, func(t *testing.T, n *nodes) {
+		first := n.login(1, "ann", "phone")
+		n.store.Inject(fake.Put, fake.Fail(store.ErrUnavailable))
+		second := n.login(0, "ann", "")
+		n.store.Inject(fake.Put, nil)
+		if got := n.devices(2, "ann"); !slices.Equal(got, []string{first.ID(), second.ID()}) {
+			t.Errorf("got the devices %q, want both", got)
+		}
+		third := n.login(2, "ann", "")
+		if got := n.devices(2, "ann"); !slices.Equal(got, []string{third.ID()}) {
+			t.Errorf("got the devices %q after the next login, want only %s", got, third.ID())
+		}
+	})
 }

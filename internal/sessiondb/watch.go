@@ -48,9 +48,9 @@ func (m *Manager) Watch(ctx context.Context, id string, s *Session) error {
 		entry, err := m.read(ctx, keys[0], record.Session)
 		now := m.records.Now()
 		switch {
-		case errors.Is(err, ErrNotFound):
+		case errors.Is(err, ErrNotFound), err == nil && entry.Value.Nonce != known.Nonce:
 			return ErrGone
-		case err == nil && entry.Value.Successor != nil:
+		case err == nil && entry.Value.End != nil:
 			return ErrReplaced
 		case err == nil:
 			known = entry.Value.Session
@@ -83,7 +83,7 @@ func watchPause(s *proto.Session, now time.Time) time.Duration {
 	}
 	pause -= rand.N(pause / 4)
 	if s.Absolute > 0 {
-		pause = min(pause, s.Created.Add(s.Absolute).Sub(now))
+		pause = min(pause, s.LoggedIn().Add(s.Absolute).Sub(now))
 	}
 	return pause
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -87,11 +88,14 @@ func (b *backlog) last() *batch {
 
 // enqueueCommit queues a view's changes for write-behind and applies them to the view. It returns false if the commit
 // must be synchronous.
-func (m *Manager) enqueueCommit(s *Session, opts CommitOptions) (queued bool, err error) {
-	if !m.settings.WriteBehind || s.base == nil || s.lease != nil || s.record.Successor != nil ||
+func (m *Manager) enqueueCommit(ctx context.Context, s *Session, opts CommitOptions) (queued bool, err error) {
+	if !m.settings.WriteBehind || s.lease != nil ||
 		s.timeouts != (timeouts{}) || opts.IfMatch != 0 || opts.Lease != 0 ||
 		cmp.Or(opts.Conflict, m.settings.Conflict) != Merge {
 		return false, nil
+	}
+	if graceOpen(s.record, m.records.Now()) || m.Rotated(ctx, s) {
+		return false, nil // the store must order the saves around a login
 	}
 	next := s.record.Clone()
 	if !s.changes.applyTo(next) {
@@ -118,7 +122,7 @@ func (m *Manager) enqueueCommit(s *Session, opts CommitOptions) (queued bool, er
 	b.waiting.changes.add(s.changes)
 	b.waiting.extends = b.waiting.extends || !opts.Passive
 	s.record = next
-	s.changes = nil
+	s.edit = edit{}
 	return true, nil
 }
 
@@ -241,23 +245,28 @@ func (m *Manager) saveChanges(key proto.Key, made *batch) (saved proto.Version, 
 	var attempt *proto.Session // the record from the last attempt
 	var base proto.Version     // its version before the write
 	var lost []proto.Write     // ambiguous writes
-	mutate := func(next *proto.Session) (bool, error) {
+	pending := maps.Clone(made.changes)
+	mutate := func(next *proto.Session) (edit, error) {
 		if made.dropped.Load() {
-			return false, ErrGone
+			return edit{}, ErrGone
 		}
 		for _, write := range lost {
 			if slices.Contains(next.Writes, write) {
-				return false, nil // an earlier attempt was applied; do not repeat additions
+				return edit{}, nil // an earlier attempt was applied; do not repeat additions
 			}
 		}
 		attempt = next
 		base = next.Version
-		return made.changes.applyTo(next), nil
+		return edit{changes: pending}, nil
 	}
 	for evenLocked, repinned := false, false; ; {
 		saved, err := m.saveOnce(key, !made.extends, evenLocked, mutate)
 		if errors.Is(err, ErrOutcomeUnknown) && attempt != nil && attempt.Version != base {
 			lost = append(lost, proto.Write{Version: attempt.Version, Writer: attempt.Writer})
+		}
+		if conflict, ok := errors.AsType[*ConflictError](err); ok {
+			delete(pending, conflict.Attribute) // a login has overtaken the change and overwritten it
+			continue
 		}
 		if evenLocked && errors.Is(err, ErrLockLost) {
 			continue // the lock was released after saveOnce read the session
@@ -288,19 +297,19 @@ func (m *Manager) saveOnce(key proto.Key, passive, evenLocked bool, mutate mutat
 	ctx, cancel := context.WithTimeout(context.Background(), within)
 	defer cancel()
 	entry, err := m.read(ctx, key, record.Session)
-	if err == nil && entry.Value.Successor != nil { // rotated since the change was queued
-		entry, err = m.newest(ctx, key)
-	}
 	if err != nil {
 		return 0, err
 	}
-	s := view(entry.Value.key.ID, entry)
+	records, err := m.writable(ctx, entry, maySave)
+	if err != nil {
+		return 0, err
+	}
 	// Time out before ctx does, so that the error is ErrLocked.
 	opts := CommitOptions{Passive: passive, Wait: within / 2, behind: true}
-	if lease := entry.Value.Lease; evenLocked && lease != nil {
+	if lease := records.last().Value.Lease; evenLocked && lease != nil {
 		opts.Lease = lease.Token
 	}
-	entry, err = m.save(ctx, s, opts, mutate)
+	entry, err = m.save(ctx, view(entry), opts, mutate)
 	if err != nil {
 		return 0, err
 	}

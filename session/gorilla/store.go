@@ -226,7 +226,7 @@ func (s *Store) destroy(ctx context.Context, r *http.Request, saved *sessions.Se
 	tokens, _ := s.tokens(r, saved.Name())
 	for _, token := range tokens {
 		if err == nil && token.Secret.ID() != saved.ID {
-			_, err = s.sessions.DeleteCookie(ctx, token)
+			_, err = s.sessions.Delete(ctx, token.Secret.ID())
 		}
 	}
 	if err == nil {

@@ -37,8 +37,3 @@ func (c connector) Open(ctx context.Context, opts store.OpenOptions) (store.Conn
 
 // Servers implements store.NetworkConnector.
 func (c connector) Servers() []string { return c.Hosts }
-
-var _ store.EmulatingConnector = connector{}
-
-// EmulatesTransactions implements store.EmulatingConnector.
-func (connector) EmulatesTransactions() {}

@@ -36,7 +36,7 @@ func TestDeletesWorkWithoutSpace(t *testing.T) {
 		w.check(err)
 		full.Store(true)
 
-		_, err = w.sessions.DeleteCookie(ctx, first.Token())
+		_, err = w.sessions.Delete(ctx, first.ID())
 		w.check(err)
 		_, err = w.sessions.Delete(record.WithOperation(ctx, w.documents.Operation(nil, "key")), second.ID())
 		w.check(err)
@@ -81,7 +81,7 @@ func TestLogoutWorksWithoutSpaceForReads(t *testing.T) {
 		w.check(err)
 		full.Store(true)
 
-		_, err = w.sessions.DeleteCookie(ctx, uncached.Token())
+		_, err = w.sessions.Delete(ctx, uncached.ID())
 		w.check(err)
 		_, err = w.sessions.DeleteLoaded(ctx, loaded)
 		w.check(err)

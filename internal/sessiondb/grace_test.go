@@ -7,11 +7,13 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"klatch/internal/testkit/fake"
 )
 
 // HTTP API clients waiting for a lease must survive a rotation too, without learning the new ID.
 func TestRotateKeepsChangesOfWaitingClients(t *testing.T) {
-	onBothLogins(t, nil, func(t *testing.T, n *nodes) {
+	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		const clients = 12
 		id := n.create(0, map[string]string{"n": "0"}).ID()
 		login := n.acquire(0, id)
@@ -51,7 +53,7 @@ func TestRotateKeepsChangesOfWaitingClients(t *testing.T) {
 
 // The response to a login is lost, so the browser retries with its old cookie.
 func TestLoginRetryAfterLostResponse(t *testing.T) {
-	onBothLogins(t, nil, func(t *testing.T, n *nodes) {
+	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		old := n.create(0, map[string]string{"cart": "book"}).ID()
 		first, late := n.load(0, old), n.load(1, old)
 		first.Set("account", Bytes([]byte("of ann")))
@@ -73,15 +75,16 @@ func TestLoginRetryAfterLostResponse(t *testing.T) {
 		n.expectContent(n.load(2, first.ID()), map[string]string{"cart": "book", "account": "of ann"})
 		time.Sleep(rotateGrace)
 		// A slow request that loaded before the first login.
-		if _, err := n.all[1].Rotate(t.Context(), late, Login{User: "bob"}); !errors.Is(err, ErrGone) {
-			t.Errorf("Rotate() after the grace period = %v, want ErrGone", err)
+		if _, err := n.all[1].Rotate(t.Context(), late, Login{User: "bob"}); err != nil {
+			t.Errorf("Rotate() after the grace period = %v, want nil", err)
 		}
+		n.expectContent(late, map[string]string{"cart": "book"})
 	})
 }
 
 // Each login evicts the session created by the previous one.
 func TestLoginRetryWithSingleSessionLimit(t *testing.T) {
-	onBothLogins(t, func(o *Options) { o.MaxSessions = 1 }, func(t *testing.T, n *nodes) {
+	onVirtualTime(t, func(o *Options) { o.MaxSessions = 1 }, func(t *testing.T, n *nodes) {
 		id := n.create(0, map[string]string{"cart": "book"}).ID()
 		logins := []*Session{n.load(0, id), n.load(1, id), n.load(2, id), n.load(0, id)}
 		for i, s := range logins {
@@ -97,7 +100,7 @@ func TestLoginRetryWithSingleSessionLimit(t *testing.T) {
 // rotation, but the attacker must not obtain the new secret through a login or rotation of their own.
 func TestLoginPreventsSessionFixation(t *testing.T) {
 	for _, login := range []Login{{}, {User: "mallory"}, {Unnamed: true}} {
-		onBothLogins(t, nil, func(t *testing.T, n *nodes) {
+		onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 			fixated := n.create(0, map[string]string{"x": "0"}).ID()
 			attacker, victim := n.load(1, fixated), n.load(0, fixated)
 			victim.Set("card", Bytes([]byte("4000")))
@@ -112,7 +115,7 @@ func TestLoginPreventsSessionFixation(t *testing.T) {
 			if login == (Login{}) && !errors.Is(err, ErrGone) || login != (Login{}) && err != nil {
 				t.Errorf("Rotate(%+v) = %v, want ErrGone without a login and nil with one", login, err)
 			}
-			if got := n.load(1, attacker.ID()); attacker.ID() != fixated && fmt.Sprint(content(got)) != "map[x:0]" ||
+			if got := n.load(1, attacker.ID()); attacker.ID() != fixated && fmt.Sprint(content(got)) != "map[x:1]" ||
 				got.User() != login.User {
 				t.Errorf("Rotate(%+v) gave %v of %q, want only pre-login state", login, content(got), got.User())
 			}
@@ -121,4 +124,72 @@ func TestLoginPreventsSessionFixation(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestProofCannotBeObtainedAfterLogin(t *testing.T) {
+	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
+		s := n.create(0, nil)
+		old := s.ID()
+		before := n.load(1, old).Proof()
+		n.rotate(0, s)
+		for proof, want := range map[string]error{
+			before: nil, n.load(1, old).Proof(): ErrReplaced, s.Proof(): ErrReplaced, "forged": ErrReplaced,
+		} {
+			load := LoadOptions{Proof: proof}
+			_, err := n.all[2].Update(t.Context(), old, load, CommitOptions{}, func(s *Session) error {
+				s.Add("n", 1)
+				return nil
+			})
+			if !errors.Is(err, want) {
+				t.Errorf("Update() with the proof %q = %v, want %v", proof, err, want)
+			}
+		}
+		n.expectContent(n.load(1, s.ID()), map[string]string{"n": "1"})
+	})
+}
+
+func TestSetUserBindsOnlyFreshSecrets(t *testing.T) {
+	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
+		m, s := n.all[0], n.create(0, map[string]string{"x": "0"})
+		old := s.ID()
+		n.rotate(0, s)
+		id := s.ID()
+		if _, err := m.SetUser(t.Context(), n.load(0, id), Login{User: "ann"}); !errors.Is(err, ErrNotFresh) {
+			t.Errorf("SetUser() by another request = %v, want ErrNotFresh", err)
+		}
+		_, err := m.SetUser(t.Context(), s, Login{User: "ann"})
+		slow := n.load(1, id)
+		if err != nil || slow.User() != "ann" || len(n.devices(2, "ann")) != 1 || n.load(2, old).User() != "" {
+			t.Fatalf("SetUser() = %v with the user %q, want ann under the new ID only", err, slow.User())
+		}
+
+		_, err = m.SetUser(t.Context(), n.load(0, id), Login{})
+		if err != nil || n.load(1, id).User() != "" || n.listed("ann") != 0 {
+			t.Errorf("unbinding = %v with %d listed sessions, want no user", err, n.listed("ann"))
+		}
+		set("1")(slow)
+		if err := n.all[1].Commit(t.Context(), slow, CommitOptions{}); !errors.Is(err, ErrGone) {
+			t.Errorf("Commit() across a logout = %v, want ErrGone", err)
+		}
+		n.expectGone(2, old)
+		n.expectContent(n.load(2, id), map[string]string{"x": "0"})
+	})
+}
+
+// An acknowledged change is still queued when another node logs in.
+func TestWriteBehindPrecedesLogin(t *testing.T) {
+	onVirtualTime(t, func(o *Options) { o.WriteBehind = true }, func(t *testing.T, n *nodes) {
+		queued := n.create(0, nil)
+		login := n.load(1, queued.ID())
+		n.store.Inject(fake.Put, fake.Delay(100*time.Millisecond))
+		set("queued")(queued)
+		queued.Add("n", 1)
+		if err := n.all[0].Commit(t.Context(), queued, CommitOptions{}); err != nil {
+			t.Fatal(err)
+		}
+		set("login")(login)
+		n.rotate(1, login)
+		time.Sleep(time.Second)
+		n.expectContent(n.load(2, login.ID()), map[string]string{"x": "login", "n": "1"})
+	})
 }

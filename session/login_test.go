@@ -1,0 +1,128 @@
+package session
+
+import (
+	"errors"
+	"net/http"
+	"slices"
+	"testing"
+	"time"
+
+	"klatch/internal/sessiondb"
+)
+
+func fillCart(s *Current) error { return s.Set("cart", 1) }
+
+func loginAnn(s *Current) error { return s.Login(s.context(), "ann") }
+
+func TestLoginRestartsAbsoluteTimeout(t *testing.T) {
+	inEveryMode(t, func(t *testing.T, n *nodes) {
+		cookie := n.request(0, "", fillCart)
+		time.Sleep(4 * time.Second)
+		cookie = n.request(1, cookie, func(s *Current) error {
+			return errors.Join(s.SetTimeouts(0, 3*time.Second), loginAnn(s))
+		})
+		time.Sleep(2 * time.Second)
+		cookie = n.request(2, cookie, func(s *Current) error { return s.rotate(sessiondb.Login{}) })
+		n.expectContent(n.load(0, idOf(cookie)), map[string]string{"cart": "1"})
+		time.Sleep(time.Second)
+		n.expectGone(0, idOf(cookie))
+	})
+}
+
+func TestPasswordChangeKeepsOnlyItsOwnSession(t *testing.T) {
+	revokeAndLogin := func(s *Current) error {
+		_, err := s.db.Users().RevokeAll(s.context(), "ann")
+		time.Sleep(time.Millisecond)
+		return errors.Join(err, loginAnn(s))
+	}
+	for _, change := range []func(*Current) error{
+		revokeAndLogin,
+		func(s *Current) error { return errors.Join(s.Load(s.context()), revokeAndLogin(s)) },
+		func(s *Current) error { return s.LogoutOthers(s.context()) },
+	} {
+		inEveryMode(t, func(t *testing.T, n *nodes) {
+			anonymous := n.request(0, "", fillCart)
+			stolen, other := n.request(0, anonymous, loginAnn), n.request(2, "", loginAnn)
+			id := idOf(n.request(1, stolen, change))
+			n.expectContent(n.load(2, id), map[string]string{"cart": "1"})
+			for _, cookie := range []string{anonymous, stolen, other} {
+				n.expectGone(0, idOf(cookie))
+			}
+			if got := n.devices(2, "ann"); !slices.Equal(got, []string{id}) {
+				t.Errorf("got the devices %q, want only %s", got, id)
+			}
+		})
+	}
+}
+
+// A slow request sets "shipto" after other requests of the browser have come and gone.
+func TestSaveAcrossLoginDoesNotDependOnLoading(t *testing.T) {
+	type requests []func(*Current) error
+	deleteAddress := func(s *Current) error { s.Delete("shipto"); return nil }
+	clearAll := func(s *Current) error { s.Clear(); return nil }
+	logout := func(s *Current) error { return s.Logout(s.context()) }
+	loginBob := func(s *Current) error { return s.Login(s.context(), "bob") }
+	for name, test := range map[string]struct {
+		meanwhile requests
+		pause     time.Duration
+		want      int
+	}{
+		"login":             {requests{loginAnn, fillCart, loginAnn}, time.Second, http.StatusOK},
+		"deleted in vain":   {requests{loginAnn, deleteAddress, loginAnn}, 0, http.StatusConflict},
+		"cleared":           {requests{loginAnn, clearAll}, 0, http.StatusConflict},
+		"login and logout":  {requests{loginAnn, logout}, 0, http.StatusConflict},
+		"change of user":    {requests{loginAnn, loginBob}, 0, http.StatusConflict},
+		"grace period over": {requests{loginAnn}, 10 * time.Second, http.StatusConflict},
+		"alias gone":        {requests{loginAnn}, 5 * time.Minute, http.StatusNotFound},
+		"logout":            {requests{logout}, 0, http.StatusNotFound},
+	} {
+		for _, configure := range []func(*sessiondb.Options){nil, withWriteBehind} {
+			for _, eager := range []bool{false, true} {
+				onVirtualTime(t, configure, func(t *testing.T, n *nodes) {
+					cookie := n.request(0, "", fillCart)
+					resp := visit(n.all[0], cookie, func(_ http.ResponseWriter, r *http.Request) {
+						if eager {
+							From(r).User()
+						}
+						for _, do := range test.meanwhile {
+							time.Sleep(time.Millisecond)
+							cookie = n.request(1, cookie, do)
+						}
+						time.Sleep(test.pause)
+						_ = From(r).Set("shipto", 1)
+					})
+					if resp.StatusCode != test.want || len(resp.Cookies()) > 0 {
+						t.Errorf("%s, eager %t: got status %d and the cookies %v, want %d and none",
+							name, eager, resp.StatusCode, resp.Cookies(), test.want)
+					}
+				})
+			}
+		}
+	}
+}
+
+func TestRepeatedLoginCountsOnce(t *testing.T) {
+	limit := func(o *sessiondb.Options) { o.MaxSessions, o.OverLimit = 1, sessiondb.Refuse }
+	onVirtualTime(t, limit, func(t *testing.T, n *nodes) {
+		cookie := n.request(0, "", fillCart)
+		for i, pause := range []time.Duration{0, time.Second, time.Second, time.Minute, 5 * time.Minute} {
+			time.Sleep(pause)
+			id := idOf(n.request(i%3, cookie, loginAnn))
+			if got := n.devices(0, "ann"); !slices.Equal(got, []string{id}) {
+				t.Errorf("login %d: got the devices %q, want only %s", i+1, got, id)
+			}
+		}
+		n.request(1, n.request(0, cookie, fillCart), loginAnn) // the login form starts a session
+	})
+}
+
+func TestErrorPageKeepsCookieOfLogin(t *testing.T) {
+	onVirtualTime(t, func(o *sessiondb.Options) { o.MaxBytes = 1000 }, func(t *testing.T, n *nodes) {
+		resp := visit(n.all[0], n.request(0, "", fillCart), func(_ http.ResponseWriter, r *http.Request) {
+			_ = errors.Join(loginAnn(From(r)), From(r).Set("x", make([]byte, 1000)))
+		})
+		if resp.StatusCode != http.StatusRequestEntityTooLarge || len(resp.Cookies()) != 1 {
+			t.Errorf("got status %d and the cookies %v, want 413 and one", resp.StatusCode, resp.Cookies())
+		}
+	})
+}
