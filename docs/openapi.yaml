@@ -67,20 +67,14 @@ paths:
       operationId: createSession
       security: [{ token: [write] }]
       summary: Create a session
-      requestBody:
-        required: true
+      description: Only inserts. A `secret` that another request has used results in 409 `session-exists`.
+      parameters:
+        - $ref: "#/components/parameters/IdempotencyKey"
+        - $ref: "#/components/parameters/Prefer"
+      requestBody: &change
         content:
-          application/json:
-            schema:
-              type: object
-              additionalProperties: false
-              properties:
-                attributes: { $ref: "#/components/schemas/Attributes" }
-                idle: { $ref: "#/components/schemas/Duration" }
-                absolute: { $ref: "#/components/schemas/Duration" }
-                user: { type: string, maxLength: 256 }
-                label: { $ref: "#/components/schemas/Label" }
-                remember: { $ref: "#/components/schemas/Remember" }
+          application/json: { schema: { $ref: "#/components/schemas/Change" } }
+          application/vnd.klatch.session: { schema: { $ref: "#/components/schemas/WithBinary" } }
       responses:
         "201":
           description: |
@@ -89,6 +83,7 @@ paths:
             Location: { schema: { type: string } }
             ETag: { schema: { type: string } }
             Klatch-Set-Cookie: { $ref: "#/components/headers/SetCookie" }
+            Klatch-Proof: { $ref: "#/components/headers/Proof" }
           content:
             application/json:
               schema:
@@ -116,7 +111,9 @@ paths:
       responses:
         "200":
           description: The session.
-          headers: { ETag: { schema: { type: string } } }
+          headers: &sessionHeaders
+            ETag: { schema: { type: string } }
+            Klatch-Proof: { $ref: "#/components/headers/Proof" }
           content: { application/json: { schema: { $ref: "#/components/schemas/Session" } } }
         "304": { description: The current version matches `If-None-Match`. }
         "400": { $ref: "#/components/responses/Problem" }
@@ -128,8 +125,8 @@ paths:
       summary: Update session attributes
       description: |
         Applies a JSON merge patch (RFC 7396) to the attributes. For example, `{"name": "ann"}` sets one attribute and
-        preserves the rest. `null` removes an attribute; to store a null, use POST or PUT. If another request commits
-        first, the patch is reapplied to the latest revision.
+        preserves the rest. `null` removes an attribute; to store a null, use `save`. The patch applies to the latest
+        revision. A body of the form `{"attributes": {…}}` is rejected.
       parameters: &changeParameters
         - $ref: "#/components/parameters/IdempotencyKey"
         - $ref: "#/components/parameters/IfMatch"
@@ -140,13 +137,15 @@ paths:
         - $ref: "#/components/parameters/Lock"
         - $ref: "#/components/parameters/Release"
         - $ref: "#/components/parameters/Wait"
+        - $ref: "#/components/parameters/Proof"
+        - $ref: "#/components/parameters/Prefer"
       requestBody:
         required: true
         content: { application/merge-patch+json: { schema: { $ref: "#/components/schemas/Attributes" } } }
       responses: &changeResponses
         "200":
           description: The updated session.
-          headers: { ETag: { schema: { type: string } } }
+          headers: *sessionHeaders
           content: { application/json: { schema: { $ref: "#/components/schemas/Session" } } }
         "400": { $ref: "#/components/responses/Problem" }
         "404": { $ref: "#/components/responses/Problem" }
@@ -172,6 +171,7 @@ paths:
       parameters:
         - $ref: "#/components/parameters/IdempotencyKey"
         - $ref: "#/components/parameters/IfMatch"
+        - $ref: "#/components/parameters/Proof"
       responses:
         "204":
           description: |
@@ -182,6 +182,17 @@ paths:
         "404": { description: The session does not exist. Returned only with `If-Match`. }
         "412": { $ref: "#/components/responses/Problem" }
         "503": { $ref: "#/components/responses/Problem" }
+  /v1/sessions/{id}/save:
+    parameters:
+      - { name: id, in: path, required: true, schema: { type: string, pattern: "^[A-Za-z0-9_-]{27}$" } }
+    post: &saveSession
+      operationId: saveSession
+      security: [{ token: [write] }]
+      summary: Change a session's attributes, timeouts and user atomically
+      description: Never creates a session.
+      parameters: *changeParameters
+      requestBody: *change
+      responses: *changeResponses
   /v1/sessions/{id}/add:
     parameters:
       - { name: id, in: path, required: true, schema: { type: string, pattern: "^[A-Za-z0-9_-]{27}$" } }
@@ -287,6 +298,9 @@ paths:
       description: |
         Blocks while another client holds the lock. The lock expires after `ttl` unless renewed. Other clients can still
         read and delete the session.
+      parameters:
+        - $ref: "#/components/parameters/After"
+        - $ref: "#/components/parameters/Proof"
       requestBody:
         content:
           application/json:
@@ -305,6 +319,7 @@ paths:
           description: The lock was acquired. The response contains its token and the session.
           headers:
             ETag: { schema: { type: string } }
+            Klatch-Proof: { $ref: "#/components/headers/Proof" }
             Klatch-Lease: { description: The lock's fencing token., schema: { $ref: "#/components/schemas/Version" } }
           content: { application/json: { schema: { $ref: "#/components/schemas/Lock" } } }
         "400": { $ref: "#/components/responses/Problem" }
@@ -358,6 +373,9 @@ paths:
     patch: { <<: *updateSession, operationId: updateCurrentSession }
     put: { <<: *replaceSession, operationId: replaceCurrentSession }
     delete: { <<: *deleteSession, operationId: deleteCurrentSession }
+  /v1/session/save:
+    parameters: [{ $ref: "#/components/parameters/Session" }]
+    post: { <<: *saveSession, operationId: saveCurrentSession }
   /v1/session/add:
     parameters: [{ $ref: "#/components/parameters/Session" }]
     post: { <<: *addToSession, operationId: addToCurrentSession }
@@ -376,26 +394,20 @@ paths:
       security: [{ token: [write] }]
       summary: Rotate a session's secret and ID
       description: |
-        Call this at every login to prevent session fixation, with the name in `user`. The new secret is
-        returned only in `Klatch-Set-Cookie`. Requests that loaded the session earlier can still save to it, but do not
-        learn the new ID or secret. For ten seconds, the old cookie gives read-only access to the previous state; after
-        that, it is invalid.
-
-        If the session belongs to a different user, it is destroyed instead, and the response is a new session that
-        inherits no attributes, timeouts, label or `remember`.
-
-        If another request has already rotated the session, a call with `user` creates a second session from the
-        state visible to the old cookie. A call without `user` fails with 409 `session-replaced`.
-      requestBody:
-        required: false
-        content:
-          application/json:
-            schema:
-              type: object
-              properties:
-                user: { type: string, maxLength: 256 }
-                label: { $ref: "#/components/schemas/Label" }
-                remember: { $ref: "#/components/schemas/Remember" }
+        Call this at every login to prevent session fixation, with the name in `user`. A login succeeds even if the old
+        session has ended. It starts empty then, or if the session had a different user. The new secret is returned only
+        in `Klatch-Set-Cookie`. For ten seconds, the old cookie can read the previous state, and can save with the
+        `Klatch-Proof` of a read that preceded the rotation.
+      parameters:
+        - $ref: "#/components/parameters/IdempotencyKey"
+        - $ref: "#/components/parameters/IfMatch"
+        - $ref: "#/components/parameters/After"
+        - $ref: "#/components/parameters/Lock"
+        - $ref: "#/components/parameters/Release"
+        - $ref: "#/components/parameters/Wait"
+        - $ref: "#/components/parameters/Proof"
+        - $ref: "#/components/parameters/Prefer"
+      requestBody: *change
       responses:
         "200":
           description: The session with its new ID.
@@ -403,6 +415,7 @@ paths:
             ETag: { schema: { type: string } }
             Location: { schema: { type: string } }
             Klatch-Set-Cookie: { $ref: "#/components/headers/SetCookie" }
+            Klatch-Proof: { $ref: "#/components/headers/Proof" }
             Klatch-Unconfirmed: { $ref: "#/components/headers/Unconfirmed" }
           content: { application/json: { schema: { $ref: "#/components/schemas/Session" } } }
         "400": { $ref: "#/components/responses/Problem" }
@@ -1204,6 +1217,16 @@ components:
       in: header
       description: The minimum version to return.
       schema: { $ref: "#/components/schemas/Version" }
+    Proof:
+      name: Klatch-Proof
+      in: header
+      description: The latest proof that this web request has received.
+      schema: { type: string }
+    Prefer:
+      name: Prefer
+      in: header
+      description: With `return=minimal` (RFC 7240), the response has no attributes.
+      schema: { type: string }
     IfMatch:
       name: If-Match
       in: header
@@ -1217,7 +1240,8 @@ components:
         quote, and are not part of the key. For 24 hours, a retry with the same key on any node returns the
         original response without being applied again. A retried session write returns the original `ETag` with the
         session as it is now, or 404 if it has ended. Reusing the key for a different request results in 422, and
-        retrying while the original is in progress may result in 409.
+        retrying while the original is in progress may result in 409. Create, save and rotate are recognized by key
+        and body together: create and rotate only with `secret`, and a save while it is among the session's last 32.
       schema: { type: string }
       example: 8e03978e-40d5-43e8-bc93-6894a57f9324
     Conflict:
@@ -1257,6 +1281,11 @@ components:
       description: |
         A comma-separated list of nodes that did not confirm the change within one second. They may serve stale data for
         up to three seconds, after which they validate every read against the store. Absent if all live nodes confirmed.
+      schema: { type: string }
+    Proof:
+      description: |
+        Send it with the later writes of the same web request, so that they can succeed after a concurrent login. Absent
+        if the session is read-only.
       schema: { type: string }
     SetCookie:
       description: |
@@ -1489,7 +1518,7 @@ components:
         "…"}`.
     Session:
       type: object
-      required: [id, version, created, lastAccess, idle, absolute, user, route, attributes]
+      required: [id, version, created, lastAccess, idle, absolute, user, route]
       properties:
         id: { type: string, description: The session ID. It is not a credential and cannot be used to log in. }
         version: { $ref: "#/components/schemas/Version" }
@@ -1499,7 +1528,45 @@ components:
         absolute: { $ref: "#/components/schemas/Duration" }
         user: { type: string }
         route: { type: string }
+        loggedIn: { type: string, format: date-time, description: The start of the absolute timeout. }
+        idleSeconds: { type: integer, description: The idle timeout; 0 means never. }
+        previous: { $ref: "#/components/schemas/Version", description: The version that a save was applied to. }
+        replaced: { type: boolean, description: The cookie has been rotated. Do not send or delete it. }
+        seen: { type: string, description: Present with `session.conflict=strict`. Send it with the next save. }
         attributes: { $ref: "#/components/schemas/Attributes" }
+    Change:
+      type: object
+      description: The fields are applied in this order.
+      additionalProperties: false
+      properties:
+        seen: { type: string, description: A save fails with 409 if an attribute that it names has changed since. }
+        clear: { type: boolean, description: Delete all attributes. }
+        delete:
+          type: array
+          description: Names of attributes, or paths to members of nested objects.
+          items: { oneOf: [{ type: string }, { type: array, items: { type: string }, minItems: 1, maxItems: 64 }] }
+        attributes: { $ref: "#/components/schemas/Attributes", description: Each replaces an attribute as a whole. }
+        merge: { $ref: "#/components/schemas/Attributes", description: "As for PATCH, but `null` is stored." }
+        idle: &timeout { anyOf: [{ $ref: "#/components/schemas/Duration" }, { const: default }] }
+        absolute: *timeout
+        user:
+          type: string
+          maxLength: 256
+          description: |
+            In a save, it needs `Klatch-Session`. An empty name then unbinds the user, and any other needs the proof from
+            this web request's create or rotate, or fails with 409 `rotation-required`.
+        label: { $ref: "#/components/schemas/Label" }
+        remember: { $ref: "#/components/schemas/Remember" }
+        secret:
+          type: string
+          pattern: "^[A-Za-z0-9_-]{22,128}$"
+          description: For create and rotate. At least 128 fresh random bits, never taken from a cookie.
+        logoutOthers: { type: boolean, description: For rotate. Ends the user's other sessions and the grace period. }
+    WithBinary:
+      type: string
+      description: |
+        One line of JSON, followed by raw bytes. Beside `attributes`, `"binary": {NAME: [OFFSET, LENGTH]}` locates binary
+        attributes in those bytes. With `Accept: application/vnd.klatch.session`, sessions are returned in this form.
     Lock:
       type: object
       required: [token]
@@ -1545,5 +1612,6 @@ components:
         title: { type: string }
         status: { type: integer }
         detail: { type: string }
+        replaced: { type: boolean, description: A login has just replaced the cookie. Do not create a session. }
         currentVersion: { $ref: "#/components/schemas/Version" }
         document: { type: string, description: The document whose condition failed. }

@@ -1,6 +1,10 @@
 package api
 
 import (
+	"context"
+	"errors"
+	"net/http"
+
 	"klatch/internal/http/problem"
 	"klatch/internal/sessiondb"
 )
@@ -10,6 +14,9 @@ const (
 	sessionHeader = "Klatch-Session"
 	// setCookieHeader is a response header whose value the caller must forward to the browser as Set-Cookie.
 	setCookieHeader = "Klatch-Set-Cookie"
+	// proofHeader goes from a response with a session to the later writes of the same web request. It shows that the
+	// request began before a concurrent login.
+	proofHeader = "Klatch-Proof"
 )
 
 // readCookie identifies the session by the Klatch-Session header, and sets the path value "id" accordingly.
@@ -30,38 +37,85 @@ func (c *Call) readCookie() error {
 // rotateSession gives a session a new secret and ID. The secret appears only in the new cookie, never in the response
 // body.
 func (c Call) rotateSession() error {
-	var login struct {
-		User     string `json:"user"`
-		Label    string `json:"label"`
-		Remember bool   `json:"remember"`
-	}
-	if err := c.readOptionalJSON(&login); err != nil {
-		return err
-	}
-	c.Annotate(nameField("user", login.User))
-	s, err := c.Sessions.Load(c.Context(), c.PathValue("id"), sessiondb.LoadOptions{After: c.cookie.Version})
+	ch, err := c.readChange()
 	if err != nil {
 		return err
 	}
-	s.Authenticate(c.cookie.Secret)
-	s.Remember(c.cookie.Remember)
-	unconfirmed, err := c.Sessions.Rotate(c.Context(), s,
-		sessiondb.Login{User: login.User, Label: login.Label, Remember: login.Remember})
+	if err := c.checkRepeatable(ch); err != nil {
+		return err
+	}
+	return c.login(ch, c.Sessions.Rotate)
+}
+
+// loginFunc saves a session with a new secret or user, and returns the nodes that did not confirm it.
+type loginFunc func(context.Context, *sessiondb.Session, sessiondb.Login) ([]string, error)
+
+// login applies a change that replaces the session's secret or user.
+func (c Call) login(ch *change, save loginFunc) error {
+	if c.cookie.Secret == "" {
+		return problem.BadRequest(`Field "user" needs the session's cookie: use POST /v1/session/save.`)
+	}
+	c.Annotate(nameField("user", ch.user()))
+	load, commit, err := c.writeOptions()
 	if err != nil {
 		return err
+	}
+	defer c.allowWait(commit.Wait)()
+	login := sessiondb.Login{
+		User: ch.user(), Label: ch.Label, Remember: ch.Remember, LogoutOthers: ch.LogoutOthers,
+		Secret: ch.Secret, Request: ch.request,
+		Lease: commit.Lease, IfMatch: commit.IfMatch, Wait: commit.Wait,
+	}
+	var s *sessiondb.Session
+	var unconfirmed []string
+	for {
+		if s, err = c.Sessions.Open(c.Context(), c.cookie, load); err != nil {
+			return err
+		}
+		if s.User() != "" && login.User != "" && login.User != s.User() {
+			s.Replace(nil) // or a merge would carry over the previous user's values
+		}
+		if err := c.apply(ch, s); err != nil {
+			return err
+		}
+		if ch.isNested() && commit.IfMatch == 0 { // merge again if another request saves first
+			login.IfMatch = s.Version()
+		}
+		unconfirmed, err = save(c.Context(), s, login)
+		if _, overtaken := errors.AsType[*sessiondb.ConflictError](err); !overtaken || login.IfMatch == commit.IfMatch {
+			break
+		}
+		load.Level = sessiondb.Latest
+	}
+	if err != nil {
+		return err
+	}
+	if commit.Release {
+		_ = c.Sessions.Locker().Release(c.Context(), s.ID(), commit.Lease) // best effort; the lock has a TTL
 	}
 	c.SetUnconfirmed(unconfirmed)
 	c.SetHeader("Location", "/v1/sessions/"+s.ID())
+	c.SetETag(s.Version())
 	c.setCookie(s)
-	return c.writeSession(s)
+	return c.writeSession(http.StatusOK, sessionBody{Session: s})
 }
 
-// renewCookie reissues the cookie if a write has made the browser's cookie stale. It is a no-op for requests without a
-// Klatch-Session header.
-func (c Call) renewCookie(s *sessiondb.Session) {
-	s.Remember(c.cookie.Remember)
-	if s.Authenticate(c.cookie.Secret) && !c.Sessions.Rotated(c.Context(), s) && s.Token() != c.cookie {
-		c.setCookie(s)
+// writeSaved responds to a write, and reissues the request's cookie if the write has made it stale.
+func (c Call) writeSaved(body sessionBody) error {
+	if s := body.Session; s.Authenticate(c.cookie.Secret) {
+		s.Remember(c.cookie.Remember)
+		body.replaced = c.Sessions.Rotated(c.Context(), s)
+		if !body.replaced && s.Token() != c.cookie {
+			c.setCookie(s)
+		}
+	}
+	return c.writeSession(http.StatusOK, body)
+}
+
+// setProof sends the proof for later writes, unless s is read-only.
+func (c Call) setProof(s *sessiondb.Session) {
+	if proof := s.Proof(); proof != "" {
+		c.SetHeader(proofHeader, proof)
 	}
 }
 

@@ -140,7 +140,7 @@ func TestWriteWithOldSecretSetsNoCookie(t *testing.T) {
 	path, created := r.create(`{}`)
 	leased := r.expect(http.StatusOK, http.MethodPost, path+"/lease", `{}`)
 	old, login := newBrowser(r, created), newBrowser(r, created)
-	login.do(http.StatusOK, http.MethodPost, "/v1/session/rotate", "")
+	login.do(http.StatusOK, http.MethodPost, "/v1/session/rotate", "", leased.echo(leaseHeader))
 	got, set := old.do(http.StatusOK, http.MethodPatch, "/v1/session", `{"x":1}`,
 		"Klatch-Lease: "+leased.body["token"].(string))
 	if set {

@@ -19,11 +19,14 @@ import (
 // samples has valid request bodies for each route. A group in angle brackets can repeat, with # standing for its
 // number. The routes below /v1/session use the samples of /v1/sessions/{id}.
 var samples = map[string][]string{
-	"POST /v1/sessions":              {`{"attributes":{<"a#":1>}}`, `{"user":"bob"}`},
-	"GET /v1/sessions/{id}":          {""},
-	"PATCH /v1/sessions/{id}":        {`{<"a#":2>}`, `{<"a#":null>}`, `{"new":{<"a#":{}>}}`},
-	"PUT /v1/sessions/{id}":          {`{<"b#":2>}`, `{"a":[<"#">]}`},
-	"DELETE /v1/sessions/{id}":       {""},
+	"POST /v1/sessions":        {`{"attributes":{<"a#":1>}}`, `{"user":"bob"}`},
+	"GET /v1/sessions/{id}":    {""},
+	"PATCH /v1/sessions/{id}":  {`{<"a#":2>}`, `{<"a#":null>}`, `{"new":{<"a#":{}>}}`},
+	"PUT /v1/sessions/{id}":    {`{<"b#":2>}`, `{"a":[<"#">]}`},
+	"DELETE /v1/sessions/{id}": {""},
+	"POST /v1/sessions/{id}/save": {
+		`{"attributes":{<"a#":2>}}`, `{"delete":[<"a#">]}`, `{"delete":[<["a1","#"]>]}`, `{"merge":{"a":{<"#":1>}}}`,
+	},
 	"POST /v1/sessions/{id}/add":     {`{<"a#":1>}`},
 	"POST /v1/sessions/{id}/append":  {`{<"a#":1>}`},
 	"POST /v1/sessions/{id}/lease":   {""},

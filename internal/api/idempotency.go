@@ -90,6 +90,30 @@ func idempotencyKey(fields []string) (string, error) {
 	return key, record.CheckOperationKey(key)
 }
 
+// fingerprint returns a hash of a change and its Idempotency-Key, if it has one. Sessions remember it in place of an
+// idempotency record.
+func (c Call) fingerprint(body []byte) (string, error) {
+	hash := sha256.New()
+	if c.Header[keyHeader] != nil {
+		key, err := idempotencyKey(c.Header[keyHeader])
+		if err != nil {
+			return "", problem.BadRequest("Header %s: %v.", keyHeader, err)
+		}
+		hash.Write([]byte(key + "\n"))
+	}
+	hash.Write(body)
+	return string(hash.Sum(nil)), nil
+}
+
+// checkRepeatable rejects an Idempotency-Key on a request for a secret that klatch chooses.
+func (c Call) checkRepeatable(ch *change) error {
+	if ch.Secret == "" && c.Header[keyHeader] != nil {
+		return problem.BadRequest(`Header %s needs the field "secret", because klatch does not store secrets.`,
+			keyHeader)
+	}
+	return nil
+}
+
 // recordOf returns the idempotency record for the result of a write that is about to be committed.
 func (c Call) recordOf(result any, content []byte) *proto.Operation {
 	resp := &bufferedResponse{header: http.Header{}}
@@ -152,7 +176,7 @@ func (c Call) replay(done *proto.Operation, content, body []byte, handle Handler
 	switch {
 	case c.onSession() && c.Method == http.MethodDelete:
 		// The first node may have crashed before notifying its peers, so repeat the delete. This is safe because
-		// session IDs are never reused.
+		// secrets are not reused.
 		c.Header.Del("If-Match")
 		c.operation = nil
 		return handle(c)
@@ -173,19 +197,25 @@ func (c Call) replayHeader(done *proto.Operation) {
 	}
 }
 
-// replaySession responds with the ETag of the original write and the session as it is now. It reads the store, so that
-// it reveals nothing after a logout.
+// replaySession responds with the ETag of the original write and the session as it is now.
 func (c Call) replaySession(done *proto.Operation) error {
-	s, err := c.Sessions.Load(c.Context(), c.PathValue("id"),
-		sessiondb.LoadOptions{Level: record.Latest, Passive: true})
-	if errors.Is(err, store.ErrUnavailable) {
-		return store.ErrAmbiguous // ErrUnavailable would tell the client that nothing was written
-	} else if err != nil {
+	s, err := c.loadApplied()
+	if err != nil {
 		return err
 	}
 	c.replayHeader(done)
-	c.renewCookie(s)
-	return c.writeEncoded(done.Status, sessionJSON(s, ""))
+	return c.writeSaved(sessionBody{Session: s})
+}
+
+// loadApplied returns the session for a write that was applied before. It reads the store, so that it reveals nothing
+// after a logout.
+func (c Call) loadApplied() (*sessiondb.Session, error) {
+	s, err := c.Sessions.Load(c.Context(), c.PathValue("id"),
+		sessiondb.LoadOptions{Level: record.Latest, Passive: true, Proof: c.Header.Get(proofHeader)})
+	if errors.Is(err, store.ErrUnavailable) {
+		return nil, store.ErrAmbiguous // ErrUnavailable would tell the client that nothing was written
+	}
+	return s, err
 }
 
 // replayTransaction pairs the recorded versions with the documents that the request names.

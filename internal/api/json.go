@@ -93,6 +93,11 @@ func (c Call) readLimitedJSON(v any, limit int) error {
 	if err != nil {
 		return err
 	}
+	return c.parseJSON(body, v)
+}
+
+// parseJSON decodes a request body into v.
+func (c Call) parseJSON(body []byte, v any) error {
 	if first := bytes.TrimSpace(body); len(first) > 0 && first[0] != '{' {
 		return problem.BadRequest("The body must be a JSON object.")
 	}

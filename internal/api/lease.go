@@ -2,7 +2,6 @@ package api
 
 import (
 	"context"
-	"encoding/json"
 	"net/http"
 	"time"
 
@@ -32,10 +31,14 @@ func (c Call) acquireLease() error {
 	if err := c.readOptionalJSON(&body); err != nil {
 		return err
 	}
+	load, err := c.loadOptions()
+	if err != nil {
+		return err
+	}
 	defer c.allowWait(time.Duration(body.Wait))()
 	id := c.PathValue("id")
 	token, s, err := c.Sessions.Locker().AcquireForClient(c.Context(), id, sessiondb.LeaseOptions{
-		TTL: time.Duration(body.TTL), Wait: time.Duration(body.Wait), After: c.cookie.Version,
+		TTL: time.Duration(body.TTL), Wait: time.Duration(body.Wait), After: load.After, Proof: load.Proof,
 	})
 	if err != nil {
 		return err
@@ -47,7 +50,8 @@ func (c Call) acquireLease() error {
 		return sessiondb.ErrLocked
 	}
 	c.SetETag(s.Version())
-	return c.writeLease(token, sessionJSON(s, ""))
+	c.SetHeader(leaseHeader, token.String())
+	return c.writeSession(http.StatusOK, sessionBody{Session: s, lease: token})
 }
 
 // renewLease extends a lock's TTL.
@@ -65,7 +69,8 @@ func (c Call) renewLease() error {
 	if err := c.Sessions.Locker().Renew(c.Context(), c.PathValue("id"), token, time.Duration(body.TTL)); err != nil {
 		return err
 	}
-	return c.writeLease(token, nil)
+	c.SetHeader(leaseHeader, token.String())
+	return c.WriteJSON(http.StatusOK, map[string]string{"token": token.String()})
 }
 
 // releaseLease releases a lock.
@@ -78,14 +83,6 @@ func (c Call) releaseLease() error {
 		return err
 	}
 	return c.NoContent()
-}
-
-func (c Call) writeLease(token proto.Version, s json.RawMessage) error {
-	c.SetHeader(leaseHeader, token.String())
-	return c.WriteJSON(http.StatusOK, struct {
-		Token   string          `json:"token"`
-		Session json.RawMessage `json:"session,omitempty"`
-	}{token.String(), s})
 }
 
 // requireLease returns the caller's lock token, or an error if there is none.

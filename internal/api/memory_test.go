@@ -186,7 +186,7 @@ func TestLargeBodiesWaitForMemory(t *testing.T) {
 		}
 
 		r.exhaust()
-		r.expect(http.StatusOK, http.MethodPatch, path, `{"attributes":{"b":1}}`) // applied, so it gets its response
+		r.expect(http.StatusOK, http.MethodPatch, path, `{"b":1}`) // applied, so it gets its response
 		r.expectProblem(http.StatusRequestEntityTooLarge, "too-large", http.MethodPut, "/v1/documents/d",
 			strings.Repeat("x", 1<<20+1))
 	})

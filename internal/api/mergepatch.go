@@ -4,8 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
-	"maps"
-	"slices"
+	"strings"
 
 	"github.com/tidwall/gjson"
 	"github.com/tidwall/pretty"
@@ -19,27 +18,33 @@ import (
 // small request could tie up a node.
 const maxPatchDepth = 64
 
-// mergeInto applies a to the attributes of s as a JSON merge patch (RFC 7396). For each member of the patch:
-//   - null removes the attribute;
-//   - an object is merged into the attribute, if that is an object too;
-//   - anything else replaces the attribute.
-//
-// Merging indexes the members of the objects that it merges, with memory from held.
-func (a attributes) mergeInto(s *sessiondb.Session, held *budget.Reservation) error {
+// mergeMode selects what a patch may do. In every mode, an object is merged into an object, member by member.
+type mergeMode int
+
+const (
+	setAndDelete mergeMode = iota // RFC 7396: null removes a member, and any other value replaces it
+	setOnly                       // null is a value like any other
+	deleteOnly                    // null removes a member, and no object is created to hold it
+)
+
+// mergeInto applies a to the attributes of s as a merge patch. It indexes the members of the objects that it merges,
+// with memory from held.
+func (a attributes) mergeInto(s *sessiondb.Session, mode mergeMode, held *budget.Reservation) error {
 	for name, patch := range a {
-		if isNull(patch) {
-			s.Delete(name)
-			continue
-		}
 		var target json.RawMessage
-		if old, ok := s.Get(name); ok && old.Kind == proto.JSON {
+		if old, ok := s.Peek(name); ok && old.Kind == proto.JSON {
 			target = old.Data
 		}
-		merged, err := merge(target, patch, held)
-		if err != nil {
-			return err
+		switch {
+		case mode != setOnly && isNull(patch):
+			s.Delete(name)
+		case mode != deleteOnly || isObject(target):
+			merged, err := merge(target, patch, mode, held)
+			if err != nil {
+				return err
+			}
+			s.Set(name, sessiondb.JSON(merged))
 		}
-		s.Set(name, sessiondb.JSON(merged))
 	}
 	return nil
 }
@@ -59,25 +64,26 @@ func countMembers(v gjson.Result) (n int) {
 
 // merge implements RFC 7396, section 2. It operates on raw JSON to preserve numbers exactly. A nil target means that
 // there is no existing value. patch must be valid JSON.
-func merge(target, patch json.RawMessage, held *budget.Reservation) (json.RawMessage, error) {
+func merge(target, patch json.RawMessage, mode mergeMode, held *budget.Reservation) (json.RawMessage, error) {
 	if !isObject(patch) {
 		return patch, nil
 	}
 	if !isObject(target) || !json.Valid(target) {
 		target = nil
 	}
-	merged, err := appendMerged(nil, gjson.ParseBytes(target), gjson.ParseBytes(patch), level{held: held})
+	merged, err := appendMerged(nil, gjson.ParseBytes(target), gjson.ParseBytes(patch), level{mode: mode, held: held})
 	return pretty.UglyInPlace(merged), err
 }
 
 // level describes the objects that enclose a value during a merge.
 type level struct {
+	mode    mergeMode
 	depth   int                 // their number
 	members int                 // the total size of their indexes
 	held    *budget.Reservation // covers those indexes
 }
 
-// appendMerged appends target with patch applied, and sorts the members of merged objects. All levels share the input
+// appendMerged appends target with patch applied, and keeps the order of the members. All levels share the input
 // and the output, so memory does not grow with the depth.
 func appendMerged(text []byte, target, patch gjson.Result, at level) (_ []byte, err error) {
 	if !patch.IsObject() {
@@ -85,7 +91,7 @@ func appendMerged(text []byte, target, patch gjson.Result, at level) (_ []byte, 
 	}
 	at.depth++
 	if at.depth > maxPatchDepth {
-		return nil, fmt.Errorf("%w: a merge patch may nest objects %d deep; replace the attributes by PUT instead",
+		return nil, fmt.Errorf("%w: a merge patch may nest objects %d deep; replace the whole attribute instead",
 			sessiondb.ErrInvalid, maxPatchDepth)
 	}
 	at.members += countMembers(target) + countMembers(patch)
@@ -97,18 +103,28 @@ func appendMerged(text []byte, target, patch gjson.Result, at level) (_ []byte, 
 		old, patch string // empty if absent
 	}
 	members := map[string]member{}
+	var order []string
+	put := func(name string, m member) {
+		if _, known := members[name]; !known {
+			order = append(order, name)
+		}
+		members[name] = m
+	}
 	if target.IsObject() {
 		for name, value := range target.ForEach {
-			members[name.Str] = member{name: name.Raw, old: value.Raw}
+			put(name.Str, member{name: name.Raw, old: value.Raw})
 		}
 	}
 	for name, value := range patch.ForEach {
-		members[name.Str] = member{name.Raw, members[name.Str].old, value.Raw}
+		old := members[name.Str].old
+		if at.mode != deleteOnly || !value.IsObject() || strings.HasPrefix(old, "{") {
+			put(name.Str, member{name.Raw, old, value.Raw})
+		}
 	}
 	text = append(text, '{')
-	for _, name := range slices.Sorted(maps.Keys(members)) {
+	for _, name := range order {
 		m := members[name]
-		if m.patch == "null" {
+		if m.patch == "null" && at.mode != setOnly {
 			continue
 		}
 		if text[len(text)-1] != '{' {

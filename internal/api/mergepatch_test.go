@@ -16,7 +16,7 @@ func TestMergeMemoryIsIndependentOfDepth(t *testing.T) {
 		strings.Repeat("}", maxPatchDepth))
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
-	merged, err := merge(text, text, new(budget.Reservation))
+	merged, err := merge(text, text, setAndDelete, new(budget.Reservation))
 	runtime.ReadMemStats(&after)
 	if err != nil || string(merged) != string(text) {
 		t.Fatalf("merge = %d bytes, %v, want its input", len(merged), err)
@@ -41,7 +41,7 @@ func TestMergeReservesOnlyWhatItIndexes(t *testing.T) {
 		{`{}`, `{"a":` + members + `}`, budget.ErrExhausted},
 	} {
 		held := &budget.Reservation{Budget: budget.New(0)}
-		if _, err := merge([]byte(c.target), []byte(c.patch), held); !errors.Is(err, c.want) {
+		if _, err := merge([]byte(c.target), []byte(c.patch), setAndDelete, held); !errors.Is(err, c.want) {
 			t.Errorf("merge(%.30s, %.30s) = %v, want %v", c.target, c.patch, err, c.want)
 		}
 	}
@@ -81,7 +81,7 @@ func TestMergeAgreesWithRFC(t *testing.T) {
 	}
 	for _, target := range values {
 		for _, patch := range values {
-			got, err := merge([]byte(target), []byte(patch), new(budget.Reservation))
+			got, err := merge([]byte(target), []byte(patch), setAndDelete, new(budget.Reservation))
 			want := mergeDecoded(decode([]byte(target)), decode([]byte(patch)))
 			if err != nil || !reflect.DeepEqual(decode(got), want) {
 				t.Errorf("merge(%s, %s) = %s, %v, want %v", target, patch, got, err, want)

@@ -20,6 +20,7 @@ type Operation struct {
 	handle     Handler
 	parameters []string // the query parameters that it accepts, or anyQuery
 	repeatable bool     // it accepts Idempotency-Key, which all other writes reject
+	recorded   bool     // with that header, it writes an idempotency record; see applyOnce
 	byCookie   bool     // the Klatch-Session header identifies the session
 }
 
@@ -66,6 +67,13 @@ func OfTenantInBody(scope access.Scope, handle Handler) Operation {
 
 // repeatable returns a write to the selected tenant that is applied at most once if it has an Idempotency-Key.
 func repeatable(handle Handler, parameters ...string) Operation {
+	op := ofChange(handle, parameters...)
+	op.recorded = true
+	return op
+}
+
+// ofChange returns a write whose body is a [change]. Its handler takes care of the Idempotency-Key.
+func ofChange(handle Handler, parameters ...string) Operation {
 	op := OfTenant(access.Write, handle, parameters...)
 	op.repeatable = true
 	return op
@@ -117,8 +125,7 @@ func (c Call) dispatch(m methods, find finder) error {
 	}
 	if !op.repeatable && c.Method != http.MethodGet && c.Method != http.MethodHead && c.Header[keyHeader] != nil {
 		return problem.BadRequest("This request does not support Idempotency-Key: " +
-			"its response contains a secret or a lock, which klatch does not store, " +
-			"or it manages tenants or the cluster. No changes were made. Send it without the header.")
+			"it manages a lock, tenants or the cluster. No changes were made. Send it without the header.")
 	}
 	tenant := ""
 	switch op.subject {
@@ -150,7 +157,7 @@ func (c Call) serveTenant(op Operation, find finder) (err error) {
 			return err
 		}
 	}
-	if op.repeatable && c.Header[keyHeader] != nil {
+	if op.recorded && c.Header[keyHeader] != nil {
 		return c.withMemory(func(c Call) error { return c.applyOnce(op.run) })
 	}
 	return c.withMemory(op.run)

@@ -15,9 +15,10 @@ type Routes map[string]Operation
 
 // tenantRoutes returns the operations on a tenant's data, which both listeners serve.
 func tenantRoutes() Routes {
+	ofWrite := []string{"consistency", "passive", "conflict", "release", "wait"}
 	all := Routes{
-		"POST /v1/sessions":       OfTenant(access.Write, Call.createSession),
-		"POST /v1/session/rotate": OfTenant(access.Write, Call.rotateSession).withCookie(),
+		"POST /v1/sessions":       ofChange(Call.createSession),
+		"POST /v1/session/rotate": ofChange(Call.rotateSession, "release", "wait").withCookie(),
 
 		"GET /v1/users/{name}/sessions":    OfTenant(access.Read, Call.getDevices),
 		"DELETE /v1/users/{name}/sessions": repeatable(Call.revokeAll),
@@ -33,11 +34,12 @@ func tenantRoutes() Routes {
 	// The operations on one session exist twice: the path has the session's ID, or a header has its cookie.
 	for pattern, op := range (Routes{
 		"GET %s":          OfTenant(access.Read, Call.getSession, "consistency", "passive"),
-		"PATCH %s":        repeatable(Call.patchSession, anyQuery),
-		"PUT %s":          repeatable(Call.putSession, anyQuery),
+		"PATCH %s":        repeatable(Call.patchSession, ofWrite...),
+		"PUT %s":          repeatable(Call.putSession, ofWrite...),
 		"DELETE %s":       repeatable(Call.deleteSession),
-		"POST %s/add":     repeatable(Call.addToSession, anyQuery),
-		"POST %s/append":  repeatable(Call.appendToSession, anyQuery),
+		"POST %s/save":    ofChange(Call.saveSession, ofWrite...),
+		"POST %s/add":     repeatable(Call.addToSession, ofWrite...),
+		"POST %s/append":  repeatable(Call.appendToSession, ofWrite...),
 		"POST %s/lease":   OfTenant(access.Write, Call.acquireLease),
 		"PUT %s/lease":    OfTenant(access.Write, Call.renewLease),
 		"DELETE %s/lease": OfTenant(access.Write, Call.releaseLease),

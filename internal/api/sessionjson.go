@@ -3,6 +3,10 @@ package api
 import (
 	"encoding/base64"
 	"encoding/json"
+	"fmt"
+	"net/http"
+	"strconv"
+	"strings"
 	"time"
 
 	"github.com/tidwall/gjson"
@@ -12,34 +16,129 @@ import (
 	"klatch/proto"
 )
 
-// sessionJSON encodes a session for a response, omitting the secret if it is empty.
-//
-// It is hand-written because most API responses are sessions, and encoding/json would account for a seventh of the
+// binaryType is the media type of sessions and changes whose binary attributes are not encoded. The body is one line of
+// JSON, followed by the bytes of those attributes. The field "binary" has the offset and length of each.
+const binaryType = "application/vnd.klatch.session"
+
+// sessionBody is a response with a session. Zero fields are omitted.
+type sessionBody struct {
+	*sessiondb.Session
+	secret   sessiondb.Secret
+	previous proto.Version // the version that a save was applied to
+	seen     digests
+	replaced bool          // the session has been rotated since it had the request's secret
+	lease    proto.Version // a new lock's token; the body is then {"token": …, "session": …}
+
+	minimal bool // omit the attributes
+	binary  bool // use binaryType
+}
+
+// writeSession responds with a session, in the form that the client prefers. The caller sets the ETag.
+func (c Call) writeSession(status int, body sessionBody) error {
+	body.replaced = body.replaced || body.UnderOldID()
+	body.binary = c.Header.Get("Accept") == binaryType
+	body.minimal = c.Method != http.MethodGet && c.prefersMinimal()
+	if body.minimal {
+		c.SetHeader("Preference-Applied", "return=minimal")
+	}
+	// After a minimal response, the client has still not seen the changes of other requests.
+	if c.Sessions.Settings().Conflict == sessiondb.Strict && (body.seen == nil || !body.minimal) {
+		body.seen = digests{}
+		body.seen.update(body.Session, body.Keys())
+	}
+	contentType := "application/json"
+	if body.binary {
+		contentType = binaryType
+	}
+	text := body.encode()
+	c.setProof(body.Session)
+	c.SetHeader("Content-Type", contentType)
+	c.SetHeader("Content-Length", strconv.Itoa(len(text)))
+	c.SetHeader("Cache-Control", "no-store")
+	return c.write(status, text)
+}
+
+// prefersMinimal reports whether the request has the preference return=minimal (RFC 7240).
+func (c Call) prefersMinimal() bool {
+	for preference := range strings.SplitSeq(strings.Join(c.Header["Prefer"], ","), ",") {
+		preference, _, _ = strings.Cut(preference, ";")
+		if name, value, _ := strings.Cut(preference, "="); strings.EqualFold(strings.TrimSpace(name), "return") {
+			return strings.Trim(value, ` "`) == "minimal"
+		}
+	}
+	return false
+}
+
+// encode is hand-written because most API responses are sessions, and encoding/json would account for a seventh of the
 // request time, mostly in validating the attributes.
-func sessionJSON(s *sessiondb.Session, secret sessiondb.Secret) []byte {
-	attributes := s.Attributes()
-	text := append(make([]byte, 0, attributes.Size()+320), '{') // usually enough for the other fields
+func (b sessionBody) encode() []byte {
+	var attributes proto.Attributes
+	if !b.minimal {
+		attributes = b.Attributes()
+	}
+	text := make([]byte, 0, attributes.Size()+512) // usually enough for the other fields
+	end := "}\n"
+	if b.lease != 0 {
+		text = fmt.Appendf(text, `{"token":"%s","session":`, b.lease)
+		end = "}}\n"
+	}
+	text = b.appendMetadata(append(text, '{'))
+	if b.minimal {
+		return append(text, end...)
+	}
+
+	var trailer [][]byte
+	index, offset := []byte(`,"binary":{`), 0
+	text = append(text, `,"attributes":{`...)
+	for name, v := range attributes.All() {
+		if b.binary && v.Kind != proto.JSON {
+			index = fmt.Appendf(appendName(index, name), "[%d,%d]", offset, len(v.Data))
+			offset += len(v.Data)
+			trailer = append(trailer, v.Data)
+		} else {
+			text = appendAttribute(appendName(text, name), v)
+		}
+	}
+	text = append(text, '}')
+	if b.binary {
+		text = append(append(text, index...), '}')
+	}
+	text = append(text, end...)
+	for _, data := range trailer {
+		text = append(text, data...)
+	}
+	return text
+}
+
+// appendMetadata appends all fields but the attributes.
+func (b sessionBody) appendMetadata(text []byte) []byte {
 	field := func(name, value string) { text = gjson.AppendJSONString(appendName(text, name), value) }
 	date := func(name string, t time.Time) {
 		text = append(t.UTC().AppendFormat(append(appendName(text, name), '"'), time.RFC3339Nano), '"')
 	}
-	field("id", s.ID())
-	field("version", s.Version().String())
-	date("created", s.Created())
-	date("lastAccess", s.LastAccess())
-	field("idle", duration(s.Idle()).String())
-	field("absolute", duration(s.Absolute()).String())
-	field("user", s.User())
-	field("route", s.Route())
-	text = append(appendName(text, "attributes"), '{')
-	for name, v := range attributes.All() {
-		text = appendAttribute(appendName(text, name), v)
+	field("id", b.ID())
+	field("version", b.Version().String())
+	date("created", b.Created())
+	date("loggedIn", b.LoggedIn())
+	date("lastAccess", b.LastAccess())
+	field("idle", duration(b.Idle()).String())
+	text = strconv.AppendInt(appendName(text, "idleSeconds"), int64(b.Idle()/time.Second), 10)
+	field("absolute", duration(b.Absolute()).String())
+	field("user", b.User())
+	field("route", b.Route())
+	if b.secret != "" {
+		field("secret", string(b.secret))
 	}
-	text = append(text, '}')
-	if secret != "" {
-		field("secret", string(secret))
+	if b.previous != 0 {
+		field("previous", b.previous.String())
 	}
-	return append(text, '}')
+	if b.seen != nil {
+		field("seen", b.seen.String())
+	}
+	if b.replaced {
+		text = append(text, `,"replaced":true`...)
+	}
+	return text
 }
 
 // appendName starts the next member of the unterminated object in text.

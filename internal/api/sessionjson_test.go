@@ -44,7 +44,7 @@ func TestSessionJSONAllocatesItsBufferOnce(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		return testing.AllocsPerRun(100, func() { sessionJSON(s, "") })
+		return testing.AllocsPerRun(100, func() { sessionBody{Session: s}.encode() })
 	}
 	if got, want := allocations(4<<10), allocations(1); got > want {
 		t.Errorf("allocations with large attributes = %v, want %v as with small ones", got, want)

@@ -1,7 +1,9 @@
 package api
 
 import (
+	"cmp"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"strconv"
@@ -40,35 +42,49 @@ func (a attributes) values() map[string]sessiondb.Value {
 	return values
 }
 
-func (c Call) createSession() error {
-	var body struct {
-		Attributes attributes `json:"attributes"`
-		Idle       duration   `json:"idle"`
-		Absolute   duration   `json:"absolute"`
-		User       string     `json:"user"`
-		Label      string     `json:"label"`
-		Remember   bool       `json:"remember"`
+// readAttributes reads a request body whose members are attributes.
+func (c Call) readAttributes() (attributes, error) {
+	var a attributes
+	if err := c.ReadJSON(&a); err != nil {
+		return nil, err
 	}
-	if err := c.ReadJSON(&body); err != nil {
+	if isObject(a["attributes"]) {
+		return nil, problem.BadRequest(`Send the attributes themselves, without {"attributes": …} around them. ` +
+			`No changes were made. POST /v1/session/save takes this form, and can set an attribute of any name.`)
+	}
+	return a, nil
+}
+
+func (c Call) createSession() error {
+	ch, err := c.readChange()
+	if err != nil {
 		return err
 	}
-	s, err := c.Sessions.Create(c.Context(), sessiondb.Draft{
-		Attributes: body.Attributes.values(),
-		Idle:       time.Duration(body.Idle),
-		Absolute:   time.Duration(body.Absolute),
-		User:       body.User,
-		Label:      body.Label,
+	if ch.LogoutOthers {
+		return problem.BadRequest(`Field "logoutOthers" belongs to POST /v1/session/rotate.`)
+	}
+	if err := c.checkRepeatable(ch); err != nil {
+		return err
+	}
+	s, err := c.Sessions.Start(sessiondb.Draft{
+		Secret: ch.Secret, Request: ch.request, User: ch.user(), Label: ch.Label,
 	})
 	if err != nil {
 		return err
 	}
-	c.Annotate(sessionField(s.ID()), nameField("user", body.User))
-	s.Remember(body.Remember)
+	if err := c.apply(ch, s); err != nil {
+		return err
+	}
+	if err := c.Sessions.Commit(c.Context(), s, sessiondb.CommitOptions{}); err != nil {
+		return err
+	}
+	c.Annotate(sessionField(s.ID()), nameField("user", ch.user()))
+	s.Remember(ch.Remember)
 	c.SetHeader("Location", "/v1/sessions/"+s.ID())
 	c.SetETag(s.Version())
 	c.setCookie(s)
-	// This is the only response that contains the secret.
-	return c.writeEncoded(http.StatusCreated, sessionJSON(s, s.Token().Secret))
+	// This is the only response body that contains the secret.
+	return c.writeSession(http.StatusCreated, sessionBody{Session: s, secret: s.Token().Secret})
 }
 
 func (c Call) getSession() error {
@@ -80,27 +96,78 @@ func (c Call) getSession() error {
 	if err != nil {
 		return err
 	}
-	if c.notModified(s.Version()) {
+	c.setProof(s)
+	if s.UnderOldID() { // a rotation changes the body, but not the version
+		c.SetETag(s.Version())
+	} else if c.notModified(s.Version()) {
 		return nil
 	}
-	return c.writeEncoded(http.StatusOK, sessionJSON(s, ""))
+	return c.writeSession(http.StatusOK, sessionBody{Session: s})
+}
+
+// saveSession applies a change atomically. The session itself remembers the Idempotency-Key, so a save is one store
+// write.
+func (c Call) saveSession() error {
+	ch, err := c.readChange()
+	if err != nil {
+		return err
+	}
+	if ch.Secret != "" || ch.LogoutOthers || ch.User == nil && (ch.Remember || ch.Label != "") {
+		return problem.BadRequest(`A save takes neither "secret" nor "logoutOthers", and "label" and "remember" ` +
+			`only with "user". Use POST /v1/session/rotate.`)
+	}
+	if ch.User != nil {
+		return c.login(ch, c.Sessions.SetUser)
+	}
+	load, commit, err := c.writeOptions()
+	if err != nil {
+		return err
+	}
+	commit.Request = ch.request
+	defer c.allowWait(commit.Wait)()
+	body := sessionBody{seen: ch.Seen}
+	body.Session, err = c.Sessions.Update(c.Context(), c.PathValue("id"), load, commit,
+		func(s *sessiondb.Session) error {
+			body.previous = s.Version()
+			if ch.Seen != nil && commit.Conflict != sessiondb.Merge {
+				if err := ch.Seen.check(s, ch.names()); err != nil {
+					return err
+				}
+			}
+			return c.apply(ch, s)
+		})
+	if errors.Is(err, record.ErrApplied) {
+		body.previous = 0 // other writes may have followed
+		body.Session, err = c.loadApplied()
+	}
+	if err != nil {
+		return err
+	}
+	if ch.Clear {
+		clear(body.seen)
+	}
+	if body.seen != nil {
+		body.seen.update(body.Session, ch.names())
+	}
+	c.SetETag(body.Version())
+	return c.writeSaved(body)
 }
 
 func (c Call) patchSession() error {
-	var patch attributes
-	if err := c.ReadJSON(&patch); err != nil {
+	patch, err := c.readAttributes()
+	if err != nil {
 		return err
 	}
 	return c.updateSession(func(s *sessiondb.Session) error {
 		held := c.newReservation()
 		defer held.Release()
-		return patch.mergeInto(s, held)
+		return patch.mergeInto(s, setAndDelete, held)
 	})
 }
 
 func (c Call) putSession() error {
-	var content attributes
-	if err := c.ReadJSON(&content); err != nil {
+	content, err := c.readAttributes()
+	if err != nil {
 		return err
 	}
 	return c.updateSession(func(s *sessiondb.Session) error {
@@ -112,8 +179,8 @@ func (c Call) putSession() error {
 // addToSession atomically increments integer attributes. The increments apply to the latest revision, so concurrent
 // updates are not lost.
 func (c Call) addToSession() error {
-	var body attributes
-	if err := c.ReadJSON(&body); err != nil {
+	body, err := c.readAttributes()
+	if err != nil {
 		return err
 	}
 	numbers := make(map[string]int64, len(body))
@@ -134,8 +201,8 @@ func (c Call) addToSession() error {
 
 // appendToSession atomically appends one item to each list named in the body, so concurrent appends are not lost.
 func (c Call) appendToSession() error {
-	var items attributes
-	if err := c.ReadJSON(&items); err != nil {
+	items, err := c.readAttributes()
+	if err != nil {
 		return err
 	}
 	return c.updateSession(func(s *sessiondb.Session) error {
@@ -148,25 +215,17 @@ func (c Call) appendToSession() error {
 
 // updateSession applies change to the session's latest revision, provided that the request's preconditions hold.
 func (c Call) updateSession(change func(*sessiondb.Session) error) error {
-	if err := c.knownParameters("consistency", "passive", "conflict", "release", "wait"); err != nil {
-		return err
-	}
-	load, err := c.loadOptions()
+	load, commit, err := c.writeOptions()
 	if err != nil {
 		return err
 	}
-	commit, err := c.commitOptions()
-	if err != nil {
-		return err
-	}
-	commit.Passive = load.Passive
 	defer c.allowWait(commit.Wait)()
 	s, err := c.Sessions.Update(c.writeContext(), c.PathValue("id"), load, commit, change)
 	if err != nil {
 		return err
 	}
-	c.renewCookie(s)
-	return c.writeSession(s)
+	c.SetETag(s.Version())
+	return c.writeSaved(sessionBody{Session: s})
 }
 
 func (c Call) deleteSession() error {
@@ -174,7 +233,8 @@ func (c Call) deleteSession() error {
 	if err != nil {
 		return err
 	}
-	unconfirmed, err := c.Sessions.DeleteIfMatch(c.writeContext(), c.PathValue("id"), condition, "")
+	proof := c.Header.Get(proofHeader)
+	unconfirmed, err := c.Sessions.DeleteIfMatch(c.writeContext(), c.PathValue("id"), condition, proof)
 	if err != nil {
 		return err
 	}
@@ -185,15 +245,19 @@ func (c Call) deleteSession() error {
 	return c.NoContent()
 }
 
-func (c Call) writeSession(s *sessiondb.Session) error {
-	c.SetETag(s.Version())
-	return c.writeEncoded(http.StatusOK, sessionJSON(s, ""))
+// writeOptions parses the query parameters and headers of a session write.
+func (c Call) writeOptions() (sessiondb.LoadOptions, sessiondb.CommitOptions, error) {
+	load, loadErr := c.loadOptions()
+	commit, commitErr := c.commitOptions()
+	commit.Passive = load.Passive
+	return load, commit, cmp.Or(loadErr, commitErr)
 }
 
 // loadOptions parses the query parameters and headers of a session read.
 func (c Call) loadOptions() (opts sessiondb.LoadOptions, err error) {
 	query := c.URL.Query()
 	opts.Level, opts.After = c.Consistency, c.cookie.Version
+	opts.Proof = c.Header.Get(proofHeader)
 	if level := query.Get("consistency"); level != "" {
 		if opts.Level, err = record.ParseLevel(level); err != nil {
 			return opts, problem.BadRequest("Query parameter consistency: %v.", err)

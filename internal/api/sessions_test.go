@@ -92,10 +92,10 @@ func TestPatchImplementsMergePatch(t *testing.T) {
 		{`["a","b"]`, `["c","d"]`, `["c","d"]`},
 		{`{"a":"b"}`, `["c"]`, `["c"]`},
 		{`{"a":"foo"}`, `"bar"`, `"bar"`},
-		{`{"e":null}`, `{"a":1}`, `{"a":1,"e":null}`},
+		{`{"e":null}`, `{"a":1}`, `{"e":null,"a":1}`},
 		{`[1,2]`, `{"a":"b","c":null}`, `{"a":"b"}`},
 		{`{}`, `{"a":{"bb":{"ccc":null}}}`, `{"a":{"bb":{}}}`},
-		{`{"n":1.0}`, `{"m":1e400}`, `{"m":1e400,"n":1.0}`},
+		{`{"n":1.0}`, `{"m":1e400}`, `{"n":1.0,"m":1e400}`},
 	} {
 		r := newRig(t)
 		path, _ := r.create(`{"attributes":{"v":` + c.before + `,"w":1}}`)

@@ -103,7 +103,7 @@ func TestTenantDataIsIsolated(t *testing.T) {
 		},
 		"change by id": {"http", http.MethodPatch, "/v1/sessions/ID", `{"secret":2}`, nil},
 		"replace by id": {
-			"http", http.MethodPut, "/v1/sessions/ID", `{"attributes":{}}`,
+			"http", http.MethodPut, "/v1/sessions/ID", `{}`,
 			[]string{`If-Match: "` + session.Version + `"`},
 		},
 		"delete by id": {"http", http.MethodDelete, "/v1/sessions/ID", "", nil},

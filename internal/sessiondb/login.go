@@ -19,6 +19,7 @@ import (
 
 // prepare stages one attempt of the transition.
 func (t *transition) prepare(ctx context.Context, tx *txn, lease heldLease) error {
+	barrier := store.NewBarrier(t.m.records.Store)
 	old, err := t.readOld(ctx, tx.Level)
 	if err != nil {
 		return err
@@ -27,6 +28,14 @@ func (t *transition) prepare(ctx context.Context, tx *txn, lease heldLease) erro
 		if err := t.findExisting(ctx); !errors.Is(err, ErrNotFound) {
 			return err
 		}
+	}
+	if t.inPlace && t.isCurrent(old) && hasSaved(old[0].Value.Session, t.Request) {
+		if tx.Level != Latest {
+			return record.ErrStale
+		}
+		t.existing = old[0]
+		t.invalidate(t.key)
+		return record.AwaitDurable(ctx, barrier)
 	}
 	next, err := t.inherit(old, lease)
 	if err != nil {
@@ -37,7 +46,9 @@ func (t *transition) prepare(ctx context.Context, tx *txn, lease heldLease) erro
 		return ErrLocked // take the lock, since a login is slower than the saves that it competes with
 	}
 	origin := next.Parent
-	if !t.inPlace {
+	if t.inPlace {
+		rememberSave(next, t.Request)
+	} else {
 		t.issue(next, old)
 	}
 	if err := t.revise(next); err != nil {
@@ -176,6 +187,7 @@ func (t *transition) startOver(old *proto.Session) *proto.Session {
 func (t *transition) issue(next *proto.Session, old chain) {
 	next.Nonce = newNonce()
 	next.Parent = digest(t.oldID())
+	next.Saves = nil
 	next.Request = 0
 	if t.Request != "" {
 		next.Request = digest(t.oldID() + t.Request)

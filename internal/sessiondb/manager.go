@@ -47,6 +47,9 @@ func (m *Manager) corruptSession(err error) (*revision, error) {
 // TenantName returns the name of the manager's tenant.
 func (m *Manager) TenantName() string { return proto.TenantName(m.tenant) }
 
+// Settings returns the tenant's settings, with the defaults applied.
+func (m *Manager) Settings() Settings { return m.settings }
+
 // Locking returns the tenant's default for requests.
 func (m *Manager) Locking() Locking { return m.settings.Locking }
 

@@ -55,6 +55,7 @@ func (r *revision) Size() int {
 	// TestCachedSessionMemory compares the result with the heap.
 	const structs, grace, perWrite, perName = 376, 80, 16, 16
 	size := structs + r.Attributes.Size() + perWrite*cap(r.Session.Writes) + len(r.User) + len(r.Route)
+	size += 8 * cap(r.Saves)
 	if r.Grace != nil {
 		size += grace
 		for _, name := range slices.Concat(r.Grace.Written, r.Grace.Added) {

@@ -33,6 +33,8 @@ type CommitOptions struct {
 	Release bool
 	// Visited means that the request's cookie identifies this session.
 	Visited bool
+	// Request identifies the save. A retry with the same value fails with record.ErrApplied; see maxSaves.
+	Request string
 
 	behind bool // as in LeaseOptions
 	// once commits the idempotency record of the operation in the context, with a view as its result.
@@ -153,6 +155,13 @@ func (m *Manager) save(
 			}
 			refusal = nil
 		}
+		if hasSaved(base.Value.Session, opts.Request) {
+			if !reload { // the barrier covers only what was read from the store
+				return record.ErrStale
+			}
+			refusal = record.ErrApplied
+			return record.AwaitDurable(ctx, barrier)
+		}
 		records, err := m.writable(ctx, base, s.accessTo(base.Value))
 		if err != nil {
 			return err
@@ -227,6 +236,7 @@ func (m *Manager) revise(records chain, opts CommitOptions, lease heldLease, mut
 	if err != nil || !changed && !lease.release {
 		return nil, err
 	}
+	rememberSave(next[0], opts.Request)
 	if opts.Visited {
 		current.FirstIdle = 0
 	}

@@ -306,7 +306,8 @@ func TestDeleteIfMatch(t *testing.T) {
 		if _, err := n.all[1].DeleteIfMatch(t.Context(), first.ID(), first.Version(), ""); err != nil {
 			t.Errorf("DeleteIfMatch() with the current version = %v, want nil", err)
 		}
-		if _, err := n.all[1].DeleteIfMatch(t.Context(), first.ID(), first.Version(), ""); !errors.Is(err, ErrNotFound) {
+		_, err := n.all[1].DeleteIfMatch(t.Context(), first.ID(), first.Version(), "")
+		if !errors.Is(err, ErrNotFound) {
 			t.Errorf("deleting again: error %v, want ErrNotFound", err)
 		}
 	})

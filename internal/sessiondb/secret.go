@@ -46,11 +46,16 @@ func (s Secret) GoString() string { return strconv.Quote(s.String()) }
 // MarshalText masks the secret in JSON.
 func (s Secret) MarshalText() ([]byte, error) { return []byte(s.String()), nil }
 
-// ValidID reports whether s is a well-formed session ID. Secrets have the same format.
-func ValidID(s string) bool {
-	if len(s) != idChars {
-		return false
-	}
+// Valid reports whether s is well-formed. Frameworks supply secrets in hex, in base64url and as UUIDs.
+func (s Secret) Valid() bool {
+	const shortest, longest = 22, 128 // 22 characters hold 128 bits
+	return len(s) >= shortest && len(s) <= longest && isBase64URL(string(s))
+}
+
+// ValidID reports whether s is a well-formed session ID.
+func ValidID(s string) bool { return len(s) == idChars && isBase64URL(s) }
+
+func isBase64URL(s string) bool {
 	for i := range len(s) {
 		if !idLetter[s[i]] {
 			return false

@@ -454,7 +454,7 @@ func TestParseToken(t *testing.T) {
 			t.Errorf("ParseToken(%q) = %+v, %t; want %+v, true", text, got, ok, want)
 		}
 	}
-	for _, text := range []string{"", "~", ".", "short~1.n1", id + "x~1.n1", strings.Repeat("/", idChars)} {
+	for _, text := range []string{"", "~", ".", "short~1.n1", id + "%~1.n1", strings.Repeat("/", idChars)} {
 		if got, ok := ParseToken(text); ok {
 			t.Errorf("ParseToken(%q) = %+v, want none", text, got)
 		}

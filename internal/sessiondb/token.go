@@ -34,7 +34,7 @@ func ParseToken(s string) (Token, bool) {
 	var t Token
 	s, t.Route, _ = strings.Cut(s, ".")
 	secret, version, _ := strings.Cut(s, "~")
-	if !ValidID(secret) {
+	if !Secret(secret).Valid() {
 		return Token{}, false
 	}
 	t.Secret = Secret(secret)

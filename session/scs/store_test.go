@@ -394,9 +394,10 @@ func TestStoreContract(t *testing.T) {
 		}
 		return b
 	}
+	token := "token"
 	expect := func(want any) {
 		t.Helper()
-		b, found, err := second.Find("token")
+		b, found, err := second.Find(token)
 		if err != nil || found != (want != nil) {
 			t.Fatalf("Find() = %t, %v, want %t, nil", found, err, want != nil)
 		}
@@ -410,7 +411,7 @@ func TestStoreContract(t *testing.T) {
 	}
 	commit := func(b []byte, expiry time.Time) {
 		t.Helper()
-		if err := first.Commit("token", b, expiry); err != nil {
+		if err := first.Commit(token, b, expiry); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -422,12 +423,16 @@ func TestStoreContract(t *testing.T) {
 	expect(2)
 	commit(encode(map[string]any{"x": 3}), time.Now())
 	expect(nil)
-	if err := first.Delete("token"); err != nil {
+	if err := first.Delete(token); err != nil {
 		t.Errorf("Delete(missing) = %v, want nil", err)
 	}
+	if err := first.Commit(token, encode(nil), soon); !errors.Is(err, session.ErrGone) {
+		t.Errorf("Commit(deleted) = %v, want ErrGone", err)
+	}
+	token = "another"
 	commit(encode(map[string]any{"x": 4}), soon)
 	expect(4)
-	err := first.Commit("token", []byte("of another codec"), soon)
+	err := first.Commit(token, []byte("of another codec"), soon)
 	if err == nil || !strings.Contains(err.Error(), "Options.Codec") {
 		t.Errorf("Commit(other codec) = %v, want an error that mentions Options.Codec", err)
 	}

@@ -27,6 +27,7 @@ type Problem struct {
 	Detail   string        // specific explanation and suggested remedy
 	Current  proto.Version // stored version, if a precondition failed
 	Document string        // ID of the document whose precondition failed
+	Replaced bool          // a login has just replaced the cookie, so a new session would overwrite its successor
 	// RetryAfter is the Retry-After header value in seconds. Zero omits the header.
 	RetryAfter int
 }
@@ -61,6 +62,9 @@ func (p Problem) Write(w http.ResponseWriter) {
 	}
 	if p.Document != "" {
 		body["document"] = p.Document
+	}
+	if p.Replaced {
+		body["replaced"] = true
 	}
 	if p.RetryAfter > 0 {
 		w.Header().Set("Retry-After", strconv.Itoa(p.RetryAfter))
@@ -155,6 +159,18 @@ func Of(err error) Problem {
 		return New(status, "session-corrupt", "The stored session is corrupt",
 			"The session's record cannot be decoded. Other sessions are not affected. "+
 				"Delete the session and create a new one.")
+	case errors.Is(err, sessiondb.ErrExists):
+		return New(http.StatusConflict, "session-exists", "The secret has been used",
+			"Another session has or had this secret. No changes were made. Generate a new one.")
+	case errors.Is(err, sessiondb.ErrNotFresh):
+		return New(http.StatusConflict, "rotation-required", "The secret predates the login",
+			"Only the request that created or rotated a session may bind a user to it, with the Klatch-Proof that it "+
+				"got then. No changes were made. Send the user to POST /v1/session/rotate.")
+	case errors.Is(err, sessiondb.ErrReplaced) && errors.Is(err, sessiondb.ErrNotFound):
+		p := New(http.StatusNotFound, "session-gone", "No such session",
+			"A login has just replaced the cookie. Do not create a session: it would overwrite the new cookie.")
+		p.Replaced = true
+		return p
 	case errors.Is(err, sessiondb.ErrReplaced):
 		return New(status, "session-replaced", "The session has a new cookie",
 			"Another request, such as a login, has just replaced the cookie. No changes were made. "+

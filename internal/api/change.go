@@ -1,0 +1,171 @@
+package api
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"klatch/internal/http/problem"
+	"klatch/internal/sessiondb"
+)
+
+// change is the request body of create, save and rotate: everything that a web request did to its session.
+type change struct {
+	Clear      bool              `json:"clear"`
+	Delete     []memberPath      `json:"delete"`
+	Attributes attributes        `json:"attributes"`
+	Binary     map[string][2]int `json:"binary"` // the offset and length of each value in trailer
+	Merge      attributes        `json:"merge"`
+	Seen       digests           `json:"seen"`
+
+	Idle     timeout `json:"idle"`
+	Absolute timeout `json:"absolute"`
+
+	User         *string          `json:"user"`
+	Label        string           `json:"label"`
+	Remember     bool             `json:"remember"`
+	Secret       sessiondb.Secret `json:"secret"`
+	LogoutOthers bool             `json:"logoutOthers"`
+
+	trailer []byte // see binaryType
+	request string // the same for a request and its retries; empty without a secret or an Idempotency-Key
+}
+
+// readChange reads and validates the request body. Only that of a rotation may be empty.
+func (c Call) readChange() (*change, error) {
+	body, err := c.ReadBody(c.Sessions.MaxBytes())
+	if err != nil {
+		return nil, err
+	}
+	ch := new(change)
+	text := body
+	if c.Header.Get("Content-Type") == binaryType {
+		text, ch.trailer, _ = bytes.Cut(body, []byte("\n"))
+	}
+	if len(text) > 0 || c.Pattern != "/v1/session/rotate" {
+		if err := c.parseJSON(text, ch); err != nil {
+			return nil, err
+		}
+	}
+	if ch.Secret != "" && (!ch.Secret.Valid() || ch.Secret == c.cookie.Secret) {
+		return nil, problem.BadRequest(`Field "secret": send 128 or more fresh random bits, ` +
+			`as 22 to 128 letters, digits, "-" and "_". Never take it from a cookie.`)
+	}
+	unused := len(ch.trailer) // overlapping values could otherwise multiply the body's size
+	for name, at := range ch.Binary {
+		offset, length := at[0], at[1]
+		if offset < 0 || length < 0 || length > unused || offset > len(ch.trailer)-length {
+			return nil, problem.BadRequest("Binary attribute %.64q does not fit into the %d bytes "+
+				"after the first line of a body of type %s.", name, len(ch.trailer), binaryType)
+		}
+		unused -= length
+	}
+	if ch.Secret != "" || c.Header[keyHeader] != nil {
+		ch.request, err = c.fingerprint(body)
+	}
+	return ch, err
+}
+
+// user returns the user to bind, or "" if there is none.
+func (ch *change) user() string {
+	if ch.User == nil {
+		return ""
+	}
+	return *ch.User
+}
+
+// names returns the attributes that the change names.
+func (ch *change) names() []string {
+	names := slices.Collect(maps.Keys(ch.Attributes))
+	names = slices.AppendSeq(names, maps.Keys(ch.Binary))
+	names = slices.AppendSeq(names, maps.Keys(ch.Merge))
+	for _, path := range ch.Delete {
+		names = append(names, path[0])
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+// isNested reports whether the result of the change depends on the old values.
+func (ch *change) isNested() bool {
+	return len(ch.Merge) > 0 || slices.ContainsFunc(ch.Delete, func(path memberPath) bool { return len(path) > 1 })
+}
+
+// apply changes the attributes and timeouts of s.
+func (c Call) apply(ch *change, s *sessiondb.Session) error {
+	held := c.newReservation()
+	defer held.Release()
+	if ch.Clear {
+		s.Replace(nil)
+	}
+	if err := patchDeleting(ch.Delete).mergeInto(s, deleteOnly, held); err != nil {
+		return err
+	}
+	for name, text := range ch.Attributes {
+		s.Set(name, sessiondb.JSON(text))
+	}
+	for name, at := range ch.Binary {
+		s.Set(name, sessiondb.Bytes(ch.trailer[at[0]:][:at[1]]))
+	}
+	if err := ch.Merge.mergeInto(s, setOnly, held); err != nil {
+		return err
+	}
+	settings := c.Sessions.Settings()
+	return s.SetTimeouts(ch.Idle.resolve(settings.Idle), ch.Absolute.resolve(settings.Absolute))
+}
+
+// timeout is a JSON duration, or "default" for the tenant's setting.
+type timeout struct {
+	value     duration
+	isDefault bool
+}
+
+// UnmarshalJSON implements json.Unmarshaler.
+func (t *timeout) UnmarshalJSON(text []byte) error {
+	t.isDefault = string(text) == `"default"`
+	if t.isDefault {
+		return nil
+	}
+	return t.value.UnmarshalJSON(text)
+}
+
+func (t timeout) resolve(setting time.Duration) time.Duration {
+	if t.isDefault {
+		return setting
+	}
+	return time.Duration(t.value)
+}
+
+// memberPath names an attribute, and optionally a member of its nested objects. It is never empty.
+type memberPath []string
+
+// UnmarshalJSON implements json.Unmarshaler. It accepts a name or an array of names.
+func (p *memberPath) UnmarshalJSON(text []byte) error {
+	if text[0] == '"' {
+		text = fmt.Appendf(nil, "[%s]", text)
+	}
+	if countItems(text, 1) > maxPatchDepth || json.Unmarshal(text, (*[]string)(p)) != nil || len(*p) == 0 {
+		return fmt.Errorf("delete %.40s: use a name, or an array of 1 to %d names", text, maxPatchDepth)
+	}
+	return nil
+}
+
+// patchDeleting returns a merge patch that has null at each path.
+func patchDeleting(paths []memberPath) attributes {
+	below := map[string][]memberPath{}
+	for _, path := range paths {
+		below[path[0]] = append(below[path[0]], path[1:])
+	}
+	patch := attributes{}
+	for name, rest := range below {
+		if slices.ContainsFunc(rest, func(path memberPath) bool { return len(path) == 0 }) {
+			patch[name] = json.RawMessage("null")
+		} else {
+			patch[name], _ = json.Marshal(patchDeleting(rest)) // its members are valid JSON
+		}
+	}
+	return patch
+}
