@@ -134,6 +134,7 @@ var uses = map[string]use{
 	"Current.LogoutEverywhere": inRequest(func(f *fixture, s *session.Current) error {
 		return s.LogoutEverywhere(f.ctx)
 	}),
+	"Current.LogoutOthers": inRequest(func(f *fixture, s *session.Current) error { return s.LogoutOthers(f.ctx) }),
 	"Current.Remember Current.SetTimeouts": inRequest(func(_ *fixture, s *session.Current) error {
 		return errors.Join(s.Remember(true), s.SetTimeouts(time.Hour, 0))
 	}),

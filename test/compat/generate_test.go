@@ -160,7 +160,9 @@ func addLastingRecords(t *testing.T, url string) {
 		case key.Kind == proto.KindOperation:
 			records[key] = slices.Clone(value)
 		case key.Kind == proto.KindSession && !expires.IsZero():
-			return fmt.Errorf("the session %s expires, want it to last", key)
+			if session, err := proto.DecodeSession(value); err != nil || session.End == nil {
+				return fmt.Errorf("the session %s expires, want it to last", key)
+			}
 		}
 		return nil
 	}))
