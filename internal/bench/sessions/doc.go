@@ -2,11 +2,13 @@
 //
 // Each parent thread creates a session (CREATE). Its children then use the session concurrently: they read it (REFRESH)
 // or change one attribute (UPDATE). Finally the parent deletes it (DELETE). Like the tabs of a browser, the children
-// share the session cookie; they keep the one with the highest version.
+// share their cookies. Each updates its own attributes and reads its latest update back, unless there are more children
+// than attributes. Any application that serves /app like those in test/applications will do.
 //
 // Errors are counted by kind:
 //
 //	STALE        the response has an older session version than the request
+//	LOST         a read did not return the latest acknowledged update of the same child
 //	STATUS nnn   the status is not 2xx; redirects are not followed, so that all load goes to -b
 //	TRANSPORT    there was no response, or the connection broke; requests are never retried
 //	BODY         the response is not the application's JSON

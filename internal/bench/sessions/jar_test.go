@@ -2,6 +2,7 @@ package sessions
 
 import (
 	"fmt"
+	"net/http"
 	"sync"
 	"testing"
 )
@@ -24,9 +25,9 @@ func TestJarKeepsHighestVersion(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			var j jar
 			for _, a := range c.cookies {
-				j.put(a)
+				j.put(&http.Cookie{Name: "klatch", Value: a})
 			}
-			if value, version := j.get(); value != c.want || version != c.version {
+			if value, version := j.get(); value != "klatch="+c.want || version != c.version {
 				t.Errorf("got %s with version %d, want %s with %d", value, version, c.want, c.version)
 			}
 		})
@@ -39,7 +40,7 @@ func TestJarConcurrentUse(t *testing.T) {
 	for i := range 8 {
 		children.Go(func() {
 			for v := range 1000 {
-				j.put(fmt.Sprintf("id~%d.n1", v*8+i))
+				j.put(&http.Cookie{Name: "klatch", Value: fmt.Sprintf("id~%d.n1", v*8+i)})
 				j.get()
 			}
 		})

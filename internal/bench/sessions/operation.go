@@ -35,7 +35,8 @@ const (
 // reply is the response body of the application.
 type reply struct {
 	Node, Session string
-	Version       *uint64 `json:",string"`
+	Version       *uint64 `json:",string"` // optional
+	Value         *string // of the attribute that the request named; optional
 	Attributes    int
 	timing
 }
@@ -61,36 +62,39 @@ func idleWaits(requests []timing) (waits []time.Duration) {
 	return waits
 }
 
-// perform sends one operation on the session in j to the server at base, and verifies the response.
-func (r *run) perform(base, op string, j *jar) (got reply, err error) {
-	request := bench.Request{Method: methods[op], URL: base + "/app?" + r.query(op).Encode(), JSON: &got}
-	cookie, sent := j.get()
+// tab sends one request at a time, like a tab of a browser.
+type tab struct {
+	*jar
+	index       int    // among the children that share the session
+	name, value string // its latest update, if later reads must see it
+}
+
+// perform sends one operation on the session of t to the server at base, and verifies the response.
+func (r *run) perform(base, op string, t *tab) (got reply, err error) {
+	query := r.query(op, t)
+	request := bench.Request{Method: methods[op], URL: base + "/app?" + query.Encode(), JSON: &got}
+	cookies, sent := t.get()
 	if op != create {
-		request.Header = http.Header{"Cookie": {"klatch=" + cookie}}
+		request.Header = http.Header{"Cookie": {cookies}}
 	}
 	response, err := r.sendOnce(request)
-	switch {
-	case err != nil:
+	if err != nil {
 		return got, err
-	case got.Version == nil:
-		return got, bench.Errorf("BODY", "no version")
-	case *got.Version < sent:
-		return got, bench.Errorf("STALE", "%s returned version %d to a request with version %d",
-			got.Node, *got.Version, sent)
-	case op == remove:
-		return got, nil
 	}
 	for _, c := range response.Cookies() {
-		if c.Name == "klatch" {
-			cookie = c.Value
-			j.put(cookie)
-		}
+		t.put(c)
 	}
 	switch {
-	case got.Attributes != r.attributes:
+	case got.Version != nil && *got.Version < sent:
+		err = bench.Errorf("STALE", "%s returned version %d to a request with version %d", got.Node, *got.Version, sent)
+	case op != remove && got.Attributes != r.attributes:
 		err = bench.Errorf("ATTRIBUTES", "%s returned %d attributes, want %d", got.Node, got.Attributes, r.attributes)
-	case op == create && cookie == "":
+	case op == create && len(response.Cookies()) == 0:
 		err = bench.Errorf("COOKIE", "%s created a session without setting a cookie", got.Node)
+	case op == update && r.children <= r.attributes:
+		t.name, t.value = query.Get("name"), query.Get("value")
+	case op == refresh && t.value != "" && got.Value != nil && *got.Value != t.value:
+		err = bench.Errorf("LOST", "%s did not return the latest update of %s", got.Node, t.name)
 	}
 	return got, err
 }
@@ -115,18 +119,23 @@ func (r *run) sendOnce(request bench.Request) (*http.Response, error) {
 	return response, err
 }
 
-func (r *run) query(op string) url.Values {
+func (r *run) query(op string, t *tab) url.Values {
 	query := url.Values{}
 	switch op {
 	case create:
 		query.Set("attributes", fmt.Sprint(r.attributes))
 		query.Set("size", fmt.Sprint(r.size))
+	case refresh:
+		if t.value != "" {
+			query.Set("name", t.name)
+		}
 	case update:
-		query.Set("name", fmt.Sprint("a", rand.N(r.attributes)))
+		share := max(r.attributes/r.children, 1) // each child has its own attributes, if there are enough
+		query.Set("name", fmt.Sprint("a", (t.index*share+rand.N(share))%r.attributes))
 		if r.size <= maxValue {
 			value := make([]byte, r.size)
 			for i := range value {
-				value[i] = "abcdefghijklmnopqrstuvwxyz012345"[rand.N(32)]
+				value[i] = 'A' + rand.N[byte](26) // never valid JSON, which the application might reformat
 			}
 			query.Set("value", string(value))
 		}

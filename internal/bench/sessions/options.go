@@ -51,7 +51,8 @@ const (
 const usage = `Usage: klatch bench sessions [options]
 
 Loads the test application of a cluster through a balancer, and reports errors and latencies. Each parent thread
-creates a session, lets its children read and update it concurrently, and deletes it.
+creates a session, lets its children read and update it concurrently, and deletes it. A child that does not read its
+own update back counts it as LOST. Any application with the same routes will do, whatever its cookies.
 
 With --situations, it starts the clusters itself, one at a time, and prints a table: one node with an in-memory
 store, then three nodes on SQLite and, with --couchbase URL, on Couchbase, behind a sticky and a non-sticky balancer,

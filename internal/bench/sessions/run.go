@@ -83,13 +83,19 @@ func (o options) measure(runner *bench.Runner, res *result) {
 
 // session creates a session, lets the parent's children use it, and deletes it.
 func (r *run) session(parent, _ int) {
-	name, cookie := fmt.Sprint("parent-", parent+1), &jar{}
-	if _, ok := r.timed(name, r.base, create, cookie); ok && r.operations > 0 {
+	name := fmt.Sprint("parent-", parent+1)
+	first := &tab{jar: &jar{}}
+	if _, ok := r.timed(name, r.base, create, first); ok && r.operations > 0 {
+		tabs := make([]tab, r.children)
+		for i := range tabs {
+			tabs[i] = tab{jar: first.jar, index: i}
+		}
 		timings := make([][]timing, r.children)
 		children := bench.Workload{Clients: r.children, Requests: r.operations}
 		children.Pause = time.Duration(r.thinkMs) * time.Millisecond
 		children.Do = func(child, _ int) {
-			got, ok := r.timed(fmt.Sprintf("%s|child-%d", name, parent*r.children+child+1), r.base, r.pick(), cookie)
+			thread := fmt.Sprintf("%s|child-%d", name, parent*r.children+child+1)
+			got, ok := r.timed(thread, r.base, r.pick(), &tabs[child])
 			if ok && got.Arrived > 0 && r.children > 1 {
 				timings[child] = append(timings[child], got.timing)
 			}
@@ -99,8 +105,8 @@ func (r *run) session(parent, _ int) {
 			r.waits.Add(wait, nil)
 		}
 	}
-	if value, _ := cookie.get(); value != "" { // even a failed CREATE may have created a session
-		r.timed(name, r.base, remove, cookie)
+	if cookies, _ := first.get(); cookies != "" { // even a failed CREATE may have created a session
+		r.timed(name, r.base, remove, first)
 	}
 }
 
@@ -113,12 +119,15 @@ func (r *run) pick() string {
 }
 
 // timed performs and records an operation, and reports whether it succeeded.
-func (r *run) timed(thread, base, op string, j *jar) (reply, bool) {
+func (r *run) timed(thread, base, op string, t *tab) (reply, bool) {
 	start := time.Now()
-	got, err := r.perform(base, op, j)
+	got, err := r.perform(base, op, t)
 	latency := time.Since(start)
 	if err != nil && r.Context.Err() != nil {
 		return got, false // an interruption is not an error
+	}
+	if err != nil {
+		t.value = "" // a failed update may have been applied, and a lost one counts once
 	}
 	r.record(op, latency, err)
 	if r.debug {

@@ -6,7 +6,9 @@ import (
 	"encoding/json"
 	"net/http"
 	"regexp"
+	"strconv"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 )
@@ -50,7 +52,7 @@ func TestRunSendsOptions(t *testing.T) {
 		t.Fatalf("unexpected result %+v", got)
 	}
 	want := []string{
-		`^POST attributes=1&size=12&sleep=3$`, `^PUT name=a0&sleep=3&value=[a-z0-9]{12}$`, `^DELETE sleep=3$`,
+		`^POST attributes=1&size=12&sleep=3$`, `^PUT name=a0&sleep=3&value=[A-Z]{12}$`, `^DELETE sleep=3$`,
 	}
 	for i, pattern := range want {
 		if !regexp.MustCompile(pattern).MatchString(app.requests[i]) {
@@ -83,7 +85,6 @@ func TestRunCountsErrorsByKind(t *testing.T) {
 		"gone":           {http.MethodDelete, text(404, ""), "STATUS 404", ""},
 		"redirect":       {http.MethodGet, http.RedirectHandler("/", http.StatusFound).ServeHTTP, "STATUS 302", ""},
 		"no JSON":        {http.MethodGet, text(200, "<html>"), "BODY", ""},
-		"no version":     {http.MethodGet, text(200, `{"attributes":10}`), "BODY", ""},
 		"lost attribute": {http.MethodGet, reply(100, 9), "ATTRIBUTES", "9 attributes, want 10"},
 		"no cookie":      {http.MethodPost, reply(100, 10), "COOKIE", ""},
 		"hangs up":       {http.MethodPut, hangUp, "TRANSPORT", ""},
@@ -107,6 +108,40 @@ func TestRunCountsErrorsByKind(t *testing.T) {
 			if len(got.Samples) != 1 || !strings.Contains(got.Samples[0], c.sample) ||
 				strings.Contains(got.Samples[0], "\n") {
 				t.Errorf("samples %q, want %q in one line", got.Samples, c.sample)
+			}
+		})
+	}
+}
+
+// The application has two cookies of its own, and no versions.
+func TestRunCountsLostUpdatesOfAnyApplication(t *testing.T) {
+	for name, c := range map[string]struct {
+		attributes int
+		loses      bool
+	}{
+		"keeps updates":               {7, false},
+		"children share an attribute": {2, false},
+		"loses updates":               {7, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			var values sync.Map
+			_, base := startFake(t, func(w http.ResponseWriter, r *http.Request) bool {
+				switch {
+				case r.Method == http.MethodPost:
+					w.Header()["Set-Cookie"] = []string{"JSESSIONID=C0FFEE; Path=/", "ROUTE=.n1"}
+				case len(r.Cookies()) != 2:
+					w.WriteHeader(http.StatusNotFound)
+				case r.Method == http.MethodPut && !c.loses:
+					values.Store(r.FormValue("name"), r.FormValue("value"))
+				}
+				value, _ := values.LoadOrStore(r.FormValue("name"), "initial")
+				_ = json.NewEncoder(w).Encode(map[string]any{"attributes": c.attributes, "value": value})
+				return true
+			})
+			failed, got := execute(t, base, "-ct", "3", "-ci", "100", "-ur", "20", "-a", strconv.Itoa(c.attributes))
+			lost, updates := got.Kinds["LOST"], got.Operations[update].Count
+			if failed != c.loses || got.Errors != lost || lost > updates {
+				t.Errorf("got %v for %d updates, want losses: %t, and no other errors", got.Kinds, updates, c.loses)
 			}
 		})
 	}

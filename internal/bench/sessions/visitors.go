@@ -21,7 +21,7 @@ import (
 
 // visitor is a browser with one tab.
 type visitor struct {
-	jar
+	tab
 	home string    // URL of the node that created its session
 	due  time.Time // when its think time ends
 }
@@ -47,8 +47,9 @@ func (o options) measureVisitors(runner *bench.Runner, res *visitorsResult) {
 	}
 	defer func() { res.Failures = r.all.Stats().Failures }()
 	each(func(v *visitor, n int) {
+		v.jar = &jar{}
 		v.home = nodes[n%len(nodes)]
-		r.timed("visitor", v.home, create, &v.jar)
+		r.timed("visitor", v.home, create, &v.tab)
 	})
 
 	// All visitors think equally long, so the first in the queue is the next one due.
@@ -69,7 +70,7 @@ func (o options) measureVisitors(runner *bench.Runner, res *visitorsResult) {
 			if !o.sticky {
 				node = nodes[rand.N(len(nodes))]
 			}
-			if _, ok := r.timed("visitor", node, r.pick(), &v.jar); ok {
+			if _, ok := r.timed("visitor", node, r.pick(), &v.tab); ok {
 				measured.Add(time.Since(began), nil)
 			}
 		}})
@@ -91,7 +92,7 @@ func (o options) measureVisitors(runner *bench.Runner, res *visitorsResult) {
 	res.Operations = map[string]bench.Times{
 		refresh: r.byOperation[refresh].Stats().Times, update: r.byOperation[update].Stats().Times,
 	}
-	each(func(v *visitor, _ int) { r.timed("visitor", v.home, remove, &v.jar) })
+	each(func(v *visitor, _ int) { r.timed("visitor", v.home, remove, &v.tab) })
 }
 
 var readSeries = regexp.MustCompile(
