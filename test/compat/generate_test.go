@@ -110,8 +110,9 @@ func fillDocuments(n *node) []exchange {
 		{Request: "GET /v1/documents/prices", Want: ok("text/csv", "tea,3")},
 		{Request: "GET " + hashed, Want: ok("tea,3")},
 		{Request: "GET /v1/documents/deleted", Want: []string{"404 Not Found"}},
-		// The epoch follows those of the stored purges. It is 31, or 32 after a restore, which purges too.
-		{Request: "POST /v1/purge", Body: `{"all":true}`, Want: ok(`"epoch":"3`)},
+		// The epoch follows those of the stored purges. It is 31, or 32 after a restore, which purges too. A node
+		// that was running during the restore continues from its clock.
+		{Request: "POST /v1/purge", Body: `{"all":true}`, Want: ok(), Pattern: `"epoch":"(3[12]|[0-9]{13})"`},
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"io"
 	"net/http"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -37,6 +38,7 @@ type exchange struct {
 	Header  map[string]string `json:",omitempty"`
 	Body    string            `json:",omitempty"`
 	Want    []string
+	Pattern string `json:",omitempty"` // a regular expression that the response must also match
 }
 
 // TestStoresOfReleasesOpen starts a node on each store of each release, and on a store that is restored from the
@@ -129,6 +131,9 @@ func (n *node) send(e exchange) string {
 		if !strings.Contains(response, want) {
 			n.t.Errorf("%s %v = %s, want a response with %s", e.Request, e.Header, response, want)
 		}
+	}
+	if !regexp.MustCompile(e.Pattern).MatchString(response) {
+		n.t.Errorf("%s %v = %s, want a match for %s", e.Request, e.Header, response, e.Pattern)
 	}
 	return response
 }
