@@ -173,19 +173,6 @@ func TestQuickStartPHP(t *testing.T) {
 	p.visit(3)
 }
 
-// djangoSession stores a session with the settings on the page, and reads it back.
-const djangoSession = `import django
-from django.conf import settings
-from importlib import import_module
-
-django.setup()
-Session = import_module(settings.SESSION_ENGINE).SessionStore
-session = Session()
-session["visits"] = 1
-session.save()
-print(Session(session.session_key)["visits"])
-`
-
 func TestQuickStartPython(t *testing.T) {
 	if !isolated(t) {
 		return
@@ -193,25 +180,17 @@ func TestQuickStartPython(t *testing.T) {
 	p := open(t, "docs/getting-started/python.md")
 	p.serve(p.next("sh"))
 	p.enter("app")
-	// Instead of downloading the packages, use those of Debian's Python, which make tools has installed.
-	p.sh("export PATH=/usr/bin:$PATH")
-	for name := range strings.FieldsSeq(p.find(p.next("sh"), `^pip install (.+)\n$`)) {
-		p.sh(fmt.Sprintf(`python3 -c 'import importlib.metadata as m; m.version("%s")'`, name))
-	}
-	p.save("python", "app.py")
+	// There is no network here, so Django and setuptools come from make tools. pip builds in place, hence the copy.
+	p.sh(fmt.Sprintf("cp -r '%s/clients/python' ../client", p.root))
+	p.sh(fmt.Sprintf("export PATH='%s/bin/python/bin':$PATH PYTHONPATH=$PWD/packages", p.root))
+	setup := p.replace(p.next("sh"), "python3 -m venv .venv && . .venv/bin/activate\n", "")
+	const offline = "--no-index --no-deps --no-build-isolation --target packages ../client"
+	p.run(p.replace(setup, "/path/to/klatch/clients/python", offline))
+	p.write("shop/settings.py", p.sh("cat shop/settings.py")+p.next("python"))
+	p.save("python", "shop/urls.py")
 	p.run(p.next("sh"))
 	p.restart()
 	p.visit(3)
-
-	settings := p.next("python")
-	if strings.HasPrefix(p.sh("python3 -m django --version"), "3.") {
-		older := p.find(p.text, "On older versions.*`(.+?)`")
-		settings = p.replace(settings, "django.core.cache.backends.redis.RedisCache", older)
-	}
-	p.write("settings.py", settings+"SECRET_KEY = 'test'\n")
-	p.write("use.py", djangoSession)
-	p.run("DJANGO_SETTINGS_MODULE=settings python3 use.py # 1")
-	p.wantContains(p.sh("redis-cli -p 6380 keys '*'"), "django.contrib.sessions")
 }
 
 func TestQuickStartJava(t *testing.T) {

@@ -1,0 +1,103 @@
+"""Calls to the HTTP API, with failover and retries."""
+
+import json
+import ssl
+import time
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from .transport import Node, Response
+
+ATTEMPT_TIMEOUT = 3.0
+FAILURE_MEMORY = 5.0  # a node that has failed is tried last for this long
+RETRY_PAUSE = 0.1
+
+to_json = json.JSONEncoder(separators=(",", ":"), allow_nan=False).encode
+
+
+class KlatchError(Exception):
+    """A failed call. name is the API's error type, and status is the one for the application's own response."""
+
+    def __init__(self, name: str, detail: str, status: int, replaced: bool = False) -> None:
+        super().__init__(name, detail, status)
+        self.name = name
+        self.detail = detail
+        self.status = status
+        self.replaced = replaced  # a login has just replaced the session
+
+    def __str__(self) -> str:
+        return f"{self.name}: {self.detail}"
+
+
+class SessionGone(KlatchError):
+    """The session has ended, or has never existed."""
+
+
+class Client:
+    """A thread-safe client of a cluster."""
+
+    def __init__(self, urls: Sequence[str], token: str | None, ca: str | None, timeout: float) -> None:
+        token = (token or "").strip()
+        if not token.isprintable():
+            raise ValueError("the token must be a single line")
+        self._authorization = f"Authorization: Bearer {token}\r\n" if token else ""
+        self._nodes = [Node(url, ca) for url in urls]
+        self._timeout = timeout
+
+    def call(
+        self, route: str, key: str, headers: Mapping[str, str | None], body: object = None, wait: float = 0
+    ) -> Response:
+        """Send a request, such as "GET /v1/session", until a node has handled it. Raise KlatchError on failure.
+
+        key selects the first node to try. wait extends the timeouts. The caller must have validated the headers.
+        """
+        fields = self._authorization + "".join([f"{name}: {value}\r\n" for name, value in headers.items() if value])
+        content = ""
+        if body is not None:
+            content = to_json(body)  # ASCII
+            fields += f"Content-Type: application/json\r\nContent-Length: {len(content)}\r\n"
+        deadline = time.monotonic() + self._timeout + wait
+        failures: dict[str, object] = {}
+        refusals = 0  # in a row
+        while True:
+            for node in self._nodes_for(key):
+                left = deadline - time.monotonic()
+                if left <= 0 or refusals >= 2 * len(self._nodes):
+                    raise KlatchError("unavailable", "; ".join(f"{host}: {why}" for host, why in failures.items()), 503)
+                request = f"{route} HTTP/1.1\r\nHost: {node.host}\r\n{fields}\r\n{content}".encode()
+                try:
+                    response = node.send(request, min(left, ATTEMPT_TIMEOUT + wait))
+                except OSError as error:
+                    failures[node.host] = error
+                else:
+                    if response.status < 300:
+                        return response
+                    if not _is_temporary(response.status):
+                        raise _error_of(response)
+                    failures[node.host] = _error_of(response)
+                node.failed_at = time.monotonic()
+                refused = isinstance(failures[node.host], ConnectionRefusedError | ssl.SSLCertVerificationError)
+                refusals = refusals + 1 if refused else 0
+            time.sleep(RETRY_PAUSE)
+
+    def _nodes_for(self, key: str) -> list[Node]:
+        """Order the nodes so that all application servers prefer the same one, which has the session cached."""
+        first = sum(key.encode()) % len(self._nodes)
+        recently = time.monotonic() - FAILURE_MEMORY
+        return sorted(self._nodes[first:] + self._nodes[:first], key=lambda node: node.failed_at > recently)
+
+
+def _is_temporary(status: int) -> bool:
+    return status == 429 or (status >= 500 and status != 507)
+
+
+def _error_of(response: Response) -> KlatchError:
+    try:
+        problem: dict[str, Any] = json.loads(response.body)
+        name = str(problem["type"]).removeprefix("urn:klatch:error:")
+    except (ValueError, KeyError, TypeError):
+        return KlatchError("unexpected-response", f"status {response.status}: {response.body[:100]!r}", 500)
+    detail = problem.get("detail", "")
+    if name in ("session-gone", "session-corrupt"):
+        return SessionGone(name, detail, 409, problem.get("replaced", False))
+    return KlatchError(name, detail, {409: 409, 423: 503}.get(response.status, 500))

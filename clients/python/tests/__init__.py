@@ -1,0 +1,46 @@
+"""Tests against a real node. KLATCH_BINARY is its path, by default bin/klatch in the repository."""
+
+import atexit
+import logging
+import os
+import re
+import subprocess
+import tempfile
+import threading
+from pathlib import Path
+
+import django
+from django.conf import settings
+
+
+def start_node(*flags):
+    """Start a node that runs until the tests end, and return its URL."""
+    binary = Path(os.environ.get("KLATCH_BINARY") or Path(__file__).parents[3] / "bin" / "klatch").resolve()
+    directory = tempfile.TemporaryDirectory()
+    listeners = [f"--{name}=127.0.0.1:0" for name in ("http", "admin", "gossip")]
+    command = [binary, "serve", "--store=memory:", *listeners, *flags]
+    process = subprocess.Popen(command, cwd=directory.name, env={}, stderr=subprocess.PIPE, text=True)
+    for step in (directory.cleanup, process.wait, process.kill):  # they run in reverse
+        atexit.register(step)
+    log = ""
+    for line in process.stderr:
+        log += line
+        if re.search(r"\bready\b", log) and (address := re.search(r'"http": ?"(.+?)"', log)):
+            threading.Thread(target=process.communicate, daemon=True).start()
+            return f"http://{address[1]}"
+    raise RuntimeError(f"the node has exited: {log}")
+
+
+NODE = start_node()
+
+settings.configure(
+    SECRET_KEY="only for tests",
+    ALLOWED_HOSTS=["*"],
+    ROOT_URLCONF="tests.browser",
+    INSTALLED_APPS=["django.contrib.auth", "django.contrib.contenttypes", "django.contrib.sessions", "sessions_tests"],
+    MIDDLEWARE=["klatch_django.SessionMiddleware"],
+    SESSION_ENGINE="klatch_django",
+    KLATCH={"NODES": [NODE], "LOCK_PATHS": ["/locked"]},
+)
+django.setup()
+logging.getLogger("klatch").addHandler(logging.NullHandler())

@@ -1,0 +1,83 @@
+"""A browser whose requests bring their own view. A view that sends another request overlaps it, without any sleep."""
+
+import contextlib
+from unittest import mock
+
+from django.contrib import auth
+from django.contrib.auth.models import User
+from django.http import HttpResponse
+from django.test import Client
+from django.urls import re_path
+
+from klatch_django import client
+
+auth.user_logged_in.disconnect(dispatch_uid="update_last_login")  # there is no table of users
+
+
+def run_steps(request):
+    for step in request.META["steps"]:
+        step(request)
+    return HttpResponse()
+
+
+urlpatterns = [re_path("", run_steps)]
+
+
+class Browser(Client):
+    def __init__(self, **attributes):
+        super().__init__()
+        self.visit(put(**attributes))
+
+    def visit(self, *steps, path="/", want=200):
+        response = self.get(path, steps=steps)
+        assert response.status_code == want, f"got {response.status_code} {response.content}, want {want}"
+        return response
+
+    def meanwhile(self, *steps):
+        return lambda request: self.visit(*steps)
+
+    def read(self):
+        """Return the application's attributes."""
+        session = self.visit(load).wsgi_request.session
+        return {key: value for key, value in session.items() if not key.startswith("_")}
+
+    def state(self):
+        return self.visit().wsgi_request.session.remote.state
+
+    def copy(self):
+        other = Browser()
+        other.cookies.load({name: cookie.value for name, cookie in self.cookies.items()})
+        return other
+
+    @property
+    def key(self):
+        return self.cookies["sessionid"].value
+
+
+def call(method, *args):
+    return lambda request: getattr(request.session, method)(*args)
+
+
+load = call("keys")
+
+
+def put(**attributes):
+    return call("update", attributes)
+
+
+def login(pk):
+    return lambda request: auth.login(request, User(pk=pk))
+
+
+@contextlib.contextmanager
+def recorded_calls():
+    """Yield a list of the route, headers and body of each call."""
+    calls = []
+    original = client.Client.call
+
+    def record(self, route, key, headers, body=None, wait=0):
+        calls.append((route, headers, body))
+        return original(self, route, key, headers, body, wait)
+
+    with mock.patch.object(client.Client, "call", record):
+        yield calls

@@ -1,0 +1,110 @@
+"""Connections and their failures. The scenario suite in test/applications also covers TLS and tokens."""
+
+import contextlib
+import os
+import socket
+import warnings
+from unittest import mock
+
+from django.contrib.auth import logout
+from django.core.exceptions import ImproperlyConfigured
+from django.test import SimpleTestCase
+
+from klatch_django import KlatchError, SessionMiddleware
+from klatch_django.conf import get_client
+from klatch_django.transport import Connection, Node
+
+from . import NODE
+from .browser import Browser, call, load, login, put
+
+
+def outage():
+    return mock.patch.object(Node, "send", side_effect=ConnectionRefusedError)
+
+
+@mock.patch("klatch_django.client.RETRY_PAUSE", 0)
+class FailureTests(SimpleTestCase):
+    def test_outage_fails_only_requests_that_use_the_session(self):
+        def swallow(request):
+            with contextlib.suppress(KlatchError):
+                load(request)
+
+        browser = Browser(a=1)
+        with outage():
+            browser.visit()
+            browser.visit(path="/locked", want=503)
+            for step in (load, swallow, put(a=2), call("clear"), login(1), logout):
+                self.assertEqual(browser.visit(step, want=503).cookies, {})
+        self.assertEqual(browser.read(), {"a": 1})
+
+    def test_failed_write_is_an_error(self):
+        browser = Browser(a=1)
+        for step in (put(a=2), login(1), logout):
+            with contextlib.ExitStack() as stack:
+                browser.visit(lambda request: stack.enter_context(outage()), step, want=503)
+            self.assertEqual(browser.read(), {"a": 1})
+
+    def test_dead_node_is_skipped(self):
+        for nodes in (["http://127.0.0.1:1", NODE], [NODE, "http://127.0.0.1:1"]):
+            with self.settings(KLATCH={"NODES": nodes}):
+                self.assertEqual(get_client().call("GET /readyz", "key", {}).status, 200)
+
+    def test_silent_node_times_out(self):
+        with socket.create_server(("127.0.0.1", 0)) as silent:
+            url = f"http://127.0.0.1:{silent.getsockname()[1]}"
+            with self.settings(KLATCH={"NODES": [url], "TIMEOUT": 0.05}):
+                Browser().visit(put(a=1), want=503)
+
+    def test_write_with_a_lost_response_is_repeated(self):
+        lost = set()
+        original = Connection.exchange
+
+        def lose_once(connection, request, timeout):
+            response = original(connection, request, timeout)
+            if b"Idempotency-Key" in request and request not in lost:
+                lost.add(request)
+                raise TimeoutError
+            return response
+
+        with mock.patch.object(Connection, "exchange", lose_once):
+            browser = Browser(a=1)
+            browser.visit(put(b=2), path="/locked")
+            browser.visit(login(1), path="/locked")
+        self.assertEqual((len(lost), browser.read()), (3, {"a": 1, "b": 2}))
+
+
+class ConnectionTests(SimpleTestCase):
+    def test_connection_is_reused_but_not_after_a_fork(self):
+        browser = Browser(a=1)
+        with mock.patch("socket.create_connection", wraps=socket.create_connection) as connect:
+            with warnings.catch_warnings(action="ignore"):  # about the thread that reads the node's log
+                child = os.fork()
+            if child == 0:
+                try:
+                    browser.visit(put(a=2))
+                finally:
+                    os._exit(connect.call_count)
+            self.assertEqual(os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]), 1)
+            self.assertEqual((browser.read(), connect.call_count), ({"a": 2}, 0))
+
+    def test_response_may_be_split_but_not_cut(self):
+        def receive(*parts):
+            return Connection(mock.Mock(recv=mock.Mock(side_effect=parts))).exchange(b"", 1)
+
+        data = b"HTTP/1.1 200 OK\r\ncontent-length: 6\r\nKlatch-Proof: p\r\n\r\n{\r\n\r\n}"
+        for i in range(1, len(data)):
+            self.assertEqual(receive(data[:i], data[i:]), (200, "p", b"{\r\n\r\n}"))
+            self.assertRaises(OSError, receive, data[:i], b"")
+
+    def test_wrong_settings_fail_at_startup(self):
+        for options, message in (
+            ({"NODE": []}, "unknown keys"),
+            ({"NODES": NODE}, "list of URLs"),
+            ({"NODES": ["127.0.0.1:7070"]}, "http://HOST:PORT"),
+            ({"NODES": ["https://klatch"], "CA": "missing.pem"}, "missing.pem"),
+            ({"TOKEN": "a\nb"}, "single line"),
+            ({"TIMEOUT": "1s"}, "seconds"),
+            ({"LOCK_PATHS": "/cart"}, "path prefixes"),
+        ):
+            with self.settings(KLATCH=options), self.assertRaisesMessage(ImproperlyConfigured, message):
+                SessionMiddleware(load)

@@ -1,0 +1,250 @@
+import asyncio
+import contextlib
+import pickle
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from datetime import timedelta
+from unittest import mock
+
+from django.contrib.auth import alogin, logout
+from django.contrib.auth.models import User
+from django.http import HttpResponse
+from django.test import AsyncRequestFactory, SimpleTestCase, override_settings
+
+from klatch_django import KlatchError, SessionMiddleware, logout_everywhere
+from klatch_django.conf import get_client
+from klatch_django.remote import RemoteSession
+
+from . import NODE, start_node
+from .browser import Browser, call, load, login, put, recorded_calls
+
+
+class Pickle:
+    dumps = staticmethod(pickle.dumps)
+    loads = staticmethod(pickle.loads)
+
+
+def append(request):
+    request.session["list"].append(1)
+
+
+def crash(request):
+    raise ZeroDivisionError
+
+
+class SavingTests(SimpleTestCase):
+    def test_read_is_one_call(self):
+        browser = Browser(list=[1.0], object={"b": None, "a": 1})
+        browser.visit(login(1))
+        version = browser.state()["version"]
+        for every in (False, True):
+            with self.settings(SESSION_SAVE_EVERY_REQUEST=every), recorded_calls() as calls:
+                response = browser.visit(load)
+            [(route, headers, _)] = calls
+            self.assertEqual((route, headers["Klatch-After"]), ("GET /v1/session", version))
+            self.assertEqual((response.cookies, response["Vary"]), ({}, "Cookie"))
+
+    def test_visitor_without_a_session_costs_no_call(self):
+        with recorded_calls() as calls:
+            Browser().visit(load, logout, path="/locked")
+        self.assertEqual(calls, [])
+
+    def test_only_changes_are_sent(self):
+        browser = Browser(list=[], same="x", old=1, flag={"on": 1})
+        with recorded_calls() as calls:
+            browser.visit(append, call("pop", "old"), lambda request: request.session["flag"].update(on=True))
+        self.assertEqual(calls[-1][2], {"attributes": {"list": [1], "flag": {"on": True}}, "delete": ["old"]})
+
+    def test_values_survive(self):
+        for value in (None, 2**80, 1.0, "é\ud800\0<", {"b": None, "a": {}}, {"$base64": "?"}, "x" * 300_000):
+            self.assertEqual(repr(Browser(ü=value).read()), repr({"ü": value}))
+
+    def test_custom_serializer(self):
+        browser = Browser(unsigned="x")
+        with self.settings(SESSION_SERIALIZER=f"{__name__}.Pickle"), self.assertLogs("klatch"):
+            browser.visit(put(list=[{2}]))
+            browser.visit(append)
+            self.assertEqual(browser.read(), {"list": [{2}, 1]})
+
+    def test_overlapping_changes_merge(self):
+        browser = Browser(list=[], color="red")
+        browser.visit(load, browser.meanwhile(append, put(color="blue")), put(color="red"))
+        self.assertEqual(browser.read(), {"list": [1], "color": "red"})
+
+    def test_failed_view_saves_nothing(self):
+        browser = Browser(a=1)
+        with self.assertRaises(ZeroDivisionError):
+            browser.visit(put(a=2), login(1), crash)
+        self.assertEqual(browser.read(), {"a": 1})
+
+    def test_oversized_session_is_an_error(self):
+        Browser(a=1).visit(put(a="x" * 1_100_000), want=500)
+
+    def test_key_from_a_cookie_is_never_adopted(self):
+        for forged in ("a" * 32, "too-short", "a" * 32 + "\r\nX: y", "é" * 32):
+            for step in (load, call("clear"), call("save"), call("create"), login(1)):
+                browser = Browser()
+                browser.cookies["sessionid"] = browser.cookies["sessionid.v"] = forged
+                browser.visit(step, put(a=1))
+                self.assertNotEqual(browser.key, forged)
+                self.assertEqual(browser.read(), {"a": 1})
+
+    def test_expiry_reaches_the_node_and_the_cookie(self):
+        browser = Browser(a=1)
+        for expiry, idle, max_age in ((900, 900, 900), (0, 1209600, ""), (None, 1209600, 1209600)):
+            browser.visit(call("set_expiry", timedelta(hours=5, minutes=30)))
+            self.assertRegex(browser.state()["absolute"], "^5h")
+            browser.visit(call("set_expiry", expiry))
+            state = browser.state()
+            self.assertEqual((state["idleSeconds"], state["absolute"]), (idle, "never"))
+            self.assertEqual(browser.cookies["sessionid"]["max-age"], max_age)
+
+    @override_settings(SESSION_SAVE_EVERY_REQUEST=True)
+    def test_cookie_is_renewed_only_when_it_has_aged(self):
+        browser = Browser(a=1)
+        self.assertNotIn("sessionid", browser.visit(put(a=2)).cookies)
+        browser.cookies["sessionid.v"] = "1.1"
+        self.assertIn("sessionid", browser.visit().cookies)
+
+
+class LoginTests(SimpleTestCase):
+    def test_login_rotates_and_binds(self):
+        browser = Browser(cart=1)
+        for user, kept in ((1, {"cart": 1}), (1, {"cart": 1}), (2, {})):
+            before = browser.key
+            browser.visit(login(user))
+            self.assertNotEqual(browser.key, before)
+            self.assertEqual((browser.state()["user"], browser.read()), (str(user), kept))
+
+    def test_every_way_to_log_out_unbinds(self):
+        for way in (logout, call("clear"), call("pop", "_auth_user_id"), call("delete")):
+            for before, after in ((load, load), (load, put(a=1)), (call("cycle_key"), load)):
+                browser = Browser()
+                browser.visit(login(1))
+                browser.visit(before, way, after)
+                self.assertFalse(browser.state().get("user"))
+                self.assertNotIn("_auth_user_id", browser.state().get("attributes", {}))
+
+    def test_slow_request_does_not_undo_a_logout(self):
+        for step in (put(a=2), call("cycle_key"), call("save"), call("clear")):
+            browser = Browser(a=1)
+            browser.visit(login(1))
+            thief = browser.copy()
+            browser.visit(browser.meanwhile(logout), step, want=409)
+            self.assertEqual((browser.key, thief.read()), ("", {}))
+
+    def test_request_that_overlaps_a_login_saves_without_cookies(self):
+        browser = Browser(a=1)
+        response = browser.visit(browser.meanwhile(login(1)), put(b=2))
+        self.assertEqual((response.cookies, browser.read()), ({}, {"a": 1, "b": 2}))
+
+    def test_login_keeps_an_overlapping_change(self):
+        browser = Browser(a=1)
+        browser.visit(load, browser.meanwhile(put(a=2)), login(1))
+        self.assertEqual(browser.read(), {"a": 2})
+
+    def test_cookie_from_before_the_login_changes_nothing(self):
+        browser = Browser(a=1)
+        attacker = browser.copy()
+        browser.visit(login(1))
+        attacker.visit(put(a=2), want=409)
+        attacker.visit(logout)
+        self.assertEqual(browser.read(), {"a": 1})
+
+    def test_other_devices_are_logged_out(self):
+        for steps in ([call("logout_others")], [lambda request: logout_everywhere(3), login(3)]):
+            here, there = Browser(a=1), Browser(a=1)
+            here.visit(login(3))
+            there.visit(login(3))
+            here.visit(*steps)
+            self.assertEqual((here.state()["user"], here.read(), there.read()), ("3", {"a": 1}, {}))
+
+    @override_settings(KLATCH={"NODES": [NODE], "USER": lambda attributes: attributes.get("name")})
+    def test_custom_user(self):
+        browser = Browser(a=1)
+        browser.visit(put(name="a/b é"))
+        logout_everywhere("a/b é")
+        self.assertEqual(browser.read(), {})
+
+    def test_policies_of_the_node_apply(self):
+        node = start_node("--session.conflict=strict", "--session.per-user=1", "--session.over-limit=refuse")
+        with self.settings(KLATCH={"NODES": [node]}):
+            browser, second = Browser(a=1), Browser(a=1)
+            browser.visit(browser.meanwhile(put(a=2)), put(a=3), want=409)
+            browser.visit(put(a=4), call("save"), put(a=5))
+            browser.copy().visit(login(1))  # the response is lost
+            browser.visit(login(1))
+            second.visit(login(1), want=409)
+            self.assertEqual((second.state()["user"], second.read()), ("", {"a": 1}))
+
+
+def is_locked(key):
+    try:
+        get_client().call("POST /v1/session/lease", key, {"Klatch-Session": key}, {"wait": "0s"})
+    except KlatchError as error:
+        if error.name != "session-locked":
+            raise
+        return True
+    return False
+
+
+class LockTests(SimpleTestCase):
+    def test_concurrent_appends_are_kept(self):
+        browser = Browser(list=[])
+        tabs = [browser.copy() for _ in range(20)]
+        with ThreadPoolExecutor(len(tabs)) as pool:
+            list(pool.map(lambda tab: tab.visit(append, path="/locked/list"), tabs))
+        self.assertEqual(browser.read(), {"list": [1] * 20})
+
+    def test_paths_match_whole_segments(self):
+        Browser(a=1).visit(lambda request: self.assertFalse(is_locked(request.session.session_key)), path="/lockedx")
+
+    def test_lock_lasts_as_long_as_the_request(self):
+        def check(request):
+            self.assertTrue(is_locked(request.session.session_key))
+
+        for step in (load, put(a=2), login(1), crash, put(a=object())):
+            browser = Browser(a=1)
+            with contextlib.suppress(ZeroDivisionError, TypeError):
+                browser.visit(call("save"), check, step, path="/locked")
+            self.assertFalse(is_locked(browser.key))
+
+    def test_lock_is_renewed(self):
+        renewed = threading.Event()
+        original = RemoteSession._call
+
+        def observe(remote, route, *args):
+            response = original(remote, route, *args)
+            if route.startswith("PUT"):
+                renewed.set()
+            return response
+
+        with mock.patch("klatch_django.remote.LOCK_RENEWAL", 0.01), mock.patch.object(RemoteSession, "_call", observe):
+            Browser(a=1).visit(lambda request: self.assertTrue(renewed.wait(60)), put(a=2), path="/locked")
+
+
+class AsyncTests(SimpleTestCase):
+    def setUp(self):
+        self.browser = Browser(list=[])
+        self.request = AsyncRequestFactory().get("/locked")
+        self.request.COOKIES = {"sessionid": self.browser.key}
+
+    async def test_login_and_change_in_place(self):
+        async def view(request):
+            (await request.session.aget("list")).append(1)
+            await alogin(request, User(pk=4))
+            return HttpResponse()
+
+        self.browser.cookies = (await SessionMiddleware(view)(self.request)).cookies
+        self.assertEqual((self.browser.state()["user"], self.browser.read()), ("4", {"list": [1]}))
+
+    async def test_disconnect_releases_the_lock(self):
+        async def view(request):
+            self.assertTrue(is_locked(self.browser.key))
+            task.cancel()
+            await asyncio.Event().wait()
+
+        task = asyncio.create_task(SessionMiddleware(view)(self.request))
+        with self.assertRaises(asyncio.CancelledError):
+            await task
+        self.assertFalse(is_locked(self.browser.key))
