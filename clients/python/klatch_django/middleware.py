@@ -36,21 +36,24 @@ class SessionMiddleware(middleware.SessionMiddleware):
         self._lock_paths = tuple(path.rstrip("/") + "/" for path in get_options()["LOCK_PATHS"])
 
     def __call__(self, request: HttpRequest) -> Any:
-        if not self._locks(request):
-            return super().__call__(request)
         if self.async_mode:
-            return self._acall_locked(request)
+            return self.__acall__(request)
         try:
             return super().__call__(request)
+        except KlatchError as error:  # Django's error page has used the session too, as with CSRF_USE_SESSIONS
+            return _error_response(error)
         finally:
             _unlock(request)
 
-    async def _acall_locked(self, request: HttpRequest) -> HttpResponseBase:
+    async def __acall__(self, request: HttpRequest) -> HttpResponseBase:
+        lock = self._locks(request)
         try:
-            return await self.__acall__(request)
+            return await super().__acall__(request)
+        except KlatchError as error:
+            return _error_response(error)
         finally:
-            # If the browser has disconnected, this runs after whatever the request's thread is still doing.
-            await sync_to_async(_unlock)(request)
+            if lock:  # after a disconnect, this waits for whatever the request's thread is still doing
+                await sync_to_async(_unlock)(request)
 
     def _locks(self, request: HttpRequest) -> bool:
         return (request.path_info + "/").startswith(self._lock_paths)

@@ -37,6 +37,14 @@ class FailureTests(SimpleTestCase):
                 self.assertEqual(browser.visit(step, want=503).cookies, {})
         self.assertEqual(browser.read(), {"a": 1})
 
+    async def test_outage_in_another_middleware(self):
+        csrf = {"append": "django.middleware.csrf.CsrfViewMiddleware"}
+        self.client.cookies = self.async_client.cookies = Browser(a=1).cookies
+        self.client.raise_request_exception = self.async_client.raise_request_exception = False
+        with self.settings(CSRF_USE_SESSIONS=True), self.modify_settings(MIDDLEWARE=csrf), outage():
+            self.assertEqual(self.client.get("/").status_code, 503)
+            self.assertEqual((await self.async_client.get("/")).status_code, 503)
+
     def test_failed_write_is_an_error(self):
         browser = Browser(a=1)
         for step in (put(a=2), login(1), logout):
