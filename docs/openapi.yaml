@@ -169,6 +169,10 @@ paths:
       security: [{ token: [write] }]
       summary: Destroy a session on all nodes
       parameters:
+        - name: handled
+          in: query
+          description: Do not queue the session for its listener, and respond 404 if it has already ended.
+          schema: { type: boolean }
         - $ref: "#/components/parameters/IdempotencyKey"
         - $ref: "#/components/parameters/IfMatch"
         - $ref: "#/components/parameters/Proof"
@@ -179,7 +183,7 @@ paths:
           headers:
             Klatch-Unconfirmed: { $ref: "#/components/headers/Unconfirmed" }
         "400": { $ref: "#/components/responses/Problem" }
-        "404": { description: The session does not exist. Returned only with `If-Match`. }
+        "404": { description: The session does not exist. Returned only with `If-Match` or `handled`. }
         "412": { $ref: "#/components/responses/Problem" }
         "503": { $ref: "#/components/responses/Problem" }
   /v1/sessions/{id}/save:
@@ -246,6 +250,44 @@ paths:
                     required: [users]
                     properties:
                       users: { type: array, items: { $ref: "#/components/schemas/UserSummary" } }
+        "400": { $ref: "#/components/responses/Problem" }
+        "503": { $ref: "#/components/responses/Problem" }
+  /v1/listeners/{name}/claims:
+    parameters:
+      - { name: name, in: path, required: true, schema: { type: string } }
+    post:
+      operationId: claimEndedSessions
+      security: [{ token: [write] }]
+      summary: Reserve up to 32 of a listener's ended sessions for one minute
+      responses:
+        "200":
+          description: The last state of each session.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  more: { type: boolean, description: Whether to call again at once. }
+                  claims:
+                    type: array
+                    items:
+                      type: object
+                      properties:
+                        receipt: { type: string }
+                        session: { $ref: "#/components/schemas/Session" }
+        "400": { $ref: "#/components/responses/Problem" }
+        "501": { $ref: "#/components/responses/Problem" }
+        "503": { $ref: "#/components/responses/Problem" }
+  /v1/listeners/{name}/claims/{receipt}:
+    parameters:
+      - { name: name, in: path, required: true, schema: { type: string } }
+      - { name: receipt, in: path, required: true, schema: { type: string } }
+    delete:
+      operationId: acknowledgeClaim
+      security: [{ token: [write] }]
+      summary: Remove a claimed session from the listener
+      responses:
+        "204": { description: The claim no longer exists. }
         "400": { $ref: "#/components/responses/Problem" }
         "503": { $ref: "#/components/responses/Problem" }
   /v1/users/{name}/sessions:
@@ -1529,6 +1571,7 @@ components:
         user: { type: string }
         route: { type: string }
         loggedIn: { type: string, format: date-time, description: The start of the absolute timeout. }
+        listener: { type: string }
         idleSeconds: { type: integer, description: The idle timeout; 0 means never. }
         previous: { $ref: "#/components/schemas/Version", description: The version that a save was applied to. }
         replaced: { type: boolean, description: The cookie has been rotated. Do not send or delete it. }
@@ -1561,6 +1604,7 @@ components:
           type: string
           pattern: "^[A-Za-z0-9_-]{22,128}$"
           description: For create and rotate. At least 128 fresh random bits, never taken from a cookie.
+        listener: { type: string, pattern: "^[A-Za-z0-9_-]{1,64}$", description: Receives the session when it ends. }
         logoutOthers: { type: boolean, description: For rotate. Ends the user's other sessions and the grace period. }
     WithBinary:
       type: string

@@ -15,6 +15,7 @@ const (
 	KindNode       Kind = 'n'
 	KindPage       Kind = 'o' // only in events: cached HTTP responses have been purged
 	KindOperation  Kind = 'i' // an idempotency record
+	KindNotice     Kind = 'e' // an entry in a listener's queue of ended sessions
 	KindQuarantine Kind = 'z' // the quarantined bytes of a corrupt record
 	KindCommit     Kind = 'w' // a commit record, for stores without native transactions
 )
@@ -105,6 +106,7 @@ var kinds = [256]KindInfo{
 		Name: "operation", Class: TenantMetadata, Decode: decoding(DecodeOperation),
 		Quota: Quota{IdempotencyQuota, "idempotency", "quota.idempotency"},
 	},
+	KindNotice:     {Name: "notice", Class: TenantMetadata},
 	KindQuarantine: {Name: "corrupt", Class: TenantMetadata},
 	KindTenant:     {Name: "tenant", Class: ClusterMetadata, Decode: decodeTenantRecord},
 	KindNode:       {Name: "node", Class: ClusterMetadata, Decode: decodeNodeIndexOnly},

@@ -23,6 +23,7 @@ type change struct {
 
 	Idle     timeout `json:"idle"`
 	Absolute timeout `json:"absolute"`
+	Listener string  `json:"listener"`
 
 	User         *string          `json:"user"`
 	Label        string           `json:"label"`
@@ -112,6 +113,11 @@ func (c Call) apply(ch *change, s *sessiondb.Session) error {
 	}
 	if err := ch.Merge.mergeInto(s, setOnly, held); err != nil {
 		return err
+	}
+	if ch.Listener != "" {
+		if err := s.SetListener(ch.Listener); err != nil {
+			return err
+		}
 	}
 	settings := c.Sessions.Settings()
 	return s.SetTimeouts(ch.Idle.resolve(settings.Idle), ch.Absolute.resolve(settings.Absolute))

@@ -41,6 +41,9 @@ var samples = map[string][]string{
 	"GET /v1/users/{name}/sessions":    {""},
 	"DELETE /v1/users/{name}/sessions": {""},
 
+	"POST /v1/listeners/{name}/claims":             {""},
+	"DELETE /v1/listeners/{name}/claims/{receipt}": {""},
+
 	"GET /v1/documents/{id}":    {""},
 	"PUT /v1/documents/{id}":    {"<#>"},
 	"DELETE /v1/documents/{id}": {""},
@@ -140,7 +143,7 @@ func prepareRoute(r *rig, route, body string, d data, n int) func() {
 		return w.Header()
 	}
 	for name := range strings.FieldsSeq(growth.Repeat("r#", " ", d.records)) {
-		must("POST", "/v1/sessions", `{"user":"`+name+`"}`)
+		must("POST", "/v1/sessions", `{"listener":"bob","user":"`+name+`"}`)
 		must("PUT", "/v1/documents/"+name, "1")
 		if strings.Contains(route, "/v1/tenants") {
 			must("PUT", "/v1/tenants/"+name, `{"hosts":["`+name+`.test"]}`)
@@ -160,7 +163,7 @@ func prepareRoute(r *rig, route, body string, d data, n int) func() {
 		header.Set(leaseHeader, must("POST", created.Get("Location")+"/lease", "").Get(leaseHeader))
 	}
 	path = strings.NewReplacer("/v1/sessions/{id}", created.Get("Location"), "{id}", "bob", "{name}", "bob",
-		"/v1/events", "/v1/events?topic=tenant").Replace(path)
+		"{receipt}", "00000000000001.a", "/v1/events", "/v1/events?topic=tenant").Replace(path)
 	if slices.Contains(adminRoutes()[route].parameters, "cursor") {
 		path += "?limit=5" // a full page at every size
 	}

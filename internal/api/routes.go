@@ -23,6 +23,9 @@ func tenantRoutes() Routes {
 		"GET /v1/users/{name}/sessions":    OfTenant(access.Read, Call.getDevices),
 		"DELETE /v1/users/{name}/sessions": repeatable(Call.revokeAll),
 
+		"POST /v1/listeners/{name}/claims":             OfTenant(access.Write, Call.claimEnded),
+		"DELETE /v1/listeners/{name}/claims/{receipt}": OfTenant(access.Write, Call.acknowledgeClaim),
+
 		"GET /v1/documents/{id}":    OfTenant(access.Read, Call.getDocument, "consistency"),
 		"PUT /v1/documents/{id}":    repeatable(Call.putDocument, "ttl"),
 		"DELETE /v1/documents/{id}": repeatable(Call.deleteDocument),
@@ -36,7 +39,7 @@ func tenantRoutes() Routes {
 		"GET %s":          OfTenant(access.Read, Call.getSession, "consistency", "passive"),
 		"PATCH %s":        repeatable(Call.patchSession, ofWrite...),
 		"PUT %s":          repeatable(Call.putSession, ofWrite...),
-		"DELETE %s":       repeatable(Call.deleteSession),
+		"DELETE %s":       repeatable(Call.deleteSession, "handled"),
 		"POST %s/save":    ofChange(Call.saveSession, ofWrite...),
 		"POST %s/add":     repeatable(Call.addToSession, ofWrite...),
 		"POST %s/append":  repeatable(Call.appendToSession, ofWrite...),

@@ -126,6 +126,9 @@ func (b sessionBody) appendMetadata(text []byte) []byte {
 	field("absolute", duration(b.Absolute()).String())
 	field("user", b.User())
 	field("route", b.Route())
+	if listener := b.Listener(); listener != "" {
+		field("listener", listener)
+	}
 	if b.secret != "" {
 		field("secret", string(b.secret))
 	}

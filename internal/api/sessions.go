@@ -234,7 +234,15 @@ func (c Call) deleteSession() error {
 		return err
 	}
 	proof := c.Header.Get(proofHeader)
-	unconfirmed, err := c.Sessions.DeleteIfMatch(c.writeContext(), c.PathValue("id"), condition, proof)
+	handled, err := Flag(c.URL.Query(), "handled")
+	if err != nil {
+		return err
+	}
+	remove := c.Sessions.DeleteIfMatch
+	if handled {
+		remove = c.Sessions.DeleteHandled
+	}
+	unconfirmed, err := remove(c.writeContext(), c.PathValue("id"), condition, proof)
 	if err != nil {
 		return err
 	}

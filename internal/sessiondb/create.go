@@ -49,7 +49,7 @@ func (m *Manager) Start(draft Draft) (*Session, error) {
 		secret = m.opts.NewSecret()
 	}
 	record := m.blankRecord()
-	timeouts{draft.Idle, draft.Absolute}.applyTo(record)
+	timeouts{idle: draft.Idle, absolute: draft.Absolute}.applyTo(record)
 	record.User = draft.User
 	record.Attributes = proto.Attributes{}.With(draft.Attributes, nil)
 	return &Session{state: state{id: secret.ID(), secret: secret, access: mayBind, record: record, draft: &draft}}, nil
@@ -59,7 +59,7 @@ func (m *Manager) Start(draft Draft) (*Session, error) {
 func (m *Manager) blankRecord() *proto.Session {
 	now := m.records.Now().Truncate(time.Millisecond) // records have millisecond precision
 	record := &proto.Session{Created: now, LastAccess: now, Nonce: newNonce()}
-	timeouts{m.settings.Idle, m.settings.Absolute}.applyTo(record)
+	timeouts{idle: m.settings.Idle, absolute: m.settings.Absolute}.applyTo(record)
 	return record
 }
 

@@ -33,17 +33,30 @@ func (m *Manager) DeleteLoaded(ctx context.Context, s *Session) (unconfirmed []s
 func (m *Manager) DeleteIfMatch(
 	ctx context.Context, id string, version proto.Version, proof string,
 ) (unconfirmed []string, err error) {
-	unconfirmed, err = m.delete(ctx, id, version, m.Begin(m.records.Now()), proof)
+	unconfirmed, err = m.delete(ctx, id, deletion{ifMatch: version, began: m.Begin(m.records.Now()), proof: proof})
 	if version == 0 && errors.Is(err, ErrNotFound) {
 		err = nil
 	}
 	return unconfirmed, err
 }
 
-// delete ends a session for the request that began and proof describe, and notifies all nodes.
-func (m *Manager) delete(
-	ctx context.Context, id string, ifMatch, began proto.Version, proof string,
+// DeleteHandled is like DeleteIfMatch for a caller that does the work of the session's listener itself. The listener
+// does not receive the session, and all callers but the one that ends it get ErrNotFound.
+func (m *Manager) DeleteHandled(
+	ctx context.Context, id string, version proto.Version, proof string,
 ) (unconfirmed []string, err error) {
+	return m.delete(ctx, id, deletion{ifMatch: version, began: m.Begin(m.records.Now()), proof: proof, handled: true})
+}
+
+// deletion describes a request to end a session.
+type deletion struct {
+	ifMatch, began proto.Version
+	proof          string
+	handled        bool
+}
+
+// delete ends a session and notifies all nodes.
+func (m *Manager) delete(ctx context.Context, id string, d deletion) (unconfirmed []string, err error) {
 	if !ValidID(id) {
 		return nil, ErrNotFound
 	}
@@ -53,9 +66,10 @@ func (m *Manager) delete(
 	target := &storedRevision{Value: newRevision(m.key(id), &proto.Session{}), CAS: store.Any} // if it is unreadable
 	_, err = m.transact(ctx, func(tx *txn) error {
 		tx.CallerPropagates = true
+		tx.handled = d.handled
 		entry, err := m.fetch(ctx, m.key(id), m.want(tx.Level))
 		records := chain{entry}
-		if err == nil && accessTo(entry.Value, began, proof) != mayRead {
+		if err == nil && accessTo(entry.Value, d.began, d.proof) != mayRead {
 			records, err = m.follow(ctx, entry, tx.Level)
 		}
 		if err != nil {
@@ -65,11 +79,11 @@ func (m *Manager) delete(
 			target = records.last()
 			return ErrNotFound
 		}
-		if err := checkVersion(entry.Value.Session, ifMatch); err != nil {
+		if err := checkVersion(entry.Value.Session, d.ifMatch); err != nil {
 			return tx.refuse(err)
 		}
 		target = records.last()
-		if tx.starved() && ifMatch == 0 { // whoever has stolen the session must not be able to hold off its end
+		if tx.starved() && d.ifMatch == 0 { // whoever has stolen the session must not be able to hold off its end
 			target = &storedRevision{Value: target.Value, CAS: store.Any}
 		}
 		tx.stageEnd(target, m.tombstone(target.Value), proto.Destroyed)
@@ -77,11 +91,11 @@ func (m *Manager) delete(
 	})
 	switch {
 	case errors.Is(err, store.ErrNoSpace), errors.Is(err, ErrCorrupt):
-		if ifMatch == 0 || target.CAS != store.Any {
+		if d.ifMatch == 0 || target.CAS != store.Any {
 			err = m.erase(ctx, target, proto.Destroyed)
 		}
 		if errors.Is(err, store.ErrConflict) && ctx.Err() == nil { // the cache entry was stale, and has been dropped
-			return m.delete(ctx, id, ifMatch, began, proof)
+			return m.delete(ctx, id, d)
 		}
 	case errors.Is(err, ErrNotFound), errors.Is(err, record.ErrApplied):
 		// An earlier attempt with an unknown outcome may have done the work.

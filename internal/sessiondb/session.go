@@ -44,8 +44,11 @@ type state struct {
 	edit
 }
 
-// timeouts holds the unsaved arguments of SetTimeouts. Zero leaves the stored timeout unchanged.
-type timeouts struct{ idle, absolute time.Duration }
+// timeouts holds the unsaved arguments of SetTimeouts and SetListener. Zero leaves the stored value unchanged.
+type timeouts struct {
+	idle, absolute time.Duration
+	listener       string
+}
 
 func view(entry *storedRevision) *Session {
 	return &Session{state: state{id: entry.Value.key.ID, access: maySave, record: entry.Value.Session, base: entry}}
@@ -224,7 +227,8 @@ func (s *Session) SetTimeouts(idle, absolute time.Duration) error {
 		return err
 	}
 	s.modify(func() {
-		s.timeouts = timeouts{idle: cmp.Or(idle, s.timeouts.idle), absolute: cmp.Or(absolute, s.timeouts.absolute)}
+		s.timeouts.idle = cmp.Or(idle, s.timeouts.idle)
+		s.timeouts.absolute = cmp.Or(absolute, s.timeouts.absolute)
 	})
 	return nil
 }
@@ -385,10 +389,12 @@ func (s *Session) Attributes() proto.Attributes {
 func (t timeouts) applyTo(record *proto.Session) bool {
 	idle := effectiveTimeout(record.Idle, t.idle)
 	absolute := effectiveTimeout(record.Absolute, t.absolute)
-	if idle == record.Idle && absolute == record.Absolute {
+	listener := cmp.Or(t.listener, record.Listener)
+	if idle == record.Idle && absolute == record.Absolute && listener == record.Listener {
 		return false
 	}
 	record.Idle, record.Absolute = idle, absolute
+	record.Listener = listener
 	return true
 }
 

@@ -38,6 +38,9 @@ func (m *Manager) tombstone(r *revision) *proto.Session {
 func (tx *txn) stageEnd(entry *storedRevision, tombstone *proto.Session, cause proto.Cause) {
 	tx.m.stamp(tombstone)
 	tx.stage(tx.m.newWrite(entry.Value.key, entry, tombstone, entry.Value.endEvent(cause)))
+	if !tx.handled {
+		tx.Require(tx.m.endNotice(entry)...)
+	}
 }
 
 // reap ends a session that has expired or was revoked, and returns its tombstone. Of several nodes, only one succeeds

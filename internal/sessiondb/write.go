@@ -17,6 +17,7 @@ type txn struct {
 	m       *Manager
 	attempt int // counted from 1
 	writes  []*record.Staged[*revision]
+	handled bool // the listener is not to receive the sessions that end
 }
 
 // transact is [record.Engine.Txn] for sessions. It returns the result of the first write, or nil if there is none.
@@ -42,6 +43,7 @@ func (m *Manager) transact(ctx context.Context, prepare func(*txn) error) (*stor
 
 func (tx *txn) stage(w revisionWrite) {
 	tx.writes = append(tx.writes, record.Stage(tx.Txn, tx.m.table, w))
+	tx.Require(tx.m.reminder(w.Base, w.Value)...)
 }
 
 // applyOnce adds the idempotency record of the operation in ctx, if any. Its result is a view of the first write.
@@ -156,6 +158,9 @@ func (m *Manager) ttl(r *revision) time.Duration {
 	}
 	if r.End != nil && r.Request != 0 {
 		deadline = later(deadline, r.LoggedIn().Add(retryWindow))
+	}
+	if r.listened() {
+		deadline = deadline.Add(noticeRetention)
 	}
 	return max(deadline.Sub(m.records.Now()), 0) + ttlSlack
 }

@@ -148,7 +148,7 @@ func TestNoKindCanStopSessions(t *testing.T) {
 	// The kinds that are never refused, and what bounds them instead.
 	bounded := map[proto.Kind]string{
 		proto.KindUser: "one per user who has logged in", proto.KindPurges: "a few per tenant",
-		proto.KindQuarantine: "one per corrupt record",
+		proto.KindQuarantine: "one per corrupt record", proto.KindNotice: "a few per session that was admitted",
 	}
 	for kind := range proto.TenantKinds {
 		floods := []Class{ClassOf(kind)}
