@@ -69,6 +69,10 @@ paths:
       summary: Create a session
       description: Only inserts. A `secret` that another request has used results in 409 `session-exists`.
       parameters:
+        - name: Klatch-Session
+          in: header
+          description: The browser's cookie, if a read found no session for it. 409 if a login has since replaced it.
+          schema: { type: string }
         - $ref: "#/components/parameters/IdempotencyKey"
         - $ref: "#/components/parameters/Prefer"
       requestBody: &change

@@ -142,6 +142,11 @@ func (c *Current) commit(ctx context.Context, s *sessiondb.Session) error {
 		_, err := c.db.Rotate(ctx, s, *login)
 		return err
 	}
+	if !s.Saved() && c.visited == nil && !c.wrote { // the cookie had no session, and the handler has not logged out
+		if err := c.db.CheckNotReplaced(ctx, c.cookieID(), c.began); err != nil {
+			return err
+		}
+	}
 	return c.db.Commit(ctx, s, sessiondb.CommitOptions{Release: true, Visited: s == c.visited})
 }
 

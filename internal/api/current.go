@@ -78,7 +78,7 @@ func (c Call) login(ch *change, save loginFunc) error {
 		if err := c.apply(ch, s); err != nil {
 			return err
 		}
-		if ch.isNested() && commit.IfMatch == 0 { // merge again if another request saves first
+		if (ch.Clear || ch.isNested()) && commit.IfMatch == 0 { // apply it again if another request saves first
 			login.IfMatch = s.Version()
 		}
 		unconfirmed, err = save(c.Context(), s, login)

@@ -66,9 +66,16 @@ func (c Call) createSession() error {
 	if err := c.checkRepeatable(ch); err != nil {
 		return err
 	}
-	s, err := c.Sessions.Start(sessiondb.Draft{
-		Secret: ch.Secret, Request: ch.request, User: ch.user(), Label: ch.Label,
-	})
+	draft := sessiondb.Draft{Secret: ch.Secret, Request: ch.request, User: ch.user(), Label: ch.Label}
+	if dead, ok := sessiondb.ParseToken(c.Header.Get(sessionHeader)); ok {
+		draft.Replaces = dead.Secret.ID()
+	}
+	if draft.User == "" { // a login may overwrite another's cookie
+		if err := c.Sessions.CheckNotReplaced(c.Context(), draft.Replaces, 0); err != nil {
+			return err
+		}
+	}
+	s, err := c.Sessions.Start(draft)
 	if err != nil {
 		return err
 	}

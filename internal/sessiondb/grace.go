@@ -182,6 +182,15 @@ func (e edit) protect(record *proto.Session, now time.Time) (changed bool) {
 	return changed
 }
 
+// CheckNotReplaced returns ErrReplaced if a login has replaced an ID for which the request found no session. The cookie
+// of a new session would overwrite that of the login. began is as in LoadOptions.
+func (m *Manager) CheckNotReplaced(ctx context.Context, id string, began proto.Version) error {
+	if _, err := m.Load(ctx, id, LoadOptions{Passive: true, Began: began}); errors.Is(err, ErrReplaced) {
+		return ErrReplaced
+	}
+	return nil // a store error will also fail the creation
+}
+
 // Rotated reports whether the session has been rotated, or has ceased to exist, since s was loaded. If so, do not send
 // a cookie for s: its old secret would overwrite the new cookie and log the user out.
 //

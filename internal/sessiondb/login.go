@@ -45,7 +45,10 @@ func (t *transition) prepare(ctx context.Context, tx *txn, lease heldLease) erro
 	if current && tx.starved() && lease.token == 0 {
 		return ErrLocked // take the lock, since a login is slower than the saves that it competes with
 	}
-	origin := next.Parent
+	var origin uint64
+	if old != nil {
+		origin = old[0].Value.Parent
+	}
 	if t.inPlace {
 		rememberSave(next, t.Request)
 	} else {
@@ -161,6 +164,9 @@ func (t *transition) inherit(old chain, lease heldLease) (*proto.Session, error)
 		}
 	case old.live(), revoked && early && t.User != "":
 		next.End = nil
+		if s.hidden && s.cleared { // the request could not name the attributes
+			next.Attributes = proto.Attributes{}
+		}
 	case early && t.User == "": // the user is among the values, which are gone
 		return nil, r.gone()
 	default:
@@ -199,7 +205,11 @@ func (t *transition) issue(next *proto.Session, old chain) {
 		next.Grace = &proto.Grace{Until: t.m.records.Now().Add(rotateGrace)}
 	case len(old) == 2 && old.live() && t.User != "" && t.User == old.last().Value.User:
 		// The browser probably ends up with the cookie of the repeated login, so that takes over the grace period.
-		next.Grace = &proto.Grace{Until: old[0].Value.End.Until}
+		// But another client may need the old ID to release its lock on the earlier successor.
+		earlier := old.last().Value
+		if lease := earlier.Lease; lease == nil || lease.Writer != 0 || lease.Token == t.Lease {
+			next.Grace = earlier.Grace
+		}
 	}
 }
 

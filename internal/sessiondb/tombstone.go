@@ -24,7 +24,7 @@ func (m *Manager) tombstone(r *revision) *proto.Session {
 	end := proto.End{At: m.records.Clock.Next(0)}
 	tombstone := &proto.Session{
 		Version: r.Version, Writes: r.Session.Writes, Changed: r.Changed, Created: r.Created, LastAccess: r.LastAccess,
-		LoginAge: r.LoginAge, Nonce: r.Nonce, Request: r.Request, End: &end,
+		LoginAge: r.LoginAge, Nonce: r.Nonce, Parent: r.Parent, Request: r.Request, End: &end,
 	}
 	if r.End != nil { // an alias keeps its place in the chain, for the logouts that are in flight
 		end = *r.End
@@ -62,7 +62,7 @@ func (m *Manager) reap(ctx context.Context, entry *storedRevision, revoked bool)
 		tombstone.Idle, tombstone.Absolute = r.Idle, r.Absolute
 	} else {
 		deadline, _ := r.deadline()
-		tombstone.End.At = proto.VersionAt(deadline)
+		tombstone.End.At = max(proto.VersionAt(deadline), r.Changed) // a save may have set a deadline in the past
 	}
 	ended, err := m.transact(ctx, func(tx *txn) error {
 		tx.CallerPropagates = true // the peers already reject the session
