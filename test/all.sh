@@ -40,6 +40,7 @@ all)
 	sequential='TestMeasurement(CoversEveryFunction|MatchesGarbageCollector)|TestLargeAllocationIsRefused'
 	sequential+='|TestAbortedScriptChangesNothing|TestDelBeyondTransactionLimit|Test(Browse|Collection)MatchesModel'
 	sequential+='|TestMatchAgreesWithModel|TestReclaimEvictsMoreKeysThanItSamples|TestCrashLosesOnlyPlainUpdates'
+	sequential+='|TestSessionsAgreeWithTheModel'
 
 	# The integration tests mostly wait, which leaves time to compile for the race detector.
 	CGO_ENABLED=1 nice -n 19 go list "${race_flags[@]}" -export -test $product >/dev/null &

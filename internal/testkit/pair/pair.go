@@ -32,6 +32,12 @@ func (n *Nodes) Internal(i int) *sessiondb.Manager { return opaque.Get(n[i]).DB 
 // New returns two nodes that end with the test. If on is nil, they use a new store in memory.
 func New(t testing.TB, on store.Store) *Nodes {
 	t.Helper()
+	return NewWith(t, on, sessiondb.Options{})
+}
+
+// NewWith is like New, with options for both managers. It sets opts.Records.
+func NewWith(t testing.TB, on store.Store, opts sessiondb.Options) *Nodes {
+	t.Helper()
 	if on == nil {
 		inMemory := memory.New(memory.Options{})
 		t.Cleanup(func() { inMemory.Close() })
@@ -42,7 +48,8 @@ func New(t testing.TB, on store.Store) *Nodes {
 		self := proto.Sender{Node: fmt.Sprintf("n%d", i+1), Incarnation: uint64(i + 1)}
 		toPeer := fake.Publisher{Deliver: func(n proto.Notification) { engines[1-i].Apply(self, n) }}
 		engine := record.New(record.Options{Store: on, Publisher: toPeer, Node: self.Node, Writer: self.Incarnation})
-		m, err := sessiondb.New(sessiondb.Options{Records: engine})
+		opts.Records = engine
+		m, err := sessiondb.New(opts)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -1,0 +1,521 @@
+package modeltest
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"time"
+)
+
+// This file is the model. It knows nothing of nodes, caches or stores, and shares no code with the implementation.
+
+// grace is how long an old secret remains usable after a rotation.
+const grace = 10 * time.Second
+
+// status is the outcome of an operation.
+type status string
+
+const (
+	ok       status = "ok"
+	gone     status = "404"
+	conflict status = "409"
+)
+
+// timeouts are those of a session. Zero means none, or in a change, unchanged.
+type timeouts struct{ idle, absolute time.Duration }
+
+// state is the content of a session.
+type state struct {
+	timeouts
+	user   string
+	values map[string]int
+}
+
+// change is what a handler has modified but not yet saved.
+type change struct {
+	timeouts
+	clear  bool
+	values map[string]int // zero deletes the attribute
+}
+
+// changes reports whether c has any effect on s.
+func (c change) changes(s state) bool {
+	after := s.with(c)
+	return after.timeouts != s.timeouts || !maps.Equal(after.values, s.values)
+}
+
+// with returns a copy of s with c applied.
+func (s state) with(c change) state {
+	values := map[string]int{}
+	maps.Copy(values, s.values)
+	maps.Copy(values, c.values)
+	maps.DeleteFunc(values, func(_ string, value int) bool { return value == 0 })
+	return state{timeouts{cmp.Or(c.idle, s.idle), cmp.Or(c.absolute, s.absolute)}, s.user, values}
+}
+
+// secret is a session under one secret. A login or rotation ends it, and continues the session under another.
+type secret struct {
+	state
+	number    int       // counts from 1, in order of creation
+	parent    *secret   // the cookie that this one was issued to replace
+	origin    *secret   // parent, or a later cookie from which the same browser has logged in
+	rank      int       // orders the logins
+	loggedIn  time.Time // start of the absolute timeout
+	used      time.Time // start of the idle timeout
+	seen      time.Time // when a request was last in flight, which may have reset the idle timeout
+	shortened time.Time // when the idle timeout was last reduced
+	holder    *request  // has the lock
+
+	ended    bool
+	revoked  bool
+	closed   bool      // by a logout, which ends the grace period
+	replaced time.Time // when a login or rotation gave the browser a newer cookie
+	next     *secret   // the successor, until the link is cut
+	later    []change  // made by the login, or under a newer secret
+}
+
+// live reports whether s is the current secret of a session.
+func (s *secret) live() bool { return s != nil && !s.ended }
+
+// head returns the live secret that s is or is linked to, or nil.
+func (s *secret) head() *secret {
+	for s != nil && s.ended {
+		if s.closed {
+			return nil
+		}
+		s = s.next
+	}
+	return s
+}
+
+// inGrace reports whether s was replaced less than the grace period before t, or after t.
+func (s *secret) inGrace(t time.Time) bool { return s != nil && t.Before(s.replaced.Add(grace)) }
+
+// lockedRemotely reports whether a request other than r holds the lock of s through the HTTP API.
+func (s *secret) lockedRemotely(r *request) bool {
+	return s.holder != nil && s.holder != r && s.holder.remote
+}
+
+// overwrites reports whether c touches an attribute that has been written since s was replaced.
+func (s *secret) overwrites(c change) bool {
+	for _, later := range s.later {
+		for name := range c.values {
+			if _, written := later.values[name]; written || later.clear {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// request is a browser's request, from its arrival until its response starts.
+type request struct {
+	remote bool // its handler uses the HTTP API, so klatch sees only the calls
+	began  time.Time
+	cookie *secret // what the browser sent, or nil
+
+	secret    *secret // the cookie, until the request logs out or is issued another
+	early     bool    // secret was live when the request began, and no user that it saw has been unbound
+	loaded    bool
+	absent    bool  // the handler has been told that the visitor has no session
+	view      state // what the handler sees
+	loggedOut bool
+}
+
+// issued reports whether the request's secret is one that it has made.
+func (r *request) issued() bool { return r.secret != nil && r.secret != r.cookie }
+
+// replaces returns the secret that one issued to r takes the place of.
+func (r *request) replaces() *secret { return cmp.Or(r.secret, r.cookie) }
+
+// mayRead reports whether r can see the state of its secret.
+func (r *request) mayRead() bool {
+	return r.secret.live() || r.secret.head() != nil && r.overlapsLogin()
+}
+
+// overlapsLogin reports whether the browser may have a newer cookie by the time that r responds.
+func (r *request) overlapsLogin() bool { return r.secret.inGrace(r.began) }
+
+// refusal is the error for a write that comes too late.
+func (r *request) refusal() status {
+	if r.overlapsLogin() {
+		return conflict
+	}
+	return gone
+}
+
+// resolve returns c with an explicit deletion for each attribute that it clears: those that the handler has seen.
+func (r *request) resolve(c change) change {
+	if !c.clear {
+		return c
+	}
+	seen := r.view
+	if r.secret != nil && (r.remote || r.view.values == nil) { // it reads now
+		seen = r.secret.state
+	}
+	values := map[string]int{}
+	for name := range seen.values {
+		values[name] = 0
+	}
+	maps.Copy(values, c.values)
+	c.values = values
+	return c
+}
+
+// policy is the tenant's settings.
+type policy struct {
+	defaults timeouts
+	perUser  int
+	refuse   bool // over the limit, refuse the login instead of evicting the oldest session
+}
+
+// model is the state of all sessions.
+type model struct {
+	policy
+	now      time.Time
+	secrets  []*secret
+	inFlight []*request
+	logins   int
+}
+
+// mayWrite reports whether r can save or lock under its secret.
+func (m *model) mayWrite(r *request) bool {
+	s := r.secret
+	return r.early && (s.live() || s.head() != nil && s.inGrace(m.now))
+}
+
+// lockedOut reports whether a write by r has to wait for another request's lock.
+func (m *model) lockedOut(r *request) bool {
+	head := r.secret.head()
+	return (r.early || r.secret.live()) && head != nil && head.holder != nil && head.holder != r
+}
+
+func (m *model) holdsLock(r *request) bool {
+	return slices.ContainsFunc(m.secrets, func(s *secret) bool { return s.holder == r })
+}
+
+func (m *model) begin(r *request) {
+	r.began = m.now
+	r.secret = r.cookie
+	r.early = r.cookie.live()
+	m.inFlight = append(m.inFlight, r)
+}
+
+func (m *model) finish(r *request) {
+	m.unlock(r)
+	m.inFlight = slices.DeleteFunc(m.inFlight, func(other *request) bool { return other == r })
+}
+
+// load reads the session on first use.
+func (m *model) load(r *request) {
+	if r.remote && !r.early { // without a valid proof, each call counts as a new request
+		r.began = m.now
+	}
+	if r.loaded {
+		return
+	}
+	r.absent = !r.early && !r.overlapsLogin()
+	if r.mayRead() {
+		r.view = r.secret.state
+		if r.began.After(r.secret.used) {
+			r.secret.used = r.began
+		}
+	}
+	r.loaded = true
+}
+
+func (m *model) lock(r *request) status {
+	if r.absent {
+		return ok // there is nothing to lock
+	}
+	if !m.mayWrite(r) {
+		return r.refusal()
+	}
+	r.secret.head().holder = r
+	r.view = r.secret.state
+	return ok
+}
+
+func (m *model) unlock(r *request) {
+	for _, s := range m.secrets {
+		if s.holder == r {
+			s.holder = nil
+		}
+	}
+}
+
+// save applies c. Under an old secret, it counts as if it had happened before the login.
+func (m *model) save(r *request, c change) status {
+	s := r.secret
+	fresh := m.empty().with(c)
+	switch {
+	case r.absent && len(fresh.values) == 0:
+		return ok // there is nothing to store
+	case r.absent && !r.overlapsLogin():
+		m.issue(r, fresh)
+		return ok
+	case !m.mayWrite(r):
+		return r.refusal()
+	case s.ended && (c.timeouts != timeouts{} || s.overwrites(c)):
+		return conflict
+	case m.holdsLock(r) && s.head().holder != r: // a repeated login has taken over
+		return conflict
+	}
+	if c.changes(s.state) {
+		s.used = m.now
+	}
+	if c.idle != 0 && c.idle < s.idle {
+		s.shortened = m.now
+	}
+	for next := s; next != nil; next = next.next {
+		next.state = next.with(c)
+	}
+	m.noteWrite(s, c)
+	r.view = s.state
+	return ok
+}
+
+// noteWrite protects a change under s from the requests that have an older secret.
+func (m *model) noteWrite(s *secret, c change) {
+	for _, older := range m.secrets {
+		if older.next == s {
+			older.later = append(older.later, c)
+			m.noteWrite(older, c)
+		}
+	}
+}
+
+// login issues a secret for user, whatever has become of the old one.
+func (m *model) login(r *request, user string, c change) status {
+	old := r.secret
+	known := r.mayRead() || r.early && old.revoked
+	keep := known && (old.user == "" || old.user == user)
+	// A repeated login takes over the grace period, unless a client needs the old secret to release its lock.
+	repeated := keep && old.next.live() && old.next.user == user && !old.next.lockedRemotely(r)
+	if !m.makeRoom(r, user, r.replaces()) {
+		return conflict
+	}
+	m.markReplaced(r.replaces())
+	content := m.empty()
+	if keep {
+		content = old.state
+	} else if known {
+		m.end(r) // a change of user
+	}
+	content.user = user
+	s := m.issue(r, content.with(c))
+	if old.live() || repeated {
+		m.link(old, s, c)
+	}
+	return ok
+}
+
+// rotate replaces a live secret. It is not a login, so the absolute timeout keeps running.
+func (m *model) rotate(r *request, c change) status {
+	old := r.secret
+	if !old.live() || !r.early {
+		return r.refusal()
+	}
+	s := m.issue(r, old.with(c))
+	s.loggedIn = old.loggedIn
+	s.rank = old.rank
+	m.link(old, s, c)
+	m.markReplaced(old)
+	return ok
+}
+
+// bind is a login without a new secret. It is safe only if nobody but r can know the secret.
+func (m *model) bind(r *request, user string) status {
+	s := r.secret
+	if !s.live() || !r.early {
+		return r.refusal()
+	}
+	if !r.issued() || !m.makeRoom(r, user, s.parent) {
+		return conflict
+	}
+	if s.user != "" && s.user != user {
+		s.state = m.empty()
+		m.unlink(s)
+	}
+	s.user = user
+	m.noteLogin(s)
+	r.view = s.state
+	return ok
+}
+
+// unbind is a logout that keeps the secret and the values.
+func (m *model) unbind(r *request) status {
+	s := r.secret
+	if !s.live() || !r.early {
+		return r.refusal()
+	}
+	s.user = ""
+	m.unlink(s)
+	for _, other := range m.inFlight {
+		if other != r && other.secret == s && other.loaded {
+			other.early = false
+		}
+	}
+	r.view = s.state
+	return ok
+}
+
+func (m *model) logout(r *request) {
+	m.end(r)
+	if r.remote { // the handler sends no cookie from now on
+		r.cookie = nil
+	} else if r.cookie != nil {
+		r.cookie.closed = true
+	}
+	r.secret = nil
+	r.early = false
+	r.view = state{}
+	r.absent = true
+	r.loggedOut = true
+}
+
+// logoutOthers also rotates, without a grace period, because a copy of the cookie is another device.
+func (m *model) logoutOthers(r *request) status {
+	if refusal := m.rotate(r, change{}); refusal != ok {
+		return refusal
+	}
+	m.unlink(r.secret)
+	m.revoke(r.secret.user, r.secret)
+	return ok
+}
+
+func (m *model) revoke(user string, except *secret) {
+	for _, s := range m.devices(user) {
+		if s != except {
+			s.ended = true
+			s.revoked = true
+		}
+	}
+}
+
+// devices returns the live sessions of user, oldest login first.
+func (m *model) devices(user string) []*secret {
+	devices := slices.DeleteFunc(slices.Clone(m.secrets), func(s *secret) bool { return s.ended || s.user != user })
+	slices.SortFunc(devices, func(a, b *secret) int { return a.rank - b.rank })
+	return devices
+}
+
+// makeRoom enforces the limit on a login by r, and reports whether it may proceed. Of several logins from one cookie,
+// the browser has kept only one, so the earlier ones go first.
+func (m *model) makeRoom(r *request, user string, origin *secret) bool {
+	others := slices.DeleteFunc(m.devices(user), func(s *secret) bool { return s == r.secret })
+	origins := make([]*secret, len(others), len(others)+1)
+	for i, s := range others {
+		origins[i] = s.origin
+		if kept := r.replaces(); kept != nil && s.origin != nil && s.origin == kept.parent { // the browser has lost s
+			origins[i] = origin
+		}
+	}
+	origins = append(origins, origin)
+	if len(others) >= m.perUser {
+		repeated := firstRepeated(origins)
+		if repeated < 0 && m.refuse {
+			return false
+		}
+		others[max(repeated, 0)].ended = true
+	}
+	for i, s := range others {
+		s.origin = origins[i]
+	}
+	return true
+}
+
+// firstRepeated returns the index of the first secret that occurs again, or -1.
+func firstRepeated(secrets []*secret) int {
+	for i, s := range secrets {
+		if s != nil && slices.Contains(secrets[i+1:], s) {
+			return i
+		}
+	}
+	return -1
+}
+
+// advance moves the clock and expires sessions. The idle timeout has a tolerance, within which expired decides.
+func (m *model) advance(now time.Time, expired func(*secret) bool) {
+	m.now = now
+	for _, s := range m.secrets {
+		switch {
+		case s.ended:
+		case s.absolute > 0 && now.Sub(s.loggedIn) >= s.absolute:
+			s.ended = true
+		case m.keptAlive(s) || now.Sub(s.used) < s.idle:
+		case now.Sub(s.seen) > s.idle+s.idle/10 || expired(s):
+			s.ended = true
+		}
+	}
+}
+
+// keptAlive reports whether a request in the middleware keeps s from idling out, as it does from its first use of the
+// session, or after a second. It also updates s.seen.
+func (m *model) keptAlive(s *secret) bool {
+	for _, r := range m.inFlight {
+		if r.secret == s || r.early && r.secret.head() == s {
+			s.seen = m.now
+		}
+		inTime := r.loaded || r.began.Add(time.Second).Sub(s.used) < s.idle
+		if !r.remote && r.secret == s && inTime && r.began.After(s.shortened) {
+			return true
+		}
+	}
+	return false
+}
+
+func (m *model) empty() state { return state{timeouts: m.defaults} }
+
+// issue gives r a new secret.
+func (m *model) issue(r *request, content state) *secret {
+	s := &secret{
+		state: content, number: len(m.secrets) + 1, parent: r.replaces(), origin: r.replaces(),
+		used: m.now, seen: m.now,
+	}
+	m.noteLogin(s)
+	m.secrets = append(m.secrets, s)
+	r.secret = s
+	r.early = true
+	r.absent = false
+	r.view = content
+	return s
+}
+
+func (m *model) noteLogin(s *secret) {
+	m.logins++
+	s.rank = m.logins
+	s.loggedIn = m.now
+}
+
+// link makes s, which was issued with the change c, the successor of old.
+func (m *model) link(old, s *secret, c change) {
+	old.ended = true
+	old.next = s
+	m.noteWrite(s, c)
+}
+
+// unlink ends the grace period of the predecessors of s.
+func (m *model) unlink(s *secret) {
+	for _, older := range m.secrets {
+		if older.next == s {
+			older.next = nil
+		}
+	}
+}
+
+func (m *model) markReplaced(s *secret) {
+	if s != nil && s.replaced.IsZero() {
+		s.replaced = m.now
+	}
+}
+
+// end ends the secret of r. Only an early request can thereby end the successor.
+func (m *model) end(r *request) {
+	s := r.secret
+	for r.early && s.next != nil {
+		s = s.next
+	}
+	s.ended = true
+	s.closed = true
+}

@@ -1,0 +1,62 @@
+package modeltest
+
+import (
+	"slices"
+	"testing"
+	"time"
+)
+
+// These scenarios have revealed bugs, and most are too rare for the default number of seeds.
+func TestRareScenariosAgreeWithTheModel(t *testing.T) {
+	start := func(request int, through entry) step {
+		return step{op: begin, request: request, browser: browsers[0], entry: through, node: request % 2}
+	}
+	do := func(request int, o op) step { return step{op: o, request: request} }
+	write := func(request int, o op, c change) step { return step{op: o, request: request, change: c} }
+	logIn := func(request int, c change) step { return step{op: login, request: request, user: "ann", change: c} }
+	set := func(name string) change { return change{values: map[string]int{name: 1}} }
+	revokeAll := step{op: revoke, request: 2, user: "ann"}
+	var nothing change
+
+	loggedIn := []step{start(1, middleware), logIn(1, set("a")), do(1, respond), do(1, deliver)}
+	for name, c := range map[string]struct {
+		perUser int
+		steps   []step
+	}{
+		"a new session would overwrite the cookie of a login": {2, []step{
+			start(2, middleware), revokeAll, start(3, middleware), do(3, load), start(4, plainAPI),
+			logIn(2, nothing), write(3, save, set("b")), write(4, save, set("b")),
+		}},
+		"a repeated login protects what the first has set": {2, []step{
+			start(2, middleware), start(3, middleware), start(4, middleware),
+			logIn(2, set("b")), logIn(3, nothing), write(4, save, set("b")),
+		}},
+		"a client can release its lock after a repeated login": {2, []step{
+			start(2, plainAPI), start(3, plainAPI), start(4, plainAPI),
+			logIn(2, nothing), do(3, lock), logIn(4, nothing), do(3, respond), do(2, lock),
+		}},
+		"the browser keeps the evicted one of two logins": {1, []step{
+			start(2, plainAPI), start(3, plainAPI), logIn(2, nothing), logIn(3, nothing),
+			do(2, respond), do(2, deliver), start(4, middleware), logIn(4, nothing),
+		}},
+		"a rotation clears what was set while it waited": {1, []step{
+			start(2, plainAPI), start(3, plainAPI),
+			do(2, lock), write(3, rotate, change{clear: true}), write(2, save, set("b")),
+		}},
+		"a login clears a revoked session": {1, []step{
+			start(2, middleware), revokeAll, logIn(2, change{clear: true}),
+		}},
+		"a deadline in the past makes no request late": {1, []step{
+			{op: wait, wait: 5 * time.Second}, start(2, middleware), start(3, middleware),
+			write(2, save, change{timeouts: timeouts{absolute: time.Second}}), write(3, save, set("b")),
+		}},
+	} {
+		trace, err := play(t, scenario{
+			policy: policy{defaults: timeouts{idle: time.Hour}, perUser: c.perUser, refuse: true},
+			steps:  slices.Concat(loggedIn, c.steps, []step{{op: inspect}}),
+		})
+		if err != nil {
+			t.Errorf("%s:\n%s\n%v", name, trace, err)
+		}
+	}
+}

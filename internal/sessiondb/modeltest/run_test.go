@@ -1,0 +1,469 @@
+package modeltest
+
+import (
+	"cmp"
+	"encoding/json"
+	"flag"
+	"fmt"
+	"net/http"
+	"net/http/cookiejar"
+	"net/url"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"go.uber.org/zap"
+
+	"klatch/internal/access"
+	"klatch/internal/admin"
+	"klatch/internal/admin/agent"
+	"klatch/internal/api"
+	"klatch/internal/sessiondb"
+	"klatch/internal/sessionhttp"
+	"klatch/internal/telemetry/health"
+	"klatch/internal/testkit/pair"
+	"klatch/proto"
+)
+
+var (
+	firstSeed = flag.Uint64("model.seed", 0, "the first seed")
+	runs      = flag.Uint64("model.runs", 300, "the number of seeds")
+)
+
+func TestSessionsAgreeWithTheModel(t *testing.T) {
+	for seed := *firstSeed; seed < *firstSeed+*runs; seed++ {
+		s := generate(seed)
+		trace, err := play(t, s)
+		if err != nil {
+			shrink(s, func(smaller scenario) bool {
+				shorter, failure := play(t, smaller)
+				if failure != nil {
+					trace = shorter
+					err = failure
+				}
+				return failure != nil
+			})
+			t.Fatalf("-model.seed %d: %s\n%s\n%v", seed, s, trace, err)
+		}
+		if *runs == 1 {
+			t.Logf("%s\n%s", s, trace)
+		}
+	}
+}
+
+// play runs a scenario on new nodes, up to the first disagreement with the model.
+func play(t *testing.T, s scenario) (trace string, err error) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, s)
+		defer w.close()
+		for _, next := range s.steps {
+			if err = w.step(next); err != nil {
+				break
+			}
+		}
+		trace = strings.Join(w.trace, "\n")
+	})
+	return trace, err
+}
+
+// maxDuration keeps a scenario within the minute for which klatch remembers an ended secret.
+const maxDuration = 55 * time.Second
+
+var site = &url.URL{Scheme: "https", Host: "shop.example", Path: "/"}
+
+// world is the nodes and browsers of a scenario, and their model.
+type world struct {
+	model     model
+	started   time.Time
+	exclusive bool
+	nodes     *pair.Nodes
+	apis      [2]http.Handler
+	jars      map[string]*cookiejar.Jar
+	visits    map[int]*visit
+	waiter    *visit   // its step is waiting for a lock
+	ids       []string // the session IDs in order of appearance, like model.secrets
+	handlers  sync.WaitGroup
+	trace     []string
+}
+
+// visit is a real request, and its model.
+type visit struct {
+	request
+	jar       *cookiejar.Jar
+	steps     chan step
+	results   chan result
+	current   step
+	failed    bool
+	responded bool
+	setCookie *http.Cookie
+}
+
+// changesNothing reports whether s is a save that leaves the session as it is.
+func (v *visit) changesNothing(s step) bool {
+	return (s.op == save || s.op == respond) && !v.resolve(s.change).changes(v.secret.state)
+}
+
+// apiNode gives the API a node with one tenant.
+type apiNode struct {
+	agent.Node
+	tenant *api.Tenant
+}
+
+func (apiNode) Name() string                         { return "node" }
+func (n apiNode) ByHost(string) (*api.Tenant, error) { return n.tenant, nil }
+func (n apiNode) ByName(string) (*api.Tenant, error) { return n.tenant, nil }
+
+func newWorld(t *testing.T, s scenario) *world {
+	settings := sessiondb.Settings{
+		Idle: s.defaults.idle, Absolute: s.defaults.absolute, MaxSessions: s.perUser, Sticky: s.sticky,
+	}
+	if s.refuse {
+		settings.OverLimit = sessiondb.Refuse
+	}
+	if s.exclusive {
+		settings.Locking = sessiondb.Exclusive
+	}
+	w := &world{
+		model: model{policy: s.policy}, started: time.Now(), exclusive: s.exclusive,
+		nodes: pair.NewWith(t, nil, sessiondb.Options{Settings: settings}),
+		jars:  map[string]*cookiejar.Jar{}, visits: map[int]*visit{},
+	}
+	for i := range w.apis {
+		log := zap.NewNop()
+		node := apiNode{tenant: &api.Tenant{
+			Space: proto.DefaultTenant, Sessions: *w.nodes.Internal(i),
+			Policy: sessionhttp.WithDefaults(sessionhttp.Policy{}),
+		}}
+		w.apis[i] = api.New(api.Options{Service: &admin.Service{
+			Node: node, Tenants: node, Problems: health.New(log), Guard: access.NewGuard(log), Logger: log,
+		}}).Public()
+	}
+	for _, name := range browsers {
+		w.jars[name], _ = cookiejar.New(nil) // never fails
+	}
+	return w
+}
+
+func (w *world) close() {
+	for _, v := range w.visits {
+		close(v.steps)
+	}
+	w.handlers.Wait()
+}
+
+func (w *world) logf(format string, args ...any) {
+	w.trace = append(w.trace, time.Now().Format("04:05.000  ")+fmt.Sprintf(format, args...))
+}
+
+// step performs s, if it is possible, and then the step that was waiting for a lock, if that is now free.
+func (w *world) step(s step) error {
+	w.sleep(time.Millisecond)
+	switch {
+	case s.op == wait && w.waiter == nil && time.Since(w.started)+s.wait < maxDuration:
+		w.logf("%s", s)
+		w.sleep(s.wait)
+	case s.op == steal:
+		w.logf("%s", s)
+		w.jars[attacker].SetCookies(site, w.jars[s.browser].Cookies(site))
+	case s.op == inspect:
+		w.logf("%s", s)
+		return w.inspect(s.node)
+	case s.request != 0:
+		if err := w.stepRequest(s); err != nil {
+			return err
+		}
+	}
+	if v := w.waiter; v != nil && (len(v.results) > 0 || !w.model.lockedOut(&v.request)) {
+		w.waiter = nil
+		return w.complete(v)
+	}
+	return nil
+}
+
+// sleep lets time pass for the nodes and the model.
+func (w *world) sleep(d time.Duration) {
+	time.Sleep(d)
+	synctest.Wait()
+	w.model.advance(time.Now(), func(s *secret) bool { return w.read(0, s).status == gone })
+}
+
+func (w *world) stepRequest(s step) error {
+	if s.op == begin {
+		w.begin(s)
+	}
+	v := w.visits[s.request]
+	if v == nil {
+		return nil
+	}
+	if v.failed {
+		s.change = change{}
+	}
+	if !w.possible(v, s) {
+		return nil
+	}
+	if s.op == deliver {
+		w.logf("%s", s)
+		v.jar.SetCookies(site, []*http.Cookie{v.setCookie})
+		return nil
+	}
+	// A retry would race with the waiter, or find that the new timeout has ended the session.
+	s.retry = w.waiter == nil && s.change.absolute == 0
+	v.current = s
+	v.steps <- s
+	synctest.Wait()
+	if len(v.results) == 0 && w.mayWait(v, s) {
+		w.logf("%s: waits for the lock", s)
+		w.waiter = v
+		return nil
+	}
+	return w.complete(v)
+}
+
+// begin starts the handler of a request with the browser's cookie.
+func (w *world) begin(s step) {
+	v := &visit{jar: w.jars[s.browser], steps: make(chan step, 1), results: make(chan result, 2)}
+	v.remote = s.entry != middleware
+	r := &http.Request{Method: http.MethodPost, URL: site, Header: http.Header{}, Body: http.NoBody}
+	h := &remoteHandler{nodes: w.apis, calls: s.node + 1, exclusive: w.exclusive, ownSecrets: s.entry == clientAPI}
+	for _, cookie := range v.jar.Cookies(site) {
+		r.AddCookie(cookie)
+		h.cookie = cookie.Value
+		v.cookie = w.model.secrets[w.numberOf(cookie)-1]
+	}
+	w.model.begin(&v.request)
+	if !w.possible(v, s) {
+		w.model.finish(&v.request)
+		return
+	}
+	w.visits[s.request] = v
+	if v.remote {
+		w.handlers.Go(func() { h.serve(v.steps, v.results) })
+	} else {
+		w.handlers.Go(func() { serveGo(w.nodes[s.node], r, v.steps, v.results) })
+	}
+}
+
+// possible reports whether a handler could take step s now.
+func (w *world) possible(v *visit, s step) bool {
+	switch {
+	case s.op == deliver:
+		return v.responded && v.setCookie != nil
+	case v == w.waiter, v.failed && s.op != respond:
+		return false
+	case w.waiter != nil && w.mayWait(v, s): // the order of two waiters would depend on the scheduler
+		return false
+	}
+	switch s.op {
+	case save: // timeouts alone start no session, and only the middleware would keep them for the next save
+		return v.early || s.change.timeouts == timeouts{} || len(state{}.with(s.change).values) > 0
+	case lock:
+		return !w.model.holdsLock(&v.request)
+	case rotate:
+		return v.remote && v.secret != nil
+	case bind:
+		return v.remote && v.secret != nil && v.view.user != s.user
+	case unbind:
+		return v.remote && v.view.user != ""
+	case logoutOthers:
+		return v.view.user != "" || !v.loaded && v.mayRead() && v.secret.user != ""
+	case logout:
+		return v.secret != nil
+	default:
+		return true
+	}
+}
+
+// mayWait reports whether s needs a lock that another request holds.
+func (w *world) mayWait(v *visit, s step) bool {
+	switch {
+	case s.op == load, s.op == logout, s.op == revoke:
+		return false
+	case s.op == begin && !w.exclusive, s.op == respond && s.change.isZero(), s.op == login && !v.secret.live():
+		return false
+	default:
+		return w.model.lockedOut(&v.request)
+	}
+}
+
+// complete awaits the result of a request's current step, and compares it with the model's.
+func (w *world) complete(v *visit) error {
+	s := v.current
+	got := <-v.results
+	if time.Now().After(w.model.now) {
+		w.sleep(0)
+	}
+	seen := w.describe(got.view)
+	w.logf("%s: %s %s", s, got.status, cmp.Or(got.detail, seen))
+	if got.status == ok && w.mayWait(v, s) && !v.changesNothing(s) {
+		return fmt.Errorf("r%d did not wait for the lock", s.request)
+	}
+	if want := w.predict(&v.request, s); got.status != want {
+		return fmt.Errorf("got %s, want %s", got.status, want)
+	}
+	v.failed = got.status != ok
+	v.responded = s.op == respond
+	looked := v.remote || s.op != begin && s.op != revoke && s.op != respond
+	if looked && !v.failed && !v.responded {
+		if want := describe(v.secret, v.view); seen != want {
+			return fmt.Errorf("the handler sees %q, want %q", seen, want)
+		}
+	}
+	if err := w.checkCookie(v, got.cookie); err != nil {
+		return err
+	}
+	w.model.advance(w.model.now, func(*secret) bool { return false }) // the step may have set a deadline in the past
+	needed := v.issued() && v.secret.live() || v.loggedOut && v.secret == nil
+	if v.responded && needed && v.setCookie == nil {
+		return fmt.Errorf("r%d does not update the cookie", s.request)
+	}
+	return nil
+}
+
+// predict applies a step to the model.
+func (w *world) predict(r *request, s step) status {
+	m := &w.model
+	lazy := s.op == begin && !w.exclusive || s.op == revoke || s.op == respond && s.change.isZero()
+	if r.remote || !lazy {
+		m.load(r)
+	}
+	s.change = r.resolve(s.change)
+	want := ok
+	switch s.op {
+	case begin:
+		if w.exclusive && m.lock(r) != ok && r.remote {
+			r.early = false // it reads instead, and gets no proof
+			r.loaded = false
+			m.load(r)
+		}
+	case lock:
+		want = m.lock(r)
+	case save, respond:
+		if !s.change.isZero() {
+			want = m.save(r, s.change)
+		}
+	case login:
+		want = m.login(r, s.user, s.change)
+	case rotate:
+		want = m.rotate(r, s.change)
+	case bind:
+		want = m.bind(r, s.user)
+	case unbind:
+		want = m.unbind(r)
+	case logout:
+		m.logout(r)
+	case logoutOthers:
+		want = m.logoutOthers(r)
+	case revoke:
+		m.revoke(s.user, nil)
+	}
+	if want != ok || s.op.unlocks() {
+		m.unlock(r)
+	}
+	if s.op == respond {
+		m.finish(r)
+	}
+	return want
+}
+
+// checkCookie checks that klatch sets only the cookie of the request's own, live secret, and that only a logout deletes
+// the cookie.
+func (w *world) checkCookie(v *visit, header string) (err error) {
+	if header == "" {
+		return nil
+	}
+	if v.setCookie, err = http.ParseSetCookie(header); err != nil {
+		return err
+	}
+	if v.setCookie.MaxAge < 0 {
+		if !v.loggedOut || v.secret.live() {
+			return fmt.Errorf("r%d deletes the cookie", v.current.request)
+		}
+	} else if n := w.numberOf(v.setCookie); !v.secret.live() || n != v.secret.number {
+		return fmt.Errorf("r%d sets the cookie of S%d, which is not its live session", v.current.request, n)
+	}
+	return nil
+}
+
+// inspect compares what a new request would get for each secret and user.
+func (w *world) inspect(node int) error {
+	for _, s := range w.model.secrets {
+		var want state
+		if r := (request{secret: s, began: w.model.now}); r.mayRead() {
+			want = s.state
+		}
+		got := w.read(node, s).view
+		if got, want := w.describe(got), describe(s, want); got != want {
+			return fmt.Errorf("n%d has %q, want %q", node+1, got, want)
+		}
+		if s.live() && (parseTimeout(got.Idle) != s.idle || parseTimeout(got.Absolute) != s.absolute) {
+			return fmt.Errorf("S%d has idle=%s, absolute=%s, want %s",
+				s.number, got.Idle, got.Absolute, change{timeouts: s.timeouts})
+		}
+	}
+	for _, user := range users {
+		if err := w.inspectUser(node, user); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (w *world) inspectUser(node int, user string) error {
+	var listed struct{ Sessions []sessionBody }
+	response := send(w.apis[node], "GET /v1/users/"+user+"/sessions", nil, nil)
+	if err := json.Unmarshal(response.Body.Bytes(), &listed); err != nil {
+		return err
+	}
+	var got, want []int
+	for _, s := range listed.Sessions {
+		got = append(got, w.number(s.ID))
+	}
+	for _, s := range w.model.devices(user) {
+		want = append(want, s.number)
+	}
+	if !slices.Equal(got, want) {
+		return fmt.Errorf("n%d lists the sessions %v for %s, want %v", node+1, got, user, want)
+	}
+	return nil
+}
+
+// read reads a session without resetting its idle timeout.
+func (w *world) read(node int, s *secret) result {
+	return new(remoteHandler).receive(send(w.apis[node], "GET /v1/sessions/"+w.ids[s.number-1]+"?passive", nil, nil))
+}
+
+// number returns the number that the model has for the session with the given ID.
+func (w *world) number(id string) int {
+	if !slices.Contains(w.ids, id) {
+		w.ids = append(w.ids, id)
+	}
+	return slices.Index(w.ids, id) + 1
+}
+
+func (w *world) numberOf(cookie *http.Cookie) int {
+	token, _ := sessiondb.ParseToken(cookie.Value) // a malformed one gets a number that the model does not expect
+	return w.number(token.Secret.ID())
+}
+
+func (w *world) describe(s sessionBody) string {
+	if s.ID == "" && s.User == "" && len(s.Attributes) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("S%d %s{%s}", w.number(s.ID), s.User, change{values: s.Attributes})
+}
+
+// describe formats a view of s, as in "S2 ann{a=1}". It returns "" for the view of a visitor without a session.
+func describe(s *secret, view state) string {
+	if view.timeouts == (timeouts{}) {
+		return ""
+	}
+	return fmt.Sprintf("S%d %s{%s}", s.number, view.user, change{values: view.values})
+}
+
+func parseTimeout(text string) time.Duration {
+	d, _ := time.ParseDuration(text) // zero for "never"
+	return d
+}
