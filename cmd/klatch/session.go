@@ -48,7 +48,7 @@ func newSession() *cobra.Command {
 // getSession reads a session from the store, without extending it. arg is its ID, its cookie or the cookie's secret. A
 // secret looks like an ID, and is tried first to keep it out of URLs. id is empty only if arg is malformed.
 func getSession(ctx context.Context, c *cli.Client, arg string) (id string, text []byte, err error) {
-	value := arg[strings.Index(arg, "=")+1:]
+	value := sessiondb.PastedValue(arg)
 	ids := []string{sessiondb.Secret(value).ID(), value}
 	if token, ok := sessiondb.ParseToken(value); !ok {
 		return "", nil, cli.Usagef("use a cookie value, or a whole session ID as klatch session list prints it")

@@ -33,6 +33,9 @@ var notSettings = map[string]bool{
 	"KLATCH_PARENT_FD": true, // set by klatch demo for its nodes
 	TokenFileEnv:       true, // used by the client commands
 	storePasswordEnv:   true, // not a setting, because --print-config must not show it
+
+	// The clients for application servers read these, and may share a node's environment.
+	"KLATCH_NODES": true, "KLATCH_TOKEN": true, "KLATCH_CA": true,
 }
 
 // AddConfigFlag adds the flag that names the file for ReadConfig.

@@ -43,6 +43,12 @@ func ParseToken(s string) (Token, bool) {
 	return t, true
 }
 
+// PastedValue returns the value of a cookie that an operator has copied from a browser, without its name and without
+// the prefix that express-session gives it.
+func PastedValue(cookie string) string {
+	return strings.TrimPrefix(cookie[strings.Index(cookie, "=")+1:], "s%3A")
+}
+
 // maxCookieAge is the cap that browsers put on a cookie's lifetime.
 const maxCookieAge = 400 * 24 * time.Hour
 

@@ -120,14 +120,17 @@ func match(r page.Request, tenant *node.Tenant, text string, filters url.Values)
 // be shortened, as in a list.
 func sessionIn(r page.Request, tenant *node.Tenant, text string) (string, error) {
 	var value string
+	var secret sessiondb.Secret
 	for cookie := range strings.SplitSeq(text, ";") { // the text may include the cookie name, or be a whole header
-		value = cookie[strings.Index(cookie, "=")+1:]
-		if token, ok := sessiondb.ParseToken(value); ok && strings.Contains(value, "~") {
+		value = sessiondb.PastedValue(cookie)
+		token, ok := sessiondb.ParseToken(value)
+		if ok && strings.Contains(value, "~") {
 			return token.Secret.ID(), nil
 		}
+		secret = cmp.Or(token.Secret, secret)
 	}
-	if sessiondb.ValidID(value) { // a bare secret has the same format as an ID
-		for _, id := range []string{sessiondb.Secret(value).ID(), value} {
+	if secret != "" { // a bare secret can have the same format as an ID
+		for _, id := range []string{secret.ID(), string(secret)} {
 			found, err := readSession(r, tenant, id)
 			if err != nil {
 				return "", err
