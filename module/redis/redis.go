@@ -15,7 +15,6 @@ package redis
 import (
 	"cmp"
 	"context"
-	"slices"
 	"sync"
 
 	"go.uber.org/zap"
@@ -74,7 +73,7 @@ func (p *port) Init(h *module.Host) (err error) {
 	p.browser.Secrets = func() []secret.Secret { return h.Members.Keys.Secrets() }
 	p.values, err = keyspace.New(keyspace.Options{
 		Records: h.Records, Tenant: proto.DefaultTenant, Peers: h.Bus, ClockTrusted: h.ClockTrusted,
-		Rules: p.settings.consistency, Protected: slices.Concat(p.settings.sessions, p.settings.protected),
+		Rules: p.settings.consistency, Protected: p.settings.protected,
 		Publish: p.publishEvent,
 	})
 	if err != nil {
@@ -115,7 +114,7 @@ func (p *port) Start(h *module.Host) error {
 }
 
 // reclaim is a quota.Reclaimer. Only a node that serves Redis clients evicts: the others need not know which keys are
-// protected, and cannot even be given redis.sessions.
+// protected.
 func (p *port) reclaim(ctx context.Context, r quota.Reclaim) (quota.Usage, error) {
 	if p.settings.listen == "" {
 		r.Policy = quota.NoEviction

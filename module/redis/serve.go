@@ -17,7 +17,7 @@ func (p *port) Serve() error {
 		return nil
 	}
 	options := resp.Options{
-		Login: p.login, Tenant: p.usage, Topology: p.topology, Sessions: p.settings.sessions,
+		Login: p.login, Tenant: p.usage, Topology: p.topology,
 		Logger: p.host.RequestLogger, Buffers: p.host.Buffers, Unsupported: &p.counters.unsupported, Hub: &p.hub,
 		IDBase: rand.Int64N(1 << 52), // JavaScript numbers have 53 bits
 	}

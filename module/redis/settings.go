@@ -23,7 +23,6 @@ const protectedKeys = "PHPREDIS_SESSION:*,sess:*,session:*,session_*,rack:sessio
 type settings struct {
 	listen      string
 	advertise   string
-	sessions    []string // patterns of keys that hold JSON sessions
 	consistency []keyspace.Rule
 	protected   []string // patterns of keys that hold sessions or locks
 	maxMemory   int64
@@ -38,11 +37,6 @@ func (s *settings) Groups() []setting.Group {
 		{Key: "redis.advertise", Needs: []string{"redis.listen"}, Value: dialable(&s.advertise),
 			Help: "`address` of this node's Redis port that Sentinel clients are given, if they reach it through " +
 				"NAT or need a host name for TLS (default: the address that the client connected to)"},
-		{Key: "redis.sessions", Needs: []string{"redis.listen"}, MustAgree: true,
-			Value: setting.ListOf(&s.sessions,
-				"patterns of keys with their form, such as sess:*=json", sessionPattern),
-			Help: "`patterns` of keys that hold JSON sessions, such as sess:*=json for express-session. " +
-				"Concurrent writes are merged, and a destroyed session cannot be resurrected"},
 		{Key: "redis.consistency", Needs: []string{"redis.listen"}, MustAgree: true,
 			Value: setting.ListOf(&s.consistency,
 				"patterns of keys with confirm, latest or async, such as cache:*=async", consistencyRule),
@@ -60,8 +54,8 @@ func (s *settings) Groups() []setting.Group {
 				"volatile-ttl"},
 		{Key: "redis.protected", Default: protectedKeys, MustAgree: true,
 			Value: setting.Words(&s.protected, "patterns of keys", func(text string) bool { return text != "" }),
-			Help: "`patterns` of keys that hold sessions or locks, besides those of --redis.sessions. They count " +
-				"against --quota.sessions and are never evicted"},
+			Help: "`patterns` of keys that hold sessions or locks. They count against --quota.sessions " +
+				"and are never evicted"},
 	}}}
 }
 
@@ -91,15 +85,6 @@ func isDialable(address string) bool {
 	ip, _ := netip.ParseAddr(host) // it may be a name
 	number, err := strconv.ParseUint(port, 10, 16)
 	return err == nil && number != 0 && !ip.IsUnspecified()
-}
-
-// sessionPattern parses a session key pattern such as sess:*=json. JSON is the only supported format.
-func sessionPattern(text string) (string, error) {
-	pattern, found := strings.CutSuffix(text, "=json")
-	if !found || pattern == "" {
-		return "", strconv.ErrSyntax
-	}
-	return pattern, nil
 }
 
 // consistencyRule parses an entry such as cache:*=async.

@@ -24,13 +24,12 @@ func BenchmarkRedisSessions(b *testing.B) {
 	onSCS := startSCSSite(b, "go-scs", 2, redis)
 	onKlatch := startKlatchSite(b, "go-klatch", 2, testcluster.SQLite(b))
 	cluster := startCluster(b, 2, testcluster.SQLite(b), func(n *testcluster.Node) []string {
-		return []string{"--redis", n.Redis, "--redis.sessions", "sess:*=json"}
+		return []string{"--redis", n.Redis}
 	})
 	for _, s := range []site{
 		onKlatch,
 		onSCS,
-		startExpressSite(b, "express-klatch-merging", "/9-json", cluster[0].Redis, cluster[1].Redis),
-		startExpressSite(b, "express-klatch", "/9", cluster[0].Redis, cluster[1].Redis),
+		startExpressSite(b, "express-redis-port", "/9", cluster[0].Redis, cluster[1].Redis),
 		startExpressSite(b, "express-redis", "/9", redis, redis),
 	} {
 		b.Run("updates/"+s.name, s.countKeptUpdates)

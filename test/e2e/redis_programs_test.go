@@ -30,7 +30,7 @@ listen redis
 	default-server check inter 200ms fall 1 on-marked-down shutdown-sessions
 `, address)
 	for _, n := range cluster {
-		n.startOn(store, "--redis", n.Redis, "--redis.sessions", "sess:*=json")
+		n.startOn(store, "--redis", n.Redis)
 		config += fmt.Sprintf("\tserver %s %s\n", n.Name, n.Redis)
 	}
 	cluster.waitHealthy()

@@ -18,9 +18,9 @@ async function connect(client) {
 }
 
 const generations = {
-  7: async prefix => new RedisStore7({ client: await connect(createClient4({ url })), prefix }),
-  8: async prefix => new RedisStore8({ client: new Redis(url).on('error', () => {}), prefix }),
-  9: async prefix => new RedisStore9({ client: await connect(createClient({ url })), prefix }),
+  7: async () => new RedisStore7({ client: await connect(createClient4({ url })) }),
+  8: async () => new RedisStore8({ client: new Redis(url).on('error', () => {}) }),
+  9: async () => new RedisStore9({ client: await connect(createClient({ url })) }),
 }
 
 function application(store) {
@@ -49,11 +49,9 @@ function application(store) {
 // Each application rotates through three connections, like three processes behind a load balancer.
 const site = express()
 for (const [generation, store] of Object.entries(generations)) {
-  for (const [path, prefix] of [[`/${generation}`, `express${generation}:`], [`/${generation}-json`, 'sess:']]) {
-    const copies = []
-    for (let i = 0; i < 3; i++) copies.push(application(await store(prefix)))
-    let next = 0
-    site.use(path, (request, response, skip) => copies[next++ % copies.length](request, response, skip))
-  }
+  const copies = []
+  for (let i = 0; i < 3; i++) copies.push(application(await store()))
+  let next = 0
+  site.use(`/${generation}`, (request, response, skip) => copies[next++ % copies.length](request, response, skip))
 }
 site.listen(Number(port), '127.0.0.1')

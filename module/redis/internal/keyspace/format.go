@@ -10,7 +10,7 @@ import (
 
 const (
 	valueSchema = 1
-	valueFields = 13
+	valueFields = 11
 )
 
 // Value is the record of a Redis key, or its tombstone. Values that a [Manager] returns are shared, and must not be
@@ -33,22 +33,10 @@ type Value struct {
 	// names and values. It is shared by all readers and must not be modified.
 	Members [][]byte
 
-	// Changes lists all changes to a JSON session after version ChangesAfter, oldest first.
-	Changes      []MemberChange
-	ChangesAfter proto.Version
-
 	// MultiKey is the version of the last multi-key write, such as MSET, which readers must observe atomically.
 	MultiKey proto.Version
 
 	newer *proto.NewerElements
-}
-
-// MemberChange records a change to one member of a JSON object.
-type MemberChange struct {
-	Version proto.Version // of the write
-	Request uint32        // identifies the request that made the change
-	Member  uint32        // a hash of the member's name
-	Before  uint32        // a hash of its value before the change
 }
 
 // ValueType is the type of a [Value].
@@ -125,13 +113,6 @@ func (v *Value) wireHeader(c *proto.Codec) {
 func (v *Value) wire(c *proto.Codec) {
 	v.wireHeader(c)
 	proto.List(c, &v.Members, 1, (*proto.Codec).Bytes)
-	proto.List(c, &v.Changes, 4, func(c *proto.Codec, change *MemberChange) {
-		c.Version(&change.Version)
-		proto.Clamped(c, &change.Request, math.MaxUint32)
-		proto.Clamped(c, &change.Member, math.MaxUint32)
-		proto.Clamped(c, &change.Before, math.MaxUint32)
-	})
-	c.Version(&v.ChangesAfter)
 	c.Version(&v.MultiKey)
 	c.Newer(&v.newer)
 }

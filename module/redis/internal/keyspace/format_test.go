@@ -34,7 +34,7 @@ func TestHeaderDecoderSkipsPayloadAndKeepsNoState(t *testing.T) {
 func FuzzDecodeValue(f *testing.F) {
 	seed := &Value{
 		Version: 3, Writes: []proto.Write{{Version: 3, Writer: 7}}, Name: "k", Type: HashValue, Lock: true,
-		Changes: []MemberChange{{3, 1, 2, 4}}, Slack: time.Second, Members: [][]byte{{'f'}, {}},
+		Slack: time.Second, Members: [][]byte{{'f'}, {}},
 	}
 	f.Add(seed.Encode())
 	f.Add([]byte("garbage"))

@@ -213,7 +213,7 @@ func (p *reclaimer) inspect(ctx context.Context, key proto.Key, stored store.Rec
 	case flushed > 0 && p.now.Sub(flushed.Time()) > sweepGrace:
 		p.unswept[database] = true
 	}
-	r.record.Name, r.record.Members, r.member[0], r.record.Changes = "", nil, nil, nil
+	r.record.Name, r.record.Members, r.member[0] = "", nil, nil
 	return v, nil
 }
 

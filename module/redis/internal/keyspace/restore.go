@@ -44,8 +44,6 @@ func (r *restoreRule) Renew(key proto.Key, encoded []byte, next func(proto.Versi
 	}
 	write := next(v.Version)
 	v.Stamp(write.Version, write.Writer)
-	v.Changes = nil
-	v.ChangesAfter = v.Version
 	return v.Encode()
 }
 

@@ -341,14 +341,6 @@ func (v *usedValue) write(m *Manager, now time.Time, multiKey bool) record.Write
 	if multiKey {
 		next.MultiKey = next.Version
 	}
-	next.ChangesAfter = cmp.Or(value.ChangesAfter, next.Version)
-	next.Changes = value.Changes
-	if i := slices.IndexFunc(next.Changes, func(c MemberChange) bool { return c.Version == 0 }); i >= 0 {
-		next.Changes = slices.Clone(next.Changes) // the transaction may be retried
-		for ; i < len(next.Changes); i++ {
-			next.Changes[i].Version = next.Version
-		}
-	}
 	ttl := store.Forever
 	if next.Type == 0 || !next.Expires.IsZero() {
 		ttl = m.records.Retention(next.Expires.Add(next.Slack), next.Version)

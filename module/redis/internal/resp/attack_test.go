@@ -104,15 +104,3 @@ func TestClientAttributesAreValidated(t *testing.T) {
 		c.refused("client setinfo lib-name 'a b'", "-ERR lib-name cannot contain spaces")
 	})
 }
-
-func TestCommandsDoNotResurrectSession(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := connect(t, start(t, ""))
-		c.expect("set sess:a {}", "+OK")
-		_, _ = io.WriteString(c.net, "get sess:a\r\n")
-		_, _ = c.replies.ReadString('\n')
-		read, _ := c.replies.ReadString('\n')
-		pair := " sess:a '" + strings.TrimSpace(read) + "'; "
-		c.expect("del sess:a; mset"+pair+"getset"+pair+"setnx"+pair+"exists sess:a", ":1 | +OK | $-1 | :1 | :0")
-	})
-}

@@ -23,7 +23,6 @@ type call struct {
 	readOnly bool // running a read-only script
 	script   bool // invoked from a script
 
-	unsaved bool            // read a session modified in the same unit of work, which has no version yet
 	refused *keyspace.Value // another client's lock that made SET NX with a TTL fail; see contendsFor
 }
 

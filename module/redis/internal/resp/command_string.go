@@ -94,7 +94,7 @@ func (c *call) show(key []byte, v *keyspace.Value) {
 	if v == nil || v.Type != keyspace.StringValue {
 		c.out.null()
 	} else {
-		c.out.bulk(c.shown(key, v))
+		c.out.bulk(v.Members[0])
 	}
 }
 
@@ -182,9 +182,9 @@ func set(c *call) {
 	c.setText(key, next)
 }
 
-// setText stores a new string, which may be a session.
+// setText stores a new string.
 func (c *call) setText(key []byte, next *keyspace.Value) {
-	if c.err == nil && (!c.server.isSession(key) || c.prepareSession(key, next)) {
+	if c.err == nil {
 		c.put(key, next)
 		c.unit.NotifySet(c.database, key)
 	}

@@ -351,14 +351,10 @@ func (c *connection) writeTogether(rest []request) (done int, refused *keyspace.
 	err := c.values.Do(c.ctx, func(u *keyspace.Txn) error {
 		c.out.truncate(begin)
 		for done = 0; done < len(rest) && !u.Full() && (done == 0 || !c.out.full()); done++ {
-			made, mark := c.newCall(u, rest[done]), len(c.out.buf)
+			made := c.newCall(u, rest[done])
 			if err := made.execute(); err != nil {
 				done++
 				return err
-			}
-			if made.unsaved && done > 0 {
-				c.out.truncate(mark)
-				return nil
 			}
 			refused = made.refused
 			if made.has(isolated) {

@@ -24,7 +24,7 @@ func newBareServer(t *testing.T, st *fake.Store) *Server {
 	}
 	t.Cleanup(values.Close)
 	refuse := func(context.Context, string, string, string) Grant { return nil }
-	return New(Options{Values: values, Login: refuse, Sessions: []string{"sess:*"}, Logger: zap.NewNop()})
+	return New(Options{Values: values, Login: refuse, Logger: zap.NewNop()})
 }
 
 // encode converts commands, separated by semicolons, to RESP.

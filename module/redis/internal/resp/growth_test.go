@@ -226,26 +226,7 @@ func (s sample) declared(linear []string) growth.Order {
 
 // These cases need the reply to one command in order to send the next.
 func TestConversationGrowth(t *testing.T) {
-	saveSession := func(stored, sent string) func(*testing.T, *fake.Store, int) func() {
-		return func(t *testing.T, st *fake.Store, n int) func() {
-			server := newBareServer(t, st)
-			converse(server, encode("set sess:a {"+growth.Repeat(stored, ",", n)+"}"))
-			members := growth.Repeat(sent, ",", n)
-			if sent == "" {
-				members = `"a":"` + strings.Repeat("x", n) + `"`
-			}
-			return func() {
-				_, token, _ := strings.Cut(converse(server, encode("get sess:a")), `"~v"`)
-				if got := converse(server, encode("set sess:a {"+members+`,"~v"`+token)); got != "+OK\r\n" {
-					t.Errorf("SET = %q, want OK", got)
-				}
-			}
-		}
-	}
 	for _, c := range []growth.Case{
-		{Name: "session members", N: 400, Prepare: saveSession(`"a#":1`, `"a#":2`)},
-		{Name: "new session members", N: 400, Prepare: saveSession(`"a#":1`, `"b#":1`)},
-		{Name: "duplicate session members", N: 200, Prepare: saveSession(`"a":1`, "")},
 		{Name: "full scan", N: 100, Prepare: scanAll},
 		{Name: "command in small packets", N: 500, Prepare: func(t *testing.T, st *fake.Store, n int) func() {
 			server, input := newBareServer(t, st), encode("ping "+growth.Repeat("#", " ", n))

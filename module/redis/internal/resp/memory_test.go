@@ -82,7 +82,7 @@ func TestExhaustedBudgetRefusesOnlyLargeCommands(t *testing.T) {
 			setLarge("b"), "get a", "mget a a", "getdel a", "getset a 1", "exists a x y",
 			`eval "return #redis.call('get', 'a')" 0`,
 			`eval "return ('x'):rep(1e5)" 0`, `eval "` + strings.Repeat("x=1 ", 2000) + `" 0`, "keys *", "scan 0",
-			"exists" + series(" k%d", 2000), `set sess:a '{"a":0` + series(`,"%d":0`, 2000) + `}'`,
+			"exists" + series(" k%d", 2000),
 		} {
 			c.expect("set c 1; "+refused+"; get c", "+OK | "+overloadedReply+" | $1 | 1")
 		}

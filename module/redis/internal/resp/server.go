@@ -30,8 +30,6 @@ type Options struct {
 	// Tenant returns the counters and rate limiter of the tenant with the given key prefix. It is called once per
 	// pipeline. Either result may be nil.
 	Tenant func(space string) (*Counts, *tenant.Limiter)
-	// Sessions lists the patterns of keys that hold JSON sessions; see session.go.
-	Sessions []string
 	// Hub carries pub/sub messages. Default: a hub without peers.
 	Hub *pubsub.Hub
 	// IDBase is added to the client IDs. It should differ between nodes, so that CLIENT TRACKING cannot redirect to the

@@ -56,7 +56,7 @@ func startOn(t *testing.T, s store.Store, writer uint64, password string, change
 		}
 		return nil
 	}
-	options := Options{Values: values, Sessions: []string{"sess:*"}, Logger: zaptest.NewLogger(t), Login: login}
+	options := Options{Values: values, Logger: zaptest.NewLogger(t), Login: login}
 	for _, change := range changes {
 		change(&options)
 	}

@@ -101,10 +101,9 @@ func TestComputingCommandsObserveDeadline(t *testing.T) {
 		long := strings.Repeat("a", 200)
 		converse(server, encode("set "+long+" v; hset h "+long+" v; set s v"))
 		for command, checks := range map[string]int{
-			"keys *" + long[:50] + "b":                              20,
-			"scan 0 match *" + long[:50] + "b":                      20,
-			"hscan h 0 match *" + long[:50] + "b":                   20,
-			"set sess:a {" + growth.Repeat(`"#":1`, ",", 100) + "}": 20,
+			"keys *" + long[:50] + "b":            20,
+			"scan 0 match *" + long[:50] + "b":    20,
+			"hscan h 0 match *" + long[:50] + "b": 20,
 		} {
 			c := newConnection(server, &scriptedConn{})
 			c.ctx, c.reader.buf = &stopAfter{t.Context(), checks}, encode(command)
