@@ -46,11 +46,14 @@ type Options struct {
 // API serves a node's public and admin listeners.
 type API struct {
 	Options
-	running sync.Map // keys of the idempotent operations in flight; see applyOnce
+	running   sync.Map  // keys of the idempotent operations in flight; see applyOnce
+	responses sync.Pool // of *[]byte; see writeSession
 }
 
 // New returns the API of a node.
-func New(opts Options) *API { return &API{Options: opts} }
+func New(opts Options) *API {
+	return &API{Options: opts, responses: sync.Pool{New: func() any { return new([]byte) }}}
+}
 
 // Public returns the handler for the --http listener. The request's host selects the tenant.
 func (a *API) Public() http.Handler { return a.front(a.PublicHosts, a.byHost, tenantRoutes()) }

@@ -116,7 +116,7 @@ func decodeJSON(text []byte, v any) error {
 		return errors.New("the text is not UTF-8")
 	}
 	// A Decoder would copy and scan the body of every session write twice more. It is needed only to describe an error.
-	if a, ok := v.(*attributes); ok && a.UnmarshalJSON(text) == nil {
+	if a, ok := v.(*attributes); ok && json.Valid(text) && a.UnmarshalJSON(text) == nil {
 		return nil
 	}
 	decoder := json.NewDecoder(bytes.NewReader(text))

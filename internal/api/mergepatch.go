@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"github.com/tidwall/gjson"
-	"github.com/tidwall/pretty"
 
 	"klatch/internal/budget"
 	"klatch/internal/sessiondb"
@@ -63,16 +62,15 @@ func countMembers(v gjson.Result) (n int) {
 }
 
 // merge implements RFC 7396, section 2. It operates on raw JSON to preserve numbers exactly. A nil target means that
-// there is no existing value. patch must be valid JSON.
+// there is no existing value. Both must be valid, compact JSON.
 func merge(target, patch json.RawMessage, mode mergeMode, held *budget.Reservation) (json.RawMessage, error) {
 	if !isObject(patch) {
 		return patch, nil
 	}
-	if !isObject(target) || !json.Valid(target) {
+	if !isObject(target) {
 		target = nil
 	}
-	merged, err := appendMerged(nil, gjson.ParseBytes(target), gjson.ParseBytes(patch), level{mode: mode, held: held})
-	return pretty.UglyInPlace(merged), err
+	return appendMerged(nil, gjson.ParseBytes(target), gjson.ParseBytes(patch), level{mode: mode, held: held})
 }
 
 // level describes the objects that enclose a value during a merge.

@@ -2,15 +2,14 @@ package api
 
 import (
 	"encoding/base64"
-	"encoding/json"
 	"fmt"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/tidwall/gjson"
-	"github.com/tidwall/pretty"
 
 	"klatch/internal/sessiondb"
 	"klatch/proto"
@@ -19,6 +18,9 @@ import (
 // binaryType is the media type of sessions and changes whose binary attributes are not encoded. The body is one line of
 // JSON, followed by the bytes of those attributes. The field "binary" has the offset and length of each.
 const binaryType = "application/vnd.klatch.session"
+
+// maxPooledResponse is the size of the largest buffer that is reused for responses.
+const maxPooledResponse = 256 << 10
 
 // sessionBody is a response with a session. Zero fields are omitted.
 type sessionBody struct {
@@ -50,7 +52,12 @@ func (c Call) writeSession(status int, body sessionBody) error {
 	if body.binary {
 		contentType = binaryType
 	}
-	text := body.encode()
+	buffer := c.responses.Get().(*[]byte)
+	text := body.appendTo((*buffer)[:0])
+	if cap(text) <= maxPooledResponse {
+		*buffer = text
+	}
+	defer c.responses.Put(buffer)
 	c.setProof(body.Session)
 	c.SetHeader("Content-Type", contentType)
 	c.SetHeader("Content-Length", strconv.Itoa(len(text)))
@@ -69,14 +76,14 @@ func (c Call) prefersMinimal() bool {
 	return false
 }
 
-// encode is hand-written because most API responses are sessions, and encoding/json would account for a seventh of the
-// request time, mostly in validating the attributes.
-func (b sessionBody) encode() []byte {
+// appendTo encodes b. It is hand-written because most API responses are sessions, and encoding/json would validate
+// every attribute again.
+func (b sessionBody) appendTo(text []byte) []byte {
 	var attributes proto.Attributes
 	if !b.minimal {
 		attributes = b.Attributes()
 	}
-	text := make([]byte, 0, attributes.Size()+512) // usually enough for the other fields
+	text = slices.Grow(text, attributes.Size()+512) // usually enough for the other fields
 	end := "}\n"
 	if b.lease != 0 {
 		text = fmt.Appendf(text, `{"token":"%s","session":`, b.lease)
@@ -152,29 +159,11 @@ func appendName(text []byte, name string) []byte {
 	return append(gjson.AppendJSONString(text, name), ':')
 }
 
-// appendAttribute appends v as compact JSON, or as {"$base64": "…"} if it is not valid JSON. v.Kind alone cannot be
-// trusted, because sessiondb.JSON does not validate its input.
+// appendAttribute appends v, as {"$base64": "…"} if it is not JSON.
 func appendAttribute(text []byte, v sessiondb.Value) []byte {
-	if v.Kind != proto.JSON || !isJSON(v.Data) {
-		text = base64.StdEncoding.AppendEncode(append(text, `{"$base64":"`...), v.Data)
-		return append(text, `"}`...)
+	if v.Kind == proto.JSON {
+		return append(text, v.Data...)
 	}
-	start := len(text)
-	text = append(text, v.Data...)
-	if v.Data[0] == '"' && text[len(text)-1] == '"' { // a string is already compact
-		return text
-	}
-	return text[:start+len(pretty.UglyInPlace(text[start:]))]
-}
-
-// maxJSONDepth is encoding/json's nesting limit.
-const maxJSONDepth = 10_000
-
-// isJSON is a faster json.Valid. gjson has no depth limit, so it is used only for input too short to exceed
-// maxJSONDepth.
-func isJSON(text []byte) bool {
-	if len(text) > 2*maxJSONDepth {
-		return json.Valid(text)
-	}
-	return gjson.ValidBytes(text)
+	text = base64.StdEncoding.AppendEncode(append(text, `{"$base64":"`...), v.Data)
+	return append(text, `"}`...)
 }

@@ -11,25 +11,31 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/tidwall/gjson"
+	"github.com/tidwall/pretty"
+
 	"klatch/internal/http/problem"
 	"klatch/internal/record"
 	"klatch/internal/sessiondb"
 	"klatch/proto"
 )
 
-// attributes maps a session's attribute names to their JSON values.
+// attributes maps a session's attribute names to their values, as compact JSON.
 type attributes map[string]json.RawMessage
 
 // UnmarshalJSON implements json.Unmarshaler. It rejects names with unpaired surrogates, which all decode to U+FFFD and
 // could make distinct names collide.
 func (a *attributes) UnmarshalJSON(text []byte) error {
-	if err := json.Unmarshal(text, (*map[string]json.RawMessage)(a)); err != nil {
-		return err
+	if !isObject(text) {
+		return json.Unmarshal(text, (*map[string]json.RawMessage)(a)) // accepts null, and describes anything else
 	}
-	for name := range *a {
-		if strings.ContainsRune(name, utf8.RuneError) {
+	*a = attributes{}
+	for key, value := range gjson.ParseBytes(text).ForEach { // text is valid, so a fast scan suffices
+		var name string
+		if json.Unmarshal([]byte(key.Raw), &name) != nil || strings.ContainsRune(name, utf8.RuneError) {
 			return fmt.Errorf("attribute name %.64q has a character that is not Unicode", name)
 		}
+		(*a)[name] = pretty.UglyInPlace([]byte(value.Raw))
 	}
 	return nil
 }

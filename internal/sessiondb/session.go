@@ -19,7 +19,7 @@ type Value = proto.Attribute
 // Bytes returns an opaque value holding p.
 func Bytes(p []byte) Value { return Value{Kind: proto.Opaque, Data: p} }
 
-// JSON returns a JSON value. text is not validated.
+// JSON returns a JSON value. text must be valid and compact, because the HTTP API sends it unchecked.
 func JSON(text []byte) Value { return Value{Kind: proto.JSON, Data: text} }
 
 // Session is one request's view of a session. Changes are local to the view until [Manager.Commit] saves them. A
