@@ -1,0 +1,62 @@
+package klatch.spring;
+
+import klatch.tomcat.KlatchManager;
+import org.apache.catalina.Context;
+import org.apache.catalina.Lifecycle;
+import org.apache.catalina.LifecycleListener;
+import org.springframework.boot.autoconfigure.AutoConfiguration;
+import org.springframework.boot.autoconfigure.condition.ConditionalOnWebApplication;
+import org.springframework.boot.context.properties.bind.Binder;
+import org.springframework.boot.web.server.WebServerFactory;
+import org.springframework.boot.web.server.WebServerFactoryCustomizer;
+import org.springframework.context.annotation.Bean;
+import org.springframework.core.env.Environment;
+import org.springframework.util.ReflectionUtils;
+
+/** Installs a {@link KlatchManager} in Spring Boot's Tomcat if the property {@code klatch.nodes} is set. */
+@AutoConfiguration
+@ConditionalOnWebApplication(type = ConditionalOnWebApplication.Type.SERVLET)
+public class KlatchAutoConfiguration {
+    @Bean
+    WebServerFactoryCustomizer<WebServerFactory> klatchSessions(Environment environment) {
+        Binder binder = Binder.get(environment);
+        return factory -> {
+            if (list(binder, "klatch.nodes").isBlank()) {
+                return;
+            }
+            // The factory's class is in different packages in Spring Boot 3 and 4.
+            var add = ReflectionUtils.findMethod(factory.getClass(), "addContextLifecycleListeners", (Class<?>[]) null);
+            if (add == null) {
+                throw new IllegalStateException("klatch.nodes is set, but the web server is not Tomcat");
+            }
+            LifecycleListener installer = event -> {
+                if (event.getType().equals(Lifecycle.BEFORE_START_EVENT)) {
+                    ((Context) event.getLifecycle()).setManager(newManager(binder));
+                }
+            };
+            ReflectionUtils.invokeMethod(add, factory, (Object) new LifecycleListener[] {installer});
+        };
+    }
+
+    private static KlatchManager newManager(Binder binder) {
+        var manager = new KlatchManager();
+        manager.setNodes(list(binder, "klatch.nodes"));
+        manager.setLockPaths(list(binder, "klatch.lock-paths"));
+        binder.bind("spring.application.name", String.class).ifBound(manager::setApplication);
+        binder.bind("klatch.application", String.class).ifBound(manager::setApplication);
+        binder.bind("klatch.token", String.class).ifBound(manager::setToken);
+        binder.bind("klatch.ca", String.class).ifBound(manager::setCa);
+        binder.bind("klatch.timeout", Integer.class).ifBound(manager::setTimeout);
+        binder.bind("klatch.route", String.class).ifBound(manager::setRoute);
+        binder.bind("klatch.user-attribute", String.class).ifBound(manager::setUserAttribute);
+        binder.bind("klatch.serial-filter", String.class).ifBound(manager::setSerialFilter);
+        binder.bind("klatch.cache-size", Integer.class).ifBound(manager::setCacheSize);
+        binder.bind("klatch.session-attribute-name-filter", String.class)
+                .ifBound(manager::setSessionAttributeNameFilter);
+        return manager;
+    }
+
+    private static String list(Binder binder, String name) {
+        return String.join(",", binder.bind(name, String[].class).orElse(new String[0]));
+    }
+}

@@ -1,0 +1,18 @@
+package klatch.tomcat;
+
+/** A session could not be loaded, saved or ended. The request fails even if the application catches this. */
+public final class KlatchException extends RuntimeException {
+    private static final long serialVersionUID = 1;
+
+    private final int status;
+
+    KlatchException(int status, String message, Throwable cause) {
+        super(message, cause);
+        this.status = status;
+    }
+
+    /** {@return the status for the browser: 503 for an outage, 409 for a conflict, and otherwise 500} */
+    public int getStatus() {
+        return status;
+    }
+}

@@ -1,0 +1,293 @@
+package klatch.tomcat;
+
+import java.io.IOException;
+import java.security.GeneralSecurityException;
+import java.security.SecureRandom;
+import java.util.Comparator;
+import java.util.HexFormat;
+import java.util.List;
+import java.util.Objects;
+import java.util.concurrent.ScheduledThreadPoolExecutor;
+import java.util.concurrent.TimeUnit;
+import java.util.regex.Matcher;
+import java.util.regex.Pattern;
+import org.apache.catalina.Container;
+import org.apache.catalina.LifecycleException;
+import org.apache.catalina.LifecycleState;
+import org.apache.catalina.Pipeline;
+import org.apache.catalina.Session;
+import org.apache.catalina.session.ManagerBase;
+import org.apache.tomcat.util.threads.TaskThreadFactory;
+
+/**
+ * Keeps an application's sessions in a klatch cluster. Add it to {@code context.xml}:
+ *
+ * <pre>{@code <Manager className="klatch.tomcat.KlatchManager" nodes="http://127.0.0.1:7070"/>}</pre>
+ *
+ * <p>The setters are the element's attributes, and take effect at the next start. Null or blank selects the default.
+ * The manager installs its own valve. Its statistics cover only the sessions that this server has cached.
+ */
+public final class KlatchManager extends ManagerBase {
+    private static final Pattern COOKIE = Pattern.compile("([0-9A-F]{32})(\\..*)?");
+    private static final int RENEWAL_THREADS = 8;
+
+    private final SecureRandom random = new SecureRandom();
+
+    private String nodes;
+    private String token;
+    private String ca;
+    private String route;
+    private String application;
+    private String serialFilter;
+    private List<String> lockPaths = List.of();
+    private int timeout = 10;
+    private int cacheSize = 10_000;
+    String userAttribute;
+
+    Client client;
+    Codec codec;
+    Listeners listeners;
+    ScheduledThreadPoolExecutor renewals;
+    private KlatchValve valve;
+    private String secretSuffix;
+
+    /** Creates a manager with the default settings. */
+    public KlatchManager() {
+        setProcessExpiresFrequency(1);
+    }
+
+    /** Sets the nodes' URLs, separated by commas. The default is $KLATCH_NODES, or else http://127.0.0.1:7070. */
+    public void setNodes(String nodes) {
+        this.nodes = nodes;
+    }
+
+    /** Sets the API token, which must allow writes. The default is $KLATCH_TOKEN. */
+    public void setToken(String token) {
+        this.token = token;
+    }
+
+    /** Sets a PEM file with the certificates to trust. The default is $KLATCH_CA, or else the JVM's trust store. */
+    public void setCa(String ca) {
+        this.ca = ca;
+    }
+
+    /** Sets for how many seconds a call is retried. The default is 10. */
+    public void setTimeout(int timeout) {
+        this.timeout = timeout;
+    }
+
+    /** Sets the path prefixes within the application, separated by commas, whose requests lock their session. */
+    public void setLockPaths(String paths) {
+        lockPaths = split(firstSet(paths)).stream()
+                .map(path -> path.replaceFirst("/\\*?$", "") + "/")
+                .toList();
+    }
+
+    /** Sets the cookie's suffix for a sticky load balancer. The default is the engine's jvmRoute. */
+    public void setRoute(String route) {
+        this.route = firstSet(route);
+    }
+
+    /** Sets the name that separates this application's sessions from others. The default is the context path. */
+    public void setApplication(String application) {
+        this.application = application;
+    }
+
+    /** Sets the attribute that names the user, ahead of the container's principal. The default is Spring Security's. */
+    public void setUserAttribute(String userAttribute) {
+        this.userAttribute = userAttribute;
+    }
+
+    /** Restricts deserialization with a pattern in the syntax of jdk.serialFilter, which applies as well. */
+    public void setSerialFilter(String serialFilter) {
+        this.serialFilter = serialFilter;
+    }
+
+    /** Sets how many sessions this server keeps in memory between requests. The default is 10,000. */
+    public void setCacheSize(int cacheSize) {
+        this.cacheSize = cacheSize;
+    }
+
+    @Override
+    public String getJvmRoute() {
+        return route == null ? firstSet(super.getJvmRoute()) : route;
+    }
+
+    @Override
+    protected void startInternal() throws LifecycleException {
+        super.startInternal();
+        if (lockPaths.stream().anyMatch(path -> !path.startsWith("/") || path.contains("*"))) {
+            throw new LifecycleException("klatch: lockPaths must be prefixes such as /cart, not " + lockPaths);
+        }
+        try {
+            List<String> urls = split(firstSet(nodes, System.getenv("KLATCH_NODES"), "http://127.0.0.1:7070"));
+            client = new Client(
+                    urls,
+                    firstSet(token, System.getenv("KLATCH_TOKEN")),
+                    firstSet(ca, System.getenv("KLATCH_CA")),
+                    timeout);
+            codec = new Codec(getContext(), Objects.toString(firstSet(serialFilter), ""));
+        } catch (IOException | GeneralSecurityException | IllegalArgumentException e) {
+            throw new LifecycleException("klatch: " + e.getMessage(), e);
+        }
+        userAttribute = firstSet(userAttribute, "SPRING_SECURITY_CONTEXT");
+        Container host = getContext().getParent();
+        String hostName = host.getName().equalsIgnoreCase(getEngine().getDefaultHost()) ? "" : host.getName();
+        String name = firstSet(application, hostName + getContext().getPath());
+        secretSuffix = name == null ? "" : "-" + Key.hash(name);
+        listeners = new Listeners(this, "tomcat" + secretSuffix);
+        renewals = new ScheduledThreadPoolExecutor(
+                RENEWAL_THREADS, new TaskThreadFactory("klatch-lease-", true, Thread.NORM_PRIORITY));
+        renewals.setRemoveOnCancelPolicy(true);
+        valve = new KlatchValve(this);
+        synchronized (host.getPipeline()) { // applications may start in parallel
+            valve.setNext(host.getPipeline().getBasic()); // addValve would expose it to requests before linking it
+            host.getPipeline().addValve(valve);
+        }
+        setState(LifecycleState.STARTING);
+    }
+
+    @Override
+    protected void stopInternal() throws LifecycleException {
+        setState(LifecycleState.STOPPING);
+        if (valve != null) {
+            Pipeline pipeline = getContext().getParent().getPipeline();
+            synchronized (pipeline) {
+                pipeline.removeValve(valve);
+            }
+            valve = null;
+            renewals.shutdownNow();
+            client.closeIf(connection -> true);
+        }
+        sessions.clear();
+        super.stopInternal();
+    }
+
+    /** Does nothing: requests load their sessions. */
+    @Override
+    public void load() {}
+
+    /** Does nothing: requests save their sessions. */
+    @Override
+    public void unload() {}
+
+    /** Returns the session with the given cookie value, if a running request has loaded it. */
+    @Override
+    public Session findSession(String cookie) {
+        Key key = keyOf(cookie);
+        Exchange exchange = Exchange.current();
+        if (exchange != null && exchange.manager == this) {
+            return exchange.find(key);
+        }
+        var session = key == null ? null : (KlatchSession) sessions.get(key.cookie());
+        return session != null && session.isInUse() && session.getCreationTimeInternal() != 0 ? session : null;
+    }
+
+    /** Starts a session, which is saved with the request. It ignores the proposed ID, which comes from a cookie. */
+    @Override
+    public Session createSession(String proposedId) {
+        Exchange exchange = Exchange.current();
+        if (exchange != null && exchange.manager != this) {
+            throw new IllegalStateException("klatch does not support sessions in a cross-context dispatch");
+        }
+        var session = new KlatchSession(this, newKey());
+        View view = session.view();
+        view.storedKey = null;
+        view.fresh = true;
+        session.setNew(true);
+        session.setCreationTime(System.currentTimeMillis());
+        session.setMaxInactiveInterval(getContext().getSessionTimeout() * 60);
+        if (exchange != null) {
+            exchange.adopt(session);
+        }
+        add(session);
+        session.tellNew();
+        return session;
+    }
+
+    @Override
+    public String rotateSessionId(Session session) {
+        Key key = newKey();
+        ((KlatchSession) session).rotate(key);
+        return key.cookie();
+    }
+
+    /** Always fails, because an ID must be random. */
+    @Override
+    public void changeSessionId(Session session, String newId) {
+        throw new UnsupportedOperationException("klatch chooses session IDs and routes; remove JvmRouteBinderValve");
+    }
+
+    /** Trims the cache, and calls the listeners of ended sessions. */
+    @Override
+    public void processExpires() {
+        if (!getState().isAvailable()) {
+            return;
+        }
+        record Cached(KlatchSession session, long idleMillis) {}
+        List<Cached> cache = sessions.values().stream()
+                .map(session -> new Cached((KlatchSession) session, session.getIdleTimeInternal()))
+                .sorted(Comparator.comparingLong(Cached::idleMillis).reversed())
+                .toList();
+        for (Cached cached : cache) {
+            long maxIdle = TimeUnit.SECONDS.toMillis(cached.session.getMaxInactiveInterval());
+            if (sessions.size() > cacheSize || (maxIdle > 0 && cached.idleMillis > maxIdle)) {
+                cached.session.evictIfUnused();
+            }
+        }
+        client.closeIf(connection -> !connection.isReusable());
+        listeners.poll();
+    }
+
+    /** Returns a request's view of this JVM's one object for a session, which has yet to be loaded. */
+    View open(Key key, Exchange exchange) {
+        while (true) {
+            var session =
+                    (KlatchSession) sessions.computeIfAbsent(key.cookie(), absent -> new KlatchSession(this, key));
+            synchronized (session.lock) {
+                if (sessions.get(key.cookie()) == session) { // not evicted or rotated meanwhile
+                    return session.open(exchange);
+                }
+            }
+        }
+    }
+
+    void evict(Key key, KlatchSession session) {
+        sessions.remove(key.cookie(), session);
+    }
+
+    /** Returns the key for a cookie with any route, or null if the cookie is malformed. */
+    Key keyOf(String cookie) {
+        Matcher match = COOKIE.matcher(Objects.toString(cookie, ""));
+        if (!match.matches()) {
+            return null;
+        }
+        String secret = match.group(1) + secretSuffix;
+        String ownRoute = getJvmRoute();
+        return new Key(ownRoute == null ? match.group(1) : match.group(1) + "." + ownRoute, secret, Key.hash(secret));
+    }
+
+    private Key newKey() {
+        byte[] bytes = new byte[16];
+        random.nextBytes(bytes);
+        return keyOf(HexFormat.of().withUpperCase().formatHex(bytes));
+    }
+
+    boolean locks(String uri) {
+        int start = getContext().getPath().length();
+        return lockPaths.stream().anyMatch(prefix -> (uri + "/").startsWith(prefix, start));
+    }
+
+    private static String firstSet(String... values) {
+        for (String value : values) {
+            if (value != null && !value.isBlank()) {
+                return value.strip();
+            }
+        }
+        return null;
+    }
+
+    private static List<String> split(String list) {
+        return list == null ? List.of() : List.of(list.split("\\s*,\\s*"));
+    }
+}

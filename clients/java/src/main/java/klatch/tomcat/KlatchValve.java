@@ -1,0 +1,50 @@
+package klatch.tomcat;
+
+import jakarta.servlet.ServletException;
+import java.io.IOException;
+import org.apache.catalina.connector.Request;
+import org.apache.catalina.connector.Response;
+import org.apache.catalina.valves.ValveBase;
+
+/**
+ * Gives each request of one application an {@link Exchange}. It belongs to the host's pipeline, so that it also
+ * surrounds the request listeners, the container's login and the error pages.
+ */
+final class KlatchValve extends ValveBase {
+    private static final String NOTE = Exchange.class.getName();
+
+    private final KlatchManager manager;
+
+    KlatchValve(KlatchManager manager) {
+        super(true);
+        this.manager = manager;
+    }
+
+    @Override
+    public void invoke(Request request, Response response) throws IOException, ServletException {
+        var exchange = (Exchange) request.getNote(NOTE);
+        boolean resumed = exchange != null;
+        if (resumed ? exchange.manager != manager : request.getContext() != manager.getContext()) {
+            getNext().invoke(request, response);
+            return;
+        }
+        if (!resumed) {
+            exchange = new Exchange(manager, request, response);
+            request.setNote(NOTE, exchange);
+        }
+        Exchange outer = Exchange.current(); // a RewriteValve enters the pipeline again
+        Exchange.setCurrent(exchange);
+        try {
+            if (resumed || exchange.load()) {
+                getNext().invoke(request, response);
+            }
+        } finally {
+            Exchange.setCurrent(outer);
+            if (!request.isAsync() && outer == null) {
+                exchange.finish();
+            } else if (!resumed) {
+                request.getAsyncContextInternal().addListener(exchange);
+            }
+        }
+    }
+}

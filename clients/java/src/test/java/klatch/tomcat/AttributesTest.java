@@ -1,0 +1,173 @@
+package klatch.tomcat;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertNotNull;
+import static org.junit.jupiter.api.Assertions.assertNull;
+import static org.junit.jupiter.api.Assertions.assertSame;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import jakarta.servlet.http.HttpServletRequest;
+import jakarta.servlet.http.HttpSession;
+import java.io.IOException;
+import java.io.InvalidClassException;
+import java.io.ObjectInputStream;
+import java.io.Serializable;
+import java.math.BigDecimal;
+import java.math.BigInteger;
+import java.util.ArrayList;
+import java.util.Collections;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.Set;
+import java.util.UUID;
+import java.util.concurrent.Future;
+import java.util.concurrent.atomic.AtomicInteger;
+import java.util.concurrent.atomic.AtomicReference;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.ValueSource;
+
+class AttributesTest extends ClusterFixture {
+    @Test
+    void valuesKeepTheirTypesAndStayReadable() throws Exception {
+        List<Object> values = List.of(
+                "",
+                " \"\\\n\0<é😀\ud800",
+                true,
+                -1,
+                Long.MAX_VALUE,
+                1L,
+                (short) 1,
+                (byte) 1,
+                0.1f,
+                Double.NaN,
+                new BigDecimal("1.50"),
+                BigInteger.TEN.pow(30),
+                'c',
+                Map.of("Long", "1"),
+                List.of("\n".repeat(100_000)));
+        for (Object value : values) {
+            browser.set(a, "x\"é", value);
+            assertEquals(value, browser.get(b, "x\"é"));
+        }
+        browser.set(a, "x\"é", null);
+        browser.set(a, "n", 7);
+        browser.set(b, "s", "text");
+        assertTrue(api("GET", "/v1/sessions/" + id(a)).contains("\"attributes\":{\"n\":7,\"s\":\"text\"}"));
+        assertEquals(
+                Set.of("n", "s"),
+                browser.ask(b, r -> Set.copyOf(Collections.list(r.getSession().getAttributeNames()))));
+    }
+
+    @Test
+    void slowReaderWritesNothingBack() throws Exception {
+        var sparse = new HashMap<String, String>(1024); // serializes differently after a round trip
+        sparse.put("state", "old");
+        browser.set(b, "x", sparse);
+        var read = new AtomicReference<Object>();
+        var slow = browser.hold(a, s -> read.set(s.getAttribute("x")), s -> s.setAttribute("x", read.get()));
+        browser.set(b, "x", "new");
+        assertEquals("new", browser.get(a, "x"));
+        assertEquals(200, slow.call().status());
+        assertEquals("new", browser.get(a, "x"));
+        assertEquals("new", browser.get(b, "x"));
+    }
+
+    @Test
+    void overlappingChangesAreMerged() throws Exception {
+        browser.set(a, "list", new ArrayList<>());
+        var slow = browser.hold(a, session -> {}, session -> list(session).add("in place"));
+        browser.set(b, "x", 1);
+        slow.call();
+        assertEquals(1, browser.get(a, "x"));
+        assertEquals(List.of("in place"), browser.get(b, "list"));
+    }
+
+    @ParameterizedTest
+    @ValueSource(strings = {"/", "/locked/cart"})
+    void monitorOrLockLosesNoUpdate(String path) throws Exception {
+        browser.set(b, "list", new ArrayList<>());
+        browser.set(b, "n", 0);
+        Server.Handler add = (request, response) -> {
+            HttpSession session = request.getSession();
+            synchronized (session) {
+                list(session).add(0);
+                session.setAttribute("n", (Integer) session.getAttribute("n") + 1);
+            }
+        };
+        var tabs = new ArrayList<Future<Object>>();
+        for (int tab = 0; tab < 6; tab++) {
+            Server server = path.equals("/") || tab % 2 == 0 ? a : b; // a monitor covers only one JVM
+            String own = "tab" + tab;
+            tabs.add(Browser.inBackground(() -> {
+                for (int i = 0; i < 10; i++) {
+                    assertEquals(
+                            200, browser.send("GET", server.url + path, add).status());
+                    browser.set(b, own, i);
+                }
+                return null;
+            }));
+        }
+        for (var tab : tabs) {
+            tab.get();
+        }
+        assertEquals(60, browser.get(b, "n"));
+        assertEquals(Collections.nCopies(60, 0), browser.get(b, "list"));
+    }
+
+    @Test
+    void unchangedObjectsStayUntilEvicted() throws Exception {
+        var value = new ArrayList<>(List.of(1));
+        browser.set(a, "list", value);
+        HttpSession session = browser.ask(a, HttpServletRequest::getSession);
+        browser.set(b, "x", 1);
+        assertSame(value, browser.get(a, "list"));
+        assertSame(session, browser.ask(a, HttpServletRequest::getSession));
+        a.manager.setCacheSize(0);
+        a.manager.processExpires();
+        assertEquals(0, a.manager.getActiveSessions());
+        assertEquals(value, browser.get(a, "list"));
+    }
+
+    static final class Changed implements Serializable {
+        static final AtomicInteger READS = new AtomicInteger();
+
+        private void readObject(ObjectInputStream in) throws IOException {
+            READS.incrementAndGet();
+            throw new InvalidClassException("local class incompatible");
+        }
+    }
+
+    @Test
+    void changedOrFilteredClassReadsAsAbsent() throws Exception {
+        browser.set(a, "changed", new Changed());
+        browser.set(a, "filtered", List.of(UUID.randomUUID()));
+        browser.set(b, "x", 1);
+        assertEquals(0, Changed.READS.get());
+        assertNull(browser.get(b, "changed"));
+        assertEquals(1, Changed.READS.get());
+        assertNull(browser.get(b, "filtered"));
+        assertNotNull(browser.get(a, "changed"));
+        browser.set(b, "changed", "new");
+        assertEquals("new", browser.get(a, "changed"));
+    }
+
+    @Test
+    void unserializableValueFailsOnlyItsRequest() throws Exception {
+        browser.set(a, "list", new ArrayList<>());
+        browser.change(a, s -> assertThrows(IllegalArgumentException.class, () -> s.setAttribute("x", new Object())));
+        var page = browser.visit(a, (request, response) -> {
+            request.getSession().setAttribute("x", 1);
+            list(request.getSession()).add(new Object());
+        });
+        assertEquals(500, page.status());
+        assertEquals(List.of(), browser.get(a, "list"));
+        assertNull(browser.get(a, "x"));
+
+        browser.set(a, "local", new Object());
+        assertNotNull(browser.get(a, "local"));
+        assertNull(browser.get(b, "local"));
+    }
+}

@@ -1,0 +1,77 @@
+package klatch.tomcat;
+
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import jakarta.servlet.http.HttpSession;
+import java.io.IOException;
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.util.List;
+import java.util.concurrent.TimeUnit;
+import java.util.regex.Matcher;
+import java.util.regex.Pattern;
+import org.apache.catalina.util.ServerInfo;
+import org.junit.jupiter.api.AfterAll;
+import org.junit.jupiter.api.BeforeAll;
+import org.junit.jupiter.api.Timeout;
+import org.junit.jupiter.api.io.TempDir;
+
+/** Runs $KLATCH_BINARY and two Tomcats, whose list of nodes includes a dead one. */
+@Timeout(120)
+abstract class ClusterFixture {
+    static final String DEAD_NODE = "http://127.0.0.1:1";
+    static final Server.Handler NOTHING = (request, response) -> {};
+
+    static Server a;
+    static Server b;
+    private static Process klatch;
+    private static String node;
+
+    final Browser browser = new Browser();
+
+    @BeforeAll
+    @Timeout(120)
+    static void start(@TempDir Path directory) throws Exception {
+        assertTrue(ServerInfo.getServerNumber().startsWith(System.getProperty("tomcat.version", "")));
+        String binary = System.getenv().getOrDefault("KLATCH_BINARY", "../../bin/klatch");
+        Path log = directory.resolve("klatch.log");
+        var command = new ProcessBuilder(
+                binary,
+                "serve",
+                "--store=memory:",
+                "--gossip=off",
+                "--http=127.0.0.1:0",
+                "--admin=127.0.0.1:0",
+                "--log.format=json");
+        command.environment().keySet().removeIf(name -> name.startsWith("KLATCH_"));
+        klatch = command.redirectErrorStream(true).redirectOutput(log.toFile()).start();
+        Matcher address = Pattern.compile("\"http\":\"(?:http://)?([\\d.:]+)\"").matcher("");
+        while (!address.reset(Files.readString(log)).find()) {
+            assertFalse(klatch.waitFor(20, TimeUnit.MILLISECONDS), Files.readString(log));
+        }
+        node = "http://" + address.group(1);
+        a = new Server(directory, "a", node + "," + DEAD_NODE);
+        b = new Server(directory, "b", DEAD_NODE + "," + node);
+    }
+
+    @AfterAll
+    static void stop() throws Exception {
+        klatch.destroyForcibly().waitFor();
+        a.close();
+        b.close();
+    }
+
+    static String api(String method, String path) throws IOException {
+        return new Browser().send(method, node + path, NOTHING).body();
+    }
+
+    String id(Server server) throws IOException {
+        return browser.ask(server, request -> request.getSession(false).getId());
+    }
+
+    @SuppressWarnings("unchecked")
+    static List<Object> list(HttpSession session) {
+        return (List<Object>) session.getAttribute("list");
+    }
+}

@@ -1,0 +1,168 @@
+package klatch.tomcat;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertNotEquals;
+import static org.junit.jupiter.api.Assertions.assertNull;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import jakarta.servlet.http.HttpServletRequest;
+import jakarta.servlet.http.HttpSession;
+import jakarta.servlet.http.HttpSessionBindingEvent;
+import jakarta.servlet.http.HttpSessionBindingListener;
+import java.io.IOException;
+import java.io.Serializable;
+import java.util.List;
+import java.util.concurrent.atomic.AtomicReference;
+import org.apache.catalina.authenticator.Constants;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.ValueSource;
+
+class LifecycleTest extends ClusterFixture {
+    private boolean isListed(String user) throws IOException {
+        return api("GET", "/v1/users/" + user + "/sessions").contains(id(a));
+    }
+
+    @Test
+    void formLoginMovesBetweenServers() throws Exception {
+        Server.Handler print = (request, response) -> response.getWriter()
+                .print(request.getMethod() + " " + request.getServletPath() + " " + request.getRemoteUser());
+        assertEquals(
+                "GET /login null",
+                browser.send("POST", a.url + "/private", print).body());
+        String secret = browser.cookies.get("JSESSIONID").substring(0, 32);
+        String stored = api("GET", "/v1/sessions/" + id(b));
+        assertTrue(stored.contains(Constants.SESSION_ID_NOTE));
+        assertFalse(stored.contains(secret));
+
+        String login = b.url + "/j_security_check?j_username=ann&j_password=secret";
+        assertEquals(303, browser.send("POST", login, print).status());
+        assertEquals(
+                "POST /private ann",
+                browser.send("GET", a.url + "/private", print).body());
+        assertTrue(isListed("ann"));
+        api("DELETE", "/v1/users/ann/sessions");
+        assertEquals(
+                "GET /login null",
+                browser.send("GET", b.url + "/private", print).body());
+    }
+
+    @ParameterizedTest
+    @ValueSource(strings = {"/", "/locked"})
+    void loginAndLogoutKeepTheAttributes(String path) throws Exception {
+        browser.set(a, "x", 1);
+        browser.send("GET", a.url + path, (request, response) -> request.login("ann", "secret"));
+        assertTrue(isListed("ann"));
+        browser.send("GET", b.url + path, (request, response) -> {
+            request.logout();
+            request.login("bob", "secret");
+        });
+        assertTrue(isListed("bob"));
+        browser.send("GET", a.url + path, (request, response) -> {
+            request.logout();
+            request.changeSessionId();
+        });
+        assertFalse(isListed("bob"));
+        assertNull(browser.ask(b, HttpServletRequest::getRemoteUser));
+        assertEquals(1, browser.get(b, "x"));
+    }
+
+    @Test
+    void userIsNeverBoundToAnOldCookie() throws Exception {
+        browser.set(a, "x", 1);
+        String before = id(a);
+        browser.set(a, "user", "cy");
+        assertNotEquals(before, id(b));
+        assertTrue(isListed("cy"));
+        browser.visit(b, (request, response) -> {
+            request.getSession().invalidate();
+            request.getSession().setAttribute("user", "di");
+        });
+        assertTrue(isListed("di"));
+        assertNull(browser.get(a, "x"));
+    }
+
+    @ParameterizedTest
+    @ValueSource(booleans = {true, false})
+    void changeOfIdRacesWithOtherRequests(boolean sameServer) throws Exception {
+        Server other = sameServer ? a : b;
+        browser.set(other, "address", "none");
+        var seen = new AtomicReference<Object>();
+        var tab = browser.hold(other, session -> {}, session -> session.setAttribute("x", 1));
+        var attacker = browser.copy().hold(other, session -> {}, session -> {
+            seen.set(session.getAttribute("address"));
+            session.setAttribute("address", "attacker");
+        });
+        browser.visit(a, (request, response) -> {
+            HttpSession session = request.getSession();
+            request.changeSessionId();
+            session.setAttribute("address", "victim");
+        });
+        assertEquals(new Browser.Page(200, "", List.of()), tab.call());
+        assertEquals(409, attacker.call().status());
+        assertEquals("none", seen.get());
+        assertEquals("victim", browser.get(a, "address"));
+        assertEquals(1, browser.get(a, "x"));
+    }
+
+    @Test
+    void slowRequestDoesNotUndoLogout() throws Exception {
+        browser.set(a, "user", "eve");
+        var slow = browser.hold(a, session -> {}, session -> session.setAttribute("x", 1));
+        browser.change(b, HttpSession::invalidate);
+        assertEquals(409, slow.call().status());
+        assertNull(browser.ask(a, request -> request.getSession(false)));
+    }
+
+    record Bound() implements HttpSessionBindingListener, Serializable {
+        @Override
+        public void valueUnbound(HttpSessionBindingEvent event) {
+            Server.EVENTS.add(event.getSession().getId() + " unbound");
+        }
+    }
+
+    /** Polls until the session has had an event, and then once more with each manager. */
+    private static List<String> awaitEvents(String id, KlatchManager... managers) throws InterruptedException {
+        while (Server.EVENTS.stream().noneMatch(event -> event.startsWith(id))) {
+            managers[0].processExpires();
+            Thread.sleep(50);
+        }
+        List.of(managers).forEach(KlatchManager::processExpires);
+        return Server.EVENTS.stream()
+                .filter(event -> event.startsWith(id))
+                .map(event -> event.substring(id.length() + 1))
+                .toList();
+    }
+
+    @ParameterizedTest
+    @ValueSource(strings = {"timeout", "revocation", "two logouts"})
+    void listenersRunOnOneServer(String end) throws Exception {
+        browser.set(b, "bound", new Bound());
+        browser.set(b, "user", "flo");
+        browser.set(a, "x", "last");
+        String id = id(a);
+        switch (end) {
+            case "timeout" -> browser.change(a, session -> session.setMaxInactiveInterval(1));
+            case "revocation" -> api("DELETE", "/v1/users/flo/sessions");
+            default -> {
+                var second = browser.hold(b, session -> {}, HttpSession::invalidate);
+                browser.change(a, HttpSession::invalidate);
+                assertEquals(200, second.call().status());
+            }
+        }
+        assertEquals(List.of("destroyed with last", "unbound"), awaitEvents(id, b.manager, a.manager));
+    }
+
+    @Test
+    void boundValueAloneSubscribes() throws Exception {
+        String url = a.url + "/other/";
+        String id = browser.send("GET", url, (request, response) -> response.getWriter()
+                        .print(request.getSession().getId()))
+                .body();
+        assertFalse(api("GET", "/v1/sessions/" + id).contains("listener"));
+        browser.send("GET", url, (request, response) -> request.getSession().setAttribute("bound", new Bound()));
+        api("DELETE", "/v1/sessions/" + id);
+        assertEquals(List.of("unbound"), awaitEvents(id, b.other, a.other, a.manager));
+    }
+}

@@ -1,0 +1,166 @@
+package klatch.tomcat;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertNotEquals;
+import static org.junit.jupiter.api.Assertions.assertNull;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import jakarta.servlet.DispatcherType;
+import jakarta.servlet.http.HttpServletRequest;
+import jakarta.servlet.http.HttpServletResponse;
+import jakarta.servlet.http.HttpSession;
+import java.io.IOException;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.Map;
+import java.util.concurrent.CompletableFuture;
+import java.util.function.Function;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.ValueSource;
+
+class RequestsTest extends ClusterFixture {
+    private static void commit(String how, HttpServletResponse response) throws IOException {
+        switch (how) {
+            case "flush" -> response.flushBuffer();
+            case "close" -> response.getWriter().close();
+            case "overflow" -> response.getWriter().print("x".repeat(50_000));
+            default -> response.sendRedirect("/next");
+        }
+    }
+
+    @ParameterizedTest
+    @ValueSource(strings = {"redirect", "flush", "close", "overflow"})
+    void nextRequestSeesChangesOnceHeadersArrive(String how) throws Exception {
+        browser.set(b, "x", "old");
+        String version = browser.cookies.get("JSESSIONID.v");
+        var checked = new CompletableFuture<Void>();
+        var connection = browser.open("GET", a.url, (request, response) -> {
+            request.getSession().setAttribute("x", "new");
+            commit(how, response);
+            if (!how.equals("redirect")) { // which Tomcat sends when the servlet returns
+                checked.get();
+            }
+        });
+        assertEquals("new", browser.get(b, "x"));
+        assertNotEquals(version, browser.cookies.get("JSESSIONID.v"));
+        checked.complete(null);
+        connection.disconnect();
+    }
+
+    @ParameterizedTest
+    @ValueSource(strings = {"redirect", "flush", "close", "overflow", "logout", "async"})
+    void outageIs503AndChangesNothing(String how) throws Exception {
+        browser.set(a, "x", "old");
+        Client working = a.manager.client;
+        try {
+            var save = browser.visit(a, (request, response) -> {
+                a.manager.client = new Client(List.of(DEAD_NODE), null, null, 60);
+                request.getSession().setAttribute("x", "new");
+                switch (how) {
+                    case "logout" -> request.getSession().invalidate();
+                    case "async" -> new Thread(request.startAsync()::complete).start();
+                    default -> commit(how, response);
+                }
+            });
+            var read = browser.visit(a, (request, response) -> request.getSession());
+            assertEquals(new Browser.Page(503, "The session could not be loaded or saved.\r\n", List.of()), save);
+            assertEquals(save, read);
+        } finally {
+            a.manager.client = working;
+        }
+        assertEquals("old", browser.get(a, "x"));
+    }
+
+    @Test
+    void changeAfterCommitIsSavedOrAbortsTheResponse() throws Exception {
+        browser.set(a, "list", new ArrayList<>());
+        Function<Object, Server.Handler> addLate = value -> (request, response) -> {
+            List<Object> list = list(request.getSession());
+            response.flushBuffer();
+            list.add(value);
+        };
+        browser.visit(a, addLate.apply(1));
+        assertThrows(IOException.class, () -> browser.visit(a, addLate.apply(new Object())));
+        assertEquals(List.of(1), browser.get(b, "list"));
+    }
+
+    @Test
+    void failoverChangesTheRouteButNotTheId() throws Exception {
+        String id = browser.ask(a, request -> request.getSession().getId());
+        String cookie = browser.cookies.get("JSESSIONID");
+        assertTrue(cookie.endsWith(".a"));
+        assertEquals(id, id(b));
+        assertEquals(cookie.replace(".a", ".b"), browser.cookies.get("JSESSIONID"));
+        assertEquals(List.of(), browser.visit(b, NOTHING).setCookies());
+    }
+
+    @Test
+    void forgedCookiesAreNotAdopted() throws Exception {
+        browser.set(a, "x", 1);
+        for (String forged : List.of(id(a), "A".repeat(32) + ".a", "%0d%0a", "9".repeat(18))) {
+            browser.cookies.putAll(Map.of("JSESSIONID", forged, "JSESSIONID.v", forged));
+            assertEquals(true, browser.ask(a, request -> request.getSession().isNew()));
+            assertNotEquals(forged, browser.cookies.get("JSESSIONID"));
+        }
+    }
+
+    @Test
+    void applicationsHaveSeparateSessions() throws Exception {
+        Server.Handler print = (request, response) ->
+                response.getWriter().print(request.getSession().getAttribute("x"));
+        browser.set(a, "x", "root");
+        String rootCookie = browser.cookies.get("JSESSIONID");
+        assertEquals("null", browser.send("GET", a.url + "/other/", print).body());
+        browser.send("GET", a.url + "/other/", (request, response) -> request.getSession()
+                .setAttribute("x", "other"));
+        assertNull(browser.ask(a, request -> request.getSession(false)));
+
+        browser.cookies.merge("JSESSIONID", "; JSESSIONID=" + rootCookie, String::concat);
+        b.other.stop();
+        assertEquals("root", browser.copy().get(b, "x"));
+        b.other.start();
+        assertEquals("other", browser.send("GET", b.url + "/other/", print).body());
+    }
+
+    @ParameterizedTest
+    @ValueSource(strings = {"/", "/locked"})
+    void asyncThreadsAndDispatchesAreSaved(String path) throws Exception {
+        Server.Handler twoCycles = (request, response) -> {
+            boolean first = request.getDispatcherType() == DispatcherType.REQUEST;
+            var async = request.startAsync();
+            async.start(() -> {
+                HttpSession session = request.getSession();
+                if (session.isNew() && first) {
+                    session.setAttribute("list", new ArrayList<>());
+                }
+                list(session).add(first);
+                if (first) {
+                    async.dispatch();
+                } else {
+                    async.complete();
+                }
+            });
+        };
+        assertEquals(200, browser.send("GET", a.url + path, twoCycles).status());
+        assertEquals(200, browser.send("GET", b.url + path, twoCycles).status());
+        assertEquals(List.of(true, false, true, false), browser.get(a, "list"));
+    }
+
+    @Test
+    void errorPagesAndBackgroundThreadsCanWrite() throws Exception {
+        browser.visit(a, (request, response) -> {
+            if (request.getDispatcherType() == DispatcherType.ERROR) {
+                request.getSession().setAttribute("x", "error");
+                response.getWriter().print("sorry");
+            } else {
+                response.sendError(418);
+            }
+        });
+        assertEquals("error", browser.get(b, "x"));
+        browser.ask(b, HttpServletRequest::getSession).setAttribute("x", "background");
+        browser.visit(b, NOTHING);
+        assertEquals("background", browser.get(a, "x"));
+    }
+}

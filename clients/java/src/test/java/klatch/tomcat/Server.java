@@ -1,0 +1,115 @@
+package klatch.tomcat;
+
+import jakarta.servlet.ServletException;
+import jakarta.servlet.http.HttpServlet;
+import jakarta.servlet.http.HttpServletRequest;
+import jakarta.servlet.http.HttpServletResponse;
+import jakarta.servlet.http.HttpSessionEvent;
+import jakarta.servlet.http.HttpSessionListener;
+import java.nio.file.Path;
+import java.util.List;
+import java.util.Map;
+import java.util.UUID;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.CopyOnWriteArrayList;
+import org.apache.catalina.Context;
+import org.apache.catalina.LifecycleException;
+import org.apache.catalina.authenticator.FormAuthenticator;
+import org.apache.catalina.core.StandardContext;
+import org.apache.catalina.startup.Tomcat;
+import org.apache.tomcat.util.descriptor.web.ErrorPage;
+import org.apache.tomcat.util.descriptor.web.LoginConfig;
+import org.apache.tomcat.util.descriptor.web.SecurityCollection;
+import org.apache.tomcat.util.descriptor.web.SecurityConstraint;
+
+/** An embedded Tomcat with two applications, "" and "/other". Both protect /private with a FORM login. */
+final class Server implements AutoCloseable {
+    /** The calls of the listeners on all servers. Only the root application has an HttpSessionListener. */
+    static final List<String> EVENTS = new CopyOnWriteArrayList<>();
+
+    private static final Map<String, Handler> HANDLERS = new ConcurrentHashMap<>();
+
+    final String url;
+    final KlatchManager manager;
+    final KlatchManager other;
+    private final Tomcat tomcat = new Tomcat();
+
+    interface Handler {
+        void handle(HttpServletRequest request, HttpServletResponse response) throws Exception;
+    }
+
+    static String register(Handler handler) {
+        String name = UUID.randomUUID().toString();
+        HANDLERS.put(name, handler);
+        return name;
+    }
+
+    Server(Path directory, String route, String nodes) throws LifecycleException {
+        tomcat.setBaseDir(directory.resolve(route).toString());
+        tomcat.setPort(0);
+        tomcat.getConnector().setProperty("address", "127.0.0.1");
+        tomcat.getEngine().setJvmRoute(route);
+        tomcat.getEngine().setBackgroundProcessorDelay(-1); // the tests poll
+        for (String user : List.of("ann", "bob")) {
+            tomcat.addUser(user, "secret");
+            tomcat.addRole(user, "customer");
+        }
+        manager = addApplication("", nodes);
+        other = addApplication("/other", nodes);
+        ((StandardContext) manager.getContext()).addApplicationLifecycleListener(new HttpSessionListener() {
+            @Override
+            public void sessionDestroyed(HttpSessionEvent event) {
+                EVENTS.add(event.getSession().getId() + " destroyed with "
+                        + event.getSession().getAttribute("x"));
+            }
+        });
+        tomcat.start();
+        url = "http://127.0.0.1:" + tomcat.getConnector().getLocalPort();
+    }
+
+    private KlatchManager addApplication(String path, String nodes) {
+        Context context = tomcat.addContext(path, null);
+        Tomcat.addServlet(context, "test", new Servlet()).setAsyncSupported(true);
+        context.addServletMappingDecoded("/", "test");
+        var errorPage = new ErrorPage();
+        errorPage.setErrorCode(418);
+        errorPage.setLocation("/error");
+        context.addErrorPage(errorPage);
+
+        var paths = new SecurityCollection();
+        paths.addPattern("/private");
+        var constraint = new SecurityConstraint();
+        constraint.addCollection(paths);
+        constraint.addAuthRole("customer");
+        context.addConstraint(constraint);
+        context.setLoginConfig(new LoginConfig("FORM", null, "/login", "/denied"));
+        context.getPipeline().addValve(new FormAuthenticator());
+
+        var klatch = new KlatchManager();
+        klatch.setNodes(nodes);
+        klatch.setTimeout(60);
+        klatch.setLockPaths("/locked");
+        klatch.setUserAttribute("user");
+        klatch.setSerialFilter("!java.util.UUID");
+        klatch.setSessionAttributeNameFilter("(?!local).*");
+        context.setManager(klatch);
+        return klatch;
+    }
+
+    @Override
+    public void close() throws LifecycleException {
+        tomcat.stop();
+        tomcat.destroy();
+    }
+
+    private static final class Servlet extends HttpServlet {
+        @Override
+        protected void service(HttpServletRequest request, HttpServletResponse response) throws ServletException {
+            try {
+                HANDLERS.get(request.getHeader("Handler")).handle(request, response);
+            } catch (Exception e) {
+                throw new ServletException(e);
+            }
+        }
+    }
+}
