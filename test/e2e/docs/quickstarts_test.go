@@ -149,11 +149,14 @@ func TestQuickStartNodeJS(t *testing.T) {
 	p.serve(p.next("sh"))
 	p.enter("app")
 	// Instead of downloading the packages, check that make tools has installed the same major versions.
-	p.sh(fmt.Sprintf("ln -s '%s/bin/quickstart/node_modules' .", p.root))
-	for dependency := range strings.FieldsSeq(p.find(p.next("sh"), `^npm install (.+)\n$`)) {
+	install := p.replace(p.next("sh"), "/path/to/klatch", "'"+p.root+"'")
+	p.sh("mkdir -p node_modules/connect-klatch")
+	for dependency := range strings.FieldsSeq(p.find(install, `^npm install (.+?) "`)) {
 		name, major, _ := strings.Cut(dependency, "@")
+		p.sh(fmt.Sprintf("ln -s '%s/clients/node/node_modules/%s' node_modules", p.root, name))
 		p.wantContains(p.sh("cat node_modules/"+name+"/package.json"), `"version": "`+major+".")
 	}
+	p.sh("tar -xz --strip-components=1 -C node_modules/connect-klatch -f " + p.find(install, `(".+")\n$`))
 	p.save("js", "app.mjs")
 	p.run(p.next("sh"))
 	p.restart()

@@ -1,0 +1,54 @@
+import type { Request, RequestHandler } from "express";
+import { Store, type SessionData, type SessionOptions } from "express-session";
+
+export interface KlatchStoreOptions {
+  /** The nodes' URLs, as an array or separated by commas. Default: `KLATCH_NODES`, or `http://127.0.0.1:7070`. */
+  nodes?: string | readonly string[];
+  /** An API token with the scope `write`. Default: `KLATCH_TOKEN`. */
+  token?: string;
+  /** The path of a PEM file with the certificates to trust. Default: `KLATCH_CA`, or those of Node.js. */
+  ca?: string;
+  /** How many milliseconds to keep trying the nodes. Default: 10,000. */
+  timeout?: number;
+  /** Path prefixes, such as `/cart`, below which a session's requests run one at a time. */
+  lockPaths?: readonly string[];
+  /** Returns the logged-in user. Default: what Passport has serialized, or its `id` or `_id`. */
+  user?: (session: Partial<SessionData>) => string | number | null | undefined;
+  /** Receives each error that has replaced or aborted a response. Default: `console.error`. */
+  onError?: (error: Error, req: Request) => void;
+}
+
+export interface UserSession {
+  /** The public ID, which cannot be used to log in. */
+  id: string;
+  /** The time of the login, in RFC 3339 format. */
+  bound: string;
+  lastAccess: string;
+}
+
+/** An express-session store that keeps sessions in klatch. */
+export class KlatchStore extends Store {
+  constructor(options?: KlatchStoreOptions);
+  /** Takes the place of `session(options)`. `resave` has no effect, and `saveUninitialized` defaults to false. */
+  middleware(options: Omit<SessionOptions, "store">): RequestHandler;
+  /** Lists a user's sessions. */
+  sessionsOf(user: string | number): Promise<UserSession[]>;
+  /** Ends all of a user's sessions. */
+  logoutEverywhere(user: string | number): Promise<void>;
+  /** Ends the other sessions of the request's user, and gives this one a new ID. */
+  logoutOthers(req: Request): Promise<void>;
+
+  get(id: string, callback: (error: Error | null, session?: SessionData | null) => void): void;
+  /** Sends only the changes if `session` came from `get`. */
+  set(id: string, session: SessionData, callback?: (error: Error | null) => void): void;
+  destroy(id: string, callback?: (error: Error | null) => void): void;
+  touch(id: string, session: SessionData, callback?: (error: Error | null) => void): void;
+}
+
+/** A failed session operation. */
+export class KlatchError extends Error {
+  /** The status for the visitor: 503 for an outage, 409 for a conflict with another request, and otherwise 500. */
+  readonly status: number;
+  /** `unavailable`, or the name of the API's error, such as `session-gone` or `too-many-sessions`. */
+  readonly code: string;
+}

@@ -1,0 +1,259 @@
+"use strict";
+
+const expressSession = require("express-session");
+const { diff, toAttributes, toSession } = require("./attributes.js");
+const { KlatchError } = require("./client.js");
+const { holdResponse } = require("./response.js");
+const { StoredSession } = require("./stored-session.js");
+
+// A response that repeats the cookie this long after the last call first asks whether a login has replaced it.
+const RECHECK_MS = 250;
+
+/**
+ * The store as one request sees it, in `req.sessionStore`. express-session passes a store nothing but a session ID, so
+ * each request has its own, which knows what the request read. Other sessions are left to the shared store.
+ */
+class RequestStore extends expressSession.Store {
+  #config;
+  #req;
+  #res;
+  #stored;
+  #cookieId; // the session ID that the browser sent
+  #previous; // the session before it was regenerated, until the new one is saved
+  #passportLogin = false;
+  #queue = null; // settles when the operations in flight have ended
+  #failure; // of the last operation
+  #cookiesSent = false;
+  #cookieOutdated = false;
+
+  constructor(config, req, res) {
+    super();
+    this.#config = config;
+    this.#req = req;
+    this.#res = res;
+  }
+
+  /** Runs express-session, but saves in its place, because it would send the headers first. */
+  handle(next) {
+    const { options, client, onError } = this.#config;
+    const req = this.#req;
+    const res = this.#res;
+    const { end, writeHead } = res;
+    res.writeHead = (...args) => {
+      this.#adjustCookies();
+      return writeHead.apply(res, args);
+    };
+    const proceed = (error) => {
+      if (!error && req.sessionStore === this) {
+        this.#stored ??= new StoredSession(client);
+        holdResponse(res, this.#prepareResponse.bind(this), (error) => onError(error, req));
+      }
+      next(error);
+    };
+    expressSession({ ...options, store: this })(req, res, (error) => process.nextTick(proceed, error));
+    res.end = end;
+  }
+
+  get(id, callback) {
+    if (id !== this.#req.sessionID) return this.#config.store.get(id, callback);
+    toCallback(this.#enqueue(this.#read, id), callback);
+  }
+
+  set(id, session, callback) {
+    if (session !== this.#req.session) return this.#config.store.set(id, session, callback);
+    toCallback(this.#enqueue(this.#save), callback);
+  }
+
+  destroy(id, callback) {
+    if (id !== this.#req.sessionID) return this.#config.store.destroy(id, callback);
+    delete this.#req.session;
+    toCallback(this.#enqueue(this.#delete), callback);
+  }
+
+  touch(id, session, callback) {
+    this.#config.store.touch(id, session, callback);
+  }
+
+  /** Makes no call, because only the next save shows whether this is a login or a logout. */
+  regenerate(req, callback) {
+    this.#previous = req.session ?? {};
+    onAssignment(this.#previous.passport, "user", () => (this.#passportLogin = true));
+    this.generate(req);
+    toCallback(Promise.resolve(), callback);
+  }
+
+  logoutOthers() {
+    return this.#enqueue(this.#save, { logoutOthers: true });
+  }
+
+  /** Runs a method after the earlier ones, since applications do not always wait for the callbacks. */
+  #enqueue(method, argument) {
+    const run = () => method.call(this, argument);
+    const result = this.#queue ? this.#queue.then(run) : run();
+    const settle = (error) => {
+      this.#failure = error;
+      if (this.#queue === queue) this.#queue = null;
+    };
+    const queue = result.then(() => settle(), settle);
+    this.#queue = queue;
+    return result;
+  }
+
+  async #read(id) {
+    const { client, versionCookie, locks } = this.#config;
+    if (this.#stored) {
+      await this.#stored.read();
+    } else {
+      this.#cookieId = id;
+      this.#stored = new StoredSession(client, id, readVersion(this.#req, versionCookie));
+      // WebSocket servers pass a stand-in for the response, which would never release the lock.
+      const lock = "destroyed" in this.#res && locks(this.#req);
+      await (lock ? this.#stored.lock(() => this.#res.destroyed) : this.#stored.read());
+    }
+    return this.#isStored() ? toSession(this.#stored.attributes) : null;
+  }
+
+  async #save({ release, logoutOthers } = {}) {
+    const req = this.#req;
+    if (!req.session) return;
+    const attributes = toAttributes(req.session, this.#stored.attributes);
+    if (attributes.cookie.originalMaxAge === 0) return this.#delete();
+    const user = this.#config.userOf(attributes);
+    const oldUser = this.#stored.exists ? this.#config.userOf(this.#stored.attributes) : undefined;
+
+    if (this.#isStored()) {
+      if (user === oldUser && !(user && logoutOthers)) return this.#stored.save(attributes, { release });
+      // A change of user always gets a new ID, even if the application does not ask for one.
+      this.#previous = req.session;
+      this.generate(req);
+      Object.assign(req.session, this.#previous);
+    }
+    if (user) return this.#login(attributes, user, oldUser, logoutOthers);
+    if (this.#previous) await this.#delete();
+    // After a logout, the new session waits for the response, because Passport is about to replace it again.
+    if (!oldUser && !this.#cookiesSent) await this.#stored.create(req.sessionID, attributes);
+  }
+
+  async #login(attributes, user, oldUser, logoutOthers) {
+    const { session, sessionID } = this.#req;
+    if (this.#cookiesSent) throw new KlatchError(500, "headers-sent", "log in before the response starts");
+    const copied = (name) => session[name] !== undefined && session[name] === this.#previous?.[name];
+    // Copying the user to a new ID is no login: it neither restarts the absolute timeout nor survives a logout.
+    const isLogin = user !== oldUser || this.#passportLogin || !(copied("cookie") || copied("passport"));
+    const keep = copied("cookie") && (!oldUser || oldUser === user);
+    if (this.#stored.secret) {
+      await this.#stored.rotate(sessionID, attributes, { keep, user: isLogin ? user : undefined, logoutOthers });
+    } else {
+      await this.#stored.create(sessionID, attributes, user);
+      if (logoutOthers) await this.#save({ logoutOthers });
+    }
+    this.#previous = undefined;
+    this.#passportLogin = false;
+  }
+
+  async #delete() {
+    await this.#stored.delete();
+    this.#stored = new StoredSession(this.#config.client);
+  }
+
+  /** Returns a promise if the response has to wait. */
+  #prepareResponse({ status, last }) {
+    try {
+      if (!this.#queue && !this.#failure && !this.#needsWrite() && !this.#needsRecheck()) {
+        if (last) this.#stored.unlock();
+        return null;
+      }
+    } catch (error) {
+      this.#failure = error; // a value cannot be serialized
+    }
+    return this.#commit(status, last);
+  }
+
+  async #commit(status, last) {
+    try {
+      while (this.#queue) await this.#queue;
+      if (this.#failure) {
+        if (status < 400) throw this.#failure; // the application has ignored it
+        return;
+      }
+      if (this.#needsWrite()) await this.#enqueue(this.#flush, last);
+      if (this.#needsRecheck()) this.#cookieOutdated = !(await this.#stored.isCurrent().catch(() => false));
+    } finally {
+      if (last || this.#failure) this.#stored.unlock();
+    }
+  }
+
+  async #flush(release) {
+    if (!this.#req.session) return this.#delete();
+    await this.#save({ release });
+    if (!this.#isStored()) await this.#save(); // the first save was a logout
+  }
+
+  #needsWrite() {
+    const { session } = this.#req;
+    const { unset, saveUninitialized } = this.#config.options;
+    const stored = this.#stored;
+    if (!session) return stored.exists && (unset === "destroy" || Boolean(this.#previous));
+    const attributes = toAttributes(session, stored.attributes);
+    if (this.#isStored()) return diff(stored.attributes, attributes) !== null;
+    const hasValues = Object.keys(attributes).some((name) => name !== "cookie");
+    return hasValues || Boolean(this.#previous) || (saveUninitialized && !stored.replaced);
+  }
+
+  #needsRecheck() {
+    const { written, checkedAt, secret } = this.#stored;
+    const repeatsCookie = this.#isStored() && secret === this.#cookieId && (written || this.#config.options.rolling);
+    return repeatsCookie && !this.#cookiesSent && performance.now() - checkedAt > RECHECK_MS;
+  }
+
+  #isStored() {
+    return this.#stored.exists && this.#stored.secret === this.#req.sessionID;
+  }
+
+  /** Withdraws the cookie that express-session has set if it could overwrite a better one, or adds the version. */
+  #adjustCookies() {
+    const { options, versionCookie } = this.#config;
+    const { session, sessionID } = this.#req;
+    this.#cookiesSent = true;
+    if (!session || !this.#stored) return;
+    const cookies = this.#res.getHeader("Set-Cookie") ?? [];
+    const inDoubt = this.#cookieOutdated || (this.#failure && sessionID === this.#cookieId);
+    if (!this.#isStored() || this.#stored.replaced || inDoubt) {
+      const others = [cookies].flat().filter((cookie) => !cookie.startsWith(`${options.name}=s%3A`));
+      if (cookies.length > 0) this.#res.setHeader("Set-Cookie", others);
+    } else if (this.#stored.written) {
+      this.#res.setHeader(
+        "Set-Cookie",
+        [cookies, session.cookie.serialize(versionCookie, this.#stored.version)].flat(),
+      );
+    }
+  }
+}
+
+function readVersion(req, name) {
+  const cookie = req.headers.cookie?.split(/; */).find((pair) => pair.startsWith(`${name}=`));
+  return cookie?.match(/=(\d{1,18})$/)?.[1];
+}
+
+/** Reports assignments to a property. With keepSessionInfo, nothing else shows that the same user has logged in again. */
+function onAssignment(object, name, listener) {
+  let value = object?.[name];
+  if (value === undefined) return;
+  Object.defineProperty(object, name, {
+    get: () => value,
+    set(assigned) {
+      value = assigned;
+      listener();
+    },
+  });
+}
+
+/** Calls back outside the promise chain, which would catch the callback's exceptions. */
+function toCallback(promise, callback = () => {}) {
+  promise.then(
+    (value) => process.nextTick(callback, null, value),
+    (error) => process.nextTick(callback, error),
+  );
+}
+
+module.exports = { RequestStore, toCallback };

@@ -1,0 +1,84 @@
+"use strict";
+
+const { STATUS_CODES } = require("node:http");
+
+// The headers that an error must not inherit from the response that it replaces. Others, such as those of CORS, stay.
+const CONTENT_HEADER = /^(content-(?!security)|transfer-encoding|location|set-cookie|etag|last-modified|expires)/;
+
+// Held writes report backpressure only from this size on, at which the stream below will do so too and emit "drain".
+// Emitting it here is not enough, because middleware such as compression moves the listeners to its own stream.
+const HIGH_WATER_MARK = 64 * 1024;
+
+/**
+ * Calls `prepare({ status, last })` before the response starts and before it ends, and holds the output back while the
+ * promise that it may return is pending. If that is rejected, an error replaces the response, or aborts it if it has
+ * started. The application's error handlers cannot do this, because the route may still be writing.
+ */
+function holdResponse(res, prepare, onError) {
+  const original = {};
+  let started = false;
+  let held = null; // the calls that wait
+  let heldLength = 0;
+  let failure = null;
+
+  for (const method of ["writeHead", "flushHeaders", "write", "end"]) {
+    original[method] = res[method];
+    res[method] = (...args) => intercept(method, args);
+  }
+
+  function intercept(method, args) {
+    if (failure) {
+      if (typeof args.at(-1) === "function") process.nextTick(args.at(-1), failure);
+    } else if (held) {
+      held.push([method, args]);
+    } else {
+      const status = method === "writeHead" ? args[0] : res.statusCode;
+      const last = method === "end";
+      const pending = (!started || last) && prepare({ status, last });
+      started = true;
+      if (!pending) return original[method].apply(res, args);
+      hold(pending, method, args).catch(fail);
+    }
+    if (method !== "write") return res;
+    heldLength += args[0].length;
+    return !failure && heldLength < HIGH_WATER_MARK;
+  }
+
+  async function hold(pending, method, args) {
+    const calls = [];
+    const { _header, statusCode } = res;
+    held = calls;
+    res._header ||= "held"; // for the application, the headers are sent: headersSent is true, and setHeader throws
+    try {
+      await pending.finally(() => {
+        held = null;
+        Object.assign(res, { _header, statusCode });
+      });
+      original[method].apply(res, args);
+    } catch (error) {
+      fail(error);
+      intercept(method, args);
+    }
+    for (const call of calls) intercept(...call);
+    if (heldLength >= HIGH_WATER_MARK && !failure && !res.writableNeedDrain) res.emit("drain");
+  }
+
+  function fail(error) {
+    failure = error;
+    if (res.headersSent) {
+      res.destroy();
+    } else {
+      const status = error.status ?? 500;
+      for (const name of res.getHeaderNames?.() ?? []) {
+        if (CONTENT_HEADER.test(name)) res.removeHeader(name);
+      }
+      const body = `${STATUS_CODES[status]}\n`;
+      const headers = { "Content-Type": "text/plain", "Content-Length": body.length, "Cache-Control": "no-store" };
+      original.writeHead.call(res, status, STATUS_CODES[status], { ...headers, ...error.headers });
+      original.end.call(res, body);
+    }
+    onError(error);
+  }
+}
+
+module.exports = { holdResponse };

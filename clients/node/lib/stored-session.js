@@ -1,0 +1,147 @@
+"use strict";
+
+const { randomUUID } = require("node:crypto");
+const { diff } = require("./attributes.js");
+const { KlatchError } = require("./client.js");
+
+const SECRET = /^[\w-]{22,128}$/;
+
+// Waiters outlast the lock of a holder that has died, so that its death costs them a delay but no error.
+const LOCK_TTL_MS = 5_000;
+const LOCK_WAIT_MS = 15_000;
+const LOCK_RENEWAL_MS = 1_500;
+
+/** A session in klatch, as one request last read or wrote it. express-session's ID is the session's secret. */
+class StoredSession {
+  secret; // also if the session has ended, because klatch may know what replaced it
+  version;
+  attributes = {};
+  exists = false;
+  replaced = false; // a concurrent login has given the browser a newer cookie
+  written = false;
+  checkedAt = 0;
+  #client;
+  #proof; // that this request began before such a login
+  #seen; // what the request read, for session.conflict=strict
+  #lease;
+  #renewal;
+
+  constructor(client, secret, version) {
+    this.#client = client;
+    this.secret = SECRET.test(secret) ? secret : undefined;
+    this.version = version;
+  }
+
+  /** Reads the session, if it exists. */
+  async read() {
+    const response = await this.#find("GET", "/v1/session");
+    this.exists = false;
+    if (response) this.#remember(response.headers, response.body);
+  }
+
+  /** Locks and reads the session. The lock is renewed until it is released, or until `abandoned` returns true. */
+  async lock(abandoned) {
+    const ttl = `${LOCK_TTL_MS}ms`;
+    const body = { ttl, wait: `${LOCK_WAIT_MS}ms` };
+    const response = await this.#find("POST", "/v1/session/lease", { body, wait: LOCK_WAIT_MS });
+    if (!response) return this.read(); // a replaced session may still be readable
+    this.#remember(response.headers, response.body.session);
+    this.#lease = response.body.token;
+    this.#renewal = setInterval(() => {
+      if (abandoned()) return clearInterval(this.#renewal);
+      this.#call("PUT", "/v1/session/lease", { body: { ttl } }).catch(() => {}); // the save reports a lost lock
+    }, LOCK_RENEWAL_MS).unref();
+  }
+
+  /** Releases the lock, if any, in the background. */
+  unlock() {
+    if (this.#lease) this.#call("DELETE", "/v1/session/lease").catch(() => {}); // the lock then expires
+    this.#forgetLock();
+  }
+
+  /** Reports whether the secret is still the session's current one. */
+  async isCurrent() {
+    const response = await this.#find("GET", "/v1/session?passive");
+    return Boolean(response) && !response.body.replaced;
+  }
+
+  /** Inserts a new session. */
+  async create(secret, attributes, user) {
+    if (this.replaced) throw new KlatchError(409, "session-replaced", "a concurrent login has replaced the session");
+    await this.#write("/v1/sessions", { secret, attributes, user, idle: idleTimeout(attributes) }, attributes);
+  }
+
+  /** Sends what has changed. It fails if the session has ended. */
+  async save(attributes, { release = false } = {}) {
+    const change = diff(this.attributes, attributes);
+    if (!change) return;
+    if (idleTimeout(attributes) !== idleTimeout(this.attributes)) change.idle = idleTimeout(attributes);
+    await this.#write("/v1/session/save", { ...change, seen: this.#seen }, attributes, release);
+  }
+
+  /** Replaces the secret; with a `user`, that is a login. Concurrent changes survive only with `keep`. */
+  async rotate(secret, attributes, { keep, user, logoutOthers }) {
+    const change = keep ? { ...diff(this.attributes, attributes) } : { clear: true, attributes };
+    // klatch starts an empty session if the old one has ended meanwhile, so a login always sends these two.
+    change.attributes = { ...change.attributes, cookie: attributes.cookie, passport: attributes.passport };
+    const body = { ...change, secret, user, logoutOthers, idle: idleTimeout(attributes) };
+    await this.#write("/v1/session/rotate", body, attributes, true);
+  }
+
+  /** Ends the session and its lock. */
+  async delete() {
+    if (this.secret) await this.#call("DELETE", "/v1/session");
+    this.#forgetLock();
+  }
+
+  async #find(method, path, options) {
+    if (!this.secret) return null;
+    try {
+      return await this.#call(method, path, options);
+    } catch (error) {
+      if (error.code !== "session-gone" && error.code !== "session-replaced") throw error;
+      this.replaced = error.code === "session-replaced";
+      return null;
+    }
+  }
+
+  async #write(path, body, attributes, release) {
+    const headers = { "Idempotency-Key": randomUUID(), Prefer: "return=minimal" };
+    const response = await this.#call("POST", release && this.#lease ? `${path}?release` : path, { headers, body });
+    if (release) this.#forgetLock();
+    this.#remember(response.headers, { ...response.body, attributes });
+    this.secret = body.secret ?? this.secret;
+    this.written = true;
+  }
+
+  #call(method, path, { headers = {}, body, wait } = {}) {
+    if (body) headers["Content-Type"] = "application/json";
+    if (this.secret) headers["Klatch-Session"] = this.secret;
+    if (this.version) headers["Klatch-After"] = this.version;
+    if (this.#proof) headers["Klatch-Proof"] = this.#proof;
+    if (this.#lease) headers["Klatch-Lease"] = this.#lease;
+    const affinity = this.exists ? this.secret : (body?.secret ?? this.secret);
+    return this.#client.call(method, path, { headers, body, wait, affinity });
+  }
+
+  #remember(headers, { version, attributes, replaced = false, seen }) {
+    this.version = version;
+    this.attributes = attributes;
+    this.exists = true;
+    this.replaced = replaced;
+    this.checkedAt = performance.now();
+    this.#proof = headers["klatch-proof"];
+    this.#seen = seen;
+  }
+
+  #forgetLock() {
+    clearInterval(this.#renewal);
+    this.#lease = undefined;
+  }
+}
+
+function idleTimeout({ cookie }) {
+  return cookie?.originalMaxAge ? `${cookie.originalMaxAge / 1000}s` : "default";
+}
+
+module.exports = { StoredSession };

@@ -1,0 +1,133 @@
+"use strict";
+
+const assert = require("node:assert/strict");
+const { after, before, test } = require("node:test");
+const { invoke, login, logout, set, startNode, startSite } = require("./site.js");
+
+let node;
+before(async () => (node = await startNode()));
+after(() => node.stop());
+
+async function copyToNewId(req) {
+  const old = req.session;
+  await invoke(old, "regenerate");
+  Object.assign(req.session, old);
+}
+
+test("Passport's users can be listed and logged out", async (t) => {
+  const site = await startSite(t, node);
+  for (const [user, name] of [
+    ["a/b ü", "a/b ü"],
+    [7, 7],
+    [{ id: 8, name: "Ann" }, "8"],
+  ]) {
+    const [phone, laptop] = [site.browser(), site.browser()];
+    await phone.visit(login(user));
+    await laptop.visit(login(user));
+    assert.equal((await site.store.sessionsOf(name)).length, 2);
+
+    const thief = site.browser(laptop.cookies);
+    await laptop.visit((req) => site.store.logoutOthers(req));
+    assert.deepEqual([await laptop.values(), await phone.values(), await thief.values()], [{ user }, {}, {}]);
+    await site.store.logoutEverywhere(name);
+    assert.deepEqual(await laptop.values(), {});
+  }
+  assert.match((await site.browser().visit(login({ mail: "ann" }))).body, /the option user/);
+});
+
+test("a login without regenerate still gets a new ID", async (t) => {
+  const site = await startSite(t, node, { user: (session) => session.userId });
+  const browser = site.browser();
+  await browser.visit(set({ cart: 1 }));
+  const attacker = site.browser(browser.cookies);
+  await browser.visit(set({ userId: "plain" }));
+  assert.deepEqual(await browser.values(), { cart: 1, userId: "plain" });
+  assert.equal((await attacker.values()).userId, undefined);
+  assert.equal((await attacker.visit(set({ cart: 2 }))).status, 409);
+
+  await browser.visit(set({ userId: null }));
+  assert.deepEqual(await browser.values(), { cart: 1, userId: null });
+  assert.deepEqual(await site.store.sessionsOf("plain"), []);
+});
+
+for (const keep of [true, false]) {
+  test(`requests that overlap a login leave its cookie alone (keepSessionInfo: ${keep})`, async (t) => {
+    const site = await startSite(t, node, { session: { rolling: true, saveUninitialized: true } });
+    const browser = site.browser();
+    await browser.visit(set({ cart: 1 }));
+    const late = site.browser(browser.cookies);
+    const reader = await browser.begin();
+    const writer = await browser.begin(set({ after: 1 }));
+    const slowLogin = await browser.begin(login("ann", keep));
+    await browser.visit(set({ during: 1 }));
+    await slowLogin();
+    const later = performance.now() + 1_000;
+    t.mock.method(performance, "now", () => later);
+
+    for (const [request, want] of [
+      [writer, keep ? 200 : 409],
+      [reader, 200],
+      [() => late.visit(), 200],
+    ]) {
+      const { status, headers } = await request();
+      assert.deepEqual([status, headers["set-cookie"]], [want, undefined]);
+    }
+    assert.deepEqual(await browser.values(), { user: "ann", ...(keep && { cart: 1, during: 1, after: 1 }) });
+  });
+}
+
+for (const [name, end] of Object.entries({
+  logout,
+  destroy: (req) => void req.session.destroy(),
+  regenerate: (req) => invoke(req.session, "regenerate"),
+  unset: (req) => (req.session = null),
+})) {
+  test(`a slow request does not undo ${name}`, async (t) => {
+    const site = await startSite(t, node, { session: { unset: "destroy" } });
+    const browser = site.browser();
+    await browser.visit(login(name));
+    const thief = site.browser(browser.cookies);
+    const slow = [await browser.begin(set({ a: 1 })), await browser.begin(copyToNewId)];
+    const again = await browser.begin(end);
+    assert.equal((await browser.visit(end)).status, 200);
+    for (const finish of slow) assert.equal((await finish()).status, 409);
+    assert.equal((await again()).status, 200);
+    assert.deepEqual([await browser.values(), await thief.values(), await site.store.sessionsOf(name)], [{}, {}, []]);
+  });
+}
+
+test("a password change can log out everywhere and log in again", async (t) => {
+  const site = await startSite(t, node);
+  const browser = site.browser();
+  for (const step of [set({ cart: 1 }), login("bob"), copyToNewId]) await browser.visit(step);
+  await browser.visit(async (req) => {
+    await site.store.logoutEverywhere("bob");
+    await login("bob")(req);
+  });
+  assert.deepEqual(await browser.values(), { cart: 1, user: "bob" });
+});
+
+test("a change of user ends the old session, and its cookie starts no new one", async (t) => {
+  const site = await startSite(t, node, { session: { saveUninitialized: true } });
+  const browser = site.browser();
+  await browser.visit(login("first"));
+  const late = site.browser(browser.cookies);
+  await browser.visit(login("second"));
+  const { body, headers } = await late.visit();
+  assert.deepEqual([body, headers["set-cookie"]], ["{}", undefined]);
+  assert.equal((await late.visit(set({ a: 1 }))).status, 409);
+  assert.deepEqual([await browser.values(), await site.store.sessionsOf("first")], [{ user: "second" }, []]);
+});
+
+test("the limit per user refuses another browser, but not a repeated login", async (t) => {
+  const limited = await startNode("--session.per-user=1", "--session.over-limit=refuse");
+  t.after(limited.stop);
+  const site = await startSite(t, limited);
+  const [browser, other] = [site.browser(), site.browser()];
+  await browser.visit(set({ cart: 1 }));
+  await site.browser(browser.cookies).visit(login("ann")); // the response is lost
+  await browser.visit(login("ann"));
+  await other.visit(set({ cart: 2 }));
+  assert.equal((await other.visit(login("ann"))).status, 409);
+  assert.deepEqual([await browser.values(), await other.values()], [{ cart: 1, user: "ann" }, { cart: 2 }]);
+});

@@ -1,0 +1,231 @@
+"use strict";
+
+const assert = require("node:assert/strict");
+const { after, before, test } = require("node:test");
+const { KlatchStore } = require("connect-klatch");
+const { invoke, listen, login, logout, send, set, startNode, startSite } = require("./site.js");
+
+let node;
+before(async () => (node = await startNode()));
+after(() => node.stop());
+
+const times = (count, action) => Promise.all(Array.from({ length: count }, (_, i) => action(i)));
+
+test("import and require give the same class", async () => {
+  assert.equal((await import("connect-klatch")).KlatchStore, KlatchStore);
+});
+
+test("mistakes in the configuration fail at startup", () => {
+  const mistakes = {
+    node: "x",
+    nodes: "localhost:7070",
+    token: "a\nb",
+    timeout: "5s",
+    lockPaths: ["/a/*"],
+    user: "id",
+  };
+  for (const [name, value] of Object.entries(mistakes)) {
+    assert.throws(() => new KlatchStore({ [name]: value }), new RegExp(`klatch: .*${name}`));
+  }
+  const options = { store: new KlatchStore(), secret: "s", resave: false, saveUninitialized: false };
+  assert.throws(() => require("express-session")(options), /store\.middleware/);
+});
+
+test("a read is one call, and a write sends only the change", async (t) => {
+  const site = await startSite(t, node, { session: { resave: true, cookie: { maxAge: 60_000 } } });
+  const browser = site.browser();
+  await browser.visit();
+  assert.deepEqual([site.calls, browser.cookies.size], [[], 0]);
+
+  await browser.visit(set({ cart: { tea: 1, old: 1, note: "unchanged" }, at: new Date(0) }));
+  site.calls.length = 0;
+  await browser.visit(set({ at: new Date(0), nothing: undefined }));
+  assert.equal(site.calls.length, 1);
+  assert.match(site.calls[0].headers["klatch-after"], new RegExp(`^${browser.cookies.get("connect.sid.v")}$`));
+
+  await browser.visit(({ session }) => Object.assign(session.cart, { tea: 2, old: undefined }));
+  assert.deepEqual(JSON.parse(site.calls[2].body), {
+    delete: [["cart", "old"]],
+    attributes: {},
+    merge: { cart: { tea: 2 } },
+  });
+  assert.equal(site.calls[2].socket, site.calls[0].socket);
+});
+
+test("any value can be changed into any other", async (t) => {
+  const browser = (await startSite(t, node)).browser();
+  const nest = (depth, value) => (depth === 0 ? value : { a: nest(depth - 1, value) });
+  const values = [
+    undefined,
+    null,
+    "é\ud800",
+    [{ a: null }],
+    {},
+    { a: null, b: {} },
+    { a: { b: 1 }, $base64: "!", "": 1, constructor: 1 },
+    JSON.parse('{"__proto__": {"polluted": true}}'),
+    nest(80, { kept: 1, old: 1 }),
+    nest(80, { kept: 1, new: 1 }),
+  ];
+  for (const from of values) {
+    await browser.visit(set(values.map(() => from)));
+    await browser.visit(set(values));
+    assert.deepEqual(await browser.values(), JSON.parse(JSON.stringify({ ...values })));
+  }
+  assert.equal({}.polluted, undefined);
+});
+
+test("concurrent changes to a nested object are merged", async (t) => {
+  const browser = (await startSite(t, node)).browser();
+  await browser.visit(set({ shop: {} }));
+  const requests = await times(20, (i) => browser.begin(({ session }) => ((session.shop.cart ??= {})[i] = i)));
+  await Promise.all(requests.map((finish) => finish()));
+  assert.equal(Object.keys((await browser.values()).shop.cart).length, 20);
+});
+
+test("with session.conflict=strict, the second change to an attribute fails", async (t) => {
+  const strict = await startNode("--session.conflict=strict");
+  t.after(strict.stop);
+  const browser = (await startSite(t, strict)).browser();
+  await browser.visit(set({ a: 0 }));
+  const same = await browser.begin(set({ a: 2 }));
+  const other = await browser.begin(set({ b: 2 }));
+  await browser.visit(set({ a: 1 }));
+  assert.deepEqual([(await same()).status, (await other()).status], [409, 200]);
+  assert.deepEqual(await browser.values(), { a: 1, b: 2 });
+});
+
+test("locked paths lose no update, however they are spelled", async (t) => {
+  const site = await startSite(t, node, { lockPaths: ["/cart"] });
+  const browser = site.browser();
+  await browser.visit(set({ count: 0 }), "/cart");
+  const paths = ["/cart", "/CART/", "/cart?a", "/cart#a", "/%63art/%", "/cart/..", "http://shop.example/cart"];
+  async function addTwo({ session }) {
+    session.count++;
+    await invoke(session, "save");
+    session.count++;
+  }
+  await Promise.all(paths.map((path) => browser.visit(addTwo, path)));
+  assert.deepEqual(await browser.values(), { count: 2 * paths.length });
+  site.calls.length = 0;
+  await browser.visit(undefined, "/cartoon");
+  assert.equal(site.calls[0].line, "GET /v1/session");
+});
+
+test("a lock is renewed, and released by a request that saves nothing", async (t) => {
+  const site = await startSite(t, node, { lockPaths: ["/"] });
+  const called = (line) => new Promise((resolve) => (site.fault = (call) => call.line === line && resolve()));
+  const browser = site.browser();
+  await browser.visit(set({ a: 1 }));
+  for (const handler of [undefined, set({ a: 1n })]) {
+    const finish = await browser.begin(handler);
+    if (!handler) await called("PUT /v1/session/lease");
+    await Promise.all([called("DELETE /v1/session/lease"), finish()]);
+  }
+});
+
+test("writes are retried when their response is lost", async (t) => {
+  const site = await startSite(t, node, { lockPaths: ["/locked"] });
+  const seen = new Set();
+  site.fault = ({ line, headers }) => {
+    const write = line === "DELETE /v1/session" ? headers["klatch-session"] : headers["idempotency-key"];
+    if (!write || seen.has(write)) return;
+    seen.add(write);
+    return "drop";
+  };
+  for (const path of ["/", "/locked"]) {
+    const browser = site.browser();
+    for (const step of [set({ a: 1 }), set({ b: 1 }), login("ann")]) await browser.visit(step, path);
+    assert.deepEqual(await browser.values(), { a: 1, b: 1, user: "ann" });
+    assert.equal((await browser.visit(logout, path)).status, 200);
+  }
+  assert.deepEqual([seen.size, site.errors], [10, []]);
+});
+
+test("nodes that refuse, reset, fail or hang are skipped and then avoided", async (t) => {
+  t.mock.method(performance, "now", () => 1);
+  const faults = [
+    (req, res) => res.destroy(),
+    (req, res) => res.writeHead(503).end(),
+    (req, res) => res.writeHead(200, { "Content-Length": 9 }).write("{", () => res.destroy()),
+    () => {},
+  ].map((fault) => t.mock.fn(fault));
+  const nodes = ["http://127.0.0.1:1", ...(await Promise.all(faults.map((fault) => listen(t, fault)))), node.url];
+  const store = new KlatchStore({ nodes });
+  assert.deepEqual(await store.sessionsOf("nobody"), []);
+  assert.deepEqual(await store.sessionsOf("nobody"), []);
+  for (const fault of faults) assert.equal(fault.mock.callCount(), 1);
+});
+
+test("a failed read is an error, never a new session", async (t) => {
+  const browser = (await startSite(t, node)).browser();
+  await browser.visit(set({ a: 1 }));
+  for (const [fault, want] of [
+    [503, 503],
+    [401, 500],
+    [404, 500],
+  ]) {
+    const session = { saveUninitialized: true, unset: "destroy" };
+    const site = await startSite(t, node, { session, timeout: fault === 503 ? 1 : undefined });
+    site.fault = ({ line }) => line.startsWith("GET") && fault;
+    const response = await site.browser(browser.cookies).visit();
+    assert.deepEqual([response.status, response.headers["set-cookie"]], [want, undefined]);
+  }
+  assert.deepEqual(await browser.values(), { a: 1 });
+});
+
+test("the version cookie has the session cookie's attributes, and may be forged", async (t) => {
+  const cookie = { secure: true, partitioned: true, sameSite: "none", maxAge: 60_000 };
+  const browser = (await startSite(t, node, { session: { name: "shop", cookie } })).browser();
+  for (const forged of ["", "é", "-1", "9".repeat(18), "9".repeat(30)]) {
+    browser.cookies.set("shop.v", forged);
+    const [id, version] = (await browser.visit(set({ forged }))).headers["set-cookie"];
+    assert.match(version, /^shop\.v=\d+;.*Partitioned/);
+    assert.deepEqual(version.split(";").slice(1), id.split(";").slice(1));
+  }
+});
+
+test("cookie.maxAge is the idle timeout", async (t) => {
+  const browser = (await startSite(t, node)).browser();
+  const headers = {};
+  await browser.visit(set({ a: 1 }));
+  for (const [maxAge, want] of [
+    [86_400_000, 86_400],
+    [null, 1_800],
+    [0, undefined],
+  ]) {
+    await browser.visit((req) => {
+      req.session.cookie.originalMaxAge = maxAge;
+      headers["Klatch-Session"] = req.sessionID;
+    });
+    assert.equal(JSON.parse((await send(`${node.url}/v1/session`, { headers })).body).idleSeconds, want);
+  }
+});
+
+test("a WebSocket can reload and save its session", async (t) => {
+  const site = await startSite(t, node, { lockPaths: ["/"] });
+  const browser = site.browser();
+  await browser.visit(set({ a: 1 }));
+  const req = { url: "/", headers: { cookie: browser.cookieHeader } };
+  await invoke(site, "middleware", req, {});
+  await browser.visit(set({ a: 2 }));
+  await invoke(req.session, "reload");
+  req.session.b = req.session.a;
+  await invoke(req.session, "save");
+  assert.deepEqual(await browser.values(), { a: 2, b: 2 });
+});
+
+test("the store works outside requests", async () => {
+  const store = new KlatchStore({ nodes: node.url });
+  const id = crypto.randomUUID();
+  await invoke(store, "set", id, { cookie: { path: "/", httpOnly: true }, a: 0, b: 0 });
+  const first = await invoke(store, "get", id);
+  const second = await invoke(store, "load", id);
+  await invoke(store, "set", id, Object.assign(first, { a: 1 }));
+  await invoke(Object.assign(second, { b: 1 }), "save");
+  assert.deepEqual(await invoke(store, "get", id), { ...first, b: 1 });
+  await assert.rejects(invoke(store, "set", id, { passport: { user: "ann" } }), { code: "rotation-required" });
+  await invoke(store, "destroy", id);
+  await assert.rejects(invoke(store, "set", id, Object.assign(first, { a: 2 })), { code: "session-gone" });
+  assert.equal(await invoke(store, "get", id), null);
+});

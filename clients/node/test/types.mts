@@ -1,0 +1,25 @@
+// npm run lint compiles this file to check the declarations.
+import { KlatchError, KlatchStore } from "connect-klatch";
+import express from "express";
+
+declare module "express-session" {
+  interface SessionData {
+    userId: number;
+  }
+}
+
+const store = new KlatchStore({
+  lockPaths: ["/cart"],
+  user: (session) => session.userId,
+  onError: (error, req) => console.error(req.path, error instanceof KlatchError && error.code),
+});
+
+express()
+  .use(store.middleware({ secret: "secret", cookie: { maxAge: 60_000 } }))
+  .post("/password", async (req, res) => {
+    await store.logoutOthers(req);
+    res.json(await store.sessionsOf(req.session.userId!));
+  });
+
+// @ts-expect-error: the secret is required
+store.middleware({});

@@ -1,0 +1,112 @@
+// The scenario suite's application for Express and Passport. Only sessions() knows where sessions are kept.
+"use strict";
+
+const { randomBytes, randomInt } = require("node:crypto");
+const { setTimeout: sleep } = require("node:timers/promises");
+const express = require("express");
+const passport = require("passport");
+const { Strategy } = require("passport-local");
+
+const { ADDRESS, GATE, NAME, REDIS_URL } = process.env;
+
+function sessions() {
+  const options = { secret: "the same on all instances", resave: false, saveUninitialized: false };
+  if (REDIS_URL) {
+    const { RedisStore } = require("connect-redis");
+    const client = require("redis").createClient({ url: REDIS_URL });
+    client.on("error", console.error).connect();
+    return require("express-session")({ ...options, store: new RedisStore({ client }) });
+  }
+  const { KlatchStore } = require("../../../clients/node");
+  return new KlatchStore({ lockPaths: ["/locked"] }).middleware(options);
+}
+
+const microseconds = () => Math.round((performance.timeOrigin + performance.now()) * 1000);
+const randomText = (length) => randomBytes(length).toString("base64url").slice(0, length);
+const countAttributes = (session) => Object.keys(session).filter((name) => /^a\d+$/.test(name)).length;
+const passGate = (id) => fetch(`${GATE}/${id}`).then((response) => response.text());
+
+// Returns a route that applies change to the session, and describes the result.
+function route(change) {
+  return async (req, res) => {
+    const { query, session } = req;
+    const began = microseconds();
+    if (req.method !== "POST" && session.a0 === undefined) return res.sendStatus(404);
+    if (query.gate) await passGate(query.gate);
+    if (query.sleep) await sleep(Number(query.sleep));
+    await change(session, query);
+    if (query.redirect) return res.redirect(303, "/app");
+    res.status(req.method === "POST" ? 201 : 200).type("json");
+    if (query.stream) {
+      res.write(" ");
+      await passGate(query.stream);
+    }
+    const result = {
+      node: NAME,
+      user: req.user?.id ?? "",
+      attributes: countAttributes(session),
+      value: session[query.name]?.toString(),
+      list: session.list,
+      object: session.object,
+      came: res.locals.came,
+      began,
+      ended: microseconds(),
+    };
+    res.end(JSON.stringify(result));
+  };
+}
+
+function create(session, { attributes = 10, size = 100 }) {
+  for (let i = 0; i < Number(attributes); i++) session[`a${i}`] = randomText(Number(size));
+}
+
+function read() {}
+
+function set(session, { name, value, add }) {
+  name ||= `a${randomInt(countAttributes(session))}`;
+  if (add) {
+    session[name] = Number(session[name] ?? 0) + Number(add);
+  } else {
+    session[name] = value ?? randomText(Math.max(16, session[name]?.length ?? 0));
+  }
+}
+
+function append(session, { value }) {
+  session.list ??= [];
+  session.list.push(value);
+}
+
+function setMember(session, { name, value }) {
+  session.object ??= {};
+  session.object[name] = value;
+}
+
+function destroy(session) {
+  return new Promise((resolve, reject) => session.destroy((error) => (error ? reject(error) : resolve())));
+}
+
+passport.use(new Strategy((id, password, done) => done(null, password === "secret" && { id })));
+passport.serializeUser((user, done) => done(null, user.id));
+passport.deserializeUser((id, done) => done(null, { id }));
+
+const app = express();
+app.get("/readyz", (req, res) => res.end());
+app.use((req, res, next) => {
+  res.locals.came = microseconds();
+  next();
+});
+app.use(sessions(), passport.session());
+app.get("/app", route(read));
+app.post("/app", route(create));
+app.delete("/app", route(destroy));
+app.put("{/locked}/app", route(set));
+app.put("{/locked}/list", route(append));
+app.put("{/locked}/object", route(setMember));
+app.post("/login", express.urlencoded(), passport.authenticate("local", { keepSessionInfo: true }), (req, res) => {
+  res.end();
+});
+app.post("/logout", (req, res, next) => req.logout((error) => (error ? next(error) : res.end())));
+
+const { hostname, port } = new URL(`http://${ADDRESS}`);
+const server = app.listen(port, hostname);
+server.keepAliveTimeout = 0; // closing an idle connection would race with the load balancer's next request
