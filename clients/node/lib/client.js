@@ -1,15 +1,14 @@
 "use strict";
 
 const { readFileSync } = require("node:fs");
-const http = require("node:http");
-const https = require("node:https");
+const { validateHeaderValue } = require("node:http");
 const { setTimeout: sleep } = require("node:timers/promises");
-const { urlToHttpOptions } = require("node:url");
+const { Connection } = require("./connection.js");
 
 const ATTEMPT_MS = 3_000; // for one node to respond
 const AVOID_MS = 5_000; // how long a failed node is tried last
 const PAUSE_MS = 100; // between rounds of attempts
-const IDLE_MS = 30_000; // until an unused connection is closed
+const IDLE_MS = 30_000; // after which an unused connection is not reused
 
 /** A failed session operation. Express responds with its `status` and `headers`. */
 class KlatchError extends Error {
@@ -26,7 +25,7 @@ class KlatchError extends Error {
 /** Calls the HTTP API on whichever node responds. */
 class Client {
   #nodes;
-  #headers;
+  #authorization;
   #timeout;
 
   constructor({
@@ -42,7 +41,7 @@ class Client {
     checkOption(!token || /^[!-~]+$/.test(token.trim()), "token must be the output of klatch token new");
     checkOption(Number.isFinite(timeout) && timeout > 0, "timeout must be a positive number of milliseconds");
     this.#nodes = urls.map((url) => new Node(new URL(url), ca ? readFileSync(ca) : undefined));
-    this.#headers = token ? { Authorization: `Bearer ${token.trim()}` } : {};
+    this.#authorization = token ? `Authorization: Bearer ${token.trim()}\r\n` : "";
     this.#timeout = timeout;
   }
 
@@ -50,8 +49,8 @@ class Client {
    * Sends a request until a node decides it, so the request must be idempotent. Calls with the same `affinity` prefer
    * the same node, which then has the session cached. `wait` is how many milliseconds the node may block on purpose.
    */
-  async call(method, path, { headers, body, affinity = "", wait = 0 } = {}) {
-    const request = { method, path, headers: { ...this.#headers, ...headers }, body: JSON.stringify(body) };
+  async call(method, path, { headers = {}, body, affinity = "", wait = 0 } = {}) {
+    const request = this.#encode(method, path, headers, body);
     const deadline = performance.now() + this.#timeout + wait;
     let refusals = 0;
     for (;;) {
@@ -71,6 +70,17 @@ class Client {
     }
   }
 
+  #encode(method, path, headers, body) {
+    const content = body ? JSON.stringify(body) : "";
+    let fields = this.#authorization;
+    for (const name of Object.keys(headers)) {
+      validateHeaderValue(name, headers[name]);
+      fields += `${name}: ${headers[name]}\r\n`;
+    }
+    if (body) fields += `Content-Type: application/json\r\nContent-Length: ${Buffer.byteLength(content)}\r\n`;
+    return { method, path, fields, content };
+  }
+
   #order(affinity) {
     const first = Buffer.from(affinity).reduce((sum, byte) => sum + byte, 0) % this.#nodes.length;
     const nodes = [...this.#nodes.slice(first), ...this.#nodes.slice(0, first)];
@@ -82,48 +92,38 @@ class Client {
 /** One klatch node and the open connections to it. */
 class Node {
   avoidUntil = 0;
-  #transport;
-  #options;
-  #prefix;
+  #url;
+  #ca;
+  #idle = []; // connections, the most recently used last
 
   constructor(url, ca) {
-    const { hostname, port } = urlToHttpOptions(url);
     this.origin = url.origin;
-    this.#prefix = url.pathname.replace(/\/$/, "");
-    this.#transport = url.protocol === "https:" ? https : http;
-    this.#options = { hostname, port, agent: new this.#transport.Agent({ keepAlive: true, timeout: IDLE_MS, ca }) };
+    this.#url = url;
+    this.#ca = ca;
   }
 
   /** Makes one attempt. A KlatchError is the node's decision; after any other error, a retry may succeed. */
-  async send(request, timeout) {
+  async send({ method, path, fields, content }, timeout) {
+    const target = this.#url.pathname.replace(/\/$/, "") + path;
+    const request = `${method} ${target} HTTP/1.1\r\nHost: ${this.#url.host}\r\n${fields}\r\n${content}`;
     if (this.avoidUntil) this.avoidUntil = performance.now() + AVOID_MS; // one request probes for all
     try {
-      const { status, headers, text } = await this.#exchange(request, timeout);
+      const connection = this.#connect();
+      const { status, head, text } = await connection.exchange(request, timeout);
+      this.#idle.push({ connection, expires: performance.now() + IDLE_MS });
       this.avoidUntil = 0;
       if (status >= 300) throw responseError(status, text);
-      return { headers, body: text && JSON.parse(text) };
+      return { proof: /^klatch-proof: *(\S+)/im.exec(head)?.[1], body: text && JSON.parse(text) };
     } catch (error) {
       if (!(error instanceof KlatchError)) this.avoidUntil = performance.now() + AVOID_MS;
       throw error;
     }
   }
 
-  #exchange({ method, path, headers, body }, timeout) {
-    return new Promise((resolve, reject) => {
-      const request = this.#transport.request({ ...this.#options, method, path: this.#prefix + path, headers });
-      const timer = setTimeout(() => request.destroy(new Error("no response in time")), timeout);
-      request.on("close", () => clearTimeout(timer));
-      request.on("error", reject);
-      request.on("response", (response) => {
-        const chunks = [];
-        response.on("data", (chunk) => chunks.push(chunk));
-        response.on("error", reject);
-        response.on("end", () => {
-          resolve({ status: response.statusCode, headers: response.headers, text: Buffer.concat(chunks).toString() });
-        });
-      });
-      request.end(body);
-    });
+  #connect() {
+    while (this.#idle[0]?.expires < performance.now()) this.#idle.shift().connection.close();
+    while (this.#idle.at(-1)?.connection.closed) this.#idle.pop();
+    return this.#idle.pop()?.connection ?? new Connection(this.#url, this.#ca);
   }
 }
 

@@ -36,7 +36,7 @@ class StoredSession {
   async read() {
     const response = await this.#find("GET", "/v1/session");
     this.exists = false;
-    if (response) this.#remember(response.headers, response.body);
+    if (response) this.#remember(response.proof, response.body);
   }
 
   /** Locks and reads the session. The lock is renewed until it is released, or until `abandoned` returns true. */
@@ -45,7 +45,7 @@ class StoredSession {
     const body = { ttl, wait: `${LOCK_WAIT_MS}ms` };
     const response = await this.#find("POST", "/v1/session/lease", { body, wait: LOCK_WAIT_MS });
     if (!response) return this.read(); // a replaced session may still be readable
-    this.#remember(response.headers, response.body.session);
+    this.#remember(response.proof, response.body.session);
     this.#lease = response.body.token;
     this.#renewal = setInterval(() => {
       if (abandoned()) return clearInterval(this.#renewal);
@@ -109,13 +109,12 @@ class StoredSession {
     const headers = { "Idempotency-Key": randomUUID(), Prefer: "return=minimal" };
     const response = await this.#call("POST", release && this.#lease ? `${path}?release` : path, { headers, body });
     if (release) this.#forgetLock();
-    this.#remember(response.headers, { ...response.body, attributes });
+    this.#remember(response.proof, { ...response.body, attributes });
     this.secret = body.secret ?? this.secret;
     this.written = true;
   }
 
   #call(method, path, { headers = {}, body, wait } = {}) {
-    if (body) headers["Content-Type"] = "application/json";
     if (this.secret) headers["Klatch-Session"] = this.secret;
     if (this.version) headers["Klatch-After"] = this.version;
     if (this.#proof) headers["Klatch-Proof"] = this.#proof;
@@ -124,13 +123,13 @@ class StoredSession {
     return this.#client.call(method, path, { headers, body, wait, affinity });
   }
 
-  #remember(headers, { version, attributes, replaced = false, seen }) {
+  #remember(proof, { version, attributes, replaced = false, seen }) {
     this.version = version;
     this.attributes = attributes;
     this.exists = true;
     this.replaced = replaced;
     this.checkedAt = performance.now();
-    this.#proof = headers["klatch-proof"];
+    this.#proof = proof;
     this.#seen = seen;
   }
 
