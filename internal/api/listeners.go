@@ -18,7 +18,7 @@ func (c Call) claimEnded() error {
 	}
 	bodies := make([]claimBody, 0, len(claims))
 	for _, claim := range claims {
-		bodies = append(bodies, claimBody{claim.Receipt, sessionBody{Session: claim.Session}.encode()})
+		bodies = append(bodies, claimBody{claim.Receipt, sessionBody{Session: claim.Session}.appendTo(nil)})
 	}
 	return c.WriteJSON(http.StatusOK, map[string]any{"claims": bodies, "more": more})
 }
