@@ -85,7 +85,7 @@ vuln: ## check the dependencies against the Go vulnerability database
 ##@ Tests that need external programs (Linux; tests with network namespaces need root)
 
 .PHONY: tools
-tools: ## install the dependencies of the targets below with apt-get, npm and micromamba (ALL=1: for the manual targets too)
+tools: ## install the dependencies of the targets below with apt-get, npm, pip, Maven and micromamba (ALL=1: for the manual targets too)
 	test/tools.sh $(if $(ALL),all)
 
 .PHONY: lint
@@ -122,10 +122,37 @@ ifdef RUN
 	test -n "$$packages" || { echo 'No test in test/e2e matches $(value RUN).'; exit 1; }; \
 	$(E2E) -p 1 -tags e2e,manual -timeout 3h -run '$(value RUN)' -v $$packages $(ARGS)
 else
-	$(call need,haproxy nginx caddy curl chromium prometheus redis-server php ruby node bin/pouchdb/node_modules bin/redis-apps/node_modules)
-	$(call need,varnishd tclsh ip java /usr/bin/flask $(patsubst %,bin/%/node_modules,conformance openapi quickstart) bin/redis-suites/php-redis)
+	$(call need,haproxy nginx apache2 caddy curl chromium prometheus redis-server php ruby node bin/pouchdb/node_modules bin/redis-apps/node_modules)
+	$(call need,varnishd tclsh ip java /usr/bin/flask $(patsubst %,bin/%/node_modules,conformance openapi) bin/redis-suites/php-redis)
+	$(call need,mvn clients/node/node_modules bin/python/installed)
 	$(E2E) -p 1 -timeout 15m ./e2e/... $(ARGS)
 endif
+
+bin/applications/go: build
+	$(GO) build -C test -ldflags "-s -w" -o ../$@ ./applications/go
+
+# The applications compile without klatch, which only their configuration names.
+bin/applications/java: $(wildcard test/applications/*/*.java)
+	$(call need,javac bin/java/installed)
+	rm -rf $@ && javac -proc:none -cp 'bin/java/spring/*' -d $@ $^
+
+# Short runs of Maven take less CPU time without the optimizing compiler.
+MVN = MAVEN_OPTS="-XX:TieredStopAtLevel=1 -XX:+UseSerialGC $$MAVEN_OPTS" mvn -B -q -f clients/java
+RUFF = bin/python/bin/ruff --config clients/python/pyproject.toml
+
+.PHONY: clients
+clients: bin/applications/go bin/applications/java ## test the Java, Node.js and Python clients, and applications that use them (RUN=django/sticky: only those scenarios)
+	$(call need,apache2 caddy haproxy mvn node clients/node/node_modules bin/python/installed)
+ifdef RUN
+	$(MVN) package -Dmaven.test.skip
+else
+	$(MVN) verify
+	cd clients/node && npm run --silent lint && npm test
+	$(RUFF) format --check clients/python test/applications/django
+	$(RUFF) check clients/python test/applications/django
+	cd clients/python && ../../bin/python/bin/python -m unittest
+endif
+	$(E2E) -timeout 10m -run 'TestScenarios/$(value RUN)' ./applications $(ARGS)
 
 # The driver limits its own parallelism, and bounds each of its waits.
 .PHONY: faults

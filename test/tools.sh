@@ -16,6 +16,7 @@ packages=(
 	php-illuminate-{cache,container,redis} php-symfony-{cache,lock,rate-limiter} php-predis
 	dpkg-dev tcl python3-redis python3-asgiref python3-sqlparse python3-tz # upstream suites
 	openjdk-17-jdk-headless                                               # quick starts
+	apache2-bin maven                                                     # make clients
 	wrk gnuplot-nox varnish trafficserver                                 # measurements
 	shellcheck systemd rpm jq wget                                        # packages and deployment
 	iptables libdevmapper1.02.1 libseccomp2 ca-certificates               # make compose-test
@@ -101,6 +102,35 @@ npm_install() { # DIRECTORY [ARGUMENT…]
 	npm install --loglevel=error --no-audit --no-fund --no-package-lock --ignore-scripts --prefix "$@"
 }
 
+# install_python installs Django and the tools of clients/python. Debian 12's Python is too old for current Django.
+install_python() {
+	local requirements=clients/python/requirements-dev.txt pip=(bin/python/bin/python -m pip -q --disable-pip-version-check)
+	! cmp -s $requirements bin/python/installed || return 0
+	rm -rf bin/python
+	if command -v micromamba >/dev/null; then
+		micromamba create -qy -p "$PWD/bin/python" -c conda-forge python=3.13 pip
+	else
+		python3.13 -m venv bin/python
+	fi
+	"${pip[@]}" install -r $requirements
+	# Only the source distribution has Django's own tests of session engines.
+	"${pip[@]}" download --no-deps --no-binary django -c $requirements -d bin/python django
+	tar -xzf bin/python/django-*.tar.gz -C bin/python/lib/python3.13/site-packages --strip-components=2 \
+		--wildcards '*/tests/sessions_tests/*'
+	cp $requirements bin/python/installed
+}
+
+# install_java_servers installs Tomcat and Spring Boot for test/applications.
+install_java_servers() {
+	local pom=test/applications/pom.xml
+	! cmp -s $pom bin/java/installed || return 0
+	rm -rf bin/java
+	mvn -B -q -f $pom dependency:unpack dependency:copy-dependencies
+	mv bin/java/dependency/apache-tomcat-* bin/java/tomcat
+	mv bin/java/dependency bin/java/spring
+	cp $pom bin/java/installed
+}
+
 status=0
 if command -v apt-get >/dev/null; then
 	install_debian_packages
@@ -115,7 +145,8 @@ npm_install bin/pouchdb pouchdb-server@4 # a CouchDB-compatible server
 npm_install bin/conformance http-cache-tests@0.4.5
 install -d bin/redis-apps && cp test/redis/apps/package.json bin/redis-apps
 npm_install bin/redis-apps --legacy-peer-deps
-npm_install bin/quickstart express@5 express-session@1 connect-redis@9 redis@5
+npm_install clients/node
+install_java_servers
 
 # Debian 12 lacks Helm and golangci-lint, and only has Compose v1.
 if command -v micromamba >/dev/null; then
@@ -137,4 +168,5 @@ else
 	echo "No Debian package lists were found (run apt-get update). make e2e and make packages-test need them." >&2
 	status=1
 fi
+install_python
 exit $status

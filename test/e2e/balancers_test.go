@@ -11,37 +11,17 @@ import (
 	"net/http/cookiejar"
 	"net/http/httptest"
 	"os"
-	"os/exec"
-	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"testing"
 
 	"klatch/internal/bench"
-	"klatch/internal/testkit"
 	"klatch/internal/testkit/testcluster"
 )
 
-// balancerCommands holds the arguments for starting each load balancer in a copy of its deploy directory.
-var balancerCommands = map[string][]string{
-	"haproxy": {"-db", "-f", "haproxy.cfg"},
-	"nginx":   {"-p", ".", "-e", "stderr", "-c", "nginx.conf"},
-	"caddy":   {"run"},
-	"traefik": {"--configFile", "traefik.yml"},
-	"envoy":   {"--disable-hot-restart", "-c", "envoy.yaml"},
-}
-
-// nginxMain stands in for /etc/nginx/nginx.conf.
-const nginxMain = `daemon off; pid nginx.pid; error_log stderr; events {}
-http {
-	access_log off; client_body_temp_path tmp; proxy_temp_path tmp; ` +
-	`fastcgi_temp_path tmp; uwsgi_temp_path tmp; scgi_temp_path tmp;
-	include klatch.conf;
-}`
-
 func TestBalancers(t *testing.T) {
 	t.Parallel()
-	for _, name := range []string{"haproxy", "nginx", "caddy"} {
+	for _, name := range []string{"haproxy", "nginx", "caddy", "apache"} {
 		t.Run(name, func(t *testing.T) { testBalancer(t, name) })
 	}
 }
@@ -51,51 +31,6 @@ func testBalancer(t *testing.T, name string) {
 	t.Run("sticky", func(t *testing.T) { testKilledNode(t, name, "sticky") })
 	t.Run("non-sticky", func(t *testing.T) { testKilledNode(t, name, "non-sticky") })
 	t.Run("requests", func(t *testing.T) { testPassedRequests(t, name) })
-}
-
-// startBalancer runs a load balancer in front of three servers and returns its URL for each session.mode. Only
-// addresses, node names and paths differ from the shipped configuration.
-func startBalancer(t *testing.T, name string, servers ...string) map[string]string {
-	t.Helper()
-	dir, sticky, nonsticky := t.TempDir(), testkit.ReserveAddress(t), testkit.ReserveAddress(t)
-	port := func(address string) string { return strings.TrimPrefix(address, "127.0.0.1:") }
-	changes := []string{"8001", port(sticky), "8002", port(nonsticky), "$STICKY", sticky, "$NONSTICKY", nonsticky,
-		"/etc/traefik", dir, "localhost:2019", "off"}
-	for i, server := range servers {
-		web := fmt.Sprint("web", i+1)
-		changes = append(changes, web+":8080", server, fmt.Sprint("$NODE", i+1), server,
-			web+", port_value: 8080", "127.0.0.1, port_value: "+port(server), web, fmt.Sprint("n", i+1))
-	}
-	files := map[string]string{"nginx.conf": nginxMain}
-	paths, _ := filepath.Glob("../../deploy/" + name + "/*") // Glob fails only for an invalid pattern
-	for _, path := range paths {
-		text, err := os.ReadFile(path)
-		if err != nil {
-			t.Fatal(err)
-		}
-		files[filepath.Base(path)] = strings.NewReplacer(changes...).Replace(string(text))
-	}
-	for file, text := range files {
-		if err := os.WriteFile(filepath.Join(dir, file), []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
-	}
-
-	command := exec.Command(name, balancerCommands[name]...)
-	command.Dir = dir
-	command.Env = []string{"HOME=" + dir}
-	process := testcluster.Start(t, command)
-	urls := map[string]string{"sticky": "http://" + sticky, "non-sticky": "http://" + nonsticky}
-	for _, url := range urls {
-		process.WaitUntil(func() error {
-			got, err := request(t.Context(), http.MethodGet, url+"/readyz", "")
-			if err != nil || got.status != http.StatusOK {
-				return fmt.Errorf("%s is not ready: status %d, %v", name, got.status, err)
-			}
-			return nil
-		})
-	}
-	return urls
 }
 
 // balancedUser is a client of the test application with a cookie jar.
@@ -128,7 +63,8 @@ func (u *balancedUser) do(method string) (node string, err error) {
 // client's connection without a response.
 func testKilledNode(t *testing.T, name, mode string) {
 	cluster := startNodes(t, 3, "--session.mode", mode)
-	url := startBalancer(t, name, cluster[0].App, cluster[1].App, cluster[2].App)[mode]
+	servers := []string{cluster[0].App, cluster[1].App, cluster[2].App}
+	url := testcluster.StartBalancer(t, name, servers, "JSESSIONID", "klatch")[mode]
 	users := make([]balancedUser, 12)
 	var victim string // the last user's node
 	for i := range users {
@@ -218,7 +154,7 @@ func testPassedRequests(t *testing.T, name string) {
 	for header := range strings.FieldsSeq(string(spoofed) + "X-Forwarded-For X-Forwarded-Host X-Forwarded-Proto") {
 		forged = append(forged, header+": evil")
 	}
-	for _, url := range startBalancer(t, name, address, address, address) {
+	for _, url := range testcluster.StartBalancer(t, name, []string{address, address, address}) {
 		got := string(send(t, http.MethodGet, url, "", ok, forged...).body)
 		if strings.Contains(got, "evil") || !strings.Contains(got, "X-Forwarded-For: 127.0.0.1\r\n") ||
 			!strings.Contains(got, "X-Forwarded-Proto: http\r\n") {

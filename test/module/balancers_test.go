@@ -22,6 +22,7 @@ func TestBalancersStripSpoofedHeaders(t *testing.T) {
 		"haproxy/haproxy.cfg": {directive: `http-request del-header (?:(?P<prefix>\S+) -m beg|(?P<regexp>\S+) -m reg)`},
 		"caddy/Caddyfile":     {directive: `request_header -(?P<glob>\S+)`},
 		"nginx/klatch.conf":   {directive: `proxy_set_header (?P<glob>\S+) "";`},
+		"apache/klatch.conf":  {directive: `RequestHeader unset (?P<glob>\S+)`},
 		"envoy/envoy.yaml":    {directive: `- (?P<glob>[A-Z][\w-]+)`},
 		"traefik/klatch.yml":  {`(?P<glob>\S+): ""`, []string{"X-Forwarded-Port", "X-Real-IP"}},
 	} {

@@ -23,7 +23,8 @@ func matches(t *testing.T, file, pattern string) (found []string) {
 }
 
 func TestMakeToolsIsTheOnlyInstaller(t *testing.T) {
-	const installer = `^([^#\n]*\b(?:sudo|apt-get|debootstrap|npm|npx|pip3?|micromamba) [a-z"$-].*)`
+	// npm run and npm test install nothing.
+	const installer = `^([^#\n]*\b(?:(?:sudo|apt-get|debootstrap|npx|pip3?|micromamba) [a-z"$-]|npm [a-qsu-z"$-]).*)`
 	if len(matches(t, "test/tools.sh", installer)) == 0 {
 		t.Fatal("the pattern does not match test/tools.sh")
 	}

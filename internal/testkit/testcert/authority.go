@@ -31,6 +31,7 @@ func New(t testing.TB) *Authority {
 		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "test authority"},
 		NotAfter: time.Now().Add(time.Hour),
 		IsCA:     true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign,
+		SubjectKeyId: []byte(rand.Text()), // Python requires certificates to name the key of their issuer
 	}
 	write(t, a.File, "CERTIFICATE", a.sign(t, a.template, a.key))
 	return a

@@ -27,6 +27,7 @@ type Node struct {
 	Program    string   // defaults to bin/klatch
 	Wrapper    []string // a command that executes Program, such as taskset -c 0
 	SecretFile string   // common to the cluster; if empty, the node looks for its own
+	Token      string   // for requests to Admin, if the node has --api-tokens
 	Dir        string   // working directory
 	Env        []string // added to the test's environment
 	Stderr     *os.File // if set, receives the log instead of LogFile
@@ -127,7 +128,7 @@ func (n *Node) checkLog() {
 
 // Ready returns nil if the node passes its readiness check.
 func (n *Node) Ready() error {
-	_, err := get(n.API, "/readyz")
+	_, err := Get(n.API, "/readyz", "")
 	return err
 }
 
@@ -141,7 +142,7 @@ func (n *Node) WaitReady() {
 func (n *Node) WaitMembers(want int) {
 	n.t.Helper()
 	n.WaitUntil(func() error {
-		body, err := get(n.Admin, "/v1/cluster")
+		body, err := Get(n.Admin, "/v1/cluster", n.Token)
 		if err != nil {
 			return err
 		}
@@ -179,7 +180,7 @@ func (n *Node) WaitInSync() {
 // Metrics returns the output of /metrics.
 func (n *Node) Metrics() string {
 	n.t.Helper()
-	body, err := get(n.Admin, "/metrics")
+	body, err := Get(n.Admin, "/metrics", n.Token)
 	if err != nil {
 		n.t.Fatal(err)
 	}
@@ -188,9 +189,15 @@ func (n *Node) Metrics() string {
 
 // Metric returns the sum of a metric's series that have all the given labels, such as `result="hit"`. It returns 0 if
 // there are none.
-func (n *Node) Metric(name string, labels ...string) (sum float64) {
+func (n *Node) Metric(name string, labels ...string) float64 {
 	n.t.Helper()
-	for line := range strings.SplitSeq(n.Metrics(), "\n") {
+	return Metric(n.t, n.Metrics(), name, labels...)
+}
+
+// Metric is like [Node.Metric] for any output of /metrics.
+func Metric(t testing.TB, metrics, name string, labels ...string) (sum float64) {
+	t.Helper()
+	for line := range strings.SplitSeq(metrics, "\n") {
 		if !strings.HasPrefix(line, name+"{") && !strings.HasPrefix(line, name+" ") {
 			continue
 		}
@@ -199,7 +206,7 @@ func (n *Node) Metric(name string, labels ...string) (sum float64) {
 		}
 		value, err := strconv.ParseFloat(line[strings.LastIndexByte(line, ' ')+1:], 64)
 		if err != nil {
-			n.t.Fatalf("%q: %v", line, err)
+			t.Fatalf("%q: %v", line, err)
 		}
 		sum += value
 	}
@@ -209,9 +216,16 @@ func (n *Node) Metric(name string, labels ...string) (sum float64) {
 // client keeps its connections, so that it still reaches a node that has no file descriptors left.
 var client = &http.Client{Transport: &http.Transport{DialContext: dial}, Timeout: Timeout}
 
-// get returns the body of a response, whose status must be 200.
-func get(address, path string) ([]byte, error) {
-	response, err := client.Get("http://" + address + path)
+// Get returns the body of a response, whose status must be 200. The token may be empty.
+func Get(address, path, token string) ([]byte, error) {
+	request, err := http.NewRequest(http.MethodGet, "http://"+address+path, nil)
+	if err != nil {
+		return nil, err
+	}
+	if token != "" {
+		request.Header.Set("Authorization", "Bearer "+token)
+	}
+	response, err := client.Do(request)
 	if err != nil {
 		return nil, err
 	}

@@ -1,0 +1,139 @@
+package applications
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"klatch/internal/testkit"
+	"klatch/internal/testkit/testcluster"
+)
+
+// Application is one implementation of the routes.
+type Application struct {
+	Name     string                                  // also that of its directory
+	Balancer string                                  // its load balancer, for [testcluster.StartBalancer]
+	Command  func(t testing.TB, s *Server) *exec.Cmd // prepares an instance
+}
+
+// The applications. Express and Django put no route in their cookies, so they get a load balancer that sets its own.
+var (
+	Go      = Application{"go", "haproxy", goCommand}
+	Tomcat  = Application{"tomcat", "apache", tomcatCommand}
+	Spring  = Application{"spring", "apache", springCommand}
+	Express = Application{"express", "caddy", expressCommand}
+	Django  = Application{"django", "caddy", djangoCommand}
+)
+
+// Server is an instance of an application.
+type Server struct {
+	*testcluster.Process
+	Name    string // n1 or n2
+	Address string // host:port
+	Route   string // Name if the load balancer is sticky, otherwise empty
+}
+
+// Start starts two instances behind a load balancer, whose mode is "sticky" or "non-sticky". It returns them with the
+// URL of the load balancer. env is added to their environment.
+func (a Application) Start(t testing.TB, mode string, env ...string) (servers []*Server, url string) {
+	t.Helper()
+	var addresses []string
+	for _, name := range []string{"n1", "n2"} {
+		s := &Server{Name: name, Address: testkit.ReserveAddress(t)}
+		if mode == "sticky" {
+			s.Route = name
+		}
+		cmd := a.Command(t, s)
+		cmd.Env = append(cmd.Environ(), "NAME="+name, "ADDRESS="+s.Address)
+		cmd.Env = append(cmd.Env, env...)
+		s.Process = testcluster.StartWith(t, cmd, testcluster.Options{Name: a.Name + " " + name})
+		servers = append(servers, s)
+		addresses = append(addresses, s.Address)
+	}
+	for _, s := range servers {
+		s.WaitUntil(func() error {
+			_, err := testcluster.Get(s.Address, "/readyz", "")
+			return err
+		})
+	}
+	return servers, testcluster.StartBalancer(t, a.Balancer, addresses)[mode]
+}
+
+func goCommand(t testing.TB, _ *Server) *exec.Cmd {
+	cmd := exec.Command(testcluster.Binary(t, "applications/go"))
+	cmd.Dir = t.TempDir()
+	return cmd
+}
+
+// tomcatCommand runs Tomcat in a directory of its own, which is its CATALINA_BASE.
+func tomcatCommand(t testing.TB, s *Server) *exec.Cmd {
+	home, base := testcluster.Binary(t, "java/tomcat"), t.TempDir()
+	if err := os.CopyFS(base, os.DirFS(find(t, "test/applications/tomcat"))); err != nil {
+		t.Fatal(err)
+	}
+	classes := os.DirFS(testcluster.Binary(t, "applications/java"))
+	if err := os.CopyFS(filepath.Join(base, "webapps/ROOT/WEB-INF/classes"), classes); err != nil {
+		t.Fatal(err)
+	}
+	users := []byte("<tomcat-users>")
+	for i := range 999 {
+		users = fmt.Appendf(users, `<user username="%d" password="secret" roles="user"/>`, i+1)
+	}
+	users = append(users, "</tomcat-users>"...)
+	if err := os.WriteFile(filepath.Join(base, "conf/tomcat-users.xml"), users, 0o600); err != nil {
+		t.Fatal(err)
+	}
+
+	cmd := exec.Command("java", "-cp", home+"/bin/*", "-Dcatalina.home="+home, "-Dcatalina.base="+base,
+		"-Dlibraries="+find(t, clientJar), "-Dport="+testcluster.Port(s.Address), "-Droute="+s.Route,
+		"org.apache.catalina.startup.Bootstrap")
+	cmd.Dir = base
+	return cmd
+}
+
+func springCommand(t testing.TB, s *Server) *exec.Cmd {
+	classPath := []string{
+		testcluster.Binary(t, "applications/java"), testcluster.Binary(t, "java/spring") + "/*", find(t, clientJar),
+	}
+	cmd := exec.Command("java", "-cp", strings.Join(classPath, ":"), "-Djava.io.tmpdir="+t.TempDir(),
+		"application.BootApplication")
+	cmd.Dir = find(t, "test/applications/spring")
+	cmd.Env = append(cmd.Environ(), "SERVER_PORT="+testcluster.Port(s.Address), "KLATCH_ROUTE="+s.Route)
+	return cmd
+}
+
+func expressCommand(t testing.TB, _ *Server) *exec.Cmd {
+	cmd := exec.Command("node", find(t, "test/applications/express/app.cjs"))
+	cmd.Env = append(cmd.Environ(), "NODE_PATH="+find(t, "clients/node/node_modules"))
+	return cmd
+}
+
+// djangoCommand covers both of Django's interfaces: WSGI if the load balancer is sticky, and ASGI otherwise. Idle
+// connections stay open, since closing one races with the load balancer's next request.
+func djangoCommand(t testing.TB, s *Server) *exec.Cmd {
+	cmd := exec.Command(testcluster.Binary(t, "python/bin/python"), "-m")
+	if s.Route != "" {
+		cmd.Args = append(cmd.Args, "gunicorn", "--threads=32", "--keep-alive=600", "--bind", s.Address, "app:wsgi")
+	} else {
+		cmd.Args = append(cmd.Args, "uvicorn", "--no-access-log", "--timeout-keep-alive=600",
+			"--port", testcluster.Port(s.Address), "app:asgi")
+	}
+	cmd.Dir = find(t, "test/applications/django")
+	cmd.Env = append(cmd.Environ(), "PYTHONPATH="+find(t, "clients/python"), "HOME="+t.TempDir())
+	return cmd
+}
+
+const clientJar = "clients/java/target/klatch-tomcat-*[0-9].jar"
+
+// find returns the absolute path of the one file in the repository that matches pattern.
+func find(t testing.TB, pattern string) string {
+	t.Helper()
+	paths, err := filepath.Glob(filepath.Join(testcluster.Root(t), pattern))
+	if len(paths) != 1 {
+		t.Fatalf("%s matches %q (error %v), want one file; run make tools clients", pattern, paths, err)
+	}
+	return paths[0]
+}

@@ -1,0 +1,201 @@
+//go:build e2e
+
+package applications
+
+import (
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+
+	"klatch/internal/testkit/pgtest"
+	"klatch/internal/testkit/testcluster"
+)
+
+// strictHost is the host of a tenant that rejects conflicting writes, and a user's second login.
+const strictHost = "strict.test"
+
+// site is a load balancer, two instances of an application, three nodes and PostgreSQL.
+type site struct {
+	application Application
+	mode        string
+	url         string
+	servers     []*Server
+	network     *network // between the clients and the nodes
+	nodes       testcluster.Cluster
+	store       *pgtest.Server
+
+	host  string   // if set, the Host header of the browsers
+	gates sync.Map // from ID to *gate
+	users int      // how many names newUser has returned
+}
+
+func startSite(t *testing.T, application Application, mode string) *site {
+	s := &site{application: application, mode: mode}
+	settings := s.startStore(t)
+	if s.embedsNodes() {
+		settings["session.mode"] = mode
+		settings["session.exclusive"] = "/locked/"
+		settings["session.lock-wait"] = "15s" // as in the clients
+	}
+	token := s.startNodes(t, settings)
+	s.network = startNetwork(t, s.nodes)
+	gates := httptest.NewServer(http.HandlerFunc(s.serveGate))
+	t.Cleanup(gates.Close)
+
+	env := []string{"GATE=" + gates.URL}
+	if s.embedsNodes() {
+		settings["secret-file"] = s.nodes[0].SecretFile
+		settings["gossip"] = "127.0.0.1:0"
+		settings["join"] = s.nodes[0].Gossip
+		encoded, _ := json.Marshal(settings) // strings always encode
+		env = append(env, "SETTINGS="+string(encoded))
+	} else {
+		env = append(env, "KLATCH_NODES="+s.network.urls(), "KLATCH_TOKEN="+token, "KLATCH_CA="+s.network.ca.File)
+		// The optimizing compiler does not pay off in so short a run.
+		env = append(env, "JAVA_TOOL_OPTIONS=-XX:TieredStopAtLevel=1 -XX:+UseSerialGC -XX:-UsePerfData -Xmx256m")
+	}
+	s.servers, s.url = application.Start(t, mode, env...)
+	return s
+}
+
+// embedsNodes reports whether the application's instances are members of the cluster, rather than clients of its API.
+func (s *site) embedsNodes() bool { return s.application.Name == Go.Name }
+
+// startStore starts PostgreSQL, and returns the settings that select it.
+func (s *site) startStore(t *testing.T) map[string]string {
+	pgtest.Require(t)
+	store, err := pgtest.Start()
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(store.Close)
+	s.store = store
+	url, user, err := store.Database()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return map[string]string{"store.url": url, "store.user": user}
+}
+
+// startNodes starts the cluster, and returns a token for the application.
+func (s *site) startNodes(t *testing.T, settings map[string]string) (token string) {
+	s.nodes = testcluster.New(t, 3)
+	first := s.nodes[0]
+	tokens, adminFile := filepath.Join(first.Dir, "tokens"), filepath.Join(first.Dir, "admin.token")
+	newToken := func(scope string) string {
+		cmd := first.Command("token", "new", scope, "--scope", scope, "--append-to", tokens)
+		return strings.TrimSpace(testcluster.Output(t, cmd))
+	}
+	token, admin := newToken("write"), newToken("admin")
+	if err := os.WriteFile(adminFile, []byte(admin), 0o600); err != nil {
+		t.Fatal(err)
+	}
+
+	var env []string
+	for name, value := range settings {
+		env = append(env, "KLATCH_"+strings.NewReplacer(".", "_", "-", "_").Replace(strings.ToUpper(name))+"="+value)
+	}
+	for _, n := range s.nodes {
+		n.Token = admin
+		n.Env = env
+		n.Start("--api-tokens", tokens)
+	}
+	s.nodes.WaitHealthy()
+	s.klatch(t, "tenant", "add", "strict", "--host", strictHost,
+		"--set", "session.conflict=strict", "--set", "session.per-user=1", "--set", "session.over-limit=refuse")
+	return token
+}
+
+// klatch runs a command as the operator.
+func (s *site) klatch(t *testing.T, args ...string) {
+	t.Helper()
+	n := s.nodes[0]
+	testcluster.Output(t, n.Command(append(args, "--admin", n.Admin, "--token-file", "admin.token")...))
+}
+
+// admin sends a request such as "GET /sessions" to the admin API or the console, and returns the response's body.
+func (s *site) admin(t *testing.T, request, mediaType string) []byte {
+	t.Helper()
+	method, path, _ := strings.Cut(request, " ")
+	r, err := http.NewRequestWithContext(t.Context(), method, "http://"+s.nodes[0].Admin+path, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	r.Header.Set("Accept", mediaType)
+	r.Header.Set("Authorization", "Bearer "+s.nodes[0].Token)
+	r.Header.Set("Sec-Fetch-Site", "same-origin")
+	response, err := transport.RoundTrip(r)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer response.Body.Close()
+	body, err := io.ReadAll(response.Body)
+	if err != nil || response.StatusCode != http.StatusOK {
+		t.Fatalf("%s: %s, error %v, want 200: %s", request, response.Status, err, body)
+	}
+	return body
+}
+
+// waitForSessions waits until klatch lists that many sessions of a user, and returns their IDs.
+func (s *site) waitForSessions(t *testing.T, user string, want int) (ids []string) {
+	t.Helper()
+	var list struct{ Sessions []struct{ ID string } }
+	testcluster.Eventually(t, func() error {
+		err := json.Unmarshal(s.admin(t, "GET /v1/users/"+user+"/sessions", "application/json"), &list)
+		if err == nil && len(list.Sessions) != want {
+			return fmt.Errorf("user %s has %d sessions, want %d", user, len(list.Sessions), want)
+		}
+		return err
+	})
+	for _, session := range list.Sessions {
+		ids = append(ids, session.ID)
+	}
+	return ids
+}
+
+// storeOperations returns how many operations on sessions and users all nodes have sent to the store.
+func (s *site) storeOperations(t *testing.T) int {
+	t.Helper()
+	var metrics string
+	for _, n := range s.nodes {
+		metrics += n.Metrics()
+	}
+	if s.embedsNodes() {
+		for _, server := range s.servers {
+			body, err := testcluster.Get(server.Address, "/metrics", "")
+			if err != nil {
+				t.Fatal(err)
+			}
+			metrics += string(body)
+		}
+	}
+	const name = "klatch_store_operations_total"
+	sessions := testcluster.Metric(t, metrics, name, `kind="session"`)
+	return int(sessions + testcluster.Metric(t, metrics, name, `kind="user"`))
+}
+
+// useStrictTenant moves the application to the tenant of strictHost, until the test ends.
+func (s *site) useStrictTenant(t *testing.T) {
+	if s.embedsNodes() {
+		s.host = strictHost
+		t.Cleanup(func() { s.host = "" })
+		return
+	}
+	s.network.intercept(t, func(w http.ResponseWriter, r *http.Request, node http.Handler) {
+		r.Host = strictHost
+		node.ServeHTTP(w, r)
+	})
+}
+
+// newUser returns the name of a user who has never logged in.
+func (s *site) newUser() string {
+	s.users++
+	return fmt.Sprint(s.users)
+}

@@ -1,0 +1,44 @@
+package application;
+
+import jakarta.servlet.http.HttpServletRequest;
+import jakarta.servlet.http.HttpServletResponse;
+import org.springframework.boot.SpringApplication;
+import org.springframework.boot.autoconfigure.SpringBootApplication;
+import org.springframework.context.annotation.Bean;
+import org.springframework.security.config.annotation.web.builders.HttpSecurity;
+import org.springframework.security.core.userdetails.User;
+import org.springframework.security.core.userdetails.UserDetailsService;
+import org.springframework.security.web.SecurityFilterChain;
+import org.springframework.web.bind.annotation.GetMapping;
+import org.springframework.web.bind.annotation.RequestMapping;
+import org.springframework.web.bind.annotation.RestController;
+
+/** The application for Spring Boot. Users log in with Spring Security. */
+@SpringBootApplication
+@RestController
+public class BootApplication {
+  public static void main(String[] args) {
+    SpringApplication.run(BootApplication.class, args);
+  }
+
+  @Bean
+  SecurityFilterChain security(HttpSecurity http) throws Exception {
+    return http.csrf(csrf -> csrf.disable())
+        .formLogin(login -> login.successHandler((request, response, user) -> {}))
+        .logout(logout -> logout.logoutSuccessHandler((request, response, user) -> {}))
+        .build();
+  }
+
+  @Bean
+  UserDetailsService users() {
+    return name -> User.withUsername(name).password("{noop}secret").roles("USER").build();
+  }
+
+  @GetMapping("/readyz")
+  void ready() {}
+
+  @RequestMapping({"/app", "/list", "/object", "/locked/*"})
+  void serve(HttpServletRequest request, HttpServletResponse response) throws Exception {
+    new Exchange(request, response).serve();
+  }
+}

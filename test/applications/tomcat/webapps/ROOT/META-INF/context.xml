@@ -1,0 +1,4 @@
+<Context>
+  <!-- The nodes, the token and the CA come from the environment. -->
+  <Manager className="klatch.tomcat.KlatchManager" lockPaths="/locked"/>
+</Context>
