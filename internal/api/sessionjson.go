@@ -129,8 +129,8 @@ func (b sessionBody) appendMetadata(text []byte) []byte {
 	date("loggedIn", b.LoggedIn())
 	date("lastAccess", b.LastAccess())
 	field("idle", duration(b.Idle()).String())
-	text = strconv.AppendInt(appendName(text, "idleSeconds"), int64(b.Idle()/time.Second), 10)
 	field("absolute", duration(b.Absolute()).String())
+	text = strconv.AppendInt(appendName(text, "idleSeconds"), int64(b.Idle()/time.Second), 10)
 	field("user", b.User())
 	field("route", b.Route())
 	if listener := b.Listener(); listener != "" {
