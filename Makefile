@@ -173,7 +173,8 @@ mutants: ## inject known bugs one at a time, and check that the fault drivers fi
 ##@ Benchmarks (results in docs/reference/benchmarks.md)
 
 .PHONY: bench
-bench: $(if $(NAME),build) ## run a benchmark, or list them (NAME=Speed ARGS="-benchtime 5x" BEFORE=another/klatch)
+bench: $(if $(NAME),build) $(if $(filter Tomcat%,$(NAME)),bin/applications/java) ## run a benchmark, or list them (NAME=Speed ARGS="-benchtime 5x" BEFORE=another/klatch)
+	$(if $(filter Tomcat%,$(NAME)),$(MVN) package -Dmaven.test.skip)
 	@$(GOENV) test/bench/run.sh '$(NAME)' $(ARGS) $(if $(BEFORE),-before $(abspath $(BEFORE)))
 
 ##@ Packaging and deployment

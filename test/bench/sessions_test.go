@@ -13,25 +13,16 @@ import (
 
 	"klatch/internal/bench"
 	"klatch/internal/testkit"
-	"klatch/internal/testkit/pgtest"
 	"klatch/internal/testkit/testcluster"
 )
 
-// BenchmarkRedisSessions compares klatch with Redis as the session store of two web servers. It counts how many
+// BenchmarkRedisSessions compares klatch with Redis as the session store of two Go programs. It counts how many
 // concurrent updates of one session survive, and measures reads.
 func BenchmarkRedisSessions(b *testing.B) {
 	redis := testcluster.StartRedis(b).Address
 	onSCS := startSCSSite(b, "go-scs", 2, redis)
 	onKlatch := startKlatchSite(b, "go-klatch", 2, testcluster.SQLite(b))
-	cluster := startCluster(b, 2, testcluster.SQLite(b), func(n *testcluster.Node) []string {
-		return []string{"--redis", n.Redis}
-	})
-	for _, s := range []site{
-		onKlatch,
-		onSCS,
-		startExpressSite(b, "express-redis-port", "/9", cluster[0].Redis, cluster[1].Redis),
-		startExpressSite(b, "express-redis", "/9", redis, redis),
-	} {
+	for _, s := range []site{onKlatch, onSCS} {
 		b.Run("updates/"+s.name, s.countKeptUpdates)
 	}
 
@@ -72,11 +63,7 @@ func (s site) countKeptUpdates(b *testing.B) {
 // BenchmarkSessionStores measures a Go application on each store, and with scs on Redis. Each client has its own
 // session, and stays with one web server. The CPU time excludes that of PostgreSQL and Redis.
 func BenchmarkSessionStores(b *testing.B) {
-	postgres, err := pgtest.Start("fsync = on", "shared_buffers = 128MB", "autovacuum_naptime = 10s")
-	check(b, err)
-	b.Cleanup(postgres.Close)
-	database, user, err := postgres.Database()
-	check(b, err)
+	database, user := startDurablePostgres(b)
 	redis := func(fsync string) string {
 		return testcluster.StartRedis(b, "--appendonly", "yes", "--appendfsync", fsync).Address
 	}
@@ -113,10 +100,10 @@ type site struct {
 	pids []int
 }
 
-// add waits for a web server that serves the application under path.
-func (s *site) add(server *testcluster.Process, address, path string) {
+// add waits for a web server, and adds it to the site.
+func (s *site) add(server *testcluster.Process, address string) {
 	server.WaitListening(address)
-	s.urls = append(s.urls, "http://"+address+path)
+	s.urls = append(s.urls, "http://"+address)
 	s.pids = append(s.pids, server.PID())
 }
 
@@ -129,7 +116,7 @@ func startKlatchSite(b *testing.B, name string, size int, store string) site {
 	})
 	s := site{name: name}
 	for _, n := range cluster {
-		s.add(n.Process, n.App, "")
+		s.add(n.Process, n.App)
 	}
 	return s
 }
@@ -138,23 +125,7 @@ func startSCSSite(b *testing.B, name string, size int, redis string) site {
 	s := site{name: name}
 	for range size {
 		address := testkit.ReserveAddress(b)
-		s.add(testcluster.Start(b, exec.Command(os.Args[0], "scs", address, redis)), address, "")
-	}
-	return s
-}
-
-// startExpressSite starts test/redis/apps/express.mjs for each Redis address. path selects a variant of it.
-func startExpressSite(b *testing.B, name, path string, redisAddresses ...string) site {
-	source, err := os.ReadFile("../redis/apps/express.mjs")
-	check(b, err)
-	dir := b.TempDir()
-	check(b, os.WriteFile(dir+"/express.mjs", source, 0o600))
-	check(b, os.Symlink(testcluster.Binary(b, "redis-apps/node_modules"), dir+"/node_modules"))
-	s := site{name: name}
-	for _, redis := range redisAddresses {
-		address := testkit.ReserveAddress(b)
-		cmd := exec.Command("node", dir+"/express.mjs", testcluster.Port(address), testcluster.Port(redis))
-		s.add(testcluster.Start(b, cmd), address, path)
+		s.add(testcluster.Start(b, exec.Command(os.Args[0], "scs", address, redis)), address)
 	}
 	return s
 }

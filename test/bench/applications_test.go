@@ -1,0 +1,235 @@
+//go:build e2e && linux
+
+package bench
+
+import (
+	"encoding/json"
+	"flag"
+	"fmt"
+	"net/url"
+	"os"
+	"os/exec"
+	"slices"
+	"strings"
+	"testing"
+	"text/tabwriter"
+	"time"
+
+	"github.com/prometheus/procfs"
+
+	"klatch/internal/bench"
+	"klatch/internal/testkit/pgtest"
+	"klatch/internal/testkit/testcluster"
+	"klatch/test/applications"
+)
+
+var warmUpTime = flag.Duration("warm-up", 25*time.Second, "`time` per deployment of Tomcat, Express or Django")
+
+// BenchmarkExpress compares klatch with connect-redis.
+func BenchmarkExpress(b *testing.B) {
+	redis := startDurableRedis(b)
+	modules := testcluster.Root(b) + "/clients/node/node_modules:" + testcluster.Binary(b, "alternatives/node_modules")
+	deployments := []deployment{
+		deploy(b, applications.Express, "connect-redis", []int{redis.PID()},
+			"REDIS_URL=redis://"+redis.Address, "NODE_PATH="+modules),
+		deployOnKlatch(b, applications.Express, "klatch, 1 node", 1),
+		deployOnKlatch(b, applications.Express, "klatch, 3 nodes", 3),
+	}
+	warmUp(b, deployments)
+	compareDeployments(b, deployments, typical)
+}
+
+// BenchmarkDjango compares klatch with Django's own session engines. It does not count the CPU time of PostgreSQL.
+func BenchmarkDjango(b *testing.B) {
+	// A route selects WSGI. Under ASGI, Django would connect to Redis and PostgreSQL anew for each request.
+	django := applications.Django
+	django.Command = func(t testing.TB, s *applications.Server) *exec.Cmd {
+		s.Route = s.Name
+		return applications.Django.Command(t, s)
+	}
+	drivers := "PYTHONPATH=" + testcluster.Binary(b, "alternatives/python")
+	redis := startDurableRedis(b)
+
+	address, user := startDurablePostgres(b)
+	database, err := url.Parse(address)
+	check(b, err)
+	onDatabase := []string{
+		drivers, "SESSIONS=database", "DATABASE_URL=" + address,
+		"PGHOST=" + database.Query().Get("host"), "PGUSER=" + user,
+	}
+	migrate := exec.Command(testcluster.Binary(b, "python/bin/python"), "../applications/django/app.py", "migrate")
+	migrate.Env = append(migrate.Environ(), onDatabase...)
+	testcluster.Output(b, migrate)
+
+	deployments := []deployment{
+		deploy(b, django, "Redis", []int{redis.PID()}, drivers, "SESSIONS=redis", "REDIS_URL=redis://"+redis.Address),
+		deployOnKlatch(b, django, "klatch, 1 node", 1),
+		deployOnKlatch(b, django, "klatch, 3 nodes", 3),
+		deploy(b, django, "PostgreSQL", nil, onDatabase...),
+	}
+	warmUp(b, deployments)
+	compareDeployments(b, deployments, typical)
+}
+
+// deployment is two application servers behind Apache, and their session store.
+type deployment struct {
+	name, url      string
+	servers, store []int // process IDs
+	sessions       int   // per browser and turn; set by warmUp
+}
+
+// deploy starts an application without sticky routing. env selects its store.
+func deploy(b *testing.B, app applications.Application, name string, store []int, env ...string) deployment {
+	app.Balancer = "apache"
+	servers, url := app.Start(b, "non-sticky", env...)
+	return deployment{name: name, url: url, servers: []int{servers[0].PID(), servers[1].PID()}, store: store}
+}
+
+func deployOnKlatch(b *testing.B, app applications.Application, name string, size int) deployment {
+	cluster := startKlatch(b, size)
+	return deploy(b, app, name, pids(cluster), "KLATCH_NODES="+nodeURLs(cluster))
+}
+
+func startKlatch(b *testing.B, size int) testcluster.Cluster {
+	return startCluster(b, size, defaultStore(b, size), func(*testcluster.Node) []string { return nil })
+}
+
+func nodeURLs(cluster testcluster.Cluster) string {
+	var urls []string
+	for _, n := range cluster {
+		urls = append(urls, "http://"+n.API)
+	}
+	return strings.Join(urls, ",")
+}
+
+func startDurableRedis(b *testing.B) testcluster.Redis {
+	return testcluster.StartRedis(b, "--appendonly", "yes", "--appendfsync", "always")
+}
+
+func startDurablePostgres(b *testing.B) (url, user string) {
+	postgres, err := pgtest.Start("fsync = on", "shared_buffers = 128MB", "autovacuum_naptime = 10s")
+	check(b, err)
+	b.Cleanup(postgres.Close)
+	url, user, err = postgres.Database()
+	check(b, err)
+	return url, user
+}
+
+type sessionSize struct{ attributes, bytes int }
+
+var typical = sessionSize{20, 100}
+
+// loadReport is the output of klatch bench sessions.
+type loadReport struct {
+	bench.Failures
+	Operations          map[string]bench.Times
+	Seconds             float64
+	OperationsPerSecond float64
+}
+
+// load runs klatch bench sessions with two tabs per browser. Each browser goes through the given number of sessions.
+func (d deployment) load(b *testing.B, size sessionSize, browsers, sessions int) (report loadReport) {
+	args := fmt.Sprintf("bench sessions -o json -t %d -ct 2 -ci 50 -ur 20 -i %d -a %d -s %d -b %s",
+		browsers, sessions, size.attributes, size.bytes, d.url)
+	// The exit status is 1 if a request fails, which is a result like any other.
+	output, err := exec.Command(testcluster.Binary(b, "klatch"), strings.Fields(args)...).Output()
+	if json.Unmarshal(output, &report) != nil || report.Operations["UPDATE"].Count == 0 {
+		b.Fatalf("%s: %v: %s", d.name, err, output)
+	}
+	if report.Errors > report.Kinds["LOST"] {
+		b.Logf("%s: %v, for example %q", d.name, report.Kinds, report.Samples)
+	}
+	return report
+}
+
+// fullLoad is the number of browsers during a measurement.
+const fullLoad = 16
+
+// warmUp loads the deployments in turn, and finds out how many sessions fill a turn. Most of the load is light,
+// which leaves CPU time to the JIT compilers. The log shows whether throughput has leveled off.
+func warmUp(b *testing.B, deployments []deployment) {
+	deadline := time.Now().Add(*warmUpTime * time.Duration(len(deployments)))
+	for done := false; !done; done = time.Now().After(deadline) {
+		var perSecond []float64
+		for i, d := range deployments {
+			d.load(b, typical, 2, fullLoad)
+			got := d.load(b, typical, fullLoad, 1)
+			deployments[i].sessions = 1 + int(turnTime.Seconds()/got.Seconds)
+			perSecond = append(perSecond, got.OperationsPerSecond)
+		}
+		b.Logf("warming up: %.0f requests/s", perSecond)
+	}
+}
+
+// compareDeployments prints a table for each size. Errors and updates are totals, and the rest are medians. Ratios are
+// to the first deployment in the same round.
+func compareDeployments(b *testing.B, deployments []deployment, sizes ...sessionSize) {
+	for _, size := range sizes {
+		b.Run(fmt.Sprintf("%dx%d", size.attributes, size.bytes), func(b *testing.B) {
+			results := make([]turns, len(deployments))
+			for b.Loop() {
+				for i, d := range deployments {
+					results[i].measure(b, d, size)
+				}
+			}
+			b.ReportMetric(0, "ns/op") // hides the duration of a round
+
+			table := tabwriter.NewWriter(os.Stdout, 0, 0, 2, ' ', 0)
+			fmt.Fprintln(table, "\t\trequests/s\tratio (range)\tread ms p50, p99\twrite ms p50, p99\t"+
+				"CPU µs/request servers, store\terrors\tlost updates")
+			for i, r := range results {
+				fmt.Fprintf(table, "\t%s\t%s\n", deployments[i].name, r.row(results[0]))
+			}
+			check(b, table.Flush())
+		})
+	}
+}
+
+// turns has the results of a deployment, with one element per round.
+type turns struct {
+	perSecond, serverCPU, storeCPU       []float64
+	readP50, readP99, writeP50, writeP99 []float64
+	errors, lost, updates                int
+}
+
+func (t *turns) measure(b *testing.B, d deployment, size sessionSize) {
+	servers, store := familyCPUSeconds(b, d.servers), familyCPUSeconds(b, d.store)
+	got := d.load(b, size, fullLoad, d.sessions)
+	requests := got.OperationsPerSecond * got.Seconds
+	t.serverCPU = append(t.serverCPU, 1e6*(familyCPUSeconds(b, d.servers)-servers)/requests)
+	t.storeCPU = append(t.storeCPU, 1e6*(familyCPUSeconds(b, d.store)-store)/requests)
+	t.perSecond = append(t.perSecond, got.OperationsPerSecond)
+
+	reads, writes := got.Operations["REFRESH"], got.Operations["UPDATE"]
+	t.readP50 = append(t.readP50, reads.P50)
+	t.readP99 = append(t.readP99, reads.P99)
+	t.writeP50 = append(t.writeP50, writes.P50)
+	t.writeP99 = append(t.writeP99, writes.P99)
+	t.errors += got.Errors - got.Kinds["LOST"]
+	t.lost += got.Kinds["LOST"]
+	t.updates += writes.Count
+}
+
+func (t *turns) row(baseline turns) string {
+	var ratios []float64
+	for round, perSecond := range t.perSecond {
+		ratios = append(ratios, perSecond/baseline.perSecond[round])
+	}
+	return fmt.Sprintf("%.0f\t%.2f (%.2f to %.2f)\t%.1f, %.0f\t%.1f, %.0f\t%.0f, %.0f\t%d\t%d of %d",
+		median(t.perSecond), median(ratios), slices.Min(ratios), slices.Max(ratios),
+		median(t.readP50), median(t.readP99), median(t.writeP50), median(t.writeP99),
+		median(t.serverCPU), median(t.storeCPU), t.errors, t.lost, t.updates)
+}
+
+// familyCPUSeconds returns the CPU time of some processes and their children, such as Gunicorn's workers.
+func familyCPUSeconds(b *testing.B, pids []int) (sum float64) {
+	all, err := procfs.AllProcs()
+	check(b, err)
+	for _, process := range all {
+		stat, _ := process.Stat() // zero if the process has just exited
+		if slices.Contains(pids, stat.PID) || slices.Contains(pids, stat.PPID) {
+			sum += stat.CPUTime()
+		}
+	}
+	return sum
+}
