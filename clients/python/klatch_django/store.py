@@ -35,6 +35,8 @@ def logout_everywhere(user: object) -> None:
 class SessionStore(SessionBase):
     """A session in klatch. As in Django's own engines, the asynchronous methods do their I/O in a thread."""
 
+    _session_key: str | None
+
     def __init__(self, session_key: str | None = None) -> None:
         self.remote = RemoteSession(session_key)
         super().__init__(self.remote.secret)
