@@ -7,8 +7,9 @@ const MAX_DEPTH = 32;
 
 /** Returns a session's values as JSON would restore them. Values that equal those in `known` are shared with it. */
 function toAttributes(session, known) {
-  const attributes = Object.create(null);
+  const attributes = {};
   for (const name of Object.keys(session)) {
+    if (name === "__proto__") continue; // express-session would not restore it
     const value = name === "cookie" ? cookieOptions(session.cookie) : session[name];
     if (Object.hasOwn(known, name) && isDeepStrictEqual(value, known[name])) {
       attributes[name] = known[name];
@@ -24,12 +25,18 @@ function toAttributes(session, known) {
 function toSession(attributes) {
   const maxAge = attributes.cookie?.originalMaxAge ?? null;
   const expires = maxAge === null ? null : new Date(Date.now() + maxAge);
-  return { ...clone(attributes), cookie: { ...attributes.cookie, originalMaxAge: maxAge, expires } };
+  const session = clone(attributes);
+  session.cookie = Object.assign({ originalMaxAge: maxAge, expires }, session.cookie);
+  return session;
 }
 
 /** Leaves out what changes with time alone: the expiry date, and the milliseconds by which originalMaxAge drifts. */
 function cookieOptions(cookie) {
-  const { expires, originalMaxAge, ...options } = cookie.data ?? cookie;
+  const { originalMaxAge } = cookie;
+  const options = {};
+  for (const [name, value] of Object.entries(cookie.data ?? cookie)) {
+    if (value !== undefined && name !== "expires" && name !== "originalMaxAge") options[name] = value;
+  }
   if (Number.isFinite(originalMaxAge)) {
     options.originalMaxAge = originalMaxAge > 0 ? Math.max(1, Math.round(originalMaxAge / 1000)) * 1000 : 0;
   }

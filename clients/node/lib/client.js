@@ -82,7 +82,8 @@ class Client {
   }
 
   #order(affinity) {
-    const first = Buffer.from(affinity).reduce((sum, byte) => sum + byte, 0) % this.#nodes.length;
+    let first = 0;
+    for (let i = 0; i < affinity.length; i++) first = (first + affinity.charCodeAt(i)) % this.#nodes.length;
     const nodes = [...this.#nodes.slice(first), ...this.#nodes.slice(0, first)];
     const now = performance.now();
     return nodes.sort((a, b) => (a.avoidUntil > now) - (b.avoidUntil > now));

@@ -8,7 +8,7 @@ const EMPTY = Buffer.alloc(0);
 
 /**
  * A persistent HTTP/1.1 connection (RFC 9112) with one request at a time. It stands in for node:http, whose client
- * takes about as much CPU per call as Express does per request. It does not keep the process alive while it is idle.
+ * took a quarter of a small application's CPU. It does not keep the process alive while it is idle.
  */
 class Connection {
   #socket;
@@ -37,7 +37,8 @@ class Connection {
     return new Promise((resolve, reject) => {
       const timer = setTimeout(() => this.close(new Error("no response in time")), timeout);
       this.#pending = { resolve, reject, timer, parser: this.#parseResponse() };
-      this.#socket.write(request);
+      // The calls of one turn of the event loop leave together, so that the node wakes up once and batches its writes.
+      setImmediate(() => this.#socket.write(request));
     });
   }
 

@@ -26,7 +26,7 @@ class KlatchStore extends expressSession.Store {
     throw new TypeError("klatch: replace session({ store, ...options }) with store.middleware(options)");
   }
 
-  middleware({ key = "connect.sid", name = key, saveUninitialized = false, ...others } = {}) {
+  middleware({ key = "connect.sid", name = key, saveUninitialized = false, store, ...others } = {}) {
     const options = { ...others, name, saveUninitialized, resave: false };
     expressSession({ ...options, store: new expressSession.Store() }); // reports invalid options now
     const config = { ...this.#config, options, versionCookie: `${name}.v` };

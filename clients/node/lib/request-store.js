@@ -3,7 +3,7 @@
 const expressSession = require("express-session");
 const { diff, toAttributes, toSession } = require("./attributes.js");
 const { KlatchError } = require("./client.js");
-const { holdResponse } = require("./response.js");
+const { holdResponse, useDictionaryMode } = require("./response.js");
 const { StoredSession } = require("./stored-session.js");
 
 // A response that repeats the cookie this long after the last call first asks whether a login has replaced it.
@@ -38,6 +38,7 @@ class RequestStore extends expressSession.Store {
     const { options, client, onError } = this.#config;
     const req = this.#req;
     const res = this.#res;
+    useDictionaryMode(res);
     const { end, writeHead } = res;
     res.writeHead = (...args) => {
       this.#adjustCookies();
@@ -50,7 +51,7 @@ class RequestStore extends expressSession.Store {
       }
       next(error);
     };
-    expressSession({ ...options, store: this })(req, res, (error) => process.nextTick(proceed, error));
+    expressSession({ store: this, ...options })(req, res, (error) => process.nextTick(proceed, error));
     res.end = end;
   }
 
