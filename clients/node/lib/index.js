@@ -18,7 +18,15 @@ class KlatchStore extends expressSession.Store {
     checkOption(typeof user === "function" && typeof onError === "function", "user and onError must be functions");
     this.#client = new Client(connection);
     const userOf = (attributes) => userName(user(attributes));
-    this.#config = { store: this, client: this.#client, locks: pathMatcher(lockPaths), userOf, onError };
+    this.#config = {
+      store: this,
+      client: this.#client,
+      read: this.#get.bind(this),
+      sources: this.#sources,
+      locks: pathMatcher(lockPaths),
+      userOf,
+      onError,
+    };
   }
 
   // express-session assigns this when it is given the store directly, which would lose most of the guarantees.
@@ -69,8 +77,8 @@ class KlatchStore extends expressSession.Store {
     await req.sessionStore.logoutOthers();
   }
 
-  async #get(id) {
-    const stored = new StoredSession(this.#client, id);
+  async #get(id, version) {
+    const stored = new StoredSession(this.#client, id, version);
     await stored.read();
     if (!stored.exists) return null;
     const session = toSession(stored.attributes);

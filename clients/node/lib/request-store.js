@@ -56,8 +56,20 @@ class RequestStore extends expressSession.Store {
   }
 
   get(id, callback) {
-    if (id !== this.#req.sessionID) return this.#config.store.get(id, callback);
-    toCallback(this.#enqueue(this.#read, id), callback);
+    if (!this.#stored) return toCallback(this.#open(id), callback);
+    const read = () => this.#config.read(id, this.#stored.version);
+    toCallback(Promise.resolve(this.#queue).then(read), callback);
+  }
+
+  /** Only a reload calls this after a later get. Without one, req.session must still be compared with the first read. */
+  createSession(req, data) {
+    if (req !== this.#req) return this.#config.store.createSession(req, data);
+    const source = this.#config.sources.get(data);
+    if (source) {
+      this.#stored.adopt(source);
+      this.#failure = undefined; // the unsaved changes are gone
+    }
+    return super.createSession(req, data);
   }
 
   set(id, session, callback) {
@@ -100,18 +112,14 @@ class RequestStore extends expressSession.Store {
     return result;
   }
 
-  async #read(id) {
+  async #open(id) {
     const { client, versionCookie, locks } = this.#config;
-    if (this.#stored) {
-      await this.#stored.read();
-    } else {
-      this.#cookieId = id;
-      this.#stored = new StoredSession(client, id, readVersion(this.#req, versionCookie));
-      // WebSocket servers pass a stand-in for the response, which would never release the lock.
-      const lock = "destroyed" in this.#res && locks(this.#req);
-      await (lock ? this.#stored.lock(() => this.#res.destroyed) : this.#stored.read());
-    }
-    return this.#isStored() ? toSession(this.#stored.attributes) : null;
+    this.#cookieId = id;
+    this.#stored = new StoredSession(client, id, readVersion(this.#req, versionCookie));
+    // WebSocket servers pass a stand-in for the response, which would never release the lock.
+    const lock = "destroyed" in this.#res && locks(this.#req);
+    await (lock ? this.#stored.lock(() => this.#res.destroyed) : this.#stored.read());
+    return this.#stored.exists ? toSession(this.#stored.attributes) : null;
   }
 
   async #save({ release, logoutOthers } = {}) {

@@ -35,8 +35,14 @@ class StoredSession {
   /** Reads the session, if it exists. */
   async read() {
     const response = await this.#find("GET", "/v1/session");
-    this.exists = false;
     if (response) this.#remember(response.proof, response.body);
+  }
+
+  /** Continues from a later read. */
+  adopt(later) {
+    if (later.secret !== this.secret) this.unlock();
+    this.secret = later.secret;
+    this.#remember(later.#proof, { ...later, seen: later.#seen });
   }
 
   /** Locks and reads the session. The lock is renewed until it is released, or until `abandoned` returns true. */

@@ -215,6 +215,19 @@ test("a WebSocket can reload and save its session", async (t) => {
   assert.deepEqual(await browser.values(), { a: 2, b: 2 });
 });
 
+test("reading the session again writes nothing back", async (t) => {
+  const browser = (await startSite(t, node)).browser();
+  await browser.visit(set({ a: 1 }));
+  const peek = await browser.begin((req) => invoke(req.sessionStore, "get", req.sessionID));
+  const reload = await browser.begin((req) => assert.rejects(invoke(req.session, "reload")));
+  await browser.visit(set({ a: 2 }));
+  await peek();
+  assert.deepEqual(await browser.values(), { a: 2 });
+  await browser.visit(logout);
+  assert.equal((await reload()).status, 200);
+  assert.deepEqual(await browser.values(), {});
+});
+
 test("the store works outside requests", async () => {
   const store = new KlatchStore({ nodes: node.url });
   const id = crypto.randomUUID();
