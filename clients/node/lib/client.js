@@ -51,14 +51,17 @@ class Client {
    */
   async call(method, path, { headers = {}, body, affinity = "", wait = 0 } = {}) {
     const request = this.#encode(method, path, headers, body);
-    const deadline = performance.now() + this.#timeout + wait;
+    let deadline = performance.now() + this.#timeout;
+    const limit = deadline + wait;
     let refusals = 0;
     for (;;) {
       for (const node of this.#order(affinity)) {
+        const began = performance.now();
         try {
-          return await node.send(request, Math.min(ATTEMPT_MS + wait, deadline - performance.now()));
+          return await node.send(request, Math.min(ATTEMPT_MS + wait, limit - began));
         } catch (cause) {
           if (cause instanceof KlatchError) throw cause;
+          deadline = Math.min(deadline + performance.now() - began, limit); // the node may have waited that long
           refusals = cause.code === "ECONNREFUSED" ? refusals + 1 : 0;
           if (performance.now() + PAUSE_MS >= deadline || refusals >= 2 * this.#nodes.length) {
             const message = `no node is available: ${node.origin}: ${cause.message || cause.code}`;

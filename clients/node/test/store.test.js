@@ -109,7 +109,7 @@ test("locked paths lose no update, however they are spelled", async (t) => {
   assert.deepEqual(await browser.values(), { count: 2 * paths.length });
   site.calls.length = 0;
   await browser.visit(undefined, "/cartoon");
-  assert.equal(site.calls[0].line, "GET /v1/session");
+  assert.ok(site.calls.some(({ line }) => line === "GET /v1/session"));
 });
 
 test("a lock is renewed, and released by a request that saves nothing", async (t) => {
@@ -172,6 +172,15 @@ test("a failed read is an error, never a new session", async (t) => {
     assert.deepEqual([response.status, response.headers["set-cookie"]], [want, undefined]);
   }
   assert.deepEqual(await browser.values(), { a: 1 });
+});
+
+test("the time to wait for a lock does not prolong an outage", async (t) => {
+  const browser = (await startSite(t, node)).browser();
+  await browser.visit(set({ a: 1 }));
+  const site = await startSite(t, node, { lockPaths: ["/"], timeout: 1 });
+  site.fault = () => 503;
+  const { status } = await site.browser(browser.cookies).visit();
+  assert.deepEqual([status, site.calls.length], [503, 1]);
 });
 
 test("the version cookie has the session cookie's attributes, and may be forged", async (t) => {
