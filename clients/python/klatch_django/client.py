@@ -56,17 +56,19 @@ class Client:
         if body is not None:
             content = to_json(body)  # ASCII
             fields += f"Content-Type: application/json\r\nContent-Length: {len(content)}\r\n"
-        deadline = time.monotonic() + self._timeout + wait
+        deadline = time.monotonic() + self._timeout
+        wait_left = wait  # extends the deadline only by the time that attempts really take
         failures: dict[str, object] = {}
         refusals = 0  # in a row
         while True:
             for node in self._nodes_for(key):
-                left = deadline - time.monotonic()
+                began = time.monotonic()
+                left = deadline - began
                 if left <= 0 or refusals >= 2 * len(self._nodes):
                     raise KlatchError("unavailable", "; ".join(f"{host}: {why}" for host, why in failures.items()), 503)
                 request = f"{route} HTTP/1.1\r\nHost: {node.host}\r\n{fields}\r\n{content}".encode()
                 try:
-                    response = node.send(request, min(left, ATTEMPT_TIMEOUT + wait))
+                    response = node.send(request, min(left + wait_left, ATTEMPT_TIMEOUT + wait))
                 except OSError as error:
                     failures[node.host] = error
                 else:
@@ -76,6 +78,9 @@ class Client:
                         raise _error_of(response)
                     failures[node.host] = _error_of(response)
                 node.failed_at = time.monotonic()
+                waited = min(wait_left, time.monotonic() - began)
+                wait_left -= waited
+                deadline += waited
                 refused = isinstance(failures[node.host], ConnectionRefusedError | ssl.SSLCertVerificationError)
                 refusals = refusals + 1 if refused else 0
             time.sleep(RETRY_PAUSE)

@@ -12,7 +12,7 @@ from django.test import SimpleTestCase
 
 from klatch_django import KlatchError, SessionMiddleware
 from klatch_django.conf import get_client
-from klatch_django.transport import Connection, Node
+from klatch_django.transport import Connection, Node, Response
 
 from . import NODE
 from .browser import Browser, call, load, login, put
@@ -62,6 +62,14 @@ class FailureTests(SimpleTestCase):
             url = f"http://127.0.0.1:{silent.getsockname()[1]}"
             with self.settings(KLATCH={"NODES": [url], "TIMEOUT": 0.05}):
                 Browser().visit(put(a=1), want=503)
+
+    def test_wait_for_a_lock_does_not_prolong_an_outage(self):
+        browser = Browser(a=1)
+        with mock.patch("klatch_django.client.time") as clock, outage() as send:
+            clock.monotonic = lambda: clock.sleep.call_count  # each pause takes a second
+            send.side_effect = lambda *args: Response(503, None, b"")
+            browser.visit(path="/locked", want=503)
+        self.assertEqual(clock.monotonic(), 10)
 
     def test_write_with_a_lost_response_is_repeated(self):
         lost = set()
