@@ -60,6 +60,15 @@ func TestSettingSourcesAreEquivalent(t *testing.T) {
 	}
 }
 
+func TestConfigAllowsTheVariablesOfClients(t *testing.T) {
+	for _, name := range []string{"KLATCH_NODES", "KLATCH_TOKEN", "KLATCH_CA"} {
+		t.Setenv(name, "x")
+	}
+	if _, err := printed(t, "join"); err != nil {
+		t.Errorf("got %v, want no error", err)
+	}
+}
+
 func TestConfigFileRejectsIgnoredContent(t *testing.T) {
 	for text, says := range map[string]string{
 		"session.idle: 1h\nsession:\n  idle: 2h\n": "session.idle is set on line 1 and on line 3",

@@ -54,8 +54,8 @@ func (s *settings) Groups() []setting.Group {
 				"volatile-ttl"},
 		{Key: "redis.protected", Default: protectedKeys, MustAgree: true,
 			Value: setting.Words(&s.protected, "patterns of keys", func(text string) bool { return text != "" }),
-			Help: "`patterns` of keys that hold sessions or locks. They count against --quota.sessions " +
-				"and are never evicted"},
+			Help: "`patterns` of keys that hold sessions or locks. They are never evicted, and count " +
+				"against --quota.sessions"},
 	}}}
 }
 
