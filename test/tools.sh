@@ -96,6 +96,15 @@ bootstrap_debian() {
 	as_root touch bin/debian/done
 }
 
+# fetch_java_quick_start fills Maven's local repository, because the quick start's test has no network.
+fetch_java_quick_start() {
+	local -x MAVEN_OPTS="-XX:TieredStopAtLevel=1 ${MAVEN_OPTS-}"
+	mvn -B -q -f clients/java install -Dmaven.test.skip
+	install -d bin/quickstart
+	sed -n '/^<project>/,/^<\/project>/p' docs/getting-started/java.md >bin/quickstart/pom.xml
+	mvn -B -q -f bin/quickstart spring-boot:run -Dspring-boot.run.skip
+}
+
 npm_install() { # DIRECTORY [ARGUMENT…]
 	echo "+ npm install in $*"
 	mkdir -p "$1"
@@ -150,6 +159,7 @@ fi
 
 npm_install bin/openapi @redocly/cli@2.83.0 openapi-typescript@7.13.0 openapi-fetch@0.17.0 typescript@5.9.3
 npm_install bin/pouchdb pouchdb-server@4 # a CouchDB-compatible server
+fetch_java_quick_start
 npm_install bin/conformance http-cache-tests@0.4.5
 install -d bin/redis-apps && cp test/redis/apps/package.json bin/redis-apps
 npm_install bin/redis-apps --legacy-peer-deps

@@ -201,12 +201,20 @@ func TestQuickStartJava(t *testing.T) {
 		return
 	}
 	p := open(t, "docs/getting-started/java.md")
+	p.sh("mkdir clients && cp -a '" + p.root + "/clients/java' clients")
+	// make tools has downloaded the dependencies. In the namespace, Java takes every user for root.
+	p.sh(`test -w ~root || MAVEN_OPTS+=" -Duser.home=$HOME"`)
+	p.sh(`mvn() { MAVEN_OPTS="-XX:TieredStopAtLevel=1 $MAVEN_OPTS" command mvn --batch-mode --offline "$@"; }`)
 	p.serve(p.next("sh"))
+	p.sh("test -f " + p.find(p.text, "Copy `(.+?)`"))
 	p.enter("app")
-	p.save("java", "Counter.java")
+	p.save("xml", "pom.xml")
+	p.sh("mkdir -p src/main/java/demo")
+	p.save("java", "src/main/java/demo/Counter.java")
 	p.run(p.next("sh"))
 	p.restart()
 	p.visit(3)
+	p.wantContains(p.next("xml"), `className="klatch.tomcat.KlatchManager"`) // make clients runs it in a real Tomcat
 }
 
 func TestQuickStartDockerComposeIsNotRun(t *testing.T) {

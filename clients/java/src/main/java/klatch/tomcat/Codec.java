@@ -20,6 +20,12 @@ import org.apache.catalina.util.CustomObjectInputStream;
  * numbers name their class, as in <code>{"Long":"7"}</code>. Everything else is serialized into a ByteBuffer.
  */
 final class Codec {
+    private static final String LIMITS = "maxdepth=500;maxarray=20000000";
+    /** Classes that well-known attacks use. Only a list of the allowed classes is a complete defense. */
+    private static final String EXPLOITS = "!com.sun.org.apache.xalan.**;!org.apache.xalan.**;!com.sun.rowset.Jdbc*;"
+            + "!org.apache.commons.collections.functors.*;!org.apache.commons.collections4.functors.*;"
+            + "!java.rmi.server.RemoteObject;!javax.management.BadAttributeValueExpException";
+
     private static final int MAX_ATTEMPTS = 10;
     private static final Map<Class<?>, Function<String, Object>> NUMBERS = Map.of(
             Byte.class, Byte::valueOf,
@@ -35,7 +41,7 @@ final class Codec {
 
     Codec(Context context, String pattern) {
         this.context = context;
-        this.filter = ObjectInputFilter.Config.createFilter("maxdepth=500;maxarray=20000000;" + pattern);
+        this.filter = ObjectInputFilter.Config.createFilter(LIMITS + ";" + pattern + ";" + EXPLOITS);
     }
 
     /** Reports whether a value, which may be null, could be changed in place. */

@@ -25,6 +25,7 @@ import java.util.UUID;
 import java.util.concurrent.Future;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.concurrent.atomic.AtomicReference;
+import javax.management.BadAttributeValueExpException;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.ValueSource;
@@ -143,11 +144,13 @@ class AttributesTest extends ClusterFixture {
     @Test
     void changedOrFilteredClassReadsAsAbsent() throws Exception {
         browser.set(a, "changed", new Changed());
+        browser.set(a, "exploit", new BadAttributeValueExpException(""));
         browser.set(a, "filtered", List.of(UUID.randomUUID()));
         browser.set(b, "x", 1);
         assertEquals(0, Changed.READS.get());
         assertNull(browser.get(b, "changed"));
         assertEquals(1, Changed.READS.get());
+        assertNull(browser.get(b, "exploit"));
         assertNull(browser.get(b, "filtered"));
         assertNotNull(browser.get(a, "changed"));
         browser.set(b, "changed", "new");
