@@ -68,11 +68,13 @@ final class Client {
     Reply send(Call call) {
         call.header("Authorization", token == null ? null : "Bearer " + token);
         call.header("Content-Length", call.body.length);
-        long deadline = System.nanoTime() + TimeUnit.MILLISECONDS.toNanos(timeoutMillis + call.waitMillis);
+        long deadline = System.nanoTime() + TimeUnit.MILLISECONDS.toNanos(timeoutMillis);
+        long lastDeadline = deadline + TimeUnit.MILLISECONDS.toNanos(call.waitMillis);
         int refusals = 0;
         while (true) {
             for (Node node : inOrder(call.affinity)) {
-                long left = Math.max(TimeUnit.NANOSECONDS.toMillis(deadline - System.nanoTime()), 1);
+                long began = System.nanoTime();
+                long left = Math.max(TimeUnit.NANOSECONDS.toMillis(lastDeadline - began), 1);
                 String failure;
                 try {
                     Reply reply = node.send(call, (int) Math.min(left, ATTEMPT_MILLIS + call.waitMillis));
@@ -89,6 +91,7 @@ final class Client {
                 }
                 call.repeated |= refusals == 0;
                 node.failed = System.nanoTime();
+                deadline += Math.min(node.failed - began, lastDeadline - deadline); // it may have waited for a lock
                 if (node.failed - deadline >= 0
                         || refusals == 2 * nodes.size()
                         || Thread.currentThread().isInterrupted()) {
