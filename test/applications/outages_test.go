@@ -18,7 +18,12 @@ import (
 )
 
 func testNodesDown(t *testing.T, s *site) {
-	checkOutage(t, s, s.network.disconnect, func() { s.network.connect(t) }, http.StatusServiceUnavailable)
+	b := s.login(t)
+	checkOutage(t, s, s.network.disconnect, func() {
+		defer s.network.connect(t)
+		b.want(http.StatusServiceUnavailable, "PUT /locked/app")
+	}, http.StatusServiceUnavailable)
+	b.do("PUT /locked/app")
 }
 
 func testInvalidCertificates(t *testing.T, s *site) {
@@ -67,7 +72,6 @@ func checkOutage(t *testing.T, s *site, begin, end func(), readStatuses ...int) 
 	requests := []func() page{
 		later(login(), "GET /app"),
 		later(login(), "PUT /app?name=x&value=lost"),
-		later(login(), "PUT /locked/app?name=x&value=lost"),
 		later(login(), "POST /app"),
 		later(s.browser(t), "POST /app"),
 		later(s.login(t), "POST /logout"),

@@ -3,6 +3,7 @@
 package applications
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"net/http"
@@ -19,7 +20,8 @@ var scenarios = []struct {
 	name        string
 	run         func(*testing.T, *site)
 	clientsOnly bool // concerns calls to the HTTP API, of which the Go application makes none
-	waits       bool // mostly waits for a timeout, and so needs no CPU of its own
+	// A scenario that waits out the clients' timeout runs only in this mode, and needs no CPU of its own.
+	waitsIn string
 }{
 	{name: "Balancing", run: testBalancing},
 	{name: "ReadYourWrites", run: testReadYourWrites},
@@ -41,9 +43,9 @@ var scenarios = []struct {
 	{name: "LostResponses", run: testLostResponses, clientsOnly: true},
 	{name: "Failover", run: testFailover, clientsOnly: true},
 	{name: "RejectedToken", run: testRejectedToken, clientsOnly: true},
-	{name: "NodesDown", run: testNodesDown, clientsOnly: true, waits: true},
-	{name: "InvalidCertificates", run: testInvalidCertificates, clientsOnly: true, waits: true},
-	{name: "StoreDown", run: testStoreDown, waits: true},
+	{name: "NodesDown", run: testNodesDown, clientsOnly: true},
+	{name: "InvalidCertificates", run: testInvalidCertificates, clientsOnly: true, waitsIn: "sticky"},
+	{name: "StoreDown", run: testStoreDown, waitsIn: "non-sticky"},
 	{name: "KillsUnderLoad", run: testKillsUnderLoad}, // last, since it restarts nothing
 }
 
@@ -64,11 +66,11 @@ func TestScenarios(t *testing.T) {
 				t.Parallel()
 				s := start(t, application, mode)
 				for _, scenario := range scenarios {
-					if scenario.clientsOnly && s.embedsNodes() {
+					if scenario.clientsOnly && s.embedsNodes() || cmp.Or(scenario.waitsIn, mode) != mode {
 						continue
 					}
 					t.Run(scenario.name, func(t *testing.T) {
-						if !scenario.waits {
+						if scenario.waitsIn == "" {
 							defer takeCPU()()
 						}
 						scenario.run(t, s)
