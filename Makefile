@@ -138,7 +138,7 @@ bin/applications/java: $(wildcard test/applications/*/*.java)
 
 # Short runs of Maven take less CPU time without the optimizing compiler.
 MVN = MAVEN_OPTS="-XX:TieredStopAtLevel=1 -XX:+UseSerialGC $$MAVEN_OPTS" mvn -B -q -f clients/java
-RUFF = bin/python/bin/ruff --config clients/python/pyproject.toml
+PYTHON = cd clients/python && ../../bin/python/bin/python -m
 
 .PHONY: clients
 clients: bin/applications/go bin/applications/java ## test the Java, Node.js and Python clients, and applications that use them (RUN=django/sticky: only those scenarios)
@@ -148,9 +148,9 @@ ifdef RUN
 else
 	$(MVN) verify
 	cd clients/node && npm run --silent lint && npm test
-	$(RUFF) format --check clients/python test/applications/django
-	$(RUFF) check clients/python test/applications/django
-	cd clients/python && ../../bin/python/bin/python -m unittest
+	$(PYTHON) ruff format --check --config pyproject.toml . ../../test/applications/django
+	$(PYTHON) ruff check --config pyproject.toml . ../../test/applications/django
+	$(PYTHON) unittest
 endif
 	$(E2E) -timeout 10m -run 'TestScenarios/$(value RUN)' ./applications $(ARGS)
 
