@@ -134,7 +134,7 @@ install_java_servers() {
 	local pom=test/applications/pom.xml
 	! cmp -s $pom bin/java/installed || return 0
 	rm -rf bin/java
-	mvn -B -q -f $pom dependency:unpack dependency:copy-dependencies
+	MAVEN_OPTS="-XX:TieredStopAtLevel=1 ${MAVEN_OPTS-}" mvn -B -q -f $pom dependency:unpack dependency:copy-dependencies
 	mv bin/java/dependency/apache-tomcat-* bin/java/tomcat
 	mv bin/java/dependency bin/java/spring
 	cp $pom bin/java/installed

@@ -84,9 +84,12 @@ class SavingTests(SimpleTestCase):
         for forged in ("a" * 32, "too-short", "a" * 32 + "\r\nX: y", "é" * 32):
             for step in (load, call("clear"), call("save"), call("create"), login(1)):
                 browser = Browser()
-                browser.cookies["sessionid"] = browser.cookies["sessionid.v"] = forged
+                _, quoted = browser.cookies.value_encode(forged)
+                for name in ("sessionid", "sessionid.v"):
+                    browser.cookies[name] = ""
+                    browser.cookies[name].set(name, "", quoted)  # only the quoted form may have control characters
                 browser.visit(step, put(a=1))
-                self.assertNotEqual(browser.key, forged)
+                self.assertNotIn(browser.key, ("", forged))
                 self.assertEqual(browser.read(), {"a": 1})
 
     def test_expiry_reaches_the_node_and_the_cookie(self):
