@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/ncruces/go-sqlite3"
 
@@ -42,6 +43,9 @@ func TestStoreCheckListsCorruptRecords(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer raw.Close()
+	if err := raw.BusyTimeout(time.Minute); err != nil { // the open store takes the lock now and then
+		t.Fatal(err)
+	}
 	// The first record fails its checksum. The second does not decode as a session.
 	err = raw.Exec(`UPDATE records SET value = zeroblob(9), sum = sum + 1 WHERE key = 'default/s/7'`)
 	if err != nil {

@@ -124,6 +124,9 @@ func TestLockedStoreFileFailsWritesFastAndServesReads(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer other.Close()
+	if err := other.BusyTimeout(time.Minute); err != nil { // the node writes in the background
+		t.Fatal(err)
+	}
 	if err := other.Exec("BEGIN IMMEDIATE"); err != nil {
 		t.Fatal(err)
 	}

@@ -290,6 +290,9 @@ func locked(t *testing.T, path string) (release func()) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	if err := c.BusyTimeout(time.Minute); err != nil { // the open store takes the lock now and then
+		t.Fatal(err)
+	}
 	if err := c.Exec("BEGIN IMMEDIATE"); err != nil {
 		t.Fatal(err)
 	}
