@@ -157,7 +157,8 @@ func (c *comparison) step(ctx context.Context, late bool) {
 	}
 	c.measured.Add(cost)
 	own := cost
-	if late && cost < outlier.Failure {
+	starved := late || c.opts.Problems.Has(health.CPULow) // under a CPU limit, no single timer need be very late
+	if starved && cost < outlier.Failure {
 		own = 0
 	}
 	c.own.Add(own)

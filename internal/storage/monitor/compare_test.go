@@ -308,13 +308,14 @@ func TestCompareIgnoresLatencyWhileShortOfCPU(t *testing.T) {
 		defer starved.observed.Close()
 		c := &comparison{Store: starved.observed, peers: starved, reports: map[string]received{}}
 		defer c.running.Wait()
-		for _, late := range []bool{true, false} {
+		for _, sign := range []string{"late timers", "cpu-low", "none"} {
+			starved.observed.opts.Problems.SetIf(sign == "cpu-low", health.CPULow, "low")
 			for range 40 {
 				time.Sleep(outlier.Interval)
-				c.step(t.Context(), late)
+				c.step(t.Context(), sign == "late timers")
 			}
-			if got := starved.degraded(); got == late {
-				t.Errorf("timers late = %v: degraded = %v, want %v", late, got, !late)
+			if got, want := starved.degraded(), sign == "none"; got != want {
+				t.Errorf("sign of starvation %s: degraded = %v, want %v", sign, got, want)
 			}
 		}
 	})
