@@ -175,7 +175,7 @@ paths:
       parameters:
         - name: handled
           in: query
-          description: Do not queue the session for its listener, and respond 404 if it has already ended.
+          description: Do not queue the session for its listener, and respond 404 unless this call ends it.
           schema: { type: boolean }
         - $ref: "#/components/parameters/IdempotencyKey"
         - $ref: "#/components/parameters/IfMatch"
@@ -1549,9 +1549,9 @@ components:
     Duration: { type: [string, number], examples: ["30m", "7d", 1800, "never"] }
     Remember:
       type: boolean
-      default: false
       description: |
         If true, the cookie persists across browser restarts, until the session's absolute timeout or for 400 days.
+        If absent, a session that continues keeps its kind of cookie.
     Label:
       type: string
       maxLength: 256
@@ -1600,7 +1600,7 @@ components:
           type: string
           maxLength: 256
           description: |
-            In a save, it needs `Klatch-Session`. An empty name then unbinds the user, and any other needs the proof from
+            An empty name unbinds the user. A save needs `Klatch-Session`, and for any other name the proof from
             this web request's create or rotate, or fails with 409 `rotation-required`.
         label: { $ref: "#/components/schemas/Label" }
         remember: { $ref: "#/components/schemas/Remember" }

@@ -101,6 +101,18 @@ func TestSaveAcrossLoginDoesNotDependOnLoading(t *testing.T) {
 	}
 }
 
+func TestClearBeforeLoginDropsConcurrentValues(t *testing.T) {
+	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
+		planted := n.request(0, "", fillCart)
+		cookie := n.request(0, planted, func(s *Current) error {
+			s.Clear()
+			n.request(1, planted, func(attacker *Current) error { return attacker.Set("shipto", 1) })
+			return errors.Join(s.Set("own", 1), loginAnn(s))
+		})
+		n.expectContent(n.load(0, idOf(cookie)), map[string]string{"own": "1"})
+	})
+}
+
 func TestRepeatedLoginCountsOnce(t *testing.T) {
 	limit := func(o *sessiondb.Options) { o.MaxSessions, o.OverLimit = 1, sessiondb.Refuse }
 	onVirtualTime(t, limit, func(t *testing.T, n *nodes) {

@@ -130,7 +130,8 @@ func (c *Current) Append(key string, item any) error {
 }
 
 // Clear deletes all keys that this request can see. It keeps the user and the timeouts; to end the session, use
-// [Current.Logout]. A key that a concurrent request adds is kept, unless you call [Current.Lock] first.
+// [Current.Logout]. A key that a concurrent request adds is kept, unless you call [Current.Lock] first or
+// [Current.Login] next.
 func (c *Current) Clear() {
 	if s := c.use(); s != nil {
 		s.Replace(nil)

@@ -27,7 +27,7 @@ type change struct {
 
 	User         *string          `json:"user"`
 	Label        string           `json:"label"`
-	Remember     bool             `json:"remember"`
+	Remember     *bool            `json:"remember"`
 	Secret       sessiondb.Secret `json:"secret"`
 	LogoutOthers bool             `json:"logoutOthers"`
 
@@ -46,7 +46,7 @@ func (c Call) readChange() (*change, error) {
 	if c.Header.Get("Content-Type") == binaryType {
 		text, ch.trailer, _ = bytes.Cut(body, []byte("\n"))
 	}
-	if len(text) > 0 || c.Pattern != "/v1/session/rotate" {
+	if len(text) > 0 || c.Pattern != rotatePath {
 		if err := c.parseJSON(text, ch); err != nil {
 			return nil, err
 		}
@@ -78,6 +78,9 @@ func (ch *change) user() string {
 	return *ch.User
 }
 
+// unbinds reports whether the change logs the user out.
+func (ch *change) unbinds() bool { return ch.User != nil && *ch.User == "" }
+
 // names returns the attributes that the change names.
 func (ch *change) names() []string {
 	names := slices.Collect(maps.Keys(ch.Attributes))
@@ -88,11 +91,6 @@ func (ch *change) names() []string {
 	}
 	slices.Sort(names)
 	return slices.Compact(names)
-}
-
-// isNested reports whether the result of the change depends on the old values.
-func (ch *change) isNested() bool {
-	return len(ch.Merge) > 0 || slices.ContainsFunc(ch.Delete, func(path memberPath) bool { return len(path) > 1 })
 }
 
 // apply changes the attributes and timeouts of s.

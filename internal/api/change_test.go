@@ -185,6 +185,7 @@ func TestSuppliedSecretMakesRetriesIdempotent(t *testing.T) {
 	for _, secret := range []string{"8e03978e-40d5-43e8-bc93-6894a57f9324", "1A530637289A03B07199A44E8D531427"} {
 		create, cookie := `{"secret":"`+secret+`"}`, "Klatch-Session: "+secret
 		r.expectProblem(404, "session-gone", "POST", save, `{"attributes":{"n":1}}`, cookie)
+		r.expectProblem(400, "bad-request", "POST", "/v1/sessions", create, cookie)
 		expectSame(t, r.expect(201, "POST", "/v1/sessions", create), nodes[1].do("POST", "/v1/sessions", create))
 		r.expectProblem(409, "session-exists", "POST", "/v1/sessions", create, opKey)
 		r.expectProblem(400, "bad-request", "POST", rotate, create, cookie)

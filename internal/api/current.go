@@ -2,7 +2,6 @@ package api
 
 import (
 	"context"
-	"errors"
 	"net/http"
 
 	"klatch/internal/http/problem"
@@ -19,6 +18,8 @@ const (
 	proofHeader = "Klatch-Proof"
 )
 
+const rotatePath = "/v1/session/rotate"
+
 // readCookie identifies the session by the Klatch-Session header, and sets the path value "id" accordingly.
 func (c *Call) readCookie() error {
 	value := c.Header.Get(sessionHeader)
@@ -28,7 +29,10 @@ func (c *Call) readCookie() error {
 	}
 	var ok bool
 	if c.cookie, ok = sessiondb.ParseToken(value); !ok {
-		return sessiondb.ErrNotFound // not 400: a browser may send any cookie
+		if c.Pattern != rotatePath {
+			return sessiondb.ErrNotFound // not 400: a browser may send any cookie
+		}
+		c.cookie.Secret = sessiondb.Secret(value) // names no session, but must not prevent a login
 	}
 	c.SetPathValue("id", c.cookie.Secret.ID())
 	return nil
@@ -43,6 +47,9 @@ func (c Call) rotateSession() error {
 	}
 	if err := c.checkRepeatable(ch); err != nil {
 		return err
+	}
+	if ch.LogoutOthers && ch.unbinds() {
+		return problem.BadRequest(`Field "logoutOthers" keeps this session logged in, so "user" must not be empty.`)
 	}
 	return c.login(ch, c.Sessions.Rotate)
 }
@@ -61,34 +68,21 @@ func (c Call) login(ch *change, save loginFunc) error {
 		return err
 	}
 	defer c.allowWait(commit.Wait)()
-	login := sessiondb.Login{
-		User: ch.user(), Label: ch.Label, Remember: ch.Remember, LogoutOthers: ch.LogoutOthers,
-		Secret: ch.Secret, Request: ch.request,
-		Lease: commit.Lease, IfMatch: commit.IfMatch, Wait: commit.Wait,
-	}
-	var s *sessiondb.Session
-	var unconfirmed []string
-	for {
-		if s, err = c.Sessions.Open(c.Context(), c.cookie, load); err != nil {
-			return err
-		}
-		if s.User() != "" && login.User != "" && login.User != s.User() {
-			s.Replace(nil) // or a merge would carry over the previous user's values
-		}
-		if err := c.apply(ch, s); err != nil {
-			return err
-		}
-		if (ch.Clear || ch.isNested()) && commit.IfMatch == 0 { // apply it again if another request saves first
-			login.IfMatch = s.Version()
-		}
-		unconfirmed, err = save(c.Context(), s, login)
-		if _, overtaken := errors.AsType[*sessiondb.ConflictError](err); !overtaken || login.IfMatch == commit.IfMatch {
-			break
-		}
-		load.Level = sessiondb.Latest
-	}
+	s, err := c.Sessions.Open(c.Context(), c.cookie, load)
 	if err != nil {
 		return err
+	}
+	unconfirmed, err := save(c.Context(), s, sessiondb.Login{
+		User: ch.user(), Label: ch.Label, Unbind: ch.unbinds(), LogoutOthers: ch.LogoutOthers,
+		Secret: ch.Secret, Request: ch.request,
+		Lease: commit.Lease, IfMatch: commit.IfMatch, Wait: commit.Wait,
+		Change: func(next *sessiondb.Session) error { return c.apply(ch, next) },
+	})
+	if err != nil {
+		return err
+	}
+	if ch.Remember != nil {
+		s.Remember(*ch.Remember)
 	}
 	if commit.Release {
 		_ = c.Sessions.Locker().Release(c.Context(), s.ID(), commit.Lease) // best effort; the lock has a TTL

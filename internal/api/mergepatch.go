@@ -31,13 +31,16 @@ const (
 func (a attributes) mergeInto(s *sessiondb.Session, mode mergeMode, held *budget.Reservation) error {
 	for name, patch := range a {
 		var target json.RawMessage
-		if old, ok := s.Peek(name); ok && old.Kind == proto.JSON {
+		old, exists := s.Peek(name)
+		if exists && old.Kind == proto.JSON {
 			target = old.Data
 		}
 		switch {
-		case mode != setOnly && isNull(patch):
+		case mode != setOnly && isNull(patch), mode == deleteOnly && !exists:
 			s.Delete(name)
-		case mode != deleteOnly || isObject(target):
+		case mode == deleteOnly && !isObject(target):
+			s.Set(name, old) // even without effect, a write protects the attribute from a pre-login cookie
+		default:
 			merged, err := merge(target, patch, mode, held)
 			if err != nil {
 				return err

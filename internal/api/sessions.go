@@ -62,6 +62,7 @@ func (c Call) readAttributes() (attributes, error) {
 }
 
 func (c Call) createSession() error {
+	c.cookie, _ = sessiondb.ParseToken(c.Header.Get(sessionHeader)) // optional; its session has ended
 	ch, err := c.readChange()
 	if err != nil {
 		return err
@@ -73,8 +74,8 @@ func (c Call) createSession() error {
 		return err
 	}
 	draft := sessiondb.Draft{Secret: ch.Secret, Request: ch.request, User: ch.user(), Label: ch.Label}
-	if dead, ok := sessiondb.ParseToken(c.Header.Get(sessionHeader)); ok {
-		draft.Replaces = dead.Secret.ID()
+	if c.cookie.Secret != "" {
+		draft.Replaces = c.cookie.Secret.ID()
 	}
 	if draft.User == "" { // a login may overwrite another's cookie
 		if err := c.Sessions.CheckNotReplaced(c.Context(), draft.Replaces, 0); err != nil {
@@ -92,7 +93,7 @@ func (c Call) createSession() error {
 		return err
 	}
 	c.Annotate(sessionField(s.ID()), nameField("user", ch.user()))
-	s.Remember(ch.Remember)
+	s.Remember(ch.Remember != nil && *ch.Remember)
 	c.SetHeader("Location", "/v1/sessions/"+s.ID())
 	c.SetETag(s.Version())
 	c.setCookie(s)
@@ -125,7 +126,7 @@ func (c Call) saveSession() error {
 	if err != nil {
 		return err
 	}
-	if ch.Secret != "" || ch.LogoutOthers || ch.User == nil && (ch.Remember || ch.Label != "") {
+	if ch.Secret != "" || ch.LogoutOthers || ch.User == nil && (ch.Remember != nil || ch.Label != "") {
 		return problem.BadRequest(`A save takes neither "secret" nor "logoutOthers", and "label" and "remember" ` +
 			`only with "user". Use POST /v1/session/rotate.`)
 	}

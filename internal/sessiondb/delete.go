@@ -104,6 +104,9 @@ func (m *Manager) delete(ctx context.Context, id string, d deletion) (unconfirme
 	if err != nil && !errors.Is(err, ErrNotFound) {
 		return nil, err
 	}
+	if d.handled && target.Value.End != nil { // only a grace period has ended
+		err = ErrNotFound
+	}
 	gone := proto.Invalidate{Key: target.Value.key, Version: m.Begin(m.records.Now()), Dead: true}
 	m.table.Invalidate(gone) // an unconditional write may have replaced a higher version
 	return m.records.Confirm(ctx, gone), err

@@ -112,7 +112,7 @@ func TestLoginPreventsSessionFixation(t *testing.T) {
 				t.Fatal(err)
 			}
 			_, err := n.all[1].Rotate(t.Context(), attacker, login)
-			if login == (Login{}) && !errors.Is(err, ErrGone) || login != (Login{}) && err != nil {
+			if !login.authenticates() && !errors.Is(err, ErrGone) || login.authenticates() && err != nil {
 				t.Errorf("Rotate(%+v) = %v, want ErrGone without a login and nil with one", login, err)
 			}
 			if got := n.load(1, attacker.ID()); attacker.ID() != fixated && fmt.Sprint(content(got)) != "map[x:1]" ||
@@ -163,7 +163,7 @@ func TestSetUserBindsOnlyFreshSecrets(t *testing.T) {
 			t.Fatalf("SetUser() = %v with the user %q, want ann under the new ID only", err, slow.User())
 		}
 
-		_, err = m.SetUser(t.Context(), n.load(0, id), Login{})
+		_, err = m.SetUser(t.Context(), n.load(0, id), Login{Unbind: true})
 		if err != nil || n.load(1, id).User() != "" || n.listed("ann") != 0 {
 			t.Errorf("unbinding = %v with %d listed sessions, want no user", err, n.listed("ann"))
 		}

@@ -25,7 +25,7 @@ func (t *transition) prepare(ctx context.Context, tx *txn, lease heldLease) erro
 		return err
 	}
 	if tx.Level == Latest && !t.inPlace {
-		if err := t.findExisting(ctx); !errors.Is(err, ErrNotFound) {
+		if err := t.findExisting(ctx, old); !errors.Is(err, ErrNotFound) {
 			return err
 		}
 	}
@@ -71,12 +71,16 @@ func (t *transition) prepare(ctx context.Context, tx *txn, lease heldLease) erro
 	tx.stage(write)
 	if t.inPlace {
 		t.invalidate(t.key)
-		err = t.unlistPrevious(ctx, tx, base.Value.User)
 	} else if old != nil {
 		t.retire(tx, old, next)
 	}
-	if err != nil {
-		return err
+	if t.inPlace && t.startsOver {
+		tx.Require(t.m.endNotice(base)...)
+	}
+	if current && (t.inPlace || t.Unbind) {
+		if err := t.unlistPrevious(ctx, tx, old[0].Value.User); err != nil {
+			return err
+		}
 	}
 	return tx.applyOnce(ctx, t.view.access)
 }
@@ -111,7 +115,7 @@ func (t *transition) readOld(ctx context.Context, level Level) (chain, error) {
 }
 
 // findExisting returns ErrNotFound if the new ID is free, and nil if an earlier attempt of this request has taken it.
-func (t *transition) findExisting(ctx context.Context) error {
+func (t *transition) findExisting(ctx context.Context, old chain) error {
 	barrier := store.NewBarrier(t.m.records.Store)
 	entry, err := t.m.fetch(ctx, t.key, t.m.want(Latest))
 	switch {
@@ -123,6 +127,7 @@ func (t *transition) findExisting(ctx context.Context) error {
 		return ErrExists
 	}
 	t.existing = entry
+	t.startsOver = old != nil && old[0].Value.isTombstone()
 	if t.oldID() != "" { // that attempt may have failed before it told the peers
 		t.invalidate(t.m.key(t.oldID()))
 	}
@@ -164,9 +169,6 @@ func (t *transition) inherit(old chain, lease heldLease) (*proto.Session, error)
 		}
 	case old.live(), revoked && early && t.User != "":
 		next.End = nil
-		if s.hidden && s.cleared { // the request could not name the attributes
-			next.Attributes = proto.Attributes{}
-		}
 	case early && t.User == "": // the user is among the values, which are gone
 		return nil, r.gone()
 	default:
@@ -223,13 +225,24 @@ func (t *transition) revise(next *proto.Session) error {
 	if t.authenticates() {
 		next.LoginAge = max(now.Sub(next.Created), 0).Truncate(time.Millisecond)
 	}
-	if t.inPlace && t.User == "" && next.User != "" { // a logout
+	if t.Unbind && next.User != "" {
 		next.User = ""
 		next.Nonce = newNonce()
 		next.Grace = nil
 	}
-	t.view.applyTo(next)
-	t.view.protect(next, now)
+	made := t.view.edit
+	if t.Change != nil {
+		inherited := &Session{state: state{record: next}}
+		if err := t.Change(inherited); err != nil {
+			return err
+		}
+		made = inherited.edit
+	}
+	if made.cleared { // including what an attacker with the old secret has saved since the request's read
+		next.Attributes = proto.Attributes{}
+	}
+	made.applyTo(next)
+	made.protect(next, now)
 	return checkAttributes(next.Attributes)
 }
 
@@ -279,13 +292,13 @@ func (t *transition) list(ctx context.Context, tx *txn, next *proto.Session, ori
 	return err
 }
 
-// unlistPrevious removes a session that keeps its ID from the list of its previous user.
+// unlistPrevious removes the session from the list of its previous user.
 func (t *transition) unlistPrevious(ctx context.Context, tx *txn, previous string) error {
 	if previous == "" || previous == t.User {
 		return nil
 	}
 	return t.m.Users().stage(ctx, tx, previous, func(p *proto.User) error {
-		p.Sessions = without(p.Sessions, t.key.ID)
+		p.Sessions = without(p.Sessions, t.view.id)
 		return nil
 	})
 }

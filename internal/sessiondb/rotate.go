@@ -23,6 +23,12 @@ type Login struct {
 	Remember bool
 	// LogoutOthers also revokes the user's other sessions, and grants the old secret no grace period.
 	LogoutOthers bool
+	// Unbind logs the user out and keeps the values. Requests that loaded the session earlier can then no longer save.
+	// It excludes User and LogoutOthers.
+	Unbind bool
+	// Change, if set, takes the place of the view's unsaved changes. It edits the state from which the session
+	// continues, and is called again if another request saves first.
+	Change func(*Session) error
 
 	Secret  Secret // as in Draft
 	Request string // as in Draft
@@ -53,9 +59,7 @@ func (m *Manager) Rotate(ctx context.Context, s *Session, login Login) (unconfir
 }
 
 // SetUser is like a login that keeps the secret. It returns ErrNotFresh unless the same request has issued that secret.
-//
-// With an empty login.User, it logs the user out and keeps the values. Requests that loaded the session earlier can
-// then no longer save.
+// login.Unbind works with any secret.
 func (m *Manager) SetUser(ctx context.Context, s *Session, login Login) (unconfirmed []string, err error) {
 	return (&transition{m: m, Login: login, inPlace: true}).run(ctx, s)
 }

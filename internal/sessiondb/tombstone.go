@@ -60,6 +60,7 @@ func (m *Manager) reap(ctx context.Context, entry *storedRevision, revoked bool)
 		tombstone.User = r.User
 		tombstone.Attributes = r.Attributes
 		tombstone.Idle, tombstone.Absolute = r.Idle, r.Absolute
+		tombstone.Listener = r.Listener
 	} else {
 		deadline, _ := r.deadline()
 		tombstone.End.At = max(proto.VersionAt(deadline), r.Changed) // a save may have set a deadline in the past

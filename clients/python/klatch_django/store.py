@@ -173,8 +173,6 @@ class SessionStore(SessionBase):
             if before and before["created"] != self.remote.state["created"]:
                 # The session had ended, as after logout_everywhere, so the login has started an empty one.
                 self.remote.write({"attributes": self._serialize(attributes)})
-            if change.get("user") == "" and self.remote.state["user"]:  # a rotation does not unbind
-                self.remote.write({"user": ""})
         except SessionGone as error:
             raise SessionEnded(*error.args) from None
         self.expiry_changed |= "idle" in change

@@ -53,6 +53,14 @@ func (s state) with(c change) state {
 	return state{timeouts{cmp.Or(c.idle, s.idle), cmp.Or(c.absolute, s.absolute)}, s.user, values}
 }
 
+// rotatedWith is like with for a login or rotation, which also clears the attributes that the handler has not seen.
+func (s state) rotatedWith(c change) state {
+	if c.clear {
+		s.values = nil
+	}
+	return s.with(c)
+}
+
 // secret is a session under one secret. A login or rotation ends it, and continues the session under another.
 type secret struct {
 	state
@@ -303,7 +311,7 @@ func (m *model) login(r *request, user string, c change) status {
 		m.end(r) // a change of user
 	}
 	content.user = user
-	s := m.issue(r, content.with(c))
+	s := m.issue(r, content.rotatedWith(c))
 	if old.live() || repeated {
 		m.link(old, s, c)
 	}
@@ -316,7 +324,7 @@ func (m *model) rotate(r *request, c change) status {
 	if !old.live() || !r.early {
 		return r.refusal()
 	}
-	s := m.issue(r, old.with(c))
+	s := m.issue(r, old.rotatedWith(c))
 	s.loggedIn = old.loggedIn
 	s.rank = old.rank
 	m.link(old, s, c)
