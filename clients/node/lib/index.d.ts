@@ -14,7 +14,7 @@ export interface KlatchStoreOptions {
   lockPaths?: readonly string[];
   /** Returns the logged-in user. Default: what Passport has serialized, or its `id` or `_id`. */
   user?: (session: Partial<SessionData>) => string | number | null | undefined;
-  /** Receives each error that has replaced or aborted a response. Default: `console.error`. */
+  /** Receives the errors of streamed responses, which error handlers cannot replace. Default: `console.error`. */
   onError?: (error: Error, req: Request) => void;
 }
 

@@ -6,8 +6,9 @@ const { KlatchError } = require("./client.js");
 const { holdResponse, useDictionaryMode } = require("./response.js");
 const { StoredSession } = require("./stored-session.js");
 
-// A response that repeats the cookie this long after the last call first asks whether a login has replaced it.
-const RECHECK_MS = 250;
+// The session cookie is sent again only once this part of its lifetime has passed, and only if klatch has just
+// confirmed it. Otherwise it could overwrite the cookie of a concurrent login.
+const COOKIE_RENEWAL = 0.01;
 
 /**
  * The store as one request sees it, in `req.sessionStore`. express-session passes a store nothing but a session ID, so
@@ -19,12 +20,14 @@ class RequestStore extends expressSession.Store {
   #res;
   #stored;
   #cookieId; // the session ID that the browser sent
+  #cookieTime = 0; // when the browser received it
+  #cookieOptions; // with which it was sent
   #previous; // the session before it was regenerated, until the new one is saved
   #passportLogin = false;
   #queue = null; // settles when the operations in flight have ended
   #failure; // of the last operation
   #cookiesSent = false;
-  #cookieOutdated = false;
+  #renewsCookie = false;
 
   constructor(config, req, res) {
     super();
@@ -115,10 +118,13 @@ class RequestStore extends expressSession.Store {
   async #open(id) {
     const { client, versionCookie, locks } = this.#config;
     this.#cookieId = id;
-    this.#stored = new StoredSession(client, id, readVersion(this.#req, versionCookie));
+    const { version, time } = readVersionCookie(this.#req, versionCookie);
+    this.#cookieTime = time;
+    this.#stored = new StoredSession(client, id, version);
     // WebSocket servers pass a stand-in for the response, which would never release the lock.
     const lock = "destroyed" in this.#res && locks(this.#req);
     await (lock ? this.#stored.lock(() => this.#res.destroyed) : this.#stored.read());
+    this.#cookieOptions = this.#stored.attributes.cookie;
     return this.#stored.exists ? toSession(this.#stored.attributes) : null;
   }
 
@@ -168,7 +174,7 @@ class RequestStore extends expressSession.Store {
   /** Returns a promise if the response has to wait. */
   #prepareResponse({ status, last }) {
     try {
-      if (!this.#queue && !this.#failure && !this.#needsWrite() && !this.#needsRecheck()) {
+      if (!this.#queue && !this.#failure && !this.#needsWrite() && !this.#needsRenewal()) {
         if (last) this.#stored.unlock();
         return null;
       }
@@ -185,10 +191,15 @@ class RequestStore extends expressSession.Store {
         if (status < 400) throw this.#failure; // the application has ignored it
         return;
       }
-      if (this.#needsWrite()) await this.#enqueue(this.#flush, last);
-      if (this.#needsRecheck()) this.#cookieOutdated = !(await this.#stored.isCurrent().catch(() => false));
+      const writes = this.#needsWrite();
+      if (writes) await this.#enqueue(this.#flush, last);
+      if (this.#needsRenewal()) this.#renewsCookie = writes || (await this.#stored.isCurrent().catch(() => false));
     } finally {
       if (last || this.#failure) this.#stored.unlock();
+      if (this.#failure && !(this.#failure instanceof KlatchError)) {
+        // express-session would throw on the same value while the error page is sent.
+        super.createSession(this.#req, toSession(this.#stored.attributes));
+      }
     }
   }
 
@@ -209,39 +220,43 @@ class RequestStore extends expressSession.Store {
     return hasValues || Boolean(this.#previous) || (saveUninitialized && !stored.replaced);
   }
 
-  #needsRecheck() {
-    const { written, checkedAt, secret } = this.#stored;
+  #needsRenewal() {
+    const { written, secret, attributes } = this.#stored;
     const repeatsCookie = this.#isStored() && secret === this.#cookieId && (written || this.#config.options.rolling);
-    return repeatsCookie && !this.#cookiesSent && performance.now() - checkedAt > RECHECK_MS;
+    if (!repeatsCookie || this.#cookiesSent) return false;
+    const interval = (attributes.cookie?.originalMaxAge ?? Infinity) * COOKIE_RENEWAL;
+    return attributes.cookie !== this.#cookieOptions || Math.abs(Date.now() - this.#cookieTime) > interval;
   }
 
   #isStored() {
     return this.#stored.exists && this.#stored.secret === this.#req.sessionID;
   }
 
-  /** Withdraws the cookie that express-session has set if it could overwrite a better one, or adds the version. */
+  /** Withdraws the cookie that express-session has set if it could overwrite a better one, and adds the version. */
   #adjustCookies() {
     const { options, versionCookie } = this.#config;
     const { session, sessionID } = this.#req;
     this.#cookiesSent = true;
     if (!session || !this.#stored) return;
-    const cookies = this.#res.getHeader("Set-Cookie") ?? [];
-    const inDoubt = this.#cookieOutdated || (this.#failure && sessionID === this.#cookieId);
-    if (!this.#isStored() || this.#stored.replaced || inDoubt) {
-      const others = [cookies].flat().filter((cookie) => !cookie.startsWith(`${options.name}=s%3A`));
-      if (cookies.length > 0) this.#res.setHeader("Set-Cookie", others);
-    } else if (this.#stored.written) {
-      this.#res.setHeader(
-        "Set-Cookie",
-        [cookies, session.cookie.serialize(versionCookie, this.#stored.version)].flat(),
-      );
+    const isSessionCookie = (cookie) => cookie.startsWith(`${options.name}=s%3A`);
+    const isNew = sessionID !== this.#cookieId;
+    const valid = this.#isStored() && !this.#stored.replaced && (isNew || !this.#failure);
+    const keep = valid && (isNew || this.#renewsCookie);
+    const proposed = [this.#res.getHeader("Set-Cookie") ?? []].flat();
+    const cookies = proposed.filter((cookie) => keep || !isSessionCookie(cookie));
+    if (keep || (valid && this.#stored.written)) {
+      const time = cookies.some(isSessionCookie) ? Date.now() : this.#cookieTime;
+      cookies.push(session.cookie.serialize(versionCookie, `${this.#stored.version}.${time}`));
     }
+    if (proposed.length > 0 || cookies.length > 0) this.#res.setHeader("Set-Cookie", cookies);
   }
 }
 
-function readVersion(req, name) {
+/** Returns the version of the browser's last write, and the time when its session cookie was sent. */
+function readVersionCookie(req, name) {
   const cookie = req.headers.cookie?.split(/; */).find((pair) => pair.startsWith(`${name}=`));
-  return cookie?.match(/=(\d{1,18})$/)?.[1];
+  const [, version, time = 0] = cookie?.match(/=(\d{1,18})\.(\d{1,15})$/) ?? [];
+  return { version, time: Number(time) };
 }
 
 /** Reports assignments to a property. With keepSessionInfo, nothing else shows that the same user has logged in again. */

@@ -11,8 +11,8 @@ const HIGH_WATER_MARK = 64 * 1024;
 
 /**
  * Calls `prepare({ status, last })` before the response starts and before it ends, and holds the output back while the
- * promise that it may return is pending. If that is rejected, an error replaces the response, or aborts it if it has
- * started. The application's error handlers cannot do this, because the route may still be writing.
+ * promise that it may return is pending. If that is rejected, the application's error handlers respond instead. They
+ * cannot while the route may still be writing, so a plain error replaces a stream, or aborts it if it has started.
  */
 function holdResponse(res, prepare, onError) {
   const original = {};
@@ -56,25 +56,31 @@ function holdResponse(res, prepare, onError) {
       });
       original[method].apply(res, args);
     } catch (error) {
-      fail(error);
+      fail(error, method === "end");
       intercept(method, args);
     }
     for (const call of calls) intercept(...call);
     if (heldLength >= HIGH_WATER_MARK && !failure && !res.writableNeedDrain) res.emit("drain");
   }
 
-  function fail(error) {
+  function fail(error, complete) {
     failure = error;
     if (res.headersSent) {
       res.destroy();
     } else {
       const status = error.status ?? 500;
+      const headers = { "Cache-Control": "no-store", ...error.headers };
       for (const name of res.getHeaderNames?.() ?? []) {
         if (CONTENT_HEADER.test(name)) res.removeHeader(name);
       }
+      if (complete && res.req?.next) {
+        Object.assign(res, original); // later middleware has already seen the response end
+        res.status(status).set(headers);
+        return res.req.next(error);
+      }
       const body = `${STATUS_CODES[status]}\n`;
-      const headers = { "Content-Type": "text/plain", "Content-Length": body.length, "Cache-Control": "no-store" };
-      original.writeHead.call(res, status, STATUS_CODES[status], { ...headers, ...error.headers });
+      const content = { "Content-Type": "text/plain", "Content-Length": body.length };
+      original.writeHead.call(res, status, STATUS_CODES[status], { ...headers, ...content });
       original.end.call(res, body);
     }
     onError(error);

@@ -19,7 +19,6 @@ class StoredSession {
   exists = false;
   replaced = false; // a concurrent login has given the browser a newer cookie
   written = false;
-  checkedAt = 0;
   #client;
   #proof; // that this request began before such a login
   #seen; // what the request read, for session.conflict=strict
@@ -65,9 +64,10 @@ class StoredSession {
     this.#forgetLock();
   }
 
-  /** Reports whether the secret is still the session's current one. */
+  /** Reports whether the secret is still the session's current one, and catches up with its version. */
   async isCurrent() {
     const response = await this.#find("GET", "/v1/session?passive");
+    if (response) this.version = response.body.version;
     return Boolean(response) && !response.body.replaced;
   }
 
@@ -134,7 +134,6 @@ class StoredSession {
     this.attributes = attributes;
     this.exists = true;
     this.replaced = replaced;
-    this.checkedAt = performance.now();
     this.#proof = proof;
     this.#seen = seen;
   }

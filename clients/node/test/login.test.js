@@ -52,7 +52,8 @@ test("a login without regenerate still gets a new ID", async (t) => {
 
 for (const keep of [true, false]) {
   test(`requests that overlap a login leave its cookie alone (keepSessionInfo: ${keep})`, async (t) => {
-    const site = await startSite(t, node, { session: { rolling: true, saveUninitialized: true } });
+    const session = { rolling: true, saveUninitialized: true, cookie: { maxAge: 1_000_000 } };
+    const site = await startSite(t, node, { session });
     const browser = site.browser();
     await browser.visit(set({ cart: 1 }));
     const late = site.browser(browser.cookies);
@@ -61,8 +62,8 @@ for (const keep of [true, false]) {
     const slowLogin = await browser.begin(login("ann", keep));
     await browser.visit(set({ during: 1 }));
     await slowLogin();
-    const later = performance.now() + 1_000;
-    t.mock.method(performance, "now", () => later);
+    const later = Date.now() + 20_000; // the cookie is due for renewal
+    t.mock.method(Date, "now", () => later);
 
     for (const [request, want] of [
       [writer, keep ? 200 : 409],
@@ -75,6 +76,25 @@ for (const keep of [true, false]) {
     assert.deepEqual(await browser.values(), { user: "ann", ...(keep && { cart: 1, during: 1, after: 1 }) });
   });
 }
+
+test("rolling renews the cookie after a hundredth of its lifetime, or if that changes", async (t) => {
+  t.mock.timers.enable({ apis: ["Date"], now: Date.now() });
+  const site = await startSite(t, node, { session: { rolling: true, cookie: { maxAge: 1_000_000 } } });
+  const browser = site.browser();
+  for (const [handler, want] of [
+    [set({ a: 1 }), ["connect.sid", "connect.sid.v"]],
+    [set({ a: 2 }), ["connect.sid.v"]],
+    [undefined, ["connect.sid", "connect.sid.v"]],
+    [undefined, undefined],
+    [set({ a: 3 }), ["connect.sid", "connect.sid.v"]],
+    [(req) => (req.session.cookie.maxAge = 2_000_000), ["connect.sid", "connect.sid.v"]],
+  ]) {
+    const { headers } = await browser.visit(handler);
+    const names = headers["set-cookie"]?.map((cookie) => cookie.split("=")[0]);
+    assert.deepEqual(names, want);
+    t.mock.timers.tick(6_000);
+  }
+});
 
 for (const [name, end] of Object.entries({
   logout,

@@ -52,8 +52,11 @@ for (const [setup, options] of Object.entries({
       assert.ok(browser.cookies.has("connect.sid.v"));
 
       site.fault = ({ line }) => line.startsWith("POST") && 507;
+      site.errorHandler = (error, res) => setImmediate(() => res.send(error.name));
       const { status, body, headers } = await browser.visit(count);
-      assert.deepEqual([status, body, site.errors.length], [500, "Internal Server Error\n", 1]);
+      const streamed = options.after || ["file", "pipe", "writeHead", "flushHeaders"].includes(name);
+      const want = streamed ? [500, "Internal Server Error\n", 1] : [500, "KlatchError", 0];
+      assert.deepEqual([status, body, site.errors.length], want);
       assert.equal(headers.location ?? headers["set-cookie"], undefined);
       assert.equal(headers["access-control-allow-origin"], "*");
       assert.deepEqual(await browser.values(), { count: 1 });
@@ -86,10 +89,10 @@ test("a change during the response is saved before it ends, or aborts it", async
 
 test("a value that JSON cannot represent fails the request", async (t) => {
   const site = await startSite(t, node, { session: { cookie: { maxAge: 60_000 } } });
-  const { status } = await site.browser().visit((req, res) => {
+  const { status, body } = await site.browser().visit((req, res) => {
     req.session.self = req.session;
     res.end();
   });
   assert.equal(status, 500);
-  assert.match(site.errors[0].message, /circular/);
+  assert.match(body, /circular/);
 });

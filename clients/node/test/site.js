@@ -80,6 +80,7 @@ async function startSite(t, node, { express = require("express"), session, befor
       next(error);
     }
   });
+  app.use((error, req, res, next) => (site.errorHandler ? site.errorHandler(error, res) : next(error)));
   site.url = await listen(t, app);
   site.browser = (cookies) => new Browser(site, cookies);
   return site;

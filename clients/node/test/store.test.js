@@ -41,7 +41,10 @@ test("a read is one call, and a write sends only the change", async (t) => {
   site.calls.length = 0;
   await browser.visit(set({ at: new Date(0), nothing: undefined }));
   assert.equal(site.calls.length, 1);
-  assert.match(site.calls[0].headers["klatch-after"], new RegExp(`^${browser.cookies.get("connect.sid.v")}$`));
+  assert.match(
+    site.calls[0].headers["klatch-after"],
+    new RegExp(`^${browser.cookies.get("connect.sid.v").split(".")[0]}$`),
+  );
 
   await browser.visit(({ session }) => Object.assign(session.cart, { tea: 2, old: undefined }));
   assert.deepEqual(JSON.parse(site.calls[2].body), {
@@ -187,9 +190,9 @@ test("the version cookie has the session cookie's attributes, and may be forged"
   const cookie = { secure: true, partitioned: true, sameSite: "none", maxAge: 60_000 };
   const browser = (await startSite(t, node, { session: { name: "shop", cookie } })).browser();
   for (const forged of ["", "é", "-1", "9".repeat(18), "9".repeat(30)]) {
-    browser.cookies.set("shop.v", forged);
+    browser.cookies.set("shop.v", `${forged}.0`);
     const [id, version] = (await browser.visit(set({ forged }))).headers["set-cookie"];
-    assert.match(version, /^shop\.v=\d+;.*Partitioned/);
+    assert.match(version, /^shop\.v=\d+\.\d+;.*Partitioned/);
     assert.deepEqual(version.split(";").slice(1), id.split(";").slice(1));
   }
 });
