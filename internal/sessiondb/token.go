@@ -46,7 +46,8 @@ func ParseToken(s string) (Token, bool) {
 // PastedValue returns the value of a cookie that an operator has copied from a browser, without its name and without
 // the prefix that express-session gives it.
 func PastedValue(cookie string) string {
-	return strings.TrimPrefix(cookie[strings.Index(cookie, "=")+1:], "s%3A")
+	value := cookie[strings.Index(cookie, "=")+1:]
+	return strings.TrimPrefix(strings.TrimPrefix(value, "s%3A"), "s:")
 }
 
 // maxCookieAge is the cap that browsers put on a cookie's lifetime.

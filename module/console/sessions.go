@@ -20,6 +20,9 @@ import (
 // shortIDChars is the length of a session ID in pages/sessions.html. That is 72 random bits, so it is unique too.
 const shortIDChars = 12
 
+// maxLookups limits the store reads for one pasted Cookie header.
+const maxLookups = 32
+
 // errUnreadable replaces a store error that may quote a secret from the request.
 var errUnreadable = errors.New("the store cannot be read: try again")
 
@@ -120,24 +123,24 @@ func match(r page.Request, tenant *node.Tenant, text string, filters url.Values)
 // be shortened, as in a list.
 func sessionIn(r page.Request, tenant *node.Tenant, text string) (string, error) {
 	var value string
-	var secret sessiondb.Secret
+	var ids []string
 	for cookie := range strings.SplitSeq(text, ";") { // the text may include the cookie name, or be a whole header
 		value = sessiondb.PastedValue(cookie)
 		token, ok := sessiondb.ParseToken(value)
 		if ok && strings.Contains(value, "~") {
 			return token.Secret.ID(), nil
 		}
-		secret = cmp.Or(token.Secret, secret)
+		if ok && len(ids) < maxLookups { // a bare secret can look like an ID, or like a CSRF token
+			ids = append(ids, token.Secret.ID(), string(token.Secret))
+		}
 	}
-	if secret != "" { // a bare secret can have the same format as an ID
-		for _, id := range []string{secret.ID(), string(secret)} {
-			found, err := readSession(r, tenant, id)
-			if err != nil {
-				return "", err
-			}
-			if found.Session != nil || found.History != nil {
-				return id, nil
-			}
+	for _, id := range ids {
+		found, err := readSession(r, tenant, id)
+		if err != nil {
+			return "", err
+		}
+		if found.Session != nil || found.History != nil {
+			return id, nil
 		}
 	}
 	if short := strings.TrimRight(value, ".…"); len(short) == shortIDChars {

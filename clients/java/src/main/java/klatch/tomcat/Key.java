@@ -11,7 +11,7 @@ import java.util.Base64;
  * The names of a session.
  *
  * @param cookie the value of the session cookie, with this server's route
- * @param secret the credential for klatch, which differs between applications even if their cookies do not
+ * @param secret the credential for klatch, which ends with a hash of the application's name, if it has one
  * @param id the hash of the secret, by which the console and the listeners know the session
  */
 record Key(String cookie, String secret, String id) {

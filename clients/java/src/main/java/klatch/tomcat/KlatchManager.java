@@ -28,7 +28,7 @@ import org.apache.tomcat.util.threads.TaskThreadFactory;
  * The manager installs its own valve. Its statistics cover only the sessions that this server has cached.
  */
 public final class KlatchManager extends ManagerBase {
-    private static final Pattern COOKIE = Pattern.compile("([0-9A-F]{32})(\\..*)?");
+    private static final Pattern COOKIE = Pattern.compile("([0-9A-F]{32})([^.]*)(\\..*)?");
     private static final int RENEWAL_THREADS = 8;
 
     private final SecureRandom random = new SecureRandom();
@@ -256,21 +256,21 @@ public final class KlatchManager extends ManagerBase {
         sessions.remove(key.cookie(), session);
     }
 
-    /** Returns the key for a cookie with any route, or null if the cookie is malformed. */
+    /** Returns the key for a cookie with any route, or null if the cookie is malformed or another application's. */
     Key keyOf(String cookie) {
         Matcher match = COOKIE.matcher(Objects.toString(cookie, ""));
-        if (!match.matches()) {
+        if (!match.matches() || !match.group(2).equals(secretSuffix)) {
             return null;
         }
         String secret = match.group(1) + secretSuffix;
         String ownRoute = getJvmRoute();
-        return new Key(ownRoute == null ? match.group(1) : match.group(1) + "." + ownRoute, secret, Key.hash(secret));
+        return new Key(ownRoute == null ? secret : secret + "." + ownRoute, secret, Key.hash(secret));
     }
 
     private Key newKey() {
         byte[] bytes = new byte[16];
         random.nextBytes(bytes);
-        return keyOf(HexFormat.of().withUpperCase().formatHex(bytes));
+        return keyOf(HexFormat.of().withUpperCase().formatHex(bytes) + secretSuffix);
     }
 
     boolean locks(String uri) {

@@ -116,6 +116,9 @@ class RequestsTest extends ClusterFixture {
         browser.send("GET", a.url + "/other/", (request, response) -> request.getSession()
                 .setAttribute("x", "other"));
         assertNull(browser.ask(a, request -> request.getSession(false)));
+        String secret = browser.cookies.get("JSESSIONID").replace(".a", "");
+        assertTrue(
+                api("GET", "/v1/sessions/" + Key.hash(secret)).contains("\"other\""), "the cookie names the session");
 
         browser.cookies.merge("JSESSIONID", "; JSESSIONID=" + rootCookie, String::concat);
         b.other.stop();
