@@ -4,6 +4,7 @@ package applications
 
 import (
 	"bytes"
+	"fmt"
 	"maps"
 	"net/http"
 	"net/http/httptest"
@@ -118,6 +119,26 @@ func testLostResponses(t *testing.T, s *site) {
 	b.latest()
 	b.at(0).wantValue("x", "second")
 	b.at(1).wantValue("x", "second")
+}
+
+// The dead cookie lets the per-user limit recognize a browser that has lost the response to its login.
+func testDeadCookie(t *testing.T, s *site) {
+	for _, start := range []func(browser){
+		func(b browser) { b.want(http.StatusCreated, "POST /app") },
+		func(b browser) { b.login(b.user) },
+	} {
+		b := s.login(t)
+		b.clone().want(http.StatusOK, "POST /logout")
+		cookies := fmt.Sprint(b.jar.Cookies(cookieURL))
+		calls := s.network.record(func() { start(b) })
+		i := slices.IndexFunc(calls, func(c call) bool { return bytes.Contains(c.body, []byte(`"secret"`)) })
+		if i < 0 {
+			t.Fatal("no call has started a session")
+		}
+		if got := calls[i].header.Get("Klatch-Session"); got == "" || !strings.Contains(cookies, got) {
+			t.Errorf("Klatch-Session = %q, want the secret in %s", got, cookies)
+		}
+	}
 }
 
 // Each node in turn is the only one that works. The next refuses connections, and the last responds with 503.

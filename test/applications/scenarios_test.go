@@ -41,6 +41,7 @@ var scenarios = []struct {
 	{name: "OneCallPerRead", run: testOneCallPerRead, clientsOnly: true},
 	{name: "OnlyChangesAreSent", run: testOnlyChangesAreSent, clientsOnly: true},
 	{name: "LostResponses", run: testLostResponses, clientsOnly: true},
+	{name: "DeadCookie", run: testDeadCookie, clientsOnly: true},
 	{name: "Failover", run: testFailover, clientsOnly: true},
 	{name: "RejectedToken", run: testRejectedToken, clientsOnly: true},
 	{name: "NodesDown", run: testNodesDown, clientsOnly: true},
