@@ -175,7 +175,7 @@ paths:
       parameters:
         - name: handled
           in: query
-          description: Do not queue the session for its listener, and respond 404 unless this call ends it.
+          description: Claim the session from its listener, and respond 404 unless this call ends it.
           schema: { type: boolean }
         - $ref: "#/components/parameters/IdempotencyKey"
         - $ref: "#/components/parameters/IfMatch"
@@ -185,6 +185,7 @@ paths:
           description: |
             The session was destroyed or did not exist. Only the nodes in `Klatch-Unconfirmed` may still serve it.
           headers:
+            Klatch-Receipt: { description: The claim to acknowledge after `handled`., schema: { type: string } }
             Klatch-Unconfirmed: { $ref: "#/components/headers/Unconfirmed" }
         "400": { $ref: "#/components/responses/Problem" }
         "404": { description: The session does not exist. Returned only with `If-Match` or `handled`. }

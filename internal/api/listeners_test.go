@@ -19,8 +19,11 @@ func TestListenerDeliversUnhandledEnds(t *testing.T) {
 		r.expect(http.StatusOK, "POST", expired+"/save", `{"listener":"shop"}`)
 		r.create(`{"idle":"5s","listener":"shop2"}`)
 		handled, _ := r.create(`{"listener":"shop"}`)
-		r.expect(http.StatusNoContent, "DELETE", handled+"?handled", "")
+		receipt := r.expect(http.StatusNoContent, "DELETE", handled+"?handled", "").header.Get("Klatch-Receipt")
+		r.expect(http.StatusNoContent, "DELETE", "/v1/listeners/shop/claims/"+receipt, "")
 		r.expectProblem(http.StatusNotFound, "session-gone", "DELETE", handled+"?handled", "")
+		abandoned, _ := r.create(`{"listener":"shop","attributes":{"n":2}}`)
+		r.expect(http.StatusNoContent, "DELETE", abandoned+"?handled", "")
 		time.Sleep(6 * time.Second)
 
 		claims := claim()
@@ -29,8 +32,8 @@ func TestListenerDeliversUnhandledEnds(t *testing.T) {
 		}
 		r.expect(http.StatusNoContent, "DELETE", "/v1/listeners/shop/claims/"+claims.Get("0.receipt").Str, "")
 		time.Sleep(2 * time.Minute)
-		if got := claim().Raw; got != "[]" {
-			t.Errorf("claimed %s after the acknowledgement, want none", got)
+		if got, want := claim().Get("#.session.attributes|@ugly").Raw, `[{"n":2}]`; got != want {
+			t.Errorf("claimed %s, want only the unacknowledged %s", got, want)
 		}
 
 		r.expect(http.StatusBadRequest, "POST", "/v1/sessions", `{"listener":"a/b"}`)

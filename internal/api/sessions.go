@@ -252,13 +252,18 @@ func (c Call) deleteSession() error {
 	if err != nil {
 		return err
 	}
-	remove := c.Sessions.DeleteIfMatch
+	var receipt string
+	var unconfirmed []string
 	if handled {
-		remove = c.Sessions.DeleteHandled
+		receipt, unconfirmed, err = c.Sessions.DeleteHandled(c.writeContext(), c.PathValue("id"), condition, proof)
+	} else {
+		unconfirmed, err = c.Sessions.DeleteIfMatch(c.writeContext(), c.PathValue("id"), condition, proof)
 	}
-	unconfirmed, err := remove(c.writeContext(), c.PathValue("id"), condition, proof)
 	if err != nil {
 		return err
+	}
+	if receipt != "" {
+		c.SetHeader("Klatch-Receipt", receipt)
 	}
 	c.SetUnconfirmed(unconfirmed)
 	if c.cookie.Secret != "" {

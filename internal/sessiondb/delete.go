@@ -33,19 +33,21 @@ func (m *Manager) DeleteLoaded(ctx context.Context, s *Session) (unconfirmed []s
 func (m *Manager) DeleteIfMatch(
 	ctx context.Context, id string, version proto.Version, proof string,
 ) (unconfirmed []string, err error) {
-	unconfirmed, err = m.delete(ctx, id, deletion{ifMatch: version, began: m.Begin(m.records.Now()), proof: proof})
+	unconfirmed, err = m.delete(ctx, id, &deletion{ifMatch: version, began: m.Begin(m.records.Now()), proof: proof})
 	if version == 0 && errors.Is(err, ErrNotFound) {
 		err = nil
 	}
 	return unconfirmed, err
 }
 
-// DeleteHandled is like DeleteIfMatch for a caller that does the work of the session's listener itself. The listener
-// does not receive the session, and all callers but the one that ends it get ErrNotFound.
+// DeleteHandled is like DeleteIfMatch for a caller that does the work of the session's listener itself. If there is a
+// listener, the session is queued as that caller's [Claim]. All callers but the one that ends it get ErrNotFound.
 func (m *Manager) DeleteHandled(
 	ctx context.Context, id string, version proto.Version, proof string,
-) (unconfirmed []string, err error) {
-	return m.delete(ctx, id, deletion{ifMatch: version, began: m.Begin(m.records.Now()), proof: proof, handled: true})
+) (receipt string, unconfirmed []string, err error) {
+	d := &deletion{ifMatch: version, began: m.Begin(m.records.Now()), proof: proof, handled: true}
+	unconfirmed, err = m.delete(ctx, id, d)
+	return d.receipt, unconfirmed, err
 }
 
 // deletion describes a request to end a session.
@@ -53,10 +55,11 @@ type deletion struct {
 	ifMatch, began proto.Version
 	proof          string
 	handled        bool
+	receipt        string // set by a handled deletion
 }
 
 // delete ends a session and notifies all nodes.
-func (m *Manager) delete(ctx context.Context, id string, d deletion) (unconfirmed []string, err error) {
+func (m *Manager) delete(ctx context.Context, id string, d *deletion) (unconfirmed []string, err error) {
 	if !ValidID(id) {
 		return nil, ErrNotFound
 	}
@@ -66,7 +69,6 @@ func (m *Manager) delete(ctx context.Context, id string, d deletion) (unconfirme
 	target := &storedRevision{Value: newRevision(m.key(id), &proto.Session{}), CAS: store.Any} // if it is unreadable
 	_, err = m.transact(ctx, func(tx *txn) error {
 		tx.CallerPropagates = true
-		tx.handled = d.handled
 		entry, err := m.fetch(ctx, m.key(id), m.want(tx.Level))
 		records := chain{entry}
 		if err == nil && accessTo(entry.Value, d.began, d.proof) != mayRead {
@@ -85,6 +87,10 @@ func (m *Manager) delete(ctx context.Context, id string, d deletion) (unconfirme
 		target = records.last()
 		if tx.starved() && d.ifMatch == 0 { // whoever has stolen the session must not be able to hold off its end
 			target = &storedRevision{Value: target.Value, CAS: store.Any}
+		}
+		if d.handled && target.Value.listened() {
+			tx.claimedUntil = m.Now().Add(claimTimeout)
+			d.receipt = noticeName(tx.claimedUntil, target.Value.key.ID)
 		}
 		tx.stageEnd(target, m.tombstone(target.Value), proto.Destroyed)
 		return tx.ApplyOnce(ctx, nil)

@@ -216,12 +216,12 @@ func (m *Manager) reminder(base *storedRevision, next *revision) []store.Change 
 }
 
 // endNotice returns the change, if any, that must be committed with the end of a session.
-func (m *Manager) endNotice(last *storedRevision) []store.Change {
+func (m *Manager) endNotice(last *storedRevision, due time.Time) []store.Change {
 	r := last.Value
 	if !r.listened() {
 		return nil
 	}
-	name := noticeName(m.Now(), r.key.ID) + endedSuffix
+	name := noticeName(due, r.key.ID) + endedSuffix
 	encoded := m.nextRecord(last).Encode() // its version records when the session ended
 	return []store.Change{m.of(r.key).putNotice(r.Listener, name, encoded, noticeRetention)}
 }

@@ -75,7 +75,7 @@ func (t *transition) prepare(ctx context.Context, tx *txn, lease heldLease) erro
 		t.retire(tx, old, next)
 	}
 	if t.inPlace && t.startsOver {
-		tx.Require(t.m.endNotice(base)...)
+		tx.Require(t.m.endNotice(base, t.m.Now())...)
 	}
 	if current && (t.inPlace || t.Unbind) {
 		if err := t.unlistPrevious(ctx, tx, old[0].Value.User); err != nil {

@@ -204,7 +204,7 @@ func (t *transition) cleanUp(ctx context.Context, user string, began proto.Versi
 		_ = m.Locker().Release(ctx, t.lockedID, t.Lease)
 	}
 	for _, id := range t.evicted {
-		if _, err := m.delete(ctx, id, deletion{began: began}); err != nil && !errors.Is(err, ErrNotFound) {
+		if _, err := m.delete(ctx, id, &deletion{began: began}); err != nil && !errors.Is(err, ErrNotFound) {
 			break
 		}
 	}

@@ -1,6 +1,7 @@
 package sessiondb
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -38,9 +39,7 @@ func (m *Manager) tombstone(r *revision) *proto.Session {
 func (tx *txn) stageEnd(entry *storedRevision, tombstone *proto.Session, cause proto.Cause) {
 	tx.m.stamp(tombstone)
 	tx.stage(tx.m.newWrite(entry.Value.key, entry, tombstone, entry.Value.endEvent(cause)))
-	if !tx.handled {
-		tx.Require(tx.m.endNotice(entry)...)
-	}
+	tx.Require(tx.m.endNotice(entry, cmp.Or(tx.claimedUntil, tx.m.Now()))...)
 }
 
 // reap ends a session that has expired or was revoked, and returns its tombstone. Of several nodes, only one succeeds

@@ -17,7 +17,8 @@ type txn struct {
 	m       *Manager
 	attempt int // counted from 1
 	writes  []*record.Staged[*revision]
-	handled bool // the listener is not to receive the sessions that end
+
+	claimedUntil time.Time // until when the sessions that end are hidden from their listener
 }
 
 // transact is [record.Engine.Txn] for sessions. It returns the result of the first write, or nil if there is none.

@@ -20,8 +20,6 @@ final class Call {
     int affinity;
     /** How long klatch may wait for a lock, which does not count against the timeouts. */
     int waitMillis;
-    /** Whether a failed attempt may have been applied. */
-    boolean repeated;
 
     Call(String methodAndPath, String secret) {
         head.append(methodAndPath).append(" HTTP/1.1\r\n");

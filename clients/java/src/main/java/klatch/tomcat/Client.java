@@ -89,7 +89,6 @@ final class Client {
                             e instanceof ConnectException && !(e.getCause() instanceof SocketTimeoutException);
                     refusals = refused ? refusals + 1 : 0;
                 }
-                call.repeated |= refusals == 0;
                 node.failed = System.nanoTime();
                 deadline += Math.min(node.failed - began, lastDeadline - deadline); // it may have waited for a lock
                 if (node.failed - deadline >= 0
@@ -144,7 +143,7 @@ final class Client {
                 } catch (SocketTimeoutException e) {
                     throw e;
                 } catch (IOException e) {
-                    call.repeated = true; // a healthy node may close an idle connection, so try a new one
+                    // a healthy node may close an idle connection, so try a new one
                 }
             } else if (reused != null) {
                 reused.close();

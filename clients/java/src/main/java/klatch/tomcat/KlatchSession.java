@@ -277,9 +277,10 @@ final class KlatchSession extends StandardSession {
         if (!isValid || expiring) {
             return;
         }
+        View view = view();
         boolean first;
         try {
-            first = view().delete();
+            first = view.delete();
         } catch (KlatchException e) {
             if (Exchange.current() != null) {
                 Exchange.current().fail(e);
@@ -287,7 +288,13 @@ final class KlatchSession extends StandardSession {
             throw e;
         }
         principal = getPrincipal(); // for the JAAS logout
-        super.expire(notify && first);
+        try {
+            super.expire(notify && first);
+        } finally {
+            if (view.receipt != null) {
+                klatch.listeners.tryAcknowledge(view.receipt);
+            }
+        }
     }
 
     /** The attributes as the superclass uses them. Those that the manager's filters exclude stay in this JVM. */

@@ -19,12 +19,14 @@ final class Listeners {
 
     private final KlatchManager manager;
     private final String name;
+    private final String path;
     private volatile boolean subscribed;
     private long lastPoll = System.nanoTime() - QUIET_NANOS;
 
     Listeners(KlatchManager manager, String name) {
         this.manager = manager;
         this.name = name;
+        this.path = "/v1/listeners/" + name + "/claims";
     }
 
     /** Reports whether the application listens to all sessions. Tomcat's WebSocket listener is always there. */
@@ -50,7 +52,6 @@ final class Listeners {
             return;
         }
         lastPoll = System.nanoTime();
-        String path = "/v1/listeners/" + name + "/claims";
         try {
             Map<String, Object> batch;
             do {
@@ -61,9 +62,7 @@ final class Listeners {
                 for (Object item : (List<?>) batch.get("claims")) {
                     Map<String, Object> claim = Json.object(item);
                     deliver(new Snapshot(Json.object(claim.get("session")), null));
-                    manager.client
-                            .send(new Call("DELETE " + path + "/" + claim.get("receipt"), null))
-                            .orThrow();
+                    acknowledge((String) claim.get("receipt"));
                 }
             } while (batch.get("more").equals(true) && System.nanoTime() - lastPoll < POLL_NANOS);
         } catch (KlatchException e) {
@@ -71,6 +70,19 @@ final class Listeners {
                 manager.getContext().getLogger().warn("Cannot receive ended sessions. " + e.getMessage());
             }
         }
+    }
+
+    /** Only logs a failure, because the logout itself has succeeded. */
+    void tryAcknowledge(String receipt) {
+        try {
+            acknowledge(receipt);
+        } catch (KlatchException e) {
+            manager.getContext().getLogger().warn("A session's listeners may run again. " + e.getMessage());
+        }
+    }
+
+    private void acknowledge(String receipt) {
+        manager.client.send(new Call("DELETE " + path + "/" + receipt, null)).orThrow();
     }
 
     private void deliver(Snapshot last) {

@@ -6,7 +6,7 @@ import java.nio.ByteBuffer;
 import java.util.Map;
 
 /** A response of klatch. The trailer follows the JSON, and holds the binary attributes. */
-record Reply(int status, String proof, Map<String, Object> json, ByteBuffer trailer) {
+record Reply(int status, String proof, String receipt, Map<String, Object> json, ByteBuffer trailer) {
     static Reply parse(int status, Map<String, String> headers, byte[] body) {
         String type = headers.getOrDefault("content-type", "");
         int end = type.contains("json") ? body.length : 0;
@@ -19,6 +19,7 @@ record Reply(int status, String proof, Map<String, Object> json, ByteBuffer trai
         return new Reply(
                 status,
                 headers.get("klatch-proof"),
+                headers.get("klatch-receipt"),
                 json,
                 ByteBuffer.wrap(body).position(end).slice());
     }

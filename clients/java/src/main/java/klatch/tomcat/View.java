@@ -33,6 +33,9 @@ final class View {
     volatile boolean replaced;
 
     volatile boolean ended;
+    /** The claim to acknowledge once the listeners have run, or null. */
+    volatile String receipt;
+
     private volatile String proof;
 
     // Guarded by the session's lock.
@@ -271,11 +274,11 @@ final class View {
             var call = new Call("DELETE /v1/session?handled", storedKey.secret()).header("Klatch-Proof", proof);
             Reply reply = manager.client.send(call);
             if (reply.isGone()) {
-                first = call.repeated;
+                first = !state.hasListener; // otherwise it is queued, even if an attempt of this call has ended it
             } else {
-                reply.orThrow();
-                first = !replaced || proof != null; // otherwise the session lives on under its new ID
+                receipt = reply.orThrow().receipt();
             }
+            first &= !replaced || proof != null; // otherwise the session lives on under its new ID
         }
         ended = true;
         return first;

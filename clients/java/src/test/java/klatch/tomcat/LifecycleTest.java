@@ -6,13 +6,16 @@ import static org.junit.jupiter.api.Assertions.assertNotEquals;
 import static org.junit.jupiter.api.Assertions.assertNull;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import com.sun.net.httpserver.HttpServer;
 import jakarta.servlet.http.HttpServletRequest;
 import jakarta.servlet.http.HttpSession;
 import jakarta.servlet.http.HttpSessionBindingEvent;
 import jakarta.servlet.http.HttpSessionBindingListener;
 import java.io.IOException;
 import java.io.Serializable;
+import java.net.InetSocketAddress;
 import java.util.List;
+import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.atomic.AtomicReference;
 import org.apache.catalina.authenticator.Constants;
 import org.junit.jupiter.api.Test;
@@ -152,6 +155,43 @@ class LifecycleTest extends ClusterFixture {
             }
         }
         assertEquals(List.of("destroyed with last", "unbound"), awaitEvents(id, b.manager, a.manager));
+    }
+
+    @ParameterizedTest
+    @ValueSource(booleans = {true, false})
+    void retriedLogoutRunsListenersOnlyWithAClaim(boolean claimed) throws Exception {
+        var calls = new CopyOnWriteArrayList<String>();
+        var stub = HttpServer.create(new InetSocketAddress("127.0.0.1", 0), 0);
+        stub.createContext("/", exchange -> {
+            calls.add(exchange.getRequestURI().getPath());
+            if (calls.size() == 1) {
+                exchange.sendResponseHeaders(503, -1);
+            } else if (claimed) {
+                exchange.getResponseHeaders().set("Klatch-Receipt", "r");
+                exchange.sendResponseHeaders(204, -1);
+            } else {
+                byte[] problem = "{\"type\":\"urn:klatch:error:session-gone\"}".getBytes();
+                exchange.getResponseHeaders().set("Content-Type", "application/problem+json");
+                exchange.sendResponseHeaders(404, problem.length);
+                exchange.getResponseBody().write(problem);
+            }
+            exchange.close();
+        });
+        browser.set(a, "x", 1);
+        String id = id(a);
+        var logout = browser.hold(a, session -> {}, HttpSession::invalidate);
+        Client real = a.manager.client;
+        stub.start();
+        try {
+            String url = "http://127.0.0.1:" + stub.getAddress().getPort();
+            a.manager.client = new Client(List.of(url), null, null, 60);
+            assertEquals(200, logout.call().status());
+        } finally {
+            a.manager.client = real;
+            stub.stop(0);
+        }
+        assertEquals(claimed, Server.EVENTS.contains(id + " destroyed with 1"));
+        assertEquals(claimed, calls.contains("/v1/listeners/tomcat/claims/r"));
     }
 
     @Test
