@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"klatch/internal/testkit/fake"
+	"klatch/proto"
 	"klatch/store"
 )
 
@@ -41,5 +42,24 @@ func TestDeleteIsNotStarved(t *testing.T) {
 			t.Errorf("Delete() = %v, want nil", err)
 		}
 		n.expectGone(0, stolen.ID())
+	})
+}
+
+func TestRepeatedLoginEvictsBeforeItUnlocks(t *testing.T) {
+	onVirtualTime(t, func(o *Options) { o.MaxSessions = 1 }, func(t *testing.T, n *nodes) {
+		m, first := n.all[0], n.create(0, nil)
+		second := n.load(0, first.ID())
+		second.Authenticate(first.Token().Secret)
+		n.succeed(m.Rotate(t.Context(), first, Login{User: "ann"}))
+		token, _, err := m.Locker().AcquireForClient(t.Context(), second.ID(), LeaseOptions{Proof: second.Proof()})
+		n.succeed(nil, err)
+		n.store.Inject(fake.Put, func(op *fake.Op) error {
+			if written, _ := proto.DecodeSession(op.Value); op.Key.ID == first.ID() && written.End == nil {
+				t.Error("the session was unlocked before its eviction")
+			}
+			return op.Apply()
+		})
+		n.succeed(m.Rotate(t.Context(), second, Login{User: "ann", Lease: token}))
+		n.expectGone(0, first.ID())
 	})
 }

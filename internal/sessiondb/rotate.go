@@ -200,13 +200,13 @@ func (t *transition) commit(ctx context.Context, lease *Lease) (saved *storedRev
 func (t *transition) cleanUp(ctx context.Context, user string, began proto.Version) {
 	m := t.m
 	ctx = record.WithoutOperation(ctx)
-	if t.Lease != 0 && t.lockedID != "" {
-		_ = m.Locker().Release(ctx, t.lockedID, t.Lease)
-	}
 	for _, id := range t.evicted {
 		if _, err := m.delete(ctx, id, &deletion{began: began}); err != nil && !errors.Is(err, ErrNotFound) {
 			break
 		}
+	}
+	if t.Lease != 0 && t.lockedID != "" { // only now, or a waiter could lock a session that is being evicted
+		_ = m.Locker().Release(ctx, t.lockedID, t.Lease)
 	}
 	if t.LogoutOthers {
 		m.Users().clearLater(user, t.others)
