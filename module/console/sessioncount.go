@@ -19,10 +19,18 @@ import (
 // countShare throttles counting: the pause between counts is this multiple of the last count's duration.
 const countShare = 200
 
+// A count reads at most this much.
+const (
+	sampleRecords = 500
+	sampleBytes   = 4 << 20
+)
+
+var errSampled = errors.New("the sample is complete")
+
 // presentMethod succeeds on the nodes that run the console.
 var presentMethod = cluster.Method[struct{}, struct{}]{Name: "console.present"}
 
-// sessionCounter counts the stored sessions for the overview's chart. Only the first ready node with a console counts.
+// sessionCounter counts the live sessions for the overview's chart. Only the first ready node with a console counts.
 // The others find the result in its samples.
 type sessionCounter struct {
 	host  *module.Host
@@ -82,7 +90,7 @@ func (s *sessionCounter) hasConsole(ctx context.Context, m cluster.Member) bool 
 	return true
 }
 
-// countAll returns the number of stored sessions of all tenants.
+// countAll returns the number of live sessions of all tenants.
 func (s *sessionCounter) countAll(ctx context.Context) (int, error) {
 	spaces := []string{proto.DefaultTenant}
 	for _, t := range s.host.Tenants.All() {
@@ -99,10 +107,29 @@ func (s *sessionCounter) countAll(ctx context.Context) (int, error) {
 	return sum, nil
 }
 
-// count returns the number of stored sessions in a tenant's space. The count is not worth a scan.
+// count returns the number of live sessions in a tenant's space. Ended sessions leave records too. Among many records,
+// their share is estimated from the first ones, whose IDs are random. The count is not worth a scan.
 func (s *sessionCounter) count(ctx context.Context, space string) (int, error) {
 	if store.Scans(s.host.Driver) || s.host.Paused() {
 		return 0, errors.ErrUnsupported
 	}
-	return store.Count(ctx, s.host.Driver, proto.Key{Tenant: space, Kind: proto.KindSession})
+	sample := store.Range{Prefix: proto.Key{Tenant: space, Kind: proto.KindSession}, Expect: sampleRecords}
+	var live, records, bytes int
+	err := store.ListRange(ctx, s.host.ScanStore, sample, func(key proto.Key, stored store.Record) error {
+		session, err := proto.DecodeSession(stored.Value)
+		if err == nil && session.End == nil && !s.host.Records.Dead(key, stored.Value) {
+			live++
+		}
+		records++
+		bytes += len(stored.Value)
+		if records == sampleRecords || bytes >= sampleBytes {
+			return errSampled
+		}
+		return nil
+	})
+	if !errors.Is(err, errSampled) {
+		return live, err
+	}
+	all, err := store.Count(ctx, s.host.Driver, sample.Prefix)
+	return all * live / records, err
 }

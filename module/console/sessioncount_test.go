@@ -1,6 +1,7 @@
 package console
 
 import (
+	"fmt"
 	"log/slog"
 	"path/filepath"
 	"testing"
@@ -9,13 +10,18 @@ import (
 	"klatch"
 	"klatch/cluster"
 	"klatch/internal/module"
+	"klatch/internal/node"
+	"klatch/internal/record"
 	"klatch/internal/testkit"
+	"klatch/proto"
 	"klatch/server"
+	"klatch/store"
+	"klatch/store/memory"
 	_ "klatch/store/sqlite"
 )
 
 func TestFirstNodeWithConsoleCountsSessions(t *testing.T) {
-	store := "sqlite:" + filepath.Join(t.TempDir(), "klatch.db")
+	url := "sqlite:" + filepath.Join(t.TempDir(), "klatch.db")
 	consoles := map[string]*console{"n2": newConsole(), "n3": newConsole()}
 	for _, name := range []string{"n1", "n2", "n3"} {
 		var opts server.Options
@@ -23,7 +29,7 @@ func TestFirstNodeWithConsoleCountsSessions(t *testing.T) {
 			opts.Modules = []server.Module{module.Factory(func() module.Module { return c })}
 		}
 		opened, err := klatch.Open(klatch.Config{
-			Name: name, Store: store, Gossip: "127.0.0.1:0", Servers: server.New(opts),
+			Name: name, Store: url, Gossip: "127.0.0.1:0", Servers: server.New(opts),
 			Settings: map[string]string{"admin": "127.0.0.1:0"}, Logger: slog.New(slog.DiscardHandler),
 		})
 		if err != nil {
@@ -36,6 +42,29 @@ func TestFirstNodeWithConsoleCountsSessions(t *testing.T) {
 		counter := sessionCounter{host: c.host}
 		if got, want := counter.isFirst(t.Context()), name == "n2"; got != want {
 			t.Errorf("%s counts = %t, want %t", name, got, want)
+		}
+	}
+}
+
+func TestSessionCountOmitsEndedSessions(t *testing.T) {
+	s := memory.New(memory.Options{})
+	defer s.Close()
+	records := record.New(record.Options{Store: s})
+	defer records.Close()
+	counter := sessionCounter{host: &module.Host{Services: &node.Services{
+		Driver: s, ScanStore: s, Records: records, Paused: func() bool { return false },
+	}}}
+	ends := []*proto.End{nil, {Deleted: true}, nil, {Successor: "next"}}
+	for _, stored := range []int{0, 4, 2 * sampleRecords} {
+		for i := range stored {
+			key := proto.NewKey(proto.DefaultTenant, proto.KindSession, fmt.Sprintf("%04d", i))
+			session := proto.Session{End: ends[i%len(ends)]}
+			if _, err := s.Put(t.Context(), key, session.Encode(), store.PutOptions{TTL: time.Hour}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if got, err := counter.count(t.Context(), proto.DefaultTenant); got != stored/2 || err != nil {
+			t.Errorf("count() = %d, %v, want %d", got, err, stored/2)
 		}
 	}
 }
