@@ -68,6 +68,7 @@ const (
 	DocumentQuota
 	CacheQuota // the kind's owner measures the records, and may evict them
 	IdempotencyQuota
+	NoticeQuota
 )
 
 // Partition is a part of a node's near cache. The entries of one partition cannot evict all entries of the other.
@@ -106,7 +107,10 @@ var kinds = [256]KindInfo{
 		Name: "operation", Class: TenantMetadata, Decode: decoding(DecodeOperation),
 		Quota: Quota{IdempotencyQuota, "idempotency", "quota.idempotency"},
 	},
-	KindNotice:     {Name: "notice", Class: TenantMetadata},
+	KindNotice: {
+		Name: "notice", Class: TenantMetadata,
+		Quota: Quota{NoticeQuota, "listeners", "quota.sessions"},
+	},
 	KindQuarantine: {Name: "corrupt", Class: TenantMetadata},
 	KindTenant:     {Name: "tenant", Class: ClusterMetadata, Decode: decodeTenantRecord},
 	KindNode:       {Name: "node", Class: ClusterMetadata, Decode: decodeNodeIndexOnly},

@@ -18,14 +18,14 @@ func (t *Table[V]) charge(w *Write[V]) quota.Charge {
 	switch w.Base.cas() {
 	case store.Absent:
 	case store.Any: // the old value is unknown
-		c.Old = c.New
+		c.Old = max(c.New, 1) // a tombstone still counts as a delete
 	default:
 		c.Old = t.weigh(w.Base.Value)
 	}
 	return c
 }
 
-// charges appends the charges of a transaction. The idempotency record of a delete is exempt, so that deletes always
+// charges appends the charges of a transaction. The records that accompany a delete are exempt, so that deletes always
 // work.
 func (tx *Txn) charges(all []quota.Charge) []quota.Charge {
 	deletes := len(tx.writes) > 0

@@ -1,6 +1,7 @@
 package sessiondb
 
 import (
+	"errors"
 	"maps"
 	"math/rand/v2"
 	"strconv"
@@ -8,6 +9,10 @@ import (
 	"testing"
 	"time"
 
+	"go.uber.org/zap"
+
+	"klatch/internal/record/quota"
+	"klatch/internal/telemetry/health"
 	"klatch/internal/testkit/fake"
 	"klatch/proto"
 	"klatch/store"
@@ -159,5 +164,31 @@ func TestListenerCostsNothingUntilDue(t *testing.T) {
 		}
 		n.store.Inject(fake.Get, fake.Fail(store.ErrUnavailable))
 		n.claim(1) // fails if it reads the session
+	})
+}
+
+func TestListenerQueueCountsAgainstQuota(t *testing.T) {
+	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
+		ctx, m := t.Context(), n.all[0]
+		meter := quota.New(quota.Options{Store: n.store, Dead: m.records.Dead, Problems: health.New(zap.NewNop())})
+		defer meter.Close()
+		meter.SetLimits(proto.DefaultTenant, "default", quota.Limits{Sessions: 10_000})
+		m.records.Quotas = meter
+		for _, s := range []*Session{n.createListened(Draft{}), n.createListened(Draft{})} {
+			s.Set("step", Bytes(make([]byte, 10_000)))
+			n.succeed(nil, m.Commit(ctx, s, CommitOptions{}))
+			n.succeed(m.Delete(ctx, s.ID())) // even over the quota
+		}
+		time.Sleep(time.Minute)
+		s := n.create(0, nil)
+		n.succeed(nil, s.SetListener("shop"))
+		if err := m.Commit(ctx, s, CommitOptions{}); !errors.Is(err, store.ErrOverQuota) {
+			t.Errorf("setting a listener whose queue is full: %v, want ErrOverQuota", err)
+		}
+		if got := len(n.consume()); got != 2 {
+			t.Errorf("received %d sessions, want 2", got)
+		}
+		time.Sleep(2 * time.Second)
+		n.succeed(nil, m.Commit(ctx, s, CommitOptions{}))
 	})
 }

@@ -129,11 +129,12 @@ func (m *Meter) run(a *account, g *gauge, need int64) error {
 	pace := otherPace
 	var usage Usage
 	var err error
-	if ClassOf(g.kind) == Cache {
+	if class := ClassOf(g.kind); class == Cache {
 		pace = cachePace
 		usage, err = (*m.reclaimer.Load())(ctx, limits.reclaim(a.tenant, need))
 	} else {
-		exact := ClassOf(g.kind) == Documents && limits.Documents > 0 // their IDs are not random, so a sample is biased
+		biased := class == Documents || class == Notices // a sample is, because their IDs are not random
+		exact := biased && limits.Of(class) > 0
 		usage, err = m.size(ctx, proto.Key{Tenant: a.tenant, Kind: g.kind}, exact)
 	}
 	now := time.Now()

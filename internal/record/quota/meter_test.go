@@ -112,7 +112,8 @@ func TestMeterAtQuotaAdmitsDeletesAndSessionUpdates(t *testing.T) {
 				old, new int64
 				refused  bool
 			}{
-				{0, 100, class != Internal}, {100, 200, class == Documents || class == Cache || class == Idempotency},
+				{0, 100, class != Internal},
+				{100, 200, class == Documents || class == Cache || class == Idempotency || class == Notices},
 				{100, 100, false}, {100, 0, false}, {0, 0, false},
 			} {
 				err := all[0].Admit(t.Context(), change(class, c.old, c.new))

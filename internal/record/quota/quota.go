@@ -18,6 +18,7 @@ const (
 	Cache               // the records of the kind with proto.CacheQuota, which may be evicted
 	CacheSessions       // those of its records that are declared as sessions or locks
 	Idempotency         // idempotency records
+	Notices             // the listeners' queues of ended sessions
 	Internal            // metadata, tombstones and expired values; never refused
 	classes
 )
@@ -33,6 +34,7 @@ var classInfo = [classes]struct {
 	Cache:         {proto.CacheQuota, 0.85},
 	CacheSessions: {proto.CacheQuota, 0.95},
 	Idempotency:   {proto.IdempotencyQuota, 0.9},
+	Notices:       {proto.NoticeQuota, 0.9},
 }
 
 // Kind returns the kind whose records are measured for the class. It is zero for Internal, and if no linked package
@@ -104,7 +106,7 @@ const (
 
 // Limits are one tenant's limits, in bytes. Zero means unlimited.
 type Limits struct {
-	Sessions    int64 // applies to Sessions and to CacheSessions, separately
+	Sessions    int64 // applies to Sessions, CacheSessions and Notices, separately
 	Documents   int64
 	Idempotency int64
 	Cache       int64
@@ -115,7 +117,7 @@ type Limits struct {
 func (l *Limits) Of(c Class) int64 {
 	return Usage{
 		Sessions: l.Sessions, CacheSessions: l.Sessions, Documents: l.Documents, Cache: l.Cache,
-		Idempotency: l.Idempotency,
+		Idempotency: l.Idempotency, Notices: l.Sessions,
 	}[c]
 }
 
