@@ -1,6 +1,10 @@
 package proto
 
-import "fmt"
+import (
+	"fmt"
+
+	"github.com/vmihailenco/msgpack/v5/msgpcode"
+)
 
 // EncodeRecord returns the encoding of the record whose format is wire. payload is the size of its large fields, for
 // which space is reserved in advance.
@@ -40,7 +44,7 @@ func byValue[T any](record *T, err error) (T, error) {
 	return *record, nil
 }
 
-// Record codes the start of a record. required is the number of elements that this release knows, including the
+// Record codes the start of a record. required is the number of elements that every record has, including the
 // schema number. extra is the number that an encoder adds to these; see [Codec.Newer].
 func (c *Codec) Record(schema uint64, required, extra int) {
 	elements, found := c.array(required+extra, 1), schema
@@ -52,6 +56,26 @@ func (c *Codec) Record(schema uint64, required, extra int) {
 		c.corrupt("record of %d elements, at least %d expected", elements, required)
 	}
 	c.extra = elements - required
+}
+
+// appended reports whether a record has n more elements, which older ones lack. If so, the caller must code them.
+func (c *Codec) appended(n int) bool {
+	if c.extra < n {
+		return false
+	}
+	c.extra -= n
+	return true
+}
+
+// Removed skips n elements that only older records have. The first of them must be an array, unlike what follows them.
+func (c *Codec) Removed(n int) {
+	if !c.decoding || c.extra < n {
+		return
+	}
+	if code := read(c, c.dec.PeekCode); msgpcode.IsFixedArray(code) || code == msgpcode.Array16 {
+		c.trailing(n)
+		c.extra -= n
+	}
 }
 
 // NewerElements holds trailing elements that a newer release added to a record. They are preserved verbatim. Few

@@ -4,10 +4,15 @@ import "time"
 
 const (
 	sessionSchema = 1
-	sessionFields = 23
+	sessionFields = 24
 	leaseFields   = 5
 	endFields     = 4
 	graceFields   = 4
+
+	// The oldest records end after FirstIdle, and have a shorter End.
+	oldSessionFields = 16
+	oldEndFields     = 2
+	loginFields      = 7 // from LoginAge to Listener
 )
 
 // Lease is a lock on a session: until it expires, only its holder may change the session's attributes. A Lease is
@@ -65,6 +70,7 @@ type Session struct {
 	Listener   string // the queue that receives the session when it ends, if any
 
 	Nonce   uint64   // random; proves that a request read the session before it ended
+	Unbound Version  // when a user last logged out without ending the session, or 0
 	Parent  uint64   // a hash of the ID that this one replaced, or 0
 	Request uint64   // a hash of the request that supplied the secret, or 0
 	Saves   []uint64 // hashes of the latest saves that had an idempotency key
@@ -98,7 +104,7 @@ func DecodeSession(p []byte) (*Session, error) {
 }
 
 func (s *Session) wire(c *Codec) {
-	c.Record(sessionSchema, sessionFields, s.newer.Len())
+	c.Record(sessionSchema, oldSessionFields, sessionFields-oldSessionFields+s.newer.Len())
 	c.Version(&s.Version)
 	c.Uint(&s.Writer)
 	c.Version(&s.Changed)
@@ -118,6 +124,15 @@ func (s *Session) wire(c *Codec) {
 		c.Version(&s.Lease.Renewed)
 	}
 	c.attributes(&s.Attributes)
+	if !c.appended(loginFields) {
+		if optional(c, &s.End, oldEndFields) {
+			c.String(&s.End.Successor)
+			c.Deadline(&s.End.Until)
+		}
+		c.Duration(&s.FirstIdle)
+		s.Saves = []uint64{} // as List decodes it
+		return
+	}
 	if optional(c, &s.End, endFields) {
 		c.Version(&s.End.At)
 		c.Bool(&s.End.Deleted)
@@ -137,5 +152,8 @@ func (s *Session) wire(c *Codec) {
 		c.strings(&s.Grace.Added)
 	}
 	c.String(&s.Listener)
+	if c.appended(1) {
+		c.Version(&s.Unbound)
+	}
 	c.Newer(&s.newer)
 }

@@ -50,11 +50,15 @@ func (u *User) wire(c *Codec) {
 	c.Record(userSchema, userFields, u.newer.Len())
 	c.Version(&u.Version)
 	c.Uint(&u.Epoch)
-	Tuples(c, &u.Sessions, memberFields, func(c *Codec, s *UserSession) {
+	List(c, &u.Sessions, 1, func(c *Codec, s *UserSession) {
+		found := c.array(memberFields, memberFields-1) // the oldest records lack Parent
 		c.String(&s.ID)
 		c.String(&s.Label)
 		c.Time(&s.Bound)
-		c.Uint(&s.Parent)
+		if found >= memberFields {
+			c.Uint(&s.Parent)
+			c.trailing(found - memberFields)
+		}
 	})
 	c.Newer(&u.newer)
 }

@@ -25,6 +25,8 @@ func writeStores(t *testing.T, klatch, dir string) {
 	}
 	n.start()
 	want := contents{Exchanges: slices.Concat(fillSessions(n), fillDocuments(n), fillRedis(n))}
+	epoch := n.purge()
+	want.Epochs = map[string]int{"sqlite": epoch, "encrypted": epoch + 1, "backup": epoch + 1} // a restore purges too
 	n.Stop()
 	addLastingRecords(t, "sqlite:"+filepath.Join(n.dir, "sqlite/klatch.db"))
 
@@ -39,7 +41,6 @@ func writeStores(t *testing.T, klatch, dir string) {
 			t.Fatalf("the store has records of the kinds %v, want also %s: add one", want.Kinds, name)
 		}
 	}
-	writeJSON(t, filepath.Join(dir, "contents.json"), want)
 
 	n.store = stores["encrypted"]
 	key := secret.New().Encode() + "\n"
@@ -54,7 +55,9 @@ func writeStores(t *testing.T, klatch, dir string) {
 	n.start()
 	n.command("store", "restore", "--replace", "--save-to", "replaced.backup", backup)
 	n.WaitReady()
+	want.Epochs["cluster"] = n.purge() // a node that runs during a restore continues from its clock
 	n.Stop()
+	writeJSON(t, filepath.Join(dir, "contents.json"), want)
 
 	for _, name := range []string{"sqlite", "encrypted", "cluster", "backup"} {
 		run(t, n.dir, "tar", "-czf", filepath.Join(dir, name+".tar.gz"), "--exclude=*.tmp", name)
@@ -69,7 +72,8 @@ func fillSessions(n *node) []exchange {
 	login := func(host, user string) map[string]string {
 		_, body, _ := strings.Cut(n.send(exchange{
 			Request: "POST /v1/sessions", Header: map[string]string{"Host": host}, Want: []string{"201 Created"},
-			Body: `{"user":"` + user + `","label":"laptop","idle":"never","attributes":{"cart":["tea"]}}`,
+			Body: `{"user":"` + user + `","label":"laptop","idle":"never","listener":"shop",` +
+				`"attributes":{"cart":["tea"]}}`,
 		}), "\n")
 		var created struct{ Secret string }
 		check(n.t, json.Unmarshal([]byte(body), &created))
@@ -80,6 +84,7 @@ func fillSessions(n *node) []exchange {
 		n.send(exchange{Request: "POST /v1/session/add", Header: header, Body: `{"visits":1}`, Want: ok()})
 	}
 	n.send(exchange{Request: "DELETE /v1/users/ben/sessions"})
+	n.send(exchange{Request: "GET /v1/session", Header: ben}) // ends it now
 	once := exchange{
 		Request: "POST /v1/session/add", Body: `{"visits":10}`, Want: ok(`"visits":11`),
 		Header: map[string]string{"Klatch-Session": ann["Klatch-Session"], "Idempotency-Key": "once"},
@@ -104,15 +109,12 @@ func fillDocuments(n *node) []exchange {
 	}
 	n.send(exchange{Request: "DELETE /v1/documents/deleted"})
 	for range 30 {
-		n.send(exchange{Request: "POST /v1/purge", Body: `{"tags":["red"]}`, Want: ok()})
+		n.purge()
 	}
 	return []exchange{
 		{Request: "GET /v1/documents/prices", Want: ok("text/csv", "tea,3")},
 		{Request: "GET " + hashed, Want: ok("tea,3")},
 		{Request: "GET /v1/documents/deleted", Want: []string{"404 Not Found"}},
-		// The epoch follows those of the stored purges. It is 31, or 32 after a restore, which purges too. A node
-		// that was running during the restore continues from its clock.
-		{Request: "POST /v1/purge", Body: `{"all":true}`, Want: ok(), Pattern: `"epoch":"(3[12]|[0-9]{13})"`},
 	}
 }
 
@@ -144,8 +146,8 @@ func fillRedis(n *node) (exchanges []exchange) {
 	return exchanges
 }
 
-// addLastingRecords removes the expiry of the idempotency records, and adds the kinds of record that only a change
-// feed, corruption or Couchbase produce.
+// addLastingRecords removes the expiry of idempotency records and notices, and adds the kinds of record that only a
+// change feed, corruption or Couchbase produce.
 func addLastingRecords(t *testing.T, url string) {
 	connector, err := store.Parse(url)
 	check(t, err)
@@ -158,7 +160,7 @@ func addLastingRecords(t *testing.T, url string) {
 	}
 	check(t, store.Snapshot(t.Context(), s, func(key proto.Key, value []byte, expires time.Time) error {
 		switch {
-		case key.Kind == proto.KindOperation:
+		case key.Kind == proto.KindOperation, key.Kind == proto.KindNotice:
 			records[key] = slices.Clone(value)
 		case key.Kind == proto.KindSession && !expires.IsZero():
 			if session, err := proto.DecodeSession(value); err != nil || session.End == nil {

@@ -6,7 +6,6 @@ import (
 	"io"
 	"net/http"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -30,6 +29,7 @@ var stores = map[string][]string{
 type contents struct {
 	Kinds     []string // of record, as klatch store stat names them
 	Exchanges []exchange
+	Epochs    map[string]int // of the last purge, by store
 }
 
 // exchange is a request, and texts that its response must contain.
@@ -38,7 +38,6 @@ type exchange struct {
 	Header  map[string]string `json:",omitempty"`
 	Body    string            `json:",omitempty"`
 	Want    []string
-	Pattern string `json:",omitempty"` // a regular expression that the response must also match
 }
 
 // TestStoresOfReleasesOpen starts a node on each store of each release, and on a store that is restored from the
@@ -74,6 +73,9 @@ func TestStoresOfReleasesOpen(t *testing.T) {
 				}
 				for _, e := range want.Exchanges {
 					n.send(e)
+				}
+				if got, want := n.purge(), want.Epochs[name]+1; got != want {
+					t.Errorf("the next purge has the epoch %d, want %d", got, want)
 				}
 				n.Stop()
 			})
@@ -118,6 +120,17 @@ func (n *node) kinds() (kinds []string) {
 	return slices.Compact(slices.Sorted(slices.Values(kinds)))
 }
 
+// purge purges a tag and returns the epoch.
+func (n *node) purge() int {
+	n.t.Helper()
+	_, body, _ := strings.Cut(n.send(exchange{Request: "POST /v1/purge", Body: `{"tags":["red"]}`, Want: ok()}), "\n")
+	var purged struct {
+		Epoch int `json:"epoch,string"`
+	}
+	check(n.t, json.Unmarshal([]byte(body), &purged))
+	return purged.Epoch
+}
+
 // send performs an exchange, checks the response and returns it.
 func (n *node) send(e exchange) string {
 	n.t.Helper()
@@ -131,9 +144,6 @@ func (n *node) send(e exchange) string {
 		if !strings.Contains(response, want) {
 			n.t.Errorf("%s %v = %s, want a response with %s", e.Request, e.Header, response, want)
 		}
-	}
-	if !regexp.MustCompile(e.Pattern).MatchString(response) {
-		n.t.Errorf("%s %v = %s, want a match for %s", e.Request, e.Header, response, e.Pattern)
 	}
 	return response
 }
