@@ -1587,7 +1587,7 @@ components:
       description: The fields are applied in this order.
       additionalProperties: false
       properties:
-        seen: { type: string, description: A save fails with 409 if an attribute that it names has changed since. }
+        seen: { type: string, description: The call fails with 409 if an attribute that it writes has changed since. }
         clear: { type: boolean, description: Delete all attributes. }
         delete:
           type: array

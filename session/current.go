@@ -51,6 +51,7 @@ type Current struct {
 	lastUse time.Time          // arrival time, advanced while the request is in flight
 
 	spare        *sessiondb.Session // memory for the session of the first cookie; nil once it has been loaded
+	ticked       bool               // Tick has run, so the request is slow if it runs again
 	pinning      bool               // see pin
 	loadErr      error
 	loadReported bool // loadErr has been returned to the handler

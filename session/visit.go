@@ -246,6 +246,10 @@ func (b callbacks) Tick() {
 		c.pin()
 	}
 	c.keepAlive(now)
+	if s := cmp.Or(c.session, c.visited); c.ticked && s != nil && s.Saved() {
+		c.db.KeepLatestAlive(s, now)
+	}
+	c.ticked = true
 }
 
 // LateChange reports a change that will not be saved.

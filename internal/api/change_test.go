@@ -283,3 +283,31 @@ func TestSaveFollowsConflictSetting(t *testing.T) {
 	}
 	r.expectAttributes(cookie, `{"added":2,"changed":2,"mine":2}`)
 }
+
+func TestClearAndLoginFollowConflictSetting(t *testing.T) {
+	r := newRig(t)
+	r.api.Tenants.(only).Sessions = *r.manager.Tenant("strict", sessiondb.Settings{Conflict: sessiondb.Strict})
+	for _, c := range []struct {
+		path, change string
+		want         int
+	}{
+		{save, `"clear":true`, 409},
+		{save, `"user":"","delete":["theirs"]`, 409},
+		{save, `"user":"","attributes":{"mine":2}`, 200},
+		{rotate, `"clear":true`, 409},
+		{rotate, `"user":"ann","merge":{"theirs":2}`, 409},
+		{rotate, `"secret":"` + rand.Text() + `","attributes":{"mine":2}`, 200},
+		{save + "?conflict=merge", `"user":"","clear":true`, 200},
+	} {
+		cookie := r.start(`{"mine":1}`)
+		change := fmt.Sprintf(`{"seen":%q,%s}`, r.read(cookie).body["seen"], c.change)
+		r.expect(200, "PATCH", "/v1/session", `{"theirs":1}`, cookie)
+		if c.want == 200 { // a retry does not conflict with its own write
+			r.expect(200, "POST", c.path, change, cookie, opKey)
+			r.expect(200, "POST", c.path, change, cookie, opKey)
+		} else {
+			r.expectProblem(c.want, "conflict", "POST", c.path, change, cookie)
+			r.expectAttributes(cookie, `{"mine":1,"theirs":1}`)
+		}
+	}
+}

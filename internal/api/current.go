@@ -2,6 +2,7 @@ package api
 
 import (
 	"context"
+	"maps"
 	"net/http"
 
 	"klatch/internal/http/problem"
@@ -72,12 +73,16 @@ func (c Call) login(ch *change, save loginFunc) error {
 	if err != nil {
 		return err
 	}
-	unconfirmed, err := save(c.Context(), s, sessiondb.Login{
+	login := sessiondb.Login{
 		User: ch.user(), Label: ch.Label, Unbind: ch.unbinds(), LogoutOthers: ch.LogoutOthers,
 		Secret: ch.Secret, Request: ch.request,
 		Lease: commit.Lease, IfMatch: commit.IfMatch, Wait: commit.Wait,
 		Change: func(next *sessiondb.Session) error { return c.apply(ch, next) },
-	})
+	}
+	if ch.Seen != nil && commit.Conflict != sessiondb.Merge {
+		login.Check = ch.checkSeen
+	}
+	unconfirmed, err := save(c.Context(), s, login)
 	if err != nil {
 		return err
 	}
@@ -91,7 +96,12 @@ func (c Call) login(ch *change, save loginFunc) error {
 	c.SetHeader("Location", "/v1/sessions/"+s.ID())
 	c.SetETag(s.Version())
 	c.setCookie(s)
-	return c.writeSession(http.StatusOK, sessionBody{Session: s})
+	if ch.Seen != nil {
+		// The session may have been cleared, or have started over.
+		maps.DeleteFunc(ch.Seen, func(name, _ string) bool { return digestOf(s, name) == "" })
+		ch.Seen.update(s, ch.names())
+	}
+	return c.writeSession(http.StatusOK, sessionBody{Session: s, seen: ch.Seen})
 }
 
 // writeSaved responds to a write, and reissues the request's cookie if the write has made it stale.

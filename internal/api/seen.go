@@ -5,6 +5,8 @@ import (
 	"encoding/base64"
 	"encoding/json"
 	"errors"
+	"maps"
+	"slices"
 
 	"klatch/internal/sessiondb"
 )
@@ -30,10 +32,14 @@ func (d digests) update(s *sessiondb.Session, names []string) {
 	}
 }
 
-// check returns a ConflictError if one of the named attributes has changed in s.
-func (d digests) check(s *sessiondb.Session, names []string) error {
+// checkSeen returns a ConflictError if s differs from ch.Seen in an attribute that ch writes.
+func (ch *change) checkSeen(s *sessiondb.Session) error {
+	names := ch.names()
+	if ch.Clear {
+		names = slices.AppendSeq(s.Keys(), maps.Keys(ch.Seen))
+	}
 	for _, name := range names {
-		if d[name] != digestOf(s, name) {
+		if ch.Seen[name] != digestOf(s, name) {
 			return &sessiondb.ConflictError{Current: s.Version(), Attribute: name}
 		}
 	}

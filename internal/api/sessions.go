@@ -144,7 +144,7 @@ func (c Call) saveSession() error {
 		func(s *sessiondb.Session) error {
 			body.previous = s.Version()
 			if ch.Seen != nil && commit.Conflict != sessiondb.Merge {
-				if err := ch.Seen.check(s, ch.names()); err != nil {
+				if err := ch.checkSeen(s); err != nil {
 					return err
 				}
 			}

@@ -171,6 +171,13 @@ func (m *Manager) checkConflict(s *Session, seen, newest *proto.Session, opts Co
 			return &ConflictError{Current: newest.Changed, Attribute: name}
 		}
 	}
+	if s.cleared {
+		for name := range newest.Attributes.All() {
+			if _, had := seen.Attributes.Get(name); !had {
+				return &ConflictError{Current: newest.Changed, Attribute: name}
+			}
+		}
+	}
 	return nil
 }
 

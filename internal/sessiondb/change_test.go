@@ -1,6 +1,7 @@
 package sessiondb
 
 import (
+	"errors"
 	"math"
 	"testing"
 )
@@ -34,4 +35,20 @@ func TestAddSaturates(t *testing.T) {
 			t.Errorf("plus(%d, %d) = %d, want %d", c[0], c[1], got, c[2])
 		}
 	}
+}
+
+func TestStrictCoversClearAndLogin(t *testing.T) {
+	onVirtualTime(t, func(o *Options) { o.Conflict = Strict }, func(t *testing.T, n *nodes) {
+		theirs := n.create(0, nil)
+		mine := n.load(1, theirs.ID())
+		theirs.Set("a", Bytes([]byte("theirs")))
+		n.succeed(nil, n.all[0].Commit(t.Context(), theirs, CommitOptions{}))
+		mine.Replace(nil)
+		if err := n.all[1].Commit(t.Context(), mine, CommitOptions{}); !errors.Is(err, ErrConflict) {
+			t.Errorf("Commit() = %v, want a conflict", err)
+		}
+		if _, err := n.all[1].Rotate(t.Context(), mine, Login{User: "ann"}); !errors.Is(err, ErrConflict) {
+			t.Errorf("Rotate() = %v, want a conflict", err)
+		}
+	})
 }

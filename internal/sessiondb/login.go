@@ -177,7 +177,18 @@ func (t *transition) inherit(old chain, lease heldLease) (*proto.Session, error)
 	if r.User != "" && t.User != "" && t.User != r.User {
 		return t.startOver(next), nil
 	}
-	return next, nil
+	if r.End != nil {
+		return next, nil
+	}
+	return next, t.checkConflict(old[0])
+}
+
+// checkConflict returns an error if the request's changes conflict with those in the latest revision.
+func (t *transition) checkConflict(latest *storedRevision) error {
+	if t.Check != nil {
+		return t.Check(view(latest))
+	}
+	return t.m.checkConflict(t.view, t.view.record, latest.Value.Session, CommitOptions{})
 }
 
 // startOver returns an empty record that has only the lock and the history of old.
@@ -227,6 +238,7 @@ func (t *transition) revise(next *proto.Session) error {
 	}
 	if t.Unbind && next.User != "" {
 		next.User = ""
+		next.Unbound = t.m.records.Clock.Next(0)
 		next.Nonce = newNonce()
 		next.Grace = nil
 	}

@@ -46,6 +46,9 @@ func (m *Manager) LoadCookie(ctx context.Context, spare *Session, token Token, o
 	if err != nil {
 		return nil, err
 	}
+	if opts.Began != 0 && max(opts.Began, token.Version) < s.base.Value.Unbound {
+		s.access = mayRead // as if the request had loaded the session before that logout
+	}
 	s.secret, s.remember = token.Secret, token.Remember
 	return s, nil
 }
@@ -74,8 +77,31 @@ func (s *Session) Saved() bool { return s.stored() != nil }
 func (m *Manager) Touch(s *Session, now time.Time) { m.touch(s.stored(), now) }
 
 // KeepAlive is like Touch, but only if the session is about to expire.
-func (m *Manager) KeepAlive(s *Session, now time.Time) {
-	entry := s.stored()
+func (m *Manager) KeepAlive(s *Session, now time.Time) { m.keepAlive(s.stored(), now) }
+
+// KeepLatestAlive is like KeepAlive for the latest revision, whose idle timeout another request may have shortened. If
+// that is not cached, it is read in the background.
+func (m *Manager) KeepLatestAlive(s *Session, now time.Time) {
+	base := s.stored()
+	if entry, ok := m.table.Peek(base.Value.key); ok {
+		m.keepAlive(entry, now)
+		return
+	}
+	if s.ended.Load() == base {
+		return
+	}
+	m.Background(TickEvery, func(ctx context.Context) {
+		entry, err := m.read(ctx, base.Value.key, Local)
+		switch {
+		case errors.Is(err, ErrNotFound), err == nil && entry.Value.End != nil:
+			s.ended.Store(base)
+		case err == nil:
+			m.keepAlive(entry, now)
+		}
+	})
+}
+
+func (m *Manager) keepAlive(entry *storedRevision, now time.Time) {
 	if end, ok := entry.Value.deadline(); ok && end.Sub(now) < entry.Value.idle()/4+2*TickEvery {
 		m.touch(entry, now)
 	}

@@ -53,7 +53,7 @@ func (r *revision) Writes() []proto.Write { return r.Session.Writes }
 // Size implements record.Value.
 func (r *revision) Size() int {
 	// TestCachedSessionMemory compares the result with the heap.
-	const structs, grace, perWrite, perName = 344, 80, 16, 16
+	const structs, grace, perWrite, perName = 352, 80, 16, 16
 	size := structs + r.Attributes.Size() + perWrite*cap(r.Session.Writes) + len(r.User) + len(r.Route)
 	size += 8 * cap(r.Saves)
 	if r.Grace != nil {

@@ -23,7 +23,7 @@ type Login struct {
 	Remember bool
 	// LogoutOthers also revokes the user's other sessions, and grants the old secret no grace period.
 	LogoutOthers bool
-	// Unbind logs the user out and keeps the values. Requests that loaded the session earlier can then no longer save.
+	// Unbind logs the user out and keeps the values. Requests that began earlier can then no longer save.
 	// It excludes User and LogoutOthers.
 	Unbind bool
 	// Change, if set, takes the place of the view's unsaved changes. It edits the state from which the session
@@ -35,6 +35,8 @@ type Login struct {
 
 	IfMatch, Lease proto.Version // as in CommitOptions
 	Wait           time.Duration // as in CommitOptions
+	// Check, if set, detects conflicts for Change. It is not called if the session starts over.
+	Check func(latest *Session) error
 }
 
 // authenticates reports whether l is a login rather than a mere rotation.
@@ -110,7 +112,7 @@ func (t *transition) run(ctx context.Context, s *Session) (unconfirmed []string,
 	}
 	next := view(saved).state
 	next.secret = t.secret
-	if !t.inPlace || t.view.access == mayBind {
+	if !t.inPlace || t.User != "" || t.view.access == mayBind { // the retry of a bind may have an outdated proof
 		next.access = mayBind
 	}
 	if saved.Value.Lease != nil {

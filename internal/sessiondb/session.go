@@ -8,6 +8,7 @@ import (
 	"iter"
 	"maps"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"klatch/proto"
@@ -25,6 +26,8 @@ func JSON(text []byte) Value { return Value{Kind: proto.JSON, Data: text} }
 // Session is one request's view of a session. Changes are local to the view until [Manager.Commit] saves them. A
 // Session is safe for concurrent use, even during a save.
 type Session struct {
+	ended atomic.Pointer[storedRevision] // the base whose ID KeepLatestAlive has found to have ended
+
 	mu   sync.Mutex // guards the fields below; not held during a save, which works on a fork
 	late Request    // set after the request's final save, to report late changes
 	// remember marks the cookie as persistent. It is stored only in the cookie, not in the session.

@@ -25,7 +25,7 @@ func (m *Manager) tombstone(r *revision) *proto.Session {
 	end := proto.End{At: m.records.Clock.Next(0)}
 	tombstone := &proto.Session{
 		Version: r.Version, Writes: r.Session.Writes, Changed: r.Changed, Created: r.Created, LastAccess: r.LastAccess,
-		LoginAge: r.LoginAge, Nonce: r.Nonce, Parent: r.Parent, Request: r.Request, End: &end,
+		LoginAge: r.LoginAge, Nonce: r.Nonce, Unbound: r.Unbound, Parent: r.Parent, Request: r.Request, End: &end,
 	}
 	if r.End != nil { // an alias keeps its place in the chain, for the logouts that are in flight
 		end = *r.End

@@ -64,15 +64,14 @@ func (s state) rotatedWith(c change) state {
 // secret is a session under one secret. A login or rotation ends it, and continues the session under another.
 type secret struct {
 	state
-	number    int       // counts from 1, in order of creation
-	parent    *secret   // the cookie that this one was issued to replace
-	origin    *secret   // parent, or a later cookie from which the same browser has logged in
-	rank      int       // orders the logins
-	loggedIn  time.Time // start of the absolute timeout
-	used      time.Time // start of the idle timeout
-	seen      time.Time // when a request was last in flight, which may have reset the idle timeout
-	shortened time.Time // when the idle timeout was last reduced
-	holder    *request  // has the lock
+	number   int       // counts from 1, in order of creation
+	parent   *secret   // the cookie that this one was issued to replace
+	origin   *secret   // parent, or a later cookie from which the same browser has logged in
+	rank     int       // orders the logins
+	loggedIn time.Time // start of the absolute timeout
+	used     time.Time // start of the idle timeout
+	seen     time.Time // when a request was last in flight, which may have reset the idle timeout
+	holder   *request  // has the lock
 
 	ended    bool
 	revoked  bool
@@ -123,7 +122,8 @@ type request struct {
 	cookie *secret // what the browser sent, or nil
 
 	secret    *secret // the cookie, until the request logs out or is issued another
-	early     bool    // secret was live when the request began, and no user that it saw has been unbound
+	early     bool    // secret was live when the request began, and no user has been unbound since
+	unbound   bool    // another request has unbound the user since this one began
 	loaded    bool
 	absent    bool  // the handler has been told that the visitor has no session
 	view      state // what the handler sees
@@ -229,6 +229,7 @@ func (m *model) load(r *request) {
 			r.secret.used = r.began
 		}
 	}
+	r.early = r.early && !r.unbound
 	r.loaded = true
 }
 
@@ -271,9 +272,6 @@ func (m *model) save(r *request, c change) status {
 	}
 	if c.changes(s.state) {
 		s.used = m.now
-	}
-	if c.idle != 0 && c.idle < s.idle {
-		s.shortened = m.now
 	}
 	for next := s; next != nil; next = next.next {
 		next.state = next.with(c)
@@ -360,8 +358,9 @@ func (m *model) unbind(r *request) status {
 	s.user = ""
 	m.unlink(s)
 	for _, other := range m.inFlight {
-		if other != r && other.secret == s && other.loaded {
-			other.early = false
+		if other != r && other.secret == s {
+			other.unbound = true
+			other.early = other.early && !other.loaded // otherwise when it loads
 		}
 	}
 	r.view = s.state
@@ -466,7 +465,7 @@ func (m *model) keptAlive(s *secret) bool {
 			s.seen = m.now
 		}
 		inTime := r.loaded || r.began.Add(time.Second).Sub(s.used) < s.idle
-		if !r.remote && r.secret == s && inTime && r.began.After(s.shortened) {
+		if !r.remote && r.secret == s && inTime {
 			return true
 		}
 	}

@@ -43,6 +43,18 @@ func TestRareScenariosAgreeWithTheModel(t *testing.T) {
 			start(2, plainAPI), start(3, plainAPI),
 			do(2, lock), write(3, rotate, change{clear: true}), write(2, save, set("b")),
 		}},
+		"an unbind stops lazy and eager requests alike": {1, []step{
+			start(2, middleware), start(3, middleware), do(3, load), start(4, plainAPI),
+			do(4, unbind), write(2, save, set("b")), write(3, save, set("b")),
+		}},
+		"a request outlasts an idle timeout that another has shortened": {1, []step{
+			start(2, middleware), do(2, load), start(3, plainAPI),
+			write(3, respond, change{timeouts: timeouts{idle: time.Second}}), {op: wait, wait: 5 * time.Second},
+		}},
+		"the retry of a change of user can bind again": {1, []step{
+			start(2, clientAPI), do(2, rotate),
+			{op: bind, request: 2, user: "bob"}, {op: bind, request: 2, user: "ann"},
+		}},
 		"a login clears a revoked session": {1, []step{
 			start(2, middleware), revokeAll, logIn(2, change{clear: true}),
 		}},

@@ -326,6 +326,9 @@ func (w *world) complete(v *visit) error {
 func (w *world) predict(r *request, s step) status {
 	m := &w.model
 	lazy := s.op == begin && !w.exclusive || s.op == revoke || s.op == respond && s.change.isZero()
+	if s.op == begin && (r.remote || m.mayWrite(r)) {
+		r.unbound = false // its handler starts only once it has the lock
+	}
 	if r.remote || !lazy {
 		m.load(r)
 	}

@@ -182,7 +182,7 @@ func (g generator) request(number int, through entry, ops []op) []step {
 	if g.oneIn(3) {
 		steps = append(steps, step{op: load})
 	}
-	rebound := false // a handler binds or unbinds at most once
+	unbound := false // the retry of an unbind cannot prove that its request has made the secret
 	for range pick(g, 0, 1, 1, 1, 2, 3) {
 		s := step{op: pick(g, ops...)}
 		if s.op == login || s.op == bind || s.op == revoke {
@@ -194,10 +194,10 @@ func (g generator) request(number int, through entry, ops []op) []step {
 		if s.op == bind && !g.oneIn(4) {
 			steps = append(steps, step{op: rotate})
 		}
-		if (s.op == bind || s.op == unbind) && rebound {
+		if s.op == bind && unbound {
 			continue
 		}
-		rebound = rebound || s.op == bind || s.op == unbind
+		unbound = unbound || s.op == unbind
 		steps = append(steps, s)
 	}
 	last := step{op: respond}
