@@ -75,10 +75,14 @@ final class Client {
             for (Node node : inOrder(call.affinity)) {
                 long began = System.nanoTime();
                 long left = Math.max(TimeUnit.NANOSECONDS.toMillis(lastDeadline - began), 1);
+                if (node.suspect) {
+                    node.failed = began; // one call probes for all
+                }
                 String failure;
                 try {
                     Reply reply = node.send(call, (int) Math.min(left, ATTEMPT_MILLIS + call.waitMillis));
                     if (!reply.isRetryable()) {
+                        node.suspect = false;
                         return reply;
                     }
                     failure = reply.describe();
@@ -90,6 +94,7 @@ final class Client {
                     refusals = refused ? refusals + 1 : 0;
                 }
                 node.failed = System.nanoTime();
+                node.suspect = true;
                 deadline += Math.min(node.failed - began, lastDeadline - deadline); // it may have waited for a lock
                 if (node.failed - deadline >= 0
                         || refusals == 2 * nodes.size()
@@ -107,7 +112,7 @@ final class Client {
         int healthy = 0;
         for (int i = 0; i < nodes.size(); i++) {
             Node node = nodes.get((affinity + i) % nodes.size());
-            order.add(System.nanoTime() - node.failed < AVOID_NANOS ? i : healthy++, node);
+            order.add(node.suspect && System.nanoTime() - node.failed < AVOID_NANOS ? i : healthy++, node);
         }
         return order;
     }
@@ -126,7 +131,9 @@ final class Client {
     private final class Node {
         final URI url;
         final Deque<Connection> idle = new ConcurrentLinkedDeque<>();
-        volatile long failed = System.nanoTime() - AVOID_NANOS;
+        volatile long failed;
+        /** Whether the last attempt has failed. */
+        volatile boolean suspect;
 
         Node(String text) {
             if (!text.matches("https?://[^/@?#]+/?") || URI.create(text).getHost() == null) {

@@ -20,7 +20,7 @@ import org.apache.catalina.util.CustomObjectInputStream;
  * numbers name their class, as in <code>{"Long":"7"}</code>. Everything else is serialized into a ByteBuffer.
  */
 final class Codec {
-    private static final String LIMITS = "maxdepth=500;maxarray=20000000";
+    private static final String LIMITS = "maxarray=20000000";
     /** Classes that well-known attacks use. Only a list of the allowed classes is a complete defense. */
     private static final String EXPLOITS = "!com.sun.org.apache.xalan.**;!org.apache.xalan.**;!com.sun.rowset.Jdbc*;"
             + "!org.apache.commons.collections.functors.*;!org.apache.commons.collections4.functors.*;"
@@ -71,7 +71,7 @@ final class Codec {
                 out.writeObject(value);
                 out.flush();
                 return ByteBuffer.wrap(bytes.toByteArray());
-            } catch (IOException | RuntimeException e) {
+            } catch (IOException | RuntimeException | StackOverflowError e) {
                 // Another request may be changing the value without synchronizing on the session.
                 if (!(e instanceof ConcurrentModificationException) || attempt == MAX_ATTEMPTS) {
                     throw new KlatchException(500, notSerializable(name, e), e);
@@ -95,7 +95,7 @@ final class Codec {
                 return number.intValue();
             }
             return stored instanceof Map<?, ?> object && object.size() == 1 ? decodeTagged(object) : stored;
-        } catch (IOException | ClassNotFoundException | RuntimeException | LinkageError e) {
+        } catch (IOException | ClassNotFoundException | RuntimeException | LinkageError | StackOverflowError e) {
             context.getLogger().warn("Ignoring session attribute \"" + name + "\", which cannot be read: " + e);
             return null;
         }

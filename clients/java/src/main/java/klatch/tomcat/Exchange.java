@@ -139,6 +139,10 @@ final class Exchange implements AsyncListener {
         return request.getAsyncContextInternal() != null;
     }
 
+    boolean isCommitted() {
+        return response.isCommitted();
+    }
+
     void changeSessionId() {
         if (response.isCommitted()) {
             throw new KlatchException(500, "A login needs a new cookie, but the response is committed", null);

@@ -97,6 +97,22 @@ final class KlatchSession extends StandardSession {
         }
     }
 
+    /**
+     * Returns the view whose attributes the calling thread uses. The application's own threads get the newest one,
+     * because a long request, such as an event stream, keeps objects that other servers have since replaced.
+     */
+    private View attributeView() {
+        View view = view();
+        if (view == spare || view.exchange == Exchange.current()) {
+            return view;
+        }
+        boolean streaming = view.exchange.isCommitted();
+        return views.stream()
+                .filter(other -> streaming ? other.state.key.equals(view.state.key) : other.state == view.state)
+                .max(Comparator.comparing((View other) -> other.lease != null).thenComparing(views::indexOf))
+                .orElseThrow();
+    }
+
     void refresh(State state, Snapshot snapshot, long newestBefore) {
         state.refresh(snapshot, newestBefore);
         if (creationTime == 0) {
@@ -126,7 +142,7 @@ final class KlatchSession extends StandardSession {
 
     private Object read(String name, boolean track) {
         synchronized (lock) {
-            View view = view();
+            View view = attributeView();
             Attribute attribute = view.find(name);
             Object value = attribute == null ? null : attribute.get(this);
             if (value != null && track) {
@@ -142,7 +158,7 @@ final class KlatchSession extends StandardSession {
             throw new IllegalArgumentException(Codec.notSerializable(name, value.getClass()));
         }
         synchronized (lock) {
-            View view = view();
+            View view = view().holds(name, value) ? view() : attributeView();
             Attribute attribute = view.find(name);
             Object old = attribute == null ? null : attribute.get(this);
             if (!isValid || (value == null && attribute == null)) {
@@ -326,7 +342,7 @@ final class KlatchSession extends StandardSession {
         public KeySetView<String, Object> keySet() {
             var all = new ConcurrentHashMap<>(this);
             synchronized (lock) {
-                view().state.attributes.forEach((name, attribute) -> {
+                attributeView().state.attributes.forEach((name, attribute) -> {
                     if (attribute.exists() && !isInternal(name)) {
                         all.put(name, attribute);
                     }

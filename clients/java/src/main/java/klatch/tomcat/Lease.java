@@ -8,7 +8,9 @@ import java.util.concurrent.TimeUnit;
 final class Lease {
     private static final String TTL = "5s";
     /** Longer than the TTL, so that a failed holder causes only a delay. */
-    private static final int WAIT_MILLIS = 15_000;
+    private static final int WAIT_MILLIS = 13_000;
+    /** A frozen node looks like one that waits for the lock, so the first wait is short. */
+    private static final int FIRST_WAIT_MILLIS = 2000;
 
     private static final int RENEW_MILLIS = 1500;
 
@@ -16,10 +18,18 @@ final class Lease {
     private final KlatchManager manager;
     private final Future<?> renewal;
 
-    static Call acquire(Key key) {
+    /** Waits for the lock, and reads at least the given version. */
+    static Reply acquire(Client client, Key key, long version) {
+        Reply reply = client.send(newCall(key, FIRST_WAIT_MILLIS).after(version));
+        return reply.isError("session-locked")
+                ? client.send(newCall(key, WAIT_MILLIS).after(version))
+                : reply;
+    }
+
+    private static Call newCall(Key key, int waitMillis) {
         var call = new Call("POST /v1/session/lease", key.secret());
-        call.waitMillis = WAIT_MILLIS;
-        return call.json(Map.of("ttl", TTL, "wait", WAIT_MILLIS + "ms"));
+        call.waitMillis = waitMillis;
+        return call.json(Map.of("ttl", TTL, "wait", waitMillis + "ms"));
     }
 
     Lease(KlatchManager manager, Key key, String token) {

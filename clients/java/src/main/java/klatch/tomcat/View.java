@@ -42,6 +42,7 @@ final class View {
     private final Map<String, Attribute> used = new HashMap<>();
     private final Set<String> writable = new HashSet<>();
     private String seen;
+    private String knownUser; // as this request last read or saved it
     private long savedBefore;
 
     View(KlatchSession session, State state) {
@@ -53,16 +54,16 @@ final class View {
 
     /** Reads or revalidates the session, and reports whether it exists. */
     boolean load(long after, boolean exclusive) {
-        var call = exclusive ? Lease.acquire(storedKey) : new Call("GET /v1/session", storedKey.secret());
+        var read = new Call("GET /v1/session", storedKey.secret());
         long newest;
         synchronized (session.lock) {
-            // What a thread without a request has set is saved with this one.
-            used.values().removeIf(attribute -> !attribute.isUnsaved());
-            writable.retainAll(used.keySet());
             newest = state.newest();
-            call.header("If-None-Match", exclusive || state.version == 0 ? null : "\"" + state.version + "\"");
+            read.header("If-None-Match", state.version == 0 ? null : "\"" + state.version + "\"");
         }
-        Reply reply = manager.client.send(call.after(Math.max(after, newest)));
+        long version = Math.max(after, newest);
+        Reply reply = exclusive
+                ? Lease.acquire(manager.client, storedKey, version)
+                : manager.client.send(read.after(version));
         if (exclusive && reply.isError("session-replaced")) {
             return load(after, false);
         }
@@ -72,6 +73,9 @@ final class View {
         proof = reply.orThrow().proof();
         replaced = proof == null || reply.session().json().containsKey("replaced");
         synchronized (session.lock) {
+            // What a thread without a request has set is saved with this one.
+            used.values().removeIf(attribute -> !attribute.isUnsaved());
+            writable.retainAll(used.keySet());
             if (exclusive) {
                 lease = new Lease(manager, storedKey, (String) reply.json().get("token"));
                 state = new State(storedKey);
@@ -80,6 +84,7 @@ final class View {
                 session.refresh(state, reply.session(), newest);
             }
             seen = state.seen;
+            knownUser = state.user;
             if (replaced) {
                 state = state.fork(storedKey);
             }
@@ -92,6 +97,11 @@ final class View {
     Attribute find(String name) {
         Attribute own = used.get(name);
         return own != null && (own.mutableValue() != null || own.isUnsaved()) ? own : state.attributes.get(name);
+    }
+
+    /** Reports whether the request has used this very object as the attribute. */
+    boolean holds(String name, Object value) {
+        return value != null && used.containsKey(name) && used.get(name).mutableValue() == value;
     }
 
     boolean hasUsed(Attribute attribute) {
@@ -142,9 +152,6 @@ final class View {
         }
         state.saving.lock();
         try {
-            if ("".equals(user) && storedKey != state.key) {
-                write(changes(), null, false); // a rotation cannot unbind the user
-            }
             changes = changes();
             if (!isClean(changes) || user != null) {
                 write(changes, user, last);
@@ -192,6 +199,9 @@ final class View {
         synchronized (session.lock) {
             String user = session.user();
             boolean login = !user.isEmpty() && storedKey != state.key;
+            if (!login && !user.isEmpty() && user.equals(knownUser) && state.user.isEmpty()) {
+                throw new KlatchException(409, "Another request has logged the user out", null);
+            }
             return login || !user.equals(state.user) ? user : null;
         }
     }
@@ -212,6 +222,7 @@ final class View {
         synchronized (session.lock) {
             seen = reply.session().text("seen");
             state.saved(reply.session(), changes);
+            knownUser = reply.session().text("user");
             idleSeconds = null;
         }
         if (locked && newKey) {

@@ -157,6 +157,23 @@ class AttributesTest extends ClusterFixture {
         assertEquals("new", browser.get(a, "changed"));
     }
 
+    private static Object nested(int depth) {
+        Object value = "";
+        for (int i = 0; i < depth; i++) {
+            value = new Object[] {value};
+        }
+        return value;
+    }
+
+    @Test
+    void deepValueIsKeptOrFailsOnlyItsRequest() throws Exception {
+        browser.set(a, "deep", nested(520));
+        assertNotNull(browser.get(b, "deep"));
+        var page = browser.visit(a, (request, response) -> request.getSession().setAttribute("x", nested(200_000)));
+        assertEquals(500, page.status());
+        assertNull(browser.get(a, "x"));
+    }
+
     @Test
     void unserializableValueFailsOnlyItsRequest() throws Exception {
         browser.set(a, "list", new ArrayList<>());

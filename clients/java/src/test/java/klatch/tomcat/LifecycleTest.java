@@ -118,6 +118,16 @@ class LifecycleTest extends ClusterFixture {
         assertNull(browser.ask(a, request -> request.getSession(false)));
     }
 
+    @ParameterizedTest
+    @ValueSource(booleans = {true, false})
+    void slowRequestDoesNotUndoLogoutThatKeepsTheSession(boolean sameServer) throws Exception {
+        browser.set(a, "user", "gil");
+        var slow = browser.hold(a, session -> {}, session -> session.setAttribute("user", "gil"));
+        browser.set(sameServer ? a : b, "user", null);
+        assertEquals(409, slow.call().status());
+        assertNull(browser.get(a, "user"));
+    }
+
     record Bound() implements HttpSessionBindingListener, Serializable {
         @Override
         public void valueUnbound(HttpSessionBindingEvent event) {

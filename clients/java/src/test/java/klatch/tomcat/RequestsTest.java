@@ -6,6 +6,7 @@ import static org.junit.jupiter.api.Assertions.assertNull;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import jakarta.servlet.AsyncContext;
 import jakarta.servlet.DispatcherType;
 import jakarta.servlet.http.HttpServletRequest;
 import jakarta.servlet.http.HttpServletResponse;
@@ -149,6 +150,41 @@ class RequestsTest extends ClusterFixture {
         assertEquals(200, browser.send("GET", a.url + path, twoCycles).status());
         assertEquals(200, browser.send("GET", b.url + path, twoCycles).status());
         assertEquals(List.of(true, false, true, false), browser.get(a, "list"));
+    }
+
+    @ParameterizedTest
+    @ValueSource(strings = {"/", "/locked"})
+    void threadsLoseNoUpdateBesideAnEventStream(String path) throws Exception {
+        browser.set(a, "list", new ArrayList<>());
+        var stream = new CompletableFuture<AsyncContext>();
+        var connection = browser.open("GET", a.url, (request, response) -> {
+            AsyncContext async = request.startAsync();
+            async.setTimeout(0);
+            response.flushBuffer();
+            stream.complete(async);
+        });
+        for (Server server : List.of(a, b, a, b)) {
+            browser.send("GET", server.url + path, (request, response) -> {
+                HttpSession session = request.getSession();
+                Browser.inBackground(() -> list(session).add(0)).get();
+            });
+        }
+        stream.get().complete();
+        connection.getInputStream().readAllBytes();
+        assertEquals(List.of(0, 0, 0, 0), browser.get(b, "list"));
+    }
+
+    @Test
+    void failedSaveKeepsItsStatusBehindAnErrorPage() throws Exception {
+        browser.set(a, "x", 1);
+        var page = browser.visit(a, (request, response) -> {
+            if (request.getDispatcherType() == DispatcherType.REQUEST) {
+                browser.change(b, HttpSession::invalidate);
+                request.getSession().setAttribute("x", 2);
+            }
+            response.sendError(418);
+        });
+        assertEquals(409, page.status());
     }
 
     @Test
