@@ -90,12 +90,12 @@ class RequestStore extends expressSession.Store {
     this.#config.store.touch(id, session, callback);
   }
 
-  /** Makes no call, because only the next save shows whether this is a login or a logout. */
+  /** Leaves the old session to the next save, which shows whether this is a login, unless it is too late for one. */
   regenerate(req, callback) {
     this.#previous = req.session ?? {};
     onAssignment(this.#previous.passport, "user", () => (this.#passportLogin = true));
     this.generate(req);
-    toCallback(Promise.resolve(), callback);
+    toCallback(this.#res.headersSent ? this.#enqueue(this.#delete) : Promise.resolve(), callback);
   }
 
   logoutOthers() {
@@ -131,6 +131,7 @@ class RequestStore extends expressSession.Store {
   async #save({ release, logoutOthers } = {}) {
     const req = this.#req;
     if (!req.session) return;
+    req.session.cookie.serialize("name", ""); // invalid options must throw here, and not again in the error page
     const attributes = toAttributes(req.session, this.#stored.attributes);
     if (attributes.cookie.originalMaxAge === 0) return this.#delete();
     const user = this.#config.userOf(attributes);

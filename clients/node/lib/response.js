@@ -37,11 +37,18 @@ function holdResponse(res, prepare, onError) {
       const pending = (!started || last) && prepare({ status, last });
       started = true;
       if (!pending) return original[method].apply(res, args);
-      hold(pending, method, args).catch(fail);
+      hold(pending, method, args).catch(abort);
     }
     if (method !== "write") return res;
     heldLength += args[0].length;
     return !failure && heldLength < HIGH_WATER_MARK;
+  }
+
+  /** Gives up on a response that throws when it is sent. An unhandled rejection would end the process. */
+  function abort(error) {
+    failure = error;
+    res.destroy();
+    onError(error);
   }
 
   async function hold(pending, method, args) {

@@ -8,7 +8,8 @@ const SECRET = /^[\w-]{22,128}$/;
 
 // Waiters outlast the lock of a holder that has died, so that its death costs them a delay but no error.
 const LOCK_TTL_MS = 5_000;
-const LOCK_WAIT_MS = 15_000;
+const LOCK_WAIT_MS = 13_000;
+const FIRST_LOCK_WAIT_MS = 2_000; // short, because a frozen node looks like one that waits for the lock
 const LOCK_RENEWAL_MS = 1_500;
 
 /** A session in klatch, as one request last read or wrote it. express-session's ID is the session's secret. */
@@ -47,8 +48,11 @@ class StoredSession {
   /** Locks and reads the session. The lock is renewed until it is released, or until `abandoned` returns true. */
   async lock(abandoned) {
     const ttl = `${LOCK_TTL_MS}ms`;
-    const body = { ttl, wait: `${LOCK_WAIT_MS}ms` };
-    const response = await this.#find("POST", "/v1/session/lease", { body, wait: LOCK_WAIT_MS });
+    const acquire = (wait) => this.#find("POST", "/v1/session/lease", { body: { ttl, wait: `${wait}ms` }, wait });
+    const response = await acquire(FIRST_LOCK_WAIT_MS).catch((error) => {
+      if (error.code !== "session-locked") throw error;
+      return acquire(LOCK_WAIT_MS);
+    });
     if (!response) return this.read(); // a replaced session may still be readable
     this.#remember(response.proof, response.body.session);
     this.#lease = response.body.token;

@@ -116,6 +116,15 @@ for (const [name, end] of Object.entries({
   });
 }
 
+test("regenerate ends the session even after the response", async (t) => {
+  const browser = (await startSite(t, node)).browser();
+  await browser.visit(login("late"));
+  let session;
+  await browser.visit((req) => (session = req.session));
+  await invoke(session, "regenerate");
+  assert.deepEqual(await browser.values(), {});
+});
+
 test("a password change can log out everywhere and log in again", async (t) => {
   const site = await startSite(t, node);
   const browser = site.browser();

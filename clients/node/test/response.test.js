@@ -72,6 +72,18 @@ test("an outage during the save is a 503, unless the application responds with i
   assert.deepEqual([own.status, own.body, browser.cookies.size], [502, "unavailable", 0]);
 });
 
+test("a cookie that cannot be sent fails only its request", async (t) => {
+  const site = await startSite(t, node);
+  for (const respond of [responses.send, responses.pipe]) {
+    const { status } = await site.browser().visit((req, res) => {
+      req.session.cookie.domain = "hostile;host";
+      req.session.a = 1;
+      respond(res);
+    });
+    assert.equal(status, 500);
+  }
+});
+
 test("a change during the response is saved before it ends, or aborts it", async (t) => {
   const site = await startSite(t, node);
   const browser = site.browser();

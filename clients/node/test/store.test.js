@@ -177,6 +177,16 @@ test("a failed read is an error, never a new session", async (t) => {
   assert.deepEqual(await browser.values(), { a: 1 });
 });
 
+test("a long wait for a lock follows a short one", async (t) => {
+  const browser = (await startSite(t, node)).browser();
+  await browser.visit(set({ a: 1 }));
+  const url = await listen(t, (req, res) => res.writeHead(423).end('{"type":"urn:klatch:error:session-locked"}'));
+  const site = await startSite(t, { url }, { lockPaths: ["/"] });
+  const { status } = await site.browser(browser.cookies).visit();
+  const waits = new Set(site.calls.map(({ body }) => JSON.parse(body).wait));
+  assert.deepEqual([status, ...waits], [503, "2000ms", "13000ms"]);
+});
+
 test("the time to wait for a lock does not prolong an outage", async (t) => {
   const browser = (await startSite(t, node)).browser();
   await browser.visit(set({ a: 1 }));
