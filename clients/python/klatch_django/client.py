@@ -10,6 +10,7 @@ from .transport import Node, Response
 
 ATTEMPT_TIMEOUT = 3.0
 FAILURE_MEMORY = 5.0  # a node that has failed is tried last for this long
+SILENCE_MEMORY = 30.0  # longer after a read has timed out, because each probe of a frozen node blocks a worker
 RETRY_PAUSE = 0.1
 
 to_json = json.JSONEncoder(separators=(",", ":"), allow_nan=False).encode
@@ -67,17 +68,21 @@ class Client:
                 if left <= 0 or refusals >= 2 * len(self._nodes):
                     raise KlatchError("unavailable", "; ".join(f"{host}: {why}" for host, why in failures.items()), 503)
                 request = f"{route} HTTP/1.1\r\nHost: {node.host}\r\n{fields}\r\n{content}".encode()
+                if node.avoid_until:
+                    node.avoid_until = began + FAILURE_MEMORY  # one call probes for all
                 try:
                     response = node.send(request, min(left + wait_left, ATTEMPT_TIMEOUT + wait))
                 except OSError as error:
                     failures[node.host] = error
                 else:
+                    node.avoid_until = 0
                     if response.status < 300:
                         return response
                     if not _is_temporary(response.status):
                         raise _error_of(response)
                     failures[node.host] = _error_of(response)
-                node.failed_at = time.monotonic()
+                silent = isinstance(failures[node.host], TimeoutError) and (wait or body is None)
+                node.avoid_until = time.monotonic() + (SILENCE_MEMORY if silent else FAILURE_MEMORY)
                 waited = min(wait_left, time.monotonic() - began)
                 wait_left -= waited
                 deadline += waited
@@ -88,8 +93,8 @@ class Client:
     def _nodes_for(self, key: str) -> list[Node]:
         """Order the nodes so that all application servers prefer the same one, which has the session cached."""
         first = sum(key.encode()) % len(self._nodes)
-        recently = time.monotonic() - FAILURE_MEMORY
-        return sorted(self._nodes[first:] + self._nodes[:first], key=lambda node: node.failed_at > recently)
+        now = time.monotonic()
+        return sorted(self._nodes[first:] + self._nodes[:first], key=lambda node: node.avoid_until > now)
 
 
 def _is_temporary(status: int) -> bool:

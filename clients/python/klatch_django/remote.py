@@ -13,7 +13,8 @@ from .transport import Response
 
 # A waiter outlasts the lock of an application server that has died.
 LOCK_TTL = 5
-LOCK_WAIT = 15
+LOCK_WAIT = 13
+FIRST_LOCK_WAIT = 2  # short, because a frozen node looks like one that waits for the lock
 LOCK_RENEWAL = 1.5
 
 _SECRET = re.compile(r"[A-Za-z0-9_-]{22,128}")
@@ -46,14 +47,17 @@ class RemoteSession:
         else:
             self._accept(json.loads(response.body), response.proof)
 
-    def lock(self) -> None:
+    def lock(self, wait: int = FIRST_LOCK_WAIT) -> None:
         """Fetch the state, and hold the session's lock until unlock is called."""
         if not self.secret:
             return
-        terms = {"ttl": f"{LOCK_TTL}s", "wait": f"{LOCK_WAIT}s"}
+        terms = {"ttl": f"{LOCK_TTL}s", "wait": f"{wait}s"}
         try:
-            response = self._call("POST /v1/session/lease", terms, LOCK_WAIT)
+            response = self._call("POST /v1/session/lease", terms, wait)
         except KlatchError as error:
+            if error.name == "session-locked" and wait < LOCK_WAIT:
+                self.lock(LOCK_WAIT)
+                return
             if not isinstance(error, SessionGone) and error.name != "session-replaced":
                 raise
             self.read()  # there is nothing that this request could change

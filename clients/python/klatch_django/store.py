@@ -3,7 +3,6 @@
 import logging
 import secrets
 import time
-from collections.abc import Iterable
 from datetime import datetime
 from typing import Any
 from urllib.parse import quote
@@ -89,24 +88,22 @@ class SessionStore(SessionBase):
 
     def __setitem__(self, key: str, value: Any) -> None:
         super().__setitem__(key, value)
-        self._note_assigned([key])
+        self._assigned.add(key)
+        if key == USER_KEY:  # Django does not cycle the key when a user logs in again
+            self._ensure_fresh_key()
 
     async def aset(self, key: str, value: Any) -> None:
-        await self.aupdate({key: value})
+        await self._aget_session()
+        self[key] = value
 
     def update(self, dict_: Any) -> None:
         values = dict(dict_)
         super().update(values)
-        self._note_assigned(values)
+        self._assigned.update(values.keys() - {USER_KEY})  # copying the user back is no login
 
     async def aupdate(self, dict_: Any) -> None:
         await self._aget_session()
         self.update(dict_)
-
-    def _note_assigned(self, keys: Iterable[str]) -> None:
-        self._assigned.update(keys)
-        if USER_KEY in keys:  # Django does not cycle the key when a user logs in again
-            self._ensure_fresh_key()
 
     def _ensure_fresh_key(self) -> None:
         if self.session_key == self.remote.secret and not self.remote.issued:
@@ -136,6 +133,10 @@ class SessionStore(SessionBase):
         self.cycle_key()
 
     def create(self) -> None:
+        if self._in_request and self.accessed and self.remote.state.get("user"):
+            self.cycle_key()  # a copy of the session would survive a logout
+            self.save()
+            return
         self._session_key = None
         self.save(must_create=True)
         self.modified = True
@@ -160,7 +161,7 @@ class SessionStore(SessionBase):
                     return
                 raise SessionEnded("session-gone", "The session was deleted.", 409)
             self.load()  # clear() skips it, and a key that came from a cookie must never name a new session
-        current = self._fingerprints(attributes)
+        current = self._fingerprints(attributes, strict=self.modified or not last)
         if not (force or self._is_pending() or current != self._saved):
             return
         if self.get_expiry_age() <= 0:
@@ -231,10 +232,20 @@ class SessionStore(SessionBase):
     def clear_expired(cls) -> None:
         """Do nothing, because klatch removes expired sessions."""
 
-    def _fingerprints(self, attributes: dict[str, Any]) -> dict[Any, str | bytes]:
+    def _fingerprints(self, attributes: dict[str, Any], strict: bool = True) -> dict[Any, str | bytes]:
         """Return an immutable form of each value, which reveals changes in place."""
-        serialized = self._serialize(attributes)
-        return {key: value if type(value) is str else to_json(value).encode() for key, value in serialized.items()}
+        fingerprints = {}
+        for key in attributes:
+            try:
+                value = self._serialize({key: attributes[key]})[key]
+                fingerprints[key] = value if type(value) is str else to_json(value).encode()
+            except (TypeError, ValueError) as error:
+                if strict or key not in self._saved:
+                    raise
+                # Views decorate what they have read, as with model instances, and rely on Django not saving it.
+                logger.warning("Ignoring a change in place to the session attribute %r: %s", key, error)
+                fingerprints[key] = self._saved[key]
+        return fingerprints
 
     def _serialize(self, attributes: dict[str, Any]) -> dict[str, Any]:
         """Return JSON values. The output of a custom serializer is signed, because loading it may run code."""

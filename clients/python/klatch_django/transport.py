@@ -4,7 +4,6 @@ http.client is not used because it parses headers as email, which takes longer t
 """
 
 import contextlib
-import math
 import re
 import socket
 import ssl
@@ -73,7 +72,7 @@ class Node:
         if parts.scheme not in ("http", "https") or not parts.hostname or parts.username or parts.path.strip("/"):
             raise ValueError("the URL of a node must have the form http://HOST:PORT or https://HOST:PORT")
         self.host = parts.netloc
-        self.failed_at = -math.inf
+        self.avoid_until = 0.0  # 0 unless the last attempt has failed
         self._tls = ssl.create_default_context(cafile=ca or None) if parts.scheme == "https" else None
         self._address = (parts.hostname, parts.port or (443 if self._tls else 80))
         self._idle: deque[Connection] = deque(maxlen=MAX_IDLE_CONNECTIONS)

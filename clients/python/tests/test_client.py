@@ -15,7 +15,7 @@ from klatch_django.conf import get_client
 from klatch_django.transport import Connection, Node, Response
 
 from . import NODE
-from .browser import Browser, call, load, login, put
+from .browser import Browser, call, load, login, put, recorded_calls
 
 
 def outage():
@@ -62,6 +62,38 @@ class FailureTests(SimpleTestCase):
             url = f"http://127.0.0.1:{silent.getsockname()[1]}"
             with self.settings(KLATCH={"NODES": [url], "TIMEOUT": 0.05}):
                 Browser().visit(put(a=1), want=503)
+
+    def test_frozen_node_delays_few_requests_briefly(self):
+        browser = Browser(a=1)
+        original = Node.send
+        delays = []
+
+        def send(node, request, timeout):
+            if node.host != "frozen":
+                return original(node, request, 60)
+            delays.append((clock.monotonic(), timeout))
+            if len(delays) == 2:
+                browser.visit(load)  # while this request probes
+            raise TimeoutError
+
+        nodes = [NODE]
+        nodes.insert(sum(browser.key.encode()) % 2, "http://frozen")
+        with (
+            self.settings(KLATCH={"NODES": nodes}),
+            mock.patch("klatch_django.client.time") as clock,
+            mock.patch.object(Node, "send", send),
+        ):
+            for now in (0, 20, 40):
+                clock.monotonic.return_value = now
+                browser.visit(load, path="/locked")
+        self.assertEqual(delays, [(0, 5), (40, 5)])
+
+    def test_long_wait_for_a_lock_follows_a_short_one(self):
+        browser = Browser(a=1)
+        locked = Response(423, None, b'{"type":"urn:klatch:error:session-locked"}')
+        with mock.patch.object(Node, "send", return_value=locked), recorded_calls() as calls:
+            browser.visit(path="/locked", want=503)
+        self.assertEqual([body["wait"] for _, _, body in calls], ["2s", "13s"])
 
     def test_wait_for_a_lock_does_not_prolong_an_outage(self):
         browser = Browser(a=1)

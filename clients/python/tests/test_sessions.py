@@ -28,6 +28,12 @@ def append(request):
     request.session["list"].append(1)
 
 
+def copy_back(request):
+    values = dict(request.session)
+    request.session.clear()
+    request.session.update(values)
+
+
 def crash(request):
     raise ZeroDivisionError
 
@@ -58,6 +64,18 @@ class SavingTests(SimpleTestCase):
     def test_values_survive(self):
         for value in (None, 2**80, 1.0, "é\ud800\0<", {"b": None, "a": {}}, {"$base64": "?"}, "x" * 300_000):
             self.assertEqual(repr(Browser(ü=value).read()), repr({"ü": value}))
+
+    def test_unserializable_change_in_place_fails_only_where_django_would_save(self):
+        def decorate(request):
+            request.session["cart"]["product"] = object()
+
+        browser = Browser(cart={}, list=[])
+        with self.assertLogs("klatch"):
+            browser.visit(decorate, append)
+        for step in (put(a=1), call("save")):
+            with self.assertRaises(TypeError):
+                browser.visit(decorate, step)
+        self.assertEqual(browser.read(), {"cart": {}, "list": [1]})
 
     def test_custom_serializer(self):
         browser = Browser(unsigned="x")
@@ -135,6 +153,15 @@ class LoginTests(SimpleTestCase):
             thief = browser.copy()
             browser.visit(browser.meanwhile(logout), step, want=409)
             self.assertEqual((browser.key, thief.read()), ("", {}))
+
+    def test_copy_of_the_user_is_no_login(self):
+        for step in (copy_back, call("create")):
+            browser = Browser(a=1)
+            browser.visit(login(1))
+            browser.visit(load, step)
+            self.assertEqual((browser.state()["user"], browser.read()), ("1", {"a": 1}))
+            browser.visit(load, browser.meanwhile(logout), step, want=409)
+            self.assertEqual(browser.read(), {})
 
     def test_request_that_overlaps_a_login_saves_without_cookies(self):
         browser = Browser(a=1)
