@@ -48,8 +48,7 @@ func TestQuota(t *testing.T) {
 
 func overfill(t *testing.T, c localCluster, refuses bool) {
 	conns, value := dialRedis(t, c.redis...), randomText(cacheValueBytes)
-	// One lock is protected by its name, and one by the way it is set.
-	locks := []string{"php:held_LOCK", "mutex"}
+	locks := []string{"php:held_LOCK", "php:mutex"} // protected by their names
 	for _, lock := range locks {
 		if _, err := redis.String(conns[0].Do("SET", lock, "owner", "NX", "EX", 24*60*60)); err != nil {
 			t.Fatal(err)

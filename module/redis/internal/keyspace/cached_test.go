@@ -14,15 +14,12 @@ import (
 )
 
 func TestGetCachedStopsWhereGetReadsStore(t *testing.T) {
-	lock := text("b")
-	lock.Lock = true
 	for name, test := range map[string]struct {
 		change func(n *nodes)
 		want   string
 	}{
 		"all cached":  {func(*nodes) {}, "a b none"},
 		"invalidated": {func(n *nodes) { n.set(1, "b", text("new")) }, "a"},
-		"lock":        {func(n *nodes) { n.set(0, "b", lock) }, "a"},
 		"latest":      {func(n *nodes) { n.all[0].opts.Rules = []Rule{{"b", Latest}} }, "a"},
 		"too old":     {func(n *nodes) { time.Sleep(2 * time.Minute); n.expect("a", "a") }, "a"},
 		"barrier": {func(n *nodes) {

@@ -160,8 +160,8 @@ func (w *world) changeString() {
 	case 1:
 		w.set(value, a, b)
 		w.Keep(b)
-	case 2:
-		value.Lock = true
+	case 2: // as for a lock
+		w.set(nil, a)
 		w.set(value, a)
 	case 3: // a delete that finds nothing
 		value.Expires = time.Now().Add(time.Second)

@@ -13,16 +13,12 @@ import (
 	"klatch/proto"
 )
 
-// lockCredit is added to the rank of what looks like a lock but has no TTL. Such a key cannot be spared for good,
-// because caches also use SET NX, and nothing else would ever remove it.
-const lockCredit = 24 * time.Hour
-
-// mayEvict reports whether the policy allows the eviction of v. No policy evicts a lock that has a TTL.
+// mayEvict reports whether the policy allows the eviction of v.
 func (p *reclaimer) mayEvict(v *Value) bool {
 	if v.Expires.IsZero() {
 		return p.request.Policy == quota.AllKeysLRU
 	}
-	return p.request.Policy != quota.NoEviction && !isLock(v)
+	return p.request.Policy != quota.NoEviction
 }
 
 // rank returns victim.rank, as far as this node knows it.
@@ -30,11 +26,7 @@ func (p *reclaimer) rank(key proto.Key, v *Value) int64 {
 	if p.request.Policy == quota.VolatileTTL {
 		return v.Expires.UnixMilli()
 	}
-	used := max(v.Version.Time().UnixMilli(), p.lastRead(key))
-	if isLock(v) {
-		used += lockCredit.Milliseconds()
-	}
-	return used
+	return max(v.Version.Time().UnixMilli(), p.lastRead(key))
 }
 
 var errEvicted = errors.New("enough keys are evicted")

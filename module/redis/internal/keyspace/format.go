@@ -23,11 +23,7 @@ type Value struct {
 	Name    string    // the Redis key; the record's key holds only its hash. Empty in a tombstone
 	Type    ValueType // zero for a tombstone
 	Paged   bool      // Members is the root of a tree of pages
-	Lock    bool      // created by SET NX, so possibly a lock
 	Expires time.Time // millisecond precision; zero means never. In a tombstone, when the value expired
-	// Slack is how long the value may outlive Expires, because clients can extend the deadline by that much without a
-	// write.
-	Slack time.Duration
 
 	// Members holds a string's bytes, or the alternating keys and data of a collection's items, such as a hash's field
 	// names and values. It is shared by all readers and must not be modified.
@@ -90,7 +86,7 @@ func (v *Value) Decode(p []byte) error { return proto.DecodeInto(v, p, "value re
 // used concurrently.
 type HeaderDecoder struct{ c proto.Codec }
 
-// Decode sets the fields of v up to Slack, and zeroes the rest. It neither copies nor validates the payload.
+// Decode sets the fields of v up to Expires, and zeroes the rest. It neither copies nor validates the payload.
 func (d *HeaderDecoder) Decode(v *Value, p []byte) error {
 	*v = Value{}
 	d.c.StartDecoding(p)
@@ -106,8 +102,8 @@ func (v *Value) wireHeader(c *proto.Codec) {
 	c.String(&v.Name)
 	v.wireType(c)
 	c.Deadline(&v.Expires)
-	c.Duration(&v.Slack)
-	c.Bool(&v.Lock)
+	c.Duration(new(time.Duration)) // reserved
+	c.Bool(new(bool))              // reserved
 }
 
 func (v *Value) wire(c *proto.Codec) {

@@ -15,7 +15,7 @@ func TestHeaderDecoderSkipsPayloadAndKeepsNoState(t *testing.T) {
 		got Value
 	)
 	for _, want := range []Value{
-		{Name: "a", Type: HashValue, Paged: true, Lock: true, Expires: time.UnixMilli(5), Slack: time.Second},
+		{Name: "a", Type: HashValue, Paged: true, Expires: time.UnixMilli(5)},
 		{Name: "b", Type: StringValue},
 	} {
 		want.Stamp(3, 4)
@@ -33,8 +33,8 @@ func TestHeaderDecoderSkipsPayloadAndKeepsNoState(t *testing.T) {
 
 func FuzzDecodeValue(f *testing.F) {
 	seed := &Value{
-		Version: 3, Writes: []proto.Write{{Version: 3, Writer: 7}}, Name: "k", Type: HashValue, Lock: true,
-		Slack: time.Second, Members: [][]byte{{'f'}, {}},
+		Version: 3, Writes: []proto.Write{{Version: 3, Writer: 7}}, Name: "k", Type: HashValue,
+		Members: [][]byte{{'f'}, {}},
 	}
 	f.Add(seed.Encode())
 	f.Add([]byte("garbage"))

@@ -91,9 +91,8 @@ func New(opts Options) (*Manager, error) {
 				m.changed(inv.Key)
 			}
 		},
-		OnBarrier: m.missedChanges,
-		// Locks are always read from the store.
-		Replicable: func(_ proto.Key, r *revision) bool { return !r.record.Lock },
+		OnBarrier:  m.missedChanges,
+		Replicable: func(proto.Key, *revision) bool { return true },
 	})
 	m.watchers.start = sync.OnceFunc(func() { m.tasks.Go(m.notifyWhileOutOfSync) })
 	return m, nil
@@ -134,8 +133,7 @@ func decode(_ proto.Key, data []byte) (*revision, error) {
 
 func absent() *revision { return &revision{} }
 
-// Get returns the value of a key, or nil if it does not exist. A cache hit does not allocate. Locks are always read
-// from the store.
+// Get returns the value of a key, or nil if it does not exist. A cache hit does not allocate.
 func (m *Manager) Get(ctx context.Context, database int, name []byte) (*Value, error) {
 	now := m.records.Now()
 	h, err := m.header(ctx, now, database)
@@ -148,11 +146,8 @@ func (m *Manager) Get(ctx context.Context, database int, name []byte) (*Value, e
 	if m.mode(name) == Latest {
 		want.Level = record.Latest
 	} else if entry, ok := m.table.Hit(m.key(unsafe.String(&id[0], len(id))), now); ok {
-		if v := valueOf(entry, now, h.flushed); v == nil || !v.Lock {
-			noteRead(entry, now)
-			return v, nil
-		}
-		want.Level = record.Latest
+		noteRead(entry, now)
+		return valueOf(entry, now, h.flushed), nil
 	}
 	own := string(id)
 	entry, err := m.read(m.inLane(ctx, database, name), own, want)
@@ -188,12 +183,8 @@ func (m *Manager) GetCached(dst []*Value, database int, names [][]byte) []*Value
 	}
 	flushed := flushVersion(&flush.Value.record)
 	for _, entry := range hits {
-		v := valueOf(entry, now, flushed)
-		if v != nil && v.Lock {
-			break
-		}
 		noteRead(entry, now)
-		dst = append(dst, v)
+		dst = append(dst, valueOf(entry, now, flushed))
 	}
 	return dst
 }

@@ -82,31 +82,6 @@ func TestMultiKeyReadIsNotStarvedByWriters(t *testing.T) {
 	})
 }
 
-func TestIsolateCoversTouchedValue(t *testing.T) {
-	onVirtualTime(t, func(t *testing.T, n *nodes) {
-		touch := func(u *Txn) error {
-			a, err := u.Get(0, []byte("a"))
-			moved := *a
-			moved.Expires = a.Expires.Add(time.Second)
-			return errors.Join(err, u.Set(0, []byte("a"), &moved))
-		}
-		n.setBoth("1")
-		n.do(1, touch) // so that the next touch needs no write
-		runs := 0
-		n.do(1, func(u *Txn) error {
-			defer u.Isolate()
-			err := errors.Join(touch(u), u.Set(0, []byte("c"), withText("x")))
-			if runs++; runs == 1 {
-				n.setBoth("2")
-			}
-			return err
-		})
-		if runs != 2 {
-			t.Errorf("the transaction ran %d times, want 2", runs)
-		}
-	})
-}
-
 func TestSnapshotTxnResendsAmbiguousCreate(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, n *nodes) {
 		n.setBoth("1")

@@ -135,7 +135,6 @@ func (u *Txn) restore(saved []usedValue) {
 		default:
 			v.now = valueOf(v.base, u.Now, v.flushed)
 			v.written = false
-			v.touched = false
 			v.bytes = 0
 			v.copied = false
 		}

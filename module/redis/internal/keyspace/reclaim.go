@@ -22,10 +22,9 @@ import (
 const (
 	// keyOverhead is what a key counts against its quota besides its name and content: roughly the rest of its record.
 	keyOverhead = 128
-	// maxLockBytes is the size of the largest value that is taken for a lock if SET NX has created it.
-	maxLockBytes = 256
-	// maxExemptTTL is the longest TTL of a lock that can be acquired in a full store.
-	maxExemptTTL = 15 * time.Minute
+	// maxExemptBytes and maxExemptTTL limit the locks that can be acquired in a full store.
+	maxExemptBytes = 512
+	maxExemptTTL   = 15 * time.Minute
 	// minReclaimBytes is the size of the smallest expired record that is worth a write to shrink it.
 	minReclaimBytes = 512
 	// expiryGrace is how long an expired value keeps its payload, so that nodes with a slower clock can still use it.
@@ -68,12 +67,16 @@ func (m *Manager) inLane(ctx context.Context, database int, name []byte) context
 	return ctx
 }
 
-// charge returns the effect of writing v on its tenant's quota. A protected lock is exempt, because PHP cannot save or
-// destroy a session without one. Its size and TTL limit it to about the space that any delete leaves behind.
+// PHPLockSuffix turns the key of a PHP session into that of its lock.
+const PHPLockSuffix = "_LOCK"
+
+// charge returns the effect of writing v on its tenant's quota. PHP's protected locks are exempt, because it cannot
+// save or destroy a session without one. Their size and TTL limit them to about the space that a delete leaves behind.
 func (v *usedValue) charge(m *Manager, now time.Time) quota.Charge {
 	class, old := m.class(v.database, v.name), valueOf(v.base, now, v.flushed)
 	exempt := func(value *Value) bool {
-		return class == quota.CacheSessions && value != nil && isLock(value) && len(v.name) <= maxLockBytes &&
+		return class == quota.CacheSessions && value != nil && strings.HasSuffix(v.name, PHPLockSuffix) &&
+			len(v.name)+Size(value) <= maxExemptBytes &&
 			!value.Expires.IsZero() && value.Expires.Sub(now) <= maxExemptTTL
 	}
 	if exempt(old) && v.now != nil && !exempt(v.now) {
@@ -83,9 +86,6 @@ func (v *usedValue) charge(m *Manager, now time.Time) quota.Charge {
 		Tenant: v.key.Tenant, Class: class, Old: weight(v.name, old), New: weight(v.name, v.now), Exempt: exempt(v.now),
 	}
 }
-
-// isLock reports whether v may be a lock.
-func isLock(v *Value) bool { return v.Lock && Size(v) <= maxLockBytes }
 
 // Quota returns the tenant's limits, and an estimate of the bytes that count against maxmemory.
 func (m *Manager) Quota() (limits quota.Limits, used int64) {

@@ -54,11 +54,9 @@ func TestReclaimEvictsInPolicyOrder(t *testing.T) {
 				peer := &onePeer{}
 				n.all[1].Register(&peer.mux)
 				n.all[0].opts.Peers, n.all[0].opts.Protected = peer, []string{"s*"}
-				lock := expiring("v", time.Minute)
-				lock.Lock = true
-				const keys = "slabcd"
+				const keys = "sabcd"
 				for i, v := range []*Value{
-					expiring("v", time.Minute), lock,
+					expiring("v", time.Minute),
 					expiring("v", 3*time.Hour), expiring("v", time.Hour), text("v"), expiring("v", 2*time.Hour),
 				} {
 					n.set(2, keys[i:i+1], v)
@@ -75,7 +73,7 @@ func TestReclaimEvictsInPolicyOrder(t *testing.T) {
 					t.Errorf("reads caused %d writes, want 0", got)
 				}
 				each, evicted := weight("a", text("v")), ""
-				for left := int64(4); left >= 0; left-- {
+				for left := int64(3); left >= 0; left-- {
 					usage := n.reclaim(policy, left*each)
 					for _, key := range strings.Split(keys, "") {
 						v, _ := n.all[2].Get(t.Context(), 0, []byte(key))
@@ -83,10 +81,10 @@ func TestReclaimEvictsInPolicyOrder(t *testing.T) {
 							evicted += key
 						}
 					}
-					if want := order[:min(len(order), int(5-left))]; evicted != want {
+					if want := order[:min(len(order), int(4-left))]; evicted != want {
 						t.Fatalf("with room for %d keys: evicted %q, want %q", left, evicted, want)
 					}
-					if usage[quota.Cache] != each*int64(5-len(evicted)) || usage[quota.CacheSessions] != each {
+					if usage[quota.Cache] != each*int64(4-len(evicted)) || usage[quota.CacheSessions] != each {
 						t.Errorf("usage = %v after evicting %q, with %d bytes per key", usage, evicted, each)
 					}
 				}
@@ -95,7 +93,7 @@ func TestReclaimEvictsInPolicyOrder(t *testing.T) {
 	}
 }
 
-// A write without effect, such as a coalesced EXPIRE, reads its key again from the store.
+// A write without effect, such as a refused SET NX, reads its key again from the store.
 func TestReclaimSparesKeyThatAWriteCommandHasRead(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, n *nodes) {
 		for _, key := range []string{"a", "b"} {
@@ -160,20 +158,6 @@ func TestReclaimEvictsMoreKeysThanItSamples(t *testing.T) {
 			})
 		})
 	}
-}
-
-func TestReclaimEvictsLockWithoutTTLLast(t *testing.T) {
-	onVirtualTime(t, func(t *testing.T, n *nodes) {
-		lock := text("v")
-		lock.Lock = true
-		n.set(1, "l", lock)
-		time.Sleep(time.Hour)
-		n.set(1, "k", text("v"))
-		n.reclaim(quota.AllKeysLRU, weight("l", lock))
-		n.expect("l", "v")
-		n.reclaim(quota.AllKeysLRU, 0)
-		n.expect("l", "none")
-	})
 }
 
 func TestReclaimRemovesWhatFlushLeftBehind(t *testing.T) {

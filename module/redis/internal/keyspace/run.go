@@ -44,7 +44,6 @@ func (m *Manager) run(ctx context.Context, held proto.Key, work func(*Txn) error
 		return r.waiting.wait(ctx, m, r.queuedOn)
 	}
 	u := r.last
-	u.keepTouches()
 	r.leave()
 	u.collectLater()
 	u.committed(r.invalidations)

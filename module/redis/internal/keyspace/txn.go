@@ -56,14 +56,12 @@ type usedValue struct {
 	base    *cacheEntry // nil if there is no record
 	now     *Value      // including uncommitted changes; nil if absent
 	written bool
-	bytes   int  // its contribution to Txn.bytes
-	touched bool // a client extended the deadline
+	bytes   int // its contribution to Txn.bytes
 	flushed proto.Version
 	events  Events // the setting when the value was read
 	checked bool   // the commit requires this value to be unchanged
 	assumed bool   // base is a guess that only the commit checks; see Put
 	deleted bool   // by this transaction, which may have set it again
-	release bool   // see Release
 	decides bool   // used by a write command; see Writing
 	fresh   bool   // base was read from the store by this attempt
 	copied  bool   // now has the tree of another key, so the commit writes all of its pages
@@ -106,15 +104,9 @@ func (u *Txn) set(database int, name []byte, value *Value) error {
 		u.noteDelete(v)
 		v.now = nil
 		v.written = true
-		v.touched = false
-	case v.now != nil && v.base != nil && !v.events.has(expiredEvents) && movesDeadline(v.now, value, u.Now):
-		v.touched = true
-		record := &v.base.Value.record
-		v.now, v.written = value, v.written || value.Expires.After(record.Expires.Add(record.Slack))
 	default:
 		v.now = value
 		v.written = true
-		v.touched = false
 	}
 	return u.weigh(v)
 }
@@ -143,6 +135,15 @@ func (u *Txn) Changed(database int, name []byte) bool {
 	return v != nil && v.written
 }
 
+// Version returns the stored version of a key that the transaction has used. A missing key has that of its tombstone,
+// or zero.
+func (u *Txn) Version(database int, name []byte) proto.Version {
+	if v := u.used[txnKey{database, string(name)}]; v != nil && v.base != nil {
+		return v.base.Value.record.Version
+	}
+	return 0
+}
+
 // Put is a blind Set, for callers that do not need the old value. Instead of reading the store, it assumes that a
 // cache entry of any age is current, and that a record without one does not exist. If it is wrong, the commit conflicts
 // and Do retries. The new version and the quota charge thus always follow from the stored record.
@@ -164,20 +165,6 @@ func (u *Txn) Put(database int, name []byte, value *Value) error {
 	}
 	u.add(v)
 	return u.weigh(v)
-}
-
-// Release deletes a lock. If the lock has a deadline, the delete skips the fsync: after a power loss, the lock merely
-// reappears until it expires. Other values are deleted as by Set.
-func (u *Txn) Release(database int, name []byte) error {
-	v, err := u.use(database, name)
-	if err == nil && v.now != nil {
-		u.noteDelete(v)
-		v.now = nil
-		v.written = true
-		v.touched = false
-		v.release = true
-	}
-	return err
 }
 
 // Size returns the combined size of the members of v in bytes, including those in pages.
@@ -289,15 +276,6 @@ func (u *Txn) Deleted(database int, name []byte) (bool, error) {
 	return old.Type == 0 && old.Expires.IsZero() || old.Version <= v.flushed, nil
 }
 
-// keepTouches caches the deadlines that were extended without a write.
-func (u *Txn) keepTouches() {
-	for _, v := range u.order {
-		if v.touched && !v.written {
-			v.base.Value.touched.Store(v.now)
-		}
-	}
-}
-
 // stage adds the buffered writes to tx and returns their invalidations.
 func (u *Txn) stage(tx *record.Txn) (invalidations []proto.Notification) {
 	if !u.writes() {
@@ -323,27 +301,22 @@ func (v *usedValue) write(m *Manager, now time.Time, multiKey bool) record.Write
 	if v.base != nil {
 		*next = v.base.Value.record // its slices are replaced below, never modified
 	}
-	touched := v.touched || next.Slack > 0 // a session touched once is likely to be touched again
-	value := cmp.Or(v.now, &Value{})       // a tombstone is empty
+	value := cmp.Or(v.now, &Value{}) // a tombstone is empty
 	next.Name = v.name
 	next.Type = value.Type
 	next.Members = value.Members
-	next.Lock = value.Lock
 	next.Paged = value.Paged
 	if next.Type == 0 {
 		next.Name = ""
 	}
-	next.Expires, next.Slack = value.Expires, 0
-	if ttl := next.Expires.Sub(now); touched && !next.Lock && !v.events.has(expiredEvents) && ttl >= minSlackTTL {
-		next.Slack = (ttl / slackPart).Truncate(time.Millisecond)
-	}
+	next.Expires = value.Expires
 	next.Stamp(m.records.Clock.Next(max(next.Version, v.flushed)), m.records.Writer)
 	if multiKey {
 		next.MultiKey = next.Version
 	}
 	ttl := store.Forever
 	if next.Type == 0 || !next.Expires.IsZero() {
-		ttl = m.records.Retention(next.Expires.Add(next.Slack), next.Version)
+		ttl = m.records.Retention(next.Expires, next.Version)
 	}
 	encoded := next.Encode()
 	return record.Write[*revision]{
@@ -360,14 +333,11 @@ func (v *usedValue) durability(next *Value, now time.Time) store.Durability {
 		return store.Durable
 	}
 	old := &v.base.Value.record
-	switch {
-	case v.release && v.now == nil && isLock(old) && !old.Expires.IsZero():
-		return store.Volatile // if the lock comes back, it expires
-	case v.deleted, !plain(old), !plain(next), old.Version <= v.flushed, v.base.Value.Expired(now):
+	if v.deleted || !plain(old) || !plain(next) || old.Version <= v.flushed || v.base.Value.Expired(now) {
 		return store.Durable
 	}
-	return store.UpdateDurability(old.Expires.Add(old.Slack), next.Expires.Add(next.Slack))
+	return store.UpdateDurability(old.Expires, next.Expires)
 }
 
-// plain reports whether a record holds a whole value, and is neither a lock nor a tombstone.
-func plain(r *Value) bool { return r.Type != 0 && !r.Lock && !r.Paged }
+// plain reports whether a record holds a whole value.
+func plain(r *Value) bool { return r.Type != 0 && !r.Paged }

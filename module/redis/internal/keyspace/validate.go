@@ -2,6 +2,7 @@ package keyspace
 
 import (
 	"klatch/internal/record"
+	"klatch/proto"
 	"klatch/store"
 )
 
@@ -10,59 +11,75 @@ import (
 // Do returns. Values used only by read commands may come from the cache.
 func (u *Txn) Writing(yes bool) { u.writing, u.writer = yes, u.writer || yes }
 
-// validate returns store.ErrConflict if a write command relied on a stale value that the commit does not check. barrier
-// must predate the transaction's first read.
+// validate covers the values that write commands have used without modifying them. It makes them conditions of the
+// commit or, if there is nothing to commit, returns store.ErrConflict if one is stale. barrier must predate the
+// transaction's first read.
 func (u *Txn) validate(barrier store.Barrier) error {
-	if !u.writer {
+	if !u.writer || len(u.order) == 0 {
 		return nil
+	}
+	for _, v := range u.order {
+		v.checked = v.checked || v.decides
+		// An expired value is deleted, or a write in flight could still extend its life.
+		v.written = v.written || v.checked && hasExpired(v.base, u.Now, v.flushed)
 	}
 	writes := u.writes()
-	var flushChecked [MaxDatabases]bool
-	for _, v := range u.order {
-		if v.written || !v.decides && !v.checked {
-			continue
-		}
-		if !v.fresh && !(v.checked && writes) {
-			if err := u.reread(v); err != nil {
-				return err
-			}
-		}
-		// A Flush deletes a value without changing its record.
-		if v.now != nil && v.database >= 0 && !flushChecked[v.database] {
-			flushChecked[v.database] = true
-			if err := u.rereadFlush(v); err != nil {
-				return err
-			}
-		}
-	}
-	if writes || len(u.order) == 0 {
-		return nil
+	if err := u.reread(!writes && !u.readAtomically()); err != nil || writes {
+		return err
 	}
 	return record.AwaitDurable(u.ctx, barrier)
 }
 
-// reread returns store.ErrConflict if the stored revision differs from the one the transaction used.
-func (u *Txn) reread(v *usedValue) error {
-	latest, err := u.manager.read(u.ctx, v.key.ID, record.Want{Level: record.Latest})
-	switch {
-	case err != nil:
-		return err
-	case latest == nil && v.base == nil:
-		return nil
-	case latest == nil || v.base == nil || latest.CAS != v.base.CAS:
-		return store.ErrConflict
+// readAtomically reports whether this attempt has read all its values from the store, in one operation.
+func (u *Txn) readAtomically() bool {
+	for _, v := range u.order {
+		if _, inside := u.snapshot[v.key]; !inside {
+			return v.fresh && len(u.order) == 1
+		}
 	}
-	latest.Value.touched.CompareAndSwap(nil, v.base.Value.touched.Load())
-	noteRead(latest, u.Now)
-	v.base = latest // it replaced the cache entry
+	return true
+}
+
+// reread returns store.ErrConflict if a value that is checked but not written has been flushed or, if records is set,
+// has another revision. It reads the store at most once.
+func (u *Txn) reread(records bool) error {
+	var keys []proto.Key
+	for _, v := range u.order {
+		if !v.checked || v.written {
+			continue
+		}
+		if records {
+			keys = append(keys, v.key)
+		}
+		if v.now != nil && v.database >= 0 { // a flush deletes a value without changing its record
+			keys = append(keys, u.manager.key(flushIDs[v.database]))
+		}
+	}
+	if len(keys) == 0 {
+		return nil
+	}
+	latest := Txn{ctx: u.ctx, manager: u.manager}
+	if err := latest.readSnapshot(distinct(keys)); err != nil {
+		return err
+	}
+	for _, v := range u.order {
+		noteRead(latest.snapshot[v.key], u.Now) // it has replaced the cache entry
+		if latest.contradicts(v) {
+			return store.ErrConflict
+		}
+	}
 	return nil
 }
 
-// rereadFlush returns store.ErrConflict if the value's database was flushed after the transaction read it.
-func (u *Txn) rereadFlush(v *usedValue) error {
-	latest, err := u.manager.read(u.ctx, flushIDs[v.database], record.Want{Level: record.Latest})
-	if latest != nil && flushVersion(&latest.Value.record) > v.flushed {
-		return store.ErrConflict
+// contradicts reports whether the snapshot shows that a value of another transaction is stale.
+func (u *Txn) contradicts(v *usedValue) bool {
+	entry, inside := u.snapshot[v.key]
+	if inside && entry != v.base && (entry == nil || v.base == nil || entry.CAS != v.base.CAS) {
+		return true
 	}
-	return err
+	if v.database < 0 {
+		return false
+	}
+	header := u.snapshot[u.manager.key(flushIDs[v.database])]
+	return header != nil && flushVersion(&header.Value.record) > v.flushed
 }

@@ -192,35 +192,6 @@ func TestRestoreUndoesPut(t *testing.T) {
 	})
 }
 
-// The release of a lock need not be durable, because the lock expires anyway. Every other write must be.
-func TestReleaseIsVolatileOnlyForExpiringLock(t *testing.T) {
-	onVirtualTime(t, func(t *testing.T, n *nodes) {
-		var volatile atomic.Int64
-		n.store.Inject(fake.Put, func(op *fake.Op) error {
-			if op.Options.Durability == store.Volatile {
-				volatile.Add(1)
-			}
-			return op.Apply()
-		})
-		for i, held := range []*Value{
-			{Type: StringValue, Lock: true, Expires: time.Now().Add(time.Minute)},
-			{Type: StringValue, Lock: true},
-			{Type: StringValue, Expires: time.Now().Add(time.Minute)},
-		} {
-			held.Members = [][]byte{[]byte("token")}
-			key := strconv.Itoa(i)
-			n.set(0, key, held)
-			if err := n.all[0].Do(t.Context(), func(u *Txn) error { return u.Release(0, []byte(key)) }); err != nil {
-				t.Error(err)
-			}
-			n.expect(key, "none")
-			if volatile.Load() != 1 {
-				t.Errorf("after releasing %v: %d volatile writes, want 1", held, volatile.Load())
-			}
-		}
-	})
-}
-
 // Clients on all nodes transfer coins between keys while store responses are being lost. The total must be conserved.
 func TestTxnIsAtomicAndAppliedOnce(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, n *nodes) {
@@ -291,47 +262,6 @@ func TestExpiryHasMillisecondPrecision(t *testing.T) {
 	})
 }
 
-// Session libraries send EXPIRE on every request.
-func TestSmallTTLExtensionsAreCoalesced(t *testing.T) {
-	onVirtualTime(t, func(t *testing.T, n *nodes) {
-		const ttl = 24 * time.Hour
-		touch := func(node int) {
-			t.Helper()
-			err := n.all[node].Do(t.Context(), func(u *Txn) error {
-				old, err := u.Get(0, []byte("a"))
-				if err != nil || old == nil {
-					return fmt.Errorf("Get() = %v, %w", old, err)
-				}
-				next := old.Clone()
-				next.Expires = u.Now.Add(ttl)
-				return u.Set(0, []byte("a"), next)
-			})
-			if err != nil {
-				t.Error(err)
-			}
-			if v, err := n.all[node].Get(t.Context(), 0, []byte("a")); err != nil ||
-				!v.Expires.Equal(time.Now().Add(ttl)) {
-				t.Errorf("Get() = %v, %v; want the extended deadline", v, err)
-			}
-		}
-		v := text("x")
-		v.Expires = time.Now().Add(ttl)
-		n.set(0, "a", v)
-		before := n.store.Calls(writeMethods)
-		for i := range 1000 {
-			time.Sleep(time.Minute)
-			touch(i % 3)
-		}
-		if writes := n.store.Calls(writeMethods) - before; writes > 9 {
-			t.Errorf("%d writes for 1000 requests in 17 hours, want at most 9", writes)
-		}
-		time.Sleep(ttl - time.Millisecond)
-		n.expect("a", "x")
-		time.Sleep(ttl/slackPart + time.Millisecond)
-		n.expect("a", "none")
-	})
-}
-
 func TestFlushEmptiesDatabaseOnAllNodes(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, n *nodes) {
 		names := func(node int) []string { return n.scan(node, Query{Count: 1}, nil) }
@@ -394,22 +324,6 @@ func TestWritesToHotKeyAreBatched(t *testing.T) {
 		if writes := n.store.Calls(writeMethods) - before; writes > 200 {
 			t.Errorf("got %d writes for 270 changes on 3 nodes, want at most 200", writes)
 		}
-	})
-}
-
-func TestTxnExtendsDeadlineOfNewValue(t *testing.T) {
-	onVirtualTime(t, func(t *testing.T, n *nodes) {
-		err := n.all[0].Do(t.Context(), func(u *Txn) error {
-			v := text("x")
-			v.Expires = u.Now.Add(time.Hour)
-			later := v.Clone()
-			later.Expires = u.Now.Add(time.Hour + time.Second)
-			return errors.Join(u.Set(0, []byte("a"), v), u.Set(0, []byte("a"), later))
-		})
-		if err != nil {
-			t.Error(err)
-		}
-		n.expect("a", "x")
 	})
 }
 

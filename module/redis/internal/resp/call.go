@@ -23,7 +23,7 @@ type call struct {
 	readOnly bool // running a read-only script
 	script   bool // invoked from a script
 
-	refused *keyspace.Value // another client's lock that made SET NX with a TTL fail; see contendsFor
+	refused *keyspace.Value // another client's PHP session lock, which made SET NX with a TTL fail
 }
 
 // fail records err, unless it is nil or the call has already failed.
@@ -129,10 +129,10 @@ func (c *call) put(key []byte, v *keyspace.Value) {
 
 func (c *call) expired(v *keyspace.Value) bool { return !v.Expires.IsZero() && !v.Expires.After(c.now) }
 
-// update replaces the value of the command's key, preserving its TTL and its use as a lock.
+// update replaces the value of the command's key, preserving its TTL.
 func (c *call) update(next *keyspace.Value) {
 	if old := c.get(c.args[0]); old != nil {
-		next.Expires, next.Lock = old.Expires, old.Lock
+		next.Expires = old.Expires
 	}
 	c.set(c.args[0], next)
 }

@@ -49,13 +49,8 @@ func del(c *call) { c.out.count(c.delete(c.args)) }
 // delete removes keys and returns the number that existed.
 func (c *call) delete(keys [][]byte) (deleted int) {
 	for _, key := range keys {
-		if c.get(key) == nil {
-			continue
-		}
-		deleted++
-		if c.script { // client libraries release locks with a compare-and-delete script
-			c.fail(c.unit.Release(c.database, key))
-		} else {
+		if c.get(key) != nil {
+			deleted++
 			c.set(key, nil)
 		}
 	}

@@ -162,7 +162,7 @@ func set(c *call) {
 		c.out.textOrNull(c.text(key))
 	case skipped:
 		c.out.null()
-		if ttl.text != nil && (isPHPLock(key, c.args[1]) || contendsFor(old, c.args[1], c.now)) {
+		if ttl.text != nil && isPHPLock(key, c.args[1]) {
 			c.refused = old
 		}
 	default:
@@ -175,7 +175,7 @@ func set(c *call) {
 		expires = old.Expires
 	}
 	next := newString(c.args[1])
-	next.Expires, next.Lock = expires, onlyNew
+	next.Expires = expires
 	if onlyNew && !c.script {
 		c.php.acquired(c.database, key, c.args[1])
 	}
@@ -204,9 +204,7 @@ func setWithExpiry(format timeFormat) func(*call) {
 
 func setnx(c *call) {
 	if c.proceedIf(c.get(c.args[0]) == nil) {
-		next := newString(c.args[1])
-		next.Lock = true
-		c.setText(c.args[0], next)
+		c.setText(c.args[0], newString(c.args[1]))
 	}
 }
 

@@ -3,7 +3,6 @@ package resp
 import (
 	"context"
 	"errors"
-	"fmt"
 	"net"
 	"os"
 	"slices"
@@ -387,7 +386,7 @@ func (c *connection) writeTogether(rest []request) (done int, refused *keyspace.
 	case name == "mget" && (errors.Is(err, budget.ErrExhausted) || errors.Is(err, errReplyTooLarge)):
 		c.streamValues(rest[0], err)
 	case tooLarge && deletes:
-		c.deleteInParts(rest[0], store.PortableChanges)
+		c.deleteInParts(rest[0], deletePart)
 	case errors.Is(err, store.ErrNoSpace) && deletes && len(rest[0].args) > 1:
 		c.deleteInParts(rest[0], 1) // a transaction needs space
 	default:
@@ -404,11 +403,23 @@ func onUnavailableShard(err error) bool {
 		!errors.Is(err, record.ErrOutcomeUnknown)
 }
 
-// deleteInParts executes, in chunks of size keys, a DEL with too many keys for one transaction, or too much data for
-// the memory that is left. Libraries send these to clear a cache.
+// deletePart is the number of keys with which deleteInParts begins.
+const deletePart = 500
+
+// deleteInParts executes, in chunks of up to size keys, a DEL with too many keys for one transaction, or too much data
+// for the memory that is left. Libraries send these to clear a cache. It cannot be undone, so neither the pipeline's
+// deadline nor a client that leaves stops it.
 func (c *connection) deleteInParts(r request, size int) {
 	var all, deleted int
+	defer func() {
+		c.ctx = nil
+		c.limitTime(time.Now())
+	}()
 	for rest := r.args; len(rest) > 0; {
+		c.ctx = context.Background() // Do limits the time of each part
+		if c.server.closed.Load() {
+			c.ctx = c.watchdog.ctx
+		}
 		part := rest[:min(size, len(rest))]
 		err := c.values.Do(c.ctx, func(u *keyspace.Txn) error {
 			made := c.newCall(u, r)
@@ -416,16 +427,20 @@ func (c *connection) deleteInParts(r request, size int) {
 			u.EndCommand(false)
 			return made.err
 		})
-		if errors.Is(err, budget.ErrExhausted) && len(part) > 1 {
-			c.out.truncate(len(c.out.buf))
+		c.out.truncate(len(c.out.buf))
+		switch {
+		case err == nil:
+			all += deleted
+			rest = rest[len(part):]
+		case len(part) > 1 && !errors.Is(err, record.ErrOutcomeUnknown):
 			size = len(part) / 2
-			continue
-		}
-		if err != nil {
-			c.writeError(fmt.Errorf("only some of the keys were deleted, send the command again: %v", err))
+		case all == 0:
+			c.writeError(err)
+			return
+		default:
+			c.writeError(errorf("ERR interrupted after deleting %d keys, send the command again", all))
 			return
 		}
-		all, rest = all+deleted, rest[len(part):]
 	}
 	c.out.count(all)
 }

@@ -58,7 +58,7 @@ func TestExpiredEventIsSentOnce(t *testing.T) {
 			_ = c.net.SetDeadline(time.Now().Add(time.Hour))
 		}
 
-		// Both nodes have a timer, and the small extension is not coalesced.
+		// Both nodes have a timer.
 		a.expect("set k 1 ex 100", "+OK")
 		b.expect("expire k 101", ":1")
 		time.Sleep(101*time.Second - time.Millisecond)

@@ -8,29 +8,15 @@ import (
 	"time"
 )
 
-func TestRefusedSetWaitsOnlyForLocks(t *testing.T) {
+func TestRefusedSetWaitsOnlyForPHPLocks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := connect(t, start(t, ""))
-		for _, each := range []struct {
-			name, held, option, offered string
-			age, want                   time.Duration
-		}{
-			{"phpredis_LOCK", "web1|17", "nx", "web2|4", 2 * time.Second, lockRetryWindow},
-			{"redsync lock", "q3/Zk+1w==", "nx", "7Hh0aa/b==", 0, lockRetryWindow},
-			{"old lock", "c0ffee", "nx", "facade", 2 * time.Second, 0},
-			{"pickle", "\x80\x05K\x01.", "nx", "\x80\x05K\x02.", 0, 0},
-			{"integer", "1", "nx", "2", 0, 0},
-			{"JSON", `{"a":1}`, "nx", `{"a":2}`, 0, 0},
-			{"flag", "true", "nx", "true", 0, 0},
-			{"large value", strings.Repeat("a", 300), "nx", strings.Repeat("b", 300), 0, 0},
-			{"cached value", "a", "get", "b", 0, 0},
-		} {
-			c.roundTrip("set", each.name, each.held, each.option, "ex", "300")
-			time.Sleep(each.age)
+		for key, want := range map[string]time.Duration{"php_LOCK": lockRetryWindow, "cached": 0} {
+			c.roundTrip("set", key, "web1|17", "nx", "ex", "300")
 			began := time.Now()
-			got := c.roundTrip("set", each.name, each.offered, "nx", "ex", "300")
-			if took := time.Since(began); got != nil || took != each.want {
-				t.Errorf("%s: SET NX = %v after %v, want null after %v", each.name, got, took, each.want)
+			got := c.roundTrip("set", key, "web2|4", "nx", "ex", "300")
+			if took := time.Since(began); got != nil || took != want {
+				t.Errorf("%s: SET NX = %v after %v, want null after %v", key, got, took, want)
 			}
 		}
 	})
@@ -40,12 +26,12 @@ func TestRefusedSetWaitsOnlyForLocks(t *testing.T) {
 func TestLockWaitServesCommandsThatFollow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := connect(t, start(t, ""))
-		c.expect("set lock first nx px 5000", "+OK")
+		c.expect("set s_LOCK web|1 nx px 5000", "+OK")
 		for _, each := range []struct{ before, during, want string }{
 			{"", "echo one", "$-1 | $3 | one"},
 			{"echo one\r\n", "echo " + strings.Repeat("x", 40), "$-1 | $3 | one | $40 | " + strings.Repeat("x", 40)},
 		} {
-			for _, input := range []string{"set lock second nx px 5000\r\n" + each.before, each.during + "\r\n"} {
+			for _, input := range []string{"set s_LOCK web|2 nx px 5000\r\n" + each.before, each.during + "\r\n"} {
 				if _, err := c.net.Write([]byte(input)); err != nil {
 					t.Fatal(err)
 				}

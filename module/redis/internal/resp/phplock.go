@@ -12,8 +12,6 @@ import (
 // Its session_destroy releases the lock before it deletes K. The next holder can read K in between, and would then
 // resurrect it. klatch drops such a save, which has the same result as if it had preceded the delete.
 
-const phpLockSuffix = "_LOCK"
-
 // phpLock is a session lock that a connection holds.
 type phpLock struct {
 	key      []byte // nil if there is none
@@ -23,7 +21,7 @@ type phpLock struct {
 }
 
 func isPHPLock(key, token []byte) bool {
-	return bytes.HasSuffix(key, []byte(phpLockSuffix)) && bytes.ContainsRune(token, '|')
+	return bytes.HasSuffix(key, []byte(keyspace.PHPLockSuffix)) && bytes.ContainsRune(token, '|')
 }
 
 // acquired notes a successful SET NX.
@@ -35,7 +33,7 @@ func (p *phpLock) acquired(database int, key, token []byte) {
 
 // guards reports whether key is the locked session.
 func (p *phpLock) guards(database int, key []byte) bool {
-	return p.key != nil && database == p.database && bytes.Equal(key, p.key[:len(p.key)-len(phpLockSuffix)])
+	return p.key != nil && database == p.database && bytes.Equal(key, p.key[:len(p.key)-len(keyspace.PHPLockSuffix)])
 }
 
 // saw notes that the connection has read the locked session. v is nil if there is none.

@@ -77,13 +77,14 @@ func TestExemptLockCannotBecomeASession(t *testing.T) {
 		full := "-OOM command not allowed when used memory > 'maxmemory': " +
 			"the tenant is over its quota for redis-sessions: delete some data, or raise quota.sessions"
 		for i := range 5 {
-			c.expect(fmt.Sprintf("set sess:%d x nx ex 60", i), "+OK")
+			c.expect(fmt.Sprintf("set sess:%d_LOCK x nx ex 60", i), "+OK")
 			synctest.Wait()
 		}
-		c.expect("set sess:0 "+kilobyte, full)
-		c.expect("persist sess:0", full)
-		c.expect("expire sess:0 90", ":1")
-		c.expect("del sess:0", ":1")
+		c.expect("set sess:0_LOCK "+kilobyte, full)
+		c.expect("set sess:small x nx ex 60", full)
+		c.expect("persist sess:0_LOCK", full)
+		c.expect("expire sess:0_LOCK 90", ":1")
+		c.expect("del sess:0_LOCK", ":1")
 	})
 }
 
@@ -92,11 +93,15 @@ func TestEvictionKeepsCacheWithinLimit(t *testing.T) {
 		t.Run(string(policy), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c, meter := withQuota(t, policy)
-				c.expect("set sess:a v ex 100; set mutex v nx ex 100", "+OK | +OK")
+				c.expect("set sess:a v ex 100", "+OK")
+				for i := range 100 {
+					c.expect(fmt.Sprintf("set added%d v nx ex 500", i), "+OK")
+					synctest.Wait()
+				}
 				c.fill(50, " ex 1000")
 				c.expect("set big "+strings.Repeat("x", 9000)+" ex 1000", "+OK")
 				c.expect("set huge "+strings.Repeat("x", 10_000), oom)
-				c.expect("exists sess:a mutex", ":2")
+				c.expect("exists sess:a", ":1")
 				time.Sleep(time.Minute)
 				if got := meter.Tenants()[0].Usage[quota.Cache]; got > 10_000 {
 					t.Errorf("the keys take %d bytes, want at most 10000", got)

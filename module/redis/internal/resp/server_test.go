@@ -203,6 +203,10 @@ func TestTransactions(t *testing.T) {
 		c.expect("watch a none; multi; set a 1", "+OK | +OK | +QUEUED")
 		other.expect("set none 1", "+OK")
 		c.expect("exec; get a", "*-1 | $1 | x")
+		c.expect("watch brief; multi; set a 1", "+OK | +OK | +QUEUED")
+		other.expect("set brief 1", "+OK")
+		other.expect("del brief", ":1")
+		c.expect("exec", "*-1")
 		c.expect("watch a; multi; set a 1; exec; exec; discard",
 			"+OK | +OK | +QUEUED | *1 | +OK | -ERR EXEC without MULTI | -ERR DISCARD without MULTI")
 	})
@@ -213,21 +217,21 @@ func TestLockHandoff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		server := start(t, "")
 		holder, waiter := connect(t, server), connect(t, server)
-		holder.expect("set lock a nx px 60000", "+OK")
-		waiter.send(strings.Fields("set lock b nx px 60000"))
+		holder.expect("set s_LOCK w|1 nx px 60000", "+OK")
+		waiter.send(strings.Fields("set s_LOCK w|2 nx px 60000"))
 		time.Sleep(lockRetryWindow / 2)
 		released := time.Now()
-		holder.expect("del lock", ":1")
+		holder.expect("del s_LOCK", ":1")
 		if got, err := waiter.replies.ReadString('\n'); got != "+OK\r\n" || time.Since(released) > 0 {
 			t.Fatalf("waiting SET NX = %q, %v, %v after the release; want +OK at once", got, err, time.Since(released))
 		}
-		holder.expect("getdel lock", "$1 | b")
+		holder.expect("getdel s_LOCK", "$3 | w|2")
 
-		holder.expect("set lock a nx px 60000", "+OK")
-		waiter.expect("set lock b nx px 60000; ping", "$-1 | +PONG")
-		waiter.expect("set lock b nx px 60000", "$-1")
+		holder.expect("set s_LOCK w|1 nx px 60000", "+OK")
+		waiter.expect("set s_LOCK w|2 nx px 60000; ping", "$-1 | +PONG")
+		waiter.expect("set s_LOCK w|2 nx px 60000", "$-1")
 		waiter.expect("ping", "+PONG")
-		holder.expect("set lock a px 5; set lock b nx px 60000", "+OK | $-1")
+		holder.expect("set s_LOCK w|1 px 5; set s_LOCK w|2 nx px 60000", "+OK | $-1")
 	})
 }
 
@@ -373,14 +377,6 @@ func TestTransactionWithThousandsOfKeys(t *testing.T) {
 		c := connect(t, start(t, ""))
 		c.expect("multi; "+encoded("mset"+numbered(" k%d v", 2000))+"expire k1999 100; exec; dbsize",
 			"+OK | +QUEUED | +QUEUED | *2 | +OK | :1 | :2000")
-	})
-}
-
-func TestDelBeyondTransactionLimit(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := connect(t, start(t, ""))
-		c.expect(encoded("mset"+numbered(" k%d v", store.MaxChanges))+"set more v", "+OK | +OK")
-		c.expect(encoded("del more none"+numbered(" k%d", store.MaxChanges))+"dbsize", ":10001 | :0")
 	})
 }
 

@@ -186,7 +186,7 @@ func TestOnlyWritesWithoutEffectReadTheStore(t *testing.T) {
 		t.Cleanup(func() { backing.Close() })
 		s := fake.NewStore(struct{ store.Store }{backing})
 		c := connect(t, startOn(t, s, 1, ""))
-		c.pipeline("set k 1; get none; set other 1")
+		c.pipeline("set k 1; get none; set other 1; set added 1 nx ex 1000")
 		time.Sleep(time.Minute / 2)
 		for commands, want := range map[string]int64{
 			"get k; mget k none; exists none; multi; get k; get none; exec": 0,
@@ -194,7 +194,10 @@ func TestOnlyWritesWithoutEffectReadTheStore(t *testing.T) {
 			"incr other; get k; get none":                                   0,
 			"del none":                                                      1,
 			"del uncached":                                                  1,
-			"setnx k 2":                                                     2,
+			"setnx k 2":                                                     1,
+			"get added; get added":                                          0,
+			"get added; expire added 1000":                                  0,
+			"expire added 1000 nx":                                          1,
 		} {
 			before := s.Calls(fake.Get)
 			c.pipeline(commands)
@@ -205,18 +208,31 @@ func TestOnlyWritesWithoutEffectReadTheStore(t *testing.T) {
 	})
 }
 
-// A node that has not seen a coalesced EXPIRE keeps the key until the end of its slack, and must treat it as live.
-func TestKeyInSlackWindowIsLive(t *testing.T) {
+func TestWriteOnAnotherNodeKeepsExtendedDeadline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := memory.New(memory.Options{})
 		defer s.Close()
-		a, b := startOn(t, s, 1, ""), startOn(t, s, 2, "")
-		connect(t, a).expect("set k 1 ex 100", "+OK")
+		a, b := connect(t, startOn(t, s, 1, "")), connect(t, startOn(t, s, 2, ""))
+		a.expect("hset k f 1; expire k 62", ":1 | :1")
+		a.expect("expire k 62", ":1")
+		time.Sleep(6 * time.Second)
+		a.expect("expire k 62", ":1")
 		time.Sleep(time.Second)
-		connect(t, a).expect("expire k 100", ":1") // written, with 10 s of slack
-		time.Sleep(9 * time.Second)
-		connect(t, a).expect("expire k 100", ":1") // coalesced
-		time.Sleep(93 * time.Second)
-		connect(t, b).expect("pttl k; incr k; get k; pttl k", ":8000 | :2 | $1 | 2 | :8000")
+		b.expect("hset k g 1; pttl k", ":1 | :61000")
+	})
+}
+
+func TestSlowExpireDoesNotUndoDeleteOfExpiredKey(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := memory.New(memory.Options{})
+		defer s.Close()
+		slow := fake.NewStore(s)
+		a, b := connect(t, startOn(t, slow, 1, "")), connect(t, startOn(t, s, 2, ""))
+		a.expect("set k 1 px 10", "+OK")
+		slow.Inject(fake.Put|fake.Transact, fake.Delay(30*time.Millisecond))
+		a.send([]string{"expire", "k", "100"})
+		time.Sleep(20 * time.Millisecond)
+		b.expect("del k", ":0")
+		a.expect("exists k", ":0 | :0")
 	})
 }

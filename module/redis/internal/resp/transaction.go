@@ -16,11 +16,18 @@ type transaction struct {
 	failed   bool // a command was rejected, so EXEC must fail
 }
 
-// watched is a key and its version at the time of WATCH. A missing key has version zero.
+// watched is a key and its state at the time of WATCH.
 type watched struct {
 	database int
 	key      []byte
+	exists   bool
 	version  proto.Version
+}
+
+// changed reports whether the key, whose value in u is v, has been modified. The removal of a tombstone is no change.
+func (w watched) changed(u *keyspace.Txn, v *keyspace.Value) bool {
+	version := u.Version(w.database, w.key)
+	return w.exists != (v != nil) || version != 0 && version != w.version || u.Changed(w.database, w.key)
 }
 
 // errLateFlush refuses a flush that would invalidate what its own transaction has read. A flush takes effect at once,
@@ -102,8 +109,18 @@ func watch(c *call) {
 		c.fail(budget.ErrExhausted)
 	}
 	for _, key := range c.args {
-		if v := c.get(key); c.err == nil {
-			c.watched = append(c.watched, watched{c.database, bytes.Clone(key), version(v)})
+		if c.stopped() {
+			return
+		}
+		w := watched{database: c.database, key: bytes.Clone(key)}
+		c.err = c.values.Do(c.ctx, func(u *keyspace.Txn) error {
+			v, err := u.Get(w.database, key)
+			w.exists = v != nil
+			w.version = u.Version(w.database, key)
+			return err
+		})
+		if c.err == nil {
+			c.watched = append(c.watched, w)
 		}
 	}
 	c.out.ok()
@@ -112,13 +129,6 @@ func watch(c *call) {
 func unwatch(c *call) {
 	c.watched = nil
 	c.out.ok()
-}
-
-func version(v *keyspace.Value) proto.Version {
-	if v == nil {
-		return 0
-	}
-	return v.Version
 }
 
 // exec runs the queued commands in one unit of work, which also validates the watched keys.
@@ -148,7 +158,7 @@ func exec(c *call) {
 			if validation.err != nil {
 				return validation.err
 			}
-			if version(v) != w.version || u.Changed(w.database, w.key) {
+			if w.changed(u, v) {
 				c.out.noArray()
 				return nil
 			}
