@@ -141,7 +141,10 @@ func newCluster(opts Options, keyring *memberlist.Keyring) *Cluster {
 		stopWorkers: make(chan struct{}),
 	}
 	c.joining, c.stopJoining = context.WithCancel(context.Background())
-	silent := func(peer proto.Sender) { c.receiver.enqueue(arrival{silent: &peer}) }
+	silent := func(peer proto.Sender) {
+		c.peerStreams.silence(peer)
+		c.receiver.enqueue(arrival{silent: &peer})
+	}
 	c.broadcaster = &broadcaster{
 		shared: parts, silent: silent, wake: make(chan struct{}, 1),
 		heartbeats: map[proto.Sender]bool{}, acks: map[proto.Sender]bool{},
@@ -247,6 +250,7 @@ func (c *Cluster) InSync(now time.Time) bool { return c.health.inSync(now) }
 // A failed member counts as dead only once its record has expired. InSync is false unless such a read began less than
 // [MaxLag] ago, or the store is down for all nodes.
 func (c *Cluster) Present(at time.Time, alive []proto.Sender) {
+	c.peerStreams.present(alive)
 	c.receiver.enqueue(arrival{records: &records{at: at, alive: alive}})
 }
 

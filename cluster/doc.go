@@ -129,7 +129,8 @@
 // behind loses the oldest payloads. Nothing is sent twice.
 //
 // [Cluster.Broadcast] shares the connections, but has a second queue of the same size, which takes turns with the
-// first. It does not pause between frames, and it slows down the caller before it drops anything.
+// first. It does not pause between frames, and it slows down the caller before it drops anything. The receiver
+// learns of a possible loss through [Options.MessagesLost].
 //
 // A payload can carry a time, such as the start of a store write. The receiver needs it on its own clock, and must
 // never get a later one. So it sends ticks, and the sender names the last tick that it had received before that time:

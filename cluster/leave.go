@@ -29,6 +29,7 @@ func (c *Cluster) Leave(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, leaveTimeout)
 	defer cancel()
 	c.endJoins()
+	c.peerStreams.endMessages(ctx)
 	err := c.announceLeave(ctx)
 	if err != nil {
 		err = fmt.Errorf("leave: some members may not know yet that this node has left: %w", err)

@@ -71,6 +71,9 @@ type Options struct {
 	// Channels optionally holds the handlers for what the peers pass to [Cluster.Send]. A node without any has no
 	// streams, and so sends nothing either.
 	Channels map[proto.Channel]ChannelHandler
+	// MessagesLost is called when this node may have missed a peer's [Cluster.Broadcast], before it receives a later
+	// one from that peer. It is optional, and must not block.
+	MessagesLost func()
 	// PeerKey returns a member's [Cluster.PublicKey], from a source that the gossip keys cannot alter. It is required
 	// with Channels. It is called for each new member until it succeeds, one call at a time and at most 50 per second.
 	PeerKey func(context.Context, proto.Sender) (ed25519.PublicKey, error)
@@ -110,6 +113,9 @@ func (o Options) complete() (Options, error) {
 	o.syncInterval = cmp.Or(o.syncInterval, 5*time.Second)
 	o.probeInterval = cmp.Or(o.probeInterval, time.Second)
 	o.Meta.State = cmp.Or(o.Meta.State, proto.Joining)
+	if o.MessagesLost == nil {
+		o.MessagesLost = func() {}
+	}
 	o.Meta.Channels = 0
 	for channel := range o.Channels {
 		o.Meta.Channels = o.Meta.Channels.With(channel)

@@ -50,6 +50,7 @@ type peerStreams struct {
 	self     proto.Sender
 	now      func() time.Time
 	handlers map[proto.Channel]ChannelHandler
+	lost     func() // Options.MessagesLost
 	guard    *guard
 	dial     dialFunc
 
@@ -61,6 +62,7 @@ type peerStreams struct {
 	outbox   outbox // for Send
 	messages outbox // for Broadcast and SendTo
 	tasks    task.Group
+	leaving  atomic.Bool // streams that end are not opened again
 
 	sent, received, bytesSent, bytesReceived atomic.Uint64
 
@@ -68,6 +70,7 @@ type peerStreams struct {
 	closed  bool
 	peers   map[proto.Sender]streamPeer
 	inbound map[proto.Sender]*inboundStream
+	broken  map[proto.Sender]bool // peers that may be broadcasting while their stream is down
 }
 
 // streamPeer is a member, until its streams are restarted.
@@ -87,6 +90,7 @@ func (c *Cluster) newPeerStreams() *peerStreams {
 		storeID: func() string { return c.meta.Load().StoreID },
 		peerKey: c.opts.PeerKey, lookingUp: make(chan struct{}, 1),
 		peers: map[proto.Sender]streamPeer{}, inbound: map[proto.Sender]*inboundStream{},
+		lost: c.opts.MessagesLost, broken: map[proto.Sender]bool{},
 	}
 	s.outbox.init(framePause, MaxPayloadBytes)
 	s.messages.init(0, MaxMessageBytes)

@@ -53,20 +53,38 @@ func (s *peerStreams) receive(from uint64, conn net.Conn) {
 		defer cancel()
 		s.tick(ctx, stream, &sent, busy)
 	})
+	s.readFrames(ctx, p, stream, &sent, busy)
+}
+
+// readFrames delivers a stream's payloads until it ends, and reports if messages may be missing.
+func (s *peerStreams) readFrames(ctx context.Context, p streamPeer, in *streamConn, sent *ticks, busy chan struct{}) {
+	started := false
 	for {
-		frame, err := stream.read(maxEntryHeader + MaxMessageBytes)
+		frame, err := in.read(maxEntryHeader + MaxMessageBytes)
 		if err != nil || ctx.Err() != nil {
+			break
+		}
+		switch string(frame) {
+		case startFrame:
+			started = true
+			s.noteStart(p)
+			continue
+		case gapFrame:
+			s.lost()
+			continue
+		case endFrame:
 			return
 		}
-		if len(frame) == 0 {
-			p.opened()
-		} else if proto.Channel(frame[0]) != proto.ChannelMessages { // which have frames of their own, and no times
+		if proto.Channel(frame[0]) != proto.ChannelMessages { // which have frames of their own, and no times
 			signal(busy)
 			s.bytesReceived.Add(wireBytes(lengthBytes + len(frame)))
 		}
-		if s.deliver(p.sender, frame, &sent) != nil {
-			return
+		if s.deliver(p.sender, frame, sent) != nil {
+			break
 		}
+	}
+	if started && p.meta.Channels.Has(proto.ChannelMessages) {
+		s.noteBreak(p.sender)
 	}
 }
 

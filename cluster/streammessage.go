@@ -16,10 +16,20 @@ const (
 	maxBackpressure = 250 * time.Millisecond
 	// openWithin is how long AwaitStreams waits for a new member.
 	openWithin = 2 * time.Second
+	// endWithin is how long a leaving node waits for its last messages to arrive.
+	endWithin = 500 * time.Millisecond
+)
+
+// Control frames tell the receiver whether it has all of the sender's messages. They are shorter than any entry.
+const (
+	startFrame = ""  // the stream carries the messages from now on
+	gapFrame   = "G" // some earlier ones were not sent on this stream
+	endFrame   = "E" // there will be no more; the receiver acknowledges it by closing the stream
 )
 
 // Broadcast sends payload to the handlers of [proto.ChannelMessages], and returns the number of connected peers that
-// have one. Delivery is at most once and in the order of the calls. The caller must not modify payload afterwards.
+// have one. Delivery is at most once and in the order of the calls, and [Options.MessagesLost] tells a peer about a
+// loss. The calling node must have such a handler too, and must not modify payload afterwards.
 //
 // Unlike [Cluster.Send], it applies backpressure: it waits for up to 250 ms while the queue is half full. After such a
 // timeout, it does not wait again until the queue has emptied, and the slow peer loses the oldest payloads.
@@ -46,6 +56,67 @@ func (c *Cluster) AwaitStreams(ctx context.Context) {
 			case <-ctx.Done():
 			}
 		}
+	}
+}
+
+// noteStart records that p's messages arrive from now on.
+func (s *peerStreams) noteStart(p streamPeer) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.broken, p.sender)
+	p.opened()
+}
+
+// noteBreak reports a stream that has ended without an endFrame. What the peer broadcasts from now on is reported when
+// the outage is over: by a gapFrame if the peer returns, and otherwise by present.
+func (s *peerStreams) noteBreak(peer proto.Sender) {
+	s.mu.Lock()
+	s.broken[peer] = true
+	s.mu.Unlock()
+	s.lost()
+}
+
+// present reports the peers with a broken stream whose node records are gone.
+func (s *peerStreams) present(alive []proto.Sender) {
+	s.mu.Lock()
+	before := len(s.broken)
+	maps.DeleteFunc(s.broken, func(peer proto.Sender, _ bool) bool { return !slices.Contains(alive, peer) })
+	gone := len(s.broken) < before
+	s.mu.Unlock()
+	if gone {
+		s.lost()
+	}
+}
+
+// silence breaks the stream of messages from an unresponsive peer, which would otherwise look idle.
+func (s *peerStreams) silence(peer proto.Sender) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	p, member := s.peers[peer]
+	if in := s.inbound[peer]; in != nil && member && p.meta.Channels.Has(proto.ChannelMessages) {
+		in.cancel()
+	}
+}
+
+// endMessages delivers the queued messages and an endFrame, so that the peers do not suspect a loss.
+func (s *peerStreams) endMessages(ctx context.Context) {
+	if s.handlers[proto.ChannelMessages] == nil {
+		return
+	}
+	s.leaving.Store(true)
+	o := &s.messages
+	o.put(entry{last: true}, false)
+	ctx, cancel := context.WithTimeout(ctx, endWithin)
+	defer cancel()
+	defer context.AfterFunc(ctx, func() {
+		o.mu.Lock()
+		defer o.mu.Unlock()
+		o.trimmed.Broadcast()
+	})()
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for o.readers.Load() > 0 && ctx.Err() == nil {
+		o.trimmed.Wait()
 	}
 }
 

@@ -3,6 +3,7 @@ package cluster
 import (
 	"bytes"
 	"strconv"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -77,6 +78,30 @@ func TestBroadcastWaitsOnceForAStalledPeer(t *testing.T) {
 		took, stats := time.Since(began), a.Stats().Streams
 		if took < maxBackpressure || took >= 2*maxBackpressure || stats.MessagesDropped == 0 || stats.Dropped > 0 {
 			t.Errorf("took %v with %+v, want one wait of %v, and only messages dropped", took, stats, maxBackpressure)
+		}
+	})
+}
+
+func TestBroadcastReportsAnOverflowBeforeTheNextMessage(t *testing.T) {
+	simulate(t, func(t *testing.T, network *testNetwork) {
+		var slow inbox
+		var reportedAfter atomic.Int64
+		a := network.publisher(t, new(inbox).messages)
+		network.subscriber(t, "b", a, func(o *Options) {
+			slow.messages(o)
+			o.MessagesLost = func() { reportedAfter.CompareAndSwap(0, int64(len(slow.deliveries()))) }
+		})
+		time.Sleep(2 * time.Second)
+		gate := make(chan struct{})
+		slow.gate.Store(&gate)
+		for i := range 300 {
+			a.Broadcast(append([]byte(strconv.Itoa(i)), make([]byte, 32<<10)...))
+		}
+		close(gate)
+		time.Sleep(time.Second)
+		got, n := slow.wantAscending(t), int(reportedAfter.Load())
+		if n == 0 || got[n-1] != n-1 || got[n] == n {
+			t.Errorf("a loss was reported after %d of the messages %v, want it at the first gap", n, got)
 		}
 	})
 }

@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"encoding/binary"
 	"net"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -33,6 +34,7 @@ type entry struct {
 	payload []byte
 	at      time.Time
 	to      uint64 // the incarnation of the only recipient, or zero
+	last    bool   // has no payload, and ends the streams
 	unread  int32  // streams that have yet to take it
 }
 
@@ -48,6 +50,7 @@ type outbox struct {
 	mu              sync.Mutex // guards the fields below
 	filled, trimmed sync.Cond
 	congested       bool    // a peer has outlasted maxBackpressure, and has not caught up
+	used            bool    // there has been an entry for all peers, which a new stream has missed
 	ring            []entry // allocated for the first stream
 	first, end      uint64  // the positions of the queued entries
 	bytes           int
@@ -68,6 +71,7 @@ func (o *outbox) put(e entry, backpressure bool) int {
 	if backpressure && len(e.payload) <= o.maxPayload {
 		o.awaitRoom(len(e.payload))
 	}
+	o.used = o.used || e.to == 0
 	e.unread = o.readers.Load()
 	if e.unread == 0 || len(e.payload) > o.maxPayload {
 		o.dropped.Add(uint64(e.unread))
@@ -103,8 +107,8 @@ func (o *outbox) trim() {
 
 // drain passes the entries that are put from now on to send, until it fails or ctx is done. Each batch is whatever has
 // queued up, as far as it fits in a frame. The first after a quiet period leaves at once. The very first is
-// empty, and marks the start.
-func (o *outbox) drain(ctx context.Context, send func([]entry) error) {
+// empty, and marks the start. gap means that entries before the batch were not passed.
+func (o *outbox) drain(ctx context.Context, send func(batch []entry, gap bool) error) {
 	defer context.AfterFunc(ctx, func() {
 		o.mu.Lock()
 		defer o.mu.Unlock()
@@ -117,19 +121,21 @@ func (o *outbox) drain(ctx context.Context, send func([]entry) error) {
 	}
 	o.readers.Add(1)
 	next := o.end
+	gap := o.used
 	var batch []entry
 	o.mu.Unlock()
-	err := send(nil)
+	err := send(nil, gap)
 	o.mu.Lock()
 	for err == nil && ctx.Err() == nil {
 		if next == o.end {
 			o.filled.Wait()
 			continue
 		}
+		gap = next < o.first
 		batch, next = o.take(batch[:0], next)
 		emptied := next == o.end
 		o.mu.Unlock()
-		err = send(batch)
+		err = send(batch, gap)
 		clear(batch)
 		if err == nil && emptied {
 			time.Sleep(o.pause)
@@ -162,7 +168,7 @@ func (o *outbox) take(batch []entry, next uint64) ([]entry, uint64) {
 
 // keepSending obtains p's key, and then maintains the stream to p. It redials whenever that breaks.
 func (s *peerStreams) keepSending(p streamPeer) {
-	for pause := reopenAfter; p.ctx.Err() == nil; pause = min(2*pause, maxRedialAfter) {
+	for pause := reopenAfter; p.ctx.Err() == nil && !s.leaving.Load(); pause = min(2*pause, maxRedialAfter) {
 		if s.lookUp(p) {
 			if conn, err := s.dial(p.ctx, p.address(), streamTimeout); err == nil && s.send(p, conn) {
 				pause = reopenAfter
@@ -208,14 +214,14 @@ func (s *peerStreams) send(p streamPeer, conn net.Conn) (opened bool) {
 	if p.meta.Channels.Has(proto.ChannelMessages) {
 		reading.Go(func() {
 			defer cancel()
-			s.messages.drain(ctx, func(batch []entry) error {
+			s.messages.drain(ctx, func(batch []entry, gap bool) error {
 				writing.Lock()
 				defer writing.Unlock()
-				return s.sendMessages(stream, p.sender, batch)
+				return s.sendMessages(stream, p.sender, batch, gap)
 			})
 		})
 	}
-	s.outbox.drain(ctx, func(batch []entry) error {
+	s.outbox.drain(ctx, func(batch []entry, _ bool) error {
 		writing.Lock()
 		defer writing.Unlock()
 		return s.sendBatch(stream, p.meta.Channels, batch, &received)
@@ -256,23 +262,34 @@ func (s *peerStreams) sendBatch(stream *streamConn, wanted proto.Channels, batch
 	return nil
 }
 
-// sendMessages writes the entries for a peer as one frame. An empty batch becomes an empty frame; see AwaitStreams.
-func (s *peerStreams) sendMessages(stream *streamConn, to proto.Sender, batch []entry) error {
+// sendMessages writes the entries for a peer as one frame, with the control frames that the batch calls for.
+func (s *peerStreams) sendMessages(stream *streamConn, to proto.Sender, batch []entry, gap bool) error {
+	control := func(content string) error { return stream.write(append(stream.newFrame(), content...)) }
+	if gap {
+		if err := control(gapFrame); err != nil {
+			return err
+		}
+	}
+	if len(batch) == 0 {
+		return control(startFrame)
+	}
 	frame, count := stream.newFrame(), uint64(0)
 	for _, e := range batch {
-		if e.to == 0 || e.to == to.Incarnation {
+		if !e.last && (e.to == 0 || e.to == to.Incarnation) {
 			frame = appendEntry(frame, e.channel, 0, e.payload)
 			count++
 		}
 	}
-	if count == 0 && len(batch) > 0 {
-		return nil
+	if count > 0 {
+		if err := stream.write(frame); err != nil {
+			s.messages.dropped.Add(count)
+			return err
+		}
 	}
-	err := stream.write(frame)
-	if err != nil {
-		s.messages.dropped.Add(count)
+	if slices.ContainsFunc(batch, func(e entry) bool { return e.last }) {
+		return control(endFrame)
 	}
-	return err
+	return nil
 }
 
 func appendEntry(frame []byte, channel proto.Channel, tick uint64, payload []byte) []byte {

@@ -178,6 +178,8 @@ func (e *engine) joinCluster(ctx context.Context) (err error) {
 		Transport:   e.config.Transport,
 		Now:         e.now,
 		Logger:      e.logger.Named("cluster"),
+
+		MessagesLost: e.offered.MessagesLost,
 	})
 	if errors.Is(err, cluster.ErrInvalid) {
 		return config.Invalid(err)

@@ -89,6 +89,8 @@ type Services struct {
 	Mux      *cluster.Mux
 	Meta     *proto.NodeMeta
 	Channels map[proto.Channel]cluster.ChannelHandler
+	// MessagesLost becomes [cluster.Options.MessagesLost].
+	MessagesLost func()
 
 	slots           []func(*Tenant, *config.Config, *proto.Tenant) any
 	onTenantRemoved []func(space string)

@@ -107,6 +107,7 @@ func (p *port) Start(h *module.Host) error {
 	}
 	h.Meta.Endpoint = cmp.Or(p.settings.advertise, socket.Addr().String())
 	h.Channels[proto.ChannelMessages] = p.hub.Receive
+	h.MessagesLost = p.hub.Lost
 	p.values.StartCollector(h.Tenants.Spaces, func(err error) {
 		h.Logger.Warn("failed to delete unused pages of Redis collections", zap.Error(err))
 	})

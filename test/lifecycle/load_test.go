@@ -8,6 +8,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"math/rand/v2"
 	"net"
 	"net/http"
@@ -209,6 +210,9 @@ func (c *clients) subscribe(p *process) error {
 		case redis.Message:
 			messages++
 		}
+	}
+	if errors.Is(err, io.EOF) && messages > 0 { // a fault on any node closes the subscribers
+		return nil
 	}
 	return subscriptionError(ctx, messages, err)
 }

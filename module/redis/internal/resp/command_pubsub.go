@@ -155,9 +155,10 @@ func (c *connection) endSubscription(kind pubsub.Kind, name string) {
 	}
 }
 
-// endPushes ends the connection's subscriptions and tracking, and drops the pushes that it has not sent.
+// endPushes ends the connection's subscriptions, tracking and MONITOR, and drops the pushes that it has not sent.
 func (c *connection) endPushes() {
 	c.endTracking()
+	c.server.monitors.remove(c)
 	for kind, names := range c.subscribed.names {
 		for name := range names {
 			c.endSubscription(pubsub.Kind(kind), name)
@@ -180,6 +181,16 @@ func (c *connection) Deliver(m pubsub.Message) {
 	c.push(len(m.Channel)+len(m.Payload), func() { c.writeMessage(m) })
 }
 
+// Missed implements pubsub.Subscriber. A closed connection is the only sign of a gap that clients understand.
+func (c *connection) Missed(name string) {
+	if !sentinelChannels[name] && name != invalidationChannel { // their messages come from this node
+		c.disconnect()
+	}
+}
+
+// disconnect closes the connection after its current commands and queued pushes. Any goroutine may call it.
+func (c *connection) disconnect() { c.push(0, func() { c.closing = true }) }
+
 func (c *connection) writeMessage(m pubsub.Message) {
 	switch m.Kind {
 	case pubsub.Pattern:
@@ -201,6 +212,9 @@ func (c *connection) writeMessage(m pubsub.Message) {
 func publish(c *call) {
 	if len(c.args[0])+len(c.args[1]) > pubsub.MaxBytes {
 		c.fail(errLargeMessage)
+	}
+	if sentinelChannels[string(c.args[0])] {
+		c.failf("ERR the channel %s is reserved for Sentinel events", c.args[0])
 	}
 	if c.stopped() {
 		return

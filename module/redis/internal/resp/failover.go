@@ -24,6 +24,14 @@ const (
 	maxMasterName  = 128
 )
 
+// sentinelChannels are the events on which Sentinel clients change their connections. No client may publish them.
+var sentinelChannels = map[string]bool{
+	"+switch-master": true, "switch-master": true, "+reset-master": true, "+reboot": true, "+sentinel": true,
+	"+sdown": true, "-sdown": true, "+odown": true, "-odown": true, "+role-change": true, "+elected-leader": true,
+	"+slave": true, "+convert-to-slave": true, "+slave-reconf-done": true, "+replica-reconf-done": true,
+	"+failover-end": true, "+failover-end-for-timeout": true, "+fix-slave-config": true,
+}
+
 // failover is the state behind a Sentinel's announcements.
 type failover struct {
 	mu    sync.Mutex          // guards the fields below

@@ -12,73 +12,39 @@ import (
 type monitors struct {
 	count atomic.Int64           // fast path when no client is monitoring
 	mu    sync.Mutex             // guards all
-	all   map[chan string]string // maps each client to its space; it sees only its own tenant's commands
+	all   map[*connection]string // maps each client to its space; it sees only its own tenant's commands
 }
 
-// publish sends a command to the monitoring clients, dropping it for those that have fallen behind.
+// publish sends a command to the monitoring clients.
 func (m *monitors) publish(c *connection, r request) {
 	if m.count.Load() == 0 {
 		return
 	}
 	now := time.Now()
-	line := fmt.Sprintf("+%d.%06d [%d %s] %q\r\n",
+	line := fmt.Sprintf("%d.%06d [%d %s] %q",
 		now.Unix(), now.Nanosecond()/1000, c.database, c.net.RemoteAddr(), strings.Join(r.words(), " "))
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for watching, space := range m.all {
-		if space != c.values.Space() {
-			continue
-		}
-		select {
-		case watching <- line:
-		default:
+		if space == c.values.Space() {
+			watching.push(len(line), func() { watching.out.status(line) })
 		}
 	}
 }
 
-func (m *monitors) add(lines chan string, space string) (remove func()) {
-	m.count.Add(1)
+func (m *monitors) remove(c *connection) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.all[lines] = space
-	return func() {
-		m.count.Add(-1)
-		m.mu.Lock()
-		defer m.mu.Unlock()
-		delete(m.all, lines)
-	}
+	delete(m.all, c)
+	m.count.Store(int64(len(m.all)))
 }
 
-// monitor streams the commands that this node receives for the client's tenant, until the client sends more input.
+// monitor streams the commands that this node receives for the client's tenant, until RESET.
 func monitor(c *call) {
-	c.usage.flush() // time spent monitoring does not count as latency
-	c.flush()       // trim discards the reply buffer
-	c.trim()        // an earlier command may have been large
-	c.watchStall()
-	lines := make(chan string, 1000)
-	defer c.server.monitors.add(lines, c.values.Space())()
+	m := &c.server.monitors
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.all[c.connection] = c.values.Space()
+	m.count.Store(int64(len(m.all)))
 	c.out.ok()
-	ended := make(chan struct{})
-	go func() { // exits when the connection closes or the client sends input
-		defer close(ended)
-		_ = c.reader.fill(1)
-	}()
-	for {
-		_ = c.net.SetWriteDeadline(time.Now().Add(writeTimeout))
-		c.closing = !c.allowed()
-		if !c.closing {
-			c.flush()
-		}
-		if c.closing {
-			c.net.Close()
-			<-ended
-			return
-		}
-		select {
-		case line := <-lines:
-			c.out.buf = append(c.out.buf, line...)
-		case <-ended:
-			return
-		}
-	}
 }

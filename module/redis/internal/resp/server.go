@@ -88,7 +88,7 @@ func New(opts Options) *Server {
 		Options:     opts,
 		runID:       self.ID,
 		scripts:     newScripts(opts.Buffers),
-		monitors:    monitors{all: map[chan string]string{}},
+		monitors:    monitors{all: map[*connection]string{}},
 		failover:    failover{inUse: map[string]seenNode{}, names: map[string][]string{}},
 		started:     time.Now(),
 		connections: map[*connection]bool{},

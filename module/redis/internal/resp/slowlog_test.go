@@ -89,3 +89,23 @@ func TestMonitorShowsNoSecrets(t *testing.T) {
 		monitor.expect("ping", "+PONG")
 	})
 }
+
+func TestMonitorMissesNoCommand(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		server := start(t, "")
+		c, monitor := connect(t, server), connect(t, server)
+		monitor.expect("monitor", "+OK")
+		const commands = 3000
+		for range commands {
+			c.expect("exists k", ":0")
+		}
+		for i := range commands {
+			if _, err := monitor.replies.ReadString('\n'); err != nil {
+				t.Fatalf("reading line %d of %d: %v", i, commands, err)
+			}
+		}
+		monitor.expect("reset", "+RESET")
+		c.expect("exists k", ":0")
+		monitor.expect("ping", "+PONG")
+	})
+}

@@ -6,6 +6,9 @@ import (
 	"klatch/module/redis/internal/keyspace"
 )
 
+// invalidationChannel carries the invalidations for RESP2 clients.
+const invalidationChannel = "__redis__:invalidate"
+
 // trackingOptions are those of CLIENT TRACKING.
 type trackingOptions struct {
 	optIn, optOut, noLoop bool
@@ -228,7 +231,7 @@ func (c *connection) writeInvalidation(space string, names []string) {
 		c.out.text("invalidate")
 	case c.subscriberMode():
 		c.out.push(3)
-		c.out.values("message", "__redis__:invalidate")
+		c.out.values("message", invalidationChannel)
 	default:
 		return
 	}

@@ -21,7 +21,9 @@ func (t *tenant) receive(m Message) {
 			return
 		}
 	}
-	t.messages.add(len(m.Channel)+len(m.Payload), func() { t.match(m, Subscriber.Deliver) })
+	if !t.messages.add(len(m.Channel)+len(m.Payload), func() { t.match(m, Subscriber.Deliver) }) {
+		t.messages.replace(t.reportGap)
+	}
 }
 
 // backlog runs jobs in order, on a goroutine that ends when there are none. The zero value is ready to use.
@@ -42,16 +44,33 @@ func (b *backlog) idle() bool {
 	return len(b.jobs) == 0
 }
 
-// add queues a job that retains the given number of bytes, or drops it if the backlog is full.
-func (b *backlog) add(bytes int, run func()) {
+// add queues a job that retains the given number of bytes, or returns false if the backlog is full.
+func (b *backlog) add(bytes int, run func()) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	bytes += jobBytes
 	if b.bytes+bytes > maxBacklogBytes {
-		return
+		return false
 	}
-	b.bytes += bytes
-	b.jobs = append(b.jobs, job{bytes, run})
+	b.push(job{bytes, run})
+	return true
+}
+
+// replace queues a job in place of all that are waiting.
+func (b *backlog) replace(run func()) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if len(b.jobs) > 0 {
+		b.jobs = []job{b.jobs[0]}
+		b.bytes = b.jobs[0].bytes
+	}
+	b.push(job{run: run})
+}
+
+// push queues a job. The caller holds the lock.
+func (b *backlog) push(j job) {
+	b.bytes += j.bytes
+	b.jobs = append(b.jobs, j)
 	if len(b.jobs) == 1 {
 		go b.drain()
 	}

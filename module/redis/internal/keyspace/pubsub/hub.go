@@ -1,7 +1,8 @@
 // Package pubsub delivers the messages of Redis clients to the subscribers on all nodes.
 //
 // Every message goes to every node with a Redis listener, so a subscription is local state and takes effect at once.
-// Delivery is at most once, and ordered per publisher. See docs/design/decisions/0029-pubsub-and-tracking.md.
+// Delivery is at most once, and ordered per publisher. A subscriber that may have missed a message is told so.
+// See docs/design/decisions/0029-pubsub-and-tracking.md.
 package pubsub
 
 import (
@@ -40,8 +41,12 @@ type Message struct {
 	Payload []byte
 }
 
-// A Subscriber receives messages. Deliver must not block, or call the Hub.
-type Subscriber interface{ Deliver(Message) }
+// A Subscriber receives messages. Its methods must not block, or call the Hub.
+type Subscriber interface {
+	Deliver(Message)
+	// Missed reports that a message for a channel or pattern may be lost. It precedes the publisher's later messages.
+	Missed(name string)
+}
 
 // Peers reaches the hubs of the other nodes. [cluster.Cluster] implements it.
 type Peers interface {
@@ -135,12 +140,48 @@ func (h *Hub) Unsubscribe(space string, kind Kind, name string, s Subscriber) {
 }
 
 // Publish sends a message of kind Channel or Shard, and returns the number of deliveries on this node. It retains
-// m.Payload. It may wait for a slow peer; see [cluster.Cluster.Broadcast]. Peers receive nothing beyond MaxBytes.
+// m.Payload. It may wait for a slow peer; see [cluster.Cluster.Broadcast]. A message beyond MaxBytes is lost.
 func (h *Hub) Publish(space string, m Message) int {
+	if len(m.Channel)+len(m.Payload) > MaxBytes {
+		h.PublishGap(space)
+		return 0
+	}
 	if peers := h.peers(); peers != nil {
 		peers.Broadcast(encode(opMessage, m.Kind, []byte(space), []byte(m.Channel), m.Payload))
 	}
 	return h.tenant(space).match(m, Subscriber.Deliver)
+}
+
+// PublishGap tells a tenant's subscribers on all nodes that they may have missed a message.
+func (h *Hub) PublishGap(space string) {
+	if peers := h.peers(); peers != nil {
+		peers.Broadcast(encode(opGap, Channel, []byte(space)))
+	}
+	if t := h.tenant(space); t != nil {
+		t.reportGap()
+	}
+}
+
+// Lost is [cluster.Options.MessagesLost]. It tells all of this node's subscribers.
+func (h *Hub) Lost() {
+	h.mu.RLock()
+	defer h.mu.RUnlock()
+	for _, t := range h.tenants {
+		t.messages.replace(t.reportGap)
+	}
+}
+
+// reportGap calls Missed for each subscription.
+func (t *tenant) reportGap() {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	for _, names := range t.subscribers {
+		for name, subscribers := range names {
+			for s := range subscribers {
+				s.Missed(name)
+			}
+		}
+	}
 }
 
 // Receivers returns what Publish would return.
@@ -177,6 +218,10 @@ func (t *tenant) matchLocked(m Message, visit func(Subscriber, Message)) (count 
 		if keyspace.MatchContext(ctx, []byte(pattern), channel) {
 			m.Kind, m.Pattern = Pattern, pattern
 			all(subscribers)
+		} else if ctx.Err() != nil {
+			for s := range subscribers {
+				s.Missed(pattern)
+			}
 		}
 	}
 	return count
@@ -188,6 +233,10 @@ func (h *Hub) Receive(from proto.Sender, payload []byte, _ time.Time) {
 	case op == opMessage && len(fields) == 3:
 		if t := h.tenant(string(fields[0])); t != nil {
 			t.receive(Message{Kind: kind, Channel: string(fields[1]), Payload: bytes.Clone(fields[2])})
+		}
+	case op == opGap && len(fields) == 1:
+		if t := h.tenant(string(fields[0])); t != nil {
+			t.messages.replace(t.reportGap)
 		}
 	case (op == opCount || op == opList) && len(fields) >= 2:
 		if t := h.tenant(string(fields[1])); t != nil {

@@ -11,6 +11,7 @@ const (
 	opList                   // query ID, space, pattern
 	opReply                  // query ID, then each name and its number of subscribers as a varint
 	opOverflow               // query ID; the reply would exceed MaxBytes
+	opGap                    // space; a message could not be sent
 )
 
 func encode(op op, kind Kind, fields ...[]byte) []byte {

@@ -10,6 +10,7 @@ import (
 type discard struct{}
 
 func (discard) Deliver(Message) {}
+func (discard) Missed(string)   {}
 
 func TestReceiveSurvivesMalformedPayloads(t *testing.T) {
 	var h Hub
