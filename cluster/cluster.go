@@ -342,6 +342,11 @@ func (c *Cluster) SetStore(id, url string) {
 	c.announce(func(meta *proto.NodeMeta) { meta.StoreID, meta.Store = id, url })
 }
 
+// SetEndpoint announces a new [proto.NodeMeta.Endpoint]. Like SetState, it does not wait.
+func (c *Cluster) SetEndpoint(address string) {
+	c.announce(func(meta *proto.NodeMeta) { meta.Endpoint = address })
+}
+
 // announce updates the metadata that this node gossips.
 func (c *Cluster) announce(change func(*proto.NodeMeta)) {
 	c.update <- struct{}{}

@@ -51,6 +51,7 @@ type port struct {
 	browser  browse.Browser
 	counters counters
 	server   *resp.Server // nil without a listener
+	endpoint string       // the listener's address for the peers
 }
 
 // tenantState is the module's part of a tenant.
@@ -105,7 +106,8 @@ func (p *port) Start(h *module.Host) error {
 	if socket == nil {
 		return nil
 	}
-	h.Meta.Endpoint = cmp.Or(p.settings.advertise, socket.Addr().String())
+	p.endpoint = cmp.Or(p.settings.advertise, socket.Addr().String())
+	h.Meta.Endpoint = p.endpoint
 	h.Channels[proto.ChannelMessages] = p.hub.Receive
 	h.MessagesLost = p.hub.Lost
 	p.values.StartCollector(h.Tenants.Spaces, func(err error) {

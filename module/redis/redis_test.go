@@ -69,6 +69,7 @@ func TestEssentialCommandsHaveTheirOwnLane(t *testing.T) {
 			{"GET PHPREDIS_SESSION:a", monitor.SessionLane},
 			{"SET PHPREDIS_SESSION:a v", monitor.SessionLane},
 			{"DEL PHPREDIS_SESSION:a", monitor.SessionLane},
+			{"HSET redisson:tomcat_session:a f v", monitor.SessionLane},
 		} {
 			reply := m.connect().do(step.command)
 			got, want := used.Swap(0), uint32(1)<<step.lane

@@ -2,48 +2,95 @@ package redis
 
 import (
 	"cmp"
+	"context"
 	"crypto/sha1"
 	"fmt"
 	"net"
 	"net/netip"
 	"slices"
+	"time"
 
 	"klatch/cluster"
+	"klatch/internal/clock"
 	"klatch/module/redis/internal/resp"
 	"klatch/proto"
 )
+
+// disconnectAfter is how long a node that cannot serve keeps its connections. Meanwhile, clients get specific errors,
+// and the peers stop naming it as the master.
+const disconnectAfter = 2 * time.Second
+
+// watchNodes moves clients away from nodes that cannot serve, until ctx is done.
+func (p *port) watchNodes(ctx context.Context) {
+	since := time.Now() // the node could serve, or closed its connections
+	for clock.Sleep(ctx, resp.FailoverInterval) == nil {
+		p.server.AnnounceFailovers()
+		endpoint := "" // withdrawn, so that the peers name another master
+		ready, state := p.host.Node.Ready()
+		switch {
+		case ready, state == proto.Joining.String(), state == proto.Draining.String():
+			endpoint = p.endpoint
+			since = time.Now()
+		case time.Since(since) >= disconnectAfter:
+			p.server.Disconnect()
+			since = time.Now()
+		}
+		if c := p.host.Cluster(); c != nil {
+			c.SetEndpoint(endpoint)
+		}
+	}
+}
 
 // topology returns the view of the cluster that the node has as a Sentinel.
 func (p *port) topology() (self resp.Node, peers []resp.Node) {
 	self = resp.Node{ID: runID(p.host.Self), Address: p.settings.advertise, Draining: p.host.Node.Draining()}
 	self.Ready, _ = p.host.Node.Ready()
-	return self, redisPeers(self, p.host.Bus.Members())
+	members := p.host.Bus.Members()
+	peers = redisPeers(self, members)
+	own := ownMember(members)
+	self.Started = own.Meta.Started
+	if len(peers) > 0 { // a client would take another address than theirs for another master
+		self.Address = clientAddress(own, p.endpoint)
+	}
+	return self, peers
+}
+
+// ownMember returns this node, or the zero value if it has not joined.
+func ownMember(members []cluster.Member) cluster.Member {
+	if i := slices.IndexFunc(members, func(m cluster.Member) bool { return m.Self }); i >= 0 {
+		return members[i]
+	}
+	return cluster.Member{}
+}
+
+// clientAddress returns m's endpoint, with its gossip IP address if it listens on all interfaces.
+func clientAddress(m cluster.Member, endpoint string) string {
+	if address, _ := netip.ParseAddrPort(endpoint); address.Addr().IsUnspecified() {
+		return netip.AddrPortFrom(gossipIP(m), address.Port()).String()
+	}
+	return endpoint
 }
 
 // redisPeers returns the other live members that have a Redis port which this node's clients can reach.
 func redisPeers(self resp.Node, members []cluster.Member) (peers []resp.Node) {
-	var own cluster.Member
-	if i := slices.IndexFunc(members, func(m cluster.Member) bool { return m.Self }); i >= 0 {
-		own = members[i]
-	}
+	own := ownMember(members)
 	// A node that advertises a loopback address has its port published on the clients' host, and so have its peers.
 	advertised, _ := netip.ParseAddrPort(self.Address)
 	published := advertised.Addr().IsLoopback()
 	for _, m := range members {
-		host, port, err := net.SplitHostPort(m.Meta.Endpoint)
+		host, _, err := net.SplitHostPort(m.Meta.Endpoint)
 		if m.Self || !m.Alive || m.Unregistered || err != nil {
 			continue
 		}
-		switch ip, _ := netip.ParseAddr(host); {
-		case ip.IsUnspecified():
-			host = gossipIP(m).String()
-		case ip.IsLoopback() && !published && gossipIP(m) != gossipIP(own) && !gossipIP(m).IsLoopback():
+		ip, _ := netip.ParseAddr(host)
+		if ip.IsLoopback() && !published && gossipIP(m) != gossipIP(own) && !gossipIP(m).IsLoopback() {
 			continue // the loopback interface of another host
 		}
-		// A peer that has lost its store still gossips that it is ready. If this node is unready, it may be the one.
+		// A peer with another store may not have noticed yet. If this node is unready, its own may be the wrong one.
 		wrongStore := m.Meta.StoreID != own.Meta.StoreID && (self.Ready || self.Draining)
 		peers = append(peers, resp.Node{
-			ID: runID(proto.Sender{Node: m.Name, Incarnation: m.Incarnation}), Address: net.JoinHostPort(host, port),
+			ID:      runID(proto.Sender{Node: m.Name, Incarnation: m.Incarnation}),
+			Address: clientAddress(m, m.Meta.Endpoint), Started: m.Meta.Started,
 			Ready: m.Meta.State == proto.Ready && !wrongStore, Draining: m.Meta.State == proto.Draining,
 		})
 	}

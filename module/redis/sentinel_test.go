@@ -1,6 +1,7 @@
 package redis
 
 import (
+	"fmt"
 	"io"
 	"net"
 	"net/http/httptest"
@@ -10,9 +11,11 @@ import (
 
 	"klatch"
 	"klatch/cluster"
+	"klatch/internal/testkit/fake"
 	"klatch/internal/testkit/moduletest"
 	"klatch/module/redis/internal/resp"
 	"klatch/proto"
+	"klatch/store"
 )
 
 func TestRedisPeersHaveReachableAddresses(t *testing.T) {
@@ -94,4 +97,34 @@ func TestRedisPortAdvertisesItselfAndCountsUnsupportedCommands(t *testing.T) {
 	if !strings.Contains(metrics.Body.String(), want) {
 		t.Errorf("the metrics lack %s", want)
 	}
+}
+
+func TestSentinelsAgreeAndClientsLeaveANodeThatCannotServe(t *testing.T) {
+	onSite(t, 1, func(t *testing.T, s *site) {
+		var all []*member
+		expectMaster := func(host string) {
+			t.Helper()
+			for _, m := range all {
+				m.connect().expect("SENTINEL get-master-addr-by-name app", host+" 6380")
+			}
+		}
+		for _, n := range []int{2, 3, 1} {
+			all = append(all, s.start(n, serving, fmt.Sprintf("redis.advertise=n%d:6380", n)))
+			s.await(all...)
+			expectMaster("n2")
+		}
+		stranded, healthy := all[0].connect(), all[1].connect()
+		all[0].Inject(anyMethod, fake.Fail(store.ErrUnavailable))
+		stranded.expectPush("-EOF")
+		all[0].connect().expectPush("-EOF")
+		expectMaster("n3")
+		healthy.expect("SET k v", "OK")
+
+		all[0].Inject(anyMethod, nil)
+		time.Sleep(time.Minute)
+		expectMaster("n2")
+		returned := all[0].connect()
+		time.Sleep(2 * disconnectAfter)
+		returned.expect("GET k", "v")
+	})
 }

@@ -26,7 +26,7 @@ func (p *port) Serve() error {
 	}
 	p.server = resp.New(options)
 	open, closed := context.WithCancel(context.Background())
-	p.host.Go(func(context.Context) { p.server.WatchNodes(open) })
+	p.host.Go(func(context.Context) { p.watchNodes(open) })
 	p.host.Go(func(context.Context) {
 		defer closed()
 		p.server.Serve(socket)

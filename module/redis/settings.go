@@ -14,10 +14,10 @@ import (
 	"klatch/proto"
 )
 
-// protectedKeys matches the default key names of PHP, Express, Flask, Rack, Spring, Symfony, Django, scs and redistore
-// sessions, and common names of locks.
+// protectedKeys matches the default key names of PHP, Express, Flask, Rack, Spring, Symfony, Django, scs, redistore and
+// Redisson sessions, and common names of locks.
 const protectedKeys = "PHPREDIS_SESSION:*,sess:*,session:*,session_*,rack:session:*,spring:session:*,sf_s*," +
-	":?:django.contrib.sessions.*,scs:session:*,lock:*,locks:*"
+	":?:django.contrib.sessions.*,scs:session:*,redisson:tomcat_session:*,lock:*,locks:*"
 
 // settings is the module's section of the configuration.
 type settings struct {
@@ -36,7 +36,7 @@ func (s *settings) Groups() []setting.Group {
 			Help: "listen `address` for Redis clients, such as 127.0.0.1:6380 (default: none)"},
 		{Key: "redis.advertise", Needs: []string{"redis.listen"}, Value: dialable(&s.advertise),
 			Help: "`address` of this node's Redis port that Sentinel clients are given, if they reach it through " +
-				"NAT or need a host name for TLS (default: the address that the client connected to)"},
+				"NAT or need a host name for TLS (default: the listen address, or its port on the gossip IP)"},
 		{Key: "redis.consistency", Needs: []string{"redis.listen"}, MustAgree: true,
 			Value: setting.ListOf(&s.consistency,
 				"patterns of keys with confirm, latest or async, such as cache:*=async", consistencyRule),

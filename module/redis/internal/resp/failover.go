@@ -1,19 +1,17 @@
 package resp
 
 import (
-	"context"
 	"slices"
 	"sync"
 	"time"
 
-	"klatch/internal/clock"
 	"klatch/module/redis/internal/keyspace"
 	"klatch/module/redis/internal/keyspace/pubsub"
 )
 
 const (
-	// failoverInterval is how often a server looks for nodes that are no longer ready.
-	failoverInterval = 250 * time.Millisecond
+	// FailoverInterval is how often to call [Server.AnnounceFailovers].
+	FailoverInterval = 250 * time.Millisecond
 	// peerDelay postpones announcing a peer until the clients that noticed its failure themselves have reconnected.
 	// ioredis 5 closes for good if +switch-master arrives while it is looking for a master.
 	peerDelay = time.Second
@@ -35,7 +33,7 @@ var sentinelChannels = map[string]bool{
 // failover is the state behind a Sentinel's announcements.
 type failover struct {
 	mu    sync.Mutex          // guards the fields below
-	inUse map[string]seenNode // by ID: the nodes that have been ready, and have not been announced since
+	inUse map[string]seenNode // by ID: the nodes that have been the master, and have not been announced since
 	names map[string][]string // by tenant space: the master names in queries, least recent first
 }
 
@@ -56,16 +54,9 @@ func (f *failover) remember(space string, name []byte) {
 	f.names[space] = append(names[max(0, len(names)+1-maxMasterNames):], string(name))
 }
 
-// WatchNodes announces failovers to Sentinel clients until ctx is done.
-func (s *Server) WatchNodes(ctx context.Context) {
-	for err := error(nil); err == nil; err = clock.Sleep(ctx, failoverInterval) {
-		s.announceFailovers()
-	}
-}
-
-// announceFailovers tells this node's subscribers about each node that is no longer ready, as soon as there is another
-// to use. That includes peers: Jedis leaves a failed master only when a surviving Sentinel says so.
-func (s *Server) announceFailovers() {
+// AnnounceFailovers tells this node's subscribers about each master that is no longer ready, as soon as there is
+// another. That includes peers: Jedis leaves a failed master only when a surviving Sentinel says so.
+func (s *Server) AnnounceFailovers() {
 	f := &s.failover
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -75,7 +66,7 @@ func (s *Server) announceFailovers() {
 		return
 	}
 	for _, n := range append(peers, self) {
-		if n.Ready {
+		if _, used := f.inUse[n.ID]; used && n.Ready || n.ID == next.ID {
 			f.inUse[n.ID] = seenNode{n, time.Now()}
 		}
 	}

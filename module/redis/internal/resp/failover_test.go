@@ -11,6 +11,7 @@ import (
 
 	"go.uber.org/zap/zaptest"
 
+	"klatch/internal/clock"
 	"klatch/internal/record"
 	"klatch/internal/testkit/fake"
 	"klatch/internal/testkit/netsim"
@@ -33,7 +34,11 @@ func startSentinel(t *testing.T, nodes *testTopology) (listener *netsim.Listener
 	nodes.attach(&options)
 	server, listener := New(options), netsim.Listen(t)
 	go server.Serve(listener)
-	go server.WatchNodes(t.Context())
+	go func() {
+		for err := error(nil); err == nil; err = clock.Sleep(t.Context(), FailoverInterval) {
+			server.AnnounceFailovers()
+		}
+	}()
 	synctest.Wait()
 	stop = func() {
 		listener.Close()
@@ -49,7 +54,7 @@ func startSentinel(t *testing.T, nodes *testTopology) (listener *netsim.Listener
 
 func switched(text string) string { return bulkArray("message", "+switch-master", text) }
 
-func TestFailoverIsAnnouncedOncePerLostNode(t *testing.T) {
+func TestFailoverIsAnnouncedOncePerLostMaster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		nodes := newTestTopology()
 		server, _ := startSentinel(t, nodes)
@@ -64,10 +69,9 @@ func TestFailoverIsAnnouncedOncePerLostNode(t *testing.T) {
 			c.expect("ping", switched("app "+old+" "+next)+" | "+switched("mymaster "+old+" "+next)+pong)
 			other.expect("ping", bulkArray("pmessage", "[-+]sdown", "+sdown", "master mymaster "+old)+pong)
 		}
-		nodes.set(1, false, false)
-		time.Sleep(peerDelay - failoverInterval)
+		nodes.set(1, false, false) // it has never been the master
+		time.Sleep(2 * peerDelay)
 		c.expect("ping", pong[3:])
-		expect("a 1", "b 2")
 		nodes.set(0, false, true)
 		expect("b 2", "fd00::3 3")
 
@@ -75,6 +79,12 @@ func TestFailoverIsAnnouncedOncePerLostNode(t *testing.T) {
 		time.Sleep(2 * peerDelay)
 		nodes.set(1, true, false)
 		expect("fd00::3 3", "a 1")
+
+		nodes.set(0, true, false)
+		nodes.set(1, false, false)
+		time.Sleep(peerDelay - 2*FailoverInterval)
+		c.expect("ping", pong[3:])
+		expect("a 1", "b 2")
 	})
 }
 

@@ -7,13 +7,14 @@ import (
 	"strconv"
 )
 
-// This file lets every node act as a Redis Sentinel. All nodes accept writes, so they need not agree on a master. A
-// ready node names itself: it is the only node that is known to be alive and reachable for the client that asks.
+// This file lets every node act as a Redis Sentinel. All nodes accept writes, so a disagreement about the master is
+// safe. But some clients poll the Sentinels in turn and reconnect at each change, so all name the oldest ready node.
 
 // Node is a cluster member that serves Redis clients.
 type Node struct {
 	ID      string // 40 hex digits that change with each restart
 	Address string // host:port for clients. For this node, empty means the address that a client has connected to
+	Started uint64 // in Unix milliseconds
 	Ready   bool
 	// Draining means that the node is shutting down. It is not ready, but it still serves.
 	Draining bool
@@ -33,16 +34,13 @@ func (c *connection) resolve(n Node) Node {
 
 // master chooses the node for a client. If no node can serve it, master returns self and false.
 func master(self Node, peers []Node) (_ Node, ok bool) {
-	if self.Ready {
-		return self, true
-	}
-	ready := slices.DeleteFunc(slices.Clone(peers), func(n Node) bool { return !n.Ready })
+	ready := slices.DeleteFunc(append([]Node{self}, peers...), func(n Node) bool { return !n.Ready })
 	if len(ready) == 0 {
 		return self, self.Draining
 	}
-	// The next node in a ring, so that the clients of different nodes move to different ones.
-	next := max(0, slices.IndexFunc(ready, func(n Node) bool { return n.ID > self.ID }))
-	return ready[next], true
+	return slices.MinFunc(ready, func(a, b Node) int {
+		return cmp.Or(cmp.Compare(a.Started, b.Started), cmp.Compare(a.ID, b.ID))
+	}), true
 }
 
 // sentinel implements SENTINEL for any master name. It needs no authentication, because clients send a Sentinel no

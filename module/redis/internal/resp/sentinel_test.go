@@ -17,8 +17,8 @@ type testTopology struct {
 func newTestTopology() *testTopology {
 	return &testTopology{nodes: []Node{
 		{ID: "b", Address: "b:2", Ready: true},
-		{ID: "a", Address: "a:1", Ready: true},
-		{ID: "c", Address: "[fd00::3]:3", Ready: true},
+		{ID: "a", Address: "a:1", Started: 2, Ready: true},
+		{ID: "c", Address: "[fd00::3]:3", Started: 1, Ready: true},
 	}}
 }
 

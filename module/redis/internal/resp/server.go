@@ -163,10 +163,17 @@ func (s *Server) clients() []*connection {
 	return slices.SortedFunc(maps.Keys(s.connections), func(a, b *connection) int { return cmp.Compare(a.id, b.id) })
 }
 
+// Disconnect closes each open connection after its current commands.
+func (s *Server) Disconnect() {
+	for _, c := range s.clients() {
+		c.disconnect()
+	}
+}
+
 // Close closes each connection after its current command, or immediately once ctx is done. The caller must close the
 // listener first.
 func (s *Server) Close(ctx context.Context) {
-	s.announceFailovers() // the node may have had no grace period
+	s.AnnounceFailovers() // the node may have had no grace period
 	s.closed.Store(true)
 	for _, c := range s.clients() {
 		c.wake()
