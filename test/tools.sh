@@ -140,6 +140,12 @@ install_java_servers() {
 	cp $pom bin/java/installed
 }
 
+# install_redis_java installs the libraries of make e2e RUN=RedisJava.
+install_redis_java() {
+	rm -rf bin/redis-apps/java
+	mvn -B -q -f test/redis/apps/scenarios/pom.xml dependency:copy-dependencies -DoutputDirectory="$PWD/bin/redis-apps/java"
+}
+
 # install_alternatives installs the session stores that make bench compares the clients with.
 install_alternatives() {
 	mvn -B -q -f test/bench/testdata/tomcat/pom.xml dependency:copy-dependencies -DoutputDirectory="$PWD/bin/alternatives/java"
@@ -188,4 +194,5 @@ else
 fi
 install_python
 [ -z "$all" ] || install_alternatives
+[ -z "$all" ] || install_redis_java
 exit $status

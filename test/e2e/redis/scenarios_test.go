@@ -17,6 +17,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gomodule/redigo/redis"
+
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/testcluster"
 )
@@ -45,8 +47,6 @@ var scenarios = []scenario{
 	{"ioredis, Sentinel", "node scenarios.mjs sentinel", false},
 
 	{"WordPress group flush (replay)", "php scenarios.php wordpress phpredis", false},
-	{"Spring Session indexed (replay)", "/usr/bin/python3 replays.py spring", false},
-	{"Redisson (replay)", "/usr/bin/python3 replays.py redisson", false},
 	{"Laravel 10 tags (replay)", "/usr/bin/python3 replays.py laravel", false},
 
 	{"Rails cache store", "/usr/bin/ruby scenarios.rb", true},
@@ -73,14 +73,17 @@ var storeFailover = regexp.MustCompile(`store unavailable|Failed to save key`)
 // is killed. Only rounds that end after the kill may fail, and never with a wrong result.
 //
 // The test is not parallel, because nodes that are starved of CPU time shed load.
-func TestRedisScenarios(t *testing.T) {
+func TestRedisScenarios(t *testing.T) { runScenarios(t, scenarios, connectionLost) }
+
+// runScenarios implements TestRedisScenarios. interrupted matches the results that a kill may cause.
+func runScenarios(t *testing.T, list []scenario, interrupted *regexp.Regexp) {
 	t.Run("Redis", func(t *testing.T) {
 		address, sentinel := startRedis(t), testkit.ReserveAddress(t)
 		config := writeFile(t, "bind 127.0.0.1\nport %s\nsentinel monitor mymaster 127.0.0.1 %s 1\n",
 			testcluster.Port(sentinel), testcluster.Port(address))
 		testcluster.Start(t, exec.Command("redis-server", config, "--sentinel")).WaitListening(sentinel)
 		// Some scenarios keep a client for each port, so Redis needs two as well.
-		programs := startScenarios(t, startProxy(t, []string{address}, []string{address}), []string{sentinel})
+		programs := startScenarios(t, list, startProxy(t, []string{address}, []string{address}), []string{sentinel})
 		each(programs, (*program).pass)
 	})
 	stores := []string{"sqlite", "cluster"}
@@ -90,13 +93,13 @@ func TestRedisScenarios(t *testing.T) {
 	for _, store := range stores {
 		t.Run(store, func(t *testing.T) {
 			cluster, addresses := startCluster(t, store)
-			// The first node will be killed. It serves one of the two ports, and as the first Sentinel it names itself.
-			programs := startScenarios(t, startProxy(t, addresses[:2], addresses[2:]), addresses)
+			// The first node will be killed. It serves one of the two ports, and is the Sentinels' master.
+			programs := startScenarios(t, list, startProxy(t, addresses[:2], addresses[2:]), addresses)
 			each(programs, (*program).pass)
 
-			tolerated := connectionLost
+			tolerated := interrupted
 			if store == "cluster" {
-				tolerated = regexp.MustCompile(connectionLost.String() + "|" + storeFailover.String())
+				tolerated = regexp.MustCompile(interrupted.String() + "|" + storeFailover.String())
 			}
 			killed := make(chan struct{})
 			var running, finished sync.WaitGroup
@@ -116,6 +119,7 @@ func TestRedisScenarios(t *testing.T) {
 // program is a running scenario.
 type program struct {
 	scenario
+	index         int
 	t             *testing.T
 	ports         []string
 	input         io.Writer
@@ -139,7 +143,7 @@ func each(programs []*program, f func(*program)) {
 func (p *program) round() string {
 	p.rounds++
 	defer func(start time.Time) { p.slowest = max(p.slowest, time.Since(start).Round(time.Millisecond)) }(time.Now())
-	id := fmt.Sprintf("s%dr%dx", slices.Index(scenarios, p.scenario), p.rounds)
+	id := fmt.Sprintf("s%dr%dx", p.index, p.rounds)
 	_, err := fmt.Fprintln(p.input, id, p.ports[p.rounds%2], p.ports[1-p.rounds%2])
 	if err == nil {
 		err = p.output.SetReadDeadline(time.Now().Add(maxWait))
@@ -197,13 +201,13 @@ func (p *program) survive(running func(), killed <-chan struct{}, tolerated *reg
 }
 
 // startScenarios starts the selected scenarios, which run until the test ends.
-func startScenarios(t *testing.T, addresses, sentinels []string) (programs []*program) {
+func startScenarios(t *testing.T, list []scenario, addresses, sentinels []string) (programs []*program) {
 	dir := t.TempDir()
 	check(t, os.CopyFS(dir, os.DirFS("../../redis/apps/scenarios")))
 	for _, name := range []string{"node_modules", "scenarios"} {
 		check(t, os.Symlink(testcluster.Binary(t, "redis-apps/"+name), filepath.Join(dir, name)))
 	}
-	for _, s := range scenarios {
+	for i, s := range list {
 		if s.long && !*long || !regexp.MustCompile(*only).MatchString(s.name) {
 			continue
 		}
@@ -217,7 +221,7 @@ func startScenarios(t *testing.T, addresses, sentinels []string) (programs []*pr
 		check(t, err)
 		testcluster.StartWith(t, cmd, testcluster.Options{Name: s.name})
 		p := &program{
-			scenario: s, t: t, ports: ports(addresses),
+			scenario: s, index: i, t: t, ports: ports(addresses),
 			input: input, output: output.(*os.File), results: bufio.NewReader(output),
 		}
 		programs = append(programs, p)
@@ -225,7 +229,7 @@ func startScenarios(t *testing.T, addresses, sentinels []string) (programs []*pr
 	return programs
 }
 
-// startCluster starts three nodes, waits until one may fail, and returns their Redis addresses.
+// startCluster starts three nodes, waits until one may fail, and returns their Redis addresses. The master is first.
 func startCluster(t *testing.T, store string) (cluster testcluster.Cluster, addresses []string) {
 	cluster = testcluster.New(t, 3)
 	url := testcluster.SQLite(t)
@@ -240,7 +244,20 @@ func startCluster(t *testing.T, store string) (cluster testcluster.Cluster, addr
 	if store == "cluster" {
 		cluster.WaitThreeVoters()
 	}
+	master := slices.Index(addresses, masterOf(t, addresses[0]))
+	cluster[0], cluster[master] = cluster[master], cluster[0]
+	addresses[0], addresses[master] = addresses[master], addresses[0]
 	return cluster, addresses
+}
+
+// masterOf returns the address that a Sentinel names.
+func masterOf(t *testing.T, sentinel string) string {
+	conn, err := redis.Dial("tcp", sentinel)
+	check(t, err)
+	defer conn.Close()
+	hostPort, err := redis.Strings(conn.Do("SENTINEL", "get-master-addr-by-name", "mymaster"))
+	check(t, err)
+	return strings.Join(hostPort, ":")
 }
 
 // startProxy starts HAProxy and returns an address for each list of servers. It leads to the first server that is up.
