@@ -8,6 +8,7 @@ import java.util.List;
 import java.util.Objects;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.stream.Stream;
 import org.apache.catalina.authenticator.Constants;
 import org.apache.catalina.session.StandardSession;
 import org.apache.catalina.session.StandardSessionFacade;
@@ -98,8 +99,8 @@ final class KlatchSession extends StandardSession {
     }
 
     /**
-     * Returns the view whose attributes the calling thread uses. The application's own threads get the newest one,
-     * because a long request, such as an event stream, keeps objects that other servers have since replaced.
+     * Returns the view whose attributes the calling thread uses. The application's own threads get the locked or else
+     * the newest one, because an event stream or a long poll keeps objects that other servers have since replaced.
      */
     private View attributeView() {
         View view = view();
@@ -107,10 +108,14 @@ final class KlatchSession extends StandardSession {
             return view;
         }
         boolean streaming = view.exchange.isCommitted();
-        return views.stream()
-                .filter(other -> streaming ? other.state.key.equals(view.state.key) : other.state == view.state)
+        return viewsOf(view.state.key)
+                .filter(other -> streaming || other.lease != null || other.state == view.state)
                 .max(Comparator.comparing((View other) -> other.lease != null).thenComparing(views::indexOf))
                 .orElseThrow();
+    }
+
+    Stream<View> viewsOf(Key key) {
+        return views.stream().filter(view -> view.state.key.equals(key));
     }
 
     void refresh(State state, Snapshot snapshot, long newestBefore) {

@@ -289,10 +289,18 @@ final class View {
             } else {
                 receipt = reply.orThrow().receipt();
             }
-            first &= !replaced || proof != null; // otherwise the session lives on under its new ID
         }
         ended = true;
         return first;
+    }
+
+    /** Lets an asynchronous request save what its threads may have taken from this one, and change later. */
+    private void handOver(View other) {
+        for (String name : writable) {
+            if (other.exchange.isAsync() && !other.exchange.isCommitted() && !other.writable.contains(name)) {
+                other.use(used.get(name), true);
+            }
+        }
     }
 
     /** Ends the request's use. After a failure, its changes are discarded. */
@@ -300,6 +308,8 @@ final class View {
         synchronized (session.lock) {
             if (failed) {
                 writable.forEach(name -> state.revert(used.get(name)));
+            } else if (lease != null && !ended) {
+                session.viewsOf(state.key).forEach(this::handOver);
             }
             session.close(this);
         }

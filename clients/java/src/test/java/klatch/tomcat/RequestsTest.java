@@ -174,6 +174,36 @@ class RequestsTest extends ClusterFixture {
         assertEquals(List.of(0, 0, 0, 0), browser.get(b, "list"));
     }
 
+    @ParameterizedTest
+    @ValueSource(booleans = {true, false})
+    void lockedThreadsLoseNoUpdateBesideALongPoll(boolean pollWrites) throws Exception {
+        browser.set(a, "list", new ArrayList<>());
+        var started = new CompletableFuture<AsyncContext>();
+        var poll = Browser.inBackground(() -> browser.visit(a, (request, response) -> {
+            AsyncContext async = request.startAsync();
+            async.setTimeout(0);
+            started.complete(async);
+        }));
+        AsyncContext async = started.get();
+        var taken = new CompletableFuture<List<Object>>();
+        for (Server server : pollWrites ? List.of(b, b, a) : List.of(a, b, a, b)) {
+            browser.send("GET", server.url + "/locked", (request, response) -> {
+                HttpSession session = request.getSession();
+                List<Object> list = Browser.inBackground(() -> list(session)).get();
+                list.add(0);
+                if (server == a) {
+                    taken.complete(list); // the poll's own thread would get the same object
+                }
+            });
+        }
+        if (pollWrites) {
+            taken.get().add(0);
+        }
+        async.complete();
+        assertEquals(200, poll.get().status());
+        assertEquals(List.of(0, 0, 0, 0), browser.get(b, "list"));
+    }
+
     @Test
     void failedSaveKeepsItsStatusBehindAnErrorPage() throws Exception {
         browser.set(a, "x", 1);
