@@ -8,8 +8,10 @@ from typing import Any
 
 from asgiref.sync import sync_to_async
 from django.conf import settings
+from django.contrib.auth.signals import user_logged_out
 from django.contrib.sessions import middleware
 from django.core.exceptions import ImproperlyConfigured
+from django.dispatch import receiver
 from django.http import HttpRequest, HttpResponse, HttpResponseBase
 from django.utils.cache import patch_vary_headers
 
@@ -94,6 +96,13 @@ class SessionMiddleware(middleware.SessionMiddleware):
         if not session.remote.replaced:  # or the browser has newer cookies
             _update_cookies(response, session, renew, sent)
         return response
+
+
+@receiver(user_logged_out)
+def _on_logout(request: HttpRequest | None = None, **kwargs: Any) -> None:
+    """Let a logout delete even a newer cookie. flush() must not: Django calls it for a cookie with an old password."""
+    if remote := getattr(request, "_klatch_remote", None):
+        remote.replaced = False
 
 
 def _unlock(request: HttpRequest) -> None:

@@ -154,6 +154,14 @@ class LoginTests(SimpleTestCase):
             browser.visit(browser.meanwhile(logout), step, want=409)
             self.assertEqual((browser.key, thief.read()), ("", {}))
 
+    def test_only_a_logout_with_a_replaced_cookie_deletes_the_newer_one(self):
+        for step, want in ((logout, {}), (call("flush"), {"a": 1})):
+            browser = Browser(a=1)
+            late = browser.copy()
+            browser.visit(login(1))
+            browser.cookies.update(late.visit(step).cookies)
+            self.assertEqual((browser.read(), late.read()), (want, {}))
+
     def test_copy_of_the_user_is_no_login(self):
         for step in (copy_back, call("create")):
             browser = Browser(a=1)
