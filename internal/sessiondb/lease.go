@@ -21,6 +21,8 @@ const (
 	pollEvery = time.Second
 	// MaxLeaseWait is the maximum time a request may wait for a lease.
 	MaxLeaseWait = time.Minute
+	// defaultLeaseWait is the default of Settings.LeaseWait.
+	defaultLeaseWait = 5 * time.Second
 
 	defaultClientLease = 30 * time.Second
 	minClientLease     = 100 * time.Millisecond

@@ -105,7 +105,7 @@ func (s Settings) withDefaults() Settings {
 	s.FirstIdle = cmp.Or(s.FirstIdle, 24*time.Hour)
 	s.Absolute = cmp.Or(s.Absolute, Never)
 	s.MaxSessions = min(cmp.Or(s.MaxSessions, defaultMaxSessions), maxListed)
-	s.LeaseWait = cmp.Or(s.LeaseWait, 5*time.Second)
+	s.LeaseWait = cmp.Or(s.LeaseWait, defaultLeaseWait)
 	s.MaxBytes = cmp.Or(s.MaxBytes, 1<<20)
 	return s
 }

@@ -8,7 +8,7 @@ import (
 type Stats struct {
 	LeasesTaken   uint64 // leases acquired in the store
 	LeaseWaits    uint64 // waits for a lease held by a peer or a client
-	LeasesRefused uint64 // requests that gave up waiting
+	LeasesRefused uint64 // requests that gave up waiting, unless they chose a short wait
 	LeasesLost    uint64 // leases lost before they were released
 	Waiting       int    // requests currently queued behind a local lock holder
 

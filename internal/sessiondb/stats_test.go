@@ -101,3 +101,20 @@ func TestStatsReportLockWaits(t *testing.T) {
 		}
 	})
 }
+
+func TestStatsDoNotCountShortWaitsAsRefused(t *testing.T) {
+	for wait, want := range map[time.Duration]uint64{2 * time.Second: 0, 13 * time.Second: 1, 0: 1} {
+		onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
+			id := n.create(0, nil).ID()
+			lease, err := n.all[0].Locker().Acquire(t.Context(), id, LeaseOptions{})
+			n.succeed(nil, err)
+			defer lease.Release(t.Context())
+			for node, m := range n.all[:2] {
+				_, _, err := m.Locker().AcquireForClient(t.Context(), id, LeaseOptions{Wait: wait})
+				if got := m.Stats().LeasesRefused; got != want || !errors.Is(err, ErrLocked) {
+					t.Errorf("node %d, wait %s: %v and %d refused, want ErrLocked and %d", node, wait, err, got, want)
+				}
+			}
+		})
+	}
+}

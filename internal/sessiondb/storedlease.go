@@ -21,6 +21,7 @@ import (
 type waitLimit struct {
 	until   time.Time
 	stopped <-chan struct{} // closed on shutdown; nil if the wait must continue
+	polls   bool            // the caller chose a short wait, so its end is no sign of contention
 }
 
 // acquire waits for the head of the local queue and then for the lease in the store. The caller must dequeue the waiter
@@ -37,6 +38,7 @@ func (k Locker) acquire(
 	}
 	opts.Began = cmp.Or(opts.Began, k.m.Begin(k.m.records.Now()))
 	limit := waitLimit{until: k.m.records.Now().Add(max(wait, 0))}
+	limit.polls = wait < min(k.m.settings.LeaseWait, defaultLeaseWait)
 	if !opts.behind {
 		limit.stopped = k.queues.stopped
 	}
@@ -121,7 +123,9 @@ func (k Locker) awaitHead(
 		err = k.queues.await(ctx, w, limit.until.Sub(began), limit.stopped)
 	}
 	if err != nil {
-		k.counts.refused.Add(1)
+		if w == nil || !limit.polls {
+			k.counts.refused.Add(1)
+		}
 		return nil, err
 	}
 	return w, nil
@@ -209,7 +213,9 @@ func (k Locker) awaitRelease(
 	// must learn of the waiter before the expired lease is taken over.
 	k.m.records.Publish(proto.Waiting{Key: w.key, Holder: held.Holder})
 	if !k.m.records.Now().Before(limit.until) {
-		k.counts.refused.Add(1)
+		if !limit.polls {
+			k.counts.refused.Add(1)
+		}
 		return false, ErrLocked
 	}
 	k.counts.waits.Add(1)
