@@ -71,7 +71,7 @@ paths:
       parameters:
         - name: Klatch-Session
           in: header
-          description: The browser's cookie, if a read found no session for it. 409 if a login has since replaced it.
+          description: The browser's cookie. With `user`, its session ends. Without, 409 if a login has replaced it.
           schema: { type: string }
         - $ref: "#/components/parameters/IdempotencyKey"
         - $ref: "#/components/parameters/Prefer"
@@ -1588,6 +1588,7 @@ components:
       additionalProperties: false
       properties:
         seen: { type: string, description: The call fails with 409 if an attribute that it writes has changed since. }
+        require: { type: object, description: "409 unless the session has an object for each name, at any depth." }
         clear: { type: boolean, description: Delete all attributes. }
         delete:
           type: array
@@ -1602,7 +1603,7 @@ components:
           maxLength: 256
           description: |
             An empty name unbinds the user. A save needs `Klatch-Session`, and for any other name the proof from
-            this web request's create or rotate, or fails with 409 `rotation-required`.
+            this web request's create or rotate, or fails with 409 `rotation-required`. `.` and `..` are invalid.
         label: { $ref: "#/components/schemas/Label" }
         remember: { $ref: "#/components/schemas/Remember" }
         secret:

@@ -68,7 +68,7 @@ var misuses = map[string]func(m *manager, w http.ResponseWriter, r *http.Request
 	},
 	"rotates and ends past the middleware": func(m *manager, _ http.ResponseWriter, _ *http.Request, s *view) {
 		_, _ = m.Rotate(context.Background(), s, sessiondb.Login{})
-		_, _ = m.DeleteLoaded(context.Background(), s)
+		_, _ = m.DeleteWith(context.Background(), s.ID(), sessiondb.DeleteOptions{Proof: s.Proof()})
 	},
 	"releases a lease again and again": func(m *manager, _ http.ResponseWriter, _ *http.Request, s *view) {
 		lease, err := m.Locker().Acquire(context.Background(), s.ID(), sessiondb.LeaseOptions{Wait: -1})

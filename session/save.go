@@ -101,8 +101,10 @@ func (c *Current) save(ctx context.Context) error {
 // deleteAll deletes the logged-out session and the sessions of any other cookies in the request, which would otherwise
 // log the next request back in. A browser sends several cookies if the site set them for different paths or domains.
 func (c *Current) deleteAll(ctx context.Context, ended *sessiondb.Session) error {
-	if _, err := c.db.DeleteLoaded(ctx, ended); err != nil {
-		return err
+	if ended.Saved() {
+		if _, err := c.db.DeleteWith(ctx, ended.ID(), sessiondb.DeleteOptions{Proof: ended.Proof()}); err != nil {
+			return err
+		}
 	}
 	return c.deleteCookies(ctx, ended.ID())
 }

@@ -14,12 +14,13 @@ import (
 
 // change is the request body of create, save and rotate: everything that a web request did to its session.
 type change struct {
-	Clear      bool              `json:"clear"`
-	Delete     []memberPath      `json:"delete"`
-	Attributes attributes        `json:"attributes"`
-	Binary     map[string][2]int `json:"binary"` // the offset and length of each value in trailer
-	Merge      attributes        `json:"merge"`
-	Seen       digests           `json:"seen"`
+	Require    attributes   `json:"require"`
+	Clear      bool         `json:"clear"`
+	Delete     []memberPath `json:"delete"`
+	Attributes attributes   `json:"attributes"`
+	Binary     attributes   `json:"binary"` // the offset and length of each value; see binaryType
+	Merge      attributes   `json:"merge"`
+	Seen       digests      `json:"seen"`
 
 	Idle     timeout `json:"idle"`
 	Absolute timeout `json:"absolute"`
@@ -31,8 +32,8 @@ type change struct {
 	Secret       sessiondb.Secret `json:"secret"`
 	LogoutOthers bool             `json:"logoutOthers"`
 
-	trailer []byte // see binaryType
-	request string // the same for a request and its retries; empty without a secret or an Idempotency-Key
+	binary  map[string][]byte // the values that Binary refers to
+	request string            // the same for a request and its retries; empty without a secret or an Idempotency-Key
 }
 
 // readChange reads and validates the request body. Only that of a rotation may be empty.
@@ -43,8 +44,9 @@ func (c Call) readChange() (*change, error) {
 	}
 	ch := new(change)
 	text := body
-	if c.Header.Get("Content-Type") == binaryType {
-		text, ch.trailer, _ = bytes.Cut(body, []byte("\n"))
+	var trailer []byte
+	if isBinaryType(c.Header.Get("Content-Type")) {
+		text, trailer, _ = bytes.Cut(body, []byte("\n"))
 	}
 	if len(text) > 0 || c.Pattern != rotatePath {
 		if err := c.parseJSON(text, ch); err != nil {
@@ -55,19 +57,30 @@ func (c Call) readChange() (*change, error) {
 		return nil, problem.BadRequest(`Field "secret": send 128 or more fresh random bits, ` +
 			`as 22 to 128 letters, digits, "-" and "_". Never take it from a cookie.`)
 	}
-	unused := len(ch.trailer) // overlapping values could otherwise multiply the body's size
-	for name, at := range ch.Binary {
-		offset, length := at[0], at[1]
-		if offset < 0 || length < 0 || length > unused || offset > len(ch.trailer)-length {
-			return nil, problem.BadRequest("Binary attribute %.64q does not fit into the %d bytes "+
-				"after the first line of a body of type %s.", name, len(ch.trailer), binaryType)
-		}
-		unused -= length
+	if ch.binary, err = ch.Binary.slice(trailer); err != nil {
+		return nil, err
 	}
 	if ch.Secret != "" || c.Header[keyHeader] != nil {
 		ch.request, err = c.fingerprint(body)
 	}
 	return ch, err
+}
+
+// slice returns the parts of trailer whose offsets and lengths are in a.
+func (a attributes) slice(trailer []byte) (map[string][]byte, error) {
+	values := make(map[string][]byte, len(a))
+	unused := len(trailer) // overlapping values could otherwise multiply the body's size
+	for name, text := range a {
+		var offset, length int
+		_, err := fmt.Sscanf(string(text), "[%d,%d]", &offset, &length)
+		if err != nil || offset < 0 || length < 0 || length > unused || offset > len(trailer)-length {
+			return nil, problem.BadRequest("Binary attribute %.64q needs an [offset, length] within the %d bytes "+
+				"after the first line of a body of type %s.", name, len(trailer), binaryType)
+		}
+		values[name] = trailer[offset:][:length]
+		unused -= length
+	}
+	return values, nil
 }
 
 // user returns the user to bind, or "" if there is none.
@@ -97,6 +110,9 @@ func (ch *change) names() []string {
 func (c Call) apply(ch *change, s *sessiondb.Session) error {
 	held := c.newReservation()
 	defer held.Release()
+	if err := ch.Require.requireIn(s, held); err != nil {
+		return err
+	}
 	if ch.Clear {
 		s.Replace(nil)
 	}
@@ -106,8 +122,8 @@ func (c Call) apply(ch *change, s *sessiondb.Session) error {
 	for name, text := range ch.Attributes {
 		s.Set(name, sessiondb.JSON(text))
 	}
-	for name, at := range ch.Binary {
-		s.Set(name, sessiondb.Bytes(ch.trailer[at[0]:][:at[1]]))
+	for name, data := range ch.binary {
+		s.Set(name, sessiondb.Bytes(data))
 	}
 	if err := ch.Merge.mergeInto(s, setOnly, held); err != nil {
 		return err

@@ -70,7 +70,8 @@ func TestSaveRejectsBadChangeAsAWhole(t *testing.T) {
 		`"secret":"` + rand.Text() + `"`, `"delete":[[]]`, `"delete":[null]`, `"delete":[["a",1]]`,
 		`"delete":[[` + series(`"%d"`, maxPatchDepth+1) + `]]`,
 		`"binary":{"a":[-1,1]}`, `"binary":{"a":[0,-1]}`, `"binary":{"a":[3,2]}`, `"binary":{"a":[0,3],"b":[0,3]}`,
-		`"binary":{"a":[9223372036854775807,1]}`,
+		`"binary":{"a":[9223372036854775807,1]}`, `"binary":{"a":null}`, `"binary":{"a":[null,1]}`,
+		`"binary":{"a":[0]}`, `"binary":{"a":[0,1,2]}`, `"binary":{"\ud800":[0,1]}`,
 	} {
 		r.expectProblem(400, "bad-request", "POST", save, `{"clear":true,`+field+"}\n1234", cookie,
 			"Content-Type: "+binaryType)
@@ -80,6 +81,17 @@ func TestSaveRejectsBadChangeAsAWhole(t *testing.T) {
 		r.expectProblem(400, "bad-request", method, path, `{"attributes":{"n":2}}`, cookie)
 	}
 	r.expectAttributes(cookie, `{"n":1}`)
+}
+
+func TestSaveRequiresObjects(t *testing.T) {
+	r := newRig(t)
+	const change = `{"require":{"o":{"a":{}}},"merge":{"o":{"a":{"b":1}}}}`
+	for _, before := range []string{`{}`, `{"o":null}`, `{"o":{}}`, `{"o":{"a":false}}`} {
+		cookie := r.start(before)
+		r.expectProblem(409, "conflict", "POST", save, change, cookie)
+		r.expectAttributes(cookie, before)
+	}
+	r.expect(200, "POST", save, change, r.start(`{"o":{"a":{}}}`))
 }
 
 func TestSaveKeepsConcurrentNestedChanges(t *testing.T) {
@@ -112,11 +124,11 @@ func TestBinaryAttributesAreNotEncoded(t *testing.T) {
 	const rest = `"attributes":{"n":1},"binary":{"a":[0,3],"b":[3,0],"c":[3,1]}}`
 	r := newRig(t)
 	cookie := r.start(`{}`)
-	r.expect(200, "POST", save, "{"+rest+"\n\xff\n\x00x", cookie, "Content-Type: "+binaryType)
+	r.expect(200, "POST", save, "{"+rest+"\n\xff\n\x00x", cookie, "Content-Type: "+binaryType+"; charset=utf-8")
 	r.expectAttributes(cookie, `{"a":{"$base64":"/woA"},"b":{"$base64":""},"c":{"$base64":"eA=="},"n":1}`)
 	for route, want := range map[string]string{"GET /v1/session": rest, "POST /v1/session/lease": rest + "}"} {
 		method, path, _ := strings.Cut(route, " ")
-		got := r.expect(200, method, path, "", cookie, "Accept: "+binaryType)
+		got := r.expect(200, method, path, "", cookie, "Accept: "+binaryType+";q=1")
 		if !strings.HasSuffix(got.text, want+"\n\xff\n\x00x") || got.header.Get("Content-Type") != binaryType {
 			t.Errorf("%s = %v %q, want %s and the bytes", route, got.header, got.text, want)
 		}

@@ -96,3 +96,37 @@ func TestLateLogoutDoesNotHandleLiveSession(t *testing.T) {
 	r.expect(404, "GET", "/v1/session", "", old)
 	r.expect(204, "DELETE", "/v1/session?handled", "", current)
 }
+
+func TestLoginRejectsDotSegments(t *testing.T) {
+	r := newRig(t)
+	for _, login := range []string{`{"user":"."}`, `{"user":".."}`} {
+		r.expect(400, "POST", "/v1/sessions", login)
+		r.expect(400, "POST", rotate, login, r.start(`{}`))
+	}
+}
+
+func TestCreateWithUserEndsSessionOfCookie(t *testing.T) {
+	r := newRig(t)
+	for _, user := range []string{"", "ann", "bob"} {
+		_, old := r.create(`{"user":"` + user + `"}`)
+		login := `{"user":"ann","secret":"` + rand.Text() + `"}`
+		for range 2 {
+			r.read(r.expect(201, "POST", "/v1/sessions", login, old.issued()).issued())
+			r.expect(404, "GET", "/v1/session", "", old.issued())
+		}
+	}
+}
+
+func TestEarlySaveMayRepeatTimeout(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		_, old := r.create(`{"idle":"1m"}`)
+		current := r.expect(200, "POST", rotate, `{"user":"ann","idle":"2m"}`, old.issued()).issued()
+		r.expect(409, "POST", save, `{"idle":"3m"}`, old.issued(), old.echo(proofHeader))
+		r.expect(200, "POST", save, `{"idle":"1m","attributes":{"n":1}}`, old.issued(), old.echo(proofHeader))
+		r.expectAttributes(current, `{"n":1}`)
+		if got := gjson.Get(r.read(current).text, "idleSeconds").Int(); got != 120 {
+			t.Errorf("idleSeconds = %d, want the login's 120", got)
+		}
+	})
+}

@@ -3,6 +3,7 @@ package api
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"strings"
 
@@ -24,6 +25,7 @@ const (
 	setAndDelete mergeMode = iota // RFC 7396: null removes a member, and any other value replaces it
 	setOnly                       // null is a value like any other
 	deleteOnly                    // null removes a member, and no object is created to hold it
+	existingOnly                  // every member must already be an object, or the merge fails with ErrConflict
 )
 
 // mergeInto applies a to the attributes of s as a merge patch. It indexes the members of the objects that it merges,
@@ -46,6 +48,23 @@ func (a attributes) mergeInto(s *sessiondb.Session, mode mergeMode, held *budget
 				return err
 			}
 			s.Set(name, sessiondb.JSON(merged))
+		}
+	}
+	return nil
+}
+
+// requireIn returns a ConflictError unless s has an object for every name in a, at any depth.
+func (a attributes) requireIn(s *sessiondb.Session, held *budget.Reservation) error {
+	for name, nested := range a {
+		err := sessiondb.ErrConflict
+		if old, exists := s.Peek(name); exists && old.Kind == proto.JSON && isObject(old.Data) {
+			_, err = merge(old.Data, nested, existingOnly, held)
+		}
+		if errors.Is(err, sessiondb.ErrConflict) {
+			return &sessiondb.ConflictError{Current: s.Version(), Attribute: name}
+		}
+		if err != nil {
+			return err
 		}
 	}
 	return nil
@@ -118,6 +137,9 @@ func appendMerged(text []byte, target, patch gjson.Result, at level) (_ []byte, 
 	}
 	for name, value := range patch.ForEach {
 		old := members[name.Str].old
+		if at.mode == existingOnly && !strings.HasPrefix(old, "{") {
+			return nil, sessiondb.ErrConflict
+		}
 		if at.mode != deleteOnly || !value.IsObject() || strings.HasPrefix(old, "{") {
 			put(name.Str, member{name.Raw, old, value.Raw})
 		}

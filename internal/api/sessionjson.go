@@ -19,6 +19,12 @@ import (
 // JSON, followed by the bytes of those attributes. The field "binary" has the offset and length of each.
 const binaryType = "application/vnd.klatch.session"
 
+// isBinaryType reports whether a header names binaryType, with any parameters.
+func isBinaryType(header string) bool {
+	name, _, _ := strings.Cut(header, ";")
+	return strings.EqualFold(strings.TrimSpace(name), binaryType)
+}
+
 // maxPooledResponse is the size of the largest buffer that is reused for responses.
 const maxPooledResponse = 256 << 10
 
@@ -38,7 +44,7 @@ type sessionBody struct {
 // writeSession responds with a session, in the form that the client prefers. The caller sets the ETag.
 func (c Call) writeSession(status int, body sessionBody) error {
 	body.replaced = body.replaced || body.UnderOldID()
-	body.binary = c.Header.Get("Accept") == binaryType
+	body.binary = isBinaryType(c.Header.Get("Accept"))
 	body.minimal = c.Method != http.MethodGet && c.prefersMinimal()
 	if body.minimal {
 		c.SetHeader("Preference-Applied", "return=minimal")

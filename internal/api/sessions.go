@@ -62,7 +62,7 @@ func (c Call) readAttributes() (attributes, error) {
 }
 
 func (c Call) createSession() error {
-	c.cookie, _ = sessiondb.ParseToken(c.Header.Get(sessionHeader)) // optional; its session has ended
+	c.cookie, _ = sessiondb.ParseToken(c.Header.Get(sessionHeader)) // optional
 	ch, err := c.readChange()
 	if err != nil {
 		return err
@@ -247,25 +247,19 @@ func (c Call) deleteSession() error {
 	if err != nil {
 		return err
 	}
-	proof := c.Header.Get(proofHeader)
 	handled, err := Flag(c.URL.Query(), "handled")
 	if err != nil {
 		return err
 	}
-	var receipt string
-	var unconfirmed []string
-	if handled {
-		receipt, unconfirmed, err = c.Sessions.DeleteHandled(c.writeContext(), c.PathValue("id"), condition, proof)
-	} else {
-		unconfirmed, err = c.Sessions.DeleteIfMatch(c.writeContext(), c.PathValue("id"), condition, proof)
-	}
+	opts := sessiondb.DeleteOptions{Proof: c.Header.Get(proofHeader), IfMatch: condition, Handled: handled}
+	deleted, err := c.Sessions.DeleteWith(c.writeContext(), c.PathValue("id"), opts)
 	if err != nil {
 		return err
 	}
-	if receipt != "" {
-		c.SetHeader("Klatch-Receipt", receipt)
+	if deleted.Receipt != "" {
+		c.SetHeader("Klatch-Receipt", deleted.Receipt)
 	}
-	c.SetUnconfirmed(unconfirmed)
+	c.SetUnconfirmed(deleted.Unconfirmed)
 	if c.cookie.Secret != "" {
 		c.setCookie(nil)
 	}

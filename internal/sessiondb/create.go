@@ -16,7 +16,7 @@ type Draft struct {
 	Secret Secret
 	// Request identifies the request that supplies Secret. A retry with the same values gets the existing session.
 	Request string
-	// Replaces is the ID in the request's cookie, if that has no session.
+	// Replaces is the ID in the request's cookie. If that still has a session, a draft with a User ends it.
 	Replaces string
 
 	Attributes map[string]Value
@@ -73,6 +73,9 @@ func (m *Manager) saveNew(ctx context.Context, s *Session, draft *Draft) error {
 func checkUser(name, label string) error {
 	if len(name) > maxUserBytes {
 		return fmt.Errorf("%w: user name is %d bytes, limit is %d", ErrInvalid, len(name), maxUserBytes)
+	}
+	if name == "." || name == ".." {
+		return fmt.Errorf("%w: user name %q cannot appear in a URL path", ErrInvalid, name)
 	}
 	if len(label) > maxLabelBytes {
 		return fmt.Errorf("%w: label is %d bytes, limit is %d", ErrInvalid, len(label), maxLabelBytes)

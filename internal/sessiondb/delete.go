@@ -17,45 +17,42 @@ import (
 // Delete waits up to one second for all live nodes to invalidate their cache entries, and returns the names of those
 // that did not confirm. Within three seconds, such nodes revalidate their entries against the store.
 func (m *Manager) Delete(ctx context.Context, id string) (unconfirmed []string, err error) {
-	return m.DeleteIfMatch(ctx, id, 0, "")
+	deleted, err := m.DeleteWith(ctx, id, DeleteOptions{})
+	return deleted.Unconfirmed, err
 }
 
-// DeleteLoaded is like Delete, but follows the rotations since the request of s began.
-func (m *Manager) DeleteLoaded(ctx context.Context, s *Session) (unconfirmed []string, err error) {
-	if !s.Saved() {
-		return nil, nil
-	}
-	return m.DeleteIfMatch(ctx, s.ID(), 0, s.Proof())
+// DeleteOptions configures [Manager.DeleteWith].
+type DeleteOptions struct {
+	// Proof is that of the request's earlier read. The deletion follows the rotations since then.
+	Proof string
+	// IfMatch, unless zero, is the required version. Another results in a ConflictError, and none in ErrNotFound.
+	IfMatch proto.Version
+	// Handled means that the caller does the work of the session's listener itself. If there is a listener, the session
+	// is queued as that caller's [Claim]. All callers but the one that ends it get ErrNotFound.
+	Handled bool
 }
 
-// DeleteIfMatch is like Delete, but follows the rotations since the read that gave proof, if any. Unless version is
-// zero, it returns a ConflictError if the session has another version, and ErrNotFound if it does not exist.
-func (m *Manager) DeleteIfMatch(
-	ctx context.Context, id string, version proto.Version, proof string,
-) (unconfirmed []string, err error) {
-	unconfirmed, err = m.delete(ctx, id, &deletion{ifMatch: version, began: m.Begin(m.records.Now()), proof: proof})
-	if version == 0 && errors.Is(err, ErrNotFound) {
+// Deleted is the result of [Manager.DeleteWith].
+type Deleted struct {
+	Unconfirmed []string // as for Delete
+	Receipt     string   // of the claim, after a handled deletion
+}
+
+// DeleteWith is like Delete, with options.
+func (m *Manager) DeleteWith(ctx context.Context, id string, opts DeleteOptions) (Deleted, error) {
+	d := &deletion{DeleteOptions: opts, began: m.Begin(m.records.Now())}
+	unconfirmed, err := m.delete(ctx, id, d)
+	if opts.IfMatch == 0 && !opts.Handled && errors.Is(err, ErrNotFound) {
 		err = nil
 	}
-	return unconfirmed, err
-}
-
-// DeleteHandled is like DeleteIfMatch for a caller that does the work of the session's listener itself. If there is a
-// listener, the session is queued as that caller's [Claim]. All callers but the one that ends it get ErrNotFound.
-func (m *Manager) DeleteHandled(
-	ctx context.Context, id string, version proto.Version, proof string,
-) (receipt string, unconfirmed []string, err error) {
-	d := &deletion{ifMatch: version, began: m.Begin(m.records.Now()), proof: proof, handled: true}
-	unconfirmed, err = m.delete(ctx, id, d)
-	return d.receipt, unconfirmed, err
+	return Deleted{Unconfirmed: unconfirmed, Receipt: d.receipt}, err
 }
 
 // deletion describes a request to end a session.
 type deletion struct {
-	ifMatch, began proto.Version
-	proof          string
-	handled        bool
-	receipt        string // set by a handled deletion
+	DeleteOptions
+	began   proto.Version
+	receipt string // set by a handled deletion
 }
 
 // delete ends a session and notifies all nodes.
@@ -71,7 +68,7 @@ func (m *Manager) delete(ctx context.Context, id string, d *deletion) (unconfirm
 		tx.CallerPropagates = true
 		entry, err := m.fetch(ctx, m.key(id), m.want(tx.Level))
 		records := chain{entry}
-		if err == nil && accessTo(entry.Value, d.began, d.proof) != mayRead {
+		if err == nil && accessTo(entry.Value, d.began, d.Proof) != mayRead {
 			records, err = m.follow(ctx, entry, tx.Level)
 		}
 		if err != nil {
@@ -81,14 +78,14 @@ func (m *Manager) delete(ctx context.Context, id string, d *deletion) (unconfirm
 			target = records.last()
 			return ErrNotFound
 		}
-		if err := checkVersion(entry.Value.Session, d.ifMatch); err != nil {
+		if err := checkVersion(entry.Value.Session, d.IfMatch); err != nil {
 			return tx.refuse(err)
 		}
 		target = records.last()
-		if tx.starved() && d.ifMatch == 0 { // whoever has stolen the session must not be able to hold off its end
+		if tx.starved() && d.IfMatch == 0 { // whoever has stolen the session must not be able to hold off its end
 			target = &storedRevision{Value: target.Value, CAS: store.Any}
 		}
-		if d.handled && target.Value.listened() {
+		if d.Handled && target.Value.listened() {
 			tx.claimedUntil = m.Now().Add(claimTimeout)
 			d.receipt = noticeName(tx.claimedUntil, target.Value.key.ID)
 		}
@@ -97,7 +94,7 @@ func (m *Manager) delete(ctx context.Context, id string, d *deletion) (unconfirm
 	})
 	switch {
 	case errors.Is(err, store.ErrNoSpace), errors.Is(err, ErrCorrupt):
-		if d.ifMatch == 0 || target.CAS != store.Any {
+		if d.IfMatch == 0 || target.CAS != store.Any {
 			err = m.erase(ctx, target, proto.Destroyed)
 		}
 		if errors.Is(err, store.ErrConflict) && ctx.Err() == nil { // the cache entry was stale, and has been dropped
@@ -110,7 +107,7 @@ func (m *Manager) delete(ctx context.Context, id string, d *deletion) (unconfirm
 	if err != nil && !errors.Is(err, ErrNotFound) {
 		return nil, err
 	}
-	if d.handled && target.Value.End != nil { // only a grace period has ended
+	if d.Handled && target.Value.End != nil { // only a grace period has ended
 		err = ErrNotFound
 	}
 	gone := proto.Invalidate{Key: target.Value.key, Version: m.Begin(m.records.Now()), Dead: true}

@@ -9,7 +9,7 @@ import (
 	"klatch/store"
 )
 
-func TestDeleteLoadedFailsIfSuccessorLookupFails(t *testing.T) {
+func TestDeleteWithFailsIfSuccessorLookupFails(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		login := n.create(0, nil)
 		logout := n.load(1, login.ID())
@@ -17,8 +17,9 @@ func TestDeleteLoadedFailsIfSuccessorLookupFails(t *testing.T) {
 			t.Fatal(err)
 		}
 		n.store.Inject(fake.Get, fake.Fail(store.ErrUnavailable))
-		if _, err := n.all[1].DeleteLoaded(t.Context(), logout); !errors.Is(err, store.ErrUnavailable) {
-			t.Errorf("DeleteLoaded() = %v, want ErrUnavailable", err)
+		early := DeleteOptions{Proof: logout.Proof()}
+		if _, err := n.all[1].DeleteWith(t.Context(), logout.ID(), early); !errors.Is(err, store.ErrUnavailable) {
+			t.Errorf("DeleteWith() = %v, want ErrUnavailable", err)
 		}
 		n.store.Inject(fake.Get, nil)
 	})

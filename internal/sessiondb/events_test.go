@@ -81,7 +81,7 @@ func TestEventsPublishedOnceAfterLostReply(t *testing.T) {
 			t.Fatal(err)
 		}
 		n.loseDeletes(1, nil)
-		if _, err := n.all[0].DeleteIfMatch(t.Context(), other.ID(), other.Version(), ""); err != nil {
+		if _, err := n.all[0].DeleteWith(t.Context(), other.ID(), DeleteOptions{IfMatch: other.Version()}); err != nil {
 			t.Fatal(err)
 		}
 		expiring := n.create(0, nil)

@@ -137,7 +137,7 @@ func (m *Manager) writable(ctx context.Context, entry *storedRevision, a access)
 // checkPrecedes returns an error unless e can count as made before the rotations in records.
 func (e edit) checkPrecedes(records chain) error {
 	for _, successor := range records[1:] {
-		if e.timeouts != (timeouts{}) {
+		if e.timeouts.applyTo(records[0].Value.Clone()) {
 			return ErrReplaced
 		}
 		grace := successor.Value.Grace

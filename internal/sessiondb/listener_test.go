@@ -4,6 +4,7 @@ import (
 	"errors"
 	"maps"
 	"math/rand/v2"
+	"slices"
 	"strconv"
 	"sync"
 	"testing"
@@ -174,6 +175,7 @@ func TestListenerQueueCountsAgainstQuota(t *testing.T) {
 		defer meter.Close()
 		meter.SetLimits(proto.DefaultTenant, "default", quota.Limits{Sessions: 10_000})
 		m.records.Quotas = meter
+		stolen := n.createListened(Draft{})
 		for _, s := range []*Session{n.createListened(Draft{}), n.createListened(Draft{})} {
 			s.Set("step", Bytes(make([]byte, 10_000)))
 			n.succeed(nil, m.Commit(ctx, s, CommitOptions{}))
@@ -185,8 +187,18 @@ func TestListenerQueueCountsAgainstQuota(t *testing.T) {
 		if err := m.Commit(ctx, s, CommitOptions{}); !errors.Is(err, store.ErrOverQuota) {
 			t.Errorf("setting a listener whose queue is full: %v, want ErrOverQuota", err)
 		}
-		if got := len(n.consume()); got != 2 {
-			t.Errorf("received %d sessions, want 2", got)
+		n.store.Inject(fake.Transact, func(op *fake.Op) error {
+			if !slices.ContainsFunc(op.Changes, func(c store.Change) bool {
+				return c.Key.ID == stolen.ID() && c.CAS == store.Any
+			}) {
+				return store.ErrConflict // as if a thief kept saving, until the logout is forced
+			}
+			return op.Apply()
+		})
+		n.succeed(m.Delete(ctx, stolen.ID()))
+		n.store.Inject(fake.Transact, nil)
+		if got := len(n.consume()); got != 3 {
+			t.Errorf("received %d sessions, want 3", got)
 		}
 		time.Sleep(2 * time.Second)
 		n.succeed(nil, m.Commit(ctx, s, CommitOptions{}))

@@ -271,7 +271,7 @@ func (t *transition) list(ctx context.Context, tx *txn, next *proto.Session, ori
 			return record.ErrStale
 		}
 		own := proto.UserSession{ID: t.key.ID, Label: t.Label, Bound: t.m.records.Now(), Parent: next.Parent}
-		isOwn := func(s proto.UserSession) bool { return s.ID == t.view.id || s.ID == own.ID }
+		isOwn := func(s proto.UserSession) bool { return s.ID == t.oldID() || s.ID == own.ID }
 		i := slices.IndexFunc(p.Sessions, isOwn)
 		if i >= 0 {
 			own.Label = cmp.Or(own.Label, p.Sessions[i].Label)
@@ -328,7 +328,7 @@ func (t *transition) retire(tx *txn, old chain, next *proto.Session) {
 		t.lockedID = old.last().Value.key.ID
 	}
 	switch {
-	case t.isCurrent(old) && t.startsOver:
+	case t.isCurrent(old) && t.startsOver, t.creation && r.End == nil:
 		end.Deleted = true
 		tombstone := m.tombstone(r)
 		tombstone.End = end

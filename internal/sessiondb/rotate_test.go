@@ -117,11 +117,11 @@ func TestLogoutByOldID(t *testing.T) {
 		login, logout := n.load(0, old), n.load(1, old)
 		n.rotate(0, login)
 		fixated := n.load(2, old)
-		if _, err := n.all[2].DeleteLoaded(t.Context(), fixated); err != nil {
+		if _, err := n.all[2].DeleteWith(t.Context(), fixated.ID(), DeleteOptions{Proof: fixated.Proof()}); err != nil {
 			t.Fatal(err)
 		}
 		n.load(0, login.ID()) // no effect, since it was loaded by the old ID after the login
-		if _, err := n.all[1].DeleteLoaded(t.Context(), logout); err != nil {
+		if _, err := n.all[1].DeleteWith(t.Context(), logout.ID(), DeleteOptions{Proof: logout.Proof()}); err != nil {
 			t.Fatal(err)
 		}
 		n.expectGone(0, login.ID())

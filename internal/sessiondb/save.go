@@ -223,6 +223,9 @@ func (m *Manager) revise(records chain, opts CommitOptions, lease heldLease, mut
 	if err := cmp.Or(err, made.checkPrecedes(records)); err != nil {
 		return nil, err
 	}
+	if len(records) > 1 {
+		made.timeouts = timeouts{} // they only repeat the old ones, which the login may have changed
+	}
 	now := m.records.Now()
 	changed := made.protect(next[0], now)
 	for _, rec := range next {

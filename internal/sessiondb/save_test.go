@@ -299,14 +299,15 @@ func TestDeleteIfMatch(t *testing.T) {
 			t.Fatal(err)
 		}
 		var conflict *ConflictError
-		if _, err := n.all[1].DeleteIfMatch(t.Context(), first.ID(), old, ""); !errors.As(err, &conflict) ||
+		opts := DeleteOptions{IfMatch: old}
+		if _, err := n.all[1].DeleteWith(t.Context(), first.ID(), opts); !errors.As(err, &conflict) ||
 			conflict.Current != first.Version() {
 			t.Errorf("deleting with an old version: error %v, want a conflict at the current one", err)
 		}
-		if _, err := n.all[1].DeleteIfMatch(t.Context(), first.ID(), first.Version(), ""); err != nil {
-			t.Errorf("DeleteIfMatch() with the current version = %v, want nil", err)
+		if _, err := n.all[1].DeleteWith(t.Context(), first.ID(), DeleteOptions{IfMatch: first.Version()}); err != nil {
+			t.Errorf("DeleteWith() with the current version = %v, want nil", err)
 		}
-		_, err := n.all[1].DeleteIfMatch(t.Context(), first.ID(), first.Version(), "")
+		_, err := n.all[1].DeleteWith(t.Context(), first.ID(), DeleteOptions{IfMatch: first.Version()})
 		if !errors.Is(err, ErrNotFound) {
 			t.Errorf("deleting again: error %v, want ErrNotFound", err)
 		}
@@ -351,8 +352,9 @@ func TestDeleteRetriesLostReplies(t *testing.T) {
 			t.Errorf("Delete() = %v, want nil", err)
 		}
 		n.loseDeletes(1, nil)
-		if _, err := n.all[0].DeleteIfMatch(t.Context(), second.ID(), second.Version(), ""); err != nil {
-			t.Errorf("DeleteIfMatch() = %v, want nil", err)
+		opts := DeleteOptions{IfMatch: second.Version()}
+		if _, err := n.all[0].DeleteWith(t.Context(), second.ID(), opts); err != nil {
+			t.Errorf("DeleteWith() = %v, want nil", err)
 		}
 		for node := range n.all {
 			n.expectGone(node, first.ID())
@@ -373,8 +375,9 @@ func TestDeleteReportsUnknownOutcome(t *testing.T) {
 		}
 		n.loseDeletes(1, down)
 		n.store.Inject(fake.Get, nil)
-		if _, err := n.all[0].DeleteIfMatch(t.Context(), second.ID(), second.Version(), ""); err != nil {
-			t.Errorf("DeleteIfMatch() = %v, want nil since the record is gone", err)
+		opts := DeleteOptions{IfMatch: second.Version()}
+		if _, err := n.all[0].DeleteWith(t.Context(), second.ID(), opts); err != nil {
+			t.Errorf("DeleteWith() = %v, want nil since the record is gone", err)
 		}
 		if _, err := n.all[0].Delete(t.Context(), third.ID()); errors.Is(err, ErrOutcomeUnknown) ||
 			!errors.Is(err, store.ErrUnavailable) {

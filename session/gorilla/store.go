@@ -219,7 +219,9 @@ func (s *Store) destroy(ctx context.Context, r *http.Request, saved *sessions.Se
 	case known != nil && known.failed != nil:
 		return known.failed
 	case known != nil:
-		_, err = s.sessions.DeleteLoaded(ctx, known.session)
+		if view := known.session; view.Saved() {
+			_, err = s.sessions.DeleteWith(ctx, view.ID(), sessiondb.DeleteOptions{Proof: view.Proof()})
+		}
 	case saved.ID != "":
 		_, err = s.sessions.Delete(ctx, saved.ID)
 	}

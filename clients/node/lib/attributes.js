@@ -55,7 +55,15 @@ function diff(before, after) {
       delete change.merge[name];
     }
   }
+  // Another request may have removed an object, as in a logout. A write into it must not bring a part of it back.
+  change.require = commonObjects(before, change.merge);
   return change;
+}
+
+/** Returns the nested objects that both arguments have, without their other members. */
+function commonObjects(a, b) {
+  const names = Object.keys(b).filter((name) => Object.hasOwn(a, name) && isObject(a[name]) && isObject(b[name]));
+  return Object.fromEntries(names.map((name) => [name, commonObjects(a[name], b[name])]));
 }
 
 /** Returns the members of `after` that differ, recursively, and adds the paths of those that it lacks to `deleted`. */

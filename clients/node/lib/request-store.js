@@ -145,6 +145,12 @@ class RequestStore extends expressSession.Store {
       Object.assign(req.session, this.#previous);
     }
     if (user) return this.#login(attributes, user, oldUser, logoutOthers);
+    if (this.#previous && !oldUser) {
+      // Any value may stand for a user that klatch does not know, so its copy must not survive a logout.
+      const copied = (name) =>
+        req.session[name] === this.#previous[name] || attributes[name] === this.#stored.attributes[name];
+      await this.#stored.checkStillSet(Object.keys(attributes).filter((name) => name !== "cookie" && copied(name)));
+    }
     if (this.#previous) await this.#delete();
     // After a logout, the new session waits for the response, because Passport is about to replace it again.
     if (!oldUser && !this.#cookiesSent) await this.#stored.create(req.sessionID, attributes);

@@ -75,6 +75,15 @@ class StoredSession {
     return Boolean(response) && !response.body.replaced;
   }
 
+  /** Fails if another request has since removed one of these attributes, or has ended the session. */
+  async checkStillSet(names) {
+    const wereSet = names.filter((name) => this.attributes[name]);
+    if (wereSet.length === 0) return;
+    const { body } = await this.#call("GET", "/v1/session?consistency=latest");
+    const removed = wereSet.find((name) => !body.attributes[name]);
+    if (removed) throw new KlatchError(409, "conflict", `another request has removed ${removed} from the session`);
+  }
+
   /** Inserts a new session. */
   async create(secret, attributes, user) {
     if (this.replaced) throw new KlatchError(409, "session-replaced", "a concurrent login has replaced the session");
@@ -92,9 +101,11 @@ class StoredSession {
   /** Replaces the secret; with a `user`, that is a login. Concurrent changes survive only with `keep`. */
   async rotate(secret, attributes, { keep, user, logoutOthers }) {
     const change = keep ? { ...diff(this.attributes, attributes) } : { clear: true, attributes };
-    // klatch starts an empty session if the old one has ended meanwhile, so a login always sends these two.
+    // klatch starts an empty session if the old one has ended meanwhile, so a login always sends these two,
+    // and requires nothing.
     change.attributes = { ...change.attributes, cookie: attributes.cookie, passport: attributes.passport };
-    const body = { ...change, secret, user, logoutOthers, idle: idleTimeout(attributes) };
+    if (user) delete change.require;
+    const body = { ...change, secret, user, logoutOthers, seen: this.#seen, idle: idleTimeout(attributes) };
     await this.#write("/v1/session/rotate", body, attributes, true);
   }
 

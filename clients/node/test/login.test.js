@@ -116,6 +116,21 @@ for (const [name, end] of Object.entries({
   });
 }
 
+test("a slow request does not undo the logout of a user that klatch does not know", async (t) => {
+  const site = await startSite(t, node);
+  for (const end of [(req) => invoke(req.session, "destroy"), set({ account: null }), set({ account: undefined })]) {
+    for (const step of [copyToNewId, (req) => req.session.account.visits++]) {
+      const browser = site.browser();
+      await browser.visit(set({ account: { name: "ann", visits: 0 } }));
+      assert.equal((await browser.visit(step)).status, 200);
+      const slow = await browser.begin(step);
+      await browser.visit(end);
+      assert.equal((await slow()).status, 409);
+      assert.ok(!(await browser.values()).account);
+    }
+  }
+});
+
 test("regenerate ends the session even after the response", async (t) => {
   const browser = (await startSite(t, node)).browser();
   await browser.visit(login("late"));

@@ -51,6 +51,7 @@ test("a read is one call, and a write sends only the change", async (t) => {
     delete: [["cart", "old"]],
     attributes: {},
     merge: { cart: { tea: 2 } },
+    require: { cart: {} },
   });
   assert.equal(site.calls[2].socket, site.calls[0].socket);
 });
@@ -93,8 +94,12 @@ test("with session.conflict=strict, the second change to an attribute fails", as
   await browser.visit(set({ a: 0 }));
   const same = await browser.begin(set({ a: 2 }));
   const other = await browser.begin(set({ b: 2 }));
+  const withLogin = await browser.begin((req) => {
+    req.session.a = 3;
+    return login("ann")(req);
+  });
   await browser.visit(set({ a: 1 }));
-  assert.deepEqual([(await same()).status, (await other()).status], [409, 200]);
+  assert.deepEqual([(await same()).status, (await other()).status, (await withLogin()).status], [409, 200, 409]);
   assert.deepEqual(await browser.values(), { a: 1, b: 2 });
 });
 

@@ -83,7 +83,7 @@ func TestLogoutWorksWithoutSpaceForReads(t *testing.T) {
 
 		_, err = w.sessions.Delete(ctx, uncached.ID())
 		w.check(err)
-		_, err = w.sessions.DeleteLoaded(ctx, loaded)
+		_, err = w.sessions.DeleteWith(ctx, loaded.ID(), sessiondb.DeleteOptions{Proof: loaded.Proof()})
 		w.check(err)
 		if left := w.shards.Keys(); len(left) > 0 {
 			t.Errorf("keys after the logouts = %v, want none", left)

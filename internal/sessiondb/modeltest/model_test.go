@@ -265,10 +265,13 @@ func (m *model) save(r *request, c change) status {
 		return ok
 	case !m.mayWrite(r):
 		return r.refusal()
-	case s.ended && (c.timeouts != timeouts{} || s.overwrites(c)):
+	case s.ended && (s.with(c).timeouts != s.timeouts || s.overwrites(c)):
 		return conflict
 	case m.holdsLock(r) && s.head().holder != r: // a repeated login has taken over
 		return conflict
+	}
+	if s.ended {
+		c.timeouts = timeouts{}
 	}
 	if c.changes(s.state) {
 		s.used = m.now
