@@ -30,12 +30,18 @@ var (
 // remoteStore starts an empty store behind a delay. It returns the URL and the environment for a node.
 type remoteStore func(*testing.B) (address string, env []string)
 
-func startPostgres(b *testing.B) (string, []string) {
+// startDatabase starts PostgreSQL, and returns the URL and the user of an empty database.
+func startDatabase(b *testing.B) (string, string) {
 	server, err := pgtest.Start("fsync = on", "shared_buffers = 128MB", "autovacuum_naptime = 10s")
 	check(b, err)
 	b.Cleanup(server.Close)
 	direct, name, err := server.Database()
 	check(b, err)
+	return direct, name
+}
+
+func startPostgres(b *testing.B) (string, []string) {
+	direct, name := startDatabase(b)
 	_, dir, _ := strings.Cut(direct, "host=")
 	proxy := startDelay(b, "unix", dir+"/.s.PGSQL.5432")
 	return "postgres://" + proxy + "/" + name + "?sslmode=disable", []string{"KLATCH_STORE_USER=" + name}

@@ -2,6 +2,7 @@ package keyspace
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -159,11 +160,7 @@ func randomStep(t *testing.T, u *Txn, r *rand.Rand, model map[string][]Item, poo
 	from := r.IntN(len(old) + 1)
 	to, items := min(from+size(), len(old)), pool[r.IntN(500):][:size()]
 	want := slices.Concat(old[:from], items, old[to:])
-	if action == 2 {
-		defer u.restore(u.save())
-	} else {
-		model[key] = want
-	}
+	model[key] = want
 	return useCollection(u, key, ListValue, func(c *Collection) {
 		c.Splice(from, to, items...)
 		from, to := max(from-20, 0), min(from+20, len(want))
@@ -217,11 +214,13 @@ func TestCollectorFencesSlowWriter(t *testing.T) {
 			return err
 		})
 		want := wideItems(0, 400)
-		err := n.all[0].run(t.Context(), proto.Key{}, func(u *Txn) error {
+		ctx, cancel := context.WithTimeout(t.Context(), 24*time.Hour) // outlasts the reservation
+		defer cancel()
+		err := n.all[0].Do(ctx, func(u *Txn) error {
 			return useCollection(u, "a", ListValue, func(c *Collection) { c.Splice(0, 0, want...) })
 		})
 		if err != nil || !stalled.Load() {
-			t.Fatalf("run = %v, stalled = %v, want nil, true", err, stalled.Load())
+			t.Fatalf("Do() = %v, stalled = %v, want nil, true", err, stalled.Load())
 		}
 		n.expectItems(1, "a", want)
 	})

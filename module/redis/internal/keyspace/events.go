@@ -87,8 +87,9 @@ func (m *Manager) SetEvents(ctx context.Context, events Events) error {
 // header is a database's record in flushDatabase. Every command reads it, so the setting for events costs nothing
 // there.
 type header struct {
-	flushed proto.Version
-	events  Events
+	flushed  proto.Version
+	events   Events
+	flushing bool // see Manager.Flush
 }
 
 // headerOf decodes a record of flushDatabase, which may be nil.
@@ -100,6 +101,7 @@ func headerOf(v *Value) (h header) {
 	if len(v.Members[0]) >= 10 {
 		h.events = Events(binary.BigEndian.Uint16(v.Members[0][8:]))
 	}
+	h.flushing = len(v.Members[0]) > 10 && v.Members[0][10] == 1
 	return h
 }
 
@@ -112,6 +114,9 @@ func (u *Txn) changeHeader(database int, change func(*header)) error {
 		return err
 	}
 	encoded := binary.BigEndian.AppendUint16(binary.BigEndian.AppendUint64(nil, uint64(h.flushed)), uint16(h.events))
+	if h.flushing {
+		encoded = append(encoded, 1)
+	}
 	return u.Set(flushDatabase, name, &Value{Type: StringValue, Members: [][]byte{encoded}})
 }
 

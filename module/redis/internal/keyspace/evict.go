@@ -132,6 +132,10 @@ const (
 
 // Register registers the manager's RPC handlers, for all tenants.
 func (m *Manager) Register(mux *cluster.Mux) {
+	cluster.Handle(mux, flushingMethod, m.serveFlushing)
+	cluster.Handle(mux, contendedMethod, m.turns.mark)
+	cluster.Handle(mux, beginTurnMethod, m.turns.begin)
+	cluster.Handle(mux, endTurnMethod, m.turns.end)
 	cluster.Handle(mux, lastReadMethod, func(_ context.Context, r lastReadRequest) ([]int64, error) {
 		times := make([]int64, len(r.IDs))
 		for i, id := range r.IDs {

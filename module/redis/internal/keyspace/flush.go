@@ -1,31 +1,149 @@
 package keyspace
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
+	"errors"
 	"fmt"
+	"math"
 	"sync"
 	"time"
 
+	"klatch/cluster"
+	"klatch/internal/clock"
 	"klatch/internal/record"
 	"klatch/internal/storage/scanner"
 	"klatch/proto"
 	"klatch/store"
 )
 
-// Flush deletes all keys in a database in constant time, by writing a version below which all values count as deleted.
-// If the store supports listing, the records are then removed in the background.
-func (m *Manager) Flush(ctx context.Context, database int) error {
-	version := m.records.Clock.Next(0)
-	err := m.Do(ctx, func(u *Txn) error {
+// Flush deletes all keys in some databases in constant time, by writing a version up to which all values count as
+// deleted. If the store supports listing, the records are then removed in the background.
+//
+// That version must exceed those of all writes that have seen the old values, even if they are still in flight. So
+// Flush first marks the headers, which holds back new writes, and then asks every node for its latest version.
+func (m *Manager) Flush(ctx context.Context, databases ...int) error {
+	ctx, cancel := record.Detach(ctx)
+	defer cancel()
+	marked := map[int]header{}
+	err := m.Do(ctx, func(u *Txn) (err error) {
+		u.Writing(true)
+		for _, database := range databases {
+			err = cmp.Or(err, u.changeHeader(database, func(h *header) {
+				h.flushing = true
+				marked[database] = *h
+			}))
+		}
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	if err := m.completeFlush(ctx, marked); err != nil {
+		return fmt.Errorf("%w: %v", record.ErrOutcomeUnknown, err) // the next write completes it
+	}
+	return nil
+}
+
+// completeFlush flushes the databases with the given marked headers, unless another caller has done so.
+func (m *Manager) completeFlush(ctx context.Context, marked map[int]header) error {
+	var keys []proto.Key
+	for database := range marked {
+		keys = append(keys, m.key(flushIDs[database]))
+	}
+	m.observePeers(keys)
+	err := m.Do(ctx, func(u *Txn) (err error) {
+		u.Writing(true)
 		u.flushes = true
-		return u.changeHeader(database, func(h *header) { h.flushed = max(h.flushed, version) })
+		for database, old := range marked {
+			err = cmp.Or(err, u.changeHeader(database, func(h *header) {
+				if h.flushed == old.flushed {
+					h.flushed = m.records.Clock.Next(h.flushed)
+					h.flushing = false
+				}
+			}))
+		}
+		return err
 	})
 	if err == nil {
 		m.records.Quotas.Invalidate(m.opts.Tenant, Kind)
-		m.startSweep(database)
+		for database := range marked {
+			m.startSweep(database)
+		}
 	}
 	return err
+}
+
+// flushingMethod makes a node read some marked headers, and returns a version above those of its earlier writes.
+var flushingMethod = cluster.Method[[]proto.Key, proto.Version]{Name: "keyspace.flushing"}
+
+func (m *Manager) serveFlushing(ctx context.Context, headers []proto.Key) (proto.Version, error) {
+	if err := cluster.Detach(ctx); err != nil {
+		return 0, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, cluster.MaxLag)
+	defer cancel()
+	_, err := m.table.GetMany(ctx, headers)
+	return m.records.Clock.Next(0), err
+}
+
+// observePeers advances the clock past all writes that peers prepare without having seen the marked headers.
+func (m *Manager) observePeers(headers []proto.Key) {
+	if m.opts.Peers == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(m.life, cluster.MaxLag)
+	defer cancel()
+	silent := len(m.opts.Peers.Members())
+	for _, reply := range cluster.CallAll(ctx, m.opts.Peers, flushingMethod, headers) {
+		if reply.Err == nil || errors.Is(reply.Err, cluster.ErrUnknownMethod) {
+			m.records.Clock.Observe(reply.Value)
+			silent--
+		} else {
+			<-ctx.Done() // by then, the peer has received the invalidations or bypasses its cache
+		}
+	}
+	if silent > 0 {
+		m.records.Clock.Observe(math.MaxUint64) // as far as any clock may be ahead
+	}
+}
+
+// flushTakeover is how long a write waits for a flush before it completes the flush itself.
+const flushTakeover = time.Second
+
+// checkFlushes returns store.ErrConflict if a database has been flushed during the latest attempt, or if the attempt
+// would write during a flush. Its writes must already have their versions.
+func (r *runner) checkFlushes() error {
+	m, u := r.manager, r.last
+	want := record.Want{Arrived: m.records.Now()}
+	writes := u.writes()
+	if !writes && len(u.order) < 2 {
+		return nil
+	}
+	if writes {
+		want.Level = record.Latest // a read that is already in flight may predate the mark
+	}
+	var checked [MaxDatabases]*usedValue
+	for _, v := range u.order {
+		if v.database < 0 || checked[v.database] != nil && checked[v.database].flushed == v.flushed {
+			continue
+		}
+		checked[v.database] = v
+		switch h, err := m.readHeader(r.ctx, v.database, want); {
+		case err != nil:
+			return err
+		case h.flushed != v.flushed:
+			return store.ErrConflict
+		case h.flushing && writes:
+			r.blocked = cmp.Or(r.blocked, want.Arrived)
+			if want.Arrived.Sub(r.blocked) > flushTakeover { // its node may have failed
+				_ = m.completeFlush(r.ctx, map[int]header{v.database: h}) // the next attempt tries again
+			}
+			return store.ErrConflict
+		}
+	}
+	return nil
 }
 
 type sweepKey struct {
@@ -80,7 +198,7 @@ func (m *Manager) startSweep(database int) {
 	}
 }
 
-// sweep runs one pass.
+// sweep runs one pass. It pauses when its deletes have made a write conflict; see Txn.changedSince.
 func (m *Manager) sweep(database int) {
 	ctx, cancel := context.WithTimeout(m.life, scanner.Timeout)
 	defer cancel()
@@ -90,6 +208,9 @@ func (m *Manager) sweep(database int) {
 	}
 	prefix := m.key(databasePrefix(database))
 	_, _ = scanner.Delete(ctx, m.records.Store, prefix, func(key proto.Key, stored store.Record) (store.CAS, bool) {
+		if len(m.turns.contended(prefix)) > 0 && clock.Sleep(ctx, contendedFor) != nil {
+			return 0, false
+		}
 		r, err := decode(key, stored.Value)
 		return stored.CAS, err == nil && r.record.Version <= flushed
 	})
@@ -128,12 +249,29 @@ func (m *Manager) header(ctx context.Context, now time.Time, database int) (head
 	if database < 0 {
 		return header{}, nil
 	}
-	entry, ok := m.table.Hit(m.key(flushIDs[database]), now)
-	if !ok {
-		var err error
-		if entry, err = m.read(ctx, flushIDs[database], record.Want{Arrived: now}); entry == nil || err != nil {
-			return header{}, err
+	return m.readHeader(ctx, database, record.Want{Arrived: now})
+}
+
+// readHeader returns a header from the cache, or else reads it as want says. A marked one may be replaced at any
+// moment, so it is always read from the store.
+func (m *Manager) readHeader(ctx context.Context, database int, want record.Want) (header, error) {
+	if entry, ok := m.table.Hit(m.key(flushIDs[database]), want.Arrived); ok {
+		if h := headerOf(&entry.Value.record); !h.flushing {
+			return h, nil
 		}
+		want.Level = record.Latest
+	}
+	entry, err := m.read(ctx, flushIDs[database], want)
+	if entry == nil {
+		return header{}, err
 	}
 	return headerOf(&entry.Value.record), nil
+}
+
+// header is like Manager.header, but consecutive keys share a lookup. checkFlushes notices if it is outdated.
+func (u *Txn) header(database int) (header, error) {
+	if n := len(u.order); n > 0 && u.order[n-1].database == database {
+		return header{flushed: u.order[n-1].flushed, events: u.order[n-1].events}, nil
+	}
+	return u.manager.header(u.ctx, u.Now, database)
 }

@@ -6,10 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"time"
 	"unsafe"
 
 	"klatch/cluster"
-	"klatch/internal/batch"
 	"klatch/internal/record"
 	"klatch/internal/task"
 	"klatch/proto"
@@ -29,7 +29,7 @@ type Options struct {
 	// Protected lists the patterns of keys that hold sessions or locks. They have their own quota, and are never
 	// evicted.
 	Protected []string
-	// Peers are queried for their recently read keys before an eviction. Default: no peers.
+	// Peers take part in flushes and evictions, and take turns on contended keys. Default: no peers.
 	Peers cluster.Peers
 	// ClockTrusted reports whether the clock is good enough to drop expired values. Default: always.
 	ClockTrusted func() bool
@@ -47,6 +47,7 @@ type Manager struct {
 	expiries *expiries
 	listings chan struct{} // semaphore; see maxListings
 	queues   *queues
+	turns    *turns
 	sweeps   *sweeps
 	stats    *tenantStats
 	pending  *pendingTrees
@@ -78,7 +79,8 @@ func New(opts Options) (*Manager, error) {
 		listings: make(chan struct{}, maxListings),
 		sweeps:   &sweeps{next: map[sweepKey]bool{}},
 		stats:    &tenantStats{all: map[string]Stats{}},
-		queues:   &queues{all: map[proto.Key]*batch.Queue[*queued]{}},
+		queues:   &queues{byKey: map[proto.Key]*queue{}},
+		turns:    &turns{until: map[proto.Key]time.Time{}},
 	}
 	m.expiries.deadlines.Limit = m.records.MaxTimers
 	m.life, m.end = context.WithCancel(context.Background())
@@ -173,7 +175,7 @@ func (m *Manager) GetCached(dst []*Value, database int, names [][]byte) []*Value
 	}
 	now, flushKey := m.records.Now(), m.key(flushIDs[database])
 	flush, ok := m.table.Hit(flushKey, now)
-	if !ok {
+	if !ok || headerOf(&flush.Value.record).flushing {
 		return dst
 	}
 	hits := m.table.Hits(entries[:0], keys[:n], now)

@@ -27,8 +27,12 @@ type snapshot map[proto.Key]*cacheEntry
 // MultiKey enables atomic visibility: transactions that call it see either all or none of each other's writes.
 func (u *Txn) MultiKey() { u.multiKey = true }
 
-// needsSnapshot reports whether the transaction may have seen only part of a multi-key write.
+// needsSnapshot reports whether the transaction may have seen only part of a multi-key write, or a write from
+// after its Time.
 func (u *Txn) needsSnapshot() bool {
+	if u.timed && slices.ContainsFunc(u.order, u.mayBeLater) {
+		return true
+	}
 	if !u.multiKey || len(u.order) < 2 || u.checkedByStore() {
 		return false
 	}
@@ -39,6 +43,12 @@ func (u *Txn) needsSnapshot() bool {
 		recent = recent || u.mayBeTorn(v)
 	}
 	return recent && outside
+}
+
+// mayBeLater reports whether v may have been written after Now, which follows the snapshot.
+func (u *Txn) mayBeLater(v *usedValue) bool {
+	_, inside := u.snapshot[v.key]
+	return !inside && v.base != nil && v.base.Value.record.Version >= proto.VersionAt(u.Now)
 }
 
 // mayBeTorn reports whether v has had a multi-key write whose other keys the transaction may see unchanged.

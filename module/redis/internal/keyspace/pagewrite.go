@@ -215,7 +215,7 @@ func (u *Txn) allocate(w *treeWrite, count uint64, ahead bool) (l *ledger, first
 // reserve commits a reservation of count page numbers, so that the collector finds the pages if their root is never
 // written. It returns the first, or zero if the tree has been deleted.
 func (m *Manager) reserve(ctx context.Context, w *treeWrite, count uint64) (first uint64, err error) {
-	err = m.run(ctx, proto.Key{}, func(u *Txn) error {
+	err = m.Do(ctx, func(u *Txn) error {
 		l, err := u.openLedger(w)
 		first = 0
 		if l == nil || err != nil {

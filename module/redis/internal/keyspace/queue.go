@@ -1,143 +1,158 @@
 package keyspace
 
 import (
-	"cmp"
 	"context"
-	"errors"
 	"slices"
 	"sync"
 
-	"klatch/internal/batch"
-	"klatch/internal/record/quota"
 	"klatch/proto"
 )
 
 const (
-	// maxBatch limits the batch size, to bound latency.
+	// maxBatch limits the requests in a batch, to bound latency.
 	maxBatch = 200
-	// maxQueued limits the queue length per key. Further writers bypass the queue and contend in the store.
-	maxQueued = 1 << 16
+	// maxBatchKeys and maxBatchBytes limit the keys that they use and the bytes that they write.
+	maxBatchKeys  = 1000
+	maxBatchBytes = 4 << 20
 )
 
-// queues implement group commit for writes to a key that already has a write in flight. Without them, all writers but
-// one would conflict and retry. The oldest waiter leads the next batch, running all of its work in one transaction.
+// request is a call of [Manager.Do].
+type request struct {
+	ctx  context.Context
+	work func(*Txn) error
+	err  error
+
+	// These describe the run that has shown the work to be a write.
+	keys  []proto.Key // that its commit depends on
+	reads []proto.Key // see Txn.readKeys
+	bytes int         // that it writes
+
+	// leads receives true if a waiting request is to commit a batch, and false once another one has set err.
+	leads chan bool
+}
+
+// queues implement group commit for this node's writes with overlapping keys. Without them, all but one would conflict
+// and retry. They affect only speed, so work may use other keys than it was queued with.
 type queues struct {
-	mu  sync.Mutex                          // guards all
-	all map[proto.Key]*batch.Queue[*queued] // one entry per key being written; nil until a second writer arrives
+	mu    sync.Mutex // guards byKey and its queues
+	byKey map[proto.Key]*queue
 }
 
-// queued is work waiting for its key.
-type queued struct {
-	batch.Request
-	work  func(*Txn) error
-	err   error
-	leads []*queued // the batch to lead, if Finish was called to promote this work to leader
+// queue holds the requests that share keys, directly or through other requests.
+type queue struct {
+	keys    []proto.Key
+	leaders int // that are committing. There are several only after a merge
+	waiting []*request
+	limit   int // on the size of a batch
 }
 
-// enter registers a write to key. If the caller is the only local writer, first is true and the caller must call leave.
-// Otherwise enter returns the queued work, or nil if the queue is full.
-func (q *queues) enter(key proto.Key, work func(*Txn) error) (w *queued, first bool) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	queue, busy := q.all[key]
-	if !busy {
-		q.all[key] = nil
-		return nil, true
+// enter reports whether w leads its queue, and must call leave. Otherwise it must receive from w.leads.
+func (qs *queues) enter(w *request) (leads bool) {
+	qs.mu.Lock()
+	defer qs.mu.Unlock()
+	q := qs.claim(w.keys)
+	if q.leaders == 0 {
+		q.leaders++
+		return true
 	}
-	if queue == nil {
-		queue = batch.New[*queued](batch.Options{Capacity: maxQueued})
-		q.all[key] = queue
-	}
-	w = &queued{work: work}
-	if _, err := queue.Add(w); err != nil {
-		return nil, false
-	}
-	return w, false
+	w.leads = make(chan bool, 1)
+	q.waiting = append(q.waiting, w)
+	return false
 }
 
-// leave completes a write to key and wakes the leader of the next batch.
-func (q *queues) leave(key proto.Key) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	queue := q.all[key]
-	if queue == nil || queue.Len() == 0 {
-		delete(q.all, key)
+// claim returns one queue for all keys, by merging those that they have. The caller holds the lock.
+func (qs *queues) claim(keys []proto.Key) (q *queue) {
+	for _, key := range keys {
+		if other := qs.byKey[key]; other != nil && other != q {
+			q = qs.merge(other, q)
+		}
+	}
+	if q == nil {
+		q = &queue{limit: maxBatch}
+	}
+	qs.assign(q, keys)
+	return q
+}
+
+// merge appends the shorter of two queues to the longer one, and returns that. other may be nil.
+func (qs *queues) merge(q, other *queue) *queue {
+	if other == nil {
+		return q
+	}
+	if len(other.waiting) > len(q.waiting) {
+		q, other = other, q
+	}
+	q.leaders += other.leaders
+	q.waiting = append(q.waiting, other.waiting...)
+	qs.assign(q, other.keys)
+	return q
+}
+
+func (qs *queues) assign(q *queue, keys []proto.Key) {
+	for _, key := range keys {
+		if qs.byKey[key] != q {
+			qs.byKey[key] = q
+			q.keys = append(q.keys, key)
+		}
+	}
+}
+
+// keysOf returns the keys of a leader's queue.
+func (qs *queues) keysOf(leader *request) []proto.Key {
+	qs.mu.Lock()
+	defer qs.mu.Unlock()
+	return slices.Clip(qs.byKey[leader.keys[0]].keys)
+}
+
+// take returns a batch: the leader, and the requests that have waited longest.
+func (qs *queues) take(leader *request) []*request {
+	qs.mu.Lock()
+	defer qs.mu.Unlock()
+	q, batch := qs.byKey[leader.keys[0]], []*request{leader}
+	keys, bytes := len(leader.keys), leader.bytes
+	for _, w := range q.waiting {
+		keys += len(w.keys)
+		bytes += w.bytes
+		if len(batch) >= q.limit || keys > maxBatchKeys || bytes > maxBatchBytes {
+			break
+		}
+		batch = append(batch, w)
+	}
+	q.waiting = q.waiting[len(batch)-1:]
+	return batch
+}
+
+// putBack undoes take, and halves the size of the next batch. Later ones grow by one request each.
+func (qs *queues) putBack(batch []*request) {
+	qs.mu.Lock()
+	defer qs.mu.Unlock()
+	q := qs.byKey[batch[0].keys[0]]
+	q.waiting = slices.Concat(batch[1:], q.waiting)
+	q.limit = len(batch) / 2
+}
+
+// leave ends a leader's commit. The waiting requests form new queues, since they may no longer share keys.
+func (qs *queues) leave(leader *request) {
+	qs.mu.Lock()
+	defer qs.mu.Unlock()
+	old := qs.byKey[leader.keys[0]]
+	old.leaders--
+	if old.leaders > 0 {
 		return
 	}
-	n := 0
-	next := queue.Take(nil, func(*queued) bool { n++; return n <= maxBatch })
-	next[0].leads = next
-	next[0].Finish(nil)
-}
-
-// wait returns the result of the work, after running its batch if it is the leader.
-func (w *queued) wait(ctx context.Context, m *Manager, key proto.Key) error {
-	if err := <-w.Done(); w.leads == nil {
-		return err
+	for _, key := range old.keys {
+		delete(qs.byKey, key)
 	}
-	m.runBatch(ctx, key, w.leads)
-	return <-w.Done()
-}
-
-// errStopped is returned to the rest of a batch when one of its functions panics.
-var errStopped = errors.New("another write to the same key failed; write not applied")
-
-func (m *Manager) runBatch(ctx context.Context, key proto.Key, works []*queued) {
-	err := errStopped
-	defer func() {
-		for _, each := range works {
-			each.Finish(cmp.Or(each.err, err))
-		}
-	}()
-	err = m.run(ctx, key, func(u *Txn) error {
-		for _, each := range works {
-			before, effects := u.save(), len(u.effects)
-			each.err = each.work(u)
-			if each.err != nil {
-				u.restore(before)
-				u.effects = u.effects[:effects]
-			}
-			u.Writing(false)
-		}
-		return nil
-	})
-	if len(works) > 1 && quota.Refused(err) { // some of them may fit, and a delete always does
-		err = errStopped
-		for _, each := range works {
-			each.err = m.run(ctx, proto.Key{}, each.work)
-		}
-		err = nil
+	for _, w := range old.waiting {
+		qs.claim(w.keys)
 	}
-}
-
-// save returns a savepoint for restore.
-func (u *Txn) save() []usedValue {
-	u.epochs++ // see tree
-	saved := make([]usedValue, len(u.order))
-	for i, v := range u.order {
-		saved[i] = *v
-	}
-	return saved
-}
-
-// restore rolls back to a savepoint. Values read since then are kept, as reads have no side effects.
-func (u *Txn) restore(saved []usedValue) {
-	u.bytes = 0
-	for i, v := range u.order {
-		switch {
-		case i < len(saved):
-			decides := v.decides // the work's error also depends on the value
-			*v = saved[i]
-			v.decides = decides
-			u.bytes += v.bytes
-		case v.assumed:
-			delete(u.used, v.txnKey)
-		default:
-			v.now = valueOf(v.base, u.Now, v.flushed)
-			v.written = false
-			v.bytes = 0
-			v.copied = false
+	for _, w := range old.waiting {
+		if q := qs.byKey[w.keys[0]]; q.leaders > 0 {
+			q.waiting = append(q.waiting, w)
+		} else {
+			q.leaders++
+			q.limit = min(old.limit+1, maxBatch)
+			w.leads <- true
 		}
 	}
-	u.order = slices.DeleteFunc(u.order, func(v *usedValue) bool { return u.used[v.txnKey] != v })
 }

@@ -1,18 +1,30 @@
 package keyspace
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
+	"maps"
+	"slices"
 	"time"
 
 	"klatch/internal/record"
+	"klatch/internal/record/quota"
 	"klatch/proto"
 	"klatch/store"
 )
 
-// Do runs work in a transaction and commits it atomically, retrying if another client has modified one of its values.
-// work must therefore have no other side effects, or reset them when it starts. If work returns an error, Do returns it
-// without writing.
+var (
+	// errQueued ends an attempt whose work must run again in a batch.
+	errQueued = errors.New("queued behind another write")
+	// errPanicked is returned to the rest of a batch when one of its functions panics.
+	errPanicked = fmt.Errorf("%w: another write to the same keys has failed", record.ErrOutcomeUnknown)
+)
+
+// Do runs work in a transaction and commits it atomically. If other clients write the same keys, work runs again,
+// possibly on another goroutine and in one transaction with theirs. It must therefore have no other side effects, or
+// reset them when it starts. If work returns an error, Do returns it without writing.
 //
 // Before returning, Do waits for peers to invalidate their cache entries, which gives the client read-your-writes on
 // any node. It waits at most one second; a peer that has not confirmed by then may serve stale values for up to two
@@ -20,94 +32,121 @@ import (
 func (m *Manager) Do(ctx context.Context, work func(*Txn) error) error {
 	ctx, cancel := record.Detach(ctx)
 	defer cancel()
-	return m.run(ctx, proto.Key{}, work)
-}
-
-// run is like Do. If the caller has entered a key's queue, held is that key, and run leaves the queue after the write.
-func (m *Manager) run(ctx context.Context, held proto.Key, work func(*Txn) error) error {
-	r := runner{manager: m, ctx: ctx, now: m.records.Now(), work: work, held: held}
-	defer r.leave()
-	err := m.records.Txn(ctx, r.attempt)
-	if errors.Is(err, store.ErrTooLarge) && r.last.inPlace > 0 {
-		r.ahead = true
-		err = m.records.Txn(ctx, r.attempt)
+	w := &request{ctx: ctx, work: work}
+	r := runner{manager: m, ctx: ctx, batch: []*request{w}}
+	outcome := errPanicked
+	defer func() { r.finish(outcome) }()
+	err := r.commit()
+	if errors.Is(err, errQueued) {
+		r.last = nil // frees its memory during the wait
+		if !r.leads && !<-w.leads {
+			return w.err
+		}
+		err = r.lead(w)
 	}
-	if err != nil {
-		r.abandonLast()
+	r.leave() // the next write need not wait for the peers
+	if err == nil {
+		r.last.collectLater()
+		r.last.committed(r.invalidations)
 	}
-	m.abandon(r.abandoned) // not earlier, because it would conflict with the next attempt
-	if err != nil {
-		m.failed(err, r.invalidations)
-		return err
-	}
-	if r.waiting != nil {
-		return r.waiting.wait(ctx, m, r.queuedOn)
-	}
-	u := r.last
-	r.leave()
-	u.collectLater()
-	u.committed(r.invalidations)
-	return nil
+	outcome = err
+	return cmp.Or(w.err, err)
 }
 
 // runner holds what the attempts of one transaction share.
 type runner struct {
 	manager *Manager
 	ctx     context.Context
-	now     time.Time
-	work    func(*Txn) error
+	batch   []*request // the caller's is the first
+	leads   bool       // the queue of the caller's request
+	endTurn func()     // set during a turn
 
 	last          *Txn          // the latest attempt
+	lost          *Txn          // the latest one before it whose commit has conflicted
 	keys          []proto.Key   // to read from a snapshot
 	tears         int           // attempts that have found a changed page
+	blocked       time.Time     // when an attempt first found a flush in progress
 	ahead         bool          // the store has refused to write the pages together with their roots
 	aheadAttempts int           // that have written ahead in vain
 	abandoned     []reservation // by those attempts
 	invalidations []proto.Notification
-
-	held     proto.Key // whose queue the transaction leads
-	waiting  *queued   // set if the work has been queued behind another write
-	queuedOn proto.Key
 }
 
-// attempt runs the work once, and stages its writes in tx.
-func (r *runner) attempt(tx *record.Txn) (err error) {
-	r.abandonLast()
-	if r.aheadAttempts >= maxAheadAttempts {
-		return errAheadAttempts
-	}
-	switch {
-	case r.last == nil:
-	case r.last.torn != nil:
-		r.tears++
-		if r.keys, err = r.last.keysAfterTear(r.tears); err != nil {
+// lead commits w together with the requests that wait behind it.
+func (r *runner) lead(w *request) error {
+	m := r.manager
+	r.leads = true
+	ctx, cancel := record.Detach(context.WithoutCancel(w.ctx)) // the others may have later deadlines
+	defer cancel()
+	r.endTurn = m.awaitTurn(ctx, m.queues.keysOf(w))
+	for {
+		*r = runner{manager: m, ctx: ctx, batch: m.queues.take(w), leads: true, endTurn: r.endTurn}
+		r.keys = r.staleKeys()
+		err := r.commit()
+		if len(r.batch) == 1 || !partMaySucceed(err) {
 			return err
 		}
-	case r.keys == nil:
-		r.keys = r.last.retryKeys()
+		m.queues.putBack(r.batch)
 	}
-	u := &Txn{Now: r.now, ctx: r.ctx, manager: r.manager, level: tx.Level, used: map[txnKey]*usedValue{}}
-	r.last = u
-	barrier := store.NewBarrier(r.manager.records.Store)
-	if err := u.readSnapshot(r.keys); err != nil {
-		return err
-	}
-	switch err := r.work(u); {
-	case u.torn != nil:
-		if u.writer && len(u.order) == 1 && r.enqueue(u.order[0].key) { // the other writer is probably local
-			return nil
+}
+
+// partMaySucceed reports whether a batch has been refused for its size, or for only some of its writes.
+func partMaySucceed(err error) bool {
+	return !errors.Is(err, record.ErrOutcomeUnknown) && (quota.Refused(err) || errors.Is(err, store.ErrTooLarge) ||
+		errors.Is(err, store.ErrPartial) || errors.Is(err, proto.ErrCorrupt))
+}
+
+// staleKeys returns the keys that the batch should not expect to find in the cache.
+func (r *runner) staleKeys() (keys []proto.Key) {
+	now := r.manager.records.Now()
+	for _, w := range r.batch {
+		keys = append(keys, r.manager.turns.contended(w.keys...)...)
+		for _, key := range w.reads {
+			// The invalidations of the previous turn may not have arrived yet.
+			if r.endTurn != nil || !r.manager.table.Usable(key, now) {
+				keys = append(keys, key)
+			}
 		}
-		return record.ErrStale
-	case errors.Is(err, ErrTooLarge) && tx.Level != record.Latest:
-		return record.ErrStale // the stored value may be smaller
-	case err != nil:
+	}
+	return distinct(keys)
+}
+
+// commit makes attempts until one does not conflict.
+func (r *runner) commit() error {
+	m := r.manager
+	err := m.records.Txn(r.ctx, r.attempt)
+	if errors.Is(err, store.ErrTooLarge) && len(r.batch) == 1 && r.last.inPlace > 0 {
+		r.ahead = true
+		err = m.records.Txn(r.ctx, r.attempt)
+	}
+	if err != nil {
+		r.abandonLast()
+		m.failed(err, r.invalidations)
+	}
+	m.abandon(r.abandoned) // not earlier, because it would conflict with the next attempt
+	return err
+}
+
+// attempt runs the batch, and stages its writes in tx.
+func (r *runner) attempt(tx *record.Txn) error {
+	if r.last != nil {
+		if err := r.prepareRetry(); err != nil {
+			return err
+		}
+	}
+	barrier := store.NewBarrier(r.manager.records.Store)
+	err := r.run(tx.Level)
+	u := r.last
+	switch {
+	case err != nil && u.torn == nil:
 		return err
+	case !r.leads && r.enqueue():
+		return errQueued
+	case u.torn != nil:
+		return record.ErrStale
 	case u.needsSnapshot():
 		r.keys = u.snapshotKeys()
 		return record.ErrStale
-	}
-	if key, only := u.onlyWrite(); only && r.enqueue(key) {
-		return nil
 	}
 	if err := u.validate(barrier); err != nil {
 		return err
@@ -117,55 +156,159 @@ func (r *runner) attempt(tx *record.Txn) (err error) {
 		return err
 	}
 	r.invalidations = u.stage(tx)
-	tx.CallerPropagates = true // the key's next write need not wait for the peers
+	tx.CallerPropagates = true
 	for _, page := range pages {
 		record.Stage(tx, r.manager.table, page)
+	}
+	return r.checkFlushes()
+}
+
+// run runs the batch in a new transaction, r.last. If some work fails, it starts over without it.
+func (r *runner) run(level record.Level) error {
+	u := &Txn{ctx: r.ctx, manager: r.manager, level: level, used: map[txnKey]*usedValue{}}
+	r.last = u
+	if err := u.readSnapshot(r.keys); err != nil {
+		return err
+	}
+	u.Now = r.manager.records.Now()
+	u.began = u.Now
+	for i, w := range r.batch {
+		if w.err == nil && r.leads && w.ctx.Err() != nil {
+			w.err = fmt.Errorf("%w: %w", store.ErrUnavailable, w.ctx.Err())
+		}
+		if w.err != nil {
+			continue
+		}
+		if len(r.batch) > 1 {
+			u.nextRequest()
+		}
+		switch err := w.work(u); {
+		case u.torn != nil:
+			return record.ErrStale
+		case err == nil:
+		case errors.Is(err, ErrTooLarge) && level != record.Latest:
+			return record.ErrStale // the stored value may be smaller
+		case len(r.batch) == 1, errors.Is(err, store.ErrConflict), i > 0 && errors.Is(err, store.ErrTooLarge):
+			return err
+		default:
+			w.err = err
+			return r.run(level)
+		}
+	}
+	return nil
+}
+
+// enqueue enters a queue if the latest attempt was a write. It reports whether that attempt must not be committed.
+func (r *runner) enqueue() bool {
+	u, w := r.last, r.batch[0]
+	if !u.writes() && u.torn == nil {
+		return false
+	}
+	for _, v := range u.order {
+		if v.written || u.writer && (v.checked || v.decides) {
+			w.keys = append(w.keys, v.key)
+		}
+	}
+	if len(w.keys) == 0 {
+		return false
+	}
+	w.reads = u.readKeys()
+	w.bytes = u.bytes
+	r.leads = r.manager.queues.enter(w)
+	return !r.leads || len(r.manager.turns.contended(w.keys...)) > 0
+}
+
+// prepareRetry learns from the latest attempt, which has failed.
+func (r *runner) prepareRetry() (err error) {
+	m, u := r.manager, r.last
+	r.abandonLast()
+	if r.aheadAttempts >= maxAheadAttempts {
+		return errAheadAttempts
+	}
+	if u.writes() {
+		if r.lost != nil { // one conflict usually means no more than a stale cache entry
+			m.announce(u.changedSince(r.lost))
+		}
+		r.lost = u
+	}
+	if r.leads && r.endTurn == nil {
+		r.endTurn = m.awaitTurn(r.ctx, m.queues.keysOf(r.batch[0]))
+	}
+	if u.torn != nil {
+		r.tears++
+		r.keys, err = u.keysAfterTear(r.tears)
+		return err
+	}
+	keys := append(u.readKeys(), r.keys...)
+	for _, v := range u.order {
+		// A record that has not been seen may be of any size, so each request may add about one.
+		if v.assumed && (v.base != nil || len(r.batch) > 1 && len(u.order) <= 2*len(r.batch)) {
+			keys = append(keys, v.key)
+		}
+	}
+	if len(keys) > 1 && u.fitsSnapshot() {
+		r.keys = distinct(keys)
 	}
 	return nil
 }
 
 // abandonLast takes over the reservations of the latest attempt, which has failed.
 func (r *runner) abandonLast() {
-	if r.last != nil && len(r.last.reserved) > 0 {
+	if len(r.last.reserved) > 0 {
 		r.aheadAttempts++
 		r.abandoned = append(r.abandoned, r.last.reserved...)
 		r.last.reserved = nil
 	}
 }
 
-// enqueue enters a key's queue, unless the transaction leads one. It reports whether another one will run the work.
-func (r *runner) enqueue(key proto.Key) bool {
-	if r.held != (proto.Key{}) {
-		return false
-	}
-	waiting, first := r.manager.queues.enter(key, r.work)
-	r.waiting, r.queuedOn = waiting, key
-	if first {
-		r.held = key
-	}
-	return waiting != nil
-}
-
+// leave lets the next batch begin.
 func (r *runner) leave() {
-	if r.held != (proto.Key{}) {
-		r.manager.queues.leave(r.held)
-		r.held = proto.Key{}
+	if r.endTurn != nil {
+		r.endTurn()
+		r.endTurn = nil
+	}
+	if r.leads {
+		r.manager.queues.leave(r.batch[0])
+		r.leads = false
 	}
 }
 
-// retryKeys returns the keys that the next attempt should read in one batch rather than one by one, or nil. They are
-// those whose records this attempt has seen, because the others may be of any size.
-func (u *Txn) retryKeys() (keys []proto.Key) {
+// finish delivers the outcome of the commit to the rest of the batch.
+func (r *runner) finish(outcome error) {
+	r.leave()
+	for _, w := range r.batch[1:] {
+		w.err = cmp.Or(w.err, outcome)
+		w.leads <- false
+	}
+}
+
+// readKeys returns the keys and pages that the transaction has read, for the next attempt to read in one batch.
+func (u *Txn) readKeys() (keys []proto.Key) {
+	if !u.fitsSnapshot() {
+		return nil
+	}
 	for _, v := range u.order {
-		if v.base != nil {
+		if !v.assumed {
 			keys = append(keys, v.key)
 		}
 	}
-	if len(keys)+len(u.pages) < 2 || len(keys) > store.PortableChanges {
-		return nil
-	}
-	for key := range u.pages {
-		keys = append(keys, key)
+	return slices.AppendSeq(keys, maps.Keys(u.pages))
+}
+
+// fitsSnapshot reports whether any store that accepts the commit can also read the transaction's keys at once.
+func (u *Txn) fitsSnapshot() bool { return len(u.order) <= store.PortableChanges || u.checkedByStore() }
+
+// changedSince returns the keys that others have written since an earlier attempt. For a flushed record, that is the
+// key of the sweep, which has deleted it or is about to.
+func (u *Txn) changedSince(earlier *Txn) (keys []proto.Key) {
+	for _, v := range u.order {
+		switch old := earlier.used[v.txnKey]; {
+		case v.base == nil:
+		case v.base.Value.record.Version <= v.flushed:
+			keys = append(keys, u.manager.key(databasePrefix(v.database)))
+		case old != nil && old.base != nil && old.base.CAS != v.base.CAS:
+			keys = append(keys, v.key)
+		}
 	}
 	return distinct(keys)
 }

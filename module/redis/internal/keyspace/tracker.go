@@ -280,7 +280,7 @@ func (u *Txn) reportWrites() {
 	defer s.mu.Unlock()
 	for _, v := range u.order {
 		switch {
-		case !v.written:
+		case !v.written, v.database == flushDatabase && headerOf(v.now).flushing:
 		case v.database == flushDatabase && u.flushes:
 			s.reportTenant(v.key.Tenant, (*Tracker).reportAll)
 		case v.database < 0:

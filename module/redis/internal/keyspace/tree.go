@@ -27,7 +27,7 @@ const (
 // tree is a large collection as a transaction sees it.
 //
 // A modified tree is a draft. A transaction modifies a draft and its nodes in place during the epoch in which it made
-// them, and copies them afterwards. Savepoints and second keys that refer to a draft therefore start a new epoch.
+// them, and copies them afterwards. A second key that refers to a draft therefore starts a new epoch.
 type tree struct {
 	id   uint64 // zero until the first commit
 	next uint64 // as in treeHeader

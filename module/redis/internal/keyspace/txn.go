@@ -15,7 +15,7 @@ import (
 // Txn is an optimistic transaction over values, committed atomically. It is not safe for concurrent use, and is invalid
 // once the function it was passed to has returned.
 type Txn struct {
-	// Now is the time seen by all of the transaction's commands. It does not change across retries.
+	// Now is the time by which the transaction's keys expire. Each attempt has its own.
 	Now time.Time
 
 	ctx      context.Context
@@ -37,6 +37,10 @@ type Txn struct {
 	deleted  []*usedValue // see EndCommand
 	author   *Tracker     // see By
 	authored bool
+
+	began     time.Time // see Time
+	timed     bool      // Time was called
+	inherited int       // the records of the earlier requests in the batch
 
 	paging
 
@@ -152,7 +156,7 @@ func (u *Txn) Put(database int, name []byte, value *Value) error {
 	if u.used[key] != nil || u.level != record.Session || u.manager.tooLarge(name, value) {
 		return u.Set(database, name, value)
 	}
-	h, err := u.manager.header(u.ctx, u.Now, database)
+	h, err := u.header(database)
 	if err != nil {
 		return err
 	}
@@ -181,7 +185,7 @@ func (u *Txn) use(database int, name []byte) (*usedValue, error) {
 		return v, nil
 	}
 	m := u.manager
-	h, err := m.header(u.ctx, u.Now, database)
+	h, err := u.header(database)
 	if err != nil {
 		return nil, err
 	}
@@ -199,7 +203,7 @@ func (u *Txn) use(database int, name []byte) (*usedValue, error) {
 	m.noteExpired(key.ID, base, u.Now, h)
 	v := &usedValue{
 		txnKey: txnKey{database, string(name)}, key: key, base: base, now: valueOf(base, u.Now, h.flushed),
-		flushed: h.flushed, events: h.events, decides: u.writing, fresh: want.Level == record.Latest,
+		flushed: h.flushed, events: h.events, decides: u.writing, fresh: ok || want.Level == record.Latest,
 	}
 	u.add(v)
 	return v, nil
@@ -227,7 +231,21 @@ func (u *Txn) KeyBytes() int { return u.keyBytes }
 func (u *Txn) Retained() int { return u.read - u.largest }
 
 // Full reports whether the transaction is so large that the next command should start a new one.
-func (u *Txn) Full() bool { return len(u.order)+u.draftNodes > store.PortableChanges/2 }
+func (u *Txn) Full() bool { return len(u.order)+u.draftNodes-u.inherited > store.PortableChanges/2 }
+
+// nextRequest resets what each request in a batch has for itself.
+func (u *Txn) nextRequest() {
+	u.began = u.manager.records.Now()
+	u.inherited = len(u.order) + u.draftNodes
+	u.keyBytes, u.read, u.largest = 0, 0, 0
+	u.writing = false
+}
+
+// Time returns the time for a client to see. The transaction then runs again if it uses a value that was written later.
+func (u *Txn) Time() time.Time {
+	u.timed = true
+	return u.began
+}
 
 // Isolate makes the commit conditional on every value read so far; by default only written values are checked. Call it
 // after a command that reads one key to write another, and after MULTI and scripts. It implies MultiKey.
@@ -241,19 +259,6 @@ func (u *Txn) Isolate() {
 // writes reports whether the transaction has anything to commit.
 func (u *Txn) writes() bool {
 	return slices.ContainsFunc(u.order, func(v *usedValue) bool { return v.written })
-}
-
-// onlyWrite returns the written key if the transaction writes exactly one and depends on no other.
-func (u *Txn) onlyWrite() (key proto.Key, only bool) {
-	for _, v := range u.order {
-		switch {
-		case v.written && only, v.checked && !v.written:
-			return proto.Key{}, false
-		case v.written:
-			key, only = v.key, true
-		}
-	}
-	return key, only
 }
 
 // confirms reports whether any written key requires confirmation from peers.

@@ -169,29 +169,6 @@ func TestPutUsesEntryOfAnyAge(t *testing.T) {
 	}
 }
 
-// Failed work must not affect other work in the same transaction.
-func TestRestoreUndoesPut(t *testing.T) {
-	onVirtualTime(t, func(t *testing.T, n *nodes) {
-		n.set(0, "a", text("old"))
-		failed := errors.New("failed")
-		err := n.all[1].Do(t.Context(), func(u *Txn) error {
-			before := u.save()
-			if err := u.Put(0, []byte("a"), text("new")); err != nil {
-				return err
-			}
-			u.restore(before)
-			if v, err := u.Get(0, []byte("a")); err != nil || v == nil || string(v.Members[0]) != "old" {
-				t.Errorf("Get() after restore = %v, %v; want old", v, err)
-			}
-			return failed
-		})
-		if !errors.Is(err, failed) {
-			t.Error(err)
-		}
-		n.expect("a", "old")
-	})
-}
-
 // Clients on all nodes transfer coins between keys while store responses are being lost. The total must be conserved.
 func TestTxnIsAtomicAndAppliedOnce(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, n *nodes) {

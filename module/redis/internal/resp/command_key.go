@@ -202,7 +202,13 @@ func ping(c *call) {
 
 func echo(c *call) { c.out.bulk(c.args[0]) }
 
-func timeOfDay(c *call) { c.out.list(fmt.Sprint(c.now.Unix()), fmt.Sprint(c.now.Nanosecond()/1000)) }
+func timeOfDay(c *call) {
+	now := c.now
+	if c.unit != nil {
+		now = c.unit.Time()
+	}
+	c.out.list(fmt.Sprint(now.Unix()), fmt.Sprint(now.Nanosecond()/1000))
+}
 
 // objectInfo implements OBJECT, with fixed replies that hold for any klatch value.
 func objectInfo(c *call) {

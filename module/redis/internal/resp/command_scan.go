@@ -134,10 +134,14 @@ func flush(c *call) {
 	if !isFlushMode(c.args) {
 		c.fail(errSyntax)
 	}
+	var databases []int
 	for database := range keyspace.MaxDatabases {
-		if c.err == nil && (database == c.database || c.name == "flushall") {
-			c.err = c.values.Flush(c.ctx, database)
+		if database == c.database || c.name == "flushall" {
+			databases = append(databases, database)
 		}
+	}
+	if c.err == nil {
+		c.err = c.values.Flush(c.ctx, databases...)
 	}
 	c.out.ok()
 }

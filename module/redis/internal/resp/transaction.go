@@ -34,11 +34,12 @@ func (w watched) changed(u *keyspace.Txn, v *keyspace.Value) bool {
 // so the transaction would run again on the empty database.
 const errLateFlush errorReply = "ERR in a transaction, a flush must precede all commands on keys, including WATCH"
 
+func (r request) flushes() bool { return r.name == "flushdb" || r.name == "flushall" }
+
 // queue holds a command until EXEC. It copies the arguments, because the read buffer is reused.
 func (c *connection) queue(r request) {
 	usesKeys := func(r request) bool { return !r.has(standalone) }
-	flushes := r.name == "flushdb" || r.name == "flushall"
-	if flushes && (len(c.watched) > 0 || slices.ContainsFunc(c.multi.requests, usesKeys)) {
+	if r.flushes() && (len(c.watched) > 0 || slices.ContainsFunc(c.multi.requests, usesKeys)) {
 		c.unsupported(r.name + " in a transaction")
 		c.refuse(errLateFlush)
 		return
@@ -143,6 +144,17 @@ func exec(c *call) {
 		c.fail(errAborted)
 		return
 	}
+	start, rest := len(c.out.buf), queued.requests
+	for i, r := range slices.Backward(rest) {
+		if r.flushes() { // it must not be repeated with the unit of work
+			c.out.array(len(rest))
+			for _, r := range rest[:i+1] {
+				c.runStandalone(r)
+			}
+			rest = rest[i+1:]
+			break
+		}
+	}
 	begin := len(c.out.buf)
 	database := c.database
 	resp3 := c.out.resp3
@@ -163,8 +175,10 @@ func exec(c *call) {
 				return nil
 			}
 		}
-		c.out.array(len(queued.requests))
-		for _, r := range queued.requests {
+		if begin == start {
+			c.out.array(len(rest))
+		}
+		for _, r := range rest {
 			if r.has(standalone) {
 				c.runStandalone(r)
 			} else if err := c.newCall(u, r).execute(); err != nil {
