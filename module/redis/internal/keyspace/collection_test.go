@@ -353,3 +353,18 @@ func TestScanSurvivesChanges(t *testing.T) {
 		}
 	})
 }
+
+// The root and the ledger of a tree are invalidated separately.
+func TestSplitWithStaleLedger(t *testing.T) {
+	withCollections(t, func(t *testing.T, n *nodes) {
+		m, want := n.all[0], wideItems(0, 120)
+		err := n.splice(0, "a", 0, 0, want[:40]...)
+		n.all[1].records.Publisher = fake.Publisher{}
+		err = errors.Join(err, n.splice(1, "a", 40, 40, want[40:60]...))
+		m.table.Invalidate(proto.Invalidate{Key: m.keyOf(0, []byte("a")), Dead: true})
+		if err := errors.Join(err, n.splice(0, "a", 60, 60, want[60:]...)); err != nil {
+			t.Errorf("splice = %v, want nil", err)
+		}
+		n.expectItems(2, "a", want)
+	})
+}

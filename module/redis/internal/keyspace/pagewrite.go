@@ -202,7 +202,7 @@ func (u *Txn) allocate(w *treeWrite, count uint64, ahead bool) (l *ledger, first
 	switch {
 	case err != nil:
 		return nil, 0, err
-	case l == nil:
+	case l == nil, !w.fresh && l.next < w.tree.next: // a stale ledger would hand out numbers that are in use
 		return nil, 0, u.mismatch(&w.tree, u.manager.ledgerKey(w.tree.id))
 	case !ahead:
 		first, l.next = l.next, l.next+count

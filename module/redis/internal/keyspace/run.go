@@ -291,6 +291,9 @@ func (u *Txn) readKeys() (keys []proto.Key) {
 		if !v.assumed {
 			keys = append(keys, v.key)
 		}
+		if tree := v.storedTree(); tree != 0 && v.written { // in case a page is split
+			keys = append(keys, u.manager.ledgerKey(tree))
+		}
 	}
 	return slices.AppendSeq(keys, maps.Keys(u.pages))
 }
