@@ -5,11 +5,15 @@ import (
 	"fmt"
 	"io"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"klatch/internal/testkit/fake"
 	"klatch/internal/testkit/netsim"
+	"klatch/module/redis/internal/keyspace"
 	"klatch/module/redis/internal/keyspace/pubsub"
+	"klatch/store"
 )
 
 func (m *member) subscriberOf(channel string) client {
@@ -91,6 +95,35 @@ func TestOversizedKeyspaceEventClosesSubscribers(t *testing.T) {
 		writer.expect("SET "+strings.Repeat("k", pubsub.MaxBytes+2000)+" v", "OK")
 		subscriber.expectPush("-EOF")
 	})
+}
+
+func TestUnknownOutcomeOfAnEventClosesSubscribers(t *testing.T) {
+	for event, command := range map[string]string{"del": "DEL k", "expired": "PING"} {
+		t.Run(event, func(t *testing.T) {
+			onSite(t, 1, func(_ *testing.T, s *site) {
+				a, b := s.start(1, serving), s.start(2, serving)
+				s.await(a, b)
+				writer, subscriber := a.connect(), b.subscriberOf("__keyevent@0__:"+event)
+				writer.expect("CONFIG SET notify-keyspace-events Egx", "OK")
+				writer.expect("SET k v EX 1", "OK")
+				var written atomic.Bool
+				a.Inject(anyMethod, func(op *fake.Op) error {
+					switch {
+					case op.Method != fake.Transact && op.Key.Kind != keyspace.Kind:
+					case written.Load():
+						return store.ErrUnavailable
+					case op.Method != fake.Get:
+						written.Store(true)
+						return fake.FailAfter(store.ErrAmbiguous)(op)
+					}
+					return op.Apply()
+				})
+				writer.do(command)
+				time.Sleep(20 * time.Second)
+				subscriber.expectPush("-EOF")
+			})
+		})
+	}
 }
 
 func TestClientsCannotPublishSentinelEvents(t *testing.T) {

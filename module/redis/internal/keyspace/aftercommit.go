@@ -3,6 +3,7 @@ package keyspace
 import (
 	"errors"
 
+	"klatch/internal/record"
 	"klatch/internal/record/quota"
 	"klatch/proto"
 	"klatch/store"
@@ -38,5 +39,12 @@ func (m *Manager) failed(err error, invalidations []proto.Notification) {
 	}
 	for _, n := range invalidations {
 		m.changed(n.(proto.Invalidate).Key)
+	}
+}
+
+// unpublished is called when a write with messages or events has failed. If it may have been applied, they are lost.
+func (m *Manager) unpublished(err error) {
+	if errors.Is(err, record.ErrOutcomeUnknown) && m.opts.PublishGap != nil {
+		m.opts.PublishGap(m.opts.Tenant)
 	}
 }

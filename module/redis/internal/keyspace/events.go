@@ -178,13 +178,18 @@ func (u *Txn) publishExpiries() {
 		if !v.written || !v.events.has(expiredEvents) {
 			continue
 		}
-		if hasExpired(v.base, u.Now, v.flushed) {
+		if u.replacesExpired(v) {
 			u.manager.publish(v.events, "expired", v.txnKey)
 		}
 		if v.now != nil && !v.now.Expires.IsZero() {
 			u.manager.expireAt(v.key, v.now.Expires)
 		}
 	}
+}
+
+// replacesExpired reports whether the commit of v causes the event "expired".
+func (u *Txn) replacesExpired(v *usedValue) bool {
+	return v.written && v.events.has(expiredEvents) && hasExpired(v.base, u.Now, v.flushed)
 }
 
 // hasExpired reports whether e, which may be nil, holds a value that has expired and has not been replaced.

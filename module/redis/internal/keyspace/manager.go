@@ -35,6 +35,8 @@ type Options struct {
 	ClockTrusted func() bool
 	// Publish sends a keyspace event to the subscribers of a tenant's channel. Default: events are dropped.
 	Publish func(tenant, channel, message string)
+	// PublishGap tells a tenant's subscribers that they may have missed a message or event. It is optional.
+	PublishGap func(tenant string)
 }
 
 // Manager manages one tenant's values on one node. It is safe for concurrent use.

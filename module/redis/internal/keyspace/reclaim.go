@@ -235,6 +235,9 @@ func (p *reclaimer) replace(ctx context.Context, victims []victim) {
 				case err == nil:
 					p.replaced(v)
 				case !errors.Is(err, store.ErrConflict) && !errors.Is(err, store.ErrNotFound):
+					if v.events.has(expiredEvents) {
+						p.unpublished(err)
+					}
 					return // the next pass continues
 				case !p.isGone(ctx, v.key):
 					continue

@@ -122,6 +122,9 @@ func (r *runner) commit() error {
 	if err != nil {
 		r.abandonLast()
 		m.failed(err, r.invalidations)
+		if u := r.last; u != nil && (len(u.effects) > 0 || slices.ContainsFunc(u.order, u.replacesExpired)) {
+			m.unpublished(err)
+		}
 	}
 	m.abandon(r.abandoned) // not earlier, because it would conflict with the next attempt
 	return err
