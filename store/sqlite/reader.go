@@ -22,8 +22,11 @@ type reader struct {
 }
 
 const (
-	sqlGet  = `SELECT cas, sum, value FROM records WHERE key = ?1 AND ` + live
-	sqlPage = `SELECT key, cas, sum, value FROM records WHERE key >= ?1 AND key < ?3 AND ` + live + ` ORDER BY key`
+	// sqlValue selects a value, or its row ID if it is large. See largeBytes.
+	sqlValue = `iif(length(value) > 1048576, rowid, CAST(value AS BLOB))`
+	sqlGet   = `SELECT cas, sum, ` + sqlValue + ` FROM records WHERE key = ?1 AND ` + live
+	sqlPage  = `SELECT key, cas, sum, ` + sqlValue + ` FROM records ` +
+		`WHERE key >= ?1 AND key < ?3 AND ` + live + ` ORDER BY key`
 )
 
 func newReader(d *dialer) (*reader, error) {
@@ -81,12 +84,13 @@ func (r *reader) records(keys []proto.Key, now int64) (records []store.Record, e
 	return records, nil
 }
 
-// recordAt copies a record out of row. column is the index of cas, which must be followed by sum and value. A corrupt
-// record is returned together with store.ErrCorrupt.
+// recordAt copies a record out of row. column is the index of cas, which must be followed by sum and sqlValue. A
+// corrupt record is returned together with store.ErrCorrupt.
 func recordAt(row *sqlite3.Stmt, column int, key []byte) (store.Record, error) {
-	raw := row.ColumnRawBlob(column + 2)
-	value := make([]byte, len(raw)) // never nil, even if the value is empty
-	copy(value, raw)
+	value, err := valueAt(row, column+2)
+	if err != nil {
+		return store.Record{}, err
+	}
 	record := store.Record{Value: value, CAS: store.CAS(row.ColumnInt64(column))}
 	if row.ColumnInt64(column+1) != checksum(key, value) {
 		return record, errChecksum
@@ -108,6 +112,9 @@ func (r *reader) recordsFrom(from, to string, limit int, now int64) (page driver
 		r.key = append(r.key[:0], r.page.ColumnRawText(0)...)
 		wire := string(r.key)
 		record, corruption := recordAt(r.page, 1, r.key)
+		if corruption != nil && !errors.Is(corruption, errChecksum) {
+			return page, errors.Join(corruption, r.page.Reset())
+		}
 		size += len(record.Value)
 		if corruption != nil {
 			record.Value = nil

@@ -205,7 +205,7 @@ func (tx *transaction) put(w *write) error {
 		stmt.BindInt64(2, tx.now.UnixMilli()),
 		stmt.BindInt64(3, match),
 		stmt.BindInt64(4, tx.last+1),
-		stmt.BindBlob(6, w.value),
+		bindValue(stmt, 6, w.value),
 		stmt.BindInt64(7, w.sum))
 	if w.ttl == store.Forever {
 		err = errors.Join(err, stmt.BindNull(5))
@@ -222,7 +222,7 @@ func (tx *transaction) put(w *write) error {
 	case changed:
 		tx.last++
 		w.newCAS = store.CAS(tx.last)
-		return nil
+		return tx.fillValue(w)
 	case w.cas == store.Absent:
 		w.err = store.ErrConflict
 		return nil
