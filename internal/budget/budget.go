@@ -18,8 +18,10 @@ import (
 )
 
 const (
-	// Small is the size up to which a reservation is always granted, without a lock. It is part of the cost of a
+	// Tiny is the size up to which a reservation is always granted, without a lock. It is part of the cost of a
 	// connection.
+	Tiny = 4 << 10
+	// Small is the size up to which a reservation does not compete with large ones. See [Reservation.SmallBudget].
 	Small = 64 << 10
 	// MaxWait is how long [Reservation.Await] waits.
 	MaxWait = time.Second
@@ -42,6 +44,7 @@ type Budget struct {
 	mu       sync.Mutex // guards the fields below
 	used     int64
 	held     map[string]int64 // by account; has no zeros
+	shared   map[*byte]*share // by first byte
 	waiters  []*waiter        // oldest first
 	refusals uint64
 }
@@ -54,7 +57,9 @@ type waiter struct {
 }
 
 // New returns a budget of limit bytes.
-func New(limit int64) *Budget { return &Budget{limit: limit, held: map[string]int64{}} }
+func New(limit int64) *Budget {
+	return &Budget{limit: limit, held: map[string]int64{}, shared: map[*byte]*share{}}
+}
 
 // Limit returns the size of the budget in bytes. A nil budget is unlimited.
 func (b *Budget) Limit() int64 {
@@ -102,10 +107,8 @@ func (b *Budget) await(ctx context.Context, account string, n int64) bool {
 	return i < 0
 }
 
-// release returns n bytes of an account, and passes them on to the waiters that now fit.
+// release returns n bytes of an account, and passes them on to the waiters that now fit. The caller holds b.mu.
 func (b *Budget) release(account string, n int64) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
 	b.used -= n
 	b.held[account] -= n
 	if b.held[account] == 0 {
@@ -125,9 +128,12 @@ func (b *Budget) release(account string, n int64) {
 type Reservation struct {
 	// Budget is the source of the bytes. If it is nil, every size is granted.
 	Budget *Budget
+	// SmallBudget takes the place of Budget up to the size Small. If it is nil, those sizes are granted.
+	SmallBudget *Budget
 	// Account is who is charged, usually a tenant. A change takes effect after the next Release.
 	Account string
 
+	from    *Budget
 	charged string
 	bytes   int64
 }
@@ -135,19 +141,23 @@ type Reservation struct {
 // Held reports whether r holds any bytes.
 func (r *Reservation) Held() bool { return r.bytes > 0 }
 
+// Bytes returns the size of r.
+func (r *Reservation) Bytes() int { return int(r.bytes) }
+
 // Grow extends r to at least total bytes, and reports whether it could. It does not wait.
 func (r *Reservation) Grow(total int) bool {
-	return r.covers(total) || r.extend(total, r.Budget.take)
+	b := r.source(total)
+	return b == nil || r.extend(b, total, b.take)
 }
 
 // Await is like Grow, but waits for up to [MaxWait], or until ctx is done. It returns [ErrExhausted] on failure. The
 // caller must not have buffered the bytes yet, since the number of waiters is not limited.
 func (r *Reservation) Await(ctx context.Context, total int) error {
-	if r.covers(total) {
+	b := r.source(total)
+	if b == nil {
 		return nil
 	}
-	b := r.Budget
-	granted := r.extend(total, func(account string, n int64) bool {
+	granted := r.extend(b, total, func(account string, n int64) bool {
 		if b.take(account, n) || b.await(ctx, account, n) {
 			return true
 		}
@@ -160,20 +170,36 @@ func (r *Reservation) Await(ctx context.Context, total int) error {
 	return nil
 }
 
-func (r *Reservation) covers(total int) bool {
-	return total <= Small || int64(total) <= r.bytes || r.Budget == nil
+// source returns the budget that must grant total bytes, or nil if none has to.
+func (r *Reservation) source(total int) *Budget {
+	switch {
+	case int64(total) <= max(r.bytes, Tiny):
+		return nil
+	case total <= Small:
+		return r.SmallBudget
+	}
+	return r.Budget
 }
 
-// extend calls take, with the budget locked, for the bytes that r lacks.
-func (r *Reservation) extend(total int, take func(account string, n int64) bool) bool {
+// extend calls take, with b locked, for the bytes that r lacks. If r has outgrown another budget, it moves to b.
+func (r *Reservation) extend(b *Budget, total int, take func(account string, n int64) bool) bool {
 	if !r.Held() {
 		r.charged = r.Account
 	}
-	r.Budget.mu.Lock()
-	defer r.Budget.mu.Unlock()
-	if !take(r.charged, int64(total)-r.bytes) {
+	missing := int64(total)
+	if b == r.from {
+		missing -= r.bytes
+	}
+	b.mu.Lock()
+	granted := take(r.charged, missing)
+	b.mu.Unlock()
+	if !granted {
 		return false
 	}
+	if b != r.from {
+		r.Release()
+	}
+	r.from = b
 	r.bytes = int64(total)
 	return true
 }
@@ -181,7 +207,9 @@ func (r *Reservation) extend(total int, take func(account string, n int64) bool)
 // Release returns all bytes of r.
 func (r *Reservation) Release() {
 	if r.Held() {
-		r.Budget.release(r.charged, r.bytes)
+		r.from.mu.Lock()
+		defer r.from.mu.Unlock()
+		r.from.release(r.charged, r.bytes)
 		r.bytes = 0
 	}
 }

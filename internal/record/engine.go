@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"klatch/internal/budget"
 	"klatch/internal/record/quota"
 	"klatch/internal/task"
 	"klatch/proto"
@@ -84,6 +85,8 @@ type Engine struct {
 	barrier atomic.Pointer[time.Time]
 	memory  entryCache
 	stats   counters
+	sizes   budget.Sizes[proto.Key]
+	inUse   *budget.Budget // see Reserve
 
 	unsettled    unsettledWrites
 	repeatUntil  atomic.Pointer[time.Time] // the barrier is repeated until it has passed this time
@@ -147,6 +150,7 @@ func New(opts Options) *Engine {
 	e := &Engine{Options: opts, created: opts.Now()}
 	e.unsettled.since = map[proto.Unsettled]time.Time{}
 	e.memory.init(opts.MaxBytes)
+	e.inUse = budget.New(int64(opts.MaxBytes / 2))
 	e.life, e.cancel = context.WithCancel(context.Background())
 	return e
 }
@@ -270,4 +274,17 @@ const retentionMargin = 10 * time.Minute
 func (e *Engine) Retention(deadline time.Time, version proto.Version) time.Duration {
 	now := e.Now()
 	return max(deadline.Sub(now), version.Time().Sub(now), 0) + e.ShortAge() + e.StaleIfError + retentionMargin
+}
+
+// Reserve extends held to the largest of some records, before the caller reads them. That bounds the large records in
+// use, which the cache may not count, to half of MaxBytes. A record counts with the size that it had when it was last
+// cached. Reserve waits for room like [budget.Reservation.Await]. The caller must release held.
+func (e *Engine) Reserve(ctx context.Context, held *budget.Reservation, keys ...proto.Key) error {
+	held.Budget = e.inUse
+	largest := 0
+	for _, key := range keys {
+		held.Account = key.Tenant
+		largest = max(largest, e.sizes.Of(key))
+	}
+	return held.Await(ctx, min(largest, int(e.inUse.Limit()/2))) // any record fits alone
 }

@@ -147,6 +147,7 @@ const entryOverhead = 216
 func keep[V Value](e *Engine, key proto.Key, entry *Entry[V]) {
 	entry.slot.entry = entry
 	entry.size = uint32(min(len(key.Tenant)+len(key.ID)+entry.Value.Size()+entryOverhead, 1<<31))
+	e.sizes.Note(key, int(entry.size))
 	e.memory.of(key).Set(key, &entry.slot)
 	e.memory.balance(uint64(entry.size))
 }

@@ -56,7 +56,7 @@ func TestOverload(t *testing.T) {
 	for i, name := range names {
 		wantNoFailures(t, name, &recorders[i])
 	}
-	peak := n.peakMemory()
+	peak := n.PeakMemory()
 	t.Logf("peak resident memory: %d MiB", peak>>20)
 	if peak > overloadMemory*5/4 {
 		t.Errorf("peak resident memory = %d MiB, want at most 1.25 times %d", peak>>20, overloadMemory>>20)
@@ -247,14 +247,4 @@ func redisCommand(args ...string) string {
 		text = fmt.Appendf(text, "$%d\r\n%s\r\n", len(a), a)
 	}
 	return string(text)
-}
-
-// peakMemory returns the highest resident memory of the node so far, in bytes.
-func (n *node) peakMemory() (bytes int) {
-	status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", n.PID())) // a missing file fails to parse
-	_, peak, _ := strings.Cut(string(status), "VmHWM:")
-	if _, err := fmt.Sscan(peak, &bytes); err != nil {
-		n.t.Fatalf("cannot read the peak memory of %s, which may have exited: %v", n.Name, err)
-	}
-	return bytes << 10
 }

@@ -236,3 +236,19 @@ func Get(address, path, token string) ([]byte, error) {
 	}
 	return body, err
 }
+
+// PeakMemory returns the highest resident memory of the node since the last call, in bytes. It needs Linux.
+func (n *Node) PeakMemory() int {
+	n.t.Helper()
+	dir := fmt.Sprintf("/proc/%d/", n.PID())
+	status, _ := os.ReadFile(dir + "status") // a missing file fails to parse
+	_, peak, _ := strings.Cut(string(status), "VmHWM:")
+	var kib int
+	if _, err := fmt.Sscan(peak, &kib); err != nil {
+		n.t.Fatalf("cannot read the peak memory of %s, which may have exited: %v", n.Name, err)
+	}
+	if err := os.WriteFile(dir+"clear_refs", []byte("5"), 0); err != nil {
+		n.t.Fatalf("cannot reset the peak memory of %s: %v", n.Name, err)
+	}
+	return kib << 10
+}

@@ -139,8 +139,9 @@ const wholeScan = 128
 
 // Scan returns about count items from a cursor on, and the next cursor. Zero is the first cursor, and the one after the
 // last. It visits the items whose key is prefix followed by a [MemberKey], and returns them with the member's name as
-// the key. A full scan returns every member that exists throughout exactly once.
-func (c *Collection) Scan(prefix []byte, cursor uint64, count int) (items []Item, next uint64) {
+// the key. A full scan returns every member that exists throughout exactly once. Scan calls proceed for each item,
+// and ends the scan if that returns false.
+func (c *Collection) Scan(prefix []byte, cursor uint64, count int, proceed func() bool) (items []Item, next uint64) {
 	if cursor>>(8*positionBytes) != 0 {
 		return nil, 0
 	}
@@ -157,7 +158,7 @@ func (c *Collection) Scan(prefix []byte, cursor uint64, count int) (items []Item
 	from, _, _ := c.Search(start)
 	for item := range c.Range(from, c.Len(), false) {
 		key, ok := bytes.CutPrefix(item.Key, prefix)
-		if !ok {
+		if !ok || !proceed() {
 			break
 		}
 		var position uint64

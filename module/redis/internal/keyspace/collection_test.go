@@ -339,7 +339,7 @@ func TestScanSurvivesChanges(t *testing.T) {
 						}
 					}
 					var items []Item
-					items, cursor = c.Scan(nil, cursor, 40)
+					items, cursor = c.Scan(nil, cursor, 40, func() bool { return true })
 					for _, item := range items {
 						seen[string(item.Key)]++
 					}

@@ -10,6 +10,7 @@ import (
 	"unsafe"
 
 	"klatch/cluster"
+	"klatch/internal/budget"
 	"klatch/internal/record"
 	"klatch/internal/task"
 	"klatch/proto"
@@ -78,7 +79,7 @@ func New(opts Options) (*Manager, error) {
 		trackers: newTrackers(int64(opts.Records.MaxBytes)),
 		expiries: &expiries{pending: map[proto.Key]bool{}},
 		watchers: &watchers{all: map[proto.Key]map[*func()]bool{}},
-		listings: make(chan struct{}, maxListings),
+		listings: make(chan struct{}, min(max(opts.Records.MaxBytes/listingBytes, 2), maxListings)),
 		sweeps:   &sweeps{next: map[sweepKey]bool{}},
 		stats:    &tenantStats{all: map[string]Stats{}},
 		queues:   &queues{byKey: map[proto.Key]*queue{}},
@@ -154,6 +155,11 @@ func (m *Manager) Get(ctx context.Context, database int, name []byte) (*Value, e
 		return valueOf(entry, now, h.flushed), nil
 	}
 	own := string(id)
+	var held budget.Reservation
+	defer held.Release()
+	if err := m.records.Reserve(ctx, &held, m.key(own)); err != nil {
+		return nil, err
+	}
 	entry, err := m.read(m.inLane(ctx, database, name), own, want)
 	m.noteExpired(own, entry, now, h)
 	noteRead(entry, now)

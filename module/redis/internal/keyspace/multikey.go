@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"klatch/internal/budget"
 	"klatch/internal/record"
 	"klatch/proto"
 	"klatch/store"
@@ -68,9 +69,11 @@ func (m *Manager) Stream(ctx context.Context, database int, names [][]byte, yiel
 	if err != nil {
 		return err
 	}
+	var held budget.Reservation
 	for _, name := range names {
-		u := Txn{Now: now, ctx: ctx, manager: m, level: record.Session, used: map[txnKey]*usedValue{}}
+		u := Txn{Now: now, ctx: ctx, manager: m, held: &held, level: record.Session, used: map[txnKey]*usedValue{}}
 		v, err := u.use(database, name)
+		held.Release()
 		if err != nil {
 			return err
 		}
@@ -101,7 +104,7 @@ func (u *Txn) readSnapshot(keys []proto.Key) error {
 	if len(keys) == 0 {
 		return nil
 	}
-	entries, err := u.manager.table.GetMany(u.ctx, keys)
+	entries, err := u.readRecords(keys)
 	if err != nil {
 		return fmt.Errorf("reading %d values: %w", len(keys), err)
 	}

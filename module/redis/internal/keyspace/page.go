@@ -170,7 +170,7 @@ func (u *Txn) readPage(t *tree, ref *child) (entry *cacheEntry, err error) {
 	key := u.manager.pageKey(t.id, ref.page)
 	entry, ok := u.knownPage(key, ref.stamp)
 	if !ok {
-		if entry, err = u.manager.read(u.ctx, key.ID, record.Want{Level: record.Latest}); err != nil {
+		if entry, err = u.readRecord(u.ctx, key, record.Want{Level: record.Latest}); err != nil {
 			return nil, err
 		}
 	}
@@ -209,7 +209,7 @@ func (c *Collection) prefetch(children []child) {
 		return
 	}
 	var entries []*cacheEntry
-	entries, c.err = c.txn.manager.table.GetMany(c.txn.ctx, keys)
+	entries, c.err = c.txn.readRecords(keys)
 	for i, entry := range entries {
 		c.txn.notePage(keys[i], entry)
 	}

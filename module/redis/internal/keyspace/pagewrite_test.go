@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"klatch/internal/budget"
 	"klatch/internal/testkit/fake"
 	"klatch/proto"
 )
@@ -80,7 +81,7 @@ func TestCollectorRejectsLedgerOfUnknownDatabase(t *testing.T) {
 func TestSnapshotOfPagesIsRetained(t *testing.T) {
 	withCollections(t, func(t *testing.T, n *nodes) {
 		n.mustFill("a", 100)
-		u := Txn{ctx: t.Context(), manager: n.all[1]}
+		u := Txn{ctx: t.Context(), manager: n.all[1], held: new(budget.Reservation)}
 		if err := u.readSnapshot(n.storedKeys(pagePrefix)); err != nil || u.Retained() < 100*2000 {
 			t.Errorf("readSnapshot = %v, Retained = %d, want nil and at least %d", err, u.Retained(), 100*2000)
 		}

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"klatch/internal/budget"
 	"klatch/internal/record"
 	"klatch/internal/record/quota"
 	"klatch/proto"
@@ -61,14 +62,15 @@ type runner struct {
 	leads   bool       // the queue of the caller's request
 	endTurn func()     // set during a turn
 
-	last          *Txn          // the latest attempt
-	lost          *Txn          // the latest one before it whose commit has conflicted
-	keys          []proto.Key   // to read from a snapshot
-	tears         int           // attempts that have found a changed page
-	blocked       time.Time     // when an attempt first found a flush in progress
-	ahead         bool          // the store has refused to write the pages together with their roots
-	aheadAttempts int           // that have written ahead in vain
-	abandoned     []reservation // by those attempts
+	held          budget.Reservation // see Txn.held
+	last          *Txn               // the latest attempt
+	lost          *Txn               // the latest one before it whose commit has conflicted
+	keys          []proto.Key        // to read from a snapshot
+	tears         int                // attempts that have found a changed page
+	blocked       time.Time          // when an attempt first found a flush in progress
+	ahead         bool               // the store has refused to write the pages together with their roots
+	aheadAttempts int                // that have written ahead in vain
+	abandoned     []reservation      // by those attempts
 	invalidations []proto.Notification
 }
 
@@ -113,6 +115,7 @@ func (r *runner) staleKeys() (keys []proto.Key) {
 
 // commit makes attempts until one does not conflict.
 func (r *runner) commit() error {
+	defer r.held.Release()
 	m := r.manager
 	err := m.records.Txn(r.ctx, r.attempt)
 	if errors.Is(err, store.ErrTooLarge) && len(r.batch) == 1 && r.last.inPlace > 0 {
@@ -168,7 +171,7 @@ func (r *runner) attempt(tx *record.Txn) error {
 
 // run runs the batch in a new transaction, r.last. If some work fails, it starts over without it.
 func (r *runner) run(level record.Level) error {
-	u := &Txn{ctx: r.ctx, manager: r.manager, level: level, used: map[txnKey]*usedValue{}}
+	u := &Txn{ctx: r.ctx, manager: r.manager, held: &r.held, level: level, used: map[txnKey]*usedValue{}}
 	r.last = u
 	if err := u.readSnapshot(r.keys); err != nil {
 		return err

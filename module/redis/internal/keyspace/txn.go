@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"klatch/internal/budget"
 	"klatch/internal/record"
 	"klatch/proto"
 	"klatch/store"
@@ -20,6 +21,7 @@ type Txn struct {
 
 	ctx      context.Context
 	manager  *Manager
+	held     *budget.Reservation // for the largest record read
 	level    record.Level
 	snapshot snapshot // see needsSnapshot
 	used     map[txnKey]*usedValue
@@ -41,6 +43,8 @@ type Txn struct {
 	began     time.Time // see Time
 	timed     bool      // Time was called
 	inherited int       // the records of the earlier requests in the batch
+
+	inheritedBytes int // the part of bytes that earlier requests of the batch write
 
 	paging
 
@@ -195,7 +199,7 @@ func (u *Txn) use(database int, name []byte) (*usedValue, error) {
 	}
 	base, ok := u.snapshot[key]
 	if !ok {
-		if base, err = m.read(m.inLane(u.ctx, database, name), key.ID, want); err != nil {
+		if base, err = u.readRecord(m.inLane(u.ctx, database, name), key, want); err != nil {
 			return nil, err
 		}
 	}
@@ -207,6 +211,22 @@ func (u *Txn) use(database int, name []byte) (*usedValue, error) {
 	}
 	u.add(v)
 	return v, nil
+}
+
+// readRecord is like Manager.read, but first reserves memory.
+func (u *Txn) readRecord(ctx context.Context, key proto.Key, want record.Want) (*cacheEntry, error) {
+	if err := u.manager.records.Reserve(ctx, u.held, key); err != nil {
+		return nil, err
+	}
+	return u.manager.read(ctx, key.ID, want)
+}
+
+// readRecords reserves memory, and reads several records from the store.
+func (u *Txn) readRecords(keys []proto.Key) ([]*cacheEntry, error) {
+	if err := u.manager.records.Reserve(u.ctx, u.held, keys...); err != nil {
+		return nil, err
+	}
+	return u.manager.table.GetMany(u.ctx, keys)
 }
 
 func (u *Txn) add(v *usedValue) {
@@ -226,6 +246,9 @@ const usedValueBytes = 256
 // KeyBytes estimates the memory needed to track the keys that the transaction has used, without their values.
 func (u *Txn) KeyBytes() int { return u.keyBytes }
 
+// Written returns the size in bytes of the values that the commit will encode.
+func (u *Txn) Written() int { return u.bytes - u.inheritedBytes }
+
 // Retained returns the size in bytes of the records that the transaction has read, which it keeps in memory. The
 // largest is not counted, so the result is zero for a single key.
 func (u *Txn) Retained() int { return u.read - u.largest }
@@ -236,6 +259,7 @@ func (u *Txn) Full() bool { return len(u.order)+u.draftNodes-u.inherited > store
 // nextRequest resets what each request in a batch has for itself.
 func (u *Txn) nextRequest() {
 	u.began = u.manager.records.Now()
+	u.inheritedBytes = u.bytes
 	u.inherited = len(u.order) + u.draftNodes
 	u.keyBytes, u.read, u.largest = 0, 0, 0
 	u.writing = false

@@ -58,7 +58,7 @@ func (u *Txn) reread(records bool) error {
 	if len(keys) == 0 {
 		return nil
 	}
-	latest := Txn{ctx: u.ctx, manager: u.manager}
+	latest := Txn{ctx: u.ctx, manager: u.manager, held: u.held}
 	if err := latest.readSnapshot(distinct(keys)); err != nil {
 		return err
 	}

@@ -89,9 +89,10 @@ func (c *call) getIn(database int, key []byte) (v *keyspace.Value) {
 }
 
 // holdUnit reserves the memory of the unit of work. It shares the reservation of the reply, since a large reply
-// consists of the values read.
+// consists of the values read. Its writes count as far as they exceed those and the input, which has a reservation.
 func (c *call) holdUnit() error {
-	return c.out.hold(c.unit.Retained() + budget.Excess(c.unit.KeyBytes()))
+	written := budget.Excess(c.unit.Written() - c.reader.held.Bytes() - c.queued.Bytes() - c.scripting.Bytes())
+	return c.out.hold(max(c.unit.Retained(), written) + budget.Excess(c.unit.KeyBytes()))
 }
 
 // typed is like get, but fails the call and returns nil if the value is not of type t.

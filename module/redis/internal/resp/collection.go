@@ -84,7 +84,7 @@ func (s *collection) settled(items iter.Seq[keyspace.Item]) iter.Seq[keyspace.It
 // Scan is [keyspace.Collection.Scan].
 func (s *collection) Scan(prefix []byte, cursor uint64, count int) (items []keyspace.Item, next uint64) {
 	if s.call.err == nil {
-		items, next = s.items.Scan(prefix, cursor, count)
+		items, next = s.items.Scan(prefix, cursor, count, s.settle)
 		if s.settle() {
 			return items, next
 		}

@@ -18,7 +18,7 @@ var infoSections = []struct {
 }{
 	{"Server", serverInfo},
 	{"Clients", func(c *call) []any {
-		return []any{"connected_clients", c.server.count(), "maxclients", maxConnections, "blocked_clients", 0}
+		return []any{"connected_clients", c.server.count(), "maxclients", c.server.maxConnections, "blocked_clients", 0}
 	}},
 	{"Memory", memoryInfo},
 	{"Persistence", func(*call) []any { return []any{"loading", 0, "async_loading", 0} }},

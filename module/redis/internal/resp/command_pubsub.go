@@ -80,7 +80,6 @@ func (c *connection) admitSubscriber(r request) error {
 func subscribe(c *call) {
 	s, kind := &c.subscribed, subscriptionKinds[c.name]
 	s.space = c.values.Space()
-	s.held.Budget, s.held.Account = c.server.Buffers, s.space
 	added := 0
 	for _, name := range c.args {
 		added += subscriptionBytes + len(name)
@@ -178,7 +177,7 @@ func (c *connection) showSubscriptions() {
 
 // Deliver implements pubsub.Subscriber.
 func (c *connection) Deliver(m pubsub.Message) {
-	c.push(len(m.Channel)+len(m.Payload), func() { c.writeMessage(m) })
+	c.pushShared(len(m.Channel), m.Payload, func() { c.writeMessage(m) })
 }
 
 // Missed implements pubsub.Subscriber. A closed connection is the only sign of a gap that clients understand.
@@ -205,7 +204,10 @@ func (c *connection) writeMessage(m pubsub.Message) {
 		c.out.text("message")
 	}
 	c.out.text(m.Channel)
-	c.out.bulk(m.Payload)
+	c.out.reservedBulk(m.Payload)
+	if c.out.full() && c.out.err == nil {
+		c.flush() // while the mailbox still accounts for the payload
+	}
 }
 
 // publish implements PUBLISH and SPUBLISH. As in Redis Cluster, the reply counts only this node's subscribers.

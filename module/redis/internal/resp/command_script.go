@@ -299,7 +299,6 @@ func fromScript(l *lua.LState) lua.LValue {
 	if inner.err != nil { // a store failure aborts the script
 		script.Abort(l, inner.err)
 	}
-	script.Reserve(l, len(c.out.buf))
-	resp, _ := toLua(c.out.buf)
+	resp, _ := toLua(l, c.out.buf)
 	return resp
 }

@@ -11,7 +11,7 @@ import (
 
 // fixedSettings holds the Redis configuration parameters that clients query, with values that describe klatch.
 var fixedSettings = map[string]string{
-	"appendonly": "yes", "databases": "16", "maxclients": fmt.Sprint(maxConnections),
+	"appendonly": "yes", "databases": "16",
 	eventsSetting: "", "proto-max-bulk-len": fmt.Sprint(maxArgument),
 	"replica-read-only": "yes", "save": "", "slave-read-only": "yes", "timeout": "0",
 }
@@ -20,6 +20,7 @@ func config(c *call) {
 	c.use(asServer)
 	limits, _ := c.values.Quota()
 	settings := maps.Clone(fixedSettings)
+	settings["maxclients"] = fmt.Sprint(c.server.maxConnections)
 	settings["maxmemory"], settings["maxmemory-policy"] = fmt.Sprint(limits.Cache), string(limits.Policy)
 	switch args := c.args[1:]; c.subcommand() {
 	case "get":

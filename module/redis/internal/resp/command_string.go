@@ -5,7 +5,6 @@ import (
 	"iter"
 	"math"
 	"math/big"
-	"slices"
 	"strconv"
 
 	"klatch/internal/record"
@@ -79,7 +78,12 @@ func (c *call) getCached(pipeline []request) (done, tried int) {
 		if c.out.full() || v != nil && (v.Type != keyspace.StringValue || len(v.Members[0]) > flushBytes/2) {
 			break
 		}
+		begin := len(c.out.buf)
 		c.show(keys[done], v)
+		if c.out.err != nil {
+			c.out.truncate(begin)
+			break
+		}
 		c.usage.lookedUp(v)
 		done++
 	}
@@ -267,9 +271,8 @@ func msetnx(c *call) {
 }
 
 func appendTo(c *call) {
-	text := slices.Concat(c.text(c.args[0]), c.args[1])
-	c.out.count(len(text))
-	c.update(newString(text))
+	text := c.text(c.args[0])
+	c.overwrite(text, len(text), c.args[1])
 }
 
 func setRange(c *call) {
@@ -278,31 +281,30 @@ func setRange(c *call) {
 		c.failf("ERR offset is out of range")
 	}
 	text := c.text(c.args[0])
-	if len(part) > 0 && offset > maxArgument {
+	switch {
+	case len(part) == 0:
+		c.out.count(len(text))
+	case offset > maxArgument:
 		c.fail(errTooLarge)
+	default:
+		c.overwrite(text, int(offset), part)
 	}
-	if len(part) > 0 && c.mayGrowTo(offset+int64(len(part))) {
-		text = padded(text, int(offset)+len(part))
-		copy(text[offset:], part)
-		c.update(newString(text))
-	}
-	c.out.count(len(text))
 }
 
-// mayGrowTo fails the call if a string of the given length cannot be stored, and reports whether it may continue. It
-// keeps a short command with a large offset from allocating a string only to have it refused.
-func (c *call) mayGrowTo(length int64) bool {
-	if length > int64(c.values.MaxBytes()) {
+// overwrite stores a copy of text that has part at offset, after any padding, and replies with its length.
+func (c *call) overwrite(text []byte, offset int, part []byte) {
+	length := max(len(text), offset+len(part))
+	if length > c.values.MaxBytes() {
 		c.fail(keyspace.ErrTooLarge)
 	}
-	return c.err == nil
-}
-
-// padded returns a copy of text, extended with zeros to at least length bytes.
-func padded(text []byte, length int) []byte {
-	result := make([]byte, max(len(text), length))
+	if c.err != nil || !c.holds(length-len(part)) {
+		return
+	}
+	result := make([]byte, length)
 	copy(result, text)
-	return result
+	copy(result[offset:], part)
+	c.update(&keyspace.Value{Type: keyspace.StringValue, Members: [][]byte{result}})
+	c.out.count(length)
 }
 
 func incr(c *call)   { c.increment(1) }

@@ -25,10 +25,8 @@ const (
 	writeTimeout = 30 * time.Second
 	// maxPipeline is the maximum number of commands per unit of work.
 	maxPipeline = 1000
-	// keptBytes is the largest buffer that a connection retains for reuse.
-	keptBytes = budget.Small
 	// flushBytes is the buffered reply size that triggers a flush in mid-pipeline. It leaves room for a small reply,
-	// which therefore never needs the budget.
+	// which therefore never competes with large ones.
 	flushBytes = budget.Small / 2
 	// loginTimeout is how long a connection may stay unauthenticated.
 	loginTimeout = 30 * time.Second
@@ -80,6 +78,7 @@ func newConnection(s *Server, accepted net.Conn) *connection {
 	c.reader.source, c.out.streams = accepted, true
 	for _, held := range c.reservations() {
 		held.Budget = s.Buffers
+		held.SmallBudget = s.smallBuffers
 	}
 	c.watchdog.start(func() bool { return s.peerClosed(accepted) })
 	c.initialize()

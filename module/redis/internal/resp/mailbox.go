@@ -22,17 +22,33 @@ const (
 
 // mailbox queues the pushes that other goroutines have for a connection. The connection writes them between replies.
 type mailbox struct {
-	mu     sync.Mutex // guards the fields below
-	pushes []func()   // each writes one push to connection.out
-	bytes  int
-	held   budget.Reservation
+	mu sync.Mutex // guards the fields below
+	pending
 	parked bool // the connection is waiting for input
 	closed bool
 }
 
+// pending is a sequence of pushes, and their memory.
+type pending struct {
+	pushes       []func() // each writes one push to connection.out
+	bytes        int      // without the payloads
+	held         budget.Reservation
+	payloadBytes int
+	payloads     budget.Shares
+}
+
+func (p *pending) release() {
+	p.held.Release()
+	p.payloads.Release()
+	*p = pending{}
+}
+
 // push queues write, which retains the given number of bytes. If the client has fallen too far behind, push disconnects
 // it. It returns false if the connection is closed. It may be called from any goroutine, and does not block.
-func (c *connection) push(bytes int, write func()) bool {
+func (c *connection) push(bytes int, write func()) bool { return c.pushShared(bytes, nil, write) }
+
+// pushShared is like push, if write also retains a payload that other connections share.
+func (c *connection) pushShared(bytes int, payload []byte, write func()) bool {
 	m := &c.mailbox
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -42,9 +58,13 @@ func (c *connection) push(bytes int, write func()) bool {
 	m.held.Budget = c.server.Buffers
 	m.held.Account = c.info.Load().space
 	m.bytes += pushOverhead + bytes
-	if m.bytes > maxMailbox || !m.held.Grow(m.bytes) {
-		m.closed, m.pushes = true, nil
-		m.held.Release()
+	m.payloadBytes += len(payload)
+	total := m.bytes + m.payloadBytes
+	// A slow subscriber must reach its own limit before it exhausts the budget of the others.
+	fits := int64(total) <= min(maxMailbox, m.held.Budget.Limit()/2) && m.held.Grow(m.bytes)
+	if !fits || total > budget.Small && !m.payloads.Add(m.held.Budget, m.held.Account, payload) {
+		m.closed = true
+		m.release()
 		c.logSlow()
 		c.abort()
 		return false
@@ -75,14 +95,12 @@ func (c *connection) abort() {
 func (c *connection) writePushes() {
 	m := &c.mailbox
 	m.mu.Lock()
-	pushes, held := m.pushes, m.held
-	m.pushes = nil
-	m.bytes = 0
-	m.held = budget.Reservation{}
+	taken := m.pending
+	m.pending = pending{}
 	m.parked = false
 	m.mu.Unlock()
-	defer held.Release()
-	for _, write := range pushes {
+	defer taken.release()
+	for _, write := range taken.pushes {
 		if c.out.full() {
 			c.flush()
 		}
@@ -114,10 +132,8 @@ func (c *connection) park() {
 func (m *mailbox) discard(final bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.pushes = nil
-	m.bytes = 0
 	m.closed = m.closed || final
-	m.held.Release()
+	m.release()
 }
 
 // push writes the header of a push with n elements.

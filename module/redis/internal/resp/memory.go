@@ -9,18 +9,21 @@ import (
 	"klatch/module/redis/internal/keyspace"
 )
 
-// This file accounts for a connection's memory. It has four reservations from Options.Buffers: for the command being
-// read, for an open transaction, for a running script, and for the replies being sent.
+// This file accounts for a connection's memory. What exceeds connectionBytes is reserved where it passes:
+// input in reader.fill, stored values in call.holdUnit, Lua values in package script, output in reply.reserve, and
+// pushes in the mailbox.
 
 const (
 	// stallTimeout is how long a client that holds reserved memory may take to send its next command.
 	stallTimeout = 30 * time.Second
 	// keptArguments is the largest argument list that a connection retains for reuse.
-	keptArguments = 4096
+	keptArguments = 384
+	// connectionBytes is the memory of an idle connection, including its goroutine.
+	connectionBytes = 16 << 10
 )
 
-func (c *connection) reservations() [4]*budget.Reservation {
-	return [...]*budget.Reservation{&c.reader.held, &c.queued, &c.scripting, &c.out.held}
+func (c *connection) reservations() [5]*budget.Reservation {
+	return [...]*budget.Reservation{&c.reader.held, &c.queued, &c.scripting, &c.out.held, &c.subscribed.held}
 }
 
 // receive waits for more input. If there is no memory for the next command, receive discards and refuses it.
@@ -42,11 +45,8 @@ func (c *connection) receive() error {
 	return nil
 }
 
-// trim frees the memory that an idle connection does not need. The replies must have been flushed.
+// trim frees the memory that an idle connection does not need.
 func (c *connection) trim() {
-	if cap(c.out.buf) > keptBytes {
-		c.out.buf = nil
-	}
 	if c.reader.trim() || cap(c.arguments) > keptArguments {
 		c.dropArguments()
 	}

@@ -13,6 +13,7 @@ import (
 	"klatch/internal/testkit/fake"
 	"klatch/internal/testkit/netsim"
 	"klatch/module/redis/internal/keyspace"
+	"klatch/module/redis/internal/keyspace/pubsub"
 	"klatch/store/memory"
 )
 
@@ -80,6 +81,7 @@ func TestExhaustedBudgetRefusesOnlyLargeCommands(t *testing.T) {
 		release := exhaust(b)
 		for _, refused := range []string{
 			setLarge("b"), "get a", "mget a a", "getdel a", "getset a 1", "exists a x y",
+			"append a 1", "setrange b 500000 1", "copy a b", "rename a b", "expire a 9",
 			`eval "return #redis.call('get', 'a')" 0`,
 			`eval "return ('x'):rep(1e5)" 0`, `eval "` + strings.Repeat("x=1 ", 2000) + `" 0`, "keys *", "scan 0",
 			"exists" + series(" k%d", 2000),
@@ -189,7 +191,7 @@ func TestMonitorReleasesTheReadBuffer(t *testing.T) {
 
 func TestMonitorKeepsEarlierReplies(t *testing.T) {
 	withBudget(t, func(t *testing.T, server *netsim.Listener, _ *budget.Budget) {
-		for size := 1000; size < keptBytes; size += 1000 {
+		for size := 1000; size < budget.Small; size += 1000 {
 			c, bulk := connect(t, server), fmt.Sprintf("$%d | %s | ", size, largeText[:size])
 			c.expect("set b "+largeText[:size], "+OK")
 			c.expect("get b; get b; get b; monitor", strings.Repeat(bulk, 3)+"+OK")
@@ -238,4 +240,93 @@ func TestStalledClientsHoldReservedMemory(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestMessageIsChargedOnceForAllSubscribers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		buffers, hub := budget.New(4<<20), new(pubsub.Hub)
+		server := start(t, "", func(o *Options) { o.Buffers, o.Hub = buffers, hub })
+		subscribers := make([]*testClient, 60)
+		for i := range subscribers {
+			subscribers[i] = connect(t, server)
+			subscribers[i].expect("subscribe x", frame("*", "subscribe x :1"))
+		}
+		hub.Publish("t", pubsub.Message{Channel: "x", Payload: []byte(largeText)})
+		for _, c := range subscribers {
+			synctest.Wait()
+			if used, _ := buffers.Stats(); used != int64(len(largeText)) {
+				t.Fatalf("%d bytes are reserved for an unread message, want %d", used, len(largeText))
+			}
+			c.expect("", frame("*", "message x "+largeText))
+		}
+		synctest.Wait()
+		if used, _ := buffers.Stats(); used != 0 {
+			t.Errorf("%d bytes are still reserved, want 0", used)
+		}
+	})
+}
+
+func TestIdleConnectionKeepsNoLargeBuffers(t *testing.T) {
+	st := fake.NewStore(memory.New(memory.Options{}))
+	t.Cleanup(func() { st.Close() })
+	server := newBareServer(t, st)
+	for size := 1000; size < 200_000; size += size / 4 {
+		input := encode("echo " + largeText[:size])
+		c := newConnection(server, &scriptedConn{input: input, packet: len(input)})
+		c.serve()
+		if got := cap(c.reader.buf) + cap(c.out.buf) + cap(c.out.spare); got > 3*budget.Tiny {
+			t.Errorf("buffers after an ECHO of %d bytes = %d bytes, want at most %d", size, got, 3*budget.Tiny)
+		}
+	}
+}
+
+func TestSmallBuffersAreBounded(t *testing.T) {
+	withBudget(t, func(t *testing.T, server *netsim.Listener, b *budget.Budget) {
+		c, text := connect(t, server), largeText[:10_000]
+		c.expect("set b "+text+"; set c 1", "+OK | +OK")
+		for range b.Limit() * 2 / 3 / budget.Small {
+			connect(t, server).write("*2\r\n$4\r\nECHO\r\n$64000\r\n" + largeText[:20_000])
+		}
+		synctest.Wait()
+		c.expect("get c; get b; get c", "$1 | 1 | "+overloadedReply+" | $1 | 1")
+		time.Sleep(stallTimeout)
+		connect(t, server).expect("get b", "$10000 | "+text)
+	})
+}
+
+func TestScriptIsChargedForNestedValues(t *testing.T) {
+	withBudget(t, func(t *testing.T, server *netsim.Listener, _ *budget.Budget) {
+		c := connect(t, server)
+		c.expect("zadd z 1 m", ":1")
+		for _, text := range []string{
+			"local s,t=('x'):rep(5e5),{} for i=1,10 do t[i]=redis.error_reply(s) end",
+			"redis.setresp(3) redis.call('zrandmember','z',-4000,'withscores')",
+		} {
+			c.refused(`eval "`+text+`" 0`, "ERR node overloaded")
+		}
+	})
+}
+
+func TestLargeValueIsReservedBeforeItIsRead(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		st := memory.New(memory.Options{})
+		engine := record.New(record.Options{Store: st, Publisher: fake.Publisher{}, Writer: 1, MaxBytes: 2 << 20})
+		defer engine.Close()
+		values, err := keyspace.New(keyspace.Options{Records: engine, Tenant: "t"})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer values.Close()
+		c := connect(t, start(t, "", func(o *Options) { o.Values = values }))
+		c.expect(setLarge("a")+"; "+setLarge("b"), "+OK | +OK")
+		err = values.Do(t.Context(), func(u *keyspace.Txn) error {
+			_, err := u.Get(0, []byte("a"))
+			c.expect("persist b; persist c", overloadedReply+" | :0")
+			return err
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		c.expect("persist b", ":0")
+	})
 }

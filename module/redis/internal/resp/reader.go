@@ -24,7 +24,7 @@ const (
 
 	maxInline = 64 << 10 // bytes in an inline command
 
-	readBuffer = 4 << 10
+	readBuffer = budget.Tiny
 	// argumentBytes is the size of an entry in the argument list. It is doubled, since the list is reserved when the
 	// buffer doubles, and as many arguments may follow.
 	argumentBytes = 2 * 24
@@ -73,13 +73,15 @@ func (r *reader) fill(need int) error {
 		r.begin = 0
 	}
 	if room := cap(r.buf) - len(r.buf); room < min(max(need, 1), readBuffer) {
-		// A client can inflate the declared length for free, so it counts only once the command has proved large.
+		// A client can inflate the declared length for free, so it counts fully only once the command is large.
 		// Then it is reserved all at once, so that clients do not wait for each other with half a command each.
-		size, list := 2*cap(r.buf)+readBuffer, 0
-		if cap(r.buf) < keptBytes {
-			size = min(size, keptBytes)
-		} else {
-			size = max(size, len(r.buf)+need+readBuffer)
+		size, list := max(2*cap(r.buf), len(r.buf)+need)+readBuffer, 0
+		switch {
+		case len(r.buf)+need <= readBuffer:
+			size = readBuffer
+		case cap(r.buf) < budget.Small:
+			size = min(size, 4*max(cap(r.buf), readBuffer), budget.Small)
+		default:
 			list = budget.Excess(argumentBytes * r.checked.arguments)
 		}
 		if err := r.held.Await(context.Background(), size+list); err != nil {
@@ -96,14 +98,14 @@ func (r *reader) fill(need int) error {
 }
 
 // midLarge reports whether the buffer holds the start of a command that may need a reservation.
-func (r *reader) midLarge() bool { return len(r.buf)-r.begin > keptBytes/2 }
+func (r *reader) midLarge() bool { return len(r.buf)-r.begin+r.need > readBuffer }
 
 // trim frees a large buffer that is no longer needed, and reports whether it did.
 func (r *reader) trim() bool {
-	if cap(r.buf) <= keptBytes || r.midLarge() {
+	if cap(r.buf) <= readBuffer || r.midLarge() {
 		return false
 	}
-	r.buf = append([]byte(nil), r.buf[r.begin:]...)
+	r.buf = append(make([]byte, 0, readBuffer), r.buf[r.begin:]...)
 	r.begin = 0
 	r.held.Release()
 	return true

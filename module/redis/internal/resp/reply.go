@@ -7,6 +7,7 @@ import (
 	"net"
 	"slices"
 	"strconv"
+	"sync"
 
 	"klatch/internal/budget"
 )
@@ -14,6 +15,7 @@ import (
 // reply buffers replies. Its methods write RESP3 types, or the RESP2 equivalents that Redis uses.
 type reply struct {
 	buf   []byte
+	spare []byte // the previous buf, while it is one from replyBuffers
 	resp3 bool
 
 	streams    bool          // large strings go into large instead of buf
@@ -25,6 +27,9 @@ type reply struct {
 	wanted  int   // the size that the budget last refused
 	awaited bool  // see awaitRoom
 }
+
+// replyBuffers has the buffers for replies above budget.Tiny, which idle connections do not keep.
+var replyBuffers = sync.Pool{New: func() any { return new([budget.Small]byte) }}
 
 // largeString is an immutable string that is sent from where it is stored, without a copy.
 type largeString struct {
@@ -50,12 +55,21 @@ func (r *reply) truncate(length int) {
 // sendTo writes the buffered replies to w, and releases their memory.
 func (r *reply) sendTo(w io.Writer) error {
 	err := r.writeTo(w)
-	if r.held.Held() && cap(r.buf) > keptBytes {
-		r.buf = nil
-	}
-	r.held.Release()
+	r.release()
 	r.awaited = false
 	return err
+}
+
+// release ends the reservation, and gives up the capacity that it has covered.
+func (r *reply) release() {
+	if old := r.buf; cap(old) > 2*budget.Tiny { // append rounds up
+		r.buf = append(r.spare[:0], old...)
+		r.spare = nil
+		if cap(old) == budget.Small {
+			replyBuffers.Put((*[budget.Small]byte)(old[:budget.Small]))
+		}
+	}
+	r.held.Release()
 }
 
 // writeTo is like sendTo, but keeps the reservation for the rest of a reply.
@@ -115,14 +129,29 @@ const maxReply = 128 << 20
 // reserve reserves memory for the buffered replies and n more bytes. It does not wait, because the caller holds the
 // data and may be in a transaction. Its error is sticky until truncate.
 func (r *reply) reserve(n int) error {
-	if r.size()+n > maxReply {
+	total := r.size() + n
+	if total > maxReply {
 		r.err = errReplyTooLarge
 	}
-	return r.hold(r.size() + n)
+	if total <= budget.Tiny || r.grow(total) != nil {
+		return r.err
+	}
+	if r.streams && total <= flushBytes && cap(r.buf) <= 2*budget.Tiny {
+		r.spare = r.buf
+		r.buf = append(replyBuffers.Get().(*[budget.Small]byte)[:0], r.buf...)
+	}
+	return nil
 }
 
-// hold extends the reservation to at least total bytes. Like reserve, it returns the sticky error.
+// hold reserves total bytes of working memory, unless they are few. Like reserve, it returns the sticky error.
 func (r *reply) hold(total int) error {
+	if total <= budget.Small {
+		return r.err
+	}
+	return r.grow(total)
+}
+
+func (r *reply) grow(total int) error {
 	const step = budget.Small // saves locking the budget for every string
 	total = (total + step - 1) / step * step
 	if r.err == nil && !r.held.Grow(total) {
@@ -138,17 +167,21 @@ func (r *reply) awaitRoom(ctx context.Context, err error) bool {
 		return false
 	}
 	r.awaited = true
-	r.held.Release()
+	r.release()
 	return r.held.Await(ctx, r.wanted) == nil
 }
 
 // bulk writes a string, which must not change until the reply is sent.
 func (r *reply) bulk(p []byte) {
-	if r.reserve(len(p)) != nil {
-		return
+	if r.reserve(len(p)) == nil {
+		r.reservedBulk(p)
 	}
+}
+
+// reservedBulk is like bulk, for a string whose memory is already reserved.
+func (r *reply) reservedBulk(p []byte) {
 	r.length('$', len(p))
-	if r.streams && len(p) > keptBytes {
+	if r.streams && len(p) > flushBytes {
 		r.large, r.largeBytes = append(r.large, largeString{len(r.buf), p}), r.largeBytes+len(p)
 	} else {
 		r.buf = append(r.buf, p...)

@@ -21,7 +21,13 @@ func tagged(field string, value lua.LValue) *lua.LTable {
 func luaStatus(field, text string) lua.LValue { return tagged(field, lua.LString(text)) }
 
 // toLua converts the first reply in its argument to a Lua value and returns the remaining bytes.
-func toLua(resp []byte) (value lua.LValue, rest []byte) {
+func toLua(l *lua.LState, resp []byte) (value lua.LValue, rest []byte) {
+	value, rest = parseReply(l, resp)
+	script.Built(l, value)
+	return value, rest
+}
+
+func parseReply(l *lua.LState, resp []byte) (value lua.LValue, rest []byte) {
 	line, rest, _ := bytes.Cut(resp[1:], []byte("\r\n"))
 	switch resp[0] {
 	case '+':
@@ -47,28 +53,29 @@ func toLua(resp []byte) (value lua.LValue, rest []byte) {
 		text.RawSetString("format", lua.LString(rest[:len("txt")]))
 		return tagged("verbatim_string", text), rest[n+2:]
 	case resp[0] == '%', resp[0] == '~':
-		return toLuaKeys(rest, n, resp[0] == '%')
+		return toLuaKeys(l, rest, n, resp[0] == '%')
 	}
 	table := script.NewTable(int(n))
 	for i := range int(n) {
-		value, rest = toLua(rest)
+		value, rest = toLua(l, rest)
 		table.RawSetInt(i+1, value)
 	}
 	return table, rest
 }
 
 // toLuaKeys converts the n entries of a map or a set.
-func toLuaKeys(resp []byte, n int64, isMap bool) (value lua.LValue, rest []byte) {
+func toLuaKeys(l *lua.LState, resp []byte, n int64, isMap bool) (value lua.LValue, rest []byte) {
 	table := script.NewTable(0)
 	for range n {
 		var key lua.LValue
-		key, resp = toLua(resp)
+		key, resp = toLua(l, resp)
 		value = lua.LTrue
 		if isMap {
-			value, resp = toLua(resp)
+			value, resp = toLua(l, resp)
 		}
 		table.RawSet(key, value)
 	}
+	script.Built(l, table)
 	if isMap {
 		return tagged("map", table), resp
 	}

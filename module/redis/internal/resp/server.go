@@ -35,7 +35,8 @@ type Options struct {
 	// IDBase is added to the client IDs. It should differ between nodes, so that CLIENT TRACKING cannot redirect to the
 	// wrong client when a load balancer has sent the right one elsewhere.
 	IDBase int64
-	// Buffers bounds the memory for large commands, replies and scripts. If it is nil, there is no bound.
+	// Buffers bounds the memory for large commands, replies and scripts. Small ones get as much again, and
+	// idle connections twice as much. If it is nil, there is no bound.
 	Buffers *budget.Budget
 	// Topology is the cluster that the server describes as a Sentinel. Default: only this node, which is ready.
 	Topology Topology
@@ -49,8 +50,8 @@ type Options struct {
 type Grant func() *keyspace.Manager
 
 const (
-	// maxConnections is the per-node connection limit.
-	maxConnections = 10_000
+	// minConnections and maxConnections bound the connection limit. Unauthenticated clients cannot reach it.
+	minConnections, maxConnections = 2 * preauth.MaxClients, 10_000
 	// refusalTimeout bounds the TLS handshake and the error reply for a connection over the limit.
 	refusalTimeout = time.Second
 )
@@ -67,6 +68,7 @@ type Server struct {
 	started  time.Time
 	runID    string
 
+	smallBuffers    *budget.Budget
 	maxConnections  int
 	unauthenticated *preauth.Limit
 	peerClosed      func(net.Conn) bool
@@ -93,7 +95,8 @@ func New(opts Options) *Server {
 		started:     time.Now(),
 		connections: map[*connection]bool{},
 
-		maxConnections:  maxConnections,
+		smallBuffers:    budget.New(opts.Buffers.Limit()),
+		maxConnections:  int(min(max(opts.Buffers.Limit()/connectionBytes*2, minConnections), maxConnections)),
 		unauthenticated: preauth.New(preauth.MaxClients, preauth.ClientGrace),
 		peerClosed:      peerClosed,
 	}

@@ -27,6 +27,7 @@ func protect(l *lua.LState, function int) bool {
 	*open = callers
 	if raised, ok := errors.AsType[*lua.ApiError](err); ok {
 		l.Push(raised.Object)
+		budgetOf(l).charge(shallowBytes(raised.Object)) // a message may quote a value
 	}
 	l.Insert(lua.LBool(err == nil), function)
 	return err == nil

@@ -85,8 +85,9 @@ func Abort(l *lua.LState, err error) {
 	b.check()
 }
 
-// check raises a Lua error if the script must stop.
+// check raises a Lua error if the script must stop. Its charge makes a long library call yield the processor.
 func (b *budget) check() {
+	b.charge(instructionBytes / 4)
 	select {
 	case <-b.done:
 		b.state.RaiseError("%v", b.Err())
@@ -145,9 +146,15 @@ func metered(function lua.LGFunction) lua.LGFunction {
 		reserved := b.reserved
 		results := function(l)
 		b.reserved = reserved
-		bytes := 0
-		for i := range results {
-			bytes += shallowBytes(l.Get(l.GetTop() - i))
+		bytes, charged := 0, results
+		for i := 0; i < charged; i++ {
+			value := l.Get(l.GetTop() - i)
+			if value.Type() == lua.LTTable {
+				charged = l.GetTop() // it may contain copies of the arguments
+			}
+			if i < results || value.Type() == lua.LTString {
+				bytes += shallowBytes(value)
+			}
 		}
 		b.charge(bytes)
 		return results
@@ -165,6 +172,9 @@ func Reserve(l *lua.LState, bytes int) {
 	b.charge(bytes)
 	b.check()
 }
+
+// Built is like Reserve, for a part of its result that the calling library function has just built.
+func Built(l *lua.LState, value lua.LValue) { Reserve(l, shallowBytes(value)) }
 
 // Retain counts memory that the host keeps for the script, until the script ends.
 func Retain(l *lua.LState, bytes int) {

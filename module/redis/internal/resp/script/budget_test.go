@@ -92,6 +92,7 @@ func TestLargeAllocationIsRefused(t *testing.T) {
 		"local function f(...) for i=1,1e5 do t[i]={...} end end f(unpack(t,1,8000))",
 		"local t={} t[s]=t return cjson.encode(t)",
 		"while true do t[#t+1]={1} end", "while true do t[#t+1]=s:upper() end",
+		"s=s:rep(9) for i=1,1e3 do xpcall(function() return _G[s] end,function(e) t[i]=e end) end",
 		"pcall(string.rep,s,1e4) return 1", "for i=1,1e5 do t[i]=loadstring('return 1') end",
 		"return struct.pack(('s'):rep(1000),unpack(t))", "return cmsgpack.pack(t)",
 		`return cmsgpack.unpack('\221\0\16\0\0'..('\144'):rep(2^20))`,
@@ -226,11 +227,11 @@ func TestLargeScriptsNeedAReservation(t *testing.T) {
 	}
 }
 
-func TestScriptsWaitForAnInterpreter(t *testing.T) {
+func TestScriptsWaitOnlyForTheirOwnTenant(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p, release := newPool(), make(chan struct{})
 		defer close(release)
-		for range maxRunning {
+		for range maxRunning + 1 {
 			go func() { _, _ = runWith(t.Context(), p, "host()", func(*lua.LState) int { <-release; return 0 }) }()
 		}
 		synctest.Wait()
@@ -238,6 +239,13 @@ func TestScriptsWaitForAnInterpreter(t *testing.T) {
 		defer cancel()
 		if _, err := runWith(ctx, p, "return 1", nil); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("got %v, want %v", err, context.DeadlineExceeded)
+		}
+		compiled, err := Compile("user_script", "return 1")
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := p.Run(t.Context(), "other", compiled, nil, nil, upTo(0)); err != nil {
+			t.Errorf("another tenant got %v, want no error", err)
 		}
 	})
 }

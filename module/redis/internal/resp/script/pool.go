@@ -36,6 +36,8 @@ type Pool struct {
 
 	states  sync.Pool
 	running chan struct{} // a semaphore
+	// guaranteed maps each tenant to a semaphore for one more script, so that it never waits for other tenants.
+	guaranteed sync.Map
 }
 
 // NewPool returns a pool. open adds libraries to the global variables of each new interpreter. Their functions must not
@@ -57,7 +59,14 @@ func (p *Pool) Run(
 	ctx context.Context, tenant string, script *lua.FunctionProto, globals map[string]lua.LValue, host any,
 	memory Reservation,
 ) (lua.LValue, error) {
+	found, ok := p.guaranteed.Load(tenant)
+	if !ok {
+		found, _ = p.guaranteed.LoadOrStore(tenant, make(chan struct{}, 1))
+	}
+	guaranteed := found.(chan struct{})
 	select {
+	case guaranteed <- struct{}{}:
+		defer func() { <-guaranteed }()
 	case p.running <- struct{}{}:
 		defer func() { <-p.running }()
 	case <-ctx.Done():
