@@ -20,6 +20,34 @@ import (
 	"klatch/store"
 )
 
+// Django creates a session with SET NX, and connect-redis sends GET and EXPIRE with every request.
+func TestSessionRequestsReadFromMemoryOnAnyNode(t *testing.T) {
+	onSite(t, 1, func(t *testing.T, s *site) {
+		all := []*member{s.start(1, serving), s.start(2, serving), s.start(3, serving)}
+		s.await(all...)
+		var clients []client
+		var reads atomic.Int64
+		for _, m := range all {
+			m.Inject(fake.Get, func(op *fake.Op) error {
+				if strings.Contains(fmt.Sprint(op.Key, op.Keys), "sess:") {
+					reads.Add(1)
+				}
+				return op.Apply()
+			})
+			clients = append(clients, m.connect())
+		}
+		clients[0].expect("SET sess:a v NX EX 86400", "OK")
+		for i := range 200 {
+			time.Sleep(20 * time.Millisecond)
+			clients[i%3].expect("GET sess:a", "v")
+			clients[i%3].expect("EXPIRE sess:a 86400", "1")
+		}
+		if got := reads.Load(); got != 1 {
+			t.Errorf("got %d store reads, want only that of SET NX", got)
+		}
+	})
+}
+
 // A timeout of a confirmation, a stream or a query would take at least a second.
 func TestNodesWithoutThePortDelayNothing(t *testing.T) {
 	onSite(t, 1, func(t *testing.T, s *site) {

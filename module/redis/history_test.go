@@ -1,0 +1,336 @@
+package redis
+
+import (
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"net/netip"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/gomodule/redigo/redis"
+
+	"klatch/internal/testkit"
+	"klatch/internal/testkit/fake"
+	"klatch/internal/testkit/netsim"
+	"klatch/store"
+)
+
+var (
+	historyRuns    = flag.Uint64("history.runs", 24, "how many seeds TestHistory tries, from -chaos.seed on")
+	historyWithout = flag.String("history.without", "", "features that TestHistory leaves out, such as flush,time")
+)
+
+// features are the parts of a workload. Each seed uses about half of them, which finds more than using all: see Groce
+// et al., "Swarm testing" (2012). In the commands, a|b is either word, # a random number, KEY any key of the other
+// commands, TTL the seed's TTL, and MANY enough members to need pages.
+var features = []struct {
+	name     string
+	keys     string
+	commands string
+}{
+	{"string", "a b", "GET a|b; SET a|b #; INCR a|b; DEL a b; COPY a b REPLACE; SET a|b # PX TTL NX"},
+	{"hash", "h", "HSET h f|g|# #; HSET h f|g #; HGET h f|g; HDEL h f|g; HLEN h"},
+	{"set", "s t", "SADD s|t f|g|#|MANY; SREM s|t f|g|MANY; SMOVE s t f|g; SISMEMBER s|t f|g; SCARD s|t"},
+	{"zset", "z", "ZINCRBY z # f|g; ZREM z f|g; ZSCORE z f|g"},
+	{"list", "l", "RPUSH l #; LPOP l; LRANGE l 0 -1"},
+	// These keys are always written together. MGET may observe independent writes out of order.
+	{"pair", "", "MSET p # q #; MSET q # p #; MGET p q; DEL p q"},
+	{"delete", "", "DEL KEY; EXISTS KEY"},
+	{"ttl", "", "PEXPIRE KEY TTL; PEXPIRE KEY TTL; PEXPIRE KEY TTL; PEXPIRETIME KEY; PEXPIRETIME|PERSIST KEY"},
+	{name: "flush"}, {name: "multi"}, {name: "watch"}, {name: "script"}, {name: "time"}, {name: "pipeline"},
+	{name: "publish"}, {name: "cluster"}, {name: "partition"}, {name: "lost-replies"}, {name: "skew"},
+}
+
+// interpreter is a script that runs its arguments as commands. STAMP stores and returns the time, as rate limiters do.
+const interpreter = `
+local replies = {}
+for i, command in ipairs(ARGV) do
+	local words = {}
+	for word in command:gmatch('%S+') do words[#words + 1] = word end
+	if words[1] == 'STAMP' then
+		local now = redis.call('TIME')
+		replies[i] = string.format('%s%06d', now[1], tonumber(now[2]))
+		redis.call('SET', words[2], replies[i])
+	else
+		replies[i] = redis.call(unpack(words))
+	end
+end
+return replies`
+
+const (
+	historyClients  = 5
+	historyRequests = 30 // of each client
+)
+
+// TestHistory has concurrent clients send random requests to one or three nodes. Some order of the requests must
+// explain all replies, and each subscriber must receive every message until it is disconnected.
+func TestHistory(t *testing.T) {
+	testkit.Integration(t)
+	for seed := *chaosSeed; seed < *chaosSeed+*historyRuns; seed++ {
+		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
+			w := newWorkload(seed)
+			t.Logf("features %v, TTL %s ms", w.features, w.ttl)
+			onSite(t, seed, w.run)
+			must(t, checkOrder(w.history))
+		})
+	}
+}
+
+// workload is the run of one seed.
+type workload struct {
+	seed                     uint64
+	features, keys, commands []string
+	ttl                      string        // in milliseconds
+	pause                    time.Duration // the longest between two requests of a client
+	published                [historyClients]int
+
+	mu      sync.Mutex // guards history
+	history []step
+}
+
+func pick[T any](random *rand.Rand, from ...T) T { return from[random.IntN(len(from))] }
+
+func newWorkload(seed uint64) *workload {
+	random := rand.New(rand.NewPCG(seed, 0))
+	w := &workload{
+		seed: seed, keys: []string{"a"}, commands: []string{"INCR a"},
+		ttl:   pick(random, "5", "40", "62000"),
+		pause: pick(random, time.Millisecond, 20*time.Millisecond, 200*time.Millisecond),
+	}
+	for _, f := range features {
+		if random.IntN(2) == 0 || strings.Contains(*historyWithout, f.name) {
+			continue
+		}
+		w.features = append(w.features, f.name)
+		w.keys = append(w.keys, strings.Fields(f.keys)...)
+		if f.commands != "" {
+			w.commands = append(w.commands, strings.Split(f.commands, "; ")...)
+		}
+	}
+	return w
+}
+
+func (w *workload) has(feature string) bool { return slices.Contains(w.features, feature) }
+
+func (w *workload) partitioned() bool { return w.has("cluster") && w.has("partition") }
+
+func (w *workload) run(t *testing.T, s *site) {
+	nodes := []*member{s.start(1, serving)}
+	if w.has("cluster") {
+		if w.has("skew") && !w.has("ttl") && !w.has("time") {
+			s.skew = chaosSkew / 2
+			w.ttl = "3600000" // the model has one clock, so nothing may expire
+		}
+		nodes = append(nodes, s.start(2, serving))
+		s.skew = -s.skew
+		nodes = append(nodes, s.start(3, serving))
+	}
+	s.await(nodes...)
+	s.network.SetConditions(netsim.Conditions{Delay: oneWay, Jitter: 2 * oneWay})
+	var subscribers []*subscriber
+	for _, m := range nodes {
+		m.Inject(anyMethod, w.disturb)
+		subscribers = append(subscribers, subscribe(m))
+	}
+	var clients sync.WaitGroup
+	for id := range historyClients {
+		a := actor{w, nodes[id%len(nodes)].connect(), id, rand.New(rand.NewPCG(w.seed, uint64(1+id)))}
+		clients.Go(a.act)
+	}
+	if w.partitioned() {
+		time.Sleep(10 * w.pause)
+		s.network.Partition([]netip.AddrPort{netsim.Addr(1), netsim.Addr(2)}, []netip.AddrPort{netsim.Addr(3)})
+		time.Sleep(time.Duration(1+w.seed%20) * time.Second)
+		s.network.Heal()
+	}
+	clients.Wait()
+	for _, each := range subscribers {
+		each.check(t, w)
+	}
+}
+
+// disturb delays a store operation and its reply, so that requests overlap in virtual time.
+func (w *workload) disturb(op *fake.Op) error {
+	time.Sleep(rand.N(2 * time.Millisecond))
+	err := op.Apply()
+	time.Sleep(rand.N(2 * time.Millisecond))
+	if w.has("lost-replies") && op.Method != fake.Get && rand.IntN(20) == 0 {
+		return store.ErrAmbiguous
+	}
+	return err
+}
+
+// actor is a client of a workload.
+type actor struct {
+	*workload
+	client
+	id     int
+	random *rand.Rand
+}
+
+func (a actor) act() {
+	for range historyRequests {
+		if a.Err() != nil {
+			return // an isolated node closes its connections
+		}
+		time.Sleep(time.Microsecond + upTo(a.random, a.pause))
+		switch kind := pick(a.random, "flush", "multi", "watch", "script", "time", "pipeline", "publish", "", ""); {
+		case !a.has(kind):
+			a.pipeline(a.command())
+		case kind == "flush":
+			a.pipeline([]string{"FLUSHDB", "SYNC"})
+		case kind == "pipeline":
+			a.pipeline(a.command(), a.command())
+		case kind == "script":
+			a.script(a.command(), a.write())
+		case kind == "time":
+			a.script([]string{"GET", "time"}, []string{"STAMP", "time"}, a.command())
+		case kind == "publish":
+			_, err := a.Do("PUBLISH", "news", fmt.Sprint(a.id, a.published[a.id]))
+			a.published[a.id] += count(err == nil)
+		default: // WATCH misses a key that is created and then flushed
+			a.transact(kind == "watch" && !a.has("flush"), a.command(), a.write(), a.command())
+		}
+	}
+}
+
+// command returns a random command.
+func (a actor) command() (words []string) {
+	for choices := range strings.FieldsSeq(pick(a.random, a.commands...)) {
+		switch word := pick(a.random, strings.Split(choices, "|")...); word {
+		case "#":
+			words = append(words, fmt.Sprint(1+a.random.IntN(9999)))
+		case "KEY":
+			words = append(words, pick(a.random, a.keys...))
+		case "TTL":
+			words = append(words, a.ttl)
+		case "MANY":
+			for i := range 130 {
+				words = append(words, fmt.Sprint("m", i))
+			}
+		default:
+			words = append(words, word)
+		}
+	}
+	return words
+}
+
+// write returns a random write command.
+func (a actor) write() []string {
+	for {
+		if command := a.command(); isWrite(command) {
+			return command
+		}
+	}
+}
+
+// send buffers commands. An error surfaces with the next reply.
+func (a actor) send(commands ...[]string) {
+	for _, words := range commands {
+		_ = a.Send(words[0], redis.Args{}.AddFlat(words[1:])...)
+	}
+}
+
+func (a actor) pipeline(commands ...[]string) {
+	began := time.Now()
+	a.send(commands...)
+	_ = a.Flush()
+	for i := range commands {
+		reply, err := a.Receive()
+		a.record(began, commands[i:i+1], []any{reply}, err)
+	}
+}
+
+func (a actor) script(commands ...[]string) {
+	began := time.Now()
+	args := redis.Args{interpreter, 0}
+	for _, words := range commands {
+		args = args.Add(strings.Join(words, " "))
+	}
+	replies, err := redis.Values(a.Do("EVAL", args...))
+	a.record(began, commands, replies, err)
+}
+
+// transact sends a transaction. If it commits, the read of a watched key is a part of it.
+func (a actor) transact(watch bool, commands ...[]string) {
+	var read [][]string
+	var replies []any
+	if watch {
+		a.send([]string{"WATCH", "a"})
+		read = [][]string{{"GET", "a"}}
+		replies = []any{a.do("GET a")}
+		time.Sleep(upTo(a.random, a.pause))
+	}
+	began := time.Now()
+	a.send([]string{"MULTI"})
+	a.send(commands...)
+	if queued, err := redis.Values(a.Do("EXEC")); !watch || err != redis.ErrNil {
+		a.record(began, append(read, commands...), append(replies, queued...), err)
+	}
+}
+
+// record adds a step that has just ended to the history.
+func (a actor) record(began time.Time, commands [][]string, replies []any, err error) {
+	s := step{client: a.id, commands: commands, begin: began.UnixMicro(), end: time.Now().UnixMicro()}
+	switch {
+	case err == nil:
+		for _, reply := range replies {
+			s.replies = append(s.replies, show(reply, nil))
+		}
+	case a.has("lost-replies") && strings.Contains(err.Error(), "not applied"):
+		return
+	case a.has("lost-replies") && strings.Contains(err.Error(), "outcome unknown"), a.partitioned() && a.Err() != nil:
+	default:
+		a.t.Errorf("%.5q: %v", commands, err)
+	}
+	if a.partitioned() && !s.writes() {
+		return // it may be stale; TestChaos checks by how much
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.history = append(a.history, s)
+}
+
+// subscriber counts the messages of each publisher.
+type subscriber struct {
+	mu       sync.Mutex // guards the fields below
+	received [historyClients]int
+	closed   bool
+}
+
+// subscribe starts a subscriber, which fails the test if a message is not the next one of its publisher.
+func subscribe(m *member) *subscriber {
+	s, c := new(subscriber), m.connect()
+	c.expect("SUBSCRIBE news", "subscribe news 1")
+	go func() {
+		for closed := false; !closed; {
+			var id, n int
+			_, err := fmt.Sscanf(show(redis.ReceiveWithTimeout(c.Conn, 0)), "message news %d %d", &id, &n)
+			closed = err != nil
+			s.mu.Lock()
+			s.closed = closed
+			if !closed && n != s.received[id] {
+				m.t.Errorf("the subscriber on %s got message %d of client %d, want %d", m.Name(), n, id, s.received[id])
+			}
+			s.received[id] = n + 1
+			s.mu.Unlock()
+		}
+	}()
+	return s
+}
+
+// check waits until the subscriber has all messages, or a partition has disconnected it.
+func (s *subscriber) check(t *testing.T, w *workload) {
+	testkit.WaitFor(t, 30*time.Second, "a subscriber to receive all messages", func() bool {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		if s.closed {
+			return w.partitioned()
+		}
+		return slices.EqualFunc(s.received[:], w.published[:], func(got, want int) bool { return got >= want })
+	})
+}
