@@ -14,6 +14,7 @@ import (
 	"klatch/cluster"
 	"klatch/internal/document"
 	"klatch/internal/record/quota"
+	"klatch/internal/testkit"
 	"klatch/internal/testkit/fake"
 	"klatch/internal/testkit/netsim"
 	"klatch/proto"
@@ -25,11 +26,12 @@ func TestSessionRequestsReadFromMemoryOnAnyNode(t *testing.T) {
 	onSite(t, 1, func(t *testing.T, s *site) {
 		all := []*member{s.start(1, serving), s.start(2, serving), s.start(3, serving)}
 		s.await(all...)
+		isSession := func(key proto.Key) bool { return strings.HasPrefix(key.ID, "0/sess:") }
 		var clients []client
 		var reads atomic.Int64
 		for _, m := range all {
 			m.Inject(fake.Get, func(op *fake.Op) error {
-				if strings.Contains(fmt.Sprint(op.Key, op.Keys), "sess:") {
+				if isSession(op.Key) || slices.ContainsFunc(op.Keys, isSession) {
 					reads.Add(1)
 				}
 				return op.Apply()
@@ -37,6 +39,7 @@ func TestSessionRequestsReadFromMemoryOnAnyNode(t *testing.T) {
 			clients = append(clients, m.connect())
 		}
 		clients[0].expect("SET sess:a v NX EX 86400", "OK")
+		time.Sleep(cluster.MaxLag) // just after reading a missing record, a node drops replicas
 		for i := range 200 {
 			time.Sleep(20 * time.Millisecond)
 			clients[i%3].expect("GET sess:a", "v")
@@ -45,6 +48,24 @@ func TestSessionRequestsReadFromMemoryOnAnyNode(t *testing.T) {
 		if got := reads.Load(); got != 1 {
 			t.Errorf("got %d store reads, want only that of SET NX", got)
 		}
+	})
+}
+
+func TestFlushCoversFasterClockWhileAPeerHasFailed(t *testing.T) {
+	onSite(t, 1, func(t *testing.T, s *site) {
+		a, failed := s.start(1, serving), s.start(3, serving)
+		s.skew = chaosSkew / 2
+		b := s.start(2, serving)
+		s.await(a, b, failed)
+		s.network.Crash(netsim.Addr(3))
+		testkit.WaitFor(t, time.Minute, "the failure to be detected", func() bool {
+			return len(cluster.Ready(a.Peers())) == 2 && len(cluster.Ready(b.Peers())) == 2
+		})
+		slow, fast := a.connect(), b.connect()
+		fast.expect("FLUSHDB", "OK")
+		fast.expect("SET k v", "OK")
+		slow.expect("FLUSHDB", "OK")
+		fast.expect("DEL k", "0")
 	})
 }
 

@@ -6,7 +6,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"math"
 	"sync"
 	"time"
 
@@ -105,12 +104,17 @@ func (m *Manager) observePeers(headers []proto.Key) {
 		}
 	}
 	if silent > 0 {
-		m.records.Clock.Observe(math.MaxUint64) // as far as any clock may be ahead
+		// Advancing the clock instead would put later writes beyond what a node with a slower one can observe.
+		_ = clock.Sleep(m.life, maxSkew)
 	}
 }
 
-// flushTakeover is how long a write waits for a flush before it completes the flush itself.
-const flushTakeover = time.Second
+const (
+	// maxSkew is how far the clock of a ready node may be ahead.
+	maxSkew = time.Second
+	// flushTakeover is how long a write waits for a flush before it completes the flush itself.
+	flushTakeover = maxSkew + time.Second/2
+)
 
 // checkFlushes returns store.ErrConflict if a database has been flushed during the latest attempt, or if the attempt
 // would write during a flush. Its writes must already have their versions.
