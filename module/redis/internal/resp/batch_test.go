@@ -11,6 +11,7 @@ import (
 	"klatch/internal/record"
 	"klatch/internal/testkit/fake"
 	"klatch/module/redis/internal/keyspace"
+	"klatch/store"
 	"klatch/store/memory"
 )
 
@@ -67,6 +68,20 @@ func TestPipelinedGetsShareFlushLookup(t *testing.T) {
 		c.expect(strings.Repeat("get a; ", 31)+"get a", strings.Repeat("$1 | 1 | ", 31)+"$1 | 1")
 		if got := engine.Stats().Hits - before; got != 32+2 {
 			t.Errorf("32 GETs had %d cache hits, want one for each key and one for each of two batches", got)
+		}
+	})
+}
+
+func TestRetriedTransactionFlushesOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		backing := memory.New(memory.Options{})
+		t.Cleanup(func() { backing.Close() })
+		s := fake.NewStore(struct{ store.Store }{backing}) // cannot list, so k stays and makes SET conflict
+		connect(t, startOn(t, backing, 1, "")).expect("set k 1", "+OK")
+		c := connect(t, startOn(t, s, 2, ""))
+		c.expect("multi; flushdb; set k 2; exec; get k", "+OK | +QUEUED | +QUEUED | *2 | +OK | +OK | $1 | 2")
+		if got := s.Calls(fake.Put); got != 4 {
+			t.Errorf("got %d writes, want 2 for the flush and 2 attempts of SET", got)
 		}
 	})
 }
