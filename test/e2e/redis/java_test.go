@@ -10,7 +10,8 @@ import (
 )
 
 // javaInterrupted matches what a kill causes. The libraries subscribe again without telling the application.
-var javaInterrupted = regexp.MustCompile(connectionLost.String() + `|ConnectionException|missed the event`)
+var javaInterrupted = regexp.MustCompile(connectionLost.String() +
+	`|(Connection|ClosedChannel)Exception|missed the event`)
 
 // TestRedisJava is like TestRedisScenarios, for Spring Session on Jedis and Lettuce, and for Redisson. Each connects
 // through HAProxy, and through Sentinel. It needs make tools ALL=1.

@@ -167,6 +167,7 @@ public class Scenarios {
       String prefix = "redis://" + HOST + ":";
       if (sentinel) {
         var servers = config.useSentinelServers().setMasterName("mymaster");
+        servers.setCheckSentinelsList(SENTINELS.size() > 1); // the control has only one
         SENTINELS.forEach(p -> servers.addSentinelAddress(prefix + p));
       } else {
         config.useSingleServer().setAddress(prefix + port);
