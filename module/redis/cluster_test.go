@@ -59,11 +59,15 @@ func TestFlushCoversFasterClockWhileAPeerHasFailed(t *testing.T) {
 		s.await(a, b, failed)
 		s.network.Crash(netsim.Addr(3))
 		testkit.WaitFor(t, time.Minute, "the failure to be detected", func() bool {
-			return len(cluster.Ready(a.Peers())) == 2 && len(cluster.Ready(b.Peers())) == 2
+			known := append(a.Peers().Members(), b.Peers().Members()...)
+			return !slices.ContainsFunc(known, func(m cluster.Member) bool { return m.Name == "n3" && m.Alive })
 		})
+		time.Sleep(10 * time.Second) // until writes no longer wait for its confirmation
 		slow, fast := a.connect(), b.connect()
 		fast.expect("FLUSHDB", "OK")
-		fast.expect("SET k v", "OK")
+		for range 10 { // more versions than a flush uses
+			fast.expect("SET k v", "OK")
+		}
 		slow.expect("FLUSHDB", "OK")
 		fast.expect("DEL k", "0")
 	})
