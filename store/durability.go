@@ -16,8 +16,6 @@ const (
 	Durable Durability = iota
 	// Relaxed writes may be lost if the operator has chosen speed over durability, and are otherwise Durable.
 	Relaxed
-	// Volatile writes may be lost whatever the operator has chosen. SQLite does not sync them.
-	Volatile
 )
 
 // UpdateDurability returns the durability of a write that changes only the application's data in a live record, and

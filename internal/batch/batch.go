@@ -172,13 +172,6 @@ func (q *Queue[T]) Len() int {
 	return len(q.items)
 }
 
-// Peek returns the oldest item. The queue must not be empty.
-func (q *Queue[T]) Peek() T {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	return q.items[0]
-}
-
 // Gather yields the CPU until the queue stops growing or has limit items. Concurrent callers thus share a batch, and
 // a lone one hardly waits.
 func (q *Queue[T]) Gather(limit int) {

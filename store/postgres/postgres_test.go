@@ -155,7 +155,7 @@ func TestDurableWriteForcesSynchronousCommit(t *testing.T) {
 		CREATE TRIGGER see AFTER INSERT OR DELETE ON klatch.records EXECUTE FUNCTION see()`); err != nil {
 		t.Fatal(err)
 	}
-	for _, durability := range []store.Durability{store.Relaxed, store.Durable, store.Volatile} {
+	for _, durability := range []store.Durability{store.Relaxed, store.Durable, store.Relaxed} {
 		opts := store.PutOptions{TTL: time.Hour, Durability: durability}
 		if _, err := s.Put(t.Context(), key(fmt.Sprint(time.Now())), nil, opts); err != nil {
 			t.Fatal(err)

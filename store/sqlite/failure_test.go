@@ -137,7 +137,7 @@ func TestConflictDoesNotFailBatch(t *testing.T) {
 		}()
 	}
 	w := &writer{dialer: s.writer.dialer, file: s.writer.file, now: time.Now, counters: &s.counters, batch: batch}
-	if err := w.begin(false); err != nil {
+	if err := w.begin(); err != nil {
 		t.Fatal(err)
 	}
 	if err := errors.Join(w.apply(), w.close()); err != nil {
@@ -205,7 +205,7 @@ func TestTTLStartsAtWrite(t *testing.T) {
 	w := &writer{
 		dialer: s.writer.dialer, file: s.writer.file, now: func() time.Time { return now }, counters: &s.counters,
 	}
-	if err := w.begin(false); err != nil {
+	if err := w.begin(); err != nil {
 		t.Fatal(err)
 	}
 	now = now.Add(2 * time.Hour)
@@ -295,47 +295,19 @@ func TestOpenRejectsIncompleteFile(t *testing.T) {
 	}
 }
 
-// A volatile write is visible immediately, and the next regular write is fsynced again.
-func TestVolatileWrites(t *testing.T) {
-	for _, volatile := range []bool{true, false} {
-		s := openInternal(t)
-		key := proto.NewKey("t", proto.KindDocument, "lock")
-		for _, value := range []string{"before", "after"} {
-			opts := store.PutOptions{TTL: time.Hour, Durability: store.Relaxed}
-			if volatile == (value == "after") {
-				opts.Durability = store.Volatile
-			}
-			if _, err := s.Put(t.Context(), key, []byte(value), opts); err != nil {
-				t.Fatal(err)
-			}
-			if record, err := s.Get(t.Context(), key); err != nil || string(record.Value) != value {
-				t.Errorf("Get = %q, %v, want %q", record.Value, err, value)
-			}
-		}
-		if err := s.Close(); err != nil { // stops the writer, so its state is safe to read
-			t.Error(err)
-		}
-		if s.writer.tx.volatile != volatile {
-			t.Errorf("volatile after the last write = %v, want %v", s.writer.tx.volatile, volatile)
-		}
-	}
-}
-
 // With synchronous = full, SQLite syncs its log before a commit returns.
-func TestTransactionSyncsUnlessVolatile(t *testing.T) {
-	const normal, full = 1, 2
+func TestTransactionSyncs(t *testing.T) {
+	const full = 2
 	tx, err := newTransaction(t.Context(), openInternal(t).writer.dialer)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer closeConn(tx.conn)
-	for _, want := range []int{full, normal, full} {
-		got := -1
-		err := errors.Join(tx.start(want == normal),
-			query(tx.conn, "PRAGMA synchronous", func(row *sqlite3.Stmt) { got = row.ColumnInt(0) }),
-			tx.rollback.Exec())
-		if err != nil || got != want {
-			t.Errorf("PRAGMA synchronous = %d, %v, want %d", got, err, want)
-		}
+	got := -1
+	err = errors.Join(tx.start(),
+		query(tx.conn, "PRAGMA synchronous", func(row *sqlite3.Stmt) { got = row.ColumnInt(0) }),
+		tx.rollback.Exec())
+	if err != nil || got != full {
+		t.Errorf("PRAGMA synchronous = %d, %v, want %d", got, err, full)
 	}
 }

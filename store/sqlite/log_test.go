@@ -61,20 +61,18 @@ func wantValue(t *testing.T, s *Store, want []byte) {
 }
 
 func TestLogCombinesFrames(t *testing.T) {
-	for _, durability := range []store.Durability{store.Durable, store.Volatile} {
-		first, second, log := openTwice(t)
-		for i, size := range []int{1, 1, 100, 100 << 10, 1 << 20} {
-			value, before := randomValue(byte(i), size), log.writes
-			opts := store.PutOptions{TTL: store.Forever, Durability: durability}
-			if _, err := first.Put(t.Context(), logKey, value, opts); err != nil {
-				t.Fatal(err)
-			}
-			// The first two commits each start a log, whose header is synced separately.
-			if got, want := log.writes-before, 1+size/logBufferBytes; i >= 2 && got != want {
-				t.Errorf("durability %d: a commit of %d bytes took %d writes, want %d", durability, size, got, want)
-			}
-			wantValue(t, second, value)
+	first, second, log := openTwice(t)
+	for i, size := range []int{1, 1, 100, 100 << 10, 1 << 20} {
+		value, before := randomValue(byte(i), size), log.writes
+		opts := store.PutOptions{TTL: store.Forever}
+		if _, err := first.Put(t.Context(), logKey, value, opts); err != nil {
+			t.Fatal(err)
 		}
+		// The first two commits each start a log, whose header is synced separately.
+		if got, want := log.writes-before, 1+size/logBufferBytes; i >= 2 && got != want {
+			t.Errorf("a commit of %d bytes took %d writes, want %d", size, got, want)
+		}
+		wantValue(t, second, value)
 	}
 }
 

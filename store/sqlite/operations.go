@@ -45,14 +45,13 @@ func (s *Store) GetMany(ctx context.Context, keys []proto.Key) ([]store.Record, 
 	return records, nil
 }
 
-// Put implements store.Store. Every write is fsynced unless it is store.Volatile.
+// Put implements store.Store. Every write is fsynced.
 func (s *Store) Put(ctx context.Context, key proto.Key, value []byte, opts store.PutOptions) (store.CAS, error) {
 	if err := store.CheckPut(key, value, opts); err != nil {
 		return 0, err
 	}
 	w := s.newWrite(verbPut, key, value, opts.CAS)
 	w.ttl = opts.TTL
-	w.volatile = opts.Durability == store.Volatile
 	cas, err := s.submit(ctx, w)
 	return cas, driver.Wrap(err, "put", key)
 }

@@ -31,7 +31,6 @@ type transaction struct {
 	logPages int   // the length of the log after the last commit
 	changed  bool
 	pin      store.Pin // pin verified by the previous write in this transaction
-	volatile bool      // commits skip the fsync
 }
 
 // Parameters: ?1 key, ?2 now, ?3 required CAS, ?4 new CAS, ?5 expires, ?6 value, ?7 sum. SQLite allows binding a
@@ -88,19 +87,8 @@ func newTransaction(ctx context.Context, d *dialer) (*transaction, error) {
 	return tx, nil
 }
 
-// start begins a transaction, waiting for any writer in another process. A volatile transaction commits without an
-// fsync and is persisted by the next one that syncs.
-func (tx *transaction) start(volatile bool) error {
-	if volatile != tx.volatile {
-		pragma := "PRAGMA synchronous = full"
-		if volatile {
-			pragma = "PRAGMA synchronous = normal"
-		}
-		if err := tx.conn.Exec(pragma); err != nil {
-			return fmt.Errorf("%s: %w", pragma, err)
-		}
-		tx.volatile = volatile
-	}
+// start begins a transaction, waiting for any writer in another process.
+func (tx *transaction) start() error {
 	if err := tx.begin.Exec(); err != nil {
 		return fmt.Errorf("begin: %w", err)
 	}

@@ -29,10 +29,8 @@ type write struct {
 	cas   store.CAS
 	pin   store.Pin
 	ttl   time.Duration
-	// volatile writes may skip the fsync.
-	volatile bool
-	rows     []int64  // for a sweep: rows to delete if they are still expired
-	parts    []*write // for a transaction: its changes, each with its own result
+	rows  []int64  // for a sweep: rows to delete if they are still expired
+	parts []*write // for a transaction: its changes, each with its own result
 
 	row int64 // for a change of a transaction: the row that passed its precondition, which saves a second search
 
@@ -55,7 +53,6 @@ func (w *write) prepare(verb verb, cas store.CAS) {
 	w.cas = cas
 	w.ttl = 0
 	w.rows = nil
-	w.volatile = false
 	w.key = w.key[:0]
 	w.value = w.value[:0]
 	w.pin = store.Pin{}

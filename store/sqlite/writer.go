@@ -61,9 +61,8 @@ func (w *writer) run() {
 
 func (w *writer) transact() {
 	w.queue.Gather(maxWrites)
-	volatile := w.queue.Len() == 1 && w.queue.Peek().volatile
-	err := w.begin(volatile)
-	w.claim(volatile) // only now, so that callers can withdraw writes while begin waits for the lock
+	err := w.begin()
+	w.claim() // only now, so that callers can withdraw writes while begin waits for the lock
 	if err == nil {
 		err = w.apply()
 	}
@@ -79,11 +78,11 @@ func (w *writer) transact() {
 	w.batch = w.batch[:0]
 }
 
-// claim fills the batch from the queue. A volatile transaction takes only volatile writes.
-func (w *writer) claim(volatile bool) {
+// claim fills the batch from the queue.
+func (w *writer) claim() {
 	writes, bytes := 0, 0
 	w.batch = w.queue.Take(w.batch, func(next *write) bool {
-		if writes >= maxWrites || bytes >= maxBytes || volatile && !next.volatile {
+		if writes >= maxWrites || bytes >= maxBytes {
 			return false
 		}
 		writes = writes + 1 + len(next.parts)
@@ -95,8 +94,8 @@ func (w *writer) claim(volatile bool) {
 	})
 }
 
-// begin starts a transaction. A volatile one commits without an fsync.
-func (w *writer) begin(volatile bool) error {
+// begin starts a transaction.
+func (w *writer) begin() error {
 	err := w.file.check()
 	if err == nil && w.tx == nil {
 		w.tx, err = newTransaction(context.Background(), w.dialer)
@@ -105,7 +104,7 @@ func (w *writer) begin(volatile bool) error {
 		w.counters.failed.Add(1)
 		return notWritten(err)
 	}
-	err = w.tx.start(volatile)
+	err = w.tx.start()
 	if err == nil {
 		err = w.file.checkMark(w.last, w.tx.mark)
 	}
@@ -198,7 +197,7 @@ func (w *writer) applyWithout(i int, err error) error {
 	for _, write := range w.batch {
 		write.reset()
 	}
-	if err := w.begin(false); err != nil {
+	if err := w.begin(); err != nil {
 		return err
 	}
 	return w.apply()

@@ -182,7 +182,7 @@ func TestLineageReportsFailovers(t *testing.T) {
 	s := open(t, options(t, node, slowMachine+"&durability=fast"))
 	write := func() {
 		testkit.WaitFor(t, maxWait, "a write", func() bool {
-			_, err := s.Put(t.Context(), key("a"), nil, store.PutOptions{TTL: time.Hour, Durability: store.Volatile})
+			_, err := s.Put(t.Context(), key("a"), nil, store.PutOptions{TTL: time.Hour, Durability: store.Relaxed})
 			return err == nil
 		})
 	}
