@@ -23,6 +23,7 @@ const generations = {
   9: async () => new RedisStore9({ client: await connect(createClient({ url })) }),
 }
 
+// Without an explicit save, express-session responds with 200 even if saving fails.
 function application(store) {
   const app = express()
   app.use(session({ store, secret: 'test', resave: false, saveUninitialized: false }))
@@ -30,14 +31,13 @@ function application(store) {
     request.session.regenerate(error => {
       if (error) return next(error)
       request.session.user = request.query.user
-      response.end()
+      request.session.save(error => error ? next(error) : response.end())
     })
   })
   app.get('/count', async (request, response, next) => {
     const { name, work } = request.query
     await sleep(Number(work))
     request.session[name] = (request.session[name] ?? 0) + 1
-    // Without an explicit save, express-session responds with 200 even if saving fails.
     request.session.save(error => error ? next(error) : response.end(String(request.session[name])))
   })
   app.get('/look', (request, response) => response.end(`${request.session[request.query.name] ?? 0} ${request.session.user ?? ''}`))

@@ -38,6 +38,8 @@ switch ($action) {
         check(session_destroy());
         exit;
 }
-check(session_write_close());
+// session_write_close returns true even if saving fails.
+set_error_handler(fn($level, $message) => check(!str_contains($message, 'Failed to write session data')), E_WARNING);
+session_write_close();
 header(sprintf('Session-Time: %.6f %.6f %.6f', $_SERVER['REQUEST_TIME_FLOAT'], $begin, microtime(true)));
 echo $answer;
