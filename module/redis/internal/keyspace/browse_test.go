@@ -133,10 +133,3 @@ func TestReadAndDeleteRejectInternalRecords(t *testing.T) {
 		}
 	})
 }
-
-func TestHiddenOmitsSecretPrefix(t *testing.T) {
-	const cookie = "k3j9x0c2m5v8b1n4q7s6d0f2g5"
-	if got := Hidden([]byte(cookie + ":lock")); len(got) != 8 {
-		t.Errorf("Hidden = %q, want only a hash", got)
-	}
-}

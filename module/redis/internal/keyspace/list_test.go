@@ -74,7 +74,8 @@ func randomName(r *rand.Rand) string {
 	case 0:
 		return plain
 	case 1:
-		return Hidden([]byte(plain))[:1+r.IntN(8)] + ":x"
+		hash := recordID(nil, 0, []byte(plain))[len("0/"):]
+		return string(hash[:1+r.IntN(8)]) + ":x"
 	case 2:
 		return fmt.Sprint(strings.Repeat("p", 25), r.IntN(1000), ":x")
 	}

@@ -6,8 +6,6 @@ import (
 	"encoding/base64"
 	"strconv"
 	"strings"
-
-	"klatch/internal/telemetry/redact"
 )
 
 const (
@@ -55,13 +53,4 @@ func Prefix(name []byte) []byte {
 		}
 	}
 	return nil
-}
-
-// Hidden redacts a name for logging. It keeps part of its hash, and its prefix unless that looks like a secret.
-func Hidden(name []byte) string {
-	id, prefix := recordID(nil, 0, name), string(Prefix(name))
-	if redact.Name(prefix) != prefix {
-		prefix = ""
-	}
-	return prefix + string(id[len(id)-hashChars:][:8])
 }

@@ -73,8 +73,6 @@ func TestCommandsBoundMemoryAndTime(t *testing.T) {
 		c.refused(`eval "local t={} for i=1,300 do t[i]=redis.call('get','big') end" 0`, "too much memory")
 		c.refused(`eval "for i=1,300 do redis.call('setrange',i,1000000,'x') end" 0`, "one transaction may write")
 		c.refused("incrbyfloat f 1e-200000", "not a valid float")
-		c.expect("multi", "+OK")
-		c.refused("monitor", "not allowed")
 	})
 }
 

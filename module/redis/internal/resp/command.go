@@ -64,7 +64,6 @@ var subcommands = map[string]map[string]int{
 	"sentinel": {
 		"get-master-addr-by-name": 3, "master": 3, "masters": 2, "replicas": 3, "slaves": 3, "sentinels": 3, "myid": 2,
 	},
-	"slowlog": {"get": -2, "len": 2, "reset": 2},
 }
 
 // request is a command with its arguments.

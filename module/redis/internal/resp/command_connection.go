@@ -30,8 +30,6 @@ var connectionCommands = []command{
 	{"info", -1, info, control},
 	{"config", -2, config, control | container},
 	{"command", -1, commandCommand, control | container},
-	{"slowlog", -2, slowlogCommand, control | container},
-	{"monitor", 1, monitor, control},
 	{"wait", 3, wait, control},
 	{"role", 1, role, control},
 	{"sentinel", -2, sentinel, control | public | container},

@@ -217,7 +217,6 @@ func (c *connection) dispatch(name []byte, args [][]byte) {
 		c.watchdog.next()
 		c.runStandalone(r)
 	default:
-		c.server.monitors.publish(c, r)
 		c.pipeline = append(c.pipeline, r)
 	}
 }
@@ -239,7 +238,7 @@ func (c *connection) admit(name []byte, r request) error {
 	if err := r.check(); err != nil {
 		return err
 	}
-	if c.multi != nil && (r.name == "monitor" || r.logsIn()) { // other clients may be waiting on the transaction
+	if c.multi != nil && r.logsIn() { // other clients may be waiting on the transaction
 		return errorReply("ERR Command not allowed inside a transaction")
 	}
 	if err := c.admitSubscriber(r); err != nil {
@@ -294,7 +293,6 @@ func (c *connection) runPipeline(last bool) (waited bool) {
 		return false
 	}
 	began, rest := time.Now(), c.pipeline
-	defer c.server.slowlog.add(began, c, rest[0])
 	c.pipeline = c.pipeline[:0]
 	alone, begin := last && len(rest) == 1 && len(c.reader.buf) == c.reader.begin, len(c.out.buf)
 	if refused := c.write(began, rest); refused != nil && alone {

@@ -8,7 +8,7 @@ import (
 
 	"klatch/internal/budget"
 	"klatch/internal/record"
-	storemonitor "klatch/internal/storage/monitor"
+	"klatch/internal/storage/monitor"
 	"klatch/module/redis/internal/keyspace"
 	"klatch/store"
 )
@@ -102,7 +102,7 @@ func replyOf(err error) errorReply {
 		return "TRYAGAIN node overloaded: not enough memory for the command or its reply; command not applied"
 	case errors.Is(err, record.ErrOutcomeUnknown), errors.Is(err, store.ErrAmbiguous):
 		return "ERR store timed out; write outcome unknown"
-	case errors.Is(err, storemonitor.ErrCPU):
+	case errors.Is(err, monitor.ErrCPU):
 		return "TRYAGAIN node overloaded: not enough CPU time; command not applied"
 	case errors.Is(err, store.ErrOverloaded):
 		return "TRYAGAIN store overloaded; command not applied"

@@ -68,7 +68,7 @@ var samples = []string{
 	"hello 3 [setname v]", "auth app v", "quit", "reset", "select 1", "multi", "multi; discard", "watch [key:#]",
 	"unwatch", "multi; [set new:# v;] exec", "scan 0 [match *x]", "keys *x", "dbsize", "randomkey", "flushdb",
 	"flushall", "info [server]", "config get [*x]", "config set [timeout 0]", "config resetstat", "command count",
-	"command info [get]", "slowlog get 1", "slowlog len", "slowlog reset", "monitor", "wait 0 0", "role", "readonly",
+	"command info [get]", "wait 0 0", "role", "readonly",
 	"readwrite", "cluster info", "client id", "client getname", "client setname v", "client setinfo lib-name v",
 	"client info", "client list", "client no-evict on", "client no-touch on",
 	"client tracking on optin; client caching yes",

@@ -31,7 +31,7 @@ var largest = []sample{
 	"zmpop 1 zset min count 7000", "zrangestore new zset 0 -1", "zintercard 2 zset zset", "zunion 2 zset zset",
 	"zinter 2 zset zset", "zunionstore new 2 zset zset", "zinterstore new 2 zset zset", "lrange list 0 -1",
 	"lpop list 14000", "rpop list 14000", "lmpop 1 list left count 14000", "keys *",
-	"scan 0 count 999999", "config get *", "slowlog get -1", "info everything", "multi; [get str;] exec",
+	"scan 0 count 999999", "config get *", "info everything", "multi; [get str;] exec",
 	`eval "return redis.call('hgetall',unpack(KEYS))" 1 hash`, `eval_ro "return redis.call('get',unpack(KEYS))" 1 str`,
 }
 

@@ -179,27 +179,6 @@ func TestMGetStreamsAReplyLargerThanTheBudget(t *testing.T) {
 	})
 }
 
-func TestMonitorReleasesTheReadBuffer(t *testing.T) {
-	withBudget(t, func(t *testing.T, server *netsim.Listener, b *budget.Budget) {
-		connect(t, server).expect(setLarge("b")+"; monitor", "+OK | +OK")
-		synctest.Wait()
-		if used, _ := b.Stats(); used != 0 {
-			t.Errorf("%d bytes are reserved, want 0", used)
-		}
-	})
-}
-
-func TestMonitorKeepsEarlierReplies(t *testing.T) {
-	withBudget(t, func(t *testing.T, server *netsim.Listener, _ *budget.Budget) {
-		for size := 1000; size < budget.Small; size += 1000 {
-			c, bulk := connect(t, server), fmt.Sprintf("$%d | %s | ", size, largeText[:size])
-			c.expect("set b "+largeText[:size], "+OK")
-			c.expect("get b; get b; get b; monitor", strings.Repeat(bulk, 3)+"+OK")
-			c.net.Close()
-		}
-	})
-}
-
 func TestConnectionRetainsNoLargeInput(t *testing.T) {
 	withBudget(t, func(t *testing.T, server *netsim.Listener, _ *budget.Budget) {
 		c, long := connect(t, server), largeText[:20_000]

@@ -62,8 +62,6 @@ type Server struct {
 	lastID   atomic.Int64
 	closed   atomic.Bool
 	scripts  *scripts
-	slowlog  slowlog
-	monitors monitors
 	failover failover
 	started  time.Time
 	runID    string
@@ -90,7 +88,6 @@ func New(opts Options) *Server {
 		Options:     opts,
 		runID:       self.ID,
 		scripts:     newScripts(opts.Buffers),
-		monitors:    monitors{all: map[*connection]string{}},
 		failover:    failover{inUse: map[string]seenNode{}, names: map[string][]string{}},
 		started:     time.Now(),
 		connections: map[*connection]bool{},

@@ -11,7 +11,7 @@ import (
 // probes are the unsupported commands that clients and exporters send routinely, and whose failure they expect.
 var probes = map[string]bool{
 	"client|maint_notifications": true, "client|capa": true, "command|docs": true,
-	"latency": true, "commandlog": true,
+	"latency": true, "commandlog": true, "slowlog": true,
 }
 
 // omitted are the commands that klatch lacks although it has their data types. Their error says so, because "unknown
