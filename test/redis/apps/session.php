@@ -9,6 +9,7 @@ ini_set('session.save_path', 'tcp://127.0.0.1:' . getenv('REDIS') . '?prefix=php
 ini_set('redis.session.locking_enabled', $kind === 'locked' ? '1' : '0');
 ini_set('redis.session.lock_expire', '5');
 ini_set('redis.session.lock_retries', '500');
+ini_set('redis.session.lock_wait_time', '20000');
 
 function check(bool $done): void
 {

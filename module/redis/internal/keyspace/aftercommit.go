@@ -19,9 +19,6 @@ func (u *Txn) AfterCommit(bytes int, f func()) {
 
 // committed notifies the local clients and the peers of a transaction that has committed.
 func (u *Txn) committed(invalidations []proto.Notification) {
-	for _, n := range invalidations {
-		u.manager.watchers.notify(n.(proto.Invalidate).Key)
-	}
 	if len(invalidations) > 0 {
 		u.reportWrites()
 		u.manager.records.Propagate(u.confirms())

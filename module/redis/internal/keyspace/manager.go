@@ -45,7 +45,6 @@ type Manager struct {
 	opts     Options
 	records  *record.Engine
 	table    *record.Table[*revision]
-	watchers *watchers
 	trackers *trackers
 	expiries *expiries
 	listings chan struct{} // semaphore; see maxListings
@@ -78,7 +77,6 @@ func New(opts Options) (*Manager, error) {
 		opts: opts, records: opts.Records, tasks: &task.Group{}, maxVictims: maxVictims, pending: &pendingTrees{},
 		trackers: newTrackers(int64(opts.Records.MaxBytes)),
 		expiries: &expiries{pending: map[proto.Key]bool{}},
-		watchers: &watchers{all: map[proto.Key]map[*func()]bool{}},
 		listings: make(chan struct{}, min(max(opts.Records.MaxBytes/listingBytes, 2), maxListings)),
 		sweeps:   &sweeps{next: map[sweepKey]bool{}},
 		stats:    &tenantStats{all: map[string]Stats{}},
@@ -99,7 +97,7 @@ func New(opts Options) (*Manager, error) {
 		OnBarrier:  m.missedChanges,
 		Replicable: func(proto.Key, *revision) bool { return true },
 	})
-	m.watchers.start = sync.OnceFunc(func() { m.tasks.Go(m.notifyWhileOutOfSync) })
+	m.trackers.start = sync.OnceFunc(func() { m.tasks.Go(m.notifyWhileOutOfSync) })
 	return m, nil
 }
 

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"klatch/internal/budget"
+	"klatch/internal/clock"
 	"klatch/proto"
 )
 
@@ -18,12 +19,15 @@ const (
 	trackedPart = 4
 	// trackedKeyBytes is the memory of a tracked key besides its name, including its timer.
 	trackedKeyBytes = 600
+	// syncCheckEvery is how often notifyWhileOutOfSync checks whether invalidations may be missing.
+	syncCheckEvery = 250 * time.Millisecond
 )
 
 // trackers holds the keys that the clients of all tenants have cached.
 type trackers struct {
 	count  atomic.Int64 // lets writes skip the lock when there are no trackers
 	memory *budget.Budget
+	start  func() // starts notifyWhileOutOfSync for the first tracker
 
 	mu   sync.Mutex // guards the fields below, and those of every Tracker and TrackedKey
 	keys map[proto.Key]*TrackedKey
@@ -65,7 +69,7 @@ func (m *Manager) NewTracker(invalidate func(names []string)) *Tracker {
 		manager: m, invalidate: invalidate, keys: map[*TrackedKey]bool{},
 		held: budget.Reservation{Budget: s.memory, Account: m.opts.Tenant},
 	}
-	m.watchers.start()
+	s.start()
 	s.count.Add(1)
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -178,9 +182,8 @@ func (m *Manager) reportExpiry(k *TrackedKey, v *Value) {
 	})
 }
 
-// changed tells the watchers and trackers that a record may have changed in an unknown way.
+// changed tells the trackers that a record may have changed in an unknown way.
 func (m *Manager) changed(key proto.Key) {
-	m.watchers.notify(key)
 	if s := m.trackers; s.count.Load() > 0 {
 		s.mu.Lock()
 		defer s.mu.Unlock()
@@ -188,9 +191,18 @@ func (m *Manager) changed(key proto.Key) {
 	}
 }
 
-// missedChanges tells the watchers and trackers that any record may have changed.
+// notifyWhileOutOfSync periodically calls missedChanges while invalidations may be missing. Otherwise client-side
+// caches would stay stale for the duration of a network partition. It returns when the manager is closed.
+func (m *Manager) notifyWhileOutOfSync() {
+	for clock.Sleep(m.life, syncCheckEvery) == nil {
+		if !m.records.InSync(m.records.Now().Add(syncCheckEvery)) {
+			m.missedChanges()
+		}
+	}
+}
+
+// missedChanges tells the trackers that any record may have changed.
 func (m *Manager) missedChanges() {
-	m.watchers.notifyAll()
 	m.trackers.mu.Lock()
 	defer m.trackers.mu.Unlock()
 	for t := range m.trackers.all {

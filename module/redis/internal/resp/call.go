@@ -22,8 +22,6 @@ type call struct {
 
 	readOnly bool // running a read-only script
 	script   bool // invoked from a script
-
-	refused *keyspace.Value // another client's PHP session lock, which made SET NX with a TTL fail
 }
 
 // fail records err, unless it is nil or the call has already failed.

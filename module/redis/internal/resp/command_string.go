@@ -166,9 +166,6 @@ func set(c *call) {
 		c.out.textOrNull(c.text(key))
 	case skipped:
 		c.out.null()
-		if ttl.text != nil && isPHPLock(key, c.args[1]) {
-			c.refused = old
-		}
 	default:
 		c.out.ok()
 	}

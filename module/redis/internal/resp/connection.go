@@ -179,9 +179,7 @@ func (c *connection) process() error {
 		begin := len(c.arguments)
 		args, err := c.reader.next(c.arguments)
 		if err != nil {
-			if c.runPipeline(err == errIncomplete) {
-				return nil // the wait may have read more commands
-			}
+			c.run()
 			if err != errIncomplete {
 				c.out.failure(errorReply("ERR " + err.Error()))
 			}
@@ -283,28 +281,14 @@ func (c *connection) refuse(err error) {
 	c.writeError(err)
 }
 
-// run executes the queued pipeline.
-func (c *connection) run() { c.runPipeline(false) }
-
-// runPipeline is like run, and reports whether it has waited for a lock. That reads from the connection, so it happens
-// only if last is set, which means that no parsed command follows.
-func (c *connection) runPipeline(last bool) (waited bool) {
+// run executes the queued pipeline. Single-key reads bypass the unit of work unless they follow a write.
+func (c *connection) run() {
 	if len(c.pipeline) == 0 {
-		return false
+		return
 	}
-	began, rest := time.Now(), c.pipeline
+	now := time.Now()
+	rest := c.pipeline
 	c.pipeline = c.pipeline[:0]
-	alone, begin := last && len(rest) == 1 && len(c.reader.buf) == c.reader.begin, len(c.out.buf)
-	if refused := c.write(began, rest); refused != nil && alone {
-		c.awaitLock(rest[0], refused, begin)
-		return true
-	}
-	return false
-}
-
-// write executes commands. Single-key reads bypass the unit of work unless they follow a write. refused is the lock
-// that the last command failed to acquire, if any.
-func (c *connection) write(now time.Time, rest []request) (refused *keyspace.Value) {
 	singly := 0 // commands to run before the next batch, so that a miss does not repeat the lookups of the other keys
 	for first := true; len(rest) > 0; first = false {
 		if !first && c.out.full() {
@@ -312,8 +296,7 @@ func (c *connection) write(now time.Time, rest []request) (refused *keyspace.Val
 		}
 		c.watchdog.next()
 		if rest[0].has(writes) || rest[0].severalKeys() {
-			var done int
-			done, refused = c.writeTogether(rest)
+			done := c.writeTogether(rest)
 			rest = rest[done:]
 			now = time.Now()
 			continue
@@ -338,11 +321,10 @@ func (c *connection) write(now time.Time, rest []request) (refused *keyspace.Val
 		}
 		rest = rest[1:]
 	}
-	return refused
 }
 
 // writeTogether executes as many commands as fit in one unit of work and returns how many it ran.
-func (c *connection) writeTogether(rest []request) (done int, refused *keyspace.Value) {
+func (c *connection) writeTogether(rest []request) (done int) {
 	begin := len(c.out.buf)
 	err := c.values.Do(c.ctx, func(u *keyspace.Txn) error {
 		c.out.truncate(begin)
@@ -352,7 +334,6 @@ func (c *connection) writeTogether(rest []request) (done int, refused *keyspace.
 				done++
 				return err
 			}
-			refused = made.refused
 			if made.has(isolated) {
 				u.Isolate()
 			} else if made.severalKeys() {
@@ -362,7 +343,7 @@ func (c *connection) writeTogether(rest []request) (done int, refused *keyspace.
 		return nil
 	})
 	if err == nil {
-		return done, refused
+		return done
 	}
 	c.out.truncate(begin)
 	tooLarge := isTooLarge(err) || errors.Is(err, budget.ErrExhausted)
@@ -374,8 +355,8 @@ func (c *connection) writeTogether(rest []request) (done int, refused *keyspace.
 		return c.writeTogether(rest[:done/2])
 	// Likewise for an aborted script. The commands before it run again, but it does not: it may have taken seconds.
 	case done > 1 && isScriptLimit(err):
-		if before, _ := c.writeTogether(rest[:done-1]); before < done-1 {
-			return before, nil
+		if before := c.writeTogether(rest[:done-1]); before < done-1 {
+			return before
 		}
 		c.writeError(err)
 	case c.out.awaitRoom(c.ctx, err):
@@ -391,7 +372,7 @@ func (c *connection) writeTogether(rest []request) (done int, refused *keyspace.
 			c.writeError(err)
 		}
 	}
-	return done, nil
+	return done
 }
 
 // onUnavailableShard reports whether a write was not applied because the shard of one of its keys is unavailable.

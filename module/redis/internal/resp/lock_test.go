@@ -2,45 +2,10 @@ package resp
 
 import (
 	"fmt"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 )
-
-func TestRefusedSetWaitsOnlyForPHPLocks(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := connect(t, start(t, ""))
-		for key, want := range map[string]time.Duration{"php_LOCK": lockRetryWindow, "cached": 0} {
-			c.roundTrip("set", key, "web1|17", "nx", "ex", "300")
-			began := time.Now()
-			got := c.roundTrip("set", key, "web2|4", "nx", "ex", "300")
-			if took := time.Since(began); got != nil || took != want {
-				t.Errorf("%s: SET NX = %v after %v, want null after %v", key, got, took, want)
-			}
-		}
-	})
-}
-
-// Node.js clients share one connection, so a command can arrive while the reply to a lock attempt is delayed.
-func TestLockWaitServesCommandsThatFollow(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := connect(t, start(t, ""))
-		c.expect("set s_LOCK web|1 nx px 5000", "+OK")
-		for _, each := range []struct{ before, during, want string }{
-			{"", "echo one", "$-1 | $3 | one"},
-			{"echo one\r\n", "echo " + strings.Repeat("x", 40), "$-1 | $3 | one | $40 | " + strings.Repeat("x", 40)},
-		} {
-			for _, input := range []string{"set s_LOCK web|2 nx px 5000\r\n" + each.before, each.during + "\r\n"} {
-				if _, err := c.net.Write([]byte(input)); err != nil {
-					t.Fatal(err)
-				}
-				time.Sleep(lockRetryWindow / 3)
-			}
-			c.expect("", each.want)
-		}
-	})
-}
 
 // session_destroy unlocks, and then deletes. Wherever the delete falls in the next request, the user stays logged out.
 func TestPHPLogoutIsNotUndone(t *testing.T) {

@@ -212,29 +212,6 @@ func TestTransactions(t *testing.T) {
 	})
 }
 
-// A waiting client acquires the lock as soon as it is released, without polling.
-func TestLockHandoff(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		server := start(t, "")
-		holder, waiter := connect(t, server), connect(t, server)
-		holder.expect("set s_LOCK w|1 nx px 60000", "+OK")
-		waiter.send(strings.Fields("set s_LOCK w|2 nx px 60000"))
-		time.Sleep(lockRetryWindow / 2)
-		released := time.Now()
-		holder.expect("del s_LOCK", ":1")
-		if got, err := waiter.replies.ReadString('\n'); got != "+OK\r\n" || time.Since(released) > 0 {
-			t.Fatalf("waiting SET NX = %q, %v, %v after the release; want +OK at once", got, err, time.Since(released))
-		}
-		holder.expect("getdel s_LOCK", "$3 | w|2")
-
-		holder.expect("set s_LOCK w|1 nx px 60000", "+OK")
-		waiter.expect("set s_LOCK w|2 nx px 60000; ping", "$-1 | +PONG")
-		waiter.expect("set s_LOCK w|2 nx px 60000", "$-1")
-		waiter.expect("ping", "+PONG")
-		holder.expect("set s_LOCK w|1 px 5; set s_LOCK w|2 nx px 60000", "+OK | $-1")
-	})
-}
-
 func TestScripts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		server := start(t, "")
