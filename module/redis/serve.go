@@ -2,7 +2,6 @@ package redis
 
 import (
 	"context"
-	"math/rand/v2"
 
 	"klatch/internal/access"
 	"klatch/internal/tenant"
@@ -19,7 +18,6 @@ func (p *port) Serve() error {
 	options := resp.Options{
 		Login: p.login, Tenant: p.usage, Topology: p.topology,
 		Logger: p.host.RequestLogger, Buffers: p.host.Buffers, Unsupported: &p.counters.unsupported, Hub: &p.hub,
-		IDBase: rand.Int64N(1 << 52), // JavaScript numbers have 53 bits
 	}
 	if p.host.Config.APITokens == "" {
 		options.Values = p.values

@@ -57,8 +57,6 @@ var grammar = map[string][]string{
 
 		"publish <key> <value>", "spublish <key> <value>", "pubsub numsub <key>*", "pubsub channels <pattern>*",
 		"pubsub numpat", "pubsub shardnumsub <key>*", "pubsub nosuchcommand", "client caching <field>",
-		"client getredir", "client trackinginfo",
-		"client tracking on optin optout",
 		"config set notify-keyspace-events ?",
 	},
 	"set-command": {

@@ -50,13 +50,9 @@ var longSuites = []suite{
 	redisSuite("scan"),
 	redisSuite("protocol"),
 	redisSuite("scripting", omitted),
-	// The skipped tests would wait forever: for CLIENT REPLY, for events other than del, expired and set, for Redis's
-	// settings that force evictions, and for invalidations of the keys that a script declares but does not read.
-	// Those of tracking by prefix are skipped too.
+	// The skipped tests would wait forever: for CLIENT REPLY, or for events other than del, expired and set.
 	redisSuite("pubsub", "CLIENT REPLY",
 		"Keyspace notifications: (we receive|we can|we are|general|.* events test|new key)"),
-	redisSuite("tracking", "client reply off|BLMOVE|eviction|evacuate|only occurs for scripts",
-		"BCAST|bcast|about all the keys|notification of expired keys"),
 	redisSuite("quit"),
 	redisSuite("other"),
 	djangoSuite,

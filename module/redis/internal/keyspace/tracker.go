@@ -159,10 +159,10 @@ func (t *Tracker) forgetAll() {
 	}
 }
 
-// reportExpiry arranges for k to be reported at the deadline of v, unless it has an earlier one. k and v may be nil.
-// The caller holds the lock.
+// reportExpiry arranges for k to be reported at the deadline of v, unless it has an earlier one. The caller
+// holds the lock.
 func (m *Manager) reportExpiry(k *TrackedKey, v *Value) {
-	if k == nil || len(k.trackers) == 0 || v == nil || v.Expires.IsZero() {
+	if len(k.trackers) == 0 {
 		return
 	}
 	if k.timer != nil {
@@ -218,7 +218,7 @@ func (m *Manager) reportKey(key proto.Key) {
 		return
 	}
 	if k := s.keys[key]; k != nil {
-		k.report(nil)
+		k.report()
 	}
 }
 
@@ -231,14 +231,11 @@ func (s *trackers) reportTenant(tenant string, report func(*Tracker)) {
 	}
 }
 
-// report invalidates k for those that track it. Its author keeps tracking it, because the author may have read
-// the new value in the same transaction. The caller holds the lock.
-func (k *TrackedKey) report(author *Tracker) {
+// report invalidates k for those that track it. The caller holds the lock.
+func (k *TrackedKey) report() {
 	for t := range k.trackers {
-		if t != author {
-			t.invalidate([]string{k.name})
-			t.forget(k)
-		}
+		t.invalidate([]string{k.name})
+		t.forget(k)
 	}
 }
 
@@ -264,15 +261,6 @@ func (t *Tracker) reportAll() {
 	}
 }
 
-// By declares that the next command comes from a client that does not want its own writes reported to t. Other
-// clients pass nil. It has no effect if clients share the transaction.
-func (u *Txn) By(t *Tracker) {
-	if u.authored && u.author != t {
-		t = nil
-	}
-	u.author, u.authored = t, true
-}
-
 // HasRead reports whether the transaction holds a value of the key that it has not replaced.
 func (u *Txn) HasRead(database int, name []byte) bool {
 	if v := u.used[txnKey{database, string(name)}]; v != nil {
@@ -295,13 +283,8 @@ func (u *Txn) reportWrites() {
 		case !v.written, v.database == flushDatabase && headerOf(v.now).flushing:
 		case v.database == flushDatabase && u.flushes:
 			s.reportTenant(v.key.Tenant, (*Tracker).reportAll)
-		case v.database < 0:
-			m.reportKey(v.key)
 		default:
-			if k := s.keys[v.key]; k != nil {
-				k.report(u.author)
-				m.reportExpiry(k, v.now)
-			}
+			m.reportKey(v.key)
 		}
 	}
 }

@@ -35,10 +35,8 @@ type Txn struct {
 	effects  []func()     // see AfterCommit
 	writer   bool         // Writing was called with true
 
-	events   Events       // of all the values used
-	deleted  []*usedValue // see EndCommand
-	author   *Tracker     // see By
-	authored bool
+	events  Events       // of all the values used
+	deleted []*usedValue // see EndCommand
 
 	began     time.Time // see Time
 	timed     bool      // Time was called

@@ -82,10 +82,6 @@ func client(c *call) {
 		c.setCaching(c.args[1])
 	case "tracking":
 		c.setTracking(c.args[1], c.args[2:])
-	case "getredir":
-		c.out.integer(c.tracking.redirectID())
-	case "trackinginfo":
-		c.trackingInfo()
 	}
 }
 

@@ -74,7 +74,7 @@ type connection struct {
 
 func newConnection(s *Server, accepted net.Conn) *connection {
 	c := &connection{server: s, net: accepted, began: time.Now(), cancel: func() {}}
-	c.id = s.IDBase + s.lastID.Add(1)
+	c.id = s.lastID.Add(1)
 	c.reader.source, c.out.streams = accepted, true
 	for _, held := range c.reservations() {
 		held.Budget = s.Buffers
@@ -426,7 +426,6 @@ func (c *connection) deleteInParts(r request, size int) {
 // newCall starts a command in unit.
 func (c *connection) newCall(unit *keyspace.Txn, r request) *call {
 	unit.Writing(r.has(writes))
-	unit.By(c.tracking.author())
 	return &call{connection: c, request: r, unit: unit, now: unit.Now}
 }
 

@@ -44,16 +44,16 @@ func (p *pending) release() {
 }
 
 // push queues write, which retains the given number of bytes. If the client has fallen too far behind, push disconnects
-// it. It returns false if the connection is closed. It may be called from any goroutine, and does not block.
-func (c *connection) push(bytes int, write func()) bool { return c.pushShared(bytes, nil, write) }
+// it. It may be called from any goroutine, and does not block.
+func (c *connection) push(bytes int, write func()) { c.pushShared(bytes, nil, write) }
 
 // pushShared is like push, if write also retains a payload that other connections share.
-func (c *connection) pushShared(bytes int, payload []byte, write func()) bool {
+func (c *connection) pushShared(bytes int, payload []byte, write func()) {
 	m := &c.mailbox
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.closed {
-		return false
+		return
 	}
 	m.held.Budget = c.server.Buffers
 	m.held.Account = c.info.Load().space
@@ -67,14 +67,13 @@ func (c *connection) pushShared(bytes int, payload []byte, write func()) bool {
 		m.release()
 		c.logSlow()
 		c.abort()
-		return false
+		return
 	}
 	m.pushes = append(m.pushes, write)
 	if m.parked {
 		m.parked = false
 		c.wake()
 	}
-	return true
 }
 
 func (c *connection) logSlow() {

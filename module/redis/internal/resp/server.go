@@ -32,9 +32,6 @@ type Options struct {
 	Tenant func(space string) (*Counts, *tenant.Limiter)
 	// Hub carries pub/sub messages. Default: a hub without peers.
 	Hub *pubsub.Hub
-	// IDBase is added to the client IDs. It should differ between nodes, so that CLIENT TRACKING cannot redirect to the
-	// wrong client when a load balancer has sent the right one elsewhere.
-	IDBase int64
 	// Buffers bounds the memory for large commands, replies and scripts. Small ones get as much again, and
 	// idle connections twice as much. If it is nil, there is no bound.
 	Buffers *budget.Budget

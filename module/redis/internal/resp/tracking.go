@@ -1,28 +1,15 @@
 package resp
 
-import (
-	"sync/atomic"
-
-	"klatch/module/redis/internal/keyspace"
-)
-
-// invalidationChannel carries the invalidations for RESP2 clients.
-const invalidationChannel = "__redis__:invalidate"
+import "klatch/module/redis/internal/keyspace"
 
 // trackingOptions are those of CLIENT TRACKING.
-type trackingOptions struct {
-	optIn, optOut, noLoop bool
-	redirect              *connection // receives the invalidations, if not nil
-}
+type trackingOptions struct{ optIn, optOut bool }
 
 // tracking is a connection's state for client-side caching.
 type tracking struct {
 	trackingOptions
 	tracker *keyspace.Tracker // nil while tracking is off
 	caching bool              // CLIENT CACHING applies to the next command or transaction
-
-	target atomic.Pointer[connection] // redirect, for other goroutines
-	broken atomic.Bool                // the target has disconnected
 }
 
 // setTracking implements CLIENT TRACKING.
@@ -34,6 +21,8 @@ func (c *call) setTracking(mode []byte, args [][]byte) {
 		c.endTracking()
 	case !is(mode, "on"):
 		c.fail(errSyntax)
+	case !c.out.resp3:
+		c.failf("ERR CLIENT TRACKING needs RESP3: send HELLO 3 first")
 	case next.optIn && next.optOut:
 		c.failf("ERR You can't specify both OPTIN mode and OPTOUT mode")
 	case next.optIn && t.optOut || next.optOut && t.optIn:
@@ -49,26 +38,16 @@ func (c *call) setTracking(mode []byte, args [][]byte) {
 }
 
 func (c *call) parseTracking(args [][]byte) (o trackingOptions) {
-	for ; len(args) > 0 && c.err == nil; args = args[1:] {
-		switch option := args[0]; {
-		case is(option, "bcast"), is(option, "prefix"): // PREFIX requires BCAST
-			c.unsupported("client|tracking-bcast")
-			c.fail(errUnsupported("client tracking bcast"))
-		case is(option, "optin"):
+	for _, arg := range args {
+		switch option := string(lower(arg)); option {
+		case "optin":
 			o.optIn = true
-		case is(option, "optout"):
+		case "optout":
 			o.optOut = true
-		case is(option, "noloop"):
-			o.noLoop = true
-		case is(option, "redirect") && len(args) > 1:
-			args = args[1:]
-			if o.redirect != nil {
-				c.failf("ERR A client can only redirect to a single other client")
-			}
-			o.redirect = c.server.client(c.values.Space(), c.integer(args[0]))
-			if o.redirect == nil {
-				c.failf("ERR The client ID you want redirect to does not exist")
-			}
+		case "bcast", "prefix", "redirect", "noloop":
+			c.unsupported("client|tracking-" + option)
+			c.fail(errUnsupported("client tracking " + option))
+			return o
 		default:
 			c.fail(errSyntax)
 		}
@@ -76,23 +55,9 @@ func (c *call) parseTracking(args [][]byte) (o trackingOptions) {
 	return o
 }
 
-// client returns a tenant's connection by its ID, or nil.
-func (s *Server) client(space string, id int64) *connection {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for c := range s.connections {
-		if c.id == id && c.info.Load().space == space {
-			return c
-		}
-	}
-	return nil
-}
-
 func (c *call) startTracking(o trackingOptions) {
 	t := &c.tracking
 	t.trackingOptions = o
-	t.target.Store(o.redirect)
-	t.broken.Store(false)
 	if t.tracker == nil {
 		t.tracker = c.values.NewTracker(c.invalidate)
 	}
@@ -104,8 +69,6 @@ func (c *connection) endTracking() {
 		t.tracker = nil
 		t.trackingOptions = trackingOptions{}
 		t.caching = false
-		t.target.Store(nil)
-		t.broken.Store(false)
 	}
 }
 
@@ -135,51 +98,6 @@ func (c *connection) endCaching(name []byte) {
 	}
 }
 
-// redirectID returns the reply to CLIENT GETREDIR.
-func (t *tracking) redirectID() int64 {
-	switch {
-	case t.tracker == nil:
-		return -1
-	case t.redirect == nil:
-		return 0
-	}
-	return t.redirect.id
-}
-
-// trackingInfo implements CLIENT TRACKINGINFO.
-func (c *call) trackingInfo() {
-	t := &c.tracking
-	var flags []string
-	add := func(flag string, set bool) {
-		if set {
-			flags = append(flags, flag)
-		}
-	}
-	add("off", t.tracker == nil)
-	add("on", t.tracker != nil)
-	add("optin", t.optIn)
-	add("caching-yes", t.optIn && t.caching)
-	add("optout", t.optOut)
-	add("caching-no", t.optOut && t.caching)
-	add("noloop", t.noLoop)
-	add("broken_redirect", t.broken.Load())
-	c.out.mapping(3)
-	c.out.text("flags")
-	c.out.set(len(flags))
-	for _, flag := range flags {
-		c.out.text(flag)
-	}
-	c.out.values("redirect", t.redirectID(), "prefixes", []string{})
-}
-
-// author returns the tracker that must not report the connection's own writes, or nil.
-func (t *tracking) author() *keyspace.Tracker {
-	if t.noLoop {
-		return t.tracker
-	}
-	return nil
-}
-
 // tracksReads reports whether the client may cache what its current command reads.
 func (t *tracking) tracksReads() bool {
 	return t.tracker != nil && (!t.optIn || t.caching) && (!t.optOut || !t.caching)
@@ -199,42 +117,20 @@ func (c *call) track(database int, key []byte) *keyspace.TrackedKey {
 
 // invalidate sends an invalidation for the names, or for all keys if names is nil. It may be called from any goroutine.
 func (c *connection) invalidate(names []string) {
-	to := c.tracking.target.Load()
-	space := c.info.Load().space
 	bytes := 0
-	if to == nil {
-		to = c
-	}
 	for _, name := range names {
 		bytes += pushOverhead + len(name)
 	}
-	if to.push(bytes, func() { to.writeInvalidation(space, names) }) || to == c {
-		return
-	}
-	c.tracking.broken.Store(true)
-	id := to.id
-	c.push(0, func() {
-		if c.out.resp3 {
-			c.out.push(2)
-			c.out.values("tracking-redir-broken", id)
-		}
-	})
+	c.push(bytes, func() { c.writeInvalidation(names) })
 }
 
-// writeInvalidation writes an invalidation for a tenant's keys, if the connection can receive it.
-func (c *connection) writeInvalidation(space string, names []string) {
-	switch {
-	case space != c.values.Space():
-		return
-	case c.out.resp3:
-		c.out.push(2)
-		c.out.text("invalidate")
-	case c.subscriberMode():
-		c.out.push(3)
-		c.out.values("message", invalidationChannel)
-	default:
+// writeInvalidation writes an invalidation, unless the client has gone back to RESP2, which has no pushes.
+func (c *connection) writeInvalidation(names []string) {
+	if !c.out.resp3 {
 		return
 	}
+	c.out.push(2)
+	c.out.text("invalidate")
 	if names == nil {
 		c.out.null()
 	} else {

@@ -78,7 +78,7 @@ func TestTrackingNeverLeavesAStaleEntry(t *testing.T) {
 		"set %q v", "set %q w px 250", "append %q x", "del %q", "pexpire %q 150", "rename %q a:1", "persist %q",
 		"getdel %q", `eval "redis.call('del',KEYS[1])" 1 %q`,
 	}
-	for i, mode := range []string{"", "optin", "noloop"} {
+	for i, mode := range []string{"", "optin", "optout"} {
 		synctest.Test(t, func(t *testing.T) {
 			random, nodes := rand.New(rand.NewPCG(uint64(i), 1)), startNodes(t, 0)
 			c := newCachingClient(connect(t, nodes[0].listener))
@@ -129,8 +129,8 @@ func TestTrackingOptions(t *testing.T) {
 		other.expect("mset a 1 b 1 c 1 d 1; auth other; set b 2", "+OK | +OK | +OK")
 		c.expect("ping", invalidation("b")+" | "+invalidation("c")+" | +PONG")
 
-		c.expect("client tracking off; client tracking on optout noloop; client caching no; get a; get b; set b 2",
-			"+OK | +OK | +OK | $1 | 1 | $1 | 1 | +OK")
+		c.expect("client tracking off; client tracking on optout; client caching no; get a; get b",
+			"+OK | +OK | +OK | $1 | 1 | $1 | 1")
 		other.expect("flushall; reset; mset a 3", "+OK | +RESET | +OK")
 		c.expect("ping", "+PONG")
 		other.expect("set b 3", "+OK")
@@ -153,20 +153,6 @@ func TestTrackingAndEventsCoverPagedCollections(t *testing.T) {
 		writer.expect("pexpire h 100", ":1")
 		time.Sleep(time.Second)
 		subscriber.expectEvents("expired h")
-	})
-}
-
-func TestTrackingRedirects(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		server := startNodes(t, 0)[0].listener
-		target, c, other := connect(t, server), connect(t, server).hello3(), connect(t, server)
-		target.expect("client id; subscribe i", ":1 | "+frame("*", "subscribe i :1"))
-		other.expect("auth other; client tracking on redirect 1",
-			"+OK | -ERR The client ID you want redirect to does not exist")
-		c.expect("client tracking on redirect 1; mget a b; set a 1", "+OK | *2 | _ | _ | +OK")
-		target.expect("", "*3 | $7 | message | $20 | __redis__:invalidate | "+frame("*", "a"))
-		target.expect("quit", "+OK")
-		c.expect("set b 1", "+OK | "+frame(">", "tracking-redir-broken :1"))
 	})
 }
 

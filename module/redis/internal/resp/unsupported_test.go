@@ -62,7 +62,7 @@ func TestOmittedCommandsFailAsUnsupported(t *testing.T) {
 		const prefix = "-ERR unsupported command: klatch does not implement "
 		var counter Unsupported
 		c := connect(t, start(t, "", func(o *Options) { o.Unsupported = &counter }))
-		want := map[string]uint64{"client|tracking-bcast": 3}
+		want := map[string]uint64{}
 		for _, name := range strings.Fields("SETBIT GETBIT BITCOUNT BITPOS BITOP BITFIELD LCS SORT SORT_RO") {
 			c.expect(name+" k", prefix+name)
 			c.expect("multi; set k v; "+name+" k; exec; exists k",
@@ -71,9 +71,13 @@ func TestOmittedCommandsFailAsUnsupported(t *testing.T) {
 			want[strings.ToLower(name)] = 3
 		}
 
-		const bcast = prefix + "CLIENT TRACKING BCAST"
-		c.expect("client tracking on bcast; client tracking on prefix a bcast", bcast+" | "+bcast)
-		c.expect("multi; client tracking on bcast; exec; client getredir", "+OK | +QUEUED | *1 | "+bcast+" | :-1")
+		c.refused("client tracking on", "needs RESP3")
+		c.hello3()
+		for _, option := range strings.Fields("BCAST PREFIX REDIRECT NOLOOP") {
+			c.expect("client tracking on optin "+option, prefix+"CLIENT TRACKING "+option)
+			c.refused("client caching yes", "only when the client is in tracking mode")
+			want["client|tracking-"+strings.ToLower(option)] = 1
+		}
 		if got := counter.Counts(); !maps.Equal(got, want) {
 			t.Errorf("Counts() = %v, want %v", got, want)
 		}
