@@ -146,9 +146,7 @@ var luaGrammar = map[string]string{
 	"redis": "redis.call('echo',<extreme>) | redis.call('echo',<operand>) | redis.sha1hex(<text>) | " +
 		"redis.status_reply(<operand>) | redis.error_reply('MY error') | redis.set_repl(<int>) | " +
 		"redis.set_repl(redis.REPL_ALL),redis.REPL_NONE,redis.REPL_AOF,redis.REPL_REPLICA,redis.REPL_SLAVE | " +
-		"redis.log(redis.LOG_DEBUG,<text>) | redis.log(<int>) | redis.setresp(<int>) | " +
-		"redis.acl_check_cmd('get','k') | " +
-		"redis.acl_check_cmd('nosuch') | pcall(redis.call,'incr','k','x') | redis.breakpoint(),redis.debug() | " +
+		"redis.log(redis.LOG_DEBUG,<text>) | redis.log(<int>) | pcall(redis.call,'incr','k','x') | " +
 		"redis.REDIS_VERSION_NUM>=0x070000",
 	"steps": "local t={1,2,3} <change> <change> return t,#t,table.maxn(t),table.getn(t) | " +
 		"local t={} for i=1,<small>*3 do t[i]={i*7%<small>,i} end " +
@@ -156,16 +154,14 @@ var luaGrammar = map[string]string{
 		"math.randomseed(<integer>) return math.random(),math.random(10),math.random(<small>,'7') | " +
 		"return table.concat({<float>,<text>,<value>},<text>,<int>,<int>) | " +
 		"table.foreachi({4,5},show) return table.foreach({k=<value>},id) | " +
-		"redis.setresp(<protocol>) redis.call('hset','h','f',<float>) " +
+		"redis.call('hset','h','f',<float>) " +
 		"return redis.call('hgetall','h'),redis.call('hmget','h','g','f')",
 	"change": "table.insert(t,4) | table.insert(t,1,5) | table.insert(t,'2',6) | show(table.remove(t)) | " +
 		"show(table.remove(t,<int>)) | t[#t]=nil | table.sort(t,function(x,y) return x>y end) | table.insert(t,1,2,3)",
 
 	// Conversion to a reply.
-	"protocol": "2 | 3",
-	"reply":    "{log,<result>} | {log,redis.setresp(3) or <result>}",
-	"result": "<float> | <text> | true | false | {<result>,<result>} | {double=<extreme>} | {map={k=<result>}} | " +
-		"{set={[<text>]=1}} | {big_number='12'} | {verbatim_string={format='md',string='x'}} | {ok='fine'} | {1,nil,2}",
+	"reply":  "{log,<result>}",
+	"result": "<float> | <text> | true | false | {<result>,<result>} | {ok='fine'} | {1,nil,2}",
 }
 
 var luaSymbol = regexp.MustCompile(`<[a-z]+>`)

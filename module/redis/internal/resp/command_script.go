@@ -179,7 +179,6 @@ func (c *call) runScript(hash string, compiled *compiledScript, keys int64) {
 		"KEYS": list(c.args[2 : 2+keys]), "ARGV": list(c.args[2+keys:]),
 	}, c, &c.scripting)
 	out.held, out.wanted = c.out.held, c.out.wanted
-	resp3 := c.out.resp3
 	c.out, c.database = out, database
 	if c.stopped() {
 		return
@@ -187,7 +186,7 @@ func (c *call) runScript(hash string, compiled *compiledScript, keys int64) {
 	if err != nil {
 		c.fail(scriptError(err, hash))
 	} else {
-		scriptResult{c, len(c.out.buf) + maxResult, resp3}.write(result, maxDepth)
+		scriptResult{c, len(c.out.buf) + maxResult}.write(result, maxDepth)
 	}
 }
 

@@ -276,13 +276,8 @@ func TestSmallBuffersAreBounded(t *testing.T) {
 func TestScriptIsChargedForNestedValues(t *testing.T) {
 	withBudget(t, func(t *testing.T, server *netsim.Listener, _ *budget.Budget) {
 		c := connect(t, server)
-		c.expect("zadd z 1 m", ":1")
-		for _, text := range []string{
-			"local s,t=('x'):rep(5e5),{} for i=1,10 do t[i]=redis.error_reply(s) end",
-			"redis.setresp(3) redis.call('zrandmember','z',-4000,'withscores')",
-		} {
-			c.refused(`eval "`+text+`" 0`, "ERR node overloaded")
-		}
+		const text = "local s,t=('x'):rep(5e5),{} for i=1,10 do t[i]=redis.error_reply(s) end"
+		c.refused(`eval "`+text+`" 0`, "ERR node overloaded")
 	})
 }
 

@@ -30,13 +30,9 @@ func openRedis(l *lua.LState) {
 		"error_reply":        fromString(luaErrorReply),
 		"status_reply":       fromString(func(text string) lua.LValue { return luaStatus("ok", text) }),
 		"sha1hex":            sha1hex,
-		"acl_check_cmd":      aclCheck,
 		"replicate_commands": func(*lua.LState) lua.LValue { return lua.LTrue },
-		"breakpoint":         func(*lua.LState) lua.LValue { return lua.LFalse }, // there is no debugger
-		"debug":              func(*lua.LState) lua.LValue { return nil },
 		"log":                scriptLog,
 		"set_repl":           setRepl,
-		"setresp":            setResp,
 	} {
 		library.RawSetString(name, l.NewFunction(func(l *lua.LState) int {
 			result := function(l)
@@ -86,13 +82,6 @@ func sha1hex(l *lua.LState) lua.LValue {
 	return lua.LString(hashOf([]byte(text)))
 }
 
-// aclCheck permits every command, because a client that may run a script may run them all.
-func aclCheck(l *lua.LState) lua.LValue {
-	raiseUnless(l, l.GetTop() > 0, "Please specify at least one argument for this redis lib call")
-	raiseUnless(l, commands[strings.ToLower(l.ToString(1))] != nil, "Invalid command passed to redis.acl_check_cmd()")
-	return lua.LTrue
-}
-
 // scriptLog only checks its arguments. The message is dropped, since it may contain a tenant's keys.
 func scriptLog(l *lua.LState) lua.LValue {
 	level, ok := script.ToNumber(l.Get(1))
@@ -108,15 +97,6 @@ func setRepl(l *lua.LState) lua.LValue {
 	raiseUnless(l, l.GetTop() == 1, "redis.set_repl() requires two arguments.")
 	raiseUnless(l, flags > -1 && flags < 4,
 		"Invalid replication flags. Use REPL_AOF, REPL_REPLICA, REPL_ALL or REPL_NONE.")
-	return nil
-}
-
-// setResp selects the protocol in which the script receives replies.
-func setResp(l *lua.LState) lua.LValue {
-	version, _ := script.ToNumber(l.Get(1))
-	raiseUnless(l, l.GetTop() == 1, "redis.setresp() requires one argument.")
-	raiseUnless(l, version >= 2 && version < 4, "RESP version must be 2 or 3.")
-	script.Host(l).(*call).out.resp3 = version >= 3
 	return nil
 }
 

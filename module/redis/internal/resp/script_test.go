@@ -70,14 +70,13 @@ func TestRedisLibrary(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := connect(t, start(t, ""))
 		for _, step := range [][2]string{
-			{"redis.set_repl(redis.REPL_ALL) return redis.acl_check_cmd('get','k')", ":1"},
+			{"redis.set_repl(redis.REPL_ALL) return 1", ":1"},
 			{"local n=redis.REDIS_VERSION_NUM " +
 				"return string.format('%d.%d.%d',n/65536,n/256%256,n%256)==redis.REDIS_VERSION", ":1"},
 			{"return redis.call('echo',0.1)", "$19 | 0.10000000000000001"},
-			{"redis.call('hset','h','f',1) redis.setresp(3) return redis.call('hgetall','h').map.f", "$1 | 1"},
-			{"redis.setresp(3) return {redis.call('get','none')==nil,false}", "*2 | :1 | :0"},
-			{"return {redis.call('get','none'),{map={a={double=1.5}}}}", "*2 | $-1 | *2 | $1 | a | $3 | 1.5"},
-			{"local t={} t.map={[t]=t} return t", "-ERR reached lua stack limit"},
+			{"redis.call('set','k',1) return {{double=1.5}}", "-ERR scripts cannot return the types of RESP3"},
+			{"return {redis.call('get','k'),true}", "*2 | $-1 | :1"},
+			{"local t={} t[1]=t return t", "-ERR reached lua stack limit"},
 		} {
 			c.expect(`eval "`+step[0]+`" 0`, step[1])
 		}

@@ -32,8 +32,7 @@ func TestScriptsAvoidInterpreterBugs(t *testing.T) {
 		{"local t={1,2,3} t[3]=nil return table.remove(t)..select('#',('abc'):byte())", "21"},
 		{"math.randomseed(1) return math.random(1000)", "42"},
 		{`return cjson.encode({1,nil,3})..cjson.decode('"\255\t"')..cjson.decode('0x10')`, "[1,null,3]\xff\t16"},
-		{"cjson.encode_number_precision(3) return cjson.encode(1/3)", "0.333"},
-		{"return cjson.encode(1/3)", "0.33333333333333"}, // unlike in Redis, the setting ended with its script
+		{"return cjson.encode(1/3)", "0.33333333333333"},
 		{"return loadstring('return 1+...')(2)", "3"},
 	} {
 		if got, err := run(t, p, c.text); err != nil || got != c.want {

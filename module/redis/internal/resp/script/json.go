@@ -8,6 +8,15 @@ import (
 	lua "github.com/yuin/gopher-lua"
 )
 
+// The limits of cjson, which are its defaults in Redis.
+const (
+	maxNesting = 1000 // of arrays and objects
+
+	// An array is excessively sparse if its length exceeds both sparseSafe and sparseRatio times its elements.
+	sparseRatio = 2
+	sparseSafe  = 10
+)
+
 // openJSON returns the cjson library.
 func openJSON(l *lua.LState) *lua.LTable {
 	null := l.NewUserData() // represents JSON null, since a table cannot hold nil; there is no other userdata
@@ -23,7 +32,7 @@ func openJSON(l *lua.LState) *lua.LTable {
 		"decode": func(l *lua.LState) int { return decode(l, null) },
 	})
 	library.RawSetString("null", null)
-	return l.SetFuncs(library, jsonSetters)
+	return library
 }
 
 func encode(out *builder, value lua.LValue, depth int) {
@@ -35,7 +44,7 @@ func encode(out *builder, value lua.LValue, depth int) {
 	case lua.LString:
 		out.quote(string(v), jsonEscaper)
 	case *lua.LTable:
-		if depth > settingsOf(out.l).encodeDepth {
+		if depth > maxNesting {
 			out.l.RaiseError("Cannot serialise, excessive nesting (%d)", depth)
 		}
 		encodeTable(out, v, depth)
@@ -47,17 +56,10 @@ func encode(out *builder, value lua.LValue, depth int) {
 }
 
 func encodeNumber(l *lua.LState, n float64) string {
-	settings := settingsOf(l)
-	switch {
-	case !math.IsNaN(n) && !math.IsInf(n, 0):
-	case settings.encodeInvalid == off:
+	if math.IsNaN(n) || math.IsInf(n, 0) {
 		l.RaiseError("Cannot serialise number: must not be NaN or Inf")
-	case settings.encodeInvalid == asNull:
-		return "null"
-	case math.IsNaN(n):
-		return "nan"
 	}
-	return FormatNumber(n, settings.digits)
+	return FormatNumber(n, luaDigits)
 }
 
 // jsonEscaper escapes as lua-cjson does: slashes are escaped, and non-ASCII bytes pass through.
@@ -73,15 +75,11 @@ var jsonEscaper = func() *strings.Replacer {
 
 // arrayLength returns the length of the array that represents a table, or at most 0 if an object does.
 func arrayLength(l *lua.LState, table *lua.LTable) int {
-	settings := settingsOf(l)
 	keys, last := shapeOf(table)
-	if settings.sparseRatio == 0 || last <= keys*settings.sparseRatio || last <= settings.sparseSafe {
-		return last
-	}
-	if settings.sparseAsObject == off {
+	if last > keys*sparseRatio && last > sparseSafe {
 		l.RaiseError("Cannot serialise table: excessively sparse array")
 	}
-	return 0
+	return last
 }
 
 func encodeTable(out *builder, table *lua.LTable, depth int) {

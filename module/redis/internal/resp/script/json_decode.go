@@ -1,7 +1,6 @@
 package script
 
 import (
-	"regexp"
 	"strconv"
 	"strings"
 	"unicode/utf16"
@@ -15,18 +14,17 @@ import (
 // encoding/json does not fit: strings must keep invalid UTF-8 and may contain control characters, and numbers are
 // whatever C's strtod accepts.
 type decoder struct {
-	l        *lua.LState
-	settings *jsonSettings
-	null     lua.LValue
-	text     string
-	at       int // offset of the next byte
+	l    *lua.LState
+	null lua.LValue
+	text string
+	at   int // offset of the next byte
 }
 
 func decode(l *lua.LState, null lua.LValue) int {
 	if l.GetTop() != 1 {
 		l.ArgError(1, "expected 1 argument")
 	}
-	d := decoder{l: l, settings: settingsOf(l), null: null, text: untilZero(checkString(l, 1))}
+	d := decoder{l: l, null: null, text: untilZero(checkString(l, 1))}
 	value := d.value(1)
 	d.skipSpace()
 	if d.at < len(d.text) {
@@ -81,7 +79,7 @@ func (d *decoder) value(depth int) lua.LValue {
 }
 
 func (d *decoder) newTable(depth int) *lua.LTable {
-	if depth > d.settings.decodeDepth {
+	if depth > maxNesting {
 		d.l.RaiseError("Found too many nested data structures (%d) at character %d", depth, d.at)
 	}
 	Reserve(d.l, tableBytes)
@@ -116,15 +114,13 @@ func (d *decoder) object(depth int) lua.LValue {
 	return table
 }
 
-var strictNumber = regexp.MustCompile(`^-?(0|[1-9]\d*)(\.\d*)?([eE][-+]?\d+)?$`)
-
 func (d *decoder) number() lua.LValue {
 	text := d.text[d.at:]
 	if end := strings.IndexAny(text, ",]}"+spaces); end >= 0 {
 		text = text[:end]
 	}
 	n, ok := parseNumber(text)
-	if !ok || text[0] == '.' || d.settings.decodeInvalid == off && !strictNumber.MatchString(text) {
+	if !ok || text[0] == '.' {
 		d.fail("value")
 	}
 	d.at += len(text)

@@ -79,7 +79,6 @@ func (p *Pool) Run(
 		s = p.newState(tenant)
 	}
 	s.host, s.budget = host, budget{Context: ctx, state: s, memory: memory, done: ctx.Done(), credit: minCredit}
-	s.json = defaultJSON
 	for name, value := range globals {
 		s.Env.RawSetString(name, value)
 	}

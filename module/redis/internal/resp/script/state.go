@@ -26,7 +26,6 @@ type execution struct {
 	host   any // see Host
 	budget budget
 	random generator
-	json   jsonSettings
 }
 
 // removed lists the Lua functions that read files, bypass Compile, or would let a script affect the next one.
