@@ -776,10 +776,6 @@ paths:
                   usage:
                     type: string
                     description: A human-readable summary of store space by class and tenant. Absent until measured.
-                  unsupported:
-                    type: object
-                    additionalProperties: { type: integer }
-                    description: Calls of unsupported Redis commands since the nodes started, by name. Absent if none.
                   troubles:
                     type: array
                     items:

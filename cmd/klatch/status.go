@@ -64,8 +64,5 @@ func statusLines(summary admin.Overview, result admin.Status) []terminal.Line {
 	if summary.Usage != "" {
 		lines = append(lines, terminal.Line{Text: "Stored data: " + summary.Usage})
 	}
-	if commands := summary.UnsupportedCommands(); commands != "" {
-		lines = append(lines, terminal.Line{Text: "Clients have sent unsupported commands: " + commands})
-	}
 	return lines
 }

@@ -8,15 +8,6 @@ import (
 	"klatch/internal/telemetry/health"
 )
 
-func TestOverviewAddsUpUnsupportedCommands(t *testing.T) {
-	nodes := make([]Node, 3)
-	nodes[0].Unsupported = map[string]uint64{"xadd": 2, "blpop": 3}
-	nodes[1].Unsupported = map[string]uint64{"xadd": 2}
-	if got, want := Summarize(nodes).UnsupportedCommands(), "xadd (4) and blpop (3)"; got != want {
-		t.Errorf("UnsupportedCommands() = %q, want %q", got, want)
-	}
-}
-
 func TestJudgePutsTheLostQuorumFirst(t *testing.T) {
 	survivor := Node{Member: cluster.Member{Name: "n3", Alive: true}}
 	survivor.Problems = []agent.Problem{

@@ -43,8 +43,6 @@ func (c *counters) all() map[*traffic.Tenant]*resp.Counts {
 	return maps.Clone(c.byLabel)
 }
 
-func (c *counters) addToReport(r *agent.Report) { r.Unsupported = c.unsupported.Counts() }
-
 func (c *counters) addToVitals(total *vitals.Counts) {
 	for _, counts := range c.all() {
 		total.Requests = total.Requests.With(counts.Latency.Read())

@@ -45,7 +45,6 @@ type Tenant struct {
 
 // Source is a module's contribution to what a node reports. Each function is optional, and adds to its argument.
 type Source struct {
-	Report func(*Report)
 	Counts func(*vitals.Counts)
 	Use    func(tenant string, use *Use)
 }

@@ -38,7 +38,6 @@ type Report struct {
 	Samples  []vitals.Sample          `json:"samples"`
 	Day      []vitals.Sample          `json:"day"` // see vitals.Recorder.DayAfter
 
-	Unsupported map[string]uint64 `json:"unsupported"` // calls of commands that a module does not support, by name
 }
 
 // Problem is an active health problem on a node.

@@ -31,11 +31,6 @@ func (a *Agent) report(ctx context.Context, after int64) (Report, error) {
 	if a.LogLevel != nil {
 		r.LogLevel = a.LogLevel.String()
 	}
-	for _, source := range a.Sources {
-		if source.Report != nil {
-			source.Report(&r)
-		}
-	}
 	return r, nil
 }
 
