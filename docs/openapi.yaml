@@ -1040,61 +1040,6 @@ paths:
         "404": { $ref: "#/components/responses/Problem" }
         "412": { $ref: "#/components/responses/Problem" }
         "503": { $ref: "#/components/responses/Problem" }
-  /v1/keys:
-    get:
-      operationId: listKeys
-      security: [{ token: [admin] }]
-      summary: List Redis keys, with masked names and without their values
-      description: Admin listener only.
-      parameters:
-        - $ref: "#/components/parameters/Prefix"
-        - { name: type, in: query, schema: { enum: [string, hash, list, set, zset] } }
-        - { name: database, in: query, schema: { type: integer, minimum: 0, maximum: 15 } }
-        - $ref: "#/components/parameters/Limit"
-        - $ref: "#/components/parameters/Cursor"
-      responses:
-        "200":
-          description: One page.
-          content:
-            application/json:
-              schema:
-                allOf:
-                  - $ref: "#/components/schemas/Page"
-                  - type: object
-                    required: [keys]
-                    properties:
-                      keys: { type: array, items: { $ref: "#/components/schemas/RedisKey" } }
-        "400": { $ref: "#/components/responses/Problem" }
-        "503": { $ref: "#/components/responses/Problem" }
-  /v1/keys/{id}:
-    parameters:
-      - { name: id, in: path, required: true, description: From the listing., schema: { type: string } }
-    get:
-      operationId: getKey
-      security: [{ token: [admin] }]
-      summary: Describe a Redis key, or reveal some of its elements
-      description: Admin listener only. A response ends after the element that exceeds 1 MiB in total.
-      parameters:
-        - $ref: "#/components/parameters/Reveal"
-        - { name: from, in: query, description: The index of the first element., schema: { type: integer, minimum: 0 } }
-        - $ref: "#/components/parameters/Limit"
-      responses:
-        "200":
-          description: The key.
-          content: { application/json: { schema: { $ref: "#/components/schemas/RedisKey" } } }
-        "400": { $ref: "#/components/responses/Problem" }
-        "404": { $ref: "#/components/responses/Problem" }
-        "503": { $ref: "#/components/responses/Problem" }
-    delete:
-      operationId: deleteKey
-      security: [{ token: [admin] }]
-      summary: Delete a Redis key
-      description: Admin listener only.
-      responses:
-        "204": { description: Deleted. }
-        "400": { $ref: "#/components/responses/Problem" }
-        "404": { $ref: "#/components/responses/Problem" }
-        "503": { $ref: "#/components/responses/Problem" }
   /v1/go-caches/entries:
     delete:
       operationId: invalidateGoCache
@@ -1239,11 +1184,6 @@ components:
       in: query
       description: List only the names or IDs that start with this text.
       schema: { type: string }
-    Reveal:
-      name: reveal
-      in: query
-      description: Include the values, and write an audit line.
-      schema: { type: boolean }
     GoCache:
       name: cache
       in: query
@@ -1455,26 +1395,6 @@ components:
       type: object
       properties:
         next: { type: string, description: "The cursor of the next page, if any. Even an empty page may have one." }
-    RedisKey:
-      type: object
-      required: [id, name, database, type, bytes]
-      properties:
-        id: { type: string, description: It is not a credential. }
-        name: { type: string, description: "A part that may be a cookie is replaced with `…` and a fingerprint." }
-        database: { type: integer }
-        type: { enum: [string, hash, list, set, zset] }
-        bytes: { type: integer }
-        expires: { type: string, format: date-time }
-        length: { type: integer, description: The number of elements. Absent in a listing. }
-        values: { $ref: "#/components/schemas/Revealed" }
-    Revealed:
-      type: array
-      items:
-        type: object
-        properties:
-          name: { type: string, description: "A field's or a header's name, a list index, a score, or `body`." }
-          text: { type: string, description: Absent if the value is empty or not UTF-8. }
-          base64: { type: string, description: A value that is not UTF-8. }
     SessionSummary:
       type: object
       required: [id, user, route, created, lastAccess, bytes]

@@ -46,9 +46,6 @@ func (s Secret) GossipKey() []byte { return s.derive("gossip", 32) }
 // StoreKey returns the 256-bit key for encryption at rest.
 func (s Secret) StoreKey() []byte { return s.derive("store", 32) }
 
-// HandleKey returns the 256-bit key that encrypts the cursors and IDs in listings whose names may be secret.
-func (s Secret) HandleKey() []byte { return s.derive("handle", 32) }
-
 func (s Secret) derive(label string, length int) []byte {
 	key, err := hkdf.Key(sha256.New, s.bytes[:], nil, "klatch "+label, length)
 	if err != nil {

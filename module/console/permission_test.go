@@ -21,7 +21,7 @@ func TestPermissionsConfineTokenToTenants(t *testing.T) {
 		{"POST /nodes/drain?node=n2&tenant=shop", "", refused},
 		{"GET /sessions?user=ann", "", "No sessions match."},
 		{"GET /sessions", "", "No sessions yet."},
-		{"GET /sessions", "", "klatch redis keys"},
+		{"GET /sessions", "", "redis-cli --scan"},
 		{"GET /users", "", "No users yet."},
 		{"GET /sessions?user=ann&tenant=default", "", refused},
 		{"GET /sessions?tenant=blog", "", refused},

@@ -6,8 +6,8 @@
 //		Settings: map[string]string{"redis.listen": "127.0.0.1:6380"},
 //	})
 //
-// Without redis.listen, the node opens no port, but still measures the keys, and shows them to operators. Nodes with
-// and without the module can share a cluster.
+// Without redis.listen, the node opens no port, but still measures the keys. Nodes with and without the module
+// can share a cluster.
 //
 // The commands are in internal/resp, the data model in module/redis/internal/keyspace, and the settings in settings.go.
 package redis
@@ -24,8 +24,6 @@ import (
 	"klatch/internal/module"
 	"klatch/internal/node"
 	"klatch/internal/record/quota"
-	"klatch/internal/secret"
-	"klatch/module/redis/internal/browse"
 	"klatch/module/redis/internal/keyspace"
 	"klatch/module/redis/internal/keyspace/pubsub"
 	"klatch/module/redis/internal/resp"
@@ -48,7 +46,6 @@ type port struct {
 	values   *keyspace.Manager // of the default tenant
 	tenants  node.Slot[tenantState]
 	hub      pubsub.Hub
-	browser  browse.Browser
 	counters counters
 	server   *resp.Server // nil without a listener
 	endpoint string       // the listener's address for the peers
@@ -71,7 +68,6 @@ func (p *port) Init(h *module.Host) (err error) {
 	p.host = h
 	p.settings = config.Of[settings](h.Config)
 	p.hub.Peers = p.peers
-	p.browser.Secrets = func() []secret.Secret { return h.Members.Keys.Secrets() }
 	p.values, err = keyspace.New(keyspace.Options{
 		Records: h.Records, Tenant: proto.DefaultTenant, Peers: h.Bus, ClockTrusted: h.ClockTrusted,
 		Rules: p.settings.consistency, Protected: p.settings.protected,

@@ -13,13 +13,10 @@ import (
 	"net/url"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
-
-	"github.com/gomodule/redigo/redis"
 
 	"klatch"
 	"klatch/internal/access"
@@ -27,7 +24,6 @@ import (
 	_ "klatch/store/sqlite"
 )
 
-// cookie is short enough to fit into a record ID as the prefix of "<cookie>:lock".
 const cookie = "k3j9x0c2m5v8b1n4q7s6d0f2g5"
 
 // operator uses the API and the console of the first of two nodes, and fails if they or the log disclose cookie.
@@ -142,56 +138,12 @@ func (o *operator) link(page, path string) string {
 	return found[1]
 }
 
-// list returns the sorted names of all items of a listing, which it reads one at a time, and their IDs by name.
-func (o *operator) list(target string) (names []string, ids map[string]string) {
-	o.t.Helper()
-	ids = map[string]string{}
-	for cursor, more := "", true; more; more = cursor != "" {
-		var page struct {
-			Next                 string
-			Keys, Pages, Entries []struct{ ID, Name string }
-		}
-		o.api("GET "+target+"&limit=1&cursor="+cursor, 200, &page)
-		for _, item := range slices.Concat(page.Keys, page.Pages, page.Entries) {
-			shown, _, _ := strings.Cut(strings.Replace(item.Name, "…", "*…", 1), "…") // without the fingerprint
-			names, ids[shown] = append(names, shown), item.ID
-		}
-		cursor = page.Next
-	}
-	slices.Sort(names)
-	return names, ids
-}
-
-func (o *operator) expect(target string, want ...string) map[string]string {
-	o.t.Helper()
-	got, ids := o.list(target)
-	if !slices.Equal(got, want) {
-		o.t.Fatalf("%s lists %q, want %q", target, got, want)
-	}
-	return ids
-}
-
 func (o *operator) expectAudit(message, subject string) {
 	o.t.Helper()
 	lines := o.logs.Lines(`msg="klatch: ` + message + `"`)
 	if !strings.Contains(strings.Join(lines, ""), subject) {
 		o.t.Errorf("audit lines %q = %v, want one about %q", message, lines, subject)
 	}
-}
-
-// redis runs commands on the second node, and returns the last reply.
-func (o *operator) redis(commands ...string) (reply any) {
-	o.t.Helper()
-	conn := redis.NewConn(o.servers[1].redis.Dial(), 0, 0)
-	defer conn.Close()
-	for _, command := range commands {
-		words := strings.Split(command, "|")
-		var err error
-		if reply, err = conn.Do(words[0], redis.Args{}.AddFlat(words[1:])...); err != nil {
-			o.t.Fatalf("%s: %v", command, err)
-		}
-	}
-	return reply
 }
 
 // visit requests a URL from the proxies of both nodes.
@@ -208,7 +160,7 @@ func TestBrowsingDisclosesNoCookies(t *testing.T) {
 		name string
 		test func(*operator)
 	}{
-		{"keys", browseKeys}, {"pages", browsePages}, {"Go caches", browseGoCaches}, {"documents", auditDocuments},
+		{"pages", browsePages}, {"Go caches", browseGoCaches}, {"documents", auditDocuments},
 		{"fetch", fetchPages}, {"access", browseAccess},
 	} {
 		t.Run(part.name, func(sub *testing.T) {
@@ -216,64 +168,6 @@ func TestBrowsingDisclosesNoCookies(t *testing.T) {
 			defer func() { o.t = t }()
 			part.test(o)
 		})
-	}
-}
-
-func browseKeys(o *operator) {
-	o.page("GET /keys", "No Redis keys yet", "see the setting <code>redis</code>")
-	o.page("GET /keys?prefix=greet*", "No Redis keys match", "without wildcards")
-	o.redis("SET|greeting|hidden value|EX|600", "SET|sess:"+cookie+"|v", "SET|"+cookie+":lock|hidden value",
-		"SELECT|3", "HSET|h|f|1", "RPUSH|l|a|b", "SADD|s|m", "ZADD|z|2.5|b|-1|a")
-	ids := o.expect("/v1/keys?", "*", "greeting", "h", "l", "s", "sess:*", "z")
-	o.expect("/v1/keys?database=3&type=zset", "z")
-	o.expect("/v1/keys?prefix=sess:", "sess:*")
-	o.expect("/v1/keys?prefix=sess:"+cookie, "sess:*")
-	o.expect("/v1/keys?prefix="+cookie+":lock", "*")
-	for i := range cookie[1:] { // no prefix confirms a guess
-		o.expect("/v1/keys?prefix=sess:" + cookie[:i+1])
-		o.expect("/v1/keys?prefix=" + cookie[:i+1])
-	}
-	for name, want := range map[string]string{
-		"h": `[{"name":"f","text":"1"}]`, "l": `[{"name":"0","text":"a"},{"name":"1","text":"b"}]`,
-		"s": `[{"text":"m"}]`, "z": `[{"name":"-1","text":"a"},{"name":"2.5","text":"b"}]`,
-	} {
-		get := "GET /v1/keys/" + ids[name]
-		hidden, shown := o.api(get, 200, nil), o.api(get+"?reveal", 200, nil)
-		if strings.Contains(hidden, "values") || !strings.Contains(shown, want) {
-			o.t.Errorf("key %s = %s, and revealed %s, want %s only in the latter", name, hidden, shown, want)
-		}
-	}
-	o.expectAudit("API: GET /v1/keys/{id}", "z in database 3")
-	for _, bad := range []string{"cursor=MCA", "type=stream", "database=16", "limit=0"} {
-		o.api("GET /v1/keys?"+bad, 400, nil)
-	}
-	const wantError = "Invalid filter: the database must be 0 to 15."
-	if got := o.send("GET /keys?database=16", 400, "text/html").Body.String(); !strings.Contains(got, wantError) {
-		o.t.Errorf("the page for database 16 = %s, want %q", got, wantError)
-	}
-	o.api("DELETE /v1/keys/"+ids["sess:*"], 204, nil)
-	o.api("DELETE /v1/keys/"+ids["sess:*"], 404, nil)
-	o.expectAudit("API: DELETE /v1/keys/{id}", "sess:…")
-
-	o.page("GET /keys", ">greeting<", "in 10 minutes")
-	o.page("GET /keys?prefix=sess:" + cookie)
-	o.page("GET /keys?prefix=sess:k", "matches only a whole name")
-	for _, path := range []string{"/keys/find", "/cache?url=http://shop.test/"} {
-		got := o.send("POST "+path+" prefix="+strings.Repeat("a", 4096), 400, "text/html").Body.String()
-		if !strings.Contains(got, "exceeds 4096 bytes") {
-			o.t.Errorf("POST %s with an oversized form = %s, want the limit", path, got)
-		}
-	}
-	detail := o.send("POST /keys/find prefix="+cookie+":lock", 303, "text/html").Header().Get("Location")
-	remove := o.link(o.page("GET "+detail), "/keys/delete")
-	o.page("POST "+detail, "hidden value")
-	o.expectAudit("values revealed in the console", "in database 0")
-	o.page("GET "+remove, "Delete the key …")
-	o.expect("/v1/keys?database=0", "*", "greeting")
-	o.send("POST "+remove, 303, "text/html")
-	o.expectAudit("console action", "in database 0")
-	if n := o.redis("EXISTS|sess:" + cookie + "|" + cookie + ":lock|greeting"); n != int64(1) {
-		o.t.Errorf("%d keys exist on the other node, want only greeting", n)
 	}
 }
 
@@ -373,17 +267,17 @@ func auditDocuments(o *operator) {
 
 // browseAccess checks scopes and tenant isolation. The default tenant has the data of the earlier parts.
 func browseAccess(o *operator) {
-	for _, path := range []string{"/sessions", "/users", "/documents", "/keys"} {
+	for _, path := range []string{"/sessions", "/users", "/documents"} {
 		o.send("GET "+path+"?tenant=blog", 404, "text/html")
+	}
+	tooLong := o.send("POST /sessions/find user="+strings.Repeat("a", 4096), 400, "text/html").Body.String()
+	if !strings.Contains(tooLong, "exceeds 4096 bytes") {
+		o.t.Errorf("the page for an oversized form = %s, want the limit", tooLong)
 	}
 	var created struct{ ID string }
 	o.api(`POST /v1/sessions {"user":"Calm\u0020Seal"}`, 201, &created)
 	o.page("GET /sessions/end?id="+created.ID, `href="/sessions?tenant=default&user=Calm+Seal">Cancel`)
 	o.api(`PUT /v1/tenants/blog {"hosts":["blog.test"]}`, 201, nil)
-	_, keys := o.list("/v1/keys?")
-	key := keys["greeting"]
-	var first struct{ Next string }
-	o.api("GET /v1/keys?limit=1", 200, &first)
 	logIn := func(scope, tenant string) {
 		secret, line, err := access.NewToken("ops", scope)
 		if err != nil {
@@ -401,23 +295,17 @@ func browseAccess(o *operator) {
 	for _, scope := range []string{"write", "admin:blog"} {
 		logIn(scope, "default")
 		for _, request := range []string{
-			"GET /v1/keys", "GET /v1/keys/" + key, "DELETE /v1/keys/" + key,
 			"DELETE /v1/go-caches/entries?cache=prices",
 		} {
 			o.api(request, 403, nil)
 		}
 		for _, request := range []string{
-			"GET /keys?", "POST /keys/detail?id=" + key, "POST /keys/delete?id=" + key,
 			"POST /cache/purge?what=/tea", "GET /go-caches?", "POST /go-caches/invalidate?cache=prices",
 		} {
 			o.send(request+"&tenant=default", 403, "text/html")
 		}
 	}
 	logIn("admin:blog", "blog")
-	o.expect("/v1/keys?")
-	o.api("GET /v1/keys?cursor="+first.Next, 400, nil)
-	o.api("DELETE /v1/keys/"+key, 404, nil)
-	o.send("POST /keys/detail?id="+key, 404, "text/html")
 	o.page("POST /cache/purge?what=http://BLOG.test/tea&tenant=default", "Confirmed by") // the URL selects the tenant
 	o.expectAudit("console action", "tenant=blog")
 	o.send("POST /cache/purge?what=http://localhost/&tenant=blog", 403, "text/html")

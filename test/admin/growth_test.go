@@ -13,8 +13,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gomodule/redigo/redis"
-
 	"klatch"
 	"klatch/internal/module"
 	"klatch/internal/testkit/fake"
@@ -30,9 +28,6 @@ type routeSample struct {
 	records growth.Order // the complexity in the number of sessions, documents and tenants
 }
 
-// keyID is the ID of the Redis key "greeting".
-const keyID = "MC9HUGF3SUF0djB5ems2RnRzaEI5eUpB"
-
 // operatorSamples covers the API routes that need a whole node. The growth test of package api covers the others.
 var operatorSamples = []routeSample{
 	{`GET /v1/overview`, 200, growth.Constant},
@@ -45,9 +40,6 @@ var operatorSamples = []routeSample{
 	{`GET /debug/pprof/<#>`, 404, growth.Constant},
 	{`GET /metrics`, 200, growth.Constant},
 	{`POST /v1/cache/explain {"url":"http://shop.test</#>","headers":[<"A#:1",>"B:1"]}`, 200, growth.Constant},
-	{`GET /v1/keys?limit=5&prefix=<r>`, 200, growth.Constant},
-	{`GET /v1/keys/` + keyID + `?reveal`, 200, growth.Constant},
-	{`DELETE /v1/keys/` + keyID, 204, growth.Constant},
 	{`DELETE /v1/go-caches/entries?cache=c`, 204, growth.Constant},
 	// These read the log of recently changed tenants.
 	{`GET /v1/tenants/default/rules`, 200, growth.Linear},
@@ -91,12 +83,6 @@ var consoleSamples = []routeSample{
 	{`GET /cache/purge?what=</#>`, 200, growth.Constant},
 	{`POST /cache/purge?by=prefix&what=</#>`, 200, growth.Constant},
 	{`GET /cache`, 200, growth.Constant},
-	{`GET /keys?limit=5`, 200, growth.Constant},
-	{`POST /keys/find prefix=<#:>`, 303, growth.Constant},
-	{`GET /keys/detail?id=` + keyID, 200, growth.Constant},
-	{`POST /keys/detail?id=` + keyID, 200, growth.Constant},
-	{`GET /keys/delete?id=` + keyID, 200, growth.Constant},
-	{`POST /keys/delete?id=` + keyID, 303, growth.Constant},
 	{`GET /go-caches`, 200, growth.Constant},
 	{`GET /go-caches/invalidate?cache=c`, 200, growth.Constant},
 	{`POST /go-caches/invalidate?cache=c`, 200, growth.Constant},
@@ -200,8 +186,8 @@ func (s routeSample) prepare(t *testing.T, records, size int) func() {
 		create(session.Draft{User: name})
 		send(public, routeSample{request: "PUT /v1/documents/" + name + " 1", status: 201}, "", 1)
 	}
-	if strings.Contains(s.request, "/keys") || strings.Contains(s.request, "/go-caches") {
-		addKeys(t, servers, node, strings.Fields("greeting "+growth.Repeat("r#", " ", records)))
+	if strings.Contains(s.request, "/go-caches") {
+		addKeys(t, node, strings.Fields("greeting "+growth.Repeat("r#", " ", records)))
 	}
 	if records > 0 {
 		send(admin, routeSample{request: `PUT /v1/tenants {"tenants":[` +
@@ -220,15 +206,8 @@ func (s routeSample) prepare(t *testing.T, records, size int) func() {
 	return func() { send(admin, s, id, size) }
 }
 
-// addKeys adds Redis keys, and entries of the Go cache c.
-func addKeys(t *testing.T, servers *servers, node *klatch.Node, names []string) {
-	conn := redis.NewConn(servers.redis.Dial(), 0, 0)
-	defer conn.Close()
-	for _, name := range names {
-		if _, err := conn.Do("SET", name, 1); err != nil {
-			t.Fatal(err)
-		}
-	}
+// addKeys adds entries of the Go cache c.
+func addKeys(t *testing.T, node *klatch.Node, names []string) {
 	load := func(context.Context, string) (int, error) { return 1, nil }
 	_, err := klatch.NewCache(node, "c", load, klatch.CacheOptions[string, int]{}).GetMany(t.Context(), names)
 	if err != nil {

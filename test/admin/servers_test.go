@@ -12,7 +12,6 @@ import (
 	"klatch/internal/config"
 	"klatch/internal/http/inbound"
 	"klatch/internal/module"
-	"klatch/internal/testkit/moduletest"
 	"klatch/module/backup"
 	"klatch/module/console"
 	"klatch/module/proxy"
@@ -41,7 +40,6 @@ type servers struct {
 	*server.Server
 	spy
 	modules module.Set
-	redis   *moduletest.Pipes
 }
 
 // spy is a module that keeps its host.
@@ -56,9 +54,8 @@ func (s *spy) Start(host *module.Host) error {
 }
 
 func newServers(origin string) *servers {
-	s := &servers{redis: moduletest.NewPipes()}
-	all := append([]server.Module{s.redis.Module()}, modules(origin)...)
-	s.modules = append(module.NewSet(all), &s.spy)
+	s := new(servers)
+	s.modules = append(module.NewSet(modules(origin)), &s.spy)
 	var opts server.Options
 	for _, m := range s.modules {
 		opts.Modules = append(opts.Modules, module.Factory(func() module.Module { return m }))

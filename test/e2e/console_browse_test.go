@@ -8,12 +8,10 @@ import (
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
-	"strings"
 	"testing"
 	"time"
 
 	library "klatch"
-	"klatch/internal/testkit"
 	"klatch/internal/testkit/testcluster"
 )
 
@@ -58,7 +56,6 @@ func TestConsoleBrowsesData(t *testing.T) {
 	o.shoot("users-empty")
 	for _, list := range []struct{ path, title, first, value string }{
 		{"/documents", "Documents", "orders/1000", "oolong"},
-		{"/keys", "Redis keys", "", ""}, // in the order of their hashes
 	} {
 		name := list.path[1:]
 		o.navigate(list.path, list.title)
@@ -74,30 +71,6 @@ func TestConsoleBrowsesData(t *testing.T) {
 	}
 }
 
-// The index ends at the first colon, so this filter must examine all keys, over several pages.
-func TestConsoleSearchContinuesAcrossEmptyPages(t *testing.T) {
-	t.Parallel()
-	all, redis := newNodes(t, 1), testkit.ReserveAddress(t)
-	all[0].startOn(testcluster.SQLite(t), "--redis", redis)
-	all.waitHealthy()
-	conn := dialRedis(t, redis)[0]
-	for batch := range 10 {
-		pairs := []any{"app:cart:ann", 1}
-		for i := range 800 {
-			pairs = append(pairs, fmt.Sprintf("app:item:%d:%d", batch, i), 1)
-		}
-		if _, err := conn.Do("MSET", pairs...); err != nil {
-			t.Fatal(err)
-		}
-	}
-	o := newOperator(openBrowser(t)("http://"+all[0].Admin), all[0].Admin, all)
-	o.open("/keys")
-	o.submit("prefix", "app:order:")
-	o.waitFor("#list", "No more Redis keys match.")
-	o.submit("prefix", "app:cart:")
-	o.waitFor("#list tbody", "app:cart:ann")
-}
-
 // startShop starts two nodes and a Go program, and fills them with data of every kind. It returns the nodes and the URL
 // of their proxy.
 func startShop(t *testing.T) (all nodes, site string) {
@@ -109,9 +82,9 @@ func startShop(t *testing.T) (all nodes, site string) {
 		fmt.Fprint(w, "<h1>sencha</h1>")
 	}))
 	t.Cleanup(origin.Close)
-	all, store, redis := newNodes(t, 2), testcluster.SQLite(t), testkit.ReserveAddress(t)
+	all, store := newNodes(t, 2), testcluster.SQLite(t)
 	all[0].startOn(store, "--origin", origin.URL)
-	all[1].startOn(store, "--origin", origin.URL, "--redis", redis)
+	all[1].startOn(store, "--origin", origin.URL)
 	all.waitHealthy()
 
 	logIn := func(user, label string) {
@@ -128,17 +101,6 @@ func startShop(t *testing.T) (all nodes, site string) {
 	for i := range 4 {
 		send(t, http.MethodPut, fmt.Sprintf("http://%s/v1/documents/orders%%2F%d?ttl=48h", all[1].API, 1000+i),
 			`{"tea":"oolong"}`, []int{http.StatusCreated}, "Content-Type: application/json")
-	}
-	conn := dialRedis(t, redis)[0]
-	for _, command := range [][]any{
-		{"SET", "report:yearly", strings.Repeat("all is well ", 5000)},
-		{"SET", "PHPREDIS_SESSION:el4ukv0kqbvoirg7nkp4dncpk3", "user|i:7;", "EX", 1440},
-		{"HSET", "cart:42", "oolong", 2, "sencha", 1},
-		{"ZADD", "bestsellers", 10, "oolong", 7, "sencha"},
-	} {
-		if _, err := conn.Do(command[0].(string), command[1:]...); err != nil {
-			t.Fatal(err)
-		}
 	}
 
 	program, err := library.Open(library.Config{

@@ -185,8 +185,6 @@ func TestDemoConsoleAdviceCanBeFollowed(t *testing.T) {
 	o.waitFor("h1", "Sessions of "+name)
 	o.waitFor("#list tbody", name)
 	o.shoot("demo-player")
-	o.navigate("/keys", "Redis keys")
-	o.waitFor("#list tbody", "greeting")
 	o.open("/")
 	// The page notices the loss of its node only once its event stream is open. An update restores the heading.
 	const clearHeading = `document.querySelector("h1").textContent = ""`

@@ -33,7 +33,6 @@ type Listing struct {
 	Rows   any    // a slice
 	Next   string // cursor of the next page; empty on the last one
 	PostTo string // if set, the filter form is posted to this path, because its input may be secret
-	Masked bool   // a part of the prefix filter is masked
 }
 
 // Filter is a field of a list's filter form.
@@ -41,7 +40,6 @@ type Filter struct {
 	Name    string // query parameter
 	Label   string
 	Hint    string   // placeholder of a text field
-	Short   bool     // the text field needs little room
 	Choices []Choice // if set, the field is a menu, which also offers "any"
 	Value   string   // set by Request.List
 }

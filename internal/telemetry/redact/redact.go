@@ -9,8 +9,6 @@
 //   - before the first unprintable character, and after 256 bytes.
 //
 // A short secret that no word announces is not recognized.
-//
-// Apply filters with [Matches]. A filter on the original text would reveal it, one character at a time.
 package redact
 
 import (
@@ -61,7 +59,7 @@ var (
 	leading = regexp.MustCompile(`^(?:[a-z]{3,14}[_./-])+`)
 )
 
-// Name masks the name of a client's key, a lock or a cache entry. It returns an ordinary name unchanged. The result is
+// Name masks a client's name for something, such as a document ID. It returns an ordinary name unchanged. The result is
 // printable UTF-8 of at most 267 bytes.
 func Name(name string) string {
 	head := name[:min(len(name), 2*maxShown)] // a run that starts in the shown part is long enough to be judged
@@ -84,24 +82,6 @@ func URL(url string) string {
 		}
 	}
 	return mask(url, safe, urlLabel)
-}
-
-// Filter masks a prefix filter with [Name], unless it is masked already. The result is safe to repeat in a link. If the
-// filter is a whole name, the result is what a listing shows for it.
-func Filter(prefix string) string {
-	if shown, rest, ok := strings.Cut(prefix, Ellipsis); ok && Name(shown) == shown && len(rest) <= 8 {
-		return prefix
-	}
-	return Name(prefix)
-}
-
-// Matches reports whether text, masked with [Name], starts with prefix. It masks only texts that could.
-func Matches(text, prefix string) bool {
-	shown, rest, masked := strings.Cut(prefix, Ellipsis)
-	if !strings.HasPrefix(text, shown) || masked && !strings.HasPrefix(fingerprint(text), rest) {
-		return false
-	}
-	return prefix == "" || strings.HasPrefix(Name(text), prefix)
 }
 
 // beforeSecret returns the length of the part of text that precedes the first suspect run.

@@ -64,15 +64,6 @@ func TestSessionIDsNeverShow(t *testing.T) {
 				if exposed := len(shown) - strings.Index(place, "@"); !masked || exposed > max(len(id)-minHidden, 0) {
 					t.Fatalf("%s: %q is shown as %q", framework, text, got)
 				}
-				if strings.Contains(place, "/") {
-					continue // URLs are never filtered
-				}
-				if !Matches(text, Filter(text)) || Filter(got) != got {
-					t.Fatalf("%s: neither %q nor %q finds itself", framework, text, got)
-				}
-				if guess := text[:len(shown)+1]; Matches(text, guess) {
-					t.Fatalf("%s: the filter %q confirms a masked character of %q", framework, guess, got)
-				}
 			}
 		}
 	}

@@ -266,7 +266,7 @@ func (e *expiries) write() {
 func (m *Manager) expire(key proto.Key) {
 	ctx, cancel := context.WithTimeout(m.life, expireTimeout)
 	defer cancel()
-	database, _, _ := splitID(key.ID)
+	database := databaseOf(key.ID)
 	now := m.records.Now()
 	h, err := m.header(ctx, now, database)
 	if err != nil || !h.events.has(expiredEvents) || !m.opts.ClockTrusted() {

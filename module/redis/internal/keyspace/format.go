@@ -124,3 +124,11 @@ func (v *Value) wireType(c *proto.Codec) {
 		v.Type, v.Paged = base, paged
 	}
 }
+
+var typeNames = map[ValueType]string{
+	StringValue: "string", HashValue: "hash", SetValue: "set", SortedSetValue: "zset",
+	ListValue: "list",
+}
+
+// TypeName returns the name of a type, as in the reply to TYPE.
+func TypeName(t ValueType) string { return typeNames[t] }

@@ -30,15 +30,11 @@ func recordID(dst []byte, database int, name []byte) []byte {
 // databasePrefix returns what the record IDs of a database start with.
 func databasePrefix(database int) string { return strconv.Itoa(database) + "/" }
 
-// splitID returns the database and the [Prefix] in a record ID. ok is false unless the ID is that of a client's key.
-func splitID(id string) (database int, prefix string, ok bool) {
-	number, rest, _ := strings.Cut(id, "/")
-	database, err := strconv.Atoi(number)
-	end := len(rest) - base64.RawURLEncoding.EncodedLen(hashBytes)
-	if err != nil || database < 0 || database >= MaxDatabases || end < 0 {
-		return 0, "", false
-	}
-	return database, rest[:end], true
+// databaseOf returns the database of a valid record ID.
+func databaseOf(id string) int {
+	number, _, _ := strings.Cut(id, "/")
+	database, _ := strconv.Atoi(number)
+	return database
 }
 
 // Prefix returns the part of a name that its record ID holds: everything through the first colon that
