@@ -1,15 +1,11 @@
 package keyspace
 
 import (
-	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
 	"time"
 
-	"klatch/internal/budget"
-	"klatch/internal/record"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -55,36 +51,6 @@ func (u *Txn) mayBeLater(v *usedValue) bool {
 // mayBeTorn reports whether v has had a multi-key write whose other keys the transaction may see unchanged.
 func (u *Txn) mayBeTorn(v *usedValue) bool {
 	return v.base != nil && u.Now.Sub(v.base.Value.record.MultiKey.Time()) < multiKeyAge
-}
-
-// ErrNotAtomic reports that [Manager.Stream] may have seen only part of a multi-key write.
-var ErrNotAtomic = errors.New("a key was part of a recent multi-key write")
-
-// Stream calls yield with the value of each name, or nil, and stops at the first error. Like a transaction that calls
-// MultiKey, it sees all or none of each write, but it retains no values. It therefore cannot fall back to a snapshot,
-// and returns ErrNotAtomic instead.
-func (m *Manager) Stream(ctx context.Context, database int, names [][]byte, yield func([]byte, *Value) error) error {
-	now := m.records.Now()
-	flushed, err := m.flushed(ctx, now, database)
-	if err != nil {
-		return err
-	}
-	var held budget.Reservation
-	for _, name := range names {
-		u := Txn{Now: now, ctx: ctx, manager: m, held: &held, level: record.Session, used: map[txnKey]*usedValue{}}
-		v, err := u.use(database, name)
-		held.Release()
-		if err != nil {
-			return err
-		}
-		if u.mayBeTorn(v) || v.flushed != flushed {
-			return ErrNotAtomic
-		}
-		if err := yield(name, v.now); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // snapshotKeys returns the keys used by the transaction plus those in its snapshot. The set only grows, so a script

@@ -68,7 +68,7 @@ func TestCommandsBoundMemoryAndTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := connect(t, start(t, ""))
 		c.expect("setrange big 1000000 x", ":1000001")
-		c.expect("multi; mget"+strings.Repeat(" big", 300), "+OK | +QUEUED") // outside a transaction, it streams
+		c.expect("multi; mget"+strings.Repeat(" big", 300), "+OK | +QUEUED")
 		c.refused("exec", "request fewer keys")
 		c.refused(`eval "local t={} for i=1,300 do t[i]=redis.call('get','big') end" 0`, "too much memory")
 		c.refused(`eval "for i=1,300 do redis.call('setrange',i,1000000,'x') end" 0`, "one transaction may write")

@@ -361,8 +361,6 @@ func (c *connection) writeTogether(rest []request) (done int) {
 		c.writeError(err)
 	case c.out.awaitRoom(c.ctx, err):
 		return c.writeTogether(rest[:1])
-	case name == "mget" && (errors.Is(err, budget.ErrExhausted) || errors.Is(err, errReplyTooLarge)):
-		c.streamValues(rest[0], err)
 	case tooLarge && deletes:
 		c.deleteInParts(rest[0], deletePart)
 	case errors.Is(err, store.ErrNoSpace) && deletes && len(rest[0].args) > 1:

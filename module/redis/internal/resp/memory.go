@@ -1,12 +1,10 @@
 package resp
 
 import (
-	"cmp"
 	"errors"
 	"time"
 
 	"klatch/internal/budget"
-	"klatch/module/redis/internal/keyspace"
 )
 
 // This file accounts for a connection's memory. What exceeds connectionBytes is reserved where it passes:
@@ -86,39 +84,5 @@ func (c *connection) releaseMemory() {
 	c.stopStall()
 	for _, held := range c.reservations() {
 		held.Release()
-	}
-}
-
-// streamValues executes an MGET that failed with cause because its reply does not fit in memory. It holds one large
-// value at a time. A reply that has been sent in part cannot become an error, so a late failure closes the connection.
-func (c *connection) streamValues(r request, cause error) {
-	c.flush()
-	made, sent := &call{connection: c, request: r}, false
-	c.out.array(len(r.args))
-	if c.tracking.tracksReads() {
-		c.invalidate(nil) // it follows the reply, which is too large to be worth caching
-	}
-	err := c.values.Stream(c.ctx, c.database, r.args, func(key []byte, v *keyspace.Value) error {
-		made.show(key, v)
-		if made.stopped() || c.out.err != nil || !c.out.full() {
-			return cmp.Or(made.err, c.out.err)
-		}
-		sent = true
-		c.watchdog.idle()
-		return c.out.writeTo(c.net)
-	})
-	if err == nil {
-		return
-	}
-	c.out.truncate(0)
-	switch {
-	case sent:
-		c.closing = true
-		c.watchdog.cancel() // the rest of the pipeline must not run
-		c.net.Close()
-	case errors.Is(err, keyspace.ErrNotAtomic):
-		c.writeError(cause)
-	default:
-		c.writeError(err)
 	}
 }

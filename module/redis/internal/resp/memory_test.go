@@ -152,30 +152,9 @@ func (c *testClient) write(input string) {
 	}
 }
 
-func TestMGetStreamsAReplyLargerThanTheBudget(t *testing.T) {
-	withBudget(t, func(t *testing.T, server *netsim.Listener, b *budget.Budget) {
-		c, mget := connect(t, server), "mget"+strings.Repeat(" a", 10)+" b c"
-		c.expect("set b 1; "+mget+"; ping", "+OK | *12 | "+strings.Repeat(largeBulk+" | ", 10)+"$1 | 1 | $-1 | +PONG")
-		c.expect("mget"+strings.Repeat(" a", 10), "*10"+strings.Repeat(" | "+largeBulk, 10))
-		synctest.Wait()
-		if used, _ := b.Stats(); used != 0 {
-			t.Errorf("%d bytes are reserved after the reply, want 0", used)
-		}
-
-		c.write(mget + "\r\nset later 1\r\n")
-		time.Sleep(2 * budget.MaxWait)
-		if used, _ := b.Stats(); used < int64(len(largeText)) || used > int64(len(largeText))+budget.Small {
-			t.Errorf("a client that does not read holds %d bytes, want one value of %d", used, len(largeText))
-		}
-		other := connect(t, server)
-		other.expect("mset a new b new", "+OK")
-		if got, err := io.ReadAll(c.replies); err != nil || strings.Contains(string(got), "new") {
-			t.Errorf("the reply ended with %v after %d bytes, want a disconnect before any new value", err, len(got))
-		}
-		other.expect("exists later", ":0")
-
-		other.expect(setLarge("a"), "+OK")
-		other.expect(mget, overloadedReply) // nothing has been sent yet
+func TestMGetLargerThanTheBudgetIsRefused(t *testing.T) {
+	withBudget(t, func(t *testing.T, server *netsim.Listener, _ *budget.Budget) {
+		connect(t, server).expect("mget"+strings.Repeat(" a", 10)+"; ping", overloadedReply+" | +PONG")
 	})
 }
 
