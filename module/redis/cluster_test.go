@@ -190,26 +190,6 @@ func TestKeyspaceEventsCrossNodesWithoutReplication(t *testing.T) {
 	})
 }
 
-// The reply takes as long as the invalidation, so a client that has it cannot read the old value anywhere.
-func TestAsyncInvalidationLeavesBeforeTheReply(t *testing.T) {
-	onSite(t, 1, func(t *testing.T, s *site) {
-		const async = "redis.consistency=*=async"
-		a, b := s.start(1, serving, async, "replication=off"), s.start(2, serving, async, "replication=off")
-		s.await(a, b)
-		writer, reader := a.connect(), b.connect()
-		for i := range 25 {
-			began := time.Now()
-			writer.expect(fmt.Sprint("SET k ", i), "OK")
-			if waited := time.Since(began); waited >= oneWay {
-				t.Fatalf("write %d took %v, want no wait for the peer", i, waited)
-			}
-			time.Sleep(oneWay)
-			synctest.Wait()
-			reader.expect("GET k", fmt.Sprint(i))
-		}
-	})
-}
-
 func TestIsolatedNodeStopsServingKeysAndInvalidatesTrackers(t *testing.T) {
 	onSite(t, 1, func(t *testing.T, s *site) {
 		all := []*member{s.start(1, serving), s.start(2, serving), s.start(3, serving)}

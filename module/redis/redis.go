@@ -70,8 +70,8 @@ func (p *port) Init(h *module.Host) (err error) {
 	p.hub.Peers = p.peers
 	p.values, err = keyspace.New(keyspace.Options{
 		Records: h.Records, Tenant: proto.DefaultTenant, Peers: h.Bus, ClockTrusted: h.ClockTrusted,
-		Rules: p.settings.consistency, Protected: p.settings.protected,
-		Publish: p.publishEvent, PublishGap: p.hub.PublishGap,
+		Protected: p.settings.protected,
+		Publish:   p.publishEvent, PublishGap: p.hub.PublishGap,
 	})
 	if err != nil {
 		return err

@@ -10,7 +10,6 @@ import (
 	"klatch/internal/config"
 	"klatch/internal/record/quota"
 	"klatch/internal/setting"
-	"klatch/module/redis/internal/keyspace"
 	"klatch/proto"
 )
 
@@ -21,12 +20,11 @@ const protectedKeys = "PHPREDIS_SESSION:*,sess:*,session:*,session_*,rack:sessio
 
 // settings is the module's section of the configuration.
 type settings struct {
-	listen      string
-	advertise   string
-	consistency []keyspace.Rule
-	protected   []string // patterns of keys that hold sessions or locks
-	maxMemory   int64
-	policy      quota.Policy
+	listen    string
+	advertise string
+	protected []string // patterns of keys that hold sessions or locks
+	maxMemory int64
+	policy    quota.Policy
 }
 
 // Groups implements config.Section.
@@ -37,11 +35,6 @@ func (s *settings) Groups() []setting.Group {
 		{Key: "redis.advertise", Needs: []string{"redis.listen"}, Value: dialable(&s.advertise),
 			Help: "`address` of this node's Redis port that Sentinel clients are given, if they reach it through " +
 				"NAT or need a host name for TLS (default: the listen address, or its port on the gossip IP)"},
-		{Key: "redis.consistency", Needs: []string{"redis.listen"}, MustAgree: true,
-			Value: setting.ListOf(&s.consistency,
-				"patterns of keys with confirm, latest or async, such as cache:*=async", consistencyRule),
-			Help: "consistency modes for key `patterns`: cache:*=async acknowledges writes without waiting for " +
-				"peers, and cart:*=latest always reads from the store"},
 		{Key: "redis.maxmemory", Default: "512MiB", PerTenant: true, MustAgree: true,
 			Value: setting.Size(&s.maxMemory, 0, setting.Unbounded),
 			Help: "store space for a tenant's Redis keys, other than sessions and locks, in `bytes`; 0 means " +
@@ -85,14 +78,4 @@ func isDialable(address string) bool {
 	ip, _ := netip.ParseAddr(host) // it may be a name
 	number, err := strconv.ParseUint(port, 10, 16)
 	return err == nil && number != 0 && !ip.IsUnspecified()
-}
-
-// consistencyRule parses an entry such as cache:*=async.
-func consistencyRule(text string) (keyspace.Rule, error) {
-	end := strings.LastIndexByte(text, '=')
-	mode, known := keyspace.Modes[text[end+1:]]
-	if end < 1 || !known {
-		return keyspace.Rule{}, strconv.ErrSyntax
-	}
-	return keyspace.Rule{Pattern: text[:end], Mode: mode}, nil
 }

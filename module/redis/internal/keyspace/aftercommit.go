@@ -21,7 +21,7 @@ func (u *Txn) AfterCommit(bytes int, f func()) {
 func (u *Txn) committed(invalidations []proto.Notification) {
 	if len(invalidations) > 0 {
 		u.reportWrites()
-		u.manager.records.Propagate(u.confirms())
+		u.manager.records.Propagate(true)
 		u.publishExpiries()
 	}
 	for _, effect := range u.effects {

@@ -20,7 +20,6 @@ func TestGetCachedStopsWhereGetReadsStore(t *testing.T) {
 	}{
 		"all cached":  {func(*nodes) {}, "a b none"},
 		"invalidated": {func(n *nodes) { n.set(1, "b", text("new")) }, "a"},
-		"latest":      {func(n *nodes) { n.all[0].opts.Rules = []Rule{{"b", Latest}} }, "a"},
 		"too old":     {func(n *nodes) { time.Sleep(2 * time.Minute); n.expect("a", "a") }, "a"},
 		"barrier": {func(n *nodes) {
 			n.all[0].records.RaiseBarrier()

@@ -24,8 +24,7 @@ var ErrTooLarge = errors.New("the value would be too large")
 type Options struct {
 	Records  *record.Engine
 	Tenant   string
-	MaxBytes int    // size limit of a value, and of a key. Default 16 MiB
-	Rules    []Rule // see Mode
+	MaxBytes int // size limit of a value, and of a key. Default 16 MiB
 
 	// Protected lists the patterns of keys that hold sessions or locks. They have their own quota, and are never
 	// evicted.
@@ -144,11 +143,9 @@ func (m *Manager) Get(ctx context.Context, database int, name []byte) (*Value, e
 		return nil, err
 	}
 	var buffer [maxIDBytes]byte
-	id, want := recordID(buffer[:0], database, name), record.Want{Arrived: now}
+	id := recordID(buffer[:0], database, name)
 	// The key aliases buffer, so the cache must not retain it.
-	if m.mode(name) == Latest {
-		want.Level = record.Latest
-	} else if entry, ok := m.table.Hit(m.key(unsafe.String(&id[0], len(id))), now); ok {
+	if entry, ok := m.table.Hit(m.key(unsafe.String(&id[0], len(id))), now); ok {
 		noteRead(entry, now)
 		return valueOf(entry, now, h.flushed), nil
 	}
@@ -158,7 +155,7 @@ func (m *Manager) Get(ctx context.Context, database int, name []byte) (*Value, e
 	if err := m.records.Reserve(ctx, &held, m.key(own)); err != nil {
 		return nil, err
 	}
-	entry, err := m.read(m.inLane(ctx, database, name), own, want)
+	entry, err := m.read(m.inLane(ctx, database, name), own, record.Want{Arrived: now})
 	m.noteExpired(own, entry, now, h)
 	noteRead(entry, now)
 	return valueOf(entry, now, h.flushed), err
@@ -175,7 +172,7 @@ func (m *Manager) GetCached(dst []*Value, database int, names [][]byte) []*Value
 		entries [record.MaxHits]*cacheEntry
 		n       int
 	)
-	for ; n < min(len(names), len(keys)) && m.mode(names[n]) != Latest; n++ {
+	for ; n < min(len(names), len(keys)); n++ {
 		id := recordID(buffers[n][:0], database, names[n])
 		keys[n] = m.key(unsafe.String(&id[0], len(id)))
 	}

@@ -192,7 +192,7 @@ func (u *Txn) use(database int, name []byte) (*usedValue, error) {
 		return nil, err
 	}
 	key, want := m.keyOf(database, name), record.Want{Level: u.level, Arrived: u.Now}
-	if m.mode(name) == Latest || u.writing && !m.table.Usable(key, u.Now) {
+	if u.writing && !m.table.Usable(key, u.Now) {
 		want.Level = record.Latest
 	}
 	base, ok := u.snapshot[key]
@@ -281,13 +281,6 @@ func (u *Txn) Isolate() {
 // writes reports whether the transaction has anything to commit.
 func (u *Txn) writes() bool {
 	return slices.ContainsFunc(u.order, func(v *usedValue) bool { return v.written })
-}
-
-// confirms reports whether any written key requires confirmation from peers.
-func (u *Txn) confirms() bool {
-	return slices.ContainsFunc(u.order, func(v *usedValue) bool {
-		return v.written && u.manager.mode([]byte(v.name)) != Async
-	})
 }
 
 // Deleted reports whether the key was deleted and has not been set since. It is false for an expired key.

@@ -24,25 +24,35 @@ import (
 	"klatch/store/sqlite"
 )
 
-// newLatestServer returns a node that receives no invalidations. It reads the keys "latest:*" from the store.
-func newLatestServer(t testing.TB, s store.Store, writer uint64) *Server {
+// loneNode is a node that receives no invalidations.
+type loneNode struct {
+	server *Server
+	engine *record.Engine
+}
+
+// latest returns the server, after it has stopped trusting what it has cached.
+func (n *loneNode) latest() *Server {
+	n.engine.RaiseBarrier()
+	return n.server
+}
+
+func newLoneNode(t testing.TB, s store.Store, writer uint64) *loneNode {
 	engine := record.New(record.Options{Store: s, Publisher: fake.Publisher{}, Writer: writer})
 	values, err := keyspace.New(keyspace.Options{
 		Records: engine, Tenant: "t", MaxBytes: 16 << 20,
-		Rules: []keyspace.Rule{{Pattern: "latest:*", Mode: keyspace.Latest}},
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { values.Close(); engine.Close() })
-	return New(Options{Values: values, Logger: zap.NewNop()})
+	return &loneNode{New(Options{Values: values, Logger: zap.NewNop()}), engine}
 }
 
 func TestKeyCommandsOnPagedCollections(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := memory.New(memory.Options{})
 		t.Cleanup(func() { s.Close() })
-		server := newLatestServer(t, s, 1)
+		server := newLoneNode(t, s, 1).server
 		for _, step := range [][2]string{
 			{"hset h " + growth.Repeat("f# v#", " ", 300) + "; object encoding h; dbsize", ":300 $9 hashtable :1"},
 			{"expire h 100; hset h x 1; ttl h", ":1 :1 :100"},
@@ -78,8 +88,8 @@ var memberModel = porcupine.Model{
 // Clients of three nodes grow a collection from one record to three levels, while nodes fail during their writes.
 func TestSplittingCollectionIsLinearizable(t *testing.T) {
 	for name, commands := range map[string][4]string{
-		"set":  {"sadd latest:k %s", "srem latest:k %s", "sismember latest:k %s", "smembers latest:k"},
-		"zset": {"zadd latest:k 1 %s", "zrem latest:k %s", "zlexcount latest:k [%s [%[1]s", "zrange latest:k 0 -1"},
+		"set":  {"sadd k %s", "srem k %s", "sismember k %s", "smembers k"},
+		"zset": {"zadd k 1 %s", "zrem k %s", "zlexcount k [%s [%[1]s", "zrange k 0 -1"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { checkLinearizable(t, commands) })
@@ -91,7 +101,7 @@ func checkLinearizable(t *testing.T, commands [4]string) {
 	const members, clients, steps, permanent = 150, 6, 80, 10
 	shared := memory.New(memory.Options{})
 	t.Cleanup(func() { shared.Close() })
-	var nodes [3]atomic.Pointer[Server]
+	var nodes [3]atomic.Pointer[loneNode]
 	var incarnations, clock atomic.Int64
 	var boot func(node int)
 	boot = func(node int) {
@@ -110,14 +120,14 @@ func checkLinearizable(t *testing.T, commands [4]string) {
 			boot(node)
 			return store.ErrAmbiguous
 		})
-		nodes[node].Store(newLatestServer(t, s, uint64(incarnation)))
+		nodes[node].Store(newLoneNode(t, s, uint64(incarnation)))
 	}
 	for node := range nodes {
 		boot(node)
 	}
 	run := func(node, verb, member int) string {
 		name := fmt.Sprintf("m%03d", member) + strings.Repeat("x", 2000)
-		return converse(nodes[node].Load(), encode(fmt.Sprintf(commands[verb], name)))
+		return converse(nodes[node].Load().latest(), encode(fmt.Sprintf(commands[verb], name)))
 	}
 	for i := range permanent {
 		run(0, 0, members+i)
@@ -140,7 +150,7 @@ func checkLinearizable(t *testing.T, commands [4]string) {
 				if step%20 != 19 {
 					continue
 				}
-				all := converse(nodes[client%3].Load(), encode(commands[3]))
+				all := converse(nodes[client%3].Load().latest(), encode(commands[3]))
 				if got := strings.Count(all, "\nm15"); all[0] == '*' && got != permanent {
 					t.Errorf("%s returned %d of the permanent members, want %d", commands[3], got, permanent)
 				} else if strings.HasPrefix(all, "-ERR") {
@@ -177,7 +187,7 @@ func BenchmarkLargeCollection(b *testing.B) {
 					b.Fatal(err)
 				}
 				b.Cleanup(func() { s.Close() })
-				server := newLatestServer(b, s, 1)
+				server := newLoneNode(b, s, 1).server
 				run := func(command, want string) {
 					if got := converse(server, encode(command)); got != ":"+want+"\r\n" {
 						b.Fatalf("%.20s = %q", command, got)
