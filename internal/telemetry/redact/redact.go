@@ -22,8 +22,8 @@ import (
 )
 
 const (
-	// Ellipsis stands for the masked part of a text.
-	Ellipsis = "…"
+	// ellipsis stands for the masked part of a text.
+	ellipsis = "…"
 
 	maxShown  = 256 // bytes
 	minSecret = 16  // characters; the shortest session IDs in common use have 22
@@ -122,7 +122,7 @@ func mask(text string, safe int, labels *regexp.Regexp) string {
 	if shown == text {
 		return text
 	}
-	return shown + Ellipsis + fingerprint(text)
+	return shown + ellipsis + fingerprint(text)
 }
 
 func fingerprint(text string) string {

@@ -59,7 +59,7 @@ func TestSessionIDsNeverShow(t *testing.T) {
 					}
 				}
 				got := mask(text)
-				shown, _, masked := strings.Cut(got, Ellipsis)
+				shown, _, masked := strings.Cut(got, ellipsis)
 				// The beginning of an ID may pass for a word.
 				if exposed := len(shown) - strings.Index(place, "@"); !masked || exposed > max(len(id)-minHidden, 0) {
 					t.Fatalf("%s: %q is shown as %q", framework, text, got)
@@ -113,8 +113,8 @@ func TestLabelsMaskShortSecrets(t *testing.T) {
 		URL("/a?b=1&sid=7&c"): "/a?b=1&sid=", URL("/callback?code=x"): "/callback?code=",
 		URL("/?pwd=hunter2"): "/?pwd=", URL("/?pass=x"): "/?pass=",
 	} {
-		if !strings.HasPrefix(got, want+Ellipsis) {
-			t.Errorf("got %q, want %q and a fingerprint", got, want+Ellipsis)
+		if !strings.HasPrefix(got, want+ellipsis) {
+			t.Errorf("got %q, want %q and a fingerprint", got, want+ellipsis)
 		}
 	}
 }
@@ -125,7 +125,7 @@ func FuzzMaskIsShortAndPrintable(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, text string) {
 		for _, got := range []string{Name(text), URL(text)} {
-			shown, _, _ := strings.Cut(got, Ellipsis)
+			shown, _, _ := strings.Cut(got, ellipsis)
 			if len(got) > 267 || !utf8.ValidString(got) || strings.ContainsFunc(shown, unprintable) ||
 				!strings.HasPrefix(text, shown) {
 				t.Errorf("%q is shown as %q", text, got)
