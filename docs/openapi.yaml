@@ -1053,44 +1053,6 @@ paths:
         "400": { $ref: "#/components/responses/Problem" }
         "404": { $ref: "#/components/responses/Problem" }
         "503": { $ref: "#/components/responses/Problem" }
-  /v1/cache/explain:
-    post:
-      operationId: explainRequest
-      security: [{ token: [read] }]
-      summary: Explain how the HTTP cache on each node would handle a request
-      description: The URL's host selects the tenant, on which the scope is required.
-      requestBody:
-        required: true
-        content:
-          application/json:
-            schema:
-              type: object
-              required: [url]
-              properties:
-                url: { type: string, description: An absolute URL. }
-                method: { type: string, default: GET }
-                headers: { type: array, items: { type: string }, description: "Each as `Name: value`." }
-                fetch: { type: boolean, description: First send the GET or HEAD request through this node's proxy. }
-      responses:
-        "200":
-          description: The explanation.
-          content:
-            application/json:
-              schema:
-                type: object
-                properties:
-                  tenant: { type: string }
-                  summary: { type: string }
-                  nodes: { type: array, items: { $ref: "#/components/schemas/CacheReport" } }
-                  unconfirmed: { type: array, items: { type: string }, description: Nodes that did not reply. }
-                  fetched:
-                    type: object
-                    properties:
-                      status: { type: integer }
-                      header: { type: object, description: Cookies are hidden. }
-        "400": { $ref: "#/components/responses/Problem" }
-        "421": { $ref: "#/components/responses/Problem" }
-        "503": { $ref: "#/components/responses/Problem" }
   /v1/purge:
     post:
       operationId: purge
@@ -1347,50 +1309,6 @@ components:
       description: An error. `detail` suggests a remedy.
       content: { application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } } }
   schemas:
-    CacheReport:
-      type: object
-      properties:
-        node: { type: string }
-        outcome: { type: string, enum: [hit, revalidate, miss, bypass, local] }
-        reason: { type: string }
-        key: { type: string }
-        origin: { type: string }
-        rules: { $ref: "#/components/schemas/RulesInForce" }
-        matched:
-          type: object
-          properties:
-            rules: { type: array, items: { type: string } }
-            pending: { type: array, items: { type: string }, description: Rules that also depend on the response. }
-            actions: { type: object, description: The combined actions of the matching rules. }
-            ambiguous: { type: boolean, description: The rules depend on how the path is normalized. }
-        entries:
-          type: array
-          description: The variants that are cached under the key.
-          items:
-            type: object
-            properties:
-              variant: { type: string }
-              selected: { type: boolean, description: The variant matches the request. }
-              memory: { type: boolean }
-              disk: { type: boolean }
-              status: { type: integer }
-              bytes: { type: integer }
-              age: { type: integer, description: In seconds. }
-              ttl: { type: integer, description: Seconds of freshness; 0 if stale. }
-        notStored:
-          type: array
-          description: Why the latest response was not stored, for each class of credentials.
-          items:
-            type: object
-            properties:
-              requests: { type: string, description: Describes the class. }
-              selected: { type: boolean, description: The request belongs to the class. }
-              at: { type: string, format: date-time }
-              status: { type: integer }
-              code: { type: string }
-              reason: { type: string }
-              cacheControl: { type: string }
-              setCookie: { type: string, description: Only the names of the cookies. }
     Page:
       type: object
       properties:

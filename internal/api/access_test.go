@@ -106,9 +106,6 @@ func TestOperationsRequireScope(t *testing.T) {
 						"admin:blog": http.StatusForbidden, "admin:shop": forOne, o.scope.String(): http.StatusTeapot,
 						"admin": http.StatusTeapot,
 					}
-					if o.subject == tenantInBody { // see TestExplainIsConfinedToTheCallersTenant in package node
-						want["admin:blog"] = http.StatusTeapot
-					}
 					if less := smaller[o.scope]; less != "" {
 						want[less] = http.StatusForbidden
 					}

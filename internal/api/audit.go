@@ -17,7 +17,7 @@ import (
 // an application's ordinary traffic.
 func (all Routes) auditWrites() Routes {
 	for pattern, op := range all {
-		if strings.HasPrefix(pattern, http.MethodGet) || op.scope == access.Read {
+		if strings.HasPrefix(pattern, http.MethodGet) {
 			continue
 		}
 		handle := op.handle

@@ -35,7 +35,7 @@ func TestAuditCoversEveryWrite(t *testing.T) {
 		method, path, _ := strings.Cut(strings.NewReplacer("{id}", secret, "{name}", "x").Replace(pattern), " ")
 		front.ServeHTTP(httptest.NewRecorder(), httptest.NewRequestWithContext(t.Context(), method, path, nil))
 		lines := logs.TakeAll()
-		if method == http.MethodGet || pattern == "POST /v1/cache/explain" {
+		if method == http.MethodGet {
 			if len(lines) > 0 {
 				t.Errorf("%s logged %v, want nothing", pattern, lines)
 			}

@@ -31,7 +31,6 @@ const (
 	wholeNode      subject = iota // the node or the cluster; requires the scope on all tenants
 	selectedTenant                // the tenant selected by the host or the Klatch-Tenant header
 	namedTenant                   // the tenant named in the path
-	tenantInBody                  // the tenants that the handler finds in the request; it must check the scope on them
 )
 
 // anyQuery, in place of an operation's parameters, leaves the query to the handler, which validates or ignores it.
@@ -58,11 +57,6 @@ func feature(need admin.Permission, handle Handler, parameters ...string) Operat
 // OfNamedTenant returns an operation on the tenant that {name} in the path stands for.
 func OfNamedTenant(scope access.Scope, handle Handler) Operation {
 	return Operation{subject: namedTenant, scope: scope, handle: handle}
-}
-
-// OfTenantInBody returns an operation whose handler finds the tenant in the request, and must call [Call.Authorize].
-func OfTenantInBody(scope access.Scope, handle Handler) Operation {
-	return Operation{subject: tenantInBody, scope: scope, handle: handle}
 }
 
 // repeatable returns a write to the selected tenant that is applied at most once if it has an Idempotency-Key.
@@ -133,8 +127,6 @@ func (c Call) dispatch(m methods, find finder) error {
 		return c.serveTenant(op, find)
 	case namedTenant:
 		tenant = c.PathValue("name")
-	case tenantInBody:
-		tenant = c.Caller.FirstTenant(op.scope)
 	}
 	if err := c.Authorize(op.scope, tenant); err != nil {
 		return err

@@ -101,13 +101,13 @@ func (c *console) Handlers() map[string]http.Handler {
 		"POST /logout":      c.handle(request.logOut),
 	}
 	for _, p := range c.pages {
-		show := c.with(p.Need, p.Host, func(r request) { r.servePage(p, p.Load) })
+		show := c.with(p.Need, nil, func(r request) { r.servePage(p, p.Load) })
 		all["GET "+exactly(p.Path)] = show
 		if p.Form {
 			all["POST "+p.Path] = show
 		}
 		if p.Find != nil {
-			all["POST "+p.Path+"/find"] = c.with(p.Need, p.Host, func(r request) { r.servePage(p, p.Find) })
+			all["POST "+p.Path+"/find"] = c.with(p.Need, nil, func(r request) { r.servePage(p, p.Find) })
 		}
 	}
 	for _, a := range c.actions {

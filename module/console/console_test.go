@@ -132,7 +132,7 @@ func newFakeCluster(t *testing.T) *fakeCluster {
 	return &fakeCluster{sessions: sessions, documents: documents}
 }
 
-// modulePages stands in for another module. The host in the query selects the tenant of its page and its action.
+// modulePages stands in for another module. The host in the query selects the tenant of its action.
 func (f *fakeCluster) modulePages() page.Set {
 	host := func(query url.Values) string { return query.Get("host") }
 	load := func(r page.Request) (any, error) { return r.TenantName(), nil }
@@ -145,7 +145,7 @@ func (f *fakeCluster) modulePages() page.Set {
 	return page.Set{
 		Templates: fstest.MapFS{"pages/site.html": {Data: []byte(`{{define "main"}}Tenant {{.Data}}{{end}}`)}},
 		Pages: []page.Page{
-			{Path: "/site", Title: "Site", Need: admin.ViewTenant, Host: host, Form: true, Data: true, Load: load},
+			{Path: "/site", Title: "Site", Need: admin.ViewTenant, Form: true, Data: true, Load: load},
 		},
 		Actions: []page.Action{{Path: "/site/reset", Need: admin.ManageData, Host: host, Prepare: reset}},
 	}
@@ -411,7 +411,7 @@ func TestModuleAddsPageAndAction(t *testing.T) {
 	f, server, _ := start(t, "")
 	b := open(t, server)
 	b.expect("/nodes", `<a href="/site">Site</a>`)
-	b.expect("/site?host=shop.example", "Tenant shop")
+	b.expect("/site?tenant=shop", "Tenant shop")
 	b.expect("/site/reset?host=shop.example", "Reset shop?", `href="/site?tenant=shop">Cancel`)
 	_, body := b.send(http.MethodPost, "/site/reset?host=shop.example", url.Values{})
 	if !strings.Contains(body, "Confirmed by n1, n2. Not yet by n3") || !slices.Equal(f.reset, []string{"shop"}) {

@@ -5,17 +5,15 @@ import (
 	"embed"
 	"errors"
 	"fmt"
-	"net/http"
 	"net/url"
-	"strings"
 
 	"klatch/internal/admin"
 	"klatch/internal/admin/page"
+	"klatch/internal/authority"
 	"klatch/internal/config"
 	"klatch/internal/node"
 	"klatch/internal/purge"
 	"klatch/internal/telemetry/redact"
-	"klatch/module/proxy/internal/inspect"
 	"klatch/module/proxy/internal/rules"
 )
 
@@ -26,27 +24,29 @@ var templates embed.FS
 func (s *service) Pages() page.Set {
 	return page.Set{
 		Templates: templates,
-		Pages: []page.Page{{
-			Path: "/cache", Title: "Cache", Need: admin.ViewTenant, Host: hostIn("url"), Form: true, Data: true,
-			Load: s.loadCachePage,
-		}},
+		Pages:     []page.Page{{Path: "/cache", Title: "Cache", Need: admin.ManageData, Data: true, Load: showPurgeForm}},
 		Actions: []page.Action{
-			{Path: "/cache/purge", Need: admin.ManageData, Host: hostIn("what"), Prepare: planPurge},
+			{Path: "/cache/purge", Need: admin.ManageData, Host: purgedHost, Prepare: planPurge},
 		},
 
 		TenantSettings: s.rulesSetting,
 	}
 }
 
-// hostIn selects the tenant that serves the URL in a query parameter.
-func hostIn(parameter string) page.HostFunc {
-	return func(query url.Values) string {
-		target, err := inspect.ParseURL(query.Get(parameter))
-		if err != nil {
-			return ""
-		}
-		return target.Host
+// showPurgeForm returns the data of the Cache page, which is the selected tenant.
+func showPurgeForm(r page.Request) (any, error) { return r.Selected, nil }
+
+// purgedHost returns the normalized host of the URL to purge, or "" for a path or a tag.
+func purgedHost(query url.Values) string {
+	target, err := url.Parse(query.Get("what"))
+	if err != nil || target.Scheme != "http" && target.Scheme != "https" {
+		return ""
 	}
+	host, err := authority.Parse(target.Host)
+	if err != nil {
+		return ""
+	}
+	return host
 }
 
 // rulesSetting describes a tenant's rules as a setting.
@@ -57,35 +57,6 @@ func (s *service) rulesSetting(found *node.Tenant) []config.Effective {
 		row.Source = summary.Source.Describe()
 	}
 	return []config.Effective{row}
-}
-
-// cachePage is the data of the Cache page, which explains how a request is handled.
-type cachePage struct {
-	Tenant, URL, Method, Headers string
-	Explanation                  *inspect.Explanation // nil without a URL
-}
-
-// loadCachePage explains a request for the URL in the query. Only a POST can supply headers, which may contain cookies,
-// or cause a fetch, which another site must not be able to trigger.
-func (s *service) loadCachePage(r page.Request) (any, error) {
-	data := cachePage{Tenant: r.Selected, URL: r.Query.Get("url"), Method: http.MethodGet}
-	if data.URL == "" {
-		return data, nil
-	}
-	if r.Method == http.MethodPost {
-		data.Method = cmp.Or(r.PostForm.Get("method"), data.Method)
-		data.Headers = r.PostForm.Get("headers")
-	}
-	q := inspect.CacheRequest{
-		URL: data.URL, Method: data.Method, Fetch: r.PostForm.Has("fetch"),
-		Headers: strings.FieldsFunc(data.Headers, func(c rune) bool { return c == '\r' || c == '\n' }),
-	}
-	if _, err := q.HTTP(r.Context()); err != nil {
-		return nil, page.BadInput(err)
-	}
-	explanation, err := s.explain(r.Context(), inspect.CacheQuery{Tenant: r.Selected, Request: q})
-	data.Explanation = &explanation
-	return data, err
 }
 
 // planPurge prepares to purge the pages that the visitor describes.

@@ -85,7 +85,6 @@ func (s *service) Init(h *module.Host) error {
 // Start implements module.Module.
 func (s *service) Start(h *module.Host) (err error) {
 	cluster.Handle(h.Mux, inspect.RulesMethod, agent.Bounded(s.rulesInForce))
-	cluster.Handle(h.Mux, inspect.ExplainMethod, agent.Bounded(s.explainHere))
 	h.Problems.Declare(upstream.Down)
 	h.Go(s.warnOfUnusedRules)
 	if s.settings.Listen == "" && s.settings.Origin == nil {
@@ -144,11 +143,6 @@ func (s *service) Handler(name string, next http.Handler) http.Handler {
 		return problem.New(http.StatusBadGateway, "no-origin", "The proxy has no origin",
 			"Create the module with proxy.ForOrigin.")
 	}
-	return s.proxied()
-}
-
-// proxied returns a handler that proxies each request to its tenant's origin.
-func (s *service) proxied() http.Handler {
 	return s.host.Node.ByTenant(func(t *node.Tenant, w http.ResponseWriter, r *http.Request) {
 		s.proxy.Serve(w, r, &s.sites.Of(t).Site)
 	})

@@ -2,7 +2,6 @@ package proxy
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/json"
 	"net/http"
 
@@ -20,7 +19,6 @@ import (
 // Routes implements module.Router.
 func (s *service) Routes() api.Routes {
 	return api.Routes{
-		"POST /v1/cache/explain":          api.OfTenantInBody(access.Read, s.postExplain),
 		"GET /v1/tenants/{name}/rules":    api.OfNamedTenant(access.Read, s.getRules),
 		"PUT /v1/tenants/{name}/rules":    api.OfNode(access.Admin, s.putRules),
 		"DELETE /v1/tenants/{name}/rules": api.OfNode(access.Admin, s.deleteRules),
@@ -92,29 +90,4 @@ func (s *service) storeRules(c api.Call, text string) error {
 		return problem.OfTenant(err)
 	}
 	return s.getRules(c)
-}
-
-// postExplain tells how the HTTP cache would handle a request. It is a POST, so that cookies stay out of URLs and logs.
-func (s *service) postExplain(c api.Call) error {
-	var request inspect.CacheRequest
-	if err := c.ReadJSON(&request); err != nil {
-		return err
-	}
-	r, err := request.HTTP(c.Context())
-	if err != nil {
-		return problem.BadRequest("The request to explain is invalid: %v.", err)
-	}
-	found, err := c.Tenants.ByHost(r.Host)
-	if err != nil {
-		return cmp.Or[error](c.Authorize(access.Read, ""), problem.OfTenant(err))
-	}
-	if !c.Caller.Allows(access.Read, found.Name) {
-		return c.Authorize(access.Read, "") // which does not disclose the tenant's name
-	}
-	explanation, err := s.explain(c.Context(), inspect.CacheQuery{Tenant: found.Name, Request: request})
-	if err != nil {
-		return problem.New(http.StatusServiceUnavailable, "no-cache", "No HTTP cache is available",
-			"The request cannot be explained: %v.", err)
-	}
-	return c.WriteJSON(http.StatusOK, explanation)
 }

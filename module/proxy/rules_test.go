@@ -136,16 +136,6 @@ func startWithAdminOfA(t *testing.T) (*testNode, string) {
 	return n, "Authorization: Bearer " + secret
 }
 
-func TestExplainIsConfinedToTheCallersTenant(t *testing.T) {
-	n, token := startWithAdminOfA(t)
-	for host, want := range map[string]int{"a.example": 200, "b.example": 403, "default.example": 403} {
-		got := n.send(t, "admin", "localhost", "POST", "/v1/cache/explain", `{"url":"http://`+host+`/"}`, token)
-		if got.status != want {
-			t.Errorf("explaining a URL on %s = %d %s, want %d", host, got.status, got.text, want)
-		}
-	}
-}
-
 func TestRulesNeedAnAdminOfAllTenants(t *testing.T) {
 	n, token := startWithAdminOfA(t)
 	for _, c := range []struct {

@@ -161,7 +161,7 @@ func TestBrowsingDisclosesNoCookies(t *testing.T) {
 		test func(*operator)
 	}{
 		{"pages", browsePages}, {"Go caches", browseGoCaches}, {"documents", auditDocuments},
-		{"fetch", fetchPages}, {"access", browseAccess},
+		{"access", browseAccess},
 	} {
 		t.Run(part.name, func(sub *testing.T) {
 			o.t = sub
@@ -173,12 +173,7 @@ func TestBrowsingDisclosesNoCookies(t *testing.T) {
 
 func browsePages(o *operator) {
 	const site = "http://shop.test"
-	o.send("GET /cache?url=/tea", 400, "text/html")
-	for _, path := range []string{"/tea", "/reset?t=" + cookie, "/account"} {
-		o.visit(site + path)
-	}
-	o.page("GET /cache?url="+site+"/account", "Not cached", "Cache-Control: max-age")
-	o.page("GET /cache?url="+site+"/tea", "Cached on 2 of 2 nodes")
+	o.visit(site + "/reset?t=" + cookie)
 	o.page("POST /cache/purge?what="+url.QueryEscape("/reset?t="+cookie), "Confirmed by n1, n2")
 	o.expectAudit("console action", "/reset?t=…")
 	before := o.fetches.Load()
@@ -187,31 +182,15 @@ func browsePages(o *operator) {
 	}
 	o.page("GET /cache/purge?by=prefix&what=/shop", "Everything below /shop")
 	o.visit(site + "/shop/cups")
-	o.page("GET /cache?url="+site+"/shop/cups", "Cached on")
 	o.page("POST /cache/purge?by=prefix&what=/shop", "Confirmed by n1, n2")
-	o.page("GET /cache?url="+site+"/shop/cups", "Not cached")
+	before = o.fetches.Load()
+	o.visit(site + "/shop/cups")
+	if o.fetches.Load() == before {
+		o.t.Error("a page below the purged prefix was served from a cache")
+	}
 	got := o.send("GET /cache/purge?by=url&what=no+path", 400, "text/html").Body.String()
 	if !strings.Contains(got, "neither a URL") {
 		o.t.Errorf("the purge of a malformed URL = %s, want the reason", got)
-	}
-}
-
-// fetchPages checks that only a form of the console itself can make the Cache page contact the origin.
-func fetchPages(o *operator) {
-	const target = "/cache?fetch&headers=A:1&url=http://shop.test/account"
-	const post = "POST " + target + " method=GET&fetch&headers=A:1%0D%0AB:2%0D%0A"
-	defer o.header.Del("Sec-Fetch-Site")
-	for _, c := range []struct {
-		request, site string
-		status        int
-		fetches       int32
-	}{{"GET " + target, "same-origin", 200, 0}, {post, "cross-site", 403, 0}, {post, "same-origin", 200, 1}} {
-		o.fetches.Store(0)
-		o.header.Set("Sec-Fetch-Site", c.site)
-		o.send(c.request, c.status, "text/html")
-		if got := o.fetches.Load(); got != c.fetches {
-			o.t.Errorf("%s (%s) caused %d fetches, want %d", c.request, c.site, got, c.fetches)
-		}
 	}
 }
 
@@ -309,8 +288,7 @@ func browseAccess(o *operator) {
 	o.page("POST /cache/purge?what=http://BLOG.test/tea&tenant=default", "Confirmed by") // the URL selects the tenant
 	o.expectAudit("console action", "tenant=blog")
 	o.send("POST /cache/purge?what=http://localhost/&tenant=blog", 403, "text/html")
-	o.send("GET /cache?url=http://localhost/&tenant=blog", 403, "text/html")
 	logIn("read", "default")
-	o.page("GET /cache", "Explain")
+	o.send("GET /cache", 403, "text/html")
 	o.send("POST /cache/purge?what=/tea", 403, "text/html")
 }

@@ -39,7 +39,6 @@ var operatorSamples = []routeSample{
 	{`GET /debug/pprof/threadcreate`, 200, growth.Constant},
 	{`GET /debug/pprof/<#>`, 404, growth.Constant},
 	{`GET /metrics`, 200, growth.Constant},
-	{`POST /v1/cache/explain {"url":"http://shop.test</#>","headers":[<"A#:1",>"B:1"]}`, 200, growth.Constant},
 	{`DELETE /v1/go-caches/entries?cache=c`, 204, growth.Constant},
 	// These read the log of recently changed tenants.
 	{`GET /v1/tenants/default/rules`, 200, growth.Linear},
@@ -78,8 +77,6 @@ var consoleSamples = []routeSample{
 	{`POST /documents/detail?id=bob`, 200, growth.Constant},
 	{`GET /documents/delete?id=<#>`, 200, growth.Constant},
 	{`POST /documents/delete?id=bob`, 200, growth.Constant},
-	{`GET /cache?url=http://shop.test</#>`, 200, growth.Constant},
-	{`POST /cache?url=http://shop.test/ method=GET&fetch&headers=<A#:1%0A>`, 200, growth.Constant},
 	{`GET /cache/purge?what=</#>`, 200, growth.Constant},
 	{`POST /cache/purge?by=prefix&what=</#>`, 200, growth.Constant},
 	{`GET /cache`, 200, growth.Constant},

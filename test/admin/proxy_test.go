@@ -41,9 +41,9 @@ func TestRulesSurviveARestore(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	got := openReady(t, target, noOrigin).call(t, http.MethodPost, "/v1/cache/explain", `{"url":"http://shop.test/"}`)
+	got := openReady(t, target, noOrigin).call(t, http.MethodGet, path, "")
 	if !strings.Contains(got, "teapot") {
-		t.Errorf("explanation after the restore = %s, want the rule teapot in force", got)
+		t.Errorf("rules after the restore = %s, want the rule teapot in force", got)
 	}
 }
 
@@ -54,28 +54,5 @@ func TestTenantListOmitsRules(t *testing.T) {
 	got := s.call(t, http.MethodGet, "/tenants", "", "Accept: text/html")
 	if !strings.Contains(got, "session.idle=2h") || strings.Contains(got, "teapot") {
 		t.Errorf("got %s, want the value of session.idle, but not the rules", got)
-	}
-}
-
-func TestCachePageFetchesOnlyForItsOwnForm(t *testing.T) {
-	origin := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		w.Header().Set("Cache-Control", "received-"+r.Header.Get("A")+"-"+r.Header.Get("B"))
-	}))
-	t.Cleanup(origin.Close)
-	s := openReady(t, "memory:", origin.URL)
-	for _, c := range []struct {
-		method, site string
-		fetches      bool
-	}{
-		{http.MethodGet, "same-origin", false},
-		{http.MethodPost, "cross-site", false},
-		{http.MethodPost, "same-origin", true},
-	} {
-		const form = "fetch&headers=A:+1%0D%0AB:+2%0D%0A"
-		got := s.call(t, c.method, "/cache?url=http://shop.test/&"+form, form,
-			"Accept: text/html", "Content-Type: application/x-www-form-urlencoded", "Sec-Fetch-Site: "+c.site)
-		if strings.Contains(got, "Fetched by") != c.fetches || strings.Contains(got, "received-1-2") != c.fetches {
-			t.Errorf("%s %s = %s, want a fetch with both headers: %t", c.site, c.method, got, c.fetches)
-		}
 	}
 }

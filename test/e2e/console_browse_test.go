@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
-	"net/http/httptest"
 	"testing"
 	"time"
 
@@ -15,10 +14,10 @@ import (
 	"klatch/internal/testkit/testcluster"
 )
 
-// An operator who has nothing but the console solves two tasks, and then opens every list and detail page.
+// An operator who has nothing but the console solves a task, and then opens every list and detail page.
 func TestConsoleBrowsesData(t *testing.T) {
 	t.Parallel()
-	all, site := startShop(t)
+	all := startShop(t)
 	o := newOperator(openBrowser(t)("http://"+all[0].Admin), all[0].Admin, all)
 
 	o.task("find a user's sessions and end one", func() {
@@ -32,13 +31,6 @@ func TestConsoleBrowsesData(t *testing.T) {
 		o.waitFor("main", "Confirmed by")
 	})
 	o.reloadUntil("/sessions?user=grace", "#list tbody", `^(phone|laptop)\t[^\n]*\n?$`, func() {})
-	o.task("find why a URL is not cached", func() {
-		o.navigate("/cache", "Cache")
-		o.submit("url", site+"/account")
-		o.waitFor("#explanation", "Not cached")
-		o.waitFor("#entries", "private")
-	})
-	o.shoot("cache-explanation")
 	o.navigate("/go-caches", "Go caches")
 	o.waitFor("#caches tbody tr", "prices")
 	o.shoot("go-caches")
@@ -71,20 +63,11 @@ func TestConsoleBrowsesData(t *testing.T) {
 	}
 }
 
-// startShop starts two nodes and a Go program, and fills them with data of every kind. It returns the nodes and the URL
-// of their proxy.
-func startShop(t *testing.T) (all nodes, site string) {
-	origin := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		w.Header().Set("Cache-Control", "max-age=3600")
-		if r.URL.Path == "/account" {
-			w.Header().Set("Cache-Control", "private")
-		}
-		fmt.Fprint(w, "<h1>sencha</h1>")
-	}))
-	t.Cleanup(origin.Close)
+// startShop starts two nodes and a Go program, and fills them with data of every kind.
+func startShop(t *testing.T) nodes {
 	all, store := newNodes(t, 2), testcluster.SQLite(t)
-	all[0].startOn(store, "--origin", origin.URL)
-	all[1].startOn(store, "--origin", origin.URL)
+	all[0].startOn(store)
+	all[1].startOn(store)
 	all.waitHealthy()
 
 	logIn := func(user, label string) {
@@ -96,8 +79,6 @@ func startShop(t *testing.T) (all nodes, site string) {
 	for i := range 55 {
 		logIn(fmt.Sprintf("customer%d@shop.example", i), "")
 	}
-	site = "http://" + all[1].Proxy
-	send(t, http.MethodGet, site+"/account", "", ok)
 	for i := range 4 {
 		send(t, http.MethodPut, fmt.Sprintf("http://%s/v1/documents/orders%%2F%d?ttl=48h", all[1].API, 1000+i),
 			`{"tea":"oolong"}`, []int{http.StatusCreated}, "Content-Type: application/json")
@@ -121,7 +102,7 @@ func startShop(t *testing.T) (all nodes, site string) {
 	if _, err := prices.GetMany(t.Context(), []string{"assam"}); err != nil {
 		t.Fatal(err)
 	}
-	return all, site
+	return all
 }
 
 // task runs steps from the overview, and logs how many clicks and how much time they took.

@@ -130,20 +130,17 @@ func (o operator) logsOutAUser(session string) {
 
 func (o operator) purgesAPage(price *atomic.Int64) {
 	site := "http://" + o.all[1].Proxy
-	get := func(language string) string {
-		return string(send(o.t, http.MethodGet, site+"/tea", "", ok, "Accept-Language: "+language).body)
+	get := func() string {
+		return string(send(o.t, http.MethodGet, site+"/tea", "", ok).body)
 	}
-	o.reloadUntil("/cache?url="+site+"/tea", "#entries",
-		`(?s)n2\s.*Accept-Language: de\s+In memory.*Accept-Language: en\s+In memory`, func() {
-			get("de")
-			get("en")
-		})
+	get()
+	o.open("/cache")
 	o.shoot("cache")
 	price.Store(7)
-	o.click(`[action="/cache/purge"] button`)
+	o.submit("what", site+"/tea")
 	o.confirm("Purge")
 	testcluster.Eventually(o.t, func() error {
-		if got := get("de"); got != "7" {
+		if got := get(); got != "7" {
 			return fmt.Errorf("after the purge the price is %s", got)
 		}
 		return nil
@@ -154,11 +151,6 @@ func (o operator) purgesAPage(price *atomic.Int64) {
 		send(o.t, http.MethodGet, site+"/broken", "", []int{http.StatusInternalServerError})
 	})
 	o.shoot("requests")
-	o.open("/cache?url=" + site + "/broken")
-	o.waitFor("#explanation", "Not cached: the origin's status may be specific to one request")
-	o.click(`[name="fetch"]`)
-	o.waitFor("main", "Fetched by n1: status 500")
-	o.shoot("cache-not-kept")
 }
 
 func (o operator) looksAtATenant() {

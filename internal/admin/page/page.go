@@ -42,7 +42,6 @@ type Page struct {
 	Path  string
 	Title string
 	Need  admin.Permission
-	Host  HostFunc // optional
 
 	Live bool // an open page is updated, for which Load runs four times a second; only for cluster-wide pages
 	Form bool // also accepts POST, for input that must stay out of URLs

@@ -16,9 +16,8 @@ type cache struct {
 	hop      *hop
 	counters *counters
 
-	memory    *memory
-	disk      *diskTier // nil if there is none
-	notStored notStoredLog
+	memory *memory
+	disk   *diskTier // nil if there is none
 }
 
 // lookupResult is the stored response for a request and the policy's decision.

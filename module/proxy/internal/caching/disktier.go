@@ -160,10 +160,10 @@ func (d *diskTier) remove(ctx context.Context, key cacheKey, variant string) {
 // fetchFromDisk returns an object from disk that can be served for m, or nil. If it finds a large object that is
 // stale, it sets m.stored, so that the body is not downloaded again if it is unchanged.
 func (c *cache) fetchFromDisk(ctx context.Context, m *miss, epoch uint64) *object {
-	if m.stored != nil {
+	if c.disk == nil || m.stored != nil {
 		return nil
 	}
-	o := c.readFromDisk(ctx, m.key, "", m.client.Header, epoch)
+	o := c.disk.call(func() *object { return c.loadFromDisk(ctx, m.key, m.client.Header, epoch) })
 	if !c.servable(o, m.client.Header) {
 		if o != nil && o.file != nil && o.Matches(m.client.Header) {
 			m.stored = o
@@ -178,24 +178,11 @@ func (c *cache) fetchFromDisk(ctx context.Context, m *miss, epoch uint64) *objec
 	return o
 }
 
-// readFromDisk loads a variant from disk, or returns nil if it is missing or purged. If it finds a marker, it loads the
-// variant that request selects instead.
-func (c *cache) readFromDisk(
-	ctx context.Context, key cacheKey, variant string, request http.Header, epoch uint64,
-) *object {
-	if c.disk == nil {
-		return nil
-	}
-	return c.disk.call(func() *object { return c.loadFromDisk(ctx, key, variant, request, epoch) })
-}
-
-// loadFromDisk is readFromDisk without a timeout.
-func (c *cache) loadFromDisk(
-	ctx context.Context, key cacheKey, variant string, request http.Header, epoch uint64,
-) *object {
-	record, ok := c.disk.read(ctx, key, variant)
+// loadFromDisk loads the variant that request selects, or returns nil if it is missing or purged.
+func (c *cache) loadFromDisk(ctx context.Context, key cacheKey, request http.Header, epoch uint64) *object {
+	record, ok := c.disk.read(ctx, key, "")
 	if ok && record.Status == 0 { // a marker
-		variant, _ = c.opts.Policy.VariantFor(request, record.Header["Vary"])
+		variant, _ := c.opts.Policy.VariantFor(request, record.Header["Vary"])
 		record, ok = c.disk.read(ctx, key, variant)
 	}
 	// A record epoch ahead of the store's means that the store was restored from a backup and has lost purges.

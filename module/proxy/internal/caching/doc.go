@@ -25,8 +25,6 @@
 //
 // No part refers back to the Proxy or to a part that calls it.
 //
-// Explain (explain.go) takes the same steps up to the lookup, and reports the result instead of acting on it.
-//
 // Every stored response carries the purge epoch at which its fetch began. A purge records a higher epoch for each of
 // its scopes, which are sets of responses (see package purge). This invalidates all older responses in the scope on
 // every node, whether in memory, on disk or in flight.

@@ -123,11 +123,9 @@ func (fe *fetcher) fetchFromOrigin(ctx context.Context, m *miss, f *flight, out 
 	}
 	switch response, exchange, err := fe.origin.call(m, request); {
 	case err != nil:
-		fe.cache.noteStorage(m, nil, "origin-failed")
 		return fe.useStale(m, nil, err)
 	case m.stored != nil && response.StatusCode == http.StatusNotModified:
 		response.Body.Close()
-		fe.cache.noteStorage(m, response, "")
 		if validated := fe.validated(m, f, exchange); validated != nil {
 			return validated, nil
 		}
@@ -137,7 +135,6 @@ func (fe *fetcher) fetchFromOrigin(ctx context.Context, m *miss, f *flight, out 
 		return fe.fetchFromOrigin(ctx, m, f, out)
 	case m.stored != nil &&
 		(response.StatusCode >= http.StatusInternalServerError || httpcache.AboutRequest(response.StatusCode)):
-		fe.cache.noteStorage(m, response, "request-status")
 		return fe.useStale(m, response, nil)
 	default:
 		r, err := fe.received(m, f, response, exchange)
@@ -164,7 +161,6 @@ func (fe *fetcher) validated(m *miss, f *flight, exchange httpcache.Exchange) re
 		f.separate = m.credentials
 		return &ownResponse{object: own}
 	case nil: // no longer storable
-		fe.cache.noteStorage(m, &http.Response{StatusCode: exchange.Status, Header: exchange.Header}, "revalidated")
 		fe.replace(m.key, m.stored, nil)
 		fe.dontShare(m, f)
 		return &ownResponse{object: own}
@@ -182,7 +178,6 @@ const maxAwaited = minSpool
 func (fe *fetcher) received(m *miss, f *flight, response *http.Response, exchange httpcache.Exchange) (result, error) {
 	storage := fe.opts.Policy.Store(exchange)
 	if r := fe.receivedLarge(m, f, response, storage.Response); r != nil {
-		fe.cache.noteStorage(m, response, "")
 		return r, nil
 	}
 	tooLong := response.ContentLength > int64(fe.opts.MaxObject) || isEventStream(response)
@@ -198,10 +193,8 @@ func (fe *fetcher) received(m *miss, f *flight, response *http.Response, exchang
 		storage.Reason = "event-stream" // no other header would make it cacheable
 	}
 	if storage.Response == nil || tooLong {
-		fe.cache.noteStorage(m, response, cmp.Or(storage.Reason, "too-large"))
-		return &ownResponse{response: response, reason: storage.Reason}, nil
+		return &ownResponse{response: response, reason: cmp.Or(storage.Reason, "too-large")}, nil
 	}
-	fe.cache.noteStorage(m, response, "")
 	fe.watchCacheable(m, f, response, storage.Shared)
 	r := &streamingResponse{
 		stored: storage.Response, shared: storage.Shared, original: response, trailer: response.Trailer.Clone(),
@@ -249,9 +242,6 @@ func (fe *fetcher) receive(m *miss, f *flight, r *streamingResponse) (kept *obje
 	defer r.original.Body.Close()
 	r.body.fill(r.original.Body, r.original.ContentLength, func(whole []byte) *object {
 		kept = fe.cache.newObject(m.key, r.stored, whole, f.epoch)
-		if !fe.cache.alive(kept) {
-			fe.cache.noteStorage(m, r.original, "purged")
-		}
 		if r.replaced != nil {
 			fe.replace(m.key, r.replaced, kept)
 		} else {
@@ -262,9 +252,6 @@ func (fe *fetcher) receive(m *miss, f *flight, r *streamingResponse) (kept *obje
 	})
 	if r.body.exceeds(fe.opts.MaxObject) {
 		fe.cache.markNotShared(m)
-		fe.cache.noteStorage(m, r.original, "too-large")
-	} else if kept == nil {
-		fe.cache.noteStorage(m, r.original, "incomplete")
 	}
 	return kept
 }

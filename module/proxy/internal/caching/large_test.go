@@ -259,7 +259,7 @@ func TestLargeObjectsLimitUnreadDownloads(t *testing.T) {
 
 // discarded is an http.ResponseWriter that counts the body.
 type discarded struct {
-	HeadRecorder
+	nullWriter
 	bytes int
 }
 
@@ -274,7 +274,7 @@ func TestLargeObjectStaysOutOfMemory(t *testing.T) {
 		p := origin.proxy(t, withLargeObjects(t.TempDir(), 64<<20))
 		var before, after runtime.MemStats
 		runtime.ReadMemStats(&before)
-		w := &discarded{HeadRecorder: HeadRecorder{Fields: http.Header{}}}
+		w := &discarded{nullWriter: nullWriter{}}
 		for range 2 {
 			p.ServeHTTP(w, httptest.NewRequest(http.MethodGet, videoURL, nil))
 		}

@@ -33,31 +33,21 @@ func (p *Proxy) refresh(r *http.Request, site *Site, found lookupResult) {
 	started := p.tasks.Try(p.refreshing, 2*p.opts.Timeout, func(ctx context.Context) {
 		defer nextRefresh.Store(now + int64(refreshPause))
 		request = request.WithContext(ctx)
-		p.forwarder.forward(&HeadRecorder{Fields: http.Header{}}, request, p.newMiss(request, site, found))
+		p.forwarder.forward(nullWriter{}, request, p.newMiss(request, site, found))
 	})
 	if !started {
 		nextRefresh.Store(now + int64(refreshPause))
 	}
 }
 
-// HeadRecorder is an http.ResponseWriter that records the status and the header, and discards the body.
-type HeadRecorder struct {
-	Status int
-	Fields http.Header // must not be nil
-}
+// nullWriter is an http.ResponseWriter that discards the response.
+type nullWriter http.Header
 
 // Header implements http.ResponseWriter.
-func (h *HeadRecorder) Header() http.Header { return h.Fields }
+func (w nullWriter) Header() http.Header { return http.Header(w) }
 
 // WriteHeader implements http.ResponseWriter.
-func (h *HeadRecorder) WriteHeader(status int) {
-	if h.Status < http.StatusOK {
-		h.Status = status
-	}
-}
+func (nullWriter) WriteHeader(int) {}
 
 // Write implements http.ResponseWriter.
-func (h *HeadRecorder) Write(body []byte) (int, error) {
-	h.WriteHeader(http.StatusOK)
-	return len(body), nil
-}
+func (nullWriter) Write(body []byte) (int, error) { return len(body), nil }

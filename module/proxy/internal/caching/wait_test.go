@@ -137,7 +137,7 @@ func TestPeersDoNotWaitForUnshareableFetch(t *testing.T) {
 				requests.Go(func() { send(nodes["n1"], http.MethodGet, "http://shop.example/") })
 				synctest.Wait()
 				began := time.Now()
-				first := &firstByte{HeadRecorder: HeadRecorder{Fields: http.Header{}}}
+				first := &firstByte{nullWriter: nullWriter{}}
 				request, err := http.NewRequest(http.MethodGet, "http://shop.example/", nil)
 				if err != nil {
 					t.Fatal(err)
@@ -153,7 +153,7 @@ func TestPeersDoNotWaitForUnshareableFetch(t *testing.T) {
 
 // firstByte is an http.ResponseWriter that records the time of the first write.
 type firstByte struct {
-	HeadRecorder
+	nullWriter
 	at time.Time
 }
 

@@ -26,8 +26,8 @@ func New() *cobra.Command {
 	return cli.Parent(&cobra.Command{
 		Use:     "cache",
 		Short:   "Inspect the HTTP cache and manage its rules",
-		Example: "  klatch cache explain https://shop.example/tea\n  klatch cache rules get",
-	}, newExplain(), newRules())
+		Example: "  klatch cache rules get",
+	}, newRules())
 }
 
 func newRules() *cobra.Command {

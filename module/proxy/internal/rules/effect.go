@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"crypto/sha256"
 	"encoding/base64"
-	"encoding/json"
 	"maps"
 	"net/http"
 	"strings"
@@ -140,46 +139,6 @@ func (e *Effect) AppendKey(key []byte, request http.Header) []byte {
 	}
 	sum := sha256.Sum256(cookies)
 	return base64.RawURLEncoding.AppendEncode(append(key, '.'), sum[:digestBytes])
-}
-
-// Explanation describes an [Effect] to an operator.
-type Explanation struct {
-	// Rules lists the rules that match, in order, such as "rule 2 (cart)" or "wordpress/admin".
-	Rules []string `json:"rules,omitzero"`
-	// Pending lists the rules that match the request but also have conditions on the response.
-	Pending []string `json:"pending,omitzero"`
-	// Actions holds the combined actions of Rules, as a JSON object in the format of a rule.
-	Actions json.RawMessage `json:"actions,omitzero"`
-	// Ambiguous is true if the cache is bypassed because the matching rules depend on how the path is normalized.
-	Ambiguous bool `json:"ambiguous,omitzero"`
-}
-
-// Explain describes e. If status is not 0, it evaluates the conditions on the response too, so that no rule is pending.
-func (e *Effect) Explain(status int, response http.Header) Explanation {
-	if e == nil {
-		return Explanation{}
-	}
-	x := Explanation{Ambiguous: e.ambiguous}
-	matched := e.matched
-	combined := e.actions
-	if status != 0 {
-		matched = e.matchResponse(status, response)
-		combined = e.list.combine(&matched)
-		if e.Bypass() {
-			combined.Bypass = e.actions.Bypass
-		}
-	}
-	for i, r := range e.list.rules {
-		if matched.has(i) && status == 0 && r.onResponse() {
-			x.Pending = append(x.Pending, r.label)
-		} else if matched.has(i) {
-			x.Rules = append(x.Rules, r.label)
-		}
-	}
-	if text := encode(combined); text != "{}" {
-		x.Actions = json.RawMessage(text)
-	}
-	return x
 }
 
 // combine merges the actions of the given rules.

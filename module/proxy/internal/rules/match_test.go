@@ -121,17 +121,17 @@ func TestMatchAgreesWithModel(t *testing.T) {
 			status := []int{200, 201, 404}[g.IntN(3)]
 			response := header("Content-Type: "+g.name()+"/x", g.name()+": "+g.name())
 			var want []string
-			var wantActions string
+			wantActions := "{}"
 			for i, one := range written {
 				if !slices.Contains(m.conditions(one.Match, r, status, response), false) &&
 					!slices.Contains(m.conditions(one.Unless, r, status, response), true) {
 					want, wantActions = append(want, fmt.Sprint("rule ", i+1)), encode(one.actions)
 				}
 			}
-			got := l.Match(r).Explain(status, response)
-			if !slices.Equal(got.Rules, want) || string(got.Actions) != wantActions {
+			got, gotActions := applied(l.Match(r), status, response)
+			if !slices.Equal(got, want) || gotActions != wantActions {
 				t.Fatalf("%s %s %v, %d %v: got %v %s, want %v %s\nrules: %s",
-					r.Method, r.URL, r.Header, status, response, got.Rules, got.Actions, want, wantActions, l)
+					r.Method, r.URL, r.Header, status, response, got, gotActions, want, wantActions, l)
 			}
 			matches, total = matches+len(want), total+size
 		}
@@ -198,20 +198,33 @@ func TestFilterAgreesWithModel(t *testing.T) {
 	}
 }
 
-func TestExplainCombinesRulesInOrder(t *testing.T) {
+// applied returns the labels and the combined actions of the rules that apply to a response.
+func applied(e *Effect, status int, response http.Header) (labels []string, combined string) {
+	if e == nil {
+		return nil, "{}"
+	}
+	matched := e.matchResponse(status, response)
+	for i, r := range e.list.rules {
+		if matched.has(i) {
+			labels = append(labels, r.label)
+		}
+	}
+	return labels, encode(e.list.combine(&matched))
+}
+
+func TestEffectCombinesRulesInOrder(t *testing.T) {
 	e := mustParse(t, `
 - {ttl: 1m, tags: a, set-request-headers: {A: "1", B: "1"}}
 - {name: images, match: {type: image/*}, ttl: 1d}
 - {match: {path: /other}, bypass: true}
 - {name: last, max-ttl: 1h, tags: b, remove-request-headers: a}`).Match(request("GET /"))
-	const actions = `"actions":{"set-request-headers":{"B":"1"},"remove-request-headers":["A"],"ttl":"%s",` +
-		`"max-ttl":"1h","tags":["a","b"]}}`
-	for status, want := range map[int]string{
-		0:   `{"rules":["rule 1","rule 4 (last)"],"pending":["rule 2 (images)"],` + fmt.Sprintf(actions, "1m"),
-		200: `{"rules":["rule 1","rule 2 (images)","rule 4 (last)"],` + fmt.Sprintf(actions, "1d"),
-	} {
-		if got := encode(e.Explain(status, header("Content-Type: image/png; a=b"))); got != want {
-			t.Errorf("Explain(%d) = %s, want %s", status, got, want)
-		}
+	const format = `{"set-request-headers":{"B":"1"},"remove-request-headers":["A"],"ttl":"%s",` +
+		`"max-ttl":"1h","tags":["a","b"]}`
+	if got, want := encode(e.actions), fmt.Sprintf(format, "1m"); got != want {
+		t.Errorf("actions on the request = %s, want %s", got, want)
+	}
+	_, got := applied(e, http.StatusOK, header("Content-Type: image/png; a=b"))
+	if want := fmt.Sprintf(format, "1d"); got != want {
+		t.Errorf("actions on an image = %s, want %s", got, want)
 	}
 }
