@@ -997,49 +997,6 @@ paths:
         "404": { $ref: "#/components/responses/Problem" }
         "412": { $ref: "#/components/responses/Problem" }
         "503": { $ref: "#/components/responses/Problem" }
-  /v1/tenants/{name}/rules:
-    description: A tenant's cache rules. The name `default` selects the default tenant.
-    parameters:
-      - { name: name, in: path, required: true, schema: { type: string, pattern: "^[a-z0-9-]{1,63}$" } }
-    get:
-      operationId: getRules
-      security: [{ token: [read] }]
-      summary: Get the cache rules in force, and their source on each node
-      responses:
-        "200": { $ref: "#/components/responses/Rules" }
-        "404": { $ref: "#/components/responses/Problem" }
-    put:
-      operationId: putRules
-      security: [{ token: [admin] }]
-      summary: Replace the cache rules on all nodes
-      description: |
-        The rules are kept in the store, and override those in the configuration file. They may take 64 KiB.
-        The scope is required for all tenants, because a rule can choose any origin.
-      parameters:
-        - $ref: "#/components/parameters/IfMatch"
-      requestBody:
-        required: true
-        content:
-          application/json: { schema: { $ref: "#/components/schemas/RuleList" } }
-          application/yaml: { schema: { $ref: "#/components/schemas/RuleList" } }
-      responses:
-        "200": { $ref: "#/components/responses/Rules" }
-        "400": { $ref: "#/components/responses/Problem" }
-        "404": { $ref: "#/components/responses/Problem" }
-        "412": { $ref: "#/components/responses/Problem" }
-        "413": { $ref: "#/components/responses/Problem" }
-        "503": { $ref: "#/components/responses/Problem" }
-    delete:
-      operationId: resetRules
-      security: [{ token: [admin] }]
-      summary: Return to the cache rules in each node's configuration file
-      parameters:
-        - $ref: "#/components/parameters/IfMatch"
-      responses:
-        "200": { $ref: "#/components/responses/Rules" }
-        "404": { $ref: "#/components/responses/Problem" }
-        "412": { $ref: "#/components/responses/Problem" }
-        "503": { $ref: "#/components/responses/Problem" }
   /v1/go-caches/entries:
     delete:
       operationId: invalidateGoCache
@@ -1243,21 +1200,6 @@ components:
         document.
       schema: { $ref: "#/components/schemas/Version" }
   responses:
-    Rules:
-      description: The rules in force on this node, and a summary of those on every live node.
-      headers:
-        ETag: { description: "The version of the tenant, if it has one.", schema: { type: string } }
-      content:
-        application/json:
-          schema:
-            allOf:
-              - $ref: "#/components/schemas/RulesInForce"
-              - type: object
-                properties:
-                  tenant: { type: string }
-                  rules: { $ref: "#/components/schemas/RuleList" }
-                  nodes: { type: object, additionalProperties: { $ref: "#/components/schemas/RulesInForce" } }
-                  unconfirmed: { type: array, items: { type: string }, description: Nodes that did not reply. }
     Receipt:
       description: |
         The purge was committed. `acknowledged` lists the nodes that confirmed it, and `unconfirmed` those that did not
@@ -1342,19 +1284,6 @@ components:
         bytes: { type: integer, description: The size of the body. }
         modified: { type: string, format: date-time }
         expires: { type: string, format: date-time }
-    RuleList:
-      type: array
-      items: { type: object }
-      description: Rules in the format of `/docs/reference/rules.md`.
-    RulesInForce:
-      type: object
-      properties:
-        source:
-          type: string
-          enum: [none, file, api, invalid]
-          description: "`invalid` means that the node cannot parse the stored rules, and bypasses its cache."
-        digest: { type: string, description: A short hash that is equal for equal rules. }
-        overridesFile: { type: boolean, description: The configuration file has rules that are not in force. }
     TenantDraft:
       type: object
       additionalProperties: false

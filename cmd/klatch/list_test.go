@@ -50,7 +50,7 @@ func TestListCommands(t *testing.T) {
 	}
 	client := cli.Client{Base: "http://" + admin, HTTP: &http.Client{}}
 	defer client.HTTP.CloseIdleConnections()
-	if _, err := client.Call(t.Context(), http.MethodPut, "/v1/documents/prices", []byte("123"), nil); err != nil {
+	if _, err := client.Call(t.Context(), http.MethodPut, "/v1/documents/prices", 350, nil); err != nil {
 		t.Fatal(err)
 	}
 

@@ -54,8 +54,8 @@ func feature(need admin.Permission, handle Handler, parameters ...string) Operat
 	return OfNode(need.Scope, handle, parameters...)
 }
 
-// OfNamedTenant returns an operation on the tenant that {name} in the path stands for.
-func OfNamedTenant(scope access.Scope, handle Handler) Operation {
+// ofNamedTenant returns an operation on the tenant that {name} in the path stands for.
+func ofNamedTenant(scope access.Scope, handle Handler) Operation {
 	return Operation{subject: namedTenant, scope: scope, handle: handle}
 }
 

@@ -62,8 +62,8 @@ func adminRoutes() Routes {
 
 		"GET /v1/tenants":           OfNode(admin.ViewTenant.Scope, Call.getTenants, "after", "limit"),
 		"PUT /v1/tenants":           OfNode(access.Admin, Call.putTenants),
-		"GET /v1/tenants/{name}":    OfNamedTenant(admin.ViewTenant.Scope, Call.getTenant),
-		"PUT /v1/tenants/{name}":    OfNamedTenant(access.Admin, Call.putTenant),
+		"GET /v1/tenants/{name}":    ofNamedTenant(admin.ViewTenant.Scope, Call.getTenant),
+		"PUT /v1/tenants/{name}":    ofNamedTenant(access.Admin, Call.putTenant),
 		"DELETE /v1/tenants/{name}": OfNode(access.Admin, Call.deleteTenant),
 
 		"GET /v1/cluster":         feature(admin.ViewCluster, Call.getCluster, anyQuery),

@@ -58,7 +58,7 @@ const MaxResponse = 64 << 20
 
 // Call sends a request, decodes the response body into result unless that is nil, and returns the body. Headers have
 // the form "Name: value". An RFC 9457 problem document is converted to an error with its title and detail. body is sent
-// as JSON, unless it is a []byte.
+// as JSON.
 func (c *Client) Call(
 	ctx context.Context, method, path string, body, result any, headers ...string,
 ) ([]byte, error) {
@@ -86,9 +86,7 @@ func (c *Client) Open(
 	ctx context.Context, method, path string, body any, headers ...string,
 ) (io.ReadCloser, error) {
 	var payload io.Reader
-	if text, raw := body.([]byte); raw {
-		payload = bytes.NewReader(text)
-	} else if body != nil {
+	if body != nil {
 		text, err := json.Marshal(body)
 		if err != nil {
 			return nil, err

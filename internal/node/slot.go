@@ -11,7 +11,7 @@ type Slot[T any] struct{ index int }
 // NewSlot adds state to each tenant. It must be called before the tenants are loaded.
 //
 // The node calls create for each version of a tenant, with the tenant's configuration and its stored definition. The
-// default tenant may have no stored definition. create must not retain t, which is copied.
+// default tenant has no stored definition. create must not retain t, which is copied.
 func NewSlot[T any](s *Services, create func(t *Tenant, cfg *config.Config, stored *proto.Tenant) *T) Slot[T] {
 	s.slots = append(s.slots, func(t *Tenant, cfg *config.Config, stored *proto.Tenant) any {
 		return create(t, cfg, stored)

@@ -61,7 +61,7 @@ func (t *Tenant) Admit(w http.ResponseWriter, r *http.Request) bool {
 // Tenants resolves requests to tenants.
 type Tenants struct {
 	*tenant.Registry[Tenant]
-	defaultTenant *Tenant      // as configured on this node; see Default
+	defaultTenant *Tenant
 	hosts         tenant.Hosts // if not empty, restricts the default tenant to these hosts
 	traffic       *traffic.Meter
 	paused        func() bool // see engine
@@ -141,12 +141,7 @@ func (s *Tenants) ByName(name string) (*Tenant, error) {
 }
 
 // Default returns the default tenant, which serves the hosts that no other tenant claims.
-func (s *Tenants) Default() *Tenant {
-	if overrides := s.Overrides(); overrides != nil {
-		return overrides.Value()
-	}
-	return s.defaultTenant
-}
+func (s *Tenants) Default() *Tenant { return s.defaultTenant }
 
 // Traffic returns the request counters of all tenants.
 func (s *Tenants) Traffic() *traffic.Meter { return s.traffic }
@@ -208,9 +203,6 @@ func (e *engine) newTenant(t *tenant.Site[Tenant]) Tenant {
 		logger.Warn("ignoring tenant settings that are invalid, unknown, or of a module that this node lacks",
 			zap.Strings("unknown", unknown), zap.Error(err))
 	}
-	if t.Name == proto.DefaultTenant {
-		return e.overriddenDefault(t)
-	}
 	t.Limiter.SetLimits(config.Limits)
 	space := t.Space()
 	made := Tenant{
@@ -232,13 +224,6 @@ func (e *engine) newTenant(t *tenant.Site[Tenant]) Tenant {
 	}
 	opaque.Set(&made.middleware, sessionhttp.Binding{DB: &t.ValueAddr().Sessions, Policy: made.Policy})
 	e.records.Quotas.SetLimits(space, t.Name, config.Quotas())
-	return made
-}
-
-// overriddenDefault returns the default tenant with its stored settings, which only modules use.
-func (e *engine) overriddenDefault(overrides *tenant.Site[Tenant]) Tenant {
-	made := *e.tenants.defaultTenant
-	e.offered.fillSlots(&made, e.config, overrides.Tenant)
 	return made
 }
 

@@ -37,7 +37,6 @@ type table[T any] struct {
 	exact     index[*Site[T]]          // by exact host
 	wildcards index[*Site[T]]          // by wildcard host, without the "*."
 	removed   map[string]*proto.Tenant // removed tenants that still have records, by space
-	overrides *Site[T]                 // the default tenant's stored settings, or nil
 }
 
 func newTable[T any]() *table[T] {
@@ -84,8 +83,7 @@ func (t *table[T]) hosts(host string) (*index[*Site[T]], string) {
 // name, apply returns the old site. A tenant's definitions must be applied in version order.
 func (t *table[T]) apply(definition *proto.Tenant, build func(*Site[T]) T) (ended *Site[T]) {
 	if definition.Name == proto.DefaultTenant {
-		t.overrides = &Site[T]{Tenant: definition, build: build}
-		return nil
+		return nil // an older store may have this record, but only the nodes' settings define the default tenant
 	}
 	old, space := t.names.get(definition.Name), definition.Space()
 	later := old != nil && old.Made > definition.Made // old is a newer tenant with the same name
@@ -136,9 +134,6 @@ func (t *table[T]) drop(site *Site[T]) {
 // adopt reuses the sites of unchanged tenants from old, preserving their values; changed tenants keep only their
 // limiters. It returns the sites of removed tenants.
 func (t *table[T]) adopt(old *table[T]) (ended []*Site[T]) {
-	if t.overrides != nil && old.overrides != nil && t.overrides.Version == old.overrides.Version {
-		t.overrides = old.overrides
-	}
 	for name, site := range old.names.all() {
 		if now := t.names.get(name); now == nil || now.Made != site.Made {
 			ended = append(ended, site)
@@ -168,9 +163,6 @@ func (t *table[T]) shard(i int) (tenants []*proto.Tenant) {
 		if shardOf(name) == i {
 			tenants = append(tenants, site.Tenant)
 		}
-	}
-	if t.overrides != nil && shardOf(proto.DefaultTenant) == i {
-		tenants = append(tenants, t.overrides.Tenant)
 	}
 	for _, removed := range t.removed {
 		if shardOf(removed.Name) == i {

@@ -53,16 +53,7 @@ func (c *console) describeTenant(r page.Request, name string) (_ *tenantDetails,
 		details.Hosts = record.Hosts
 		space = record.Space()
 	}
-	found, err := r.Admin.Tenants.ByName(name)
-	if err != nil {
-		return nil, err
-	}
 	details.Settings = c.host.Config.Explain(record)
-	for _, set := range c.host.Pages {
-		if set.TenantSettings != nil {
-			details.Settings = append(details.Settings, set.TenantSettings(found)...)
-		}
-	}
 	details.Use = agent.SurveyAll(r.Context(), r.Admin.Cluster, agent.UseMethod, agent.Subject{Tenant: name})
 	if details.Sessions, err = c.sessions.count(r.Context(), space); err != nil {
 		details.Sessions = -1 // the rest of the page works without the store

@@ -10,11 +10,8 @@ import (
 	"klatch/internal/admin"
 	"klatch/internal/admin/page"
 	"klatch/internal/authority"
-	"klatch/internal/config"
-	"klatch/internal/node"
 	"klatch/internal/purge"
 	"klatch/internal/telemetry/redact"
-	"klatch/module/proxy/internal/rules"
 )
 
 //go:embed pages
@@ -24,12 +21,12 @@ var templates embed.FS
 func (s *service) Pages() page.Set {
 	return page.Set{
 		Templates: templates,
-		Pages:     []page.Page{{Path: "/cache", Title: "Cache", Need: admin.ManageData, Data: true, Load: showPurgeForm}},
+		Pages: []page.Page{
+			{Path: "/cache", Title: "Cache", Need: admin.ManageData, Data: true, Load: showPurgeForm},
+		},
 		Actions: []page.Action{
 			{Path: "/cache/purge", Need: admin.ManageData, Host: purgedHost, Prepare: planPurge},
 		},
-
-		TenantSettings: s.rulesSetting,
 	}
 }
 
@@ -47,16 +44,6 @@ func purgedHost(query url.Values) string {
 		return ""
 	}
 	return host
-}
-
-// rulesSetting describes a tenant's rules as a setting.
-func (s *service) rulesSetting(found *node.Tenant) []config.Effective {
-	row := config.Effective{Key: rulesKey, Help: "cache rules; klatch cache rules get prints them"}
-	if summary := s.sites.Of(found).summary; summary.Source != rules.NoSource {
-		row.Value = summary.Digest
-		row.Source = summary.Source.Describe()
-	}
-	return []config.Effective{row}
 }
 
 // planPurge prepares to purge the pages that the visitor describes.

@@ -1,6 +1,5 @@
 // Package proxy is the module for the caching reverse proxy. It caches the responses that an origin marks as shareable,
-// and invalidates them on all nodes. It also adds cache rules, the CouchDB change feed, the console's Cache page and
-// the klatch cache commands.
+// and invalidates them on all nodes. It also adds cache rules, the CouchDB change feed and the console's Cache page.
 //
 // The setting proxy.listen opens a listener. To mount the proxy on a listener of your own, see [ForOrigin].
 package proxy
@@ -11,9 +10,6 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/spf13/cobra"
-
-	"klatch/cluster"
 	"klatch/internal/admin/agent"
 	"klatch/internal/config"
 	"klatch/internal/disk"
@@ -22,10 +18,8 @@ import (
 	"klatch/internal/node"
 	"klatch/module/proxy/internal/caching"
 	"klatch/module/proxy/internal/changefeed"
-	"klatch/module/proxy/internal/command"
 	"klatch/module/proxy/internal/filecache"
 	"klatch/module/proxy/internal/httpcache"
-	"klatch/module/proxy/internal/inspect"
 	"klatch/module/proxy/internal/upstream"
 	"klatch/server"
 )
@@ -53,7 +47,7 @@ type service struct {
 
 	host      *module.Host
 	settings  *settings
-	sites     node.Slot[site]
+	sites     node.Slot[caching.Site]
 	proxy     *caching.Proxy // nil without a listener or an origin
 	counters  counters
 	feedStats changefeed.Stats
@@ -84,9 +78,7 @@ func (s *service) Init(h *module.Host) error {
 
 // Start implements module.Module.
 func (s *service) Start(h *module.Host) (err error) {
-	cluster.Handle(h.Mux, inspect.RulesMethod, agent.Bounded(s.rulesInForce))
 	h.Problems.Declare(upstream.Down)
-	h.Go(s.warnOfUnusedRules)
 	if s.settings.Listen == "" && s.settings.Origin == nil {
 		return nil
 	}
@@ -144,7 +136,7 @@ func (s *service) Handler(name string, next http.Handler) http.Handler {
 			"Create the module with proxy.ForOrigin.")
 	}
 	return s.host.Node.ByTenant(func(t *node.Tenant, w http.ResponseWriter, r *http.Request) {
-		s.proxy.Serve(w, r, &s.sites.Of(t).Site)
+		s.proxy.Serve(w, r, s.sites.Of(t))
 	})
 }
 
@@ -154,6 +146,3 @@ func (s *service) Drain(ctx context.Context) {
 		s.proxy.Drain(ctx)
 	}
 }
-
-// Commands implements cli.Commander.
-func (*service) Commands(config.Schema) []*cobra.Command { return []*cobra.Command{command.New()} }

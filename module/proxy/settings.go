@@ -29,8 +29,7 @@ type settings struct {
 	OriginHealth      string        // path; empty for no active health checks
 	OriginTimeout     time.Duration
 	OriginConnections int
-	Rules             *rules.List            // of the default tenant; see rulesFor
-	TenantRules       map[string]*rules.List // by tenant name
+	Rules             *rules.List // not inherited: they may hold the default tenant's origins and credentials
 	PurgeFrom         []netip.Prefix
 	Cache             cacheSettings
 	Changes           feedSettings
@@ -84,10 +83,7 @@ func (s *settings) Groups() []setting.Group {
 				Help:  "maximum `number` of requests per origin address; others wait up to 5 s, then get 503"},
 			{Key: rulesKey, Needs: proxy, PerTenant: true, NotInherited: true, MustAgree: true,
 				Value: setting.Structured(&s.Rules, rules.Parse),
-				Help:  "the default tenant's cache rules, as a `YAML` list; klatch cache rules set overrides them"},
-			{Key: "tenant-rules", Needs: proxy, MustAgree: true,
-				Value: setting.Structured(&s.TenantRules, parseTenantRules),
-				Help:  "the cache rules of other tenants, as a `YAML` mapping from tenant names to lists"},
+				Help:  "cache rules, as a `YAML` list; tenants do not inherit them"},
 			{Key: "purge-from", Needs: proxy, Value: setting.Networks(&s.PurgeFrom),
 				Help: "`addresses` or networks that may send PURGE and BAN (default: none)"},
 			{Key: "cache.max-bytes", Default: "0", Needs: proxy,

@@ -40,10 +40,6 @@ var operatorSamples = []routeSample{
 	{`GET /debug/pprof/<#>`, 404, growth.Constant},
 	{`GET /metrics`, 200, growth.Constant},
 	{`DELETE /v1/go-caches/entries?cache=c`, 204, growth.Constant},
-	// These read the log of recently changed tenants.
-	{`GET /v1/tenants/default/rules`, 200, growth.Linear},
-	{`PUT /v1/tenants/default/rules [<{"match":{"path":"/#"},"bypass":true},>]`, 200, growth.Linear},
-	{`DELETE /v1/tenants/default/rules`, 200, growth.Linear},
 }
 
 // consoleSamples refines [defaultSamples], so a new page needs no entry.

@@ -33,9 +33,9 @@ func openReady(t *testing.T, store, origin string) *servers {
 }
 
 func TestRulesSurviveARestore(t *testing.T) {
-	const path, source, target = "/v1/tenants/default/rules", "sqlite:a/klatch.db", "sqlite:b/klatch.db"
+	const path, source, target = "/v1/tenants/shop", "sqlite:a/klatch.db", "sqlite:b/klatch.db"
 	t.Chdir(t.TempDir())
-	openReady(t, source, noOrigin).call(t, http.MethodPut, path, "[{name: teapot, ttl: 2s}]")
+	openReady(t, source, noOrigin).call(t, http.MethodPut, path, `{"settings":{"rules":"[{name: teapot, ttl: 2s}]"}}`)
 	for _, command := range []string{"backup --store " + source, "restore --store " + target} {
 		if _, err := moduletest.Run(t, backup.New(), strings.Fields("store "+command+" klatch.backup")...); err != nil {
 			t.Fatal(err)
@@ -43,7 +43,7 @@ func TestRulesSurviveARestore(t *testing.T) {
 	}
 	got := openReady(t, target, noOrigin).call(t, http.MethodGet, path, "")
 	if !strings.Contains(got, "teapot") {
-		t.Errorf("rules after the restore = %s, want the rule teapot in force", got)
+		t.Errorf("rules after the restore = %s, want the rule teapot", got)
 	}
 }
 

@@ -1,7 +1,6 @@
 package agent
 
 import (
-	"context"
 	"time"
 
 	"klatch/cluster"
@@ -45,15 +44,6 @@ type Problem struct {
 	Name  string    `json:"name"`
 	Text  string    `json:"text"` // what is wrong, and what to do about it
 	Since time.Time `json:"since"`
-}
-
-// Bounded adds a timeout to a handler that may read the store or the disk, and leaves it time to reply.
-func Bounded[Q, T any](handle func(context.Context, Q) (T, error)) func(context.Context, Q) (T, error) {
-	return func(ctx context.Context, request Q) (T, error) {
-		ctx, cancel := context.WithTimeout(ctx, Timeout/2)
-		defer cancel()
-		return handle(ctx, request)
-	}
 }
 
 // Subject identifies the tenant or session that a request is about.

@@ -12,7 +12,6 @@ import (
 
 	"klatch/internal/access"
 	"klatch/internal/admin"
-	"klatch/internal/config"
 	"klatch/internal/node"
 	"klatch/proto"
 )
@@ -24,8 +23,6 @@ type Set struct {
 	Templates fs.FS
 	Pages     []Page
 	Actions   []Action
-	// TenantSettings, if set, returns more rows for the table of a tenant's settings.
-	TenantSettings func(*node.Tenant) []config.Effective
 }
 
 // Loader returns a template's data, or a [Redirect]. Errors are shown to the visitor; see [BadInput].

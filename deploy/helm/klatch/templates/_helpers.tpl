@@ -50,7 +50,7 @@ app.kubernetes.io/version: {{ include "klatch.tag" . | splitList "@" | first | q
 {{- /* Nested keys become dotted ones, so that they replace the values above. */}}
 {{- $given := dict }}
 {{- range $key, $value := .Values.settings }}
-{{- if and (kindIs "map" $value) (ne $key "tenant-rules") }}
+{{- if kindIs "map" $value }}
 {{- range $name, $nested := $value }}
 {{- $_ := set $given (printf "%s.%s" $key $name) $nested }}
 {{- end }}

@@ -163,7 +163,7 @@ func (r *rule) parse(node *yaml.Node) (err error) {
 	}
 	if r.Preset != "" && len(node.Content) > 2 {
 		return errors.New("preset: allows no other fields; adjust a preset with rules that follow it. " +
-			"To limit it to one host, give that host a tenant of its own (klatch tenant, tenant-rules)")
+			"To limit it to one host, give that host a tenant of its own (klatch tenant)")
 	}
 	return r.validate()
 }
