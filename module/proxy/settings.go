@@ -102,8 +102,6 @@ func (s *settings) Groups() []setting.Group {
 				Value: setting.Duration(&cache.Policy.ErrorLifetime, 0, year),
 				Help: "maximum `time` to cache errors such as 503 if the origin allows it. This permits cache " +
 					"poisoning: an error triggered by one client is served to others"},
-			{Key: "cache.compress", Default: "true", Needs: proxy, Value: setting.Bool(&cache.Policy.Compress),
-				Help: "serve cached text with gzip or zstd, and fetch it once for all encodings"},
 			{Key: "cache.surrogate", Needs: proxy, MustAgree: true, Value: setting.Text(&cache.Policy.Surrogate),
 				Help: "the proxy's `name` in the origin's Surrogate-Control header (default: ignore the header)"},
 			{Key: "cache.details", Default: "false", Needs: proxy, Value: setting.Bool(&cache.Details),

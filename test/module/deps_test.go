@@ -52,7 +52,7 @@ func TestLibraryLinksNoDriverOrServer(t *testing.T) {
 		"./cmd/klatch": {
 			"module", "server", "internal/api", "github.com/spf13/cobra", "github.com/yuin/gopher-lua",
 			"internal/terminal", "golang.org/x/term", "docs",
-			"github.com/prometheus/client_golang", "github.com/klauspost/compress",
+			"github.com/prometheus/client_golang",
 		},
 	} {
 		deps := dependencies(t, importer)

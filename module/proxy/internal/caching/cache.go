@@ -151,7 +151,6 @@ func (c *cache) newObject(key cacheKey, response *httpcache.Response, body []byt
 		scopes: scopes, softScopes: softScopes,
 		counts: c.counters.of(key.tenant), via: c.hop.appendVia(response.Header["Via"]),
 	}
-	o.transcoded = c.memory.transcodedFor(key, o)
 	o.epoch.Store(epoch)
 	o.softEpoch.Store(epoch)
 	return o

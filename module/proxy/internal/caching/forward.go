@@ -73,9 +73,9 @@ func (fw *forwarder) rewrite(r *httputil.ProxyRequest) {
 	r.SetURL(missOf(r.In).site.Origin.Base())
 	r.Out.URL.RawQuery = query
 	fw.ingress.setForwarded(r)
-	fw.opts.Policy.PrepareRequest(r.In.Method, r.Out.Header)
-	if missOf(r.In).cacheable && fw.opts.Policy.Compresses() {
-		r.Out.Header["Accept-Encoding"] = []string{httpcache.OriginCoding(r.In.Header).String()}
+	fw.opts.Policy.PrepareRequest(r.Out.Header)
+	if missOf(r.In).cacheable {
+		r.Out.Header["Accept-Encoding"] = []string{httpcache.OriginCoding(r.In.Header["Accept-Encoding"])}
 	}
 	missOf(r.In).effect.Forward(r.Out)
 	r.Out.Header.Add("Via", fw.hop.via)

@@ -40,8 +40,6 @@ type object struct {
 	// Both start at the epoch at which the fetch began.
 	epoch, softEpoch atomic.Uint64
 
-	transcoded *transcoded // the object in other codings; nil if it is never converted
-
 	pins        pins
 	via         []string                  // Via field for hits
 	status      atomic.Pointer[hitStatus] // Cache-Status of the latest hit; nil before the first
@@ -89,7 +87,6 @@ const (
 // entryCache is an otter.Cache. The interface keeps the compiler from instantiating it in every importing package.
 type entryCache interface {
 	GetIfPresent(cacheKey) (*entry, bool)
-	GetEntryQuietly(cacheKey) (otter.Entry[cacheKey, *entry], bool)
 	Compute(cacheKey, func(old *entry, found bool) (*entry, otter.ComputeOp)) (*entry, bool)
 	ComputeIfPresent(cacheKey, func(old *entry) (*entry, otter.ComputeOp)) (*entry, bool)
 	Invalidate(cacheKey) (*entry, bool)
@@ -119,7 +116,7 @@ func newMemory(maxBytes uint64) *memory {
 		Weigher: func(key cacheKey, e *entry) uint32 {
 			size := entryOverhead + len(key.url)
 			for _, o := range e.objects {
-				size += o.weight()
+				size += o.size()
 			}
 			return uint32(min(size, 1<<31))
 		},
@@ -173,7 +170,7 @@ func (m *memory) limitVariants(objects []*object) []*object {
 	slices.SortStableFunc(objects[1:], func(a, b *object) int { return b.lastUsed().Compare(a.lastUsed()) })
 	size := 0
 	for i, o := range objects {
-		size += o.weight()
+		size += o.size()
 		if i > 0 && (i == maxVariants || size > m.maxURL) {
 			return objects[:i]
 		}

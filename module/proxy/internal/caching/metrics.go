@@ -60,10 +60,6 @@ func (p *Proxy) WriteMetrics(out metrics.Writer, tenants iter.Seq2[string, *Coun
 		float64(memory.entries.EstimatedSize()))
 	out.Counter("klatch_http_cache_evictions_total", "URLs evicted because memory was full.",
 		memory.evictions.Load())
-	codecs := p.replier.codecs
-	out.Counters("klatch_http_cache_conversions_total",
-		"Compressions and decompressions of cached bodies: run, or deferred to limit CPU time.",
-		"outcome", metrics.Counts{"run": codecs.converted.Load(), "deferred": codecs.deferred.Load()})
 	disk := cmp.Or(p.cache.disk, &diskTier{files: &filecache.Cache{}}) // report zeros if there is no disk tier
 	const name = "klatch_http_cache_disk_bytes"
 	const help = "Size of the responses in the disk cache, written or queued."

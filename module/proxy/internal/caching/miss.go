@@ -31,7 +31,6 @@ type miss struct {
 	reload      bool    // the client requires the origin; skip peers
 	local       bool    // peers would not share their response; see isLocalOnly
 	purged      bool    // the cached response had been purged
-	undecodable bool    // the client cannot decode the shared response; see shareDecodable
 }
 
 func (p *Proxy) newMiss(r *http.Request, site *Site, found lookupResult) *miss {

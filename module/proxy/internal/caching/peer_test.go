@@ -35,7 +35,7 @@ func TestPeersServeCachedObject(t *testing.T) {
 				const urls = 10 // spread across all owners
 				for _, node := range []string{"n1", "n2", "n3"} {
 					for i := range urls {
-						for _, encoding := range []string{"br", "gzip"} {
+						for _, encoding := range []string{"identity", "gzip"} {
 							target := fmt.Sprint("http://shop.example/", i)
 							got := send(nodes[node], http.MethodGet, target, "Accept-Encoding: "+encoding).Body.String()
 							if got != encoding {

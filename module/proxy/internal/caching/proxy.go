@@ -127,7 +127,7 @@ func New(opts Options) (*Proxy, error) {
 		p.tasks.Go(func() { disk.run(p.tasks.life) })
 	}
 	p.cache.memory = newMemory(opts.MaxBytes)
-	p.replier = &replier{opts: &p.opts, memory: p.cache.memory, codecs: newCodecs(opts.MaxObject)}
+	p.replier = &replier{opts: &p.opts}
 	p.buildMissPath()
 	return p, nil
 }

@@ -1,7 +1,6 @@
 package caching
 
 import (
-	"cmp"
 	"context"
 	"io"
 	"net/http"
@@ -9,11 +8,9 @@ import (
 	"klatch/module/proxy/internal/httpcache"
 )
 
-// replier turns a stored response into the one that a client asks for: its coding, its ranges and its preconditions.
+// replier turns a stored response into the one that a client asks for: its ranges and its preconditions.
 type replier struct {
-	opts   *Options
-	memory *memory // is charged for converted bodies
-	codecs *codecs
+	opts *Options
 }
 
 // bodyOf returns the parts of o's body selected by reply. The caller must close it.
@@ -41,9 +38,7 @@ func (rp *replier) bodyOf(ctx context.Context, o *object, reply httpcache.Reply)
 // responseFrom converts a stored response to an http.Response for RoundTrip. cookies holds this client's Set-Cookie
 // values, if any.
 func (rp *replier) responseFrom(m *miss, o *object, cookies []string) *http.Response {
-	negotiated := rp.negotiate(m.key, o, m.client.Header)
-	m.undecodable = negotiated == nil
-	o, header := cmp.Or(negotiated, o), http.Header{}
+	header := http.Header{}
 	reply := o.Reply(header, m.client.Method, m.client.Header, o.length(), rp.opts.Now())
 	if cookies != nil {
 		header["Set-Cookie"] = cookies

@@ -29,14 +29,14 @@ func (p *Proxy) Serve(w http.ResponseWriter, r *http.Request, site *Site) {
 		p.forwarder.forward(w, r, &miss{site: site, client: r, effect: effect, reason: uncacheable})
 		return
 	}
-	p.rangesInIdentity(r)
+	rangesInIdentity(r)
 	found := p.cache.lookup(r, p.ingress.keyOf(r, site, effect), effect)
 	switch found.decision.Action {
 	case httpcache.Use:
-		p.serveHit(w, r, site, &found)
+		p.serveHit(w, r, &found)
 	case httpcache.UseAndRefresh:
 		p.refresh(r, site, found)
-		p.serveHit(w, r, site, &found)
+		p.serveHit(w, r, &found)
 	case httpcache.Refuse:
 		p.refuseUncached(w, found)
 	default:
@@ -81,19 +81,14 @@ func (p *Proxy) admit(w http.ResponseWriter, r *http.Request, site *Site) *http.
 
 // serveHit serves a response from memory. It clears found before a long write so that a slow client does not keep the
 // object reachable.
-func (p *Proxy) serveHit(w http.ResponseWriter, r *http.Request, site *Site, found *lookupResult) {
-	stored, header := found.object, w.Header()
-	o := p.replier.negotiate(found.key, stored, r.Header)
-	if o == nil {
-		p.serveUndecodable(w, r, site, *found)
-		return
-	}
-	stored.counts.Hits.Add(1)
+func (p *Proxy) serveHit(w http.ResponseWriter, r *http.Request, found *lookupResult) {
+	o, header := found.object, w.Header()
+	o.counts.Hits.Add(1)
 	if p.cache.disk != nil {
-		p.cache.disk.offer(found.key, stored)
+		p.cache.disk.offer(found.key, o)
 	}
 	reply := o.Reply(header, r.Method, r.Header, o.length(), found.now)
-	header["Via"], header["Cache-Status"] = stored.via, p.hop.hitStatus(stored, found.decision.TTL, found.now)
+	header["Via"], header["Cache-Status"] = o.via, p.hop.hitStatus(o, found.decision.TTL, found.now)
 	if header["Content-Type"] == nil {
 		header["Content-Type"] = nil // disable content sniffing
 	}
@@ -116,16 +111,6 @@ func (p *Proxy) serveHit(w http.ResponseWriter, r *http.Request, site *Site, fou
 	}
 }
 
-// serveUndecodable handles a hit whose body the client cannot decode and the node cannot convert.
-func (p *Proxy) serveUndecodable(w http.ResponseWriter, r *http.Request, site *Site, found lookupResult) {
-	if p.opts.Policy.Reuse(r.Method, r.Header, nil, found.now).Action == httpcache.Refuse {
-		found.decision.Forward = httpcache.VaryMiss
-		p.refuseUncached(w, found)
-		return
-	}
-	p.forwarder.forward(w, r, &miss{site: site, client: r, effect: found.effect, reason: httpcache.VaryMiss})
-}
-
 // refuseUncached responds with 504 to an only-if-cached request that missed (RFC 9111, section 5.2.1.7).
 func (p *Proxy) refuseUncached(w http.ResponseWriter, found lookupResult) {
 	p.hop.addStatus(w.Header(), httpcache.Status{Forward: found.decision.Forward, Detail: "refused"})
@@ -138,8 +123,8 @@ func (p *Proxy) refuseUncached(w http.ResponseWriter, found lookupResult) {
 //
 // It leaves a request with a date in If-Range alone. All codings have the same date, so Accept-Encoding is the only
 // sign that the client may hold compressed bytes.
-func (p *Proxy) rangesInIdentity(r *http.Request) {
-	if r.Header["Range"] == nil || !p.opts.Policy.Compresses() {
+func rangesInIdentity(r *http.Request) {
+	if r.Header["Range"] == nil {
 		return
 	}
 	if condition := r.Header.Get("If-Range"); condition == "" || strings.HasSuffix(condition, `"`) {

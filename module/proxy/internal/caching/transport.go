@@ -39,7 +39,7 @@ type transport struct {
 func (t *transport) RoundTrip(out *http.Request) (response *http.Response, err error) {
 	m := missOf(out)
 	if m.cacheable {
-		response, err = t.shareDecodable(m, out)
+		response, err = t.share(m, out)
 	} else {
 		response, err = t.passThrough(m, out)
 	}
@@ -77,17 +77,6 @@ func awaitFirstBytes(response *http.Response) error {
 type resumedBody struct {
 	io.Reader
 	io.Closer
-}
-
-// shareDecodable is like share, but passes the request to the origin if the shared response is in a coding that the
-// client cannot decode.
-func (t *transport) shareDecodable(m *miss, out *http.Request) (*http.Response, error) {
-	response, err := t.share(m, out)
-	if err != nil || !m.undecodable {
-		return response, err
-	}
-	response.Body.Close()
-	return t.passThrough(m, out.Clone(out.Context())) // the flight may still be using out
 }
 
 // share returns the response for a cacheable request. The first request for a URL starts a flight; later ones wait for
@@ -178,7 +167,6 @@ func (t *transport) resultForFirst(
 	ctx context.Context, m *miss, f *flight,
 ) (response *http.Response, status httpcache.Status) {
 	status = httpcache.Status{Forward: m.reason}
-	m.undecodable = false // may be left from an earlier flight
 	if m.purged {
 		status.Detail = "purged, epoch " + strconv.FormatUint(m.epoch, 10)
 	}
@@ -280,12 +268,9 @@ func (t *transport) matchesWaiter(m *miss, r *httpcache.Response) bool {
 	return false
 }
 
-// awaitWhole waits for the complete body if m's preconditions or ranges cannot be served while it streams, or if it
-// is to be converted. It returns nil for other requests, and if the body is too large.
+// awaitWhole waits for the complete body if m's preconditions or ranges cannot be served while it streams.
+// It returns nil for other requests, and if the body is too large.
 func (t *transport) awaitWhole(ctx context.Context, m *miss, f *flight, r *streamingResponse) *object {
-	if whole := awaitTranscoded(ctx, m, f, r); whole != nil || m.undecodable {
-		return whole
-	}
 	needed := m.hasRange() && r.stored.Status == http.StatusOK // if the length is unknown
 	if size := r.original.ContentLength; size >= 0 {
 		needed = isConditional(m.client.Header) && !isSequential(t.replier.replyFor(m, r.stored, size))
@@ -302,9 +287,17 @@ func (r *streamingResponse) firstResponse() *http.Response {
 		StatusCode: r.original.StatusCode, ContentLength: r.original.ContentLength,
 		Header: r.original.Header.Clone(), Trailer: r.trailer,
 	}
-	r.setCodingFields(response.Header)
 	response.Body = trailerBody{r.first, response, r.original}
 	return response
+}
+
+// addWithheld adds the fields that the origin sent only for the initiating request, such as Set-Cookie.
+func (r *streamingResponse) addWithheld(header http.Header) {
+	for name, values := range r.original.Header {
+		if r.stored.Header[name] == nil {
+			header[name] = values
+		}
+	}
 }
 
 // streamedResponse returns a waiter's response, or nil if the spool has discarded the start of the body.
@@ -320,7 +313,6 @@ func (t *transport) streamedResponse(ctx context.Context, m *miss, f *flight, r 
 		StatusCode: r.original.StatusCode, ContentLength: r.original.ContentLength,
 		Header: r.stored.Header.Clone(), Body: body,
 	}
-	r.setCodingFields(response.Header)
 	response.Header.Set("Age", strconv.Itoa(int(r.stored.Age(t.opts.Now())/time.Second)))
 	if response.ContentLength >= 0 {
 		response.Header.Set("Content-Length", strconv.FormatInt(response.ContentLength, 10))

@@ -57,13 +57,12 @@ func withoutWeak(etag string) string { return strings.TrimPrefix(etag, "W/") }
 
 // matchesIfRange reports whether ifRange matches r's entity tag or Last-Modified. Last-Modified is a strong validator
 // only if it precedes Date by at least a second; otherwise the resource may have changed twice within that second (RFC
-// 9110, sections 13.1.5 and 8.8.2.2). Nor does it distinguish the codings of a response.
-func (r *Response) matchesIfRange(ifRange string, request http.Header) bool {
+// 9110, sections 13.1.5 and 8.8.2.2).
+func (r *Response) matchesIfRange(ifRange string) bool {
 	ifRange = trim(ifRange)
 	if strings.HasSuffix(ifRange, `"`) {
 		return ifRange == r.etag && !strings.HasPrefix(ifRange, "W/")
 	}
 	at := parseDate([]string{ifRange})
-	return !at.IsZero() && at.Equal(r.modified) && r.date.Sub(r.modified) >= time.Second &&
-		!r.mayHoldCompressed(request)
+	return !at.IsZero() && at.Equal(r.modified) && r.date.Sub(r.modified) >= time.Second
 }

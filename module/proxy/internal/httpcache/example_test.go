@@ -65,12 +65,6 @@ func Example() {
 	// hello demo; hit
 }
 
-func ExampleNew() {
-	policy := httpcache.New(httpcache.Options{Compress: true})
-	fmt.Println(policy.Compresses())
-	// Output: true
-}
-
 func ExampleKey() {
 	target := &url.URL{Path: "/products", RawQuery: "page=2"}
 	fmt.Println(httpcache.Key("https", "Shop.example:443", target))
@@ -177,7 +171,7 @@ func ExamplePolicy_Credentials() {
 func ExamplePolicy_PrepareRequest() {
 	policy := httpcache.New(httpcache.Options{Surrogate: "demo"})
 	header := http.Header{"Cookie": {"theme=dark"}}
-	policy.PrepareRequest(http.MethodGet, header)
+	policy.PrepareRequest(header)
 	fmt.Println(header)
 	// Output: map[Cookie:[theme=dark] Surrogate-Capability:[demo="Surrogate/1.0"]]
 }

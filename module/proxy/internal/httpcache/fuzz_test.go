@@ -67,7 +67,7 @@ func FuzzConditions(f *testing.F) {
 	f.Fuzz(func(t *testing.T, list, etag string) {
 		r := &Response{etag: trim(etag), date: noon}
 		r.unmodified(http.Header{"If-None-Match": {list}, "If-Modified-Since": {list}})
-		r.matchesIfRange(list, nil)
+		r.matchesIfRange(list)
 	})
 }
 

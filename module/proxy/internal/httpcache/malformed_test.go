@@ -7,11 +7,9 @@ import (
 
 func TestStoreRejectsMalformedVary(t *testing.T) {
 	for _, vary := range []string{"Accept-Encoding Cookie", "Accept-Encoding;Cookie", `"Cookie"`, "Accept, Cookie:"} {
-		for _, compress := range []bool{false, true} {
-			x := got(http.StatusOK, "Cache-Control: max-age=600", "Content-Type: text/html", "Vary: "+vary)
-			if reason := New(Options{Compress: compress}).Store(x).Reason; reason != "vary-any" {
-				t.Errorf("Vary: %s: reason %q, want vary-any", vary, reason)
-			}
+		x := got(http.StatusOK, "Cache-Control: max-age=600", "Content-Type: text/html", "Vary: "+vary)
+		if reason := New(Options{}).Store(x).Reason; reason != "vary-any" {
+			t.Errorf("Vary: %s: reason %q, want vary-any", vary, reason)
 		}
 	}
 }

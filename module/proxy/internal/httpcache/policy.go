@@ -26,10 +26,6 @@ type Options struct {
 	// 4.2.4). A stale-if-error directive in the response or request overrides it. Default: 5 minutes. A negative value
 	// disables it.
 	StaleIfError time.Duration
-	// Compress declares that the cache converts bodies between content codings, so that one stored response serves
-	// every Accept-Encoding. The cache must then use [OriginCoding] and [Response.Negotiate]. Default: Accept-Encoding
-	// is treated like any other field.
-	Compress bool
 }
 
 // Policy makes caching decisions. It is immutable and safe for concurrent use.
@@ -51,14 +47,9 @@ func New(opts Options) *Policy {
 	return &Policy{opts: opts, consumed: consumed}
 }
 
-// Compresses reports whether [Options].Compress is set.
-func (p *Policy) Compresses() bool { return p.opts.Compress }
-
 // PrepareRequest modifies a request header before it is forwarded to the origin. If [Options].Surrogate is set, it
-// advertises Surrogate-Control support by adding Surrogate-Capability. It also translates the entity tags of
-// [Response.Transcoded] in preconditions.
-func (p *Policy) PrepareRequest(method string, header http.Header) {
-	restoreTags(method, header)
+// advertises Surrogate-Control support by adding Surrogate-Capability.
+func (p *Policy) PrepareRequest(header http.Header) {
 	delete(header, sessionField)
 	if p.opts.Surrogate != "" {
 		header.Add("Surrogate-Capability", p.opts.Surrogate+`="Surrogate/1.0"`)

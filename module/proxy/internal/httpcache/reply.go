@@ -80,7 +80,7 @@ func (r *Response) notModified(header http.Header) Reply {
 // allowsRange reports whether If-Range is absent or matches r, so that a partial response is allowed.
 func (r *Response) allowsRange(request http.Header) bool {
 	condition := request["If-Range"]
-	return len(condition) == 0 || r.matchesIfRange(condition[0], request)
+	return len(condition) == 0 || r.matchesIfRange(condition[0])
 }
 
 // partial serves a range request: 416 if no range is satisfiable, and a multipart body for multiple ranges (RFC 9110,

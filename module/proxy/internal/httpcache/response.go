@@ -44,9 +44,6 @@ type Response struct {
 	once       bool                     // valid only for the request that fetched it
 	fields     []field                  // the subset of Header sent to clients
 	numbers    *atomic.Pointer[numbers] // cached from the last hit
-
-	transcodable bool
-	coding       Coding // of the body; set only if transcodable
 }
 
 // field is a response header field. The values slice has no spare capacity, so append copies it.
@@ -81,18 +78,8 @@ func (p *Policy) Restore(head Head) *Response {
 	r.lifetime = min(freshnessLifetime(r.control, head.Status, head.Header, r.date), r.limit)
 	r.shared = r.audience()
 	r.override()
-	r.vary, r.once = p.selectors(head.Header["Vary"], head.Selecting)
-	r.initCoding()
-	if vary := r.ClientVary(); vary != nil {
-		r.fields = append(r.fields, field{name: "Vary", values: slices.Clip(vary)})
-	}
-	if r.coding != Identity {
-		r.fields = append(r.fields, field{name: "Accept-Ranges", values: noRanges})
-	}
+	r.vary, r.once = selectors(r.Vary(), head.Selecting)
 	for name, values := range head.Header {
-		if name == "Vary" || name == "Accept-Ranges" && r.coding != Identity {
-			continue
-		}
 		if name != "Age" && name != "Content-Length" && !p.consumes(name) {
 			r.fields = append(r.fields, field{name: name, values: slices.Clip(values)})
 		}

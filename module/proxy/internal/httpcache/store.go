@@ -136,19 +136,11 @@ func (p *Policy) stored(status int, header http.Header, x Exchange) *Response {
 	if parseDate(header["Date"]).IsZero() { // RFC 9110, section 6.6.1
 		header["Date"] = []string{x.Received.UTC().Format(http.TimeFormat)}
 	}
-	r := p.Restore(Head{
+	return p.Restore(Head{
 		Status:    status,
 		Header:    header,
-		Selecting: selectingFields(header["Vary"], x.Request),
+		Selecting: selectingFields(varyOf(header), x.Request),
 		Requested: x.Requested,
 		Received:  x.Received,
 	})
-	if r.coding == Gzip {
-		// Any client can revalidate r, but a policy without Compress must select it only for those that accept gzip.
-		if r.Selecting == nil {
-			r.Selecting = http.Header{}
-		}
-		r.Selecting.Set("Accept-Encoding", Gzip.String())
-	}
-	return r
 }

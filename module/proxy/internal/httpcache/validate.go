@@ -32,9 +32,6 @@ func (p *Policy) Freshen(stored *Response, x Exchange) (reply, keep *Response) {
 		return nil, nil
 	}
 	reply = p.merge(stored, x)
-	if stored.strands(reply) {
-		return nil, nil
-	}
 	keep = p.permitted(stored, reply, x)
 	if keep != nil && keep != stored && len(keep.Header) == len(reply.Header) {
 		reply = keep
@@ -79,9 +76,6 @@ func (p *Policy) FreshenFromHead(stored *Response, x Exchange) *Response {
 		return stored
 	}
 	updated := p.merge(stored, x)
-	if stored.strands(updated) {
-		return nil
-	}
 	return p.permitted(stored, updated, x)
 }
 

@@ -26,7 +26,7 @@ type selector struct {
 // selectors parses Vary. It sets any if Vary lists "*", X-Forwarded-For or Forwarded, meaning that the response can
 // never be reused (RFC 9111, section 4.1). The latter two cannot be compared because proxies add them after the cache
 // lookup. A member that is not a field name, such as "Accept Cookie", counts as "*".
-func (p *Policy) selectors(vary []string, selecting http.Header) (found []selector, any bool) {
+func selectors(vary []string, selecting http.Header) (found []selector, any bool) {
 	for name := range members(vary) {
 		name = textproto.CanonicalMIMEHeaderKey(name)
 		if name == "*" || name == "X-Forwarded-For" || name == "Forwarded" || !httpguts.ValidHeaderFieldName(name) {
@@ -36,7 +36,7 @@ func (p *Policy) selectors(vary []string, selecting http.Header) (found []select
 		if slices.ContainsFunc(found, func(s selector) bool { return s.name == name }) {
 			continue
 		}
-		normal, present := p.normalize(name, selecting[name])
+		normal, present := normalize(name, selecting[name])
 		found = append(found, selector{name, selecting[name], normal, present})
 	}
 	slices.SortFunc(found, func(a, b selector) int { return strings.Compare(a.name, b.name) })
@@ -61,20 +61,20 @@ func selectingFields(vary []string, request http.Header) http.Header {
 // normalize canonicalizes a field so that equivalent values compare equal. It joins the lines and trims whitespace
 // around unquoted commas. The members of content negotiation fields are also normalized, and sorted by weight (RFC
 // 9110, section 12.5); the sort is stable because many servers prefer the first of equal weights.
-func (p *Policy) normalize(name string, lines []string) (normal string, present bool) {
+func normalize(name string, lines []string) (normal string, present bool) {
 	if name == "Cookie" {
 		normal = joinCookies(lines)
 		return normal, normal != ""
 	}
-	if name == "Accept-Encoding" && p.opts.Compress {
-		return originCoding(lines).String(), true // what the origin sees
+	if name == "Accept-Encoding" {
+		return OriginCoding(lines), true // what the origin sees
 	}
 	var parts []string
 	for _, line := range lines {
 		parts = slices.AppendSeq(parts, splitUnquoted(line, ','))
 	}
 	switch name {
-	case "Accept", "Accept-Charset", "Accept-Encoding", "Accept-Language":
+	case "Accept", "Accept-Charset", "Accept-Language":
 		for i, part := range parts {
 			parts[i] = normalizePreference(part)
 		}
@@ -139,7 +139,7 @@ func (r *Response) Matches(request http.Header) bool {
 		if s.name != "Cookie" && s.name != "Accept-Encoding" && s.present != (len(lines) > 0) {
 			return false
 		}
-		if normal, present := r.policy.normalize(s.name, lines); present != s.present || normal != s.normal {
+		if normal, present := normalize(s.name, lines); present != s.present || normal != s.normal {
 			return false
 		}
 	}
@@ -164,17 +164,16 @@ func (r *Response) Variant() string {
 	return base64.RawURLEncoding.EncodeToString(digest.Sum(nil))
 }
 
-// Vary returns the request fields that select r among the responses for its URL. These are the fields in Vary, except
-// for Accept-Encoding if r is transcodable.
-func (r *Response) Vary() []string {
-	if !r.transcodable {
-		return r.Header["Vary"]
+// Vary returns the request fields that select r among the responses for its URL.
+func (r *Response) Vary() []string { return varyOf(r.Header) }
+
+// varyOf returns a response's Vary field, plus Accept-Encoding if the body is compressed. Some origins omit that, and
+// the body must not reach a client that cannot decode it.
+func varyOf(header http.Header) []string {
+	if header["Content-Encoding"] == nil {
+		return header["Vary"]
 	}
-	var names []string
-	for _, s := range r.vary {
-		names = append(names, s.name)
-	}
-	return names
+	return append(slices.Clip(header["Vary"]), "Accept-Encoding")
 }
 
 // VariantFor returns the variant that a request selects given the result of [Response.Vary] for the URL; see

@@ -52,8 +52,8 @@ func TestVary(t *testing.T) {
 			[]string{"Accept: text/html, application/json"}, []string{"Accept: application/json, text/html"}, false,
 		},
 		{
-			"the first of two codings is preferred", []string{"Vary: Accept-Encoding"},
-			[]string{"Accept-Encoding: gzip, br"}, []string{"Accept-Encoding: br, gzip"}, false,
+			"only gzip matters in codings", []string{"Vary: Accept-Encoding"},
+			[]string{"Accept-Encoding: gzip, br"}, []string{"Accept-Encoding: br, gzip"}, true,
 		},
 		{
 			"the first of two equal weights is preferred", []string{"Vary: Accept-Language"},
