@@ -37,12 +37,11 @@ func idsLast(args []string) []string {
 func newSession() *cobra.Command {
 	return cli.Parent(&cobra.Command{
 		Use:   "session",
-		Short: "List, inspect, watch or destroy sessions",
+		Short: "List, inspect or destroy sessions",
 		Example: `  klatch session list --user ann
   klatch session get Zk3J…
-  klatch session watch --user ann
   klatch session delete Zk3J…`,
-	}, newSessionList(), newSessionGet(), newSessionWatch(), newSessionDelete())
+	}, newSessionList(), newSessionGet(), newSessionDelete())
 }
 
 // getSession reads a session from the store, without extending it. arg is its ID, its cookie or the cookie's secret. A

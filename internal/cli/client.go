@@ -53,8 +53,8 @@ func (c *Client) TenantCommand(cmd *cobra.Command, run Action) *cobra.Command {
 	return c.Command(cmd, run)
 }
 
-// MaxResponse caps the size of a response that is read into memory.
-const MaxResponse = 64 << 20
+// maxResponse caps the size of a response that is read into memory.
+const maxResponse = 64 << 20
 
 // Call sends a request, decodes the response body into result unless that is nil, and returns the body. Headers have
 // the form "Name: value". An RFC 9457 problem document is converted to an error with its title and detail. body is sent
@@ -69,7 +69,7 @@ func (c *Client) Call(
 		return nil, err
 	}
 	defer response.Close()
-	text, err := io.ReadAll(io.LimitReader(response, MaxResponse))
+	text, err := io.ReadAll(io.LimitReader(response, maxResponse))
 	if err == nil && result != nil {
 		err = c.Decode(text, result)
 	}
@@ -122,7 +122,7 @@ func (c *Client) Open(
 		return response.Body, nil
 	}
 	defer response.Body.Close()
-	text, err := io.ReadAll(io.LimitReader(response.Body, MaxResponse))
+	text, err := io.ReadAll(io.LimitReader(response.Body, maxResponse))
 	if err != nil {
 		return nil, err
 	}

@@ -11,8 +11,6 @@ import (
 	"text/tabwriter"
 
 	"github.com/spf13/cobra"
-
-	"klatch/internal/terminal"
 )
 
 // Action is the body of a command.
@@ -59,18 +57,6 @@ func (p *Printer) Print(result any, text func(w io.Writer)) error {
 // Printf is like Print, for a text that is formatted as by [fmt.Printf].
 func (p *Printer) Printf(result any, format string, args ...any) error {
 	return p.Print(result, func(w io.Writer) { fmt.Fprintf(w, format, args...) })
-}
-
-// PrintLine streams a single result, unbuffered: as a line of JSON, or else as the given line.
-func (p *Printer) PrintLine(result any, line terminal.Line) error {
-	if p.Format == "json" {
-		encoded, err := json.Marshal(result)
-		if err != nil {
-			return err
-		}
-		line = terminal.Line{Text: string(encoded)}
-	}
-	return terminal.New(p.Out).Print(line)
 }
 
 // Printf prints the result of a command that has no --output flag.

@@ -17,11 +17,9 @@ type Style string
 
 // The styles.
 const (
-	Plain  Style = ""
-	Faint  Style = "2"
-	Red    Style = "31"
-	Green  Style = "32"
-	Yellow Style = "33"
+	Plain Style = ""
+	Red   Style = "31"
+	Green Style = "32"
 )
 
 // Line is one line of output. Text may be untrusted: it is escaped on output.

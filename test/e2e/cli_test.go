@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -122,16 +121,9 @@ func TestCLIOperatorCommands(t *testing.T) {
 	cluster[1].WaitMembers(1)
 }
 
-func TestCLIShowsActivityOfAnotherNode(t *testing.T) {
+func TestCLIShowsCrashOfAnotherNode(t *testing.T) {
 	t.Parallel()
 	all := startNodes(t, 2)
-	watch := testcluster.Start(t, all[0].Command("session", "watch", "--admin", all[0].Admin))
-	watch.WaitLog(`watching`)
-	path, created := all[1].create(`{}`)
-	watch.WaitLog(`created +` + created.session.ID)
-	all[1].do(http.MethodDelete, path, "", []int{http.StatusNoContent})
-	watch.WaitLog(`destroyed +` + created.session.ID)
-
 	all[1].Kill()
 	want := regexp.MustCompile(`(?s)n2: it crashed or is partitioned.*node n1 is`)
 	testcluster.Eventually(t, func() error {
@@ -140,6 +132,4 @@ func TestCLIShowsActivityOfAnotherNode(t *testing.T) {
 		}
 		return nil
 	})
-	watch.Signal(os.Interrupt)
-	check(t, watch.Wait())
 }
