@@ -997,19 +997,6 @@ paths:
         "404": { $ref: "#/components/responses/Problem" }
         "412": { $ref: "#/components/responses/Problem" }
         "503": { $ref: "#/components/responses/Problem" }
-  /v1/go-caches/entries:
-    delete:
-      operationId: invalidateGoCache
-      security: [{ token: [admin] }]
-      summary: Invalidate all entries of a Go cache
-      description: Admin listener only. Requires the scope on all tenants.
-      parameters:
-        - $ref: "#/components/parameters/GoCache"
-      responses:
-        "204": { description: "Invalidated. `Klatch-Unconfirmed` names any nodes that have not acknowledged it yet." }
-        "400": { $ref: "#/components/responses/Problem" }
-        "404": { $ref: "#/components/responses/Problem" }
-        "503": { $ref: "#/components/responses/Problem" }
   /v1/purge:
     post:
       operationId: purge
@@ -1102,12 +1089,6 @@ components:
       name: prefix
       in: query
       description: List only the names or IDs that start with this text.
-      schema: { type: string }
-    GoCache:
-      name: cache
-      in: query
-      required: true
-      description: The name of the Go cache.
       schema: { type: string }
     Passive:
       name: passive

@@ -15,10 +15,9 @@ type Permission struct {
 
 // The permissions of the features, in all front ends.
 var (
-	ViewCluster    = Permission{Scope: access.Read}
-	ManageMembers  = Permission{Scope: access.Admin}
-	ManageGoCaches = Permission{Scope: access.Admin} // they belong to no tenant
-	ViewTenant     = Permission{Scope: access.Read, OfTenant: true}
+	ViewCluster   = Permission{Scope: access.Read}
+	ManageMembers = Permission{Scope: access.Admin}
+	ViewTenant    = Permission{Scope: access.Read, OfTenant: true}
 	// ManageData includes listing, because that discloses the IDs that the other operations require.
 	ManageData = Permission{Scope: access.Admin, OfTenant: true}
 )

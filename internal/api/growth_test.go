@@ -73,7 +73,6 @@ var needNode = []string{
 	"GET /v1/overview",
 	"GET /v1/keyring", "POST /v1/keyring/install", "POST /v1/keyring/use", "POST /v1/keyring/remove",
 	"GET /debug/pprof/{name}", "GET /metrics",
-	"DELETE /v1/go-caches/entries",
 }
 
 // data is the size of the stored data: the number of unrelated records of each kind, the number of attributes in the

@@ -73,8 +73,6 @@ func adminRoutes() Routes {
 
 		"GET /v1/overview": feature(admin.ViewCluster, Call.getOverview, anyQuery),
 
-		"DELETE /v1/go-caches/entries": feature(admin.ManageGoCaches, Call.invalidateGoCache, "cache"),
-
 		"GET /v1/keyring":          OfNode(access.Admin, Call.getKeyring),
 		"POST /v1/keyring/install": OfNode(access.Admin, Call.installSecret),
 		"POST /v1/keyring/use":     OfNode(access.Admin, stepKeyring(keyring.Use)),

@@ -7,7 +7,7 @@ func newAgent(n *Node) *agent.Agent {
 	e := &n.engine
 	return agent.New(agent.Options{
 		Node: n, Incarnation: e.incarnation, Cluster: e.cluster, Store: n.storage.observed, Records: e.records,
-		Caches: e.caches, Traffic: e.tenants.traffic, Problems: n.problems, LogLevel: n.config.LogLevels,
+		Traffic: e.tenants.traffic, Problems: n.problems, LogLevel: n.config.LogLevels,
 		Sources: e.sources, Now: now,
 		Tenant: func(name string) (agent.Tenant, error) {
 			t, err := e.tenants.ByName(name)

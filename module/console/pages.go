@@ -26,7 +26,6 @@ func (c *console) ownPages() page.Set {
 			{Path: "/nodes", Title: "Nodes", Need: admin.ViewCluster, Live: true, Load: listNodes},
 			{Path: "/requests", Title: "Requests", Need: admin.ManageData, Load: listRequests},
 			{Path: "/tenants", Title: "Tenants", Need: admin.ViewTenant, Load: c.showTenants},
-			{Path: "/go-caches", Title: "Go caches", Need: admin.ManageGoCaches, Load: listGoCaches},
 
 			page.Search("/sessions", "Sessions", listSessions, findSessions),
 			page.Detail("/sessions/detail", "Session", showSession),
@@ -38,7 +37,6 @@ func (c *console) ownPages() page.Set {
 			{Path: "/nodes/drain", Need: admin.ManageMembers, Prepare: drain},
 			{Path: "/nodes/remove", Need: admin.ManageMembers, Prepare: removeMember},
 			{Path: "/nodes/log-level", Need: admin.ManageMembers, Prepare: setLogLevel},
-			{Path: "/go-caches/invalidate", Need: admin.ManageGoCaches, Prepare: invalidateGoCache},
 			{Path: "/sessions/end", Need: admin.ManageData, Prepare: endSessions},
 			{Path: "/documents/delete", Need: admin.ManageData, Prepare: deleteDocument},
 		},

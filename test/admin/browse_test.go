@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"context"
 	"encoding/base64"
 	"encoding/json"
 	"fmt"
@@ -30,7 +29,6 @@ const cookie = "k3j9x0c2m5v8b1n4q7s6d0f2g5"
 type operator struct {
 	t        *testing.T
 	servers  [2]*servers
-	nodes    [2]*klatch.Node
 	logs     testkit.Log
 	fetches  atomic.Int32 // from the origin
 	header   http.Header
@@ -39,16 +37,14 @@ type operator struct {
 
 func newOperator(t *testing.T) *operator {
 	o := &operator{t: t, header: http.Header{}}
-	origin := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	origin := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		o.fetches.Add(1)
-		if r.URL.Path != "/account" {
-			w.Header().Set("Cache-Control", "max-age=600")
-		}
+		w.Header().Set("Cache-Control", "max-age=600")
 		io.WriteString(w, "hidden value")
 	}))
 	t.Cleanup(origin.Close)
 	store := "sqlite:" + filepath.Join(t.TempDir(), "klatch.db")
-	for i := range o.nodes {
+	for i := range o.servers {
 		o.servers[i] = newServers(origin.URL)
 		node, err := klatch.Open(klatch.Config{
 			Name: fmt.Sprint("n", i+1), Store: store, Gossip: "127.0.0.1:0", Servers: o.servers[i],
@@ -57,7 +53,6 @@ func newOperator(t *testing.T) *operator {
 		if err != nil {
 			t.Fatal(err)
 		}
-		o.nodes[i] = node
 		t.Cleanup(func() { node.Close() })
 	}
 	testkit.WaitFor(t, time.Minute, "two ready nodes", func() bool {
@@ -128,16 +123,6 @@ func (o *operator) page(request string, wanted ...string) string {
 	return text
 }
 
-// link returns the first link on a page to the given path.
-func (o *operator) link(page, path string) string {
-	o.t.Helper()
-	found := regexp.MustCompile(`href="(` + path + `\?[^"]*\b(?:id|cache)=[^"]*)"`).FindStringSubmatch(page)
-	if found == nil {
-		o.t.Fatalf("no link to %s in:\n%s", path, page)
-	}
-	return found[1]
-}
-
 func (o *operator) expectAudit(message, subject string) {
 	o.t.Helper()
 	lines := o.logs.Lines(`msg="klatch: ` + message + `"`)
@@ -160,7 +145,7 @@ func TestBrowsingDisclosesNoCookies(t *testing.T) {
 		name string
 		test func(*operator)
 	}{
-		{"pages", browsePages}, {"Go caches", browseGoCaches}, {"documents", auditDocuments},
+		{"pages", browsePages}, {"documents", auditDocuments},
 		{"access", browseAccess},
 	} {
 		t.Run(part.name, func(sub *testing.T) {
@@ -192,35 +177,6 @@ func browsePages(o *operator) {
 	if !strings.Contains(got, "neither a URL") {
 		o.t.Errorf("the purge of a malformed URL = %s, want the reason", got)
 	}
-}
-
-func browseGoCaches(o *operator) {
-	o.page("GET /go-caches", "No Go caches yet")
-	var loads atomic.Int32
-	// Only the second node has the cache, like a Go program that has joined a cluster of servers.
-	cache := klatch.NewCache(o.nodes[1], "prices", func(context.Context, string) (string, error) {
-		loads.Add(1)
-		return "hidden value", nil
-	}, klatch.CacheOptions[string, string]{})
-	expectLoads := func(want int32) {
-		o.t.Helper()
-		_, err := cache.GetMany(o.t.Context(), []string{"tea", "milk", cookie})
-		if got := loads.Swap(0); err != nil || got != want {
-			o.t.Fatalf("GetMany = %v after %d loads, want %d", err, got, want)
-		}
-	}
-	expectLoads(3)
-	invalidate := o.link(o.page("GET /go-caches", "prices", `"Entries" class="number">3<`), "/go-caches/invalidate")
-	o.api("DELETE /v1/go-caches/entries", 400, nil)
-	o.api("DELETE /v1/go-caches/entries?cache=typo", 404, nil)
-	o.api("DELETE /v1/go-caches/entries?cache=prices", 204, nil)
-	expectLoads(3)
-
-	o.page("GET "+invalidate, "Invalidate the whole cache")
-	expectLoads(0)
-	o.page("POST " + invalidate)
-	o.expectAudit("console action", "prices")
-	expectLoads(3)
 }
 
 // auditDocuments checks the log for a document ID with a secret. Responses show such an ID in full.
@@ -273,16 +229,7 @@ func browseAccess(o *operator) {
 	}
 	for _, scope := range []string{"write", "admin:blog"} {
 		logIn(scope, "default")
-		for _, request := range []string{
-			"DELETE /v1/go-caches/entries?cache=prices",
-		} {
-			o.api(request, 403, nil)
-		}
-		for _, request := range []string{
-			"POST /cache/purge?what=/tea", "GET /go-caches?", "POST /go-caches/invalidate?cache=prices",
-		} {
-			o.send(request+"&tenant=default", 403, "text/html")
-		}
+		o.send("POST /cache/purge?what=/tea&tenant=default", 403, "text/html")
 	}
 	logIn("admin:blog", "blog")
 	o.page("POST /cache/purge?what=http://BLOG.test/tea&tenant=default", "Confirmed by") // the URL selects the tenant

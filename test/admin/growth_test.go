@@ -39,7 +39,6 @@ var operatorSamples = []routeSample{
 	{`GET /debug/pprof/threadcreate`, 200, growth.Constant},
 	{`GET /debug/pprof/<#>`, 404, growth.Constant},
 	{`GET /metrics`, 200, growth.Constant},
-	{`DELETE /v1/go-caches/entries?cache=c`, 204, growth.Constant},
 }
 
 // consoleSamples refines [defaultSamples], so a new page needs no entry.
@@ -76,9 +75,6 @@ var consoleSamples = []routeSample{
 	{`GET /cache/purge?what=</#>`, 200, growth.Constant},
 	{`POST /cache/purge?by=prefix&what=</#>`, 200, growth.Constant},
 	{`GET /cache`, 200, growth.Constant},
-	{`GET /go-caches`, 200, growth.Constant},
-	{`GET /go-caches/invalidate?cache=c`, 200, growth.Constant},
-	{`POST /go-caches/invalidate?cache=c`, 200, growth.Constant},
 	{`GET /tenants`, 200, growth.Linear},                // reads the log of recently changed tenants
 	{`GET /tenants?tenant=default`, 200, growth.Linear}, // counts the sessions
 }
@@ -179,9 +175,6 @@ func (s routeSample) prepare(t *testing.T, records, size int) func() {
 		create(session.Draft{User: name})
 		send(public, routeSample{request: "PUT /v1/documents/" + name + " 1", status: 201}, "", 1)
 	}
-	if strings.Contains(s.request, "/go-caches") {
-		addKeys(t, node, strings.Fields("greeting "+growth.Repeat("r#", " ", records)))
-	}
 	if records > 0 {
 		send(admin, routeSample{request: `PUT /v1/tenants {"tenants":[` +
 			growth.Repeat(`{"name":"r#","hosts":["r#.test"]}`, ",", records) + "]}", status: 200}, "", 1)
@@ -197,15 +190,6 @@ func (s routeSample) prepare(t *testing.T, records, size int) func() {
 	id := create(session.Draft{User: "bob", Values: values})
 	time.Sleep(time.Second) // the node reports its load once a second
 	return func() { send(admin, s, id, size) }
-}
-
-// addKeys adds entries of the Go cache c.
-func addKeys(t *testing.T, node *klatch.Node, names []string) {
-	load := func(context.Context, string) (int, error) { return 1, nil }
-	_, err := klatch.NewCache(node, "c", load, klatch.CacheOptions[string, int]{}).GetMany(t.Context(), names)
-	if err != nil {
-		t.Fatal(err)
-	}
 }
 
 func openNode(t *testing.T, store string) (*servers, *klatch.Node) {

@@ -3,14 +3,11 @@
 package e2e
 
 import (
-	"context"
 	"fmt"
-	"log/slog"
 	"net/http"
 	"testing"
 	"time"
 
-	library "klatch"
 	"klatch/internal/testkit/testcluster"
 )
 
@@ -31,9 +28,6 @@ func TestConsoleBrowsesData(t *testing.T) {
 		o.waitFor("main", "Confirmed by")
 	})
 	o.reloadUntil("/sessions?user=grace", "#list tbody", `^(phone|laptop)\t[^\n]*\n?$`, func() {})
-	o.navigate("/go-caches", "Go caches")
-	o.waitFor("#caches tbody tr", "prices")
-	o.shoot("go-caches")
 
 	o.navigate("/sessions", "Sessions")
 	o.click("[rel=next]")
@@ -63,7 +57,7 @@ func TestConsoleBrowsesData(t *testing.T) {
 	}
 }
 
-// startShop starts two nodes and a Go program, and fills them with data of every kind.
+// startShop starts two nodes, and fills them with data of every kind.
 func startShop(t *testing.T) nodes {
 	all, store := newNodes(t, 2), testcluster.SQLite(t)
 	all[0].startOn(store)
@@ -82,25 +76,6 @@ func startShop(t *testing.T) nodes {
 	for i := range 4 {
 		send(t, http.MethodPut, fmt.Sprintf("http://%s/v1/documents/orders%%2F%d?ttl=48h", all[1].API, 1000+i),
 			`{"tea":"oolong"}`, []int{http.StatusCreated}, "Content-Type: application/json")
-	}
-
-	program, err := library.Open(library.Config{
-		Name: "shop", Store: store, Join: []string{all[0].Gossip}, Logger: slog.New(slog.DiscardHandler),
-		Settings: map[string]string{"secret-file": all[0].SecretFile},
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := program.Close(); err != nil {
-			t.Error(err)
-		}
-	})
-	all[0].WaitMembers(3)
-	load := func(_ context.Context, tea string) (int, error) { return 100 * len(tea), nil }
-	prices := library.NewCache(program, "prices", load, library.CacheOptions[string, int]{TTL: time.Hour})
-	if _, err := prices.GetMany(t.Context(), []string{"assam"}); err != nil {
-		t.Fatal(err)
 	}
 	return all
 }

@@ -12,7 +12,6 @@ import (
 	"go.uber.org/zap/zapcore"
 
 	"klatch/cluster"
-	"klatch/internal/cache"
 	"klatch/internal/http/traffic"
 	"klatch/internal/record"
 	"klatch/internal/storage/monitor"
@@ -62,7 +61,6 @@ type Options struct {
 	Cluster     *cluster.Cluster
 	Store       *monitor.Store
 	Records     *record.Engine
-	Caches      *cache.Hub
 	Traffic     *traffic.Meter
 	Problems    *health.Problems
 	LogLevel    *zap.AtomicLevel // nil if a Go program controls logging
@@ -100,9 +98,6 @@ func (a *Agent) Register(mux *cluster.Mux) {
 	})
 	cluster.Handle(mux, LogLevelMethod, func(_ context.Context, level string) (struct{}, error) {
 		return struct{}{}, a.setLogLevel(level)
-	})
-	cluster.Handle(mux, GoCachesMethod, func(context.Context, struct{}) ([]cache.Summary, error) {
-		return a.Caches.Summaries(), nil
 	})
 }
 

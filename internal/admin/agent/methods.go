@@ -4,7 +4,6 @@ import (
 	"time"
 
 	"klatch/cluster"
-	"klatch/internal/cache"
 	"klatch/internal/http/traffic"
 	"klatch/internal/telemetry/vitals"
 	"klatch/internal/tenant"
@@ -20,8 +19,6 @@ var (
 	QueueMethod = cluster.Method[Subject, Queue]{Name: "admin.queue"}
 	SlowMethod  = cluster.Method[Subject, []traffic.SlowRequest]{Name: "admin.slow"}
 	UseMethod   = cluster.Method[Subject, Use]{Name: "admin.use"}
-
-	GoCachesMethod = cluster.Method[struct{}, []cache.Summary]{Name: "admin.go-caches"}
 )
 
 // Report is a node's self-reported status.
