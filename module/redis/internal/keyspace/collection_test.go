@@ -368,3 +368,24 @@ func TestSplitWithStaleLedger(t *testing.T) {
 		n.expectItems(2, "a", want)
 	})
 }
+
+// After a rename, a stale cache entry of the old key still refers to the tree.
+func TestWriteToBothNamesOfRenamedTree(t *testing.T) {
+	withCollections(t, func(t *testing.T, n *nodes) {
+		want := wideItems(0, 41)
+		if err := n.splice(0, "a", 0, 0, want[1:]...); err != nil {
+			t.Fatal(err)
+		}
+		n.all[1].records.Publisher = fake.Publisher{}
+		n.mustDo(1, func(u *Txn) error {
+			v, err := u.Get(0, []byte("a"))
+			return errors.Join(err, u.Set(0, []byte("a"), nil), u.Set(0, []byte("b"), v))
+		})
+		n.mustDo(0, func(u *Txn) error {
+			prepend := func(c *Collection) { c.Splice(0, 0, want[0]) }
+			return errors.Join(useCollection(u, "a", ListValue, prepend), useCollection(u, "b", ListValue, prepend))
+		})
+		n.expectItems(2, "a", want[:1])
+		n.expectItems(2, "b", want)
+	})
+}

@@ -105,6 +105,9 @@ func (u *Txn) treeWrites() (trees []*treeWrite, err error) {
 			return nil, c.err
 		}
 		w := &treeWrite{value: v, tree: *c.tree, fresh: h.tree == 0 || moved && taken[h.tree]}
+		if !w.fresh && slices.ContainsFunc(trees, func(other *treeWrite) bool { return other.tree.id == h.tree }) {
+			return nil, u.mismatch(&w.tree, v.key) // one of the two roots predates a rename
+		}
 		taken[h.tree] = true
 		if w.fresh {
 			w.tree.id = max(rand.Uint64(), 1)
