@@ -259,3 +259,23 @@ func TestRollbackUndoesCachedWrites(t *testing.T) {
 		expectAll(map[string]string{"changed": "old", "created": "<nil>", "deleted": "old", "flushed": "old"})
 	})
 }
+
+// A write that has begun to complete a slow flush itself must not sleep through the end of that flush.
+func TestWriteResumesWhenSlowFlushEnds(t *testing.T) {
+	onSite(t, 1, func(t *testing.T, s *site) {
+		a, b := s.start(1, serving), s.start(2, serving)
+		s.await(a, b)
+		b.Inject(anyMethod, func(*fake.Op) error { return store.ErrUnavailable })
+		flusher, flushed := a.connect(), make(chan time.Time, 1)
+		go func() {
+			flusher.expect("FLUSHDB", "OK")
+			flushed <- time.Now()
+		}()
+		time.Sleep(2 * time.Second)
+		a.connect().expect("SET k v", "OK")
+		written := time.Now()
+		if late := written.Sub(<-flushed); late.Abs() > time.Second/2 {
+			t.Errorf("the write ended %v after the flush, want both to end together", late)
+		}
+	})
+}

@@ -142,7 +142,9 @@ func (r *runner) checkFlushes() error {
 		case h.flushing && writes:
 			r.blocked = cmp.Or(r.blocked, want.Arrived)
 			if want.Arrived.Sub(r.blocked) > flushTakeover { // its node may have failed
-				_ = m.completeFlush(r.ctx, map[int]header{v.database: h}) // the next attempt tries again
+				r.blocked = want.Arrived
+				// In the background, so that the write can proceed if that node finishes first.
+				m.tasks.Go(func() { _ = m.completeFlush(m.life, map[int]header{v.database: h}) })
 			}
 			return store.ErrConflict
 		}
