@@ -210,20 +210,21 @@ func (s *peerStreams) send(p streamPeer, conn net.Conn) (opened bool) {
 		for readTick() {
 		}
 	})
-	var writing sync.Mutex // the outboxes take turns, a frame at a time
+	// The outboxes take turns, a frame at a time. A write may block, and a wait for a mutex would stop virtual time.
+	writing := make(chan struct{}, 1)
 	if p.meta.Channels.Has(proto.ChannelMessages) {
 		reading.Go(func() {
 			defer cancel()
 			s.messages.drain(ctx, func(batch []entry, gap bool) error {
-				writing.Lock()
-				defer writing.Unlock()
+				writing <- struct{}{}
+				defer func() { <-writing }()
 				return s.sendMessages(stream, p.sender, batch, gap)
 			})
 		})
 	}
 	s.outbox.drain(ctx, func(batch []entry, _ bool) error {
-		writing.Lock()
-		defer writing.Unlock()
+		writing <- struct{}{}
+		defer func() { <-writing }()
 		return s.sendBatch(stream, p.meta.Channels, batch, &received)
 	})
 	return true

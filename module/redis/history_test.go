@@ -1,6 +1,7 @@
 package redis
 
 import (
+	"errors"
 	"flag"
 	"fmt"
 	"math/rand/v2"
@@ -26,7 +27,7 @@ var (
 
 // features are the parts of a workload. Each seed uses about half of them, which finds more than using all: see Groce
 // et al., "Swarm testing" (2012). In the commands, a|b is either word, # a random number, KEY any key of the other
-// commands, TTL the seed's TTL, and MANY enough members to need pages.
+// commands, TTL the seed's TTL, and MANY a random range of members that fills several pages.
 var features = []struct {
 	name     string
 	keys     string
@@ -34,29 +35,42 @@ var features = []struct {
 }{
 	{"string", "a b", "GET a|b; SET a|b #; INCR a|b; DEL a b; COPY a b REPLACE; SET a|b # PX TTL NX"},
 	{"hash", "h", "HSET h f|g|# #; HSET h f|g #; HGET h f|g; HDEL h f|g; HLEN h"},
-	{"set", "s t", "SADD s|t f|g|#|MANY; SREM s|t f|g|MANY; SMOVE s t f|g; SISMEMBER s|t f|g; SCARD s|t"},
+	{"set", "s t", "SADD s|t f|g|#; SREM s|t f|g; SMOVE s t f|g; SISMEMBER s|t f|g; SCARD s|t"},
 	{"zset", "z", "ZINCRBY z # f|g; ZREM z f|g; ZSCORE z f|g"},
 	{"list", "l", "RPUSH l #; LPOP l; LRANGE l 0 -1"},
+	{"paged-set", "u v", "SADD u|v MANY; SADD u|v MANY; SADD u|v #; SREM u|v MANY; SMISMEMBER u|v MANY; " +
+		"RENAME u v; RENAME v u; COPY u v REPLACE"},
+	{"paged-list", "m n", "RPUSH m|n MANY; RPUSH m|n MANY|#; LPOP m|n; LTRIM m|n 7|30 -1; LRANGE m|n 0 -1; " +
+		"RENAME m n; RENAME n m; COPY m n REPLACE"},
 	// These keys are always written together. MGET may observe independent writes out of order.
 	{"pair", "", "MSET p # q #; MSET q # p #; MGET p q; DEL p q"},
 	{"delete", "", "DEL KEY; EXISTS KEY"},
 	{"ttl", "", "PEXPIRE KEY TTL; PEXPIRE KEY TTL; PEXPIRE KEY TTL; PEXPIRETIME KEY; PEXPIRETIME|PERSIST KEY"},
 	{name: "flush"}, {name: "multi"}, {name: "watch"}, {name: "script"}, {name: "time"}, {name: "pipeline"},
 	{name: "publish"}, {name: "cluster"}, {name: "partition"}, {name: "lost-replies"}, {name: "skew"},
+	{name: "small-commits"}, {name: "small-cache"}, {name: "slow-network"},
 }
+
+// padding replaces ~ on the wire, so that a page has at most four members, and a tree of them several levels.
+var padding = strings.Repeat("~", 4000)
+
+func pad(word string) string { return strings.ReplaceAll(word, "~", padding) }
+
+// smallCommit is the number of changes that the store accepts with the feature small-commits, unless they are all pages
+// that are written ahead.
+const smallCommit = 24
 
 // interpreter is a script that runs its arguments as commands. STAMP stores and returns the time, as rate limiters do.
 const interpreter = `
 local replies = {}
 for i, command in ipairs(ARGV) do
-	local words = {}
-	for word in command:gmatch('%S+') do words[#words + 1] = word end
+	local words = cjson.decode(command)
 	if words[1] == 'STAMP' then
 		local now = redis.call('TIME')
 		replies[i] = string.format('%s%06d', now[1], tonumber(now[2]))
 		redis.call('SET', words[2], replies[i])
 	else
-		replies[i] = redis.call(unpack(words))
+		replies[i] = redis.pcall(unpack(words))
 	end
 end
 return replies`
@@ -118,7 +132,15 @@ func (w *workload) has(feature string) bool { return slices.Contains(w.features,
 
 func (w *workload) partitioned() bool { return w.has("cluster") && w.has("partition") }
 
+// mayRefuse reports whether a write may fail. In a partition, each flush holds writes back for half of their timeout.
+func (w *workload) mayRefuse() bool {
+	return w.has("lost-replies") || w.partitioned() && w.has("flush")
+}
+
 func (w *workload) run(t *testing.T, s *site) {
+	if w.has("small-cache") { // so that a request finds only some of its records stale
+		s.nearBytes = 1 << 20
+	}
 	nodes := []*member{s.start(1, serving)}
 	if w.has("cluster") {
 		if w.has("skew") && !w.has("ttl") && !w.has("time") {
@@ -130,7 +152,11 @@ func (w *workload) run(t *testing.T, s *site) {
 		nodes = append(nodes, s.start(3, serving))
 	}
 	s.await(nodes...)
-	s.network.SetConditions(netsim.Conditions{Delay: oneWay, Jitter: 2 * oneWay})
+	delay := oneWay
+	if w.has("slow-network") { // several commits overtake an invalidation
+		delay *= 10
+	}
+	s.network.SetConditions(netsim.Conditions{Delay: delay, Jitter: 2 * delay})
 	var subscribers []*subscriber
 	for _, m := range nodes {
 		m.Inject(anyMethod, w.disturb)
@@ -155,6 +181,9 @@ func (w *workload) run(t *testing.T, s *site) {
 
 // disturb delays a store operation and its reply, so that requests overlap in virtual time.
 func (w *workload) disturb(op *fake.Op) error {
+	if w.has("small-commits") && len(op.Changes) > smallCommit && op.Changes[0].Verb == store.Put {
+		return store.ErrTooLarge
+	}
 	time.Sleep(rand.N(2 * time.Millisecond))
 	err := op.Apply()
 	time.Sleep(rand.N(2 * time.Millisecond))
@@ -209,8 +238,9 @@ func (a actor) command() (words []string) {
 		case "TTL":
 			words = append(words, a.ttl)
 		case "MANY":
-			for i := range 130 {
-				words = append(words, fmt.Sprint("m", i))
+			first := a.random.IntN(40)
+			for i := range 20 {
+				words = append(words, fmt.Sprint(first+i, "~"))
 			}
 		default:
 			words = append(words, word)
@@ -228,19 +258,32 @@ func (a actor) write() []string {
 	}
 }
 
-// send buffers commands. An error surfaces with the next reply.
-func (a actor) send(commands ...[]string) {
-	for _, words := range commands {
-		_ = a.Send(words[0], redis.Args{}.AddFlat(words[1:])...)
-	}
+// send sends commands in the background, because a pipe has no room for early replies. An error surfaces with the next
+// reply.
+func (a actor) send(commands ...[]string) (wait func()) {
+	var sender sync.WaitGroup
+	sender.Go(func() {
+		for _, words := range commands {
+			var args redis.Args
+			for _, word := range words[1:] {
+				args = args.Add(pad(word))
+			}
+			_ = a.Send(words[0], args...)
+		}
+		_ = a.Flush()
+	})
+	return sender.Wait
 }
 
 func (a actor) pipeline(commands ...[]string) {
 	began := time.Now()
-	a.send(commands...)
-	_ = a.Flush()
+	wait := a.send(commands...)
+	defer wait()
 	for i := range commands {
 		reply, err := a.Receive()
+		if errors.Is(err, redis.Error(noSuchKey)) {
+			reply, err = noSuchKey, nil
+		}
 		a.record(began, commands[i:i+1], []any{reply}, err)
 	}
 }
@@ -249,7 +292,7 @@ func (a actor) script(commands ...[]string) {
 	began := time.Now()
 	args := redis.Args{interpreter, 0}
 	for _, words := range commands {
-		args = args.Add(strings.Join(words, " "))
+		args = args.Add(pad(`["` + strings.Join(words, `","`) + `"]`))
 	}
 	replies, err := redis.Values(a.Do("EVAL", args...))
 	a.record(began, commands, replies, err)
@@ -260,14 +303,17 @@ func (a actor) transact(watch bool, commands ...[]string) {
 	var read [][]string
 	var replies []any
 	if watch {
-		a.send([]string{"WATCH", "a"})
+		_ = a.Send("WATCH", "a") // an error surfaces with the next reply
 		read = [][]string{{"GET", "a"}}
 		replies = []any{a.do("GET a")}
 		time.Sleep(upTo(a.random, a.pause))
 	}
 	began := time.Now()
-	a.send([]string{"MULTI"})
-	a.send(commands...)
+	wait := a.send(append([][]string{{"MULTI"}}, commands...)...)
+	for range 1 + len(commands) {
+		_, _ = a.Receive() // after an error, EXEC fails too
+	}
+	wait()
 	if queued, err := redis.Values(a.Do("EXEC")); !watch || err != redis.ErrNil {
 		a.record(began, append(read, commands...), append(replies, queued...), err)
 	}
@@ -279,13 +325,13 @@ func (a actor) record(began time.Time, commands [][]string, replies []any, err e
 	switch {
 	case err == nil:
 		for _, reply := range replies {
-			s.replies = append(s.replies, show(reply, nil))
+			s.replies = append(s.replies, strings.ReplaceAll(show(reply, nil), padding, "~"))
 		}
-	case a.has("lost-replies") && strings.Contains(err.Error(), "not applied"):
+	case a.mayRefuse() && strings.Contains(err.Error(), "not applied"):
 		return
 	case a.has("lost-replies") && strings.Contains(err.Error(), "outcome unknown"), a.partitioned() && a.Err() != nil:
 	default:
-		a.t.Errorf("%.5q: %v", commands, err)
+		a.t.Errorf("%v, after %.5q", err, commands)
 	}
 	if a.partitioned() && !s.writes() {
 		return // it may be stale; TestChaos checks by how much

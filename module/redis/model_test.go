@@ -28,7 +28,9 @@ func (s step) acknowledged() int64 {
 	return s.end
 }
 
-var readCommands = strings.Fields("GET MGET EXISTS PEXPIRETIME HGET HLEN SCARD SISMEMBER ZSCORE LRANGE")
+const noSuchKey = "ERR no such key"
+
+var readCommands = strings.Fields("GET MGET EXISTS PEXPIRETIME HGET HLEN SCARD SISMEMBER SMISMEMBER ZSCORE LRANGE")
 
 func isWrite(command []string) bool { return !slices.Contains(readCommands, command[0]) }
 
@@ -148,6 +150,12 @@ func (d database) execute(s step, command []string, got string) any {
 			d[args[0]] = e
 		}
 		return count(exists)
+	case "RENAME":
+		if !exists {
+			return noSuchKey
+		}
+		delete(d, key)
+		d[args[0]] = e
 	case "PEXPIRE":
 		e.deadline = in(args[0])
 		d.put(key, e)
@@ -173,8 +181,12 @@ func (d database) executeOnCollection(name, key string, args []string) any {
 	switch name {
 	case "HGET", "ZSCORE":
 		return orNull(e.members[args[0]])
-	case "SISMEMBER":
-		return count(e.members[args[0]] != "")
+	case "SISMEMBER", "SMISMEMBER":
+		var found []any
+		for _, member := range args {
+			found = append(found, count(e.members[member] != ""))
+		}
+		return show(found, nil)
 	case "HLEN", "SCARD":
 		return len(e.members)
 	case "HSET":
@@ -199,6 +211,10 @@ func (d database) executeOnCollection(name, key string, args []string) any {
 		e.list = slices.Concat(e.list, args)
 		d[key] = e
 		return len(e.list)
+	case "LTRIM": // start -1
+		e.list = e.list[min(int(number(args[0])), len(e.list)):]
+		d.put(key, e)
+		return "OK"
 	case "LPOP":
 		if len(e.list) == 0 {
 			return nil
