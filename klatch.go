@@ -202,8 +202,7 @@ func (d *Documents) Get(ctx context.Context, id string) (*Document, error) {
 }
 
 // GetLatest is like Get but linearizable: it never returns a version older than one that any client has already written
-// or read. A frequently read document is still served from memory; the next write to it then waits for this node's
-// acknowledgement, or for one second if this node is unresponsive.
+// or read. It reads the store.
 func (d *Documents) GetLatest(ctx context.Context, id string) (*Document, error) {
 	return d.get(ctx, id, record.Latest)
 }

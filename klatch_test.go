@@ -395,15 +395,12 @@ func writeFlag(t testing.TB, node *Node, value int) {
 	}
 }
 
-// readFlag reads the flag on each node often enough to acquire a read lease.
 func readFlag(t testing.TB, all []*Node, want int) {
 	t.Helper()
 	for _, node := range all {
-		for range 300 {
-			if d, err := node.Documents().GetLatest(t.Context(), "flag"); err != nil ||
-				string(d.Body) != strconv.Itoa(want) {
-				t.Fatalf("GetLatest() = %+v, %v, want %d", d, err, want)
-			}
+		if d, err := node.Documents().GetLatest(t.Context(), "flag"); err != nil ||
+			string(d.Body) != strconv.Itoa(want) {
+			t.Fatalf("GetLatest() = %+v, %v, want %d", d, err, want)
 		}
 	}
 }
@@ -415,31 +412,6 @@ func TestGetLatestSeesWritesOnEveryNode(t *testing.T) {
 		writeFlag(t, all[i%len(all)], i)
 		readFlag(t, all, i)
 	}
-}
-
-func BenchmarkReadLeases(b *testing.B) {
-	all := nodes(b, 3)
-	write := func(readers []*Node) func(*testing.B) {
-		return func(b *testing.B) {
-			for b.Loop() {
-				writeFlag(b, all[0], 1)
-				b.StopTimer()
-				readFlag(b, readers, 1)
-				b.StartTimer()
-			}
-		}
-	}
-	b.Run("write without readers", write(nil))
-	b.Run("write with three readers", write(all))
-	b.Run("read", func(b *testing.B) {
-		writeFlag(b, all[0], 1)
-		b.ReportAllocs()
-		for b.Loop() {
-			if _, err := all[1].Documents().GetLatest(b.Context(), "flag"); err != nil {
-				b.Fatal(err)
-			}
-		}
-	})
 }
 
 func TestOpenExplainsInvalidConfig(t *testing.T) {

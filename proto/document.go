@@ -24,23 +24,19 @@ type Document struct {
 	ContentType string
 	Body        []byte // shared by all readers; must not be modified
 
-	Readers []Sender  // nodes that may hold a read lease on this version
-	Revoked time.Time // when a writer blocked new read leases; zero if none has
-
 	newer *NewerElements
 }
 
 // Clone returns a copy of d. Body is shared and must not be modified.
 func (d *Document) Clone() *Document {
 	c := *d
-	c.Writes, c.Readers = slices.Clone(d.Writes), slices.Clone(d.Readers)
+	c.Writes = slices.Clone(d.Writes)
 	return &c
 }
 
-// Stamp sets the version and writer for the next write, records it in Writes, and clears the read leases.
+// Stamp sets the version and writer for the next write, and records it in Writes.
 func (d *Document) Stamp(v Version, writer uint64) {
 	d.Version, d.Writer = v, writer
-	d.Readers, d.Revoked = nil, time.Time{}
 	d.Writes = Remember(d.Writes, Write{Version: v, Writer: writer})
 }
 
@@ -62,10 +58,7 @@ func (d *Document) wire(c *Codec) {
 	c.Deadline(&d.Expires)
 	c.String(&d.ContentType)
 	c.Bytes(&d.Body)
-	List(c, &d.Readers, 2, (*Codec).sender)
-	c.Deadline(&d.Revoked)
-	if len(d.Readers) == 0 {
-		set(c, &d.Readers, nil) // as after Stamp
-	}
+	List(c, new([]Sender), 2, (*Codec).sender) // reserved
+	c.Deadline(new(time.Time))                 // reserved
 	c.Newer(&d.newer)
 }

@@ -10,7 +10,6 @@ import (
 
 func sampleDocument() *Document {
 	return &Document{
-		Readers: []Sender{{"n1", 7}}, Revoked: time.UnixMilli(1_700_000_000_000),
 		Version: 12, Writer: 7, Writes: []Write{{Version: 11, Writer: 3}, {Version: 12, Writer: 7}},
 		ID: "price list/2026", Expires: time.UnixMilli(1_700_000_000_000),
 		ContentType: "text/plain; charset=utf-8", Body: []byte{0, 1, 0xff},

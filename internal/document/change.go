@@ -2,7 +2,6 @@ package document
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
@@ -84,19 +83,14 @@ func (m *Manager) change(
 			if err := condition.check(id, old, exists); err != nil {
 				return nil, err
 			}
-			if old != nil && len(old.Readers) > 0 {
-				return nil, errLeased
-			}
 			return m.revise(id, old, exists, draft), nil
 		})
 		if err == nil {
 			m.watch(id, saved)
 		}
-		if !errors.Is(err, errLeased) {
-			return saved, created, err
-		}
+		return saved, created, err
 	}
-	// Only a transaction can revoke read leases or write an idempotency record.
+	// Only a transaction can write an idempotency record.
 	t, err := m.transact(ctx, []Change{{ID: id, Condition: condition, Draft: draft, Delete: draft == nil}})
 	if err != nil {
 		return nil, false, err
@@ -184,7 +178,7 @@ func (m *Manager) next(id string, old *revision, cause proto.Cause, draft *Draft
 	}
 	write := m.newWrite(next)
 	write.Notifications = events
-	if cause == proto.Changed && old.corrupt == nil && len(old.Readers) == 0 {
+	if cause == proto.Changed && old.corrupt == nil {
 		write.Durability = store.UpdateDurability(old.Expires, next.Expires)
 	}
 	return write

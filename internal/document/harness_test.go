@@ -1,7 +1,6 @@
 package document
 
 import (
-	"context"
 	"errors"
 	"strconv"
 	"sync"
@@ -11,7 +10,6 @@ import (
 
 	"go.uber.org/goleak"
 
-	"klatch/cluster"
 	"klatch/internal/record"
 	"klatch/internal/testkit/fake"
 	"klatch/proto"
@@ -29,7 +27,7 @@ type nodes struct {
 	t     *testing.T
 	store *fake.Store
 	all   []*Manager
-	cut   atomic.Bool // drops all notifications and RPCs
+	cut   atomic.Bool // drops all notifications
 
 	mu     sync.Mutex // guards events
 	events []proto.Event
@@ -51,20 +49,6 @@ func (n *nodes) publisher(self int) fake.Publisher {
 	}}
 }
 
-func (n *nodes) Invoke(ctx context.Context, node string, method cluster.MethodSpec, body []byte) ([]byte, error) {
-	if n.cut.Load() {
-		return nil, errors.New("partitioned")
-	}
-	i, _ := strconv.Atoi(node)
-	return serveRPC(ctx, n.all[i], method, body)
-}
-
-func serveRPC(ctx context.Context, m *Manager, method cluster.MethodSpec, body []byte) ([]byte, error) {
-	var mux cluster.Mux
-	m.Register(&mux)
-	return mux.Serve(ctx, method.Name, body)
-}
-
 // onVirtualTime runs a three-node test in virtual time. Unless the test partitioned the nodes, it then checks that
 // every cache entry matches the store.
 func onVirtualTime(t *testing.T, test func(t *testing.T, n *nodes)) {
@@ -75,7 +59,7 @@ func onVirtualTime(t *testing.T, test func(t *testing.T, n *nodes)) {
 			engine := record.New(record.Options{
 				Store: n.store, Publisher: n.publisher(i), Node: strconv.Itoa(i), Writer: uint64(i + 1),
 			})
-			m, err := New(Options{Records: engine, Peers: n, Tenant: "t", MaxBytes: 1000})
+			m, err := New(Options{Records: engine, Tenant: "t", MaxBytes: 1000})
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 
-	"klatch/cluster"
 	"klatch/internal/clock"
 	"klatch/internal/record"
 	"klatch/internal/task"
@@ -13,10 +12,8 @@ import (
 
 // Options configure a [Manager]. Records and Tenant are required.
 type Options struct {
-	Records *record.Engine
-	Tenant  string
-	// Peers carries the RPCs that revoke read leases. Default: no peers.
-	Peers    cluster.Caller
+	Records  *record.Engine
+	Tenant   string
 	MaxBytes int // size limit of one body. Default 1 MiB
 }
 
@@ -33,7 +30,7 @@ type shared struct {
 
 	deadlines clock.Deadlines[name] // expiry timers for the documents written by this node
 	working   chan struct{}         // semaphore for tasks
-	tasks     task.Group            // background tasks that expire documents or acquire read leases
+	tasks     task.Group            // background tasks that expire documents
 }
 
 // name identifies a document of any tenant.
@@ -52,8 +49,7 @@ func New(opts Options) (*Manager, error) {
 	m.deadlines.Limit = m.records.MaxTimers
 	m.table = record.NewTable(m.records, record.Kind[*revision]{
 		ID: proto.KindDocument, Decode: decode, Corrupt: corrupt, Weigh: weigh,
-		// A read lease must rest on the reader's own store operation, never on a replica.
-		Replicable: func(_ proto.Key, r *revision) bool { return len(r.Readers) == 0 },
+		Replicable: func(proto.Key, *revision) bool { return true },
 	})
 	return m, nil
 }

@@ -69,13 +69,7 @@ func (m *Manager) expire(ended name) {
 // find returns a revision that satisfies want, which may be a tombstone, or nil if there is no record. It replaces an
 // expired document with a tombstone. If that fails, it returns the expired revision and the next reader retries.
 func (m *Manager) find(ctx context.Context, id string, want record.Want) (*revision, error) {
-	var entry *storedRevision
-	var err error
-	if want.Level == record.Latest {
-		entry, err = m.latest(ctx, m.key(id), want.Arrived)
-	} else {
-		entry, err = m.table.Get(ctx, m.key(id), want)
-	}
+	entry, err := m.table.Get(ctx, m.key(id), want)
 	switch {
 	case errors.Is(err, store.ErrNotFound):
 		return nil, nil

@@ -1,27 +1,21 @@
 package document
 
 import (
-	"sync/atomic"
 	"time"
 
 	"klatch/internal/record"
 	"klatch/proto"
 )
 
-// revision is a decoded record in the near cache. It is immutable except for reads.
+// revision is a decoded record in the near cache. It is immutable.
 type revision struct {
 	*proto.Document
 	size    int
-	corrupt error        // the decoding error, if any; a corrupt record can only be replaced or deleted
-	reads   atomic.Int32 // consecutive reads of this version at level Latest; see hotReads
+	corrupt error // the decoding error, if any; a corrupt record can only be replaced or deleted
 }
 
-type (
-	// storedRevision is a revision together with its CAS in the store.
-	storedRevision = record.Entry[*revision]
-	// revisionWrite is a store write of a revision.
-	revisionWrite = record.Write[*revision]
-)
+// revisionWrite is a store write of a revision.
+type revisionWrite = record.Write[*revision]
 
 var _ record.Tracked = (*revision)(nil)
 
@@ -36,7 +30,7 @@ func (r *revision) Writes() []proto.Write { return r.Document.Writes }
 // Size implements record.Value.
 func (r *revision) Size() int { return r.size + 300 }
 
-// weigh implements record.Kind.Weigh. Read leases do not change the result.
+// weigh implements record.Kind.Weigh.
 func weigh(r *revision) int {
 	if r.Deleted {
 		return 0

@@ -67,7 +67,7 @@ func (m *Manager) Transact(ctx context.Context, changes []Change) (written []Wri
 	return t.written, unconfirmed, nil
 }
 
-// transact commits the changes, after revoking the read leases on their documents. It sets their expiry timers.
+// transact commits the changes and sets their expiry timers.
 func (m *Manager) transact(ctx context.Context, changes []Change) (t *transaction, err error) {
 	err = m.records.Txn(ctx, func(tx *record.Txn) (err error) {
 		if t, err = m.prepare(ctx, changes, record.Want{Level: tx.Level}); err != nil {
@@ -78,9 +78,6 @@ func (m *Manager) transact(ctx context.Context, changes []Change) (t *transactio
 		}
 		tx.Require(t.checks...)
 		if err := tx.ApplyOnce(ctx, t.written); err != nil {
-			return err
-		}
-		if err := m.revoke(ctx, t.writes); err != nil {
 			return err
 		}
 		for _, w := range t.writes {

@@ -40,7 +40,7 @@ func TestChaos(t *testing.T) {
 		"records":     recordWorkload,
 		"late-writes": lateWriteWorkload,
 		"purges":      purgeWorkload,
-		"read-leases": readLeaseWorkload,
+		"latest":      latestWorkload,
 	} {
 		t.Run(name, func(t *testing.T) {
 			for seed := *chaosSeed; seed < *chaosSeed+uint64(*chaosRuns) && !t.Failed(); seed++ {

@@ -125,7 +125,7 @@ func (e *engine) startRecords(context.Context) (err error) {
 	e.services.pushFunc(e.records.Quotas.Close)
 	e.records.Quotas.SetLimits(proto.DefaultTenant, proto.DefaultTenant, cfg.Quotas())
 	e.documents, err = document.New(document.Options{
-		Records: e.records, Tenant: proto.DefaultTenant, MaxBytes: cfg.Session.MaxBytes, Peers: e.publisher,
+		Records: e.records, Tenant: proto.DefaultTenant, MaxBytes: cfg.Session.MaxBytes,
 	})
 	if err != nil {
 		return err
@@ -210,7 +210,6 @@ func (e *engine) registerHandlers() {
 	e.gate.Register(&e.mux)
 	e.records.Register(&e.mux)
 	cluster.Handle(&e.mux, hotKeysMethod, e.warmer.serveHotKeys)
-	e.documents.Register(&e.mux)
 	e.purges.Register(&e.mux)
 	e.caches.Register(&e.mux)
 	e.keys.Register(&e.mux)

@@ -15,8 +15,6 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/cluster"
-	"klatch/internal/document"
-	"klatch/internal/record"
 	"klatch/internal/sessiondb"
 	"klatch/internal/storage/rollback"
 	"klatch/internal/telemetry/health"
@@ -156,7 +154,7 @@ func TestGossipOnlyInvalidates(t *testing.T) {
 	}
 }
 
-// A read lease and a sticky lock each let a node serve the latest state without the store.
+// A sticky lock lets a node serve the latest state without the store.
 func TestOutageFailsClosedDespiteLeases(t *testing.T) {
 	inOutageRigs(t, "partition", false, false, func(r *outageRig) {
 		configure := r.configure
@@ -164,34 +162,23 @@ func TestOutageFailsClosedDespiteLeases(t *testing.T) {
 		r.n4.start()
 		time.Sleep(5 * time.Second)
 		ctx, e, id := r.t.Context(), r.n4.running(), r.n4.create("v")
-		reads := map[string]func() error{
-			id: func() error {
-				lease, err := e.sessions.Locker().Acquire(ctx, id, sessiondb.LeaseOptions{})
-				if err != nil {
-					return err
-				}
-				return lease.Release(ctx)
-			},
-			"doc": func() error {
-				return second(e.documents.Get(ctx, "doc", document.ReadOptions{Level: record.Latest}))
-			},
+		read := func() error {
+			lease, err := e.sessions.Locker().Acquire(ctx, id, sessiondb.LeaseOptions{})
+			if err != nil {
+				return err
+			}
+			return lease.Release(ctx)
 		}
-		for key, read := range reads {
-			r.await(time.Second, "a read of "+key+" without the store", func() bool {
-				before := r.n4.faults.readsOf(key)
-				for range 100 {
-					noError(r.t, read())
-				}
-				return r.n4.faults.readsOf(key) == before
-			})
-		}
+		r.await(time.Second, "a read without the store", func() bool {
+			before := r.n4.faults.readsOf(id)
+			noError(r.t, read())
+			return r.n4.faults.readsOf(id) == before
+		})
 		r.network.Partition(addrs(r.n1, r.n2, r.n3), addrs(r.n4))
 		r.disconnect(r.n4)
 		time.Sleep(cluster.MaxLag)
-		for key, read := range reads {
-			if err := read(); !errors.Is(err, store.ErrUnavailable) {
-				r.t.Errorf("reading %s on the isolated node = %v, want ErrUnavailable", key, err)
-			}
+		if err := read(); !errors.Is(err, store.ErrUnavailable) {
+			r.t.Errorf("reading on the isolated node = %v, want ErrUnavailable", err)
 		}
 	})
 }

@@ -78,7 +78,7 @@
 //   - Later content has a higher version, as invalidations also assume. Each write derives its version from the one
 //     that it replaces, however slow the writer's clock. A key is reused only through a tombstone, and when that
 //     expires, every older replica is refused for its age; see [Engine.Retention]. A rewrite that keeps the version,
-//     as for read leases or a new encryption key, changes no content, and the outdated CAS costs only a conflict.
+//     as for a new encryption key, changes no content, and the outdated CAS costs only a conflict.
 //   - All nodes use one history of the store. After a rollback, [Engine.Reset] rejects what began before it, and
 //     whatever begins later sees the new history. That holds only if a failover fences the old primary.
 //
@@ -86,7 +86,7 @@
 // that was read once: the cache (W-TinyLFU) does not evict a frequently used entry for it.
 //
 // A replica grants nothing but a cached read and a CAS to try. A kind whose entries mean more must exclude those
-// records with [Kind.Replicable], as documents do for read leases.
+// records with [Kind.Replicable].
 //
 // Records over 16 KiB and those that [Kind.Replicable] excludes are not replicated. The others are for as long as the
 // peers report that they use them; see ledger.

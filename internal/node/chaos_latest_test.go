@@ -17,11 +17,10 @@ import (
 	"klatch/internal/record"
 )
 
-// readLeaseWorkload reads one document so often that the nodes take read leases, and checks that reads at level Latest
-// stay linearizable. Besides the common faults, clocks drift, and nodes are paused or replaced while they still run.
-func readLeaseWorkload(s *simulation) {
+// latestWorkload checks that reads of one document at level Latest are linearizable. Besides the common faults, clocks
+// drift, and nodes are paused or replaced while they still run.
+func latestWorkload(s *simulation) {
 	for _, n := range s.nodes {
-		// Timers cannot drift in virtual time, so the reader's clock includes the writer's drift: 2 × 1%.
 		n.drift = 0.02 * float64(s.random.IntN(3)-1)
 		n.faults.distance = time.Millisecond
 	}
@@ -32,8 +31,8 @@ func readLeaseWorkload(s *simulation) {
 		s.t.Fatal(err)
 	}
 	s.onStart = func(e *chaosEngine) {
-		h.startClient(e, 8*time.Millisecond, h.read)
-		h.startClient(e, 12*time.Second, h.write)
+		h.startClient(e, 200*time.Millisecond, h.read)
+		h.startClient(e, 2*time.Second, h.write)
 	}
 	for _, n := range s.nodes {
 		s.onStart(n.running())
@@ -43,8 +42,8 @@ func readLeaseWorkload(s *simulation) {
 	if !porcupine.CheckOperations(registerModel, h.history) {
 		s.t.Error("found by porcupine: the history is not linearizable")
 	}
-	if h.fromMemory < len(h.history)/10 {
-		s.t.Errorf("%d of %d operations were reads under a lease, want a tenth", h.fromMemory, len(h.history))
+	if len(h.history) < 100 {
+		s.t.Errorf("got %d operations, want at least 100", len(h.history))
 	}
 }
 
@@ -64,11 +63,10 @@ var registerModel = porcupine.Model{
 // hotDocument records the operations on the document "hot".
 type hotDocument struct {
 	simulation *simulation
-	ticks      atomic.Int64 // a logical clock, because reads from memory take no virtual time
+	ticks      atomic.Int64 // a logical clock, which orders the events of one instant
 
-	mu         sync.Mutex // guards the fields below
-	history    []porcupine.Operation
-	fromMemory int
+	mu      sync.Mutex // guards history
+	history []porcupine.Operation
 }
 
 // startClient repeats an operation on one incarnation for as long as that runs.
@@ -83,7 +81,6 @@ func (h *hotDocument) startClient(
 			if !time.Now().Before(s.until) || e.drained.Load() || e.store.dead.Load() {
 				return
 			}
-			began := time.Now()
 			op := porcupine.Operation{Call: h.ticks.Add(1)}
 			e.requests.Add(1)
 			err := do(e.documents, &op)
@@ -94,18 +91,15 @@ func (h *hotDocument) startClient(
 			} else if err != nil {
 				continue
 			}
-			h.add(op, time.Since(began))
+			h.add(op)
 		}
 	})
 }
 
-func (h *hotDocument) add(op porcupine.Operation, latency time.Duration) {
+func (h *hotDocument) add(op porcupine.Operation) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.history = append(h.history, op)
-	if latency == 0 {
-		h.fromMemory++
-	}
 }
 
 func (*hotDocument) read(m *document.Manager, op *porcupine.Operation) error {
