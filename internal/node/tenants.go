@@ -47,7 +47,7 @@ type Tenant struct {
 // Admit reports whether the tenant's limits allow another request, and writes an error response if not. If it returns
 // true, the caller must call Limiter.Release when the request completes.
 func (t *Tenant) Admit(w http.ResponseWriter, r *http.Request) bool {
-	traffic.Of(w, t.Traffic, t.Space)
+	traffic.Of(w, t.Traffic)
 	err := t.Limiter.Acquire(time.Now())
 	if err != nil {
 		if t.Traffic != nil {

@@ -196,9 +196,8 @@ func (f *fill[V]) below(after proto.Version) bool {
 	return changed < after
 }
 
-// await waits for the read to finish. It is traced as store wait time, even for a request that joined the read.
+// await waits for the read to finish.
 func (f *fill[V]) await(ctx context.Context) error {
-	defer tracing.WaitFor(ctx, tracing.Store).End()
 	if err := f.Wait(ctx); err != nil {
 		return fmt.Errorf("%w: gave up waiting for the store: %w", store.ErrUnavailable, err)
 	}

@@ -144,9 +144,8 @@ func (m *Manager) getConcurrently(
 ) (entry *storedRevision, revoked bool, err error) {
 	var userErr error
 	var reading sync.WaitGroup
-	reading.Go(func() { revoked, userErr = m.Users().revoked(tracing.WithoutWaits(ctx), known, want) })
+	reading.Go(func() { revoked, userErr = m.Users().revoked(ctx, known, want) })
 	entry, err = m.table.Get(ctx, known.key, want)
-	defer tracing.WaitFor(ctx, tracing.Store).End()
 	reading.Wait()
 	return entry, revoked, cmp.Or(err, userErr)
 }

@@ -7,7 +7,6 @@ import (
 	"sync"
 	"time"
 
-	"klatch/internal/telemetry/tracing"
 	"klatch/proto"
 )
 
@@ -68,7 +67,6 @@ func (q *lockQueues) await(ctx context.Context, w *waiter, maxWait time.Duration
 	if w.isHead() { // uncontended fast path; no timer needed
 		return nil
 	}
-	defer tracing.WaitFor(ctx, tracing.Lock).End()
 	timeout := time.NewTimer(maxWait)
 	defer timeout.Stop()
 	var err error

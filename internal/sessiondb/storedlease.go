@@ -225,7 +225,6 @@ func (k Locker) awaitRelease(
 	now := k.m.records.Now()
 	timeout := time.NewTimer(min(held.TTL-k.observed.age(w.key, held, now), k.pollInterval(), limit.until.Sub(now)))
 	defer timeout.Stop()
-	defer tracing.WaitFor(ctx, tracing.Lock).End()
 	select {
 	case <-w.queue.released:
 		return true, nil

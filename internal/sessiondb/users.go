@@ -11,7 +11,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"klatch/internal/record"
-	"klatch/internal/telemetry/tracing"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -198,7 +197,6 @@ func (u UserIndex) admit(
 
 // findDead returns the IDs of the listed sessions that have ended. One that cannot be read counts as live.
 func (u UserIndex) findDead(ctx context.Context, listed []proto.UserSession) []string {
-	ctx = tracing.WithoutWaits(ctx)
 	dead := make([]string, len(listed))
 	var reads errgroup.Group
 	reads.SetLimit(maxChecking)

@@ -29,7 +29,6 @@ import (
 	"klatch/internal/api"
 	"klatch/internal/document"
 	"klatch/internal/events"
-	"klatch/internal/http/traffic"
 	"klatch/internal/module"
 	"klatch/internal/record"
 	"klatch/internal/sessiondb"
@@ -85,9 +84,6 @@ func (f *fakeCluster) Invoke(ctx context.Context, member string, m cluster.Metho
 	})
 	cluster.Handle(&mux, agent.QueueMethod, func(context.Context, agent.Subject) (agent.Queue, error) {
 		return agent.Queue{Incarnation: uint64(member[1] - '0'), Requests: 2}, nil
-	})
-	cluster.Handle(&mux, agent.SlowMethod, func(context.Context, agent.Subject) ([]traffic.SlowRequest, error) {
-		return nil, context.DeadlineExceeded
 	})
 	return mux.Serve(ctx, m.Name, body)
 }
@@ -417,11 +413,6 @@ func TestModuleAddsPageAndAction(t *testing.T) {
 	if !strings.Contains(body, "Confirmed by n1, n2. Not yet by n3") || !slices.Equal(f.reset, []string{"shop"}) {
 		t.Errorf("reset %v, want [shop] and a receipt: %s", f.reset, body)
 	}
-}
-
-func TestPageListsUnresponsiveNodes(t *testing.T) {
-	_, server, _ := start(t, "")
-	open(t, server).expect("/requests", "no reply from n1, n2, n3")
 }
 
 func TestLoginLimitIsPerToken(t *testing.T) {

@@ -24,7 +24,6 @@ func (c *console) ownPages() page.Set {
 		Pages: []page.Page{
 			{Path: "/", Title: "Overview", Need: admin.ViewCluster, Live: true, Load: showOverview},
 			{Path: "/nodes", Title: "Nodes", Need: admin.ViewCluster, Live: true, Load: listNodes},
-			{Path: "/requests", Title: "Requests", Need: admin.ManageData, Load: listRequests},
 			{Path: "/tenants", Title: "Tenants", Need: admin.ViewTenant, Load: c.showTenants},
 
 			page.Search("/sessions", "Sessions", listSessions, findSessions),

@@ -35,8 +35,6 @@ func TestPermissionsConfineTokenToTenants(t *testing.T) {
 		{"GET /site/reset?host=bank.example&tenant=shop", "", refused},
 		{"POST /site/reset?host=blog.example&tenant=shop", "", refused},
 		{"GET /site/reset", "", "Reset shop?"},
-		{"GET /requests?tenant=", "", "requests of shop"},
-		{"GET /requests?tenant=default", "", refused},
 		{"GET /tenants?tenant=default", "", refused},
 	} {
 		f, server, _ := start(t, line) // a fresh console, since repeated failures are throttled

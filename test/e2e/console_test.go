@@ -89,11 +89,6 @@ func (o operator) findsTheHolderOfALock(session string) {
 	if _, err := o.all[1].acquire(session, `{"ttl":"10m"}`); err != nil {
 		o.t.Fatal(err)
 	}
-	// Expect lock and store timings, but no origin timing.
-	o.reloadUntil("/requests", "tbody tr", `/lease\t.*\tn3\tdefault\t423\t\S+ m?s\t\S+ m?s\t\S+ m?s\t\t`, func() {
-		o.all[2].do(http.MethodPost, session+"/lease", `{"wait":"300ms"}`, []int{http.StatusLocked})
-	})
-
 	ctx, cancel := context.WithCancel(o.t.Context())
 	var waiting sync.WaitGroup
 	defer waiting.Wait()
@@ -146,11 +141,6 @@ func (o operator) purgesAPage(price *atomic.Int64) {
 		return nil
 	})
 
-	// Expect an origin timing, but no lock timing.
-	o.reloadUntil("/requests", "tbody", `/broken\t.*\tn2\tdefault\t500\t\S+ m?s\t\t[^\t]*\t\S+ m?s`, func() {
-		send(o.t, http.MethodGet, site+"/broken", "", []int{http.StatusInternalServerError})
-	})
-	o.shoot("requests")
 }
 
 func (o operator) looksAtATenant() {
@@ -164,10 +154,6 @@ func (o operator) looksAtATenant() {
 		`(?s)n1\tup to 100 a second\t\d+ of 100\t0 of 8\t1\t.*session.idle\t2h\tnode n1.*`+
 			`limits.rate\t100\tthe tenant.*cookie.name\tklatch\tdefault`, func() {})
 	o.shoot("tenant")
-	o.open("/requests?tenant=shop")
-	if text := o.waitFor("main", "requests of shop"); regexp.MustCompile("/broken|/lease").MatchString(text) {
-		o.t.Errorf("the page has requests of another tenant: %s", text)
-	}
 }
 
 func (o operator) seesANodeDie() {

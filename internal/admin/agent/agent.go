@@ -5,7 +5,6 @@ package agent
 import (
 	"context"
 	"fmt"
-	"slices"
 	"time"
 
 	"go.uber.org/zap"
@@ -90,7 +89,6 @@ func (a *Agent) Run(ctx context.Context) { a.vitals.Run(ctx) }
 func (a *Agent) Register(mux *cluster.Mux) {
 	cluster.Handle(mux, ReportMethod, a.report)
 	cluster.Handle(mux, QueueMethod, a.lockQueue)
-	cluster.Handle(mux, SlowMethod, a.slowRequests)
 	cluster.Handle(mux, UseMethod, a.tenantUse)
 	cluster.Handle(mux, DrainMethod, func(context.Context, struct{}) (struct{}, error) {
 		a.Node.Drain(true)
@@ -119,18 +117,6 @@ func (a *Agent) lockQueue(_ context.Context, about Subject) (Queue, error) {
 		return Queue{}, err
 	}
 	return Queue{Incarnation: a.Incarnation, Requests: found.Queued(about.Session)}, nil
-}
-
-func (a *Agent) slowRequests(_ context.Context, about Subject) ([]traffic.SlowRequest, error) {
-	all := a.Traffic.Slow()
-	if about.Tenant == "" {
-		return all, nil
-	}
-	found, err := a.Tenant(about.Tenant)
-	if err != nil {
-		return nil, err
-	}
-	return slices.DeleteFunc(all, func(r traffic.SlowRequest) bool { return r.Space != found.Space }), nil
 }
 
 func (a *Agent) tenantUse(_ context.Context, about Subject) (use Use, err error) {

@@ -4,7 +4,6 @@ import (
 	"time"
 
 	"klatch/cluster"
-	"klatch/internal/http/traffic"
 	"klatch/internal/telemetry/vitals"
 	"klatch/internal/tenant"
 )
@@ -17,7 +16,6 @@ var (
 	LogLevelMethod = cluster.Method[string, struct{}]{Name: "admin.log-level", AnyMember: true}
 
 	QueueMethod = cluster.Method[Subject, Queue]{Name: "admin.queue"}
-	SlowMethod  = cluster.Method[Subject, []traffic.SlowRequest]{Name: "admin.slow"}
 	UseMethod   = cluster.Method[Subject, Use]{Name: "admin.use"}
 )
 

@@ -10,8 +10,6 @@ import (
 	"time"
 
 	"go.opentelemetry.io/otel/trace"
-
-	"klatch/internal/telemetry/tracing"
 )
 
 // recorder is a ResponseWriter that records response metrics. Each connection reuses one across its requests to avoid
@@ -21,8 +19,6 @@ type recorder struct {
 	conn   expecter // nil if unsupported, e.g. with TLS
 	head   bool     // HEAD request: net/http discards the body
 	tenant *Tenant
-	space  string // tenant key prefix; tenant itself may be shared
-	waits  *tracing.Waits
 	began  time.Time
 	took   time.Duration // time to first byte
 	status int           // 0 until the response starts
@@ -38,21 +34,7 @@ type connectionKey struct{}
 // Connection is an http.Server.ConnContext hook that sets up per-connection state.
 func Connection(ctx context.Context, c net.Conn) context.Context {
 	conn, _ := c.(expecter)
-	waits := &tracing.Waits{Context: ctx}
-	return context.WithValue(waits, connectionKey{}, &recorder{conn: conn, waits: waits})
-}
-
-// separate gives r its own recorder and waits, in a single allocation.
-func separate(r *http.Request) (*recorder, *http.Request) {
-	own := &struct {
-		recorder recorder
-		waits    tracing.Waits
-		request  http.Request
-	}{}
-	own.waits.Context = r.Context()
-	own.recorder.waits = &own.waits
-	own.request = *r.WithContext(&own.waits)
-	return &own.recorder, &own.request
+	return context.WithValue(ctx, connectionKey{}, &recorder{conn: conn})
 }
 
 // Handler instruments the requests on one of the listeners given to New, whose server must use [Connection].
@@ -61,13 +43,12 @@ func (m *Meter) Handler(listener string, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		a, ok := r.Context().Value(connectionKey{}).(*recorder)
 		if !ok || r.ProtoMajor == 2 { // HTTP/2 multiplexes requests on a connection
-			a, r = separate(r)
+			a = new(recorder)
 		}
-		a.waits.Reset()
 		r, span := m.trace(r, listener)
 		*a = recorder{
 			ResponseWriter: w, conn: a.conn, head: r.Method == http.MethodHead,
-			tenant: m.none, waits: a.waits, began: time.Now(), span: span,
+			tenant: m.none, began: time.Now(), span: span,
 		}
 		defer m.end(a, index, r)
 		next.ServeHTTP(a, r)
@@ -75,13 +56,12 @@ func (m *Meter) Handler(listener string, next http.Handler) http.Handler {
 	})
 }
 
-// Of attributes w's request to tenant t, whose key prefix is space. It is a no-op if the request did not arrive on one
-// of this node's listeners.
-func Of(w http.ResponseWriter, t *Tenant, space string) {
+// Of attributes w's request to tenant t. It is a no-op if the request did not arrive on one of this node's listeners.
+func Of(w http.ResponseWriter, t *Tenant) {
 	for t != nil {
 		switch known := w.(type) {
 		case *recorder:
-			known.tenant, known.space = t, space
+			known.tenant = t
 			return
 		case interface{ Unwrap() http.ResponseWriter }:
 			w = known.Unwrap()
@@ -105,12 +85,6 @@ func (m *Meter) end(a *recorder, listener int, r *http.Request) {
 	}
 	if m.log != nil && !untraced[r.URL.Path] {
 		m.log.write(a, r, m.listeners[listener])
-	}
-	if a.took >= SlowAfter || isFailure(a.status) {
-		// Skip health checks, which fail by design, and profiles and backups, which are always slow.
-		if a.space != "" || !untraced[r.URL.Path] && m.listeners[listener] != "admin" {
-			m.slow.add(a, r, m.listeners[listener])
-		}
 	}
 	a.endSpan()
 }

@@ -63,7 +63,6 @@ type Meter struct {
 	none, others *Tenant
 	tracer       trace.Tracer // nil if disabled; see TraceWith
 	log          *AccessLog   // nil if disabled; see LogTo
-	slow         slowRequests
 
 	mu    sync.Mutex         // guards named
 	named map[string]*Tenant // by tenant key prefix, which is never reused

@@ -32,7 +32,7 @@ func TestMeterCountsPerTenant(t *testing.T) {
 		if r.URL.Path == "/healthz" {
 			return
 		}
-		Of(w, shop, "shop~1")
+		Of(w, shop)
 		if r.URL.Path == "/panic" {
 			panic(http.ErrAbortHandler)
 		}
@@ -92,7 +92,7 @@ func BenchmarkRequest(b *testing.B) {
 	shop := m.Tenant("shop~1", "shop")
 	page := make([]byte, 1000)
 	handler := m.Handler("http", http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		Of(w, shop, "shop~1")
+		Of(w, shop)
 		_, _ = w.Write(page) // cannot fail
 	}))
 	request := httptest.NewRequest(http.MethodGet, "/", nil)

@@ -193,7 +193,6 @@ func (s *Store) Transact(ctx context.Context, changes []store.Change) ([]store.C
 func run[T any](
 	ctx context.Context, s *Store, v verb, key proto.Key, cost int, do func(context.Context) (T, error),
 ) (result T, err error) {
-	defer tracing.WaitFor(ctx, tracing.Store).End()
 	ctx, span := tracing.Start(ctx, spanNames[v])
 	b, write := s.reads, v != verbGet && v != verbGetMany
 	if write {
@@ -233,7 +232,6 @@ func (s *Store) Barrier() store.Barrier {
 		return nil
 	}
 	return func(ctx context.Context) error {
-		defer tracing.WaitFor(ctx, tracing.Store).End()
 		p, err := s.writes.allow(ctx, verbPut, s.opts.Probe, 1)
 		if err == nil {
 			err = barrier(ctx)

@@ -1,4 +1,4 @@
-// Package tracing creates OpenTelemetry spans, and measures what each request waits for; see [Waits].
+// Package tracing creates OpenTelemetry spans.
 //
 // A span is recorded only if its context already has a parent span, from either an incoming request or the host
 // program. Otherwise nothing is recorded or allocated.

@@ -12,7 +12,6 @@ import (
 	"strconv"
 	"time"
 
-	"klatch/internal/telemetry/tracing"
 	"klatch/module/proxy/internal/httpcache"
 	"klatch/module/proxy/internal/upstream"
 )
@@ -63,7 +62,6 @@ func awaitFirstBytes(response *http.Response) error {
 	if stored || response.ContentLength <= 0 || response.Request.Method == http.MethodHead {
 		return nil // bodies of unknown length are flushed immediately
 	}
-	defer tracing.WaitFor(response.Request.Context(), tracing.Upstream).End()
 	beginning := make([]byte, min(response.ContentLength, heldBytes))
 	if _, err := io.ReadFull(response.Body, beginning); err != nil {
 		response.Body.Close()
@@ -113,9 +111,7 @@ func worthRetry(err error) bool {
 
 // passThrough forwards an uncacheable request, such as a write.
 func (t *transport) passThrough(m *miss, out *http.Request) (*http.Response, error) {
-	waiting := tracing.WaitFor(out.Context(), tracing.Upstream)
 	response, exchange, err := t.origin.call(m, out)
-	waiting.End()
 	if err != nil {
 		return nil, err
 	}
@@ -134,7 +130,7 @@ func (t *transport) startFlight(m *miss, f *flight, out *http.Request) (*http.Re
 		f.finish(nil, context.Canceled)
 		close(f.done)
 	}
-	if err := awaitResult(out.Context(), f); err != nil {
+	if err := f.Wait(out.Context()); err != nil {
 		return nil, err // the client disconnected; the flight continues for the waiters
 	}
 	if errors.Is(f.Err(), errNotShared) {
@@ -154,12 +150,6 @@ func (t *transport) startFlight(m *miss, f *flight, out *http.Request) (*http.Re
 	m.stored = nil // do not retain it for a slow client
 	t.hop.addStatus(response.Header, status)
 	return response, nil
-}
-
-// awaitResult waits for f's result. The time is attributed to the origin even if the result comes from disk or a peer.
-func awaitResult(ctx context.Context, f *flight) error {
-	defer tracing.WaitFor(ctx, tracing.Upstream).End()
-	return f.Wait(ctx)
 }
 
 // resultForFirst converts f's result to a response for the initiating request.
@@ -201,7 +191,7 @@ func (t *transport) resultForFirst(
 // waitForFlight waits for another request's flight and returns its response, or nil, nil if m cannot use it.
 func (t *transport) waitForFlight(m *miss, f *flight, out *http.Request) (*http.Response, error) {
 	ctx := out.Context()
-	if err := awaitResult(ctx, f); err != nil {
+	if err := f.Wait(ctx); err != nil {
 		return nil, err
 	}
 	if f.Err() != nil && !errors.Is(f.Err(), errNotShared) {
