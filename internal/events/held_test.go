@@ -12,9 +12,9 @@ func TestLogReleasesFullBacklogWhenMissingEventArrives(t *testing.T) {
 		for _, s := range append(c.sent[1:], c.sent[0]) {
 			c.deliverTo(s, 1)
 		}
-		past := c.logs[1].History(c.sent[0].event.Key, 1)
-		if len(past) != 1 || past[0].Version != previous {
-			t.Errorf("History() = %v, want the event with version %v", past, previous)
+		ring := c.logs[1].ring
+		if got := ring[len(ring)-1].Version; got != previous {
+			t.Errorf("the last released event has version %v, want %v", got, previous)
 		}
 	})
 }

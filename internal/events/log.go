@@ -28,6 +28,12 @@ const (
 	maxSkew = time.Second
 )
 
+// pastEvent is an event retained in the log.
+type pastEvent struct {
+	proto.Event
+	Incarnation uint64 // of the publishing node
+}
+
 // Log orders and retains the events of all nodes. It is safe for concurrent use.
 type Log struct {
 	self uint64 // this node's incarnation
@@ -38,7 +44,7 @@ type Log struct {
 	reached     position           // last released event per sender
 	recent      map[proto.Key]last // last released event per record
 	older       map[proto.Key]last // the previous generation of recent
-	ring        []Past             // recently released events, oldest first
+	ring        []pastEvent        // recently released events, oldest first
 	subscribers map[*Subscriber]bool
 	joined      bool        // cursors have been received from a peer
 	overdue     *time.Timer // calls giveUp after maxWait; nil if no event is waiting
@@ -303,9 +309,9 @@ func (l *Log) release(incarnation uint64, o *sender) {
 				o.first = r.Event.Number + 1
 			}
 		}
-		l.ring = append(make([]Past, 0, 2*retained), l.ring[retained:]...) // catchUp may be reading the old ring
+		l.ring = append(make([]pastEvent, 0, 2*retained), l.ring[retained:]...) // catchUp may be reading the old ring
 	}
-	l.ring = append(l.ring, Past{e, incarnation})
+	l.ring = append(l.ring, pastEvent{e, incarnation})
 	if len(l.subscribers) == 0 {
 		return
 	}

@@ -62,7 +62,7 @@ func (l *Log) Subscribe(topics []Topic, lastID string) (*Subscriber, error) {
 
 // admit registers a subscriber. If it resumes from a valid ID, admit returns the retained events, which are immutable,
 // and the ID's position. Otherwise both are nil.
-func (l *Log) admit(s *Subscriber, lastID string) (ring []Past, at position, err error) {
+func (l *Log) admit(s *Subscriber, lastID string) (ring []pastEvent, at position, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	switch {
@@ -88,7 +88,7 @@ func (l *Log) admit(s *Subscriber, lastID string) (ring []Past, at position, err
 }
 
 // catchUp collects the events in ring after the client's position, or queues a reset if there are too many.
-func (s *Subscriber) catchUp(ring []Past, at position) {
+func (s *Subscriber) catchUp(ring []pastEvent, at position) {
 	tooMuch := false
 	for _, r := range ring {
 		seen := at.has(r.Incarnation, r.Event)

@@ -6,7 +6,7 @@ import "klatch/internal/admin/agent"
 func newAgent(n *Node) *agent.Agent {
 	e := &n.engine
 	return agent.New(agent.Options{
-		Node: n, Incarnation: e.incarnation, Cluster: e.cluster, Store: n.storage.observed, Records: e.records,
+		Node: n, Cluster: e.cluster, Store: n.storage.observed, Records: e.records,
 		Traffic: e.tenants.traffic, Problems: n.problems, LogLevel: n.config.LogLevels,
 		Sources: e.sources, Now: now,
 		Tenant: func(name string) (agent.Tenant, error) {
@@ -16,7 +16,6 @@ func newAgent(n *Node) *agent.Agent {
 			}
 			return agent.Tenant{
 				Name: t.Name, Space: t.Space, Limiter: t.Limiter, Traffic: t.Traffic,
-				Queued: t.Sessions.Locker().Queued,
 			}, nil
 		},
 	})

@@ -40,9 +40,6 @@ type lockTable struct {
 // The node calls it during graceful shutdown.
 func (k Locker) StopWaiting() { k.queues.stop() }
 
-// Queued returns how many requests on this node hold the lock of a session or wait for it.
-func (k Locker) Queued(id string) int { return k.queues.length(k.m.key(id)) }
-
 // Acquire locks a session and returns its latest state, blocking while a request on any node holds the lock. Requests
 // on the same node acquire it in FIFO order. The node renews the lease until the caller calls Release.
 //

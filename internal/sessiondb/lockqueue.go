@@ -203,13 +203,3 @@ func (q *lockQueues) waiting() (n int) {
 	}
 	return n
 }
-
-// length returns the length of a session's queue, including the head.
-func (q *lockQueues) length(key proto.Key) int {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	if queue := q.queues[key]; queue != nil {
-		return len(queue.waiters)
-	}
-	return 0
-}

@@ -82,9 +82,6 @@ func (f *fakeCluster) Invoke(ctx context.Context, member string, m cluster.Metho
 		f.drained = append(f.drained, member)
 		return struct{}{}, nil
 	})
-	cluster.Handle(&mux, agent.QueueMethod, func(context.Context, agent.Subject) (agent.Queue, error) {
-		return agent.Queue{Incarnation: uint64(member[1] - '0'), Requests: 2}, nil
-	})
 	return mux.Serve(ctx, m.Name, body)
 }
 

@@ -60,14 +60,14 @@ func TestShowAttributesIsAudited(t *testing.T) {
 	}
 }
 
-func TestLockWaitersExcludeHolder(t *testing.T) {
+func TestSessionShowsLockHolder(t *testing.T) {
 	f, server, _ := start(t, "")
 	id := f.logInAnn(t).ID()
 	lease, err := f.sessions.Locker().Acquire(t.Context(), id, sessiondb.LeaseOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	open(t, server).expect("/sessions/detail?id="+id, "A request on n1 holds the lock.", "1 on n1, 2 on n2, 2 on n3")
+	open(t, server).expect("/sessions/detail?id="+id, "<dt>Node</dt><dd>n1</dd>")
 	if err := lease.Release(t.Context()); err != nil {
 		t.Fatal(err)
 	}

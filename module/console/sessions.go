@@ -139,7 +139,7 @@ func sessionIn(r page.Request, tenant *node.Tenant, text string) (string, error)
 		if err != nil {
 			return "", err
 		}
-		if found.Session != nil || found.History != nil {
+		if found != nil {
 			return id, nil
 		}
 	}

@@ -3,7 +3,6 @@
 package e2e
 
 import (
-	"context"
 	"flag"
 	"fmt"
 	"net/http"
@@ -12,7 +11,6 @@ import (
 	"path"
 	"path/filepath"
 	"regexp"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -79,9 +77,6 @@ func (o operator) findsASessionByItsCookie() (session string) {
 	o.click("#values button")
 	o.waitFor("#values", "oolong")
 	o.shoot("session-attributes")
-	o.reloadUntil("/sessions/detail?id="+made.session.ID, "#history", `changed\s+n3`, func() {
-		o.all[2].do(http.MethodPatch, session, fmt.Sprintf(`{"seen":%d}`, time.Now().UnixMilli()), ok)
-	})
 	return session
 }
 
@@ -89,19 +84,8 @@ func (o operator) findsTheHolderOfALock(session string) {
 	if _, err := o.all[1].acquire(session, `{"ttl":"10m"}`); err != nil {
 		o.t.Fatal(err)
 	}
-	ctx, cancel := context.WithCancel(o.t.Context())
-	var waiting sync.WaitGroup
-	defer waiting.Wait()
-	defer cancel()
-	for _, n := range []*node{o.all[0], o.all[2], o.all[2]} {
-		waiting.Go(func() {
-			for err := error(nil); err == nil; {
-				_, err = request(ctx, http.MethodPost, "http://"+n.API+session+"/lease", `{"wait":"30s","ttl":"1s"}`)
-			}
-		})
-	}
-	o.reloadUntil("/sessions/detail?id="+path.Base(session), "#lock",
-		`(?s)A client of the API holds the lock.*through n2.*1 on n1, 2 on n3`, func() {})
+	o.open("/sessions/detail?id=" + path.Base(session))
+	o.waitFor("#lock", "n2")
 	o.shoot("session-locked")
 }
 

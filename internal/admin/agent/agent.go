@@ -37,8 +37,6 @@ type Tenant struct {
 	Name, Space string
 	Limiter     *tenant.Limiter
 	Traffic     *traffic.Tenant
-	// Queued returns the number of requests that hold or await a session's lock.
-	Queued func(id string) int
 }
 
 // Source is a module's contribution to what a node reports. Each function is optional, and adds to its argument.
@@ -55,16 +53,15 @@ func (all *Sources) Add(s Source) { *all = append(*all, s) }
 
 // Options configures an [Agent]. All fields except LogLevel and Sources are required.
 type Options struct {
-	Node        Node
-	Incarnation uint64
-	Cluster     *cluster.Cluster
-	Store       *monitor.Store
-	Records     *record.Engine
-	Traffic     *traffic.Meter
-	Problems    *health.Problems
-	LogLevel    *zap.AtomicLevel // nil if a Go program controls logging
-	Sources     Sources
-	Now         func() time.Time
+	Node     Node
+	Cluster  *cluster.Cluster
+	Store    *monitor.Store
+	Records  *record.Engine
+	Traffic  *traffic.Meter
+	Problems *health.Problems
+	LogLevel *zap.AtomicLevel // nil if a Go program controls logging
+	Sources  Sources
+	Now      func() time.Time
 	// Tenant returns the named tenant, or the default tenant if name is empty.
 	Tenant func(name string) (Tenant, error)
 }
@@ -88,7 +85,6 @@ func (a *Agent) Run(ctx context.Context) { a.vitals.Run(ctx) }
 // Register adds the agent's RPC handlers to mux.
 func (a *Agent) Register(mux *cluster.Mux) {
 	cluster.Handle(mux, ReportMethod, a.report)
-	cluster.Handle(mux, QueueMethod, a.lockQueue)
 	cluster.Handle(mux, UseMethod, a.tenantUse)
 	cluster.Handle(mux, DrainMethod, func(context.Context, struct{}) (struct{}, error) {
 		a.Node.Drain(true)
@@ -109,14 +105,6 @@ func (a *Agent) setLogLevel(text string) error {
 	}
 	a.LogLevel.SetLevel(level)
 	return nil
-}
-
-func (a *Agent) lockQueue(_ context.Context, about Subject) (Queue, error) {
-	found, err := a.Tenant(about.Tenant)
-	if err != nil {
-		return Queue{}, err
-	}
-	return Queue{Incarnation: a.Incarnation, Requests: found.Queued(about.Session)}, nil
 }
 
 func (a *Agent) tenantUse(_ context.Context, about Subject) (use Use, err error) {

@@ -15,8 +15,7 @@ var (
 	DrainMethod    = cluster.Method[struct{}, struct{}]{Name: "admin.drain", AnyMember: true}
 	LogLevelMethod = cluster.Method[string, struct{}]{Name: "admin.log-level", AnyMember: true}
 
-	QueueMethod = cluster.Method[Subject, Queue]{Name: "admin.queue"}
-	UseMethod   = cluster.Method[Subject, Use]{Name: "admin.use"}
+	UseMethod = cluster.Method[Subject, Use]{Name: "admin.use"}
 )
 
 // Report is a node's self-reported status.
@@ -43,18 +42,11 @@ type Problem struct {
 
 // Subject identifies the tenant or session that a request is about.
 type Subject struct {
-	Tenant  string `json:"tenant"`
-	Session string `json:"session,omitempty"` // session ID
+	Tenant string `json:"tenant"`
 }
 
 // Timeout bounds a survey of all nodes.
 const Timeout = 3 * time.Second
-
-// Queue counts one node's requests that hold or await a session lock.
-type Queue struct {
-	Incarnation uint64 `json:"boot"` // identifies the node in leases and events
-	Requests    int    `json:"requests"`
-}
 
 // Use is a tenant's resource usage on one node.
 type Use struct {
