@@ -112,7 +112,7 @@ func (n *Node) fetch(ctx context.Context, peers cluster.Peers) {
 	if err != nil {
 		return
 	}
-	report.Samples, report.Day = vitals.Join(n.Samples, report.Samples), vitals.Join(n.Day, report.Day)
+	report.Samples = vitals.Join(n.Samples, report.Samples)
 	n.Report = report
 	n.Reported = time.Now()
 }

@@ -11,7 +11,7 @@ import (
 	"klatch/internal/telemetry/vitals"
 )
 
-// line is a chart series with one value per sample of its range, oldest first. NaN marks a gap.
+// line is a chart series with one value per interval, oldest first. NaN marks a gap.
 type line []float64
 
 // chart is a small time-series chart and its current value.
@@ -108,7 +108,7 @@ func ceiling(least float64, l line) float64 {
 	return most
 }
 
-// total is the sum of all nodes' samples for one step of a range.
+// total is the sum of all nodes' samples for one interval.
 type total struct {
 	nodes               int     // number of nodes with a sample; 0 is a gap
 	rate, errors, cores float64 // per second
@@ -117,31 +117,18 @@ type total struct {
 	sessions            *int
 }
 
-// chartRange is a period that the charts can show.
-type chartRange struct {
-	Name, Label string // Name is the value of the query parameter "range"
-	step        int64  // intervals per sample
-	samples     func(admin.Node) []vitals.Sample
-}
-
-// chartRanges lists the default first.
-var chartRanges = []chartRange{
-	{"15m", "15 minutes", 1, func(n admin.Node) []vitals.Sample { return n.Samples }},
-	{"24h", "24 hours", vitals.DayStep, func(n admin.Node) []vitals.Sample { return n.Day }},
-}
-
 // reportDelay is the time allowed after an interval ends for all nodes to report it.
 const reportDelay = 2 * time.Second
 
-// totals sums the nodes' samples into one total per step of the range, oldest first.
-func (r chartRange) totals(nodes []admin.Node, now time.Time) []total {
-	newest := vitals.Number(now.Add(-reportDelay)) / r.step
+// totals sums the nodes' samples into one total per interval, oldest first.
+func totals(nodes []admin.Node, now time.Time) []total {
+	newest := vitals.Number(now.Add(-reportDelay))
 	all := make([]total, vitals.Kept)
 	for i := range all {
 		all[i].requests, all[i].store = vitals.Times{}, vitals.Times{}
 	}
 	for _, n := range nodes {
-		for _, s := range r.samples(n) {
+		for _, s := range n.Samples {
 			if i := vitals.Kept - 1 - int(newest-s.Number); i >= 0 && i < vitals.Kept {
 				all[i].add(s)
 			}
@@ -152,9 +139,9 @@ func (r chartRange) totals(nodes []admin.Node, now time.Time) []total {
 
 func (t *total) add(s vitals.Sample) {
 	t.nodes++
-	t.rate += float64(s.Requests.Count()) / s.Seconds()
-	t.errors += float64(s.Errors) / s.Seconds()
-	t.cores += s.CPU.Seconds() / s.Seconds()
+	t.rate += float64(s.Requests.Count()) / vitals.Interval.Seconds()
+	t.errors += float64(s.Errors) / vitals.Interval.Seconds()
+	t.cores += s.CPU.Seconds() / vitals.Interval.Seconds()
 	t.requests.Add(s.Requests)
 	t.store.Add(s.Store)
 	t.reads += s.Reads

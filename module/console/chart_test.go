@@ -11,33 +11,31 @@ import (
 
 func TestChartsFillTheirWidthWithAnyHistory(t *testing.T) {
 	now := time.Now()
-	for _, shown := range chartRanges {
-		for _, length := range []int{1, 2, 12, vitals.Kept} {
-			var samples []vitals.Sample
-			for age := length - 1; age >= 0; age-- {
-				samples = append(samples, vitals.Sample{
-					Number: vitals.Number(now.Add(-reportDelay))/shown.step - int64(age), Intervals: int(shown.step),
-					Requests: vitals.Times{80: 50}, Store: vitals.Times{70: 5}, Reads: 2, Hits: 1, Sessions: new(7),
-					Errors: uint64(10 * shown.step), Memory: 30e6,
-				})
+	for _, length := range []int{1, 2, 12, vitals.Kept} {
+		var samples []vitals.Sample
+		for age := length - 1; age >= 0; age-- {
+			samples = append(samples, vitals.Sample{
+				Number:   vitals.Number(now.Add(-reportDelay)) - int64(age),
+				Requests: vitals.Times{80: 50}, Store: vitals.Times{70: 5}, Reads: 2, Hits: 1, Sessions: new(7),
+				Errors: 10, Memory: 30e6,
+			})
+		}
+		nodes := make([]admin.Node, 2)
+		for i := range nodes {
+			nodes[i].Samples = samples
+		}
+		o, latest := newOverview(nodes, now), map[string]float64{}
+		for _, c := range o.Charts {
+			latest[c.Title] = c.Values.newest()
+			svg := string(c.SVG(o.First))
+			if !strings.Contains(svg, `"M0,64 `) || !strings.Contains(svg, "L300,64 Z") {
+				t.Errorf("%s of %d samples does not span the width: %s", c.Title, length, svg)
 			}
-			nodes := make([]admin.Node, 2)
-			for i := range nodes {
-				nodes[i].Samples, nodes[i].Day = samples, samples
-			}
-			o, latest := newOverview(nodes, shown, now), map[string]float64{}
-			for _, c := range o.Charts {
-				latest[c.Title] = c.Values.newest()
-				svg := string(c.SVG(o.First))
-				if !strings.Contains(svg, `"M0,64 `) || !strings.Contains(svg, "L300,64 Z") {
-					t.Errorf("%s of %d samples in %s does not span the width: %s", c.Title, length, shown.Name, svg)
-				}
-			}
-			want := time.Duration(int64(length)*shown.step) * vitals.Interval
-			if o.Shown != want || latest["Errors"] != 4 || latest["Memory"] != 60e6 {
-				t.Errorf("%d samples in %s: got %s and %v, want %s, 4 errors per second and 60 MB",
-					length, shown.Name, o.Shown, latest, want)
-			}
+		}
+		want := time.Duration(length) * vitals.Interval
+		if o.Shown != want || latest["Errors"] != 4 || latest["Memory"] != 60e6 {
+			t.Errorf("%d samples: got %s and %v, want %s, 4 errors per second and 60 MB",
+				length, o.Shown, latest, want)
 		}
 	}
 }

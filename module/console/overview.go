@@ -1,8 +1,6 @@
 package console
 
 import (
-	"cmp"
-	"errors"
 	"html/template"
 	"math"
 	"slices"
@@ -18,31 +16,19 @@ type overview struct {
 	Picture template.HTML
 	Charts  []chart
 
-	Ranges []chartRange
-	Range  chartRange
-	First  int           // index of the first value that is drawn, so that a short history fills the width
-	Shown  time.Duration // from there to the present
+	First int           // index of the first value that is drawn, so that a short history fills the width
+	Shown time.Duration // from there to the present
 }
 
 func showOverview(r page.Request) (any, error) {
-	name := cmp.Or(r.Query.Get("range"), chartRanges[0].Name)
-	i := slices.IndexFunc(chartRanges, func(c chartRange) bool { return c.Name == name })
-	if i < 0 {
-		return nil, page.BadInput(errors.New("the range must be 15m or 24h"))
-	}
-	return newOverview(r.Admin.Nodes(r.Context()), chartRanges[i], time.Now()), nil
+	return newOverview(r.Admin.Nodes(r.Context()), time.Now()), nil
 }
 
-func newOverview(nodes []admin.Node, shown chartRange, now time.Time) overview {
-	o := overview{Overview: admin.Summarize(nodes), Picture: picture(nodes), Ranges: chartRanges, Range: shown}
-	all := shown.totals(nodes, now)
-	current := charts(chartRanges[0].totals(nodes, now))
-	for i, c := range charts(all) {
-		c.Now, c.Also = current[i].Now, current[i].Also // the current figures, whatever the range
-		o.Charts = append(o.Charts, c)
-	}
+func newOverview(nodes []admin.Node, now time.Time) overview {
+	all := totals(nodes, now)
+	o := overview{Overview: admin.Summarize(nodes), Picture: picture(nodes), Charts: charts(all)}
 	o.First = max(slices.IndexFunc(all, func(t total) bool { return t.nodes > 0 }), 0)
-	o.Shown = time.Duration(int64(len(all)-o.First)*shown.step) * vitals.Interval
+	o.Shown = time.Duration(len(all)-o.First) * vitals.Interval
 	return o
 }
 

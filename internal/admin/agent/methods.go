@@ -29,7 +29,6 @@ type Report struct {
 	Delays   map[string]time.Duration `json:"delays"`   // message latency to each peer
 	LogLevel string                   `json:"logLevel"` // empty if it cannot be changed
 	Samples  []vitals.Sample          `json:"samples"`
-	Day      []vitals.Sample          `json:"day"` // see vitals.Recorder.DayAfter
 
 }
 

@@ -25,7 +25,7 @@ func (a *Agent) report(ctx context.Context, after int64) (Report, error) {
 	defer cancel()
 	r := Report{
 		Ready: ready, State: state, Store: a.Node.DescribeStore(ctx), Ahead: ahead, Delays: a.Cluster.Delays(),
-		Samples: a.vitals.After(after), Day: a.vitals.DayAfter(after), Problems: ActiveProblems(a.Problems),
+		Samples: a.vitals.After(after), Problems: ActiveProblems(a.Problems),
 		Usage: describeUsage(a.Records.Quotas.Tenants()),
 	}
 	if a.LogLevel != nil {

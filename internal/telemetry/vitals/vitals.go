@@ -1,9 +1,7 @@
-// Package vitals keeps the history of a node's main metrics: the last 15 minutes in detail, and the last 24 hours
-// in summary.
+// Package vitals keeps the last 15 minutes of a node's main metrics.
 package vitals
 
 import (
-	"cmp"
 	"context"
 	"slices"
 	"sort"
@@ -17,10 +15,8 @@ import (
 const (
 	// Interval is the sampling interval.
 	Interval = 5 * time.Second
-	// Kept is the number of samples retained for each of the two ranges.
+	// Kept is the number of samples retained.
 	Kept = int(15 * time.Minute / Interval)
-	// DayStep is the number of intervals that one sample of the last 24 hours summarizes.
-	DayStep = int64(24 * time.Hour / Interval / time.Duration(Kept))
 )
 
 // Counts holds a node's cumulative counters. The fields below CPU are gauges.
@@ -36,10 +32,9 @@ type Counts struct {
 	Sessions *int   // sessions in the store; nil if another node counts them
 }
 
-// Sample is a node's activity during one interval, or the summary of up to DayStep of them.
+// Sample is a node's activity during one interval.
 type Sample struct {
-	Number        int64         `json:"n"`           // see the function Number; divided by DayStep in a summary
-	Intervals     int           `json:"i,omitempty"` // that a summary covers
+	Number        int64         `json:"n"` // see the function Number
 	Errors        uint64        `json:"e,omitempty"`
 	Requests      Times         `json:"q,omitempty"`
 	Store         Times         `json:"t,omitempty"`
@@ -47,26 +42,8 @@ type Sample struct {
 	Hits          uint64        `json:"h,omitempty"`
 	Notifications uint64        `json:"w,omitempty"`
 	CPU           time.Duration `json:"p,omitempty"`
-	Memory        uint64        `json:"m,omitempty"` // the peak, in a summary
+	Memory        uint64        `json:"m,omitempty"`
 	Sessions      *int          `json:"s,omitempty"`
-}
-
-// Seconds returns the time that the sample covers.
-func (s Sample) Seconds() float64 { return float64(max(s.Intervals, 1)) * Interval.Seconds() }
-
-// with returns a summary that also covers the next interval. It shares no memory with s, which readers may hold.
-func (s Sample) with(next Sample) Sample {
-	requests, store := Times{}, Times{}
-	for _, part := range []Sample{s, next} {
-		requests.Add(part.Requests)
-		store.Add(part.Store)
-	}
-	return Sample{
-		Number: next.Number / DayStep, Intervals: s.Intervals + 1, Requests: requests, Store: store,
-		Errors: s.Errors + next.Errors, Reads: s.Reads + next.Reads, Hits: s.Hits + next.Hits,
-		Notifications: s.Notifications + next.Notifications, CPU: s.CPU + next.CPU,
-		Memory: max(s.Memory, next.Memory), Sessions: cmp.Or(next.Sessions, s.Sessions),
-	}
 }
 
 // Number returns the index of the last completed interval. It is the same on all nodes, up to clock skew.
@@ -77,9 +54,8 @@ type Recorder struct {
 	read func() Counts
 	now  func() time.Time
 
-	mu      sync.Mutex // guards the fields below
+	mu      sync.Mutex // guards samples
 	samples []Sample   // newest last
-	day     []Sample   // summaries; the last one may be incomplete
 }
 
 // New returns a Recorder. Call Run to start sampling.
@@ -117,11 +93,6 @@ func (r *Recorder) keep(s Sample) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.samples = Join(r.samples, []Sample{s})
-	var summary Sample
-	if last := len(r.day) - 1; last >= 0 && r.day[last].Number == s.Number/DayStep {
-		summary = r.day[last]
-	}
-	r.day = Join(r.day, []Sample{summary.with(s)})
 }
 
 // After returns the samples numbered above number. The caller must not modify them.
@@ -129,13 +100,6 @@ func (r *Recorder) After(number int64) []Sample {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.samples[firstFrom(r.samples, number+1):]
-}
-
-// DayAfter is like After, but returns the summaries that cover those samples, for up to 24 hours.
-func (r *Recorder) DayAfter(number int64) []Sample {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.day[firstFrom(r.day, (number+1)/DayStep):]
 }
 
 // firstFrom returns the index of the first sample whose number is at least number.

@@ -2,7 +2,6 @@ package vitals
 
 import (
 	"context"
-	"reflect"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -42,32 +41,6 @@ func TestRecorderKeepsFifteenMinutes(t *testing.T) {
 			t.Errorf("After returned %d samples, want 2", len(since))
 		}
 	})
-}
-
-func TestRecorderSummarizesADay(t *testing.T) {
-	var r Recorder
-	var polled []Sample // as a console collects them
-	const first = 1000 * DayStep
-	last, seen := first+int64(Kept+20)*DayStep+9, int64(0)
-	for n := first; n <= last; n++ {
-		r.keep(Sample{Number: n, Requests: Times{3: 2}, Errors: 1, Memory: uint64(n % 7)})
-		if n%41 == 0 || n == last {
-			polled, seen = Join(polled, r.DayAfter(seen)), n
-		}
-	}
-	day := r.DayAfter(0)
-	if len(day) != Kept || !reflect.DeepEqual(polled, day) {
-		t.Fatalf("got %d summaries, and %d by polling; want the same %d", len(day), len(polled), Kept)
-	}
-	for i, s := range day {
-		want := uint64(DayStep)
-		if i == Kept-1 {
-			want = 10
-		}
-		if s.Errors != want || s.Requests.Count() != 2*want || s.Seconds() != float64(5*want) || s.Memory != 6 {
-			t.Errorf("summary %d = %+v, want the sum of %d samples and a peak of 6 bytes", i, s, want)
-		}
-	}
 }
 
 // Counters drop when a tenant is removed.
