@@ -9,14 +9,5 @@ func newAgent(n *Node) *agent.Agent {
 		Node: n, Cluster: e.cluster, Store: n.storage.observed, Records: e.records,
 		Traffic: e.tenants.traffic, Problems: n.problems, LogLevel: n.config.LogLevels,
 		Sources: e.sources, Now: now,
-		Tenant: func(name string) (agent.Tenant, error) {
-			t, err := e.tenants.ByName(name)
-			if err != nil {
-				return agent.Tenant{}, err
-			}
-			return agent.Tenant{
-				Name: t.Name, Space: t.Space, Limiter: t.Limiter, Traffic: t.Traffic,
-			}, nil
-		},
 	})
 }

@@ -13,8 +13,8 @@ type Limits struct {
 	Concurrent int     // maximum requests in flight
 }
 
-// Burst returns the size of the token bucket, which is one second's worth of requests.
-func (l Limits) Burst() int { return max(int(l.Rate), 1) }
+// burst returns the size of the token bucket, which is one second's worth of requests.
+func (l Limits) burst() int { return max(int(l.Rate), 1) }
 
 // Limiter applies [Limits] to the requests of one tenant. The zero value has no limits.
 type Limiter struct {
@@ -49,10 +49,10 @@ func (l *Limiter) SetLimits(limits Limits) {
 	}
 	if known := l.rate.Load(); known != nil {
 		known.SetLimit(rate.Limit(limits.Rate))
-		known.SetBurst(limits.Burst())
+		known.SetBurst(limits.burst())
 		return
 	}
-	l.rate.Store(rate.NewLimiter(rate.Limit(limits.Rate), limits.Burst()))
+	l.rate.Store(rate.NewLimiter(rate.Limit(limits.Rate), limits.burst()))
 }
 
 // Acquire admits a request or returns a [LimitError]. The caller must call Release when an admitted request completes.
@@ -77,16 +77,6 @@ func (l *Limiter) Release() {
 	if l != nil {
 		l.active.Add(-1)
 	}
-}
-
-// Usage returns the limits, the number of requests in flight, and how much of the burst is used up.
-func (l *Limiter) Usage(now time.Time) (limits Limits, running, burstUsed int) {
-	limits.Concurrent = int(l.concurrent.Load())
-	if bucket := l.rate.Load(); bucket != nil {
-		limits.Rate = float64(bucket.Limit())
-		burstUsed = limits.Burst() - int(bucket.TokensAt(now))
-	}
-	return limits, int(l.active.Load()), burstUsed
 }
 
 // Allow admits a request if the rate limit permits. It ignores the concurrency limit and needs no Release.

@@ -2,7 +2,6 @@ package console
 
 import (
 	"klatch/internal/admin"
-	"klatch/internal/admin/agent"
 	"klatch/internal/admin/page"
 	"klatch/internal/config"
 	"klatch/proto"
@@ -25,7 +24,6 @@ type tenantDetails struct {
 	Hosts    []string
 	Sessions int // -1 if the store cannot count them
 	Settings []config.Effective
-	Use      agent.Survey[agent.Use]
 }
 
 // showTenants shows the tenant named in the query, or the tenant list if there is none.
@@ -54,7 +52,6 @@ func (c *console) describeTenant(r page.Request, name string) (_ *tenantDetails,
 		space = record.Space()
 	}
 	details.Settings = c.host.Config.Explain(record)
-	details.Use = agent.SurveyAll(r.Context(), r.Admin.Cluster, agent.UseMethod, agent.Subject{Tenant: name})
 	if details.Sessions, err = c.sessions.count(r.Context(), space); err != nil {
 		details.Sessions = -1 // the rest of the page works without the store
 	}

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"sync"
 
-	"klatch/internal/admin/agent"
 	"klatch/internal/http/traffic"
 	"klatch/internal/telemetry/metrics"
 	"klatch/internal/telemetry/vitals"
@@ -48,17 +47,6 @@ func (c *counters) addToVitals(total *vitals.Counts) {
 		total.Requests = total.Requests.With(counts.Latency.Read())
 		total.Errors += counts.Failed.Load()
 	}
-}
-
-func (p *port) addToUse(tenant string, use *agent.Use) {
-	found, err := p.host.Tenants.ByName(tenant)
-	if err != nil { // just removed
-		return
-	}
-	counts := p.tenants.Of(found).counts()
-	use.Requests += counts.Latency.Read().Count
-	use.Errors += counts.Failed.Load()
-	use.Limited += counts.Limited.Load()
 }
 
 // WriteMetrics implements module.MetricsWriter.

@@ -97,7 +97,7 @@ func (p *port) keysOf(t *node.Tenant) *keyspace.Manager { return p.tenants.Of(t)
 func (p *port) Start(h *module.Host) error {
 	p.values.Register(h.Mux)
 	p.counters.meter = h.Tenants.Traffic()
-	h.Agent.Add(agent.Source{Counts: p.counters.addToVitals, Use: p.addToUse})
+	h.Agent.Add(agent.Source{Counts: p.counters.addToVitals})
 	socket := h.Listener(listener)
 	if socket == nil {
 		return nil

@@ -130,12 +130,11 @@ func (o operator) purgesAPage(price *atomic.Int64) {
 func (o operator) looksAtATenant() {
 	send(o.t, http.MethodPut, "http://"+o.all[0].Admin+"/v1/tenants/shop",
 		`{"hosts":["shop.example"],"settings":{"limits.rate":100,"limits.concurrent":8}}`, []int{http.StatusCreated})
-	o.all[0].as("shop.example", http.MethodPost, "/v1/sessions")
 	o.open("/tenants")
 	o.waitFor("main", "shop.example")
 	o.shoot("tenants")
 	o.reloadUntil("/tenants?tenant=shop", "main",
-		`(?s)n1\tup to 100 a second\t\d+ of 100\t0 of 8\t1\t.*session.idle\t2h\tnode n1.*`+
+		`(?s)session.idle\t2h\tnode n1.*`+
 			`limits.rate\t100\tthe tenant.*cookie.name\tklatch\tdefault`, func() {})
 	o.shoot("tenant")
 }

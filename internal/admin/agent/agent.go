@@ -16,7 +16,6 @@ import (
 	"klatch/internal/storage/monitor"
 	"klatch/internal/telemetry/health"
 	"klatch/internal/telemetry/vitals"
-	"klatch/internal/tenant"
 )
 
 // Node is the part of a node that operators inspect and control.
@@ -32,17 +31,9 @@ type Node interface {
 	DescribeStore(ctx context.Context) string
 }
 
-// Tenant is the part of a node's per-tenant state that the agent reports on.
-type Tenant struct {
-	Name, Space string
-	Limiter     *tenant.Limiter
-	Traffic     *traffic.Tenant
-}
-
 // Source is a module's contribution to what a node reports. Each function is optional, and adds to its argument.
 type Source struct {
 	Counts func(*vitals.Counts)
-	Use    func(tenant string, use *Use)
 }
 
 // Sources collects the contributions of a node's modules.
@@ -62,8 +53,6 @@ type Options struct {
 	LogLevel *zap.AtomicLevel // nil if a Go program controls logging
 	Sources  Sources
 	Now      func() time.Time
-	// Tenant returns the named tenant, or the default tenant if name is empty.
-	Tenant func(name string) (Tenant, error)
 }
 
 // Agent reports on one node. It is safe for concurrent use.
@@ -85,7 +74,6 @@ func (a *Agent) Run(ctx context.Context) { a.vitals.Run(ctx) }
 // Register adds the agent's RPC handlers to mux.
 func (a *Agent) Register(mux *cluster.Mux) {
 	cluster.Handle(mux, ReportMethod, a.report)
-	cluster.Handle(mux, UseMethod, a.tenantUse)
 	cluster.Handle(mux, DrainMethod, func(context.Context, struct{}) (struct{}, error) {
 		a.Node.Drain(true)
 		return struct{}{}, nil
@@ -105,23 +93,4 @@ func (a *Agent) setLogLevel(text string) error {
 	}
 	a.LogLevel.SetLevel(level)
 	return nil
-}
-
-func (a *Agent) tenantUse(_ context.Context, about Subject) (use Use, err error) {
-	found, err := a.Tenant(about.Tenant)
-	if err != nil {
-		return use, err
-	}
-	use.Limits, use.Running, use.BurstUsed = found.Limiter.Usage(time.Now())
-	use.Counted = !a.Traffic.Shared(found.Traffic)
-	if use.Counted {
-		use.Requests, use.Errors = found.Traffic.Total()
-		use.Limited = found.Traffic.Limited.Load()
-		for _, source := range a.Sources {
-			if source.Use != nil {
-				source.Use(found.Name, &use)
-			}
-		}
-	}
-	return use, nil
 }

@@ -5,7 +5,6 @@ import (
 
 	"klatch/cluster"
 	"klatch/internal/telemetry/vitals"
-	"klatch/internal/tenant"
 )
 
 // The RPCs that every node serves.
@@ -14,8 +13,6 @@ var (
 	ReportMethod   = cluster.Method[int64, Report]{Name: "admin.report", AnyMember: true}
 	DrainMethod    = cluster.Method[struct{}, struct{}]{Name: "admin.drain", AnyMember: true}
 	LogLevelMethod = cluster.Method[string, struct{}]{Name: "admin.log-level", AnyMember: true}
-
-	UseMethod = cluster.Method[Subject, Use]{Name: "admin.use"}
 )
 
 // Report is a node's self-reported status.
@@ -29,7 +26,6 @@ type Report struct {
 	Delays   map[string]time.Duration `json:"delays"`   // message latency to each peer
 	LogLevel string                   `json:"logLevel"` // empty if it cannot be changed
 	Samples  []vitals.Sample          `json:"samples"`
-
 }
 
 // Problem is an active health problem on a node.
@@ -46,16 +42,3 @@ type Subject struct {
 
 // Timeout bounds a survey of all nodes.
 const Timeout = 3 * time.Second
-
-// Use is a tenant's resource usage on one node.
-type Use struct {
-	Limits    tenant.Limits `json:"limits"`
-	Running   int           `json:"running"`   // requests in flight
-	BurstUsed int           `json:"burstUsed"` // requests are rejected at Limits.Burst
-
-	// Request counters since the node started. A node keeps them only for its first tenants.
-	Counted  bool   `json:"counted"`
-	Requests uint64 `json:"requests"`
-	Errors   uint64 `json:"errors"`  // 5xx responses and the modules' failed requests
-	Limited  uint64 `json:"limited"` // rejected by a limit
-}

@@ -30,18 +30,6 @@ type Tenant struct {
 	listeners []counts // parallel to Meter.listeners
 }
 
-// Total returns the number of HTTP requests and of 5xx responses across all listeners.
-func (t *Tenant) Total() (requests, errors uint64) {
-	for i := range t.listeners {
-		classes := &t.listeners[i].classes
-		for class := range classes {
-			requests += classes[class].Load()
-		}
-		errors += classes[5].Load()
-	}
-	return requests, errors
-}
-
 // counts holds one tenant's counters on one listener.
 type counts struct {
 	classes        [6]atomic.Uint64 // by status class
