@@ -233,30 +233,6 @@ paths:
         required: true
         content: { application/json: { schema: { $ref: "#/components/schemas/Attributes" } } }
       responses: *changeResponses
-  /v1/users:
-    get:
-      operationId: listUsers
-      security: [{ token: [admin] }]
-      summary: List the users who have logged in
-      description: Admin listener only.
-      parameters:
-        - $ref: "#/components/parameters/Prefix"
-        - $ref: "#/components/parameters/Limit"
-        - $ref: "#/components/parameters/Cursor"
-      responses:
-        "200":
-          description: One page of users.
-          content:
-            application/json:
-              schema:
-                allOf:
-                  - $ref: "#/components/schemas/Page"
-                  - type: object
-                    required: [users]
-                    properties:
-                      users: { type: array, items: { $ref: "#/components/schemas/UserSummary" } }
-        "400": { $ref: "#/components/responses/Problem" }
-        "503": { $ref: "#/components/responses/Problem" }
   /v1/listeners/{name}/claims:
     parameters:
       - { name: name, in: path, required: true, schema: { type: string } }
@@ -1248,13 +1224,6 @@ components:
         lastAccess: { type: string, format: date-time, description: May lag by a tenth of the idle timeout. }
         expires: { type: string, format: date-time, description: When the session expires if left idle. }
         bytes: { type: integer, description: The size of the stored record. }
-    UserSummary:
-      type: object
-      required: [name, sessions]
-      properties:
-        name: { type: string }
-        sessions: { type: integer, description: May include sessions that have expired. }
-        lastLogin: { type: string, format: date-time, description: The latest login among these sessions. }
     DocumentSummary:
       type: object
       required: [id, version, contentType, bytes, modified]

@@ -64,7 +64,6 @@ func TestListCommands(t *testing.T) {
 		{"session list --max-age 1h --min-bytes 10 --limit 3", 3, "ID USER CREATED"},
 		{"session list --min-age 1h", 0, "ID USER CREATED"},
 		{"session list --min-bytes 1000", 0, "ID USER CREATED"},
-		{"user list --prefix b", 1, "LAST LOGIN bob 2 "},
 		{"document list", 1, "prices application/octet-stream 3 "},
 		{"document list --prefix x", 0, "ID TYPE"},
 	} {
@@ -96,16 +95,16 @@ func TestListCommands(t *testing.T) {
 
 func TestListFollowsEmptyPages(t *testing.T) {
 	pages := map[string]string{
-		"":  `{"users":[],"next":"a"}`,
-		"a": `{"users":[{"name":"ann"}],"next":"b"}`,
-		"b": `{"users":[{"name":"bob"}]}`,
+		"":  `{"sessions":[],"next":"a"}`,
+		"a": `{"sessions":[{"user":"ann"}],"next":"b"}`,
+		"b": `{"sessions":[{"user":"bob"}]}`,
 	}
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprint(w, pages[r.URL.Query().Get("cursor")])
 	}))
 	defer node.Close()
-	const want = `{"users":[{"name":"ann"},{"name":"bob"}]}` + "\n"
-	if got, err := run(t, "user", "list", "-o", "json", "--admin", node.URL); err != nil || got != want {
-		t.Errorf("klatch user list = %s, %v, want %s", got, err, want)
+	const want = `{"sessions":[{"user":"ann"},{"user":"bob"}]}` + "\n"
+	if got, err := run(t, "session", "list", "-o", "json", "--admin", node.URL); err != nil || got != want {
+		t.Errorf("klatch session list = %s, %v, want %s", got, err, want)
 	}
 }

@@ -8,33 +8,15 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"klatch/internal/admin"
 	"klatch/internal/cli"
 )
 
 func newUser() *cobra.Command {
 	return cli.Parent(&cobra.Command{
 		Use:     "user",
-		Short:   "List users or log them out",
-		Example: "  klatch user list --prefix an\n  klatch user logout ann",
-	}, newUserList(), newUserLogout())
-}
-
-func newUserList() *cobra.Command {
-	cmd := &cobra.Command{
-		Use:   "list",
-		Short: "List users by name, with the number of their sessions",
-		Long: `List users by name, with the number of their sessions.
-
-The number may include expired sessions. klatch session list --user shows the live ones.`,
-		Example: "  klatch user list\n  klatch user list --prefix an -o json",
-	}
-	cmd.Flags().String("prefix", "", "list only names that start with this `text`")
-	return cli.Listing[admin.User]{
-		Path: "/v1/users", Field: "users", Filters: map[string]string{"prefix": "prefix"},
-		Columns: []string{"NAME", "SESSIONS", "LAST LOGIN"},
-		Row:     func(u admin.User) []any { return []any{u.Name, u.Sessions, u.LastLogin} },
-	}.Command(cmd)
+		Short:   "Log users out",
+		Example: "  klatch user logout ann",
+	}, newUserLogout())
 }
 
 func newUserLogout() *cobra.Command {
@@ -47,7 +29,7 @@ func newUserLogout() *cobra.Command {
 	}, func(ctx context.Context, args []string) error {
 		name := args[0]
 		if name == "" {
-			return cli.Usagef("the name is empty; use one that klatch user list prints")
+			return cli.Usagef("the name is empty; use one that klatch session list prints")
 		}
 		path := "/v1/users/" + url.PathEscape(name) + "/sessions"
 		var before struct{ Sessions []struct{} } // counted, so that a misspelled name is noticed

@@ -35,21 +35,6 @@ func ListSessions(
 	}), err
 }
 
-// User describes a user in a listing.
-type User struct {
-	Name      string    `json:"name"`
-	Sessions  int       `json:"sessions"`
-	LastLogin time.Time `json:"lastLogin,omitzero"`
-}
-
-// ListUsers returns a page of a tenant's users whose names start with prefix.
-func ListUsers(ctx context.Context, t *node.Tenant, prefix string, p pager.Paging) (pager.Page[User], error) {
-	page, err := t.Sessions.Users().Browse(ctx, prefix, p)
-	return convert(page, func(u sessiondb.UserSummary) User {
-		return User{Name: u.Name, Sessions: u.Sessions, LastLogin: u.LastLogin.UTC()}
-	}), err
-}
-
 // Document describes a document in a listing.
 type Document struct {
 	ID          string    `json:"id"`

@@ -35,7 +35,6 @@ var samples = map[string][]string{
 	"POST /v1/sessions/{id}/rotate":  {`{"user":"bob"}`},
 
 	"GET /v1/sessions":  {""},
-	"GET /v1/users":     {""},
 	"GET /v1/documents": {""},
 
 	"GET /v1/users/{name}/sessions":    {""},

@@ -77,14 +77,6 @@ func (c Call) listSessions(paging pager.Paging) error {
 	return WritePage(c, "sessions", page)
 }
 
-func (c Call) listUsers(paging pager.Paging) error {
-	page, err := admin.ListUsers(c.Context(), c.Tenant, c.URL.Query().Get("prefix"), paging)
-	if err != nil {
-		return err
-	}
-	return WritePage(c, "users", page)
-}
-
 func (c Call) listDocuments(paging pager.Paging) error {
 	page, err := admin.ListDocuments(c.Context(), c.Tenant, c.URL.Query().Get("prefix"), paging)
 	if err != nil {

@@ -59,8 +59,6 @@ func TestListingsShowOneTenantWithoutSecrets(t *testing.T) {
 		}{
 			{"sessions", "id", "", slices.Sorted(slices.Values(ids[tenant]))},
 			{"sessions", "user", "maxAge=1h&minBytes=20", names[tenant]},
-			{"users", "name", "", names[tenant]},
-			{"users", "name", "prefix=" + names[tenant][1], names[tenant][1:2]},
 			{"documents", "id", "", names[tenant]},
 			{"sessions", "id", "minAge=1h", nil},
 			{"sessions", "id", "minBytes=1000", nil},
@@ -116,7 +114,7 @@ func TestListDocumentsFindsHashedIDs(t *testing.T) {
 
 func TestListingsRejectBadQueries(t *testing.T) {
 	r := newRig(t)
-	for _, name := range []string{"sessions", "users", "documents"} {
+	for _, name := range []string{"sessions", "documents"} {
 		for _, query := range []string{
 			"limit=0", "limit=1001", "limit=x", "cursor=%00", "cursor=AAAA", "cursor=" + strings.Repeat("c", 4000),
 			"minAge=never", "maxAge=-1s", "minBytes=-1", "minBytes=1e3", "typo=1", "minAge=2h&maxAge=1h",
@@ -137,7 +135,7 @@ func TestOnlyTheAdminListenerListsAndAudits(t *testing.T) {
 		r.api.Public().ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), method, path, nil))
 		return w.Code
 	}
-	for path, want := range map[string]int{"/v1/sessions": 405, "/v1/users": 404, "/v1/documents": 404} {
+	for path, want := range map[string]int{"/v1/sessions": 405, "/v1/documents": 404} {
 		if got := public("GET", path); got != want {
 			t.Errorf("GET %s on the public listener = %d, want %d", path, got, want)
 		}

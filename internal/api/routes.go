@@ -57,7 +57,6 @@ func tenantRoutes() Routes {
 func adminRoutes() Routes {
 	return Routes{
 		"GET /v1/sessions":  Listing(Call.listSessions, "user", "minAge", "maxAge", "minBytes"),
-		"GET /v1/users":     Listing(Call.listUsers, "prefix"),
 		"GET /v1/documents": Listing(Call.listDocuments, "prefix"),
 
 		"GET /v1/tenants":           OfNode(admin.ViewTenant.Scope, Call.getTenants, "after", "limit"),

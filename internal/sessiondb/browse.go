@@ -2,12 +2,10 @@ package sessiondb
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"strings"
 	"time"
 
-	"klatch/internal/record"
 	"klatch/internal/record/pager"
 	"klatch/proto"
 	"klatch/store"
@@ -118,57 +116,4 @@ func (u UserIndex) readEach(ctx context.Context, names []string, visit func(name
 		}
 		return err
 	})
-}
-
-// UserSummary describes a user who has logged in at some time.
-type UserSummary struct {
-	Name      string
-	Sessions  int       // in the user's index, which may still include expired ones
-	LastLogin time.Time // the latest among those sessions; zero if there are none
-
-	newest string // ID of the session of LastLogin
-}
-
-// Browse returns a page of the users whose names start with prefix, in the order of their keys. See [pager.List] for
-// the guarantees and errors, and [pager.Prefix] for long names.
-//
-// A user's record does not contain the name. If the key holds only its hash, the name comes from the user's newest
-// session, and the user is omitted if that is gone.
-func (u UserIndex) Browse(ctx context.Context, prefix string, paging pager.Paging) (pager.Page[UserSummary], error) {
-	page, err := pager.List(ctx, u.m.users, pager.Prefix(u.m.tenant, proto.KindUser, prefix), paging,
-		func(found pager.Listed[*userRecord]) (UserSummary, bool) {
-			all := found.Value.Sessions
-			user := UserSummary{Name: found.Key.ID, Sessions: len(all)}
-			if len(all) > 0 {
-				user.LastLogin, user.newest = all[len(all)-1].Bound, all[len(all)-1].ID
-			}
-			return user, true
-		})
-	for i := 0; err == nil && i < len(page.Items); i++ {
-		if user := &page.Items[i]; u.key(user.Name).ID != user.Name { // a hash is hashed again
-			user.Name, err = u.m.userOf(ctx, user.newest)
-		}
-	}
-	page.Items = slices.DeleteFunc(page.Items, func(user UserSummary) bool {
-		return user.Name == "" || !strings.HasPrefix(user.Name, prefix)
-	})
-	return page, err
-}
-
-// userOf returns the user of a stored session, or "" if there is no such session. It bypasses the cache.
-func (m *Manager) userOf(ctx context.Context, id string) (string, error) {
-	if id == "" {
-		return "", nil
-	}
-	sessions := record.Uncached[*proto.Session]{
-		Store: m.records.Store, Decode: proto.DecodeSession, Corrupt: func() *proto.Session { return &proto.Session{} },
-	}
-	switch entry, err := sessions.Get(ctx, m.key(id), record.Want{}); {
-	case err == nil:
-		return entry.Value.User, nil
-	case errors.Is(err, store.ErrNotFound):
-		return "", nil
-	default:
-		return "", err
-	}
 }

@@ -1,10 +1,8 @@
 package sessiondb
 
 import (
-	"fmt"
 	"math/rand/v2"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -110,30 +108,6 @@ func TestBrowseByUserNeedsNoLister(t *testing.T) {
 		if err != nil || len(page.Items) != 1 || page.Items[0].ID != s.ID() ||
 			page.Items[0].Label != "phone" {
 			t.Errorf("Browse() = %+v, %v, want the session on the phone, from the store", page, err)
-		}
-	})
-}
-
-func TestUserIndexBrowseRecoversHashedNames(t *testing.T) {
-	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
-		long := strings.Repeat("z", maxUserBytes)
-		for _, name := range []string{"ann", "ann", "anna", "bob", "#1", "#2", "#gone", long} {
-			n.login(0, name, "")
-		}
-		n.revokeAll(0, "bob")
-		n.revokeAll(0, "#gone")
-		for prefix, want := range map[string][]string{
-			"": {"#1=1", "#2=1", "ann=2", "anna=1", "bob=0", long + "=1"}, "ann": {"ann=2", "anna=1"},
-			"#2": {"#2=1"}, long: {long + "=1"}, "x": nil,
-		} {
-			page, err := n.all[1].Users().Browse(t.Context(), prefix, pager.Paging{})
-			var got []string
-			for _, user := range page.Items {
-				got = append(got, fmt.Sprintf("%s=%d", user.Name, user.Sessions))
-			}
-			if slices.Sort(got); err != nil || !slices.Equal(got, want) {
-				t.Errorf("Browse(%q) = %v, %v, want %v", prefix, got, err, want)
-			}
 		}
 	})
 }

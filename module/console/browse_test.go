@@ -11,12 +11,9 @@ import (
 	"strings"
 	"testing"
 
-	"go.uber.org/zap"
-
 	"klatch/internal/access"
 	"klatch/internal/admin"
 	"klatch/internal/admin/page"
-	"klatch/internal/document"
 	"klatch/internal/record/pager"
 	"klatch/internal/sessiondb"
 )
@@ -57,10 +54,6 @@ func TestListsKeepFilterAndTenantAcrossPages(t *testing.T) {
 			draft.Attributes = map[string]sessiondb.Value{"cart": sessiondb.JSON([]byte(strings.Repeat("1", 1000)))}
 		}
 		s, err := tenant.Sessions.Create(t.Context(), draft)
-		if err == nil {
-			empty := document.Draft{ContentType: "text/plain"}
-			_, _, err = tenant.Documents.Put(t.Context(), name, empty, document.Condition{})
-		}
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -72,8 +65,6 @@ func TestListsKeepFilterAndTenantAcrossPages(t *testing.T) {
 			{"/sessions?size=1000", s.ID(), large},
 			{"/sessions?age=-1h", s.ID(), true},
 			{"/sessions?age=1h", s.ID(), false},
-			{"/users?prefix=a%26", name, name[0] == 'a'},
-			{"/documents?prefix=b%26", name, name[0] == 'b'},
 		} {
 			path := list.path + "&limit=3&tenant=" + tenant.Name
 			if want[path] = append(want[path], list.id); !list.has {
@@ -92,8 +83,8 @@ func TestListsKeepFilterAndTenantAcrossPages(t *testing.T) {
 func TestListsRejectBadInput(t *testing.T) {
 	_, server, _ := start(t, "")
 	for path, want := range map[string]int{
-		"/sessions?limit=0": 400, "/users?limit=1001": 400, "/documents?cursor=x": 400, "/sessions?age=old": 400,
-		"/sessions/detail?id=x": 400, "/documents/detail": 400, "/documents/delete": 400, "/documents/detail?id=x": 404,
+		"/sessions?limit=0": 400, "/sessions?limit=1001": 400, "/sessions?cursor=x": 400, "/sessions?age=old": 400,
+		"/sessions/detail?id=x": 400,
 	} {
 		if response, body := open(t, server).send(http.MethodGet, path, nil); response.StatusCode != want {
 			t.Errorf("GET %s = %s, want %d: %s", path, response.Status, want, body)
@@ -113,40 +104,17 @@ func TestOversizedFormIsRejected(t *testing.T) {
 }
 
 func TestListSaysWhatItLacks(t *testing.T) {
-	r := request{console: withoutCluster(), Request: httptest.NewRequest(http.MethodGet, "/users", nil)}
-	for want, found := range map[string]pager.Page[admin.User]{
-		"No users yet.":           {},
+	r := request{console: withoutCluster(), Request: httptest.NewRequest(http.MethodGet, "/sessions", nil)}
+	for want, found := range map[string]pager.Page[admin.Session]{
+		"No sessions yet.":        {},
 		"the next page continues": {Next: "a"},
 	} {
-		l, err := r.forPage(t.Context()).List("users")
+		l, err := r.forPage(t.Context()).List("sessions")
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got, err := r.render("users", "main", frame{Data: page.Fill(l, found)}); !strings.Contains(got, want) {
+		if got, err := r.render("sessions", "main", frame{Data: sessionsPage{List: page.Fill(l, found)}}); !strings.Contains(got, want) {
 			t.Errorf("%+v renders as %s, %v; want %q", found, got, err, want)
-		}
-	}
-}
-
-func TestDocumentIsRevealedAndDeletedWithAuditEntries(t *testing.T) {
-	f, server, logs := start(t, "")
-	draft := document.Draft{ContentType: "text/html", Body: []byte("<oolong>")}
-	if _, _, err := f.documents.Put(t.Context(), "tea", draft, document.Condition{}); err != nil {
-		t.Fatal(err)
-	}
-	b := open(t, server)
-	for looks, method := range []string{http.MethodGet, http.MethodPost} {
-		_, body := b.send(method, "/documents/detail?id=tea", nil)
-		logged := logs.FilterField(zap.String("document", "tea")).Len()
-		if !strings.Contains(body, "text/html") || strings.Count(body, "&lt;oolong&gt;") != looks || logged != looks {
-			t.Errorf("%s logged %d views, want %d shown and logged: %s", method, logged, looks, body)
-		}
-	}
-	for deleted, method := range []string{http.MethodGet, http.MethodPost} {
-		b.send(method, "/documents/delete?id=tea", nil)
-		logged := logs.FilterField(zap.String("subject", "tea")).Len()
-		if left := b.listed("/documents"); len(left) != 1-deleted || logged != deleted {
-			t.Errorf("%s left %q and logged %d deletions, want %d deleted and logged", method, left, logged, deleted)
 		}
 	}
 }
@@ -192,14 +160,11 @@ func TestPagesEscapeInvisibleCharacters(t *testing.T) {
 	const name = "a\u202eevil"
 	f, server, _ := start(t, "")
 	s, err := f.sessions.Create(t.Context(), sessiondb.Draft{User: name})
-	if err == nil {
-		_, _, err = f.documents.Put(t.Context(), name, document.Draft{ContentType: "text/plain"}, document.Condition{})
-	}
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, path := range []string{
-		"/sessions", "/sessions/detail?id=" + s.ID(), "/users", "/documents", "/documents/detail?id=a%E2%80%AEevil",
+		"/sessions", "/sessions/detail?id=" + s.ID(),
 	} {
 		open(t, server).expect(path, `>a\u202eevil<`)
 	}

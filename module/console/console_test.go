@@ -27,7 +27,6 @@ import (
 	"klatch/internal/admin/agent"
 	"klatch/internal/admin/page"
 	"klatch/internal/api"
-	"klatch/internal/document"
 	"klatch/internal/events"
 	"klatch/internal/module"
 	"klatch/internal/record"
@@ -47,8 +46,7 @@ type fakeCluster struct {
 	removed  []string
 	reset    []string
 
-	sessions  *sessiondb.Manager
-	documents *document.Manager
+	sessions *sessiondb.Manager
 }
 
 func (f *fakeCluster) Members() (members []cluster.Member) {
@@ -96,7 +94,7 @@ func (f *fakeCluster) RemoveMember(_ context.Context, name string) error {
 
 func (f *fakeCluster) ByName(name string) (*api.Tenant, error) {
 	name = cmp.Or(name, proto.DefaultTenant)
-	tenant := &api.Tenant{Name: name, Space: name, Sessions: *f.sessions, Documents: f.documents.Tenant(name, 0)}
+	tenant := &api.Tenant{Name: name, Space: name, Sessions: *f.sessions}
 	if name != proto.DefaultTenant {
 		tenant.Sessions = *f.sessions.Tenant(name, sessiondb.Settings{})
 	}
@@ -117,12 +115,7 @@ func newFakeCluster(t *testing.T) *fakeCluster {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = sessions.Close() })
-	documents, err := document.New(document.Options{Records: engine, Tenant: proto.DefaultTenant})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(documents.Close)
-	return &fakeCluster{sessions: sessions, documents: documents}
+	return &fakeCluster{sessions: sessions}
 }
 
 // modulePages stands in for another module. The host in the query selects the tenant of its action.

@@ -17,7 +17,7 @@ import (
 //     of console, as in tenants.go. To query all nodes, register an RPC in Start and call agent.SurveyAll.
 //  3. List the page and its actions below. Pages link to an action by path and query, as in /nodes/drain?node=n2.
 //
-// The Documents pages are an example of a list with a detail page. Such pages share pages/browse.html.
+// The Sessions pages are an example of a list with a detail page. Such pages share pages/browse.html.
 func (c *console) ownPages() page.Set {
 	return page.Set{
 		Templates: files,
@@ -28,16 +28,12 @@ func (c *console) ownPages() page.Set {
 
 			page.Search("/sessions", "Sessions", listSessions, findSessions),
 			page.Detail("/sessions/detail", "Session", showSession),
-			page.List("/users", "Users", listUsers),
-			page.List("/documents", "Documents", listDocuments),
-			page.Detail("/documents/detail", "Document", showDocument),
 		},
 		Actions: []page.Action{
 			{Path: "/nodes/drain", Need: admin.ManageMembers, Prepare: drain},
 			{Path: "/nodes/remove", Need: admin.ManageMembers, Prepare: removeMember},
 			{Path: "/nodes/log-level", Need: admin.ManageMembers, Prepare: setLogLevel},
 			{Path: "/sessions/end", Need: admin.ManageData, Prepare: endSessions},
-			{Path: "/documents/delete", Need: admin.ManageData, Prepare: deleteDocument},
 		},
 	}
 }

@@ -22,7 +22,6 @@ func TestPermissionsConfineTokenToTenants(t *testing.T) {
 		{"GET /sessions?user=ann", "", "No sessions match."},
 		{"GET /sessions", "", "No sessions yet."},
 		{"GET /sessions", "", "redis-cli --scan"},
-		{"GET /users", "", "No users yet."},
 		{"GET /sessions?user=ann&tenant=default", "", refused},
 		{"GET /sessions?tenant=blog", "", refused},
 		{"POST /sessions/detail?id=ID&tenant=default", "", refused},

@@ -74,7 +74,7 @@ func listSessions(r page.Request) (any, error) {
 }
 
 // findSessions redirects to the page for the filter form's input. The search text may be a secret, so it is sent by
-// POST and echoed only if it turns out to be an ID or the beginning of a user name.
+// POST and echoed only if it turns out to be an ID or a user name.
 func findSessions(r page.Request) (any, error) {
 	for _, name := range []string{"age", "size"} {
 		r.Query.Set(name, r.PostFormValue(name))
@@ -106,17 +106,11 @@ func match(r page.Request, tenant *node.Tenant, text string, filters url.Values)
 	case id != "":
 		return "/sessions/detail?" + url.Values{"id": {id}, "tenant": {tenant.Name}}.Encode(), nil
 	}
-	switch devices, err := tenant.Sessions.Users().Devices(r.Context(), text); {
-	case len(devices) > 0:
-		filters.Set("user", text)
-		return "/sessions?" + filters.Encode(), nil
-	case err != nil:
+	if devices, err := tenant.Sessions.Users().Devices(r.Context(), text); len(devices) == 0 {
 		return "", err
 	}
-	if users, err := tenant.Sessions.Users().Browse(r.Context(), text, pager.Paging{Limit: 1}); len(users.Items) == 0 {
-		return "", err
-	}
-	return "/users?" + url.Values{"prefix": {text}, "tenant": {tenant.Name}}.Encode(), nil
+	filters.Set("user", text)
+	return "/sessions?" + filters.Encode(), nil
 }
 
 // sessionIn returns the ID of the session whose cookie, secret or ID is in text, or "" if there is none. The ID may

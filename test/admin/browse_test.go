@@ -192,19 +192,13 @@ func auditDocuments(o *operator) {
 		}
 	}
 	send(http.StatusCreated, "PUT", "/v1/documents/"+id, "ann")
-	send(http.StatusOK, "POST", "/documents/detail?id="+id, "")
-	o.expectAudit("values revealed in the console", "reset:…")
-	send(http.StatusOK, "POST", "/documents/delete?id="+id, "")
-	o.expectAudit("console action", "reset:…")
 	send(http.StatusNoContent, "DELETE", "/v1/documents/"+id, "")
 	o.expectAudit("API: DELETE /v1/documents/{id}", "reset:…")
 }
 
 // browseAccess checks scopes and tenant isolation. The default tenant has the data of the earlier parts.
 func browseAccess(o *operator) {
-	for _, path := range []string{"/sessions", "/users", "/documents"} {
-		o.send("GET "+path+"?tenant=blog", 404, "text/html")
-	}
+	o.send("GET /sessions?tenant=blog", 404, "text/html")
 	tooLong := o.send("POST /sessions/find user="+strings.Repeat("a", 4096), 400, "text/html").Body.String()
 	if !strings.Contains(tooLong, "exceeds 4096 bytes") {
 		o.t.Errorf("the page for an oversized form = %s, want the limit", tooLong)

@@ -33,28 +33,6 @@ func TestConsoleBrowsesData(t *testing.T) {
 	o.click("[rel=next]")
 	o.waitFor("#list", "First page")
 	o.shoot("sessions")
-	o.navigate("/users", "Users")
-	o.submit("prefix", "gr")
-	o.waitFor("#list tbody tr", "grace")
-	o.shoot("users")
-	o.submit("prefix", "zoe")
-	o.waitFor("#list", "No users match.")
-	o.shoot("users-empty")
-	for _, list := range []struct{ path, title, first, value string }{
-		{"/documents", "Documents", "orders/1000", "oolong"},
-	} {
-		name := list.path[1:]
-		o.navigate(list.path, list.title)
-		o.waitFor("#list tbody tr", list.first)
-		o.shoot(name + "-list")
-		o.click("#list tbody a")
-		o.click("#values button")
-		o.waitFor("#values table", list.value)
-		o.shoot(name + "-detail")
-		o.click(".head .button")
-		o.waitFor("form.narrow button", "Delete")
-		o.shoot(name + "-question")
-	}
 }
 
 // startShop starts two nodes, and fills them with data of every kind.
@@ -72,10 +50,6 @@ func startShop(t *testing.T) nodes {
 	logIn("grace", "laptop")
 	for i := range 55 {
 		logIn(fmt.Sprintf("customer%d@shop.example", i), "")
-	}
-	for i := range 4 {
-		send(t, http.MethodPut, fmt.Sprintf("http://%s/v1/documents/orders%%2F%d?ttl=48h", all[1].API, 1000+i),
-			`{"tea":"oolong"}`, []int{http.StatusCreated}, "Content-Type: application/json")
 	}
 	return all
 }
