@@ -76,7 +76,6 @@ func (a *API) front(hosts func(string) bool, find finder, served Routes) http.Ha
 	}
 	mux.Handle("/", a.handle(Call.notFound))
 	mux.Handle("GET /{$}", a.handle(getIndex(slices.Sorted(maps.Keys(resources)))))
-	mux.Handle("GET /docs/{name...}", a.handle(Call.getDocumentation))
 
 	inner := inbound.LocalOnly(hosts, inbound.SameOrigin(mux))
 	return a.withHealth(a.handle(func(c Call) error {

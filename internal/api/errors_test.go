@@ -57,7 +57,6 @@ func TestBadRequestsHaveNoEffect(t *testing.T) {
 		{404, "session-gone", "GET", "/v1/sessions/" + strings.Repeat("a", 27), ``, ""},
 		{404, "not-found", "GET", "/v1/nothing", ``, ""},
 		{404, "not-found", "GET", "/nothing", ``, ""},
-		{404, "not-found", "GET", "/docs/docs.go", ``, ""},
 		{405, "method-not-allowed", "POST", path, ``, ""},
 		{405, "method-not-allowed", "PUT", "/v1/sessions", ``, ""},
 		{405, "method-not-allowed", "DELETE", "/readyz", ``, ""},

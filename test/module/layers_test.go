@@ -34,12 +34,12 @@ var layers = [][]string{
 	},
 	{"internal/record"},
 	{"cluster", "store", "internal/storage"},
-	{"proto", "docs"},
+	{"proto"},
 	{
 		"internal/telemetry", "internal/atomicfile", "internal/authority", "internal/batch", "internal/budget",
 		"internal/clock", "internal/connqueue", "internal/disk", "internal/outlier", "internal/platform",
 		"internal/preauth", "internal/reserve", "internal/secret", "internal/shell", "internal/singleflight",
-		"internal/setting", "internal/task", "internal/terminal", "internal/manual", "internal/opaque",
+		"internal/setting", "internal/task", "internal/terminal", "internal/opaque",
 	},
 }
 
