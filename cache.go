@@ -116,18 +116,6 @@ func (c *Cache[K, V]) GetMany(ctx context.Context, keys []K) (map[K]V, error) {
 	return c.cache.GetMany(ctx, keys)
 }
 
-// Set is like [Cache.Invalidate], but also caches value, which saves the next load. Call it after the value has been
-// committed to the underlying data. Once Set returns nil, every read on any node returns value, the value of a later
-// Set, or the result of a load that began after Set did.
-//
-// The last Set wins, whatever the order of the commits. If two writers commit A and then B, but call Set with B and
-// then with A, the cache serves A until it expires or is invalidated. The same happens if the second writer calls
-// Invalidate. So use Set only if each write to a key, together with its Set, finishes before the next one begins.
-// Otherwise use Invalidate, which is correct in any order.
-func (c *Cache[K, V]) Set(ctx context.Context, key K, value V) error {
-	return c.cache.Set(ctx, key, value)
-}
-
 // Invalidate removes keys from the cache on all nodes. Call it after every write to the underlying data, even a failed
 // one: the database may have committed the write and lost only the acknowledgement.
 //

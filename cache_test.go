@@ -410,7 +410,7 @@ func TestCacheIsBypassedWhileTheNodeFailsClosed(t *testing.T) {
 	})
 }
 
-func TestCacheSetAndHungLoadsAcrossTheNetwork(t *testing.T) {
+func TestCacheReplacesHungLoadsAcrossTheNetwork(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var hang atomic.Bool
 		var all []*Cache[int, string]
@@ -432,15 +432,9 @@ func TestCacheSetAndHungLoadsAcrossTheNetwork(t *testing.T) {
 			hang.Store(true)
 			hung := get(0, key)
 			time.Sleep(10 * time.Millisecond)
-			retried, err := get(1, key), all[2].Set(t.Context(), key, "set")
-			if got := []string{hung, retried, get(0, key), get(1, key), get(2, key)}; err != nil ||
-				!slices.Equal(got, []string{"", "loaded", "set", "set", "set"}) {
-				t.Errorf("key %d: reads = %q, Set() = %v, want a timeout, a load and three times the set value",
-					key, got, err)
+			if retried := get(1, key); hung != "" || retried != "loaded" {
+				t.Errorf("key %d: reads = %q, %q, want a timeout and a load", key, hung, retried)
 			}
-		}
-		if got := all[2].Stats(); got.Hits != 9 || got.Misses != 0 {
-			t.Errorf("Stats() = %+v, want 9 hits and no misses", got)
 		}
 	})
 }

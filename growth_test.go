@@ -154,7 +154,6 @@ var uses = map[string]use{
 
 	"Cache.Get":           func(f *fixture) error { return errorOf(f.cache.Get(f.ctx, strings.Join(f.keys, ""))) },
 	"Cache.GetMany":       func(f *fixture) error { return errorOf(f.cache.GetMany(f.ctx, f.keys)) },
-	"Cache.Set":           func(f *fixture) error { return f.cache.Set(f.ctx, strings.Join(f.keys, ""), 1) },
 	"Cache.Stats":         func(f *fixture) error { f.cache.Stats(); return nil },
 	"Cache.Invalidate":    func(f *fixture) error { return f.cache.Invalidate(f.ctx, f.keys...) },
 	"Cache.InvalidateTag": func(f *fixture) error { return f.cache.InvalidateTag(f.ctx, f.keys...) },

@@ -106,7 +106,7 @@ type Cache[K comparable, V any] struct {
 	reporting chan struct{} // has an element for each goroutine that calls OnError
 	stalled   atomic.Bool   // the latest load timed out, so peers should not depend on this node
 
-	// serial numbers the flights and the calls of Set in the order in which they begin.
+	// serial numbers the flights in the order in which they begin.
 	serial atomic.Uint64
 
 	mu      sync.Mutex         // guards the fields below, and makes finishing a flight atomic with caching its result

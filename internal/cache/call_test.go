@@ -255,8 +255,11 @@ func TestWaitForASlotIsBoundedAndNotCached(t *testing.T) {
 func TestLatePanicIsReported(t *testing.T) {
 	for _, delay := range []time.Duration{2 * time.Second, time.Minute} { // before and after LoadTimeout
 		synctest.Test(t, func(t *testing.T) {
-			var panics atomic.Int64
+			var loads, panics atomic.Int64
 			cache := newCaches(newHubs(t, 1), func(context.Context, int) (int, error) {
+				if loads.Add(1) > 1 {
+					return 1, nil
+				}
 				time.Sleep(delay)
 				panic("late")
 			}, Options[int, int]{OnError: func(_ int, err error) {
@@ -265,7 +268,7 @@ func TestLatePanicIsReported(t *testing.T) {
 				}
 			}})[0]
 			_, _, _ = getWithin(t, cache, 0, time.Second)
-			if err := cache.Set(t.Context(), 0, 1); err != nil { // finishes the flight
+			if _, err := cache.Get(t.Context(), 0); err != nil { // a second load finishes the flight
 				t.Error(err)
 			}
 			if time.Sleep(time.Hour); panics.Load() != 1 || cache.Stats().LoadErrors != 1 {

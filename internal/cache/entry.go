@@ -39,7 +39,7 @@ type result[V any] struct {
 	value   V
 
 	epoch  uint64 // purge epoch before the load began
-	serial uint64 // of the flight or Set that produced the entry
+	serial uint64 // of the flight that produced the entry
 	scopes []string
 	size   int // in bytes
 }

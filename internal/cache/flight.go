@@ -52,7 +52,7 @@ type want struct {
 	after   uint64 // the serial number must be higher
 	refresh bool   // an entry that is due for a refresh counts as missing
 	again   bool   // the reader has given up on a flight that may still count it
-	node    string // load through this node instead of the owner
+	forPeer bool   // the reader is a peer, so this node must load the value itself
 }
 
 var errNaN = errors.New("a key of a cache must not contain NaN")
@@ -110,7 +110,7 @@ func (c *Cache[K, V]) inFlight(keys []K) bool {
 // wait returns the result of a load, or the stale value after SoftTimeout. It returns nil if ctx is done first.
 func (c *Cache[K, V]) wait(ctx context.Context, key K, load *flight[V], need want) *entry[V] {
 	var slow <-chan time.Time
-	if need.node == "" && !load.finished() { // peers have no use for stale values
+	if !need.forPeer && !load.finished() { // peers have no use for stale values
 		slow = time.After(time.Until(load.Began().Add(c.opts.SoftTimeout)))
 	}
 	for !load.finished() {
@@ -146,9 +146,7 @@ func (c *Cache[K, V]) leave(key K, load *flight[V]) {
 // begin adds a reader to a flight for each key, and starts a job for the flights that are new.
 func (c *Cache[K, V]) begin(ctx context.Context, keys []K, need want) []*flight[V] {
 	nodes := []string{c.hub.self}
-	if need.node != "" {
-		nodes[0] = need.node
-	} else if c.shares {
+	if c.shares && !need.forPeer {
 		nodes = c.hub.nodes()
 	}
 	j := &job[K, V]{Cache: c, own: map[K]*flight[V]{}, refresh: need.refresh}
@@ -193,7 +191,7 @@ func (c *Cache[K, V]) joinable(key K, need want) *flight[V] {
 	all := c.flights[key]
 	for _, load := range slices.Backward(all) {
 		// A load for a peer must not wait for a peer: two nodes that disagree about the owner would deadlock.
-		if load.finished() || load.serial <= need.after || load.remote && need.node == c.hub.self {
+		if load.finished() || load.serial <= need.after || load.remote && need.forPeer {
 			continue
 		}
 		invalid := load.scopes != nil && !c.purges.Alive(c.space, load.epoch, load.scopes...)

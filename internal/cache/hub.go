@@ -36,7 +36,6 @@ type Hub struct {
 // anyCache is a [Cache] of any type.
 type anyCache interface {
 	serve(context.Context, loadRequest) (loadReply, error)
-	pull(context.Context, loadRequest) error
 	renew(epoch uint64)
 	measure() measurement
 }
@@ -80,13 +79,6 @@ func (h *Hub) Register(mux *cluster.Mux) {
 			return loadReply{}, err
 		}
 		return c.serve(ctx, req)
-	})
-	cluster.Handle(mux, pullMethod, func(ctx context.Context, req loadRequest) (struct{}, error) {
-		c, err := h.find(req.Name)
-		if err != nil {
-			return struct{}{}, err
-		}
-		return struct{}{}, c.pull(ctx, req)
 	})
 	cluster.Handle(mux, leaveMethod, func(_ context.Context, id uint64) (struct{}, error) {
 		if cancel, ok := h.serving.Load(id); ok {

@@ -5,10 +5,8 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"slices"
-	"time"
 
 	"klatch/cluster"
-	"klatch/internal/clock"
 	"klatch/internal/purge"
 )
 
@@ -18,7 +16,7 @@ func (c *Cache[K, V]) Invalidate(ctx context.Context, keys []K) error {
 	for i, key := range keys {
 		scopes[i] = keyScope(key)
 	}
-	return c.change(ctx, "invalidate", func(ctx context.Context) ([]string, error) { return c.purge(ctx, scopes) })
+	return c.invalidate(ctx, scopes)
 }
 
 // InvalidateTag is like [Cache.Invalidate] for all values with one of the tags, and for all cached errors.
@@ -28,69 +26,25 @@ func (c *Cache[K, V]) InvalidateTag(ctx context.Context, tags []string) error {
 		scopes = append(scopes, tagScope(tag))
 	}
 	scopes = append(scopes, errorScope)
-	return c.change(ctx, "invalidate", func(ctx context.Context) ([]string, error) { return c.purge(ctx, scopes) })
+	return c.invalidate(ctx, scopes)
 }
 
 // InvalidateAll is like [Cache.Invalidate] for all values.
 func (c *Cache[K, V]) InvalidateAll(ctx context.Context) error {
-	return c.change(ctx, "invalidate", func(ctx context.Context) ([]string, error) {
-		return c.purge(ctx, []string{""})
-	})
+	return c.invalidate(ctx, []string{""})
 }
 
-// Set invalidates key, and caches value under the epoch of that very purge. The store thereby orders it with all other
-// changes: it survives the earlier purges, and no later one.
-func (c *Cache[K, V]) Set(ctx context.Context, key K, value V) error {
-	if isNaN(key) {
-		return errNaN
-	}
-	e := &entry[V]{result: result[V]{value: value, asOf: clock.At(time.Now()), serial: c.serial.Add(1)}}
-	c.complete(key, e, refreshPoint())
-	return c.change(ctx, "set", func(ctx context.Context) ([]string, error) {
-		receipt, err := c.purges.PurgeWait(ctx, c.space, keyScope(key))
-		switch {
-		case err != nil:
-			return nil, err
-		case e.err != nil:
-			c.log("Set", e.err)
-		case !receipt.Tied: // two values under one epoch would both stay valid
-			c.install(ctx, key, e, receipt)
-		}
-		return receipt.Unconfirmed, nil
-	})
-}
-
-// install caches the entry of a Set here and on the key's owner, where the other nodes will look for it. If that fails,
-// they load the value instead.
-func (c *Cache[K, V]) install(ctx context.Context, key K, e *entry[V], receipt purge.Receipt) {
-	e.epoch = receipt.Epoch
-	if stored, err := c.purges.Current(ctx, c.space); err != nil || stored < e.epoch || !c.alive(e) {
-		return
-	}
-	c.mu.Lock()
-	c.keep(key, e)
-	c.overtake(key, e)
-	c.mu.Unlock()
-	if c.shares && e.expires > 0 {
-		if owner := c.owner(c.hub.nodes(), key); owner != c.hub.self && !slices.Contains(receipt.Unconfirmed, owner) {
-			hint(ctx, c.hub, owner, pullMethod, c.request(key))
-		}
-	}
-}
-
-// change runs write, and waits out the nodes that have not confirmed it.
-func (c *Cache[K, V]) change(
-	ctx context.Context, verb string, write func(context.Context) (unconfirmed []string, err error),
-) error {
-	ctx, span := c.startSpan(ctx, verb+" cache entries")
+// invalidate purges scopes, and waits out the nodes that have not confirmed it.
+func (c *Cache[K, V]) invalidate(ctx context.Context, scopes []string) error {
+	ctx, span := c.startSpan(ctx, "invalidate cache entries")
 	defer span.End()
-	unconfirmed, err := write(ctx)
+	unconfirmed, err := c.purge(ctx, scopes)
 	if err == nil {
 		err = cluster.AwaitUnconfirmed(ctx, unconfirmed)
 	}
 	span.Fail(err)
 	if err != nil {
-		return fmt.Errorf("cache %s: %s: %w", c.name, verb, err)
+		return fmt.Errorf("cache %s: invalidate: %w", c.name, err)
 	}
 	return nil
 }

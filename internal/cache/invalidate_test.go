@@ -15,65 +15,7 @@ import (
 	"klatch/internal/testkit/fake"
 )
 
-func TestSetReplacesTheValueOnAllNodes(t *testing.T) {
-	forEachPair(t, func(t *testing.T, first, second *Cache[int, int64], key int) {
-		var waiting sync.WaitGroup
-		defer waiting.Wait()
-		waiting.Go(func() {
-			if got, took, err := getWithin(t, first, key, time.Hour); got != 100 || took != time.Second {
-				t.Errorf("waiting Get() = %d, %v after %v, want 100 after 1s", got, err, took)
-			}
-		})
-		time.Sleep(time.Second)
-		for value := int64(100); value < 102; value++ {
-			if err := second.Set(t.Context(), key, value); err != nil {
-				t.Fatal(err)
-			}
-			waiting.Wait()
-			for _, cache := range []*Cache[int, int64]{first, second} {
-				if got, err := cache.Get(t.Context(), key); got != value {
-					t.Errorf("Get() = %d, %v, want %d without a load", got, err, value)
-				}
-			}
-		}
-		if err := first.InvalidateTag(t.Context(), []string{"tag"}); err != nil {
-			t.Fatal(err)
-		}
-		if got, err := second.Get(t.Context(), key); got != 2 {
-			t.Errorf("Get() after InvalidateTag = %d, %v, want 2 from the second load", got, err)
-		}
-	})
-}
-
-func TestConcurrentSetsLeaveOneValue(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		nodes := newCluster(t, 3)
-		nodes.store.Inject(fake.Put, fake.Delay(time.Millisecond))
-		all := newCaches(nodes.hubs, func(context.Context, int) (int, error) { return -1, nil }, Options[int, int]{})
-		for key := range 20 {
-			var setting sync.WaitGroup
-			for value := range 9 {
-				setting.Go(func() {
-					time.Sleep(rand.N(2 * time.Millisecond))
-					if err := all[value%3].Set(t.Context(), key, value); err != nil {
-						t.Error(err)
-					}
-				})
-			}
-			setting.Wait()
-			values := map[int]bool{}
-			for _, cache := range all {
-				got, _ := cache.Get(t.Context(), key)
-				values[got] = true
-			}
-			if len(values) != 1 {
-				t.Fatalf("the nodes have the values %v, want one", values)
-			}
-		}
-	})
-}
-
-// Each key has one writer, which uses Set and all kinds of invalidation. Loads are slow, fail and hang, and readers
+// Each key has one writer, which uses all kinds of invalidation. Loads are slow, fail and hang, and readers
 // give up, all at random.
 func TestReadsNeverPrecedeAnAcknowledgedChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -109,7 +51,7 @@ func TestReadsNeverPrecedeAnAcknowledgedChange(t *testing.T) {
 		for key := range keys {
 			repeat(300*time.Millisecond, func(c *Cache[int, int64]) {
 				value := committed[key].Add(1)
-				if err := changeAtRandom(t.Context(), c, key, value); err != nil {
+				if err := changeAtRandom(t.Context(), c, key); err != nil {
 					t.Error(err)
 				}
 				acknowledged[key].Store(value)
@@ -135,16 +77,14 @@ func TestReadsNeverPrecedeAnAcknowledgedChange(t *testing.T) {
 	})
 }
 
-func changeAtRandom[V any](ctx context.Context, c *Cache[int, V], key int, value V) error {
-	switch rand.N(8) {
+func changeAtRandom[V any](ctx context.Context, c *Cache[int, V], key int) error {
+	switch rand.N(4) {
 	case 0:
 		return c.InvalidateAll(ctx)
 	case 1:
 		return c.InvalidateTag(ctx, []string{fmt.Sprint(key)})
-	case 2, 3:
-		return c.Invalidate(ctx, []int{key})
 	}
-	return c.Set(ctx, key, value)
+	return c.Invalidate(ctx, []int{key})
 }
 
 func TestChangesWaitForRoomInThePurgeQueue(t *testing.T) {
@@ -156,7 +96,7 @@ func TestChangesWaitForRoomInThePurgeQueue(t *testing.T) {
 		var failures atomic.Int64
 		for key := range 2500 {
 			changing.Go(func() {
-				if changeAtRandom(t.Context(), cache, key%10, 0) != nil {
+				if changeAtRandom(t.Context(), cache, key%10) != nil {
 					failures.Add(1)
 				}
 			})

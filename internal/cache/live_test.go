@@ -40,14 +40,11 @@ func newBusyShop(t *testing.T) *shop {
 // rounds is enough for the runtime to notice a concurrent iteration of a map. The race detector needs only one.
 const rounds = 200
 
-// cacheOnTwoNodes loads and sets value under many keys, with the default options.
+// cacheOnTwoNodes loads value under many keys, with the default options.
 func cacheOnTwoNodes[V any](t *testing.T, value V) {
 	all := newCaches(newHubs(t, 2), func(context.Context, int) (V, error) { return value, nil }, Options[int, V]{})
 	for _, cache := range all {
 		if _, err := cache.GetMany(t.Context(), sequence(rounds)); err != nil {
-			t.Fatal(err)
-		}
-		if err := cache.Set(t.Context(), 0, value); err != nil {
 			t.Fatal(err)
 		}
 	}

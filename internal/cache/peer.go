@@ -19,14 +19,12 @@ var (
 	}
 	// leaveMethod notifies the owner that no reader waits for the loadRequest with this ID any more.
 	leaveMethod = cluster.Method[uint64, struct{}]{Name: "cache.leave"}
-	// pullMethod makes the owner of the keys fetch them from the caller, which has just set them.
-	pullMethod = cluster.Method[loadRequest, struct{}]{Name: "cache.pull"}
 )
 
 const (
 	// maxReplyBytes limits the total size of the values in a reply. The caller loads the rest itself.
 	maxReplyBytes = 200 << 10
-	// hintTimeout bounds the calls of leaveMethod and pullMethod, which correctness does not depend on.
+	// hintTimeout bounds the calls of leaveMethod, which correctness does not depend on.
 	hintTimeout = time.Second
 	// firstWait is the Wait of the first request for a batch of keys. It also limits the wait for a stalled owner.
 	firstWait = 100 * time.Millisecond
@@ -39,7 +37,6 @@ type loadRequest struct {
 	Name           string // cache name
 	Format         string // see Cache.format
 	Keys           [][]byte
-	From           string // the calling node
 	ID             uint64 // random
 	Refresh, Again bool   // see want
 
@@ -71,7 +68,7 @@ const (
 
 // request returns a request for keys, which owner has assigned to a peer.
 func (c *Cache[K, V]) request(keys ...K) loadRequest {
-	req := loadRequest{Name: c.name, Format: c.format, From: c.hub.self, ID: rand.Uint64()}
+	req := loadRequest{Name: c.name, Format: c.format, ID: rand.Uint64()}
 	for _, key := range keys {
 		packed, _ := marshalValue(key) // already validated by owner
 		req.Keys = append(req.Keys, packed)
@@ -108,7 +105,9 @@ func (j *job[K, V]) fetch(
 	if err != nil {
 		span.Fail(err)
 		if wanted.Err() != nil && ctx.Err() == nil {
-			hint(ctx, j.hub, node, leaveMethod, req.ID)
+			ctx, cancel := context.WithTimeout(ctx, hintTimeout)
+			defer cancel()
+			_, _ = cluster.Call(ctx, j.hub.peers, node, leaveMethod, req.ID) // best effort
 		}
 		return nil, nil, err
 	}
@@ -154,13 +153,6 @@ func (c *Cache[K, V]) runCodec(callback string, keys []K, code func(i int) error
 		}
 	}
 	c.report(callback, failed, errs)
-}
-
-// hint calls a method, best effort.
-func hint[Req any](ctx context.Context, h *Hub, node string, method cluster.Method[Req, struct{}], req Req) {
-	ctx, cancel := context.WithTimeout(ctx, hintTimeout)
-	defer cancel()
-	_, _ = cluster.Call(ctx, h.peers, node, method, req)
 }
 
 // decode returns the entry for a value from a peer, or nil if it is unusable. It trusts the peer's epoch only up to
@@ -229,7 +221,7 @@ func (c *Cache[K, V]) serve(ctx context.Context, req loadRequest) (loadReply, er
 			ctx, stop = context.WithTimeoutCause(ctx, wait, errPending)
 			defer stop()
 		}
-		loaded, err := c.await(ctx, missing, want{refresh: req.Refresh, again: req.Again, node: c.hub.self})
+		loaded, err := c.await(ctx, missing, want{refresh: req.Refresh, again: req.Again, forPeer: true})
 		if err != nil && !errors.Is(err, errPending) {
 			return loadReply{}, nil
 		}
@@ -269,13 +261,4 @@ func (c *Cache[K, V]) reply(keys []K, entries []*entry[V], unfinished valueKind,
 		return nil
 	})
 	return reply
-}
-
-// pull handles pullMethod. The values take the path of any other load, so the same checks apply to them.
-func (c *Cache[K, V]) pull(ctx context.Context, req loadRequest) error {
-	if err := cluster.Detach(ctx); err != nil {
-		return err
-	}
-	_, err := c.await(ctx, c.keysOf(req), want{node: req.From})
-	return err
 }

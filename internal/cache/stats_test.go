@@ -25,7 +25,7 @@ func TestStatsCountsReadsAndLoads(t *testing.T) {
 		_, second := cache.GetMany(ctx, sequence(4))
 		_, third := cache.Get(ctx, 0)
 		bytes := cache.Stats().Bytes
-		if err := errors.Join(first, second, third, cache.Set(ctx, 0, 1)); err != nil || bytes == 0 {
+		if err := errors.Join(first, second, third); err != nil || bytes == 0 {
 			t.Fatalf("got %v and %d bytes, want nil and some", err, bytes)
 		}
 		if got, want := cache.Stats(), (Stats{Hits: 4, Misses: 4, Loads: 4, Entries: 4, Bytes: bytes}); got != want {
@@ -71,7 +71,7 @@ func TestSpansHaveTheCacheName(t *testing.T) {
 			}
 			synctest.Wait()
 		}
-		if err := errors.Join(cache.Set(ctx, 1, 1), cache.InvalidateAll(ctx)); err != nil {
+		if err := cache.InvalidateAll(ctx); err != nil {
 			t.Fatal(err)
 		}
 		var got []string
@@ -81,7 +81,7 @@ func TestSpansHaveTheCacheName(t *testing.T) {
 			}
 		}
 		want := []string{
-			"load cache entries", "fetch cache entries from a peer", "set cache entries", "invalidate cache entries",
+			"load cache entries", "fetch cache entries from a peer", "invalidate cache entries",
 		}
 		if !slices.Equal(got, want) {
 			t.Errorf("spans = %q, want %q", got, want)

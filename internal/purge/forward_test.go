@@ -156,25 +156,3 @@ func TestForwardSkipsOwnerWithOtherStore(t *testing.T) {
 		p.wants(false, before, "tag:red")
 	})
 }
-
-func TestReceiptReportsTies(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		p, _, other := newConnectedPeers(t, 2)
-		p.conflict(other)
-		p.store.Inject(fake.Put|fake.Transact, fake.Delay(time.Millisecond))
-		var purgers sync.WaitGroup
-		purgers.Go(func() { p.request(1-other, "tag:first") }) // the next two queue behind it
-		synctest.Wait()
-		var receipts [2]Receipt
-		for i := range receipts {
-			purgers.Go(func() { receipts[i] = p.request(i, "tag:red") })
-		}
-		purgers.Wait()
-		if a, b := receipts[0], receipts[1]; a.Epoch != b.Epoch || !a.Tied || !b.Tied {
-			t.Errorf("receipts = %+v, want a tie", receipts)
-		}
-		if receipt := p.request(other, "tag:red"); receipt.Tied {
-			t.Errorf("Purge = %+v, want no tie", receipt)
-		}
-	})
-}

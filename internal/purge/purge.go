@@ -34,9 +34,6 @@ type Receipt struct {
 	// Unconfirmed lists the nodes that did not acknowledge the purge in time and may still serve purged objects. Such a
 	// node rereads the generations from the store after three seconds without a message from this node.
 	Unconfirmed []string
-	// Tied is set if the write purged some scope for more than one call, which may therefore have the same epoch and
-	// the same scope as this one.
-	Tied bool
 }
 
 // request is a queued call of Purge, which waits to be committed and acknowledged by peers.
@@ -79,7 +76,7 @@ func (r *Register) purge(ctx context.Context, tenant string, one *request) (Rece
 	if err := r.enqueue(ctx, r.tenant(tenant), one); err != nil {
 		return Receipt{}, err
 	}
-	return Receipt{one.outcome.Epoch, one.unconfirmed, one.outcome.Tied}, nil
+	return Receipt{one.outcome.Epoch, one.unconfirmed}, nil
 }
 
 func validate(scopes []string) error {
@@ -133,7 +130,6 @@ func (r *Register) commit(t *tenant) {
 		if err == nil && t.queue.Len() > 0 {
 			t.contendedAt = r.engine.Now()
 		}
-		written.Tied = written.Tied || tied(group)
 		var own []*request
 		for _, one := range group {
 			one.outcome = written
@@ -167,15 +163,6 @@ func scopesOf(group []*request) (scopes []string) {
 	}
 	slices.Sort(scopes)
 	return slices.Compact(scopes)
-}
-
-// tied reports whether the requests name a scope more than once.
-func tied(group []*request) bool {
-	scopes := 0
-	for _, one := range group {
-		scopes += len(one.scopes)
-	}
-	return len(group) > 1 && scopes > len(scopesOf(group))
 }
 
 // announce notifies the peers of written purges, and finishes the requests in the background once they have confirmed.
@@ -253,7 +240,6 @@ func (r *Register) lostPurges(head proto.PurgeRecord, known uint64) bool {
 type outcome struct {
 	Epoch uint64
 	Floor uint64 // zero unless the write raised it
-	Tied  bool   // see Receipt
 }
 
 // notifications returns those that announce the purge of scopes.
