@@ -40,11 +40,6 @@ type CacheOptions[K comparable, V any] struct {
 	// as one of its calls succeeds within each LoadTimeout. If a load for another node fails or times out, that node
 	// tries the load itself. The default is ten seconds.
 	LoadTimeout time.Duration
-	// OnError, if set, is called for each key whose load fails, panics or times out, even if readers get a stale value
-	// instead. [ErrNotFound] is not a failure. Failures of Marshal and Unmarshal are reported too. OnError runs in the
-	// background on the node where the failure occurred, possibly concurrently, and may use the cache. While 1024 calls
-	// have not returned, further ones are skipped. Failures are also logged, at most three times a minute.
-	OnError func(key K, err error)
 
 	// Marshal and Unmarshal encode the values that nodes exchange. Marshal receives a V and Unmarshal a *V. Set both or
 	// neither. Without them, nodes exchange only self-contained values whose fields are all exported; see [NewCache].
@@ -74,7 +69,7 @@ type CacheStats struct {
 	Stale  uint64 // hits and misses that returned a value past its TTL
 
 	Loads      uint64 // calls of load and LoadMany, including refreshes and loads for other nodes
-	LoadErrors uint64 // keys whose load or codec failed; see [CacheOptions.OnError]
+	LoadErrors uint64 // keys whose load or codec failed, panicked or timed out; [ErrNotFound] is no failure
 
 	Evictions uint64 // entries removed to stay within MaxBytes and MaxEntries
 	Entries   uint64 // including expired and invalidated ones that have not been replaced or evicted

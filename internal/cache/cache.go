@@ -40,7 +40,6 @@ type Options[K comparable, V any] struct {
 	MaxLoads     int
 	SoftTimeout  time.Duration
 	LoadTimeout  time.Duration
-	OnError      func(key K, err error)
 	Marshal      func(value any) ([]byte, error)
 	Unmarshal    func(data []byte, value any) error
 	MaxBytes     uint64
@@ -103,7 +102,6 @@ type Cache[K comparable, V any] struct {
 
 	slots     chan struct{} // has an element for each call that counts toward MaxLoads
 	abandoned chan struct{} // has an element for each call that has outlived LoadTimeout
-	reporting chan struct{} // has an element for each goroutine that calls OnError
 	stalled   atomic.Bool   // the latest load timed out, so peers should not depend on this node
 
 	// serial numbers the flights in the order in which they begin.
@@ -135,7 +133,7 @@ func New[K comparable, V any](
 		name: name, space: spacePrefix + name, load: load, opts: opts, hub: hub, purges: hub.purges,
 		shares: portable(reflect.TypeFor[K]()) && opts.Marshal != nil, format: format, stats: new(counters),
 		slots: make(chan struct{}, opts.MaxLoads), abandoned: make(chan struct{}, maxAbandoned),
-		reporting: make(chan struct{}, maxReporting), flights: map[K][]*flight[V]{},
+		flights: map[K][]*flight[V]{},
 	}
 	c.values = c.newValues()
 	if !hub.add(name, c) {

@@ -81,7 +81,7 @@ func (j *job[K, V]) call(ctx context.Context, keys []K, succeeded func()) {
 		err = <-running
 	}
 	if crashed(err) {
-		j.report("load", keys, slices.Repeat([]error{err}, len(keys)))
+		j.report("load", slices.Repeat([]error{err}, len(keys)))
 	}
 }
 
@@ -172,7 +172,6 @@ func (j *job[K, V]) failures(keys []K, began time.Time, err error) (results []*e
 
 // conclude finishes the flights of one call and reports its failures. Of canceled work, it reports only crashes.
 func (j *job[K, V]) conclude(keys []K, results []*entry[V]) {
-	var failed []K
 	var errs []error
 	for i, e := range results {
 		if j.noEpoch || errors.Is(e.err, errNoSlot) { // the latter says nothing about the key
@@ -186,13 +185,11 @@ func (j *job[K, V]) conclude(keys []K, results []*entry[V]) {
 			j.stalled.Store(errors.Is(e.err, context.DeadlineExceeded))
 		}
 		if wanted && e.failed() || crashed(e.err) {
-			failed = append(failed, keys[i])
 			errs = append(errs, e.err)
 		}
 	}
-	j.record("load", errs) // before the readers wake up
+	j.report("load", errs) // before the readers wake up
 	for i, key := range keys {
 		j.finish(key, results[i])
 	}
-	j.notify(failed, errs) // afterwards, so that OnError finds the outcome in the cache
 }

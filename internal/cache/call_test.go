@@ -31,19 +31,14 @@ func TestFailedRefreshIsReported(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				var loads, reports atomic.Uint64
+				var loads atomic.Uint64
 				nodes := newCluster(t, 1)
 				cache := newCaches(nodes.hubs, func(ctx context.Context, _ int) (int, error) {
 					if loads.Add(1) == 1 {
 						return 1, nil
 					}
 					return 0, c.fail(ctx)
-				}, Options[int, int]{TTL: 10 * time.Second, StaleIfError: 30 * time.Second,
-					OnError: func(key int, err error) {
-						if reports.Add(1); key != 7 || !errors.Is(err, c.want) {
-							t.Errorf("OnError(%d, %v), want 7 and %v", key, err, c.want)
-						}
-					}})[0]
+				}, Options[int, int]{TTL: 10 * time.Second, StaleIfError: 30 * time.Second})[0]
 				began := time.Now()
 				for ; time.Since(began) < 50*time.Second; time.Sleep(500 * time.Millisecond) {
 					got, err := cache.Get(t.Context(), 7)
@@ -57,13 +52,18 @@ func TestFailedRefreshIsReported(t *testing.T) {
 				}
 				synctest.Wait()
 				stats, logged := cache.Stats(), nodes.logs.FilterMessageSnippet("cache test: load").Len()
-				if c.want == nil {
-					if reports.Load()+stats.LoadErrors+stats.Stale > 0 || logged > 0 {
-						t.Errorf("%d reports, %d log entries, %+v, want no failure", reports.Load(), logged, stats)
+				for _, entry := range nodes.logs.FilterMessageSnippet("cache test: load").All() {
+					if err, _ := entry.Context[1].Interface.(error); !errors.Is(err, c.want) {
+						t.Errorf("logged %v, want %v", err, c.want)
 					}
-				} else if failures := loads.Load() - 1; reports.Load() != failures || stats.LoadErrors != failures ||
+				}
+				if c.want == nil {
+					if stats.LoadErrors+stats.Stale > 0 || logged > 0 {
+						t.Errorf("%d log entries, %+v, want no failure", logged, stats)
+					}
+				} else if failures := loads.Load() - 1; stats.LoadErrors != failures ||
 					stats.Stale == 0 || logged == 0 || logged > maxLogged {
-					t.Errorf("%d failures: %d reports, %d log entries, %+v", failures, reports.Load(), logged, stats)
+					t.Errorf("%d failures: %d log entries, %+v", failures, logged, stats)
 				}
 			})
 		})
@@ -78,7 +78,6 @@ func TestBrokenCallbackNeverBlocksReaders(t *testing.T) {
 			"TTLFor":    {TTLFor: func(int, int) time.Duration { fail(); return 0 }},
 			"Weigher":   {Weigher: func(int, int) int { fail(); return 0 }},
 			"LoadMany":  {LoadMany: func(context.Context, []int) (map[int]int, error) { fail(); return nil, nil }},
-			"OnError":   {OnError: func(int, error) { fail() }},
 			"Marshal":   {Marshal: func(any) ([]byte, error) { fail(); return nil, nil }, Unmarshal: decode},
 			"Unmarshal": {Marshal: encode, Unmarshal: func([]byte, any) error { fail(); return nil }},
 		} {
@@ -86,12 +85,7 @@ func TestBrokenCallbackNeverBlocksReaders(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					nodes := newCluster(t, 2)
 					opts.MaxLoads = 1
-					cache := newCaches(nodes.hubs, func(_ context.Context, key int) (int, error) {
-						if name == "OnError" {
-							return 0, sql.ErrNoRows
-						}
-						return key, nil
-					}, opts)[0]
+					cache := newCaches(nodes.hubs, double, opts)[0]
 					began := time.Now()
 					got, err := cache.GetMany(t.Context(), sequence(10))
 					if codec := opts.Marshal != nil; (err == nil) != codec || codec && len(got) != 10 {
@@ -191,34 +185,6 @@ func TestAbandonedCallsAreBounded(t *testing.T) {
 	})
 }
 
-func TestBlockedOnErrorHoldsUpNoLoad(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		var reports gauge
-		var cache *Cache[int, int]
-		cache = newCaches(newHubs(t, 1), func(_ context.Context, key int) (int, error) {
-			if key < 0 {
-				return 1, nil
-			}
-			return 0, sql.ErrConnDone
-		}, Options[int, int]{MaxLoads: 1, OnError: func(key int, _ error) {
-			if got, took, err := getWithin(t, cache, -1-key, time.Second); got != 1 || took > 0 {
-				t.Errorf("Get() in OnError = %d, %v after %v, want 1 at once", got, err, took)
-			}
-			defer reports.enter()()
-			<-t.Context().Done()
-		}})[0]
-		const keys = maxReporting + 10
-		for key := range keys {
-			if _, _, err := getWithin(t, cache, key, time.Second); !errors.Is(err, sql.ErrConnDone) {
-				t.Fatalf("Get(%d) = %v, want ErrConnDone", key, err)
-			}
-		}
-		if now, _, _ := reports.read(); now != maxReporting || cache.Stats().LoadErrors != keys {
-			t.Errorf("%d calls of OnError, %+v, want %d and %d errors", now, cache.Stats(), maxReporting, keys)
-		}
-	})
-}
-
 func TestGetManyMayOutlastLoadTimeout(t *testing.T) {
 	for nodes := 1; nodes <= 2; nodes++ {
 		synctest.Test(t, func(t *testing.T) {
@@ -255,24 +221,23 @@ func TestWaitForASlotIsBoundedAndNotCached(t *testing.T) {
 func TestLatePanicIsReported(t *testing.T) {
 	for _, delay := range []time.Duration{2 * time.Second, time.Minute} { // before and after LoadTimeout
 		synctest.Test(t, func(t *testing.T) {
-			var loads, panics atomic.Int64
-			cache := newCaches(newHubs(t, 1), func(context.Context, int) (int, error) {
+			var loads atomic.Int64
+			nodes := newCluster(t, 1)
+			cache := newCaches(nodes.hubs, func(context.Context, int) (int, error) {
 				if loads.Add(1) > 1 {
 					return 1, nil
 				}
 				time.Sleep(delay)
 				panic("late")
-			}, Options[int, int]{OnError: func(_ int, err error) {
-				if errors.Is(err, errPanic) {
-					panics.Add(1)
-				}
-			}})[0]
+			}, Options[int, int]{})[0]
 			_, _, _ = getWithin(t, cache, 0, time.Second)
 			if _, err := cache.Get(t.Context(), 0); err != nil { // a second load finishes the flight
 				t.Error(err)
 			}
-			if time.Sleep(time.Hour); panics.Load() != 1 || cache.Stats().LoadErrors != 1 {
-				t.Errorf("after %v: %d panics reported, %+v, want 1", delay, panics.Load(), cache.Stats())
+			time.Sleep(time.Hour)
+			panics := nodes.logs.FilterMessageSnippet("panicked").Len()
+			if panics != 1 || cache.Stats().LoadErrors != 1 {
+				t.Errorf("after %v: %d panics reported, %+v, want 1", delay, panics, cache.Stats())
 			}
 		})
 	}

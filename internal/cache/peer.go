@@ -136,7 +136,6 @@ func (j *job[K, V]) fetch(
 
 // runCodec calls code with the index of each key, and reports its failures.
 func (c *Cache[K, V]) runCodec(callback string, keys []K, code func(i int) error) {
-	var failed []K
 	var errs []error
 	for i := 0; i < len(keys); i++ {
 		err := <-isolate(func() error { // one goroutine for all keys up to the next failure
@@ -148,11 +147,10 @@ func (c *Cache[K, V]) runCodec(callback string, keys []K, code func(i int) error
 			return nil
 		})
 		if err != nil {
-			failed = append(failed, keys[i])
 			errs = append(errs, err)
 		}
 	}
-	c.report(callback, failed, errs)
+	c.report(callback, errs)
 }
 
 // decode returns the entry for a value from a peer, or nil if it is unusable. It trusts the peer's epoch only up to

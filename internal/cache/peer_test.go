@@ -75,16 +75,10 @@ func TestCodecErrorsAreReported(t *testing.T) {
 		{Marshal: func(any) ([]byte, error) { return nil, broken }, Unmarshal: unmarshalValue},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			var reports atomic.Int64
-			opts.OnError = func(_ int, err error) {
-				if errors.Is(err, broken) {
-					reports.Add(1)
-				}
-			}
 			all := newCaches(newHubs(t, 2), double, opts)
 			got, err := all[0].GetMany(t.Context(), remoteKeys(all[0], 5))
-			if synctest.Wait(); len(got) != 5 || reports.Load() != 5 || all[node].Stats().LoadErrors != 5 {
-				t.Errorf("got %v, %v, %d reports, %+v, want 5 each", got, err, reports.Load(), all[node].Stats())
+			if synctest.Wait(); len(got) != 5 || all[node].Stats().LoadErrors != 5 {
+				t.Errorf("got %v, %v, %+v, want 5 each", got, err, all[node].Stats())
 			}
 		})
 	}
