@@ -170,7 +170,7 @@ func (e *engine) joinCluster(ctx context.Context) (err error) {
 		Incarnation: e.incarnation,
 		Meta:        e.meta,
 		Handler:     e.receiver(),
-		Recent:      func() []proto.Notification { return append(e.events.Cursors(), e.purges.Recent()...) },
+		Recent:      e.events.Cursors,
 		Mux:         &e.mux,
 		Gate:        e.gate,
 		Channels:    e.channels(),

@@ -170,7 +170,6 @@ func (r *Register) announce(t *tenant, written outcome, group []*request) {
 	scopes := scopesOf(group)
 	items := written.notifications(t.name, scopes)
 	r.stats.purged.Add(uint64(len(scopes)))
-	r.recent.add(items)
 	confirm := func() {
 		unconfirmed := r.engine.Confirm(r.life, items...)
 		for _, one := range group {

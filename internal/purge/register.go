@@ -63,7 +63,6 @@ type Register struct {
 
 	mu      sync.RWMutex // guards tenants
 	tenants map[string]*tenant
-	recent  recent
 }
 
 // New returns an empty register. The caller must call Close.
@@ -227,9 +226,6 @@ func (r *Register) PurgeBefore(lost time.Time) {
 		t.discardRead()
 	}
 }
-
-// Recent returns the purges most recently issued by this node, for state exchange with peers.
-func (r *Register) Recent() []proto.Notification { return r.recent.items() }
 
 // RemoveTenant releases the state of a deleted tenant.
 func (r *Register) RemoveTenant(tenant string) {

@@ -2,7 +2,6 @@ package purge
 
 import (
 	"errors"
-	"fmt"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -170,31 +169,6 @@ func TestRegisterPurgesAllAfterStoreRollback(t *testing.T) {
 			t.Errorf("a new node gets epoch %d, but %d was used before", p.current(2), last)
 		}
 	})
-}
-
-func TestRecentCatchesUpPeer(t *testing.T) {
-	p := newPeers(t, 3)
-	late := p.registers[2]
-	before := p.current(2)
-	p.current(1)
-	p.registers = p.registers[:2] // the third register misses the notification
-	p.request(0, "tag:red")
-	items := p.registers[0].Recent()
-	if len(items) != 1 {
-		t.Fatalf("len(Recent()) = %d, want 1", len(items))
-	}
-	late.Apply(items[0])
-	if late.Alive(shop, before, "tag:red") {
-		t.Error("object is alive after applying the recent purges")
-	}
-	for n := range maxRecent * 2 {
-		p.request(0, fmt.Sprint("tag:", n))
-	}
-	recent := p.registers[0].Recent()
-	last := proto.Purge{Tenant: shop, Scope: fmt.Sprint("tag:", maxRecent*2-1), Epoch: p.current(0)}
-	if len(recent) != maxRecent || !slices.Contains(recent, proto.Notification(last)) {
-		t.Errorf("len(Recent()) = %d, want %d including the last purge", len(recent), maxRecent)
-	}
 }
 
 func TestUseDoesNotAllocate(t *testing.T) {
