@@ -113,7 +113,8 @@ func TestListSaysWhatItLacks(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got, err := r.render("sessions", "main", frame{Data: sessionsPage{List: page.Fill(l, found)}}); !strings.Contains(got, want) {
+		data := sessionsPage{List: page.Fill(l, found)}
+		if got, err := r.render("sessions", "main", frame{Data: data}); !strings.Contains(got, want) {
 			t.Errorf("%+v renders as %s, %v; want %q", found, got, err, want)
 		}
 	}
