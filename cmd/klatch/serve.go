@@ -62,9 +62,7 @@ Certificates and tokens are reloaded when their files change. SIGHUP reloads the
 			}
 			limitMemory(cfg.Memory)
 			signal.Ignore(syscall.SIGPIPE) // a closed log pipe must not kill the node
-			level := zap.NewAtomicLevelAt(cfg.LogLevel)
-			cfg.LogLevels = &level
-			logger, out := newLogger(level, cfg.LogFormat)
+			logger, out := newLogger(cfg.LogLevel, cfg.LogFormat)
 			defer out.Flush(maxFlush)
 			logger = logger.With(zap.String("node", cfg.Name))
 			captureCouchbaseLog(logger)

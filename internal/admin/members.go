@@ -67,9 +67,3 @@ func (s *Service) Drain(ctx context.Context, member string) error {
 	_, err := cluster.Call(ctx, s.Cluster, member, agent.DrainMethod, struct{}{})
 	return err
 }
-
-// SetLogLevel changes a member's log level until it restarts.
-func (s *Service) SetLogLevel(ctx context.Context, member, level string) error {
-	_, err := cluster.Call(ctx, s.Cluster, member, agent.LogLevelMethod, level)
-	return err
-}

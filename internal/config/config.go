@@ -16,7 +16,6 @@ import (
 	"time"
 
 	"go.opentelemetry.io/otel/trace"
-	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
 
 	"klatch/cluster"
@@ -39,8 +38,7 @@ type Config struct {
 	Admin      string
 	App        string
 	DrainGrace time.Duration
-	LogLevel   zapcore.Level    // minimum log level; the caller of Start applies it to the logger
-	LogLevels  *zap.AtomicLevel // lets operators change the level at run time; optional
+	LogLevel   zapcore.Level // minimum log level; the caller of Start applies it to the logger
 	LogFormat  string
 	AccessLog  string // none, combined or json
 

@@ -7,7 +7,6 @@ func newAgent(n *Node) *agent.Agent {
 	e := &n.engine
 	return agent.New(agent.Options{
 		Node: n, Cluster: e.cluster, Store: n.storage.observed, Records: e.records,
-		Traffic: e.tenants.traffic, Problems: n.problems, LogLevel: n.config.LogLevels,
-		Sources: e.sources, Now: now,
+		Traffic: e.tenants.traffic, Problems: n.problems, Sources: e.sources, Now: now,
 	})
 }

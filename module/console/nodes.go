@@ -2,7 +2,6 @@ package console
 
 import (
 	"fmt"
-	"slices"
 	"time"
 
 	"klatch/internal/admin"
@@ -28,17 +27,11 @@ func listNodes(r page.Request) (any, error) {
 		delete(delays, n.Name)
 		rows = append(rows, row{n, loadOf(n), delays})
 	}
-	return struct {
-		Rows   []row
-		Levels []string
-	}{rows, levels}, nil
+	return rows, nil
 }
 
 // Started returns the node's start time.
 func (n row) Started() time.Time { return time.UnixMilli(int64(n.Meta.Started)) }
-
-// levels lists the selectable log levels.
-var levels = []string{"debug", "info", "warn", "error"}
 
 func drain(r page.Request) (page.Plan, error) {
 	n, err := r.Admin.Member(r.Query.Get("node"))
@@ -62,20 +55,6 @@ func removeMember(r page.Request) (page.Plan, error) {
 			"If it is restarted, it joins as a new node.",
 		Do:  "Remove " + n.Name,
 		Run: func() (string, error) { return "", r.Admin.Cluster.RemoveMember(r.Context(), n.Name) },
-	}, err
-}
-
-func setLogLevel(r page.Request) (page.Plan, error) {
-	n, err := r.Admin.Member(r.Query.Get("node"))
-	level := r.Query.Get("level")
-	if err == nil && !slices.Contains(levels, level) {
-		err = fmt.Errorf("there is no level %.40q", level)
-	}
-	return page.Plan{
-		Title: fmt.Sprintf("Set the log level of %s to %s?", n.Name, level),
-		Text:  "The node will log at this level and above. A restart restores the configured level.",
-		Do:    "Set log level",
-		Run:   func() (string, error) { return "", r.Admin.SetLogLevel(r.Context(), n.Name, level) },
 	}, err
 }
 

@@ -15,7 +15,7 @@ func TestFailedNodeIsShownAsFailed(t *testing.T) {
 		t.Errorf("picture = %s, want the state failed", got)
 	}
 	n.State, n.Problems = "ready", []agent.Problem{{Name: "disk-low"}} // from its last report
-	data := map[string]any{"Rows": []row{{Node: n}}}
+	data := []row{{Node: n}}
 	got, err := request{console: withoutCluster()}.render("nodes", "main", frame{Data: data})
 	if !strings.Contains(got, ">failed<") {
 		t.Errorf("the Nodes page = %s, %v, want the state failed", got, err)

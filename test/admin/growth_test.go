@@ -52,8 +52,6 @@ var consoleSamples = []routeSample{
 	{`POST /nodes/drain?node=<#>`, 400, growth.Constant},
 	{`GET /nodes/remove?node=n1`, 400, growth.Constant},
 	{`POST /nodes/remove?node=<#>`, 400, growth.Constant},
-	{`GET /nodes/log-level?node=n1&level=warn`, 200, growth.Constant},
-	{`POST /nodes/log-level?node=n1&level=warn`, 502, growth.Constant}, // a Go program controls logging
 	{`GET /sessions/detail?id=ID`, 200, growth.Constant},
 	{`GET /sessions?user=bob`, 200, growth.Constant},
 	{`GET /sessions?limit=5`, 200, growth.Constant},

@@ -4,11 +4,7 @@ package agent
 
 import (
 	"context"
-	"fmt"
 	"time"
-
-	"go.uber.org/zap"
-	"go.uber.org/zap/zapcore"
 
 	"klatch/cluster"
 	"klatch/internal/http/traffic"
@@ -42,7 +38,7 @@ type Sources []Source
 // Add adds a source. It must be called before the node joins the cluster.
 func (all *Sources) Add(s Source) { *all = append(*all, s) }
 
-// Options configures an [Agent]. All fields except LogLevel and Sources are required.
+// Options configures an [Agent]. All fields except Sources are required.
 type Options struct {
 	Node     Node
 	Cluster  *cluster.Cluster
@@ -50,7 +46,6 @@ type Options struct {
 	Records  *record.Engine
 	Traffic  *traffic.Meter
 	Problems *health.Problems
-	LogLevel *zap.AtomicLevel // nil if a Go program controls logging
 	Sources  Sources
 	Now      func() time.Time
 }
@@ -78,19 +73,4 @@ func (a *Agent) Register(mux *cluster.Mux) {
 		a.Node.Drain(true)
 		return struct{}{}, nil
 	})
-	cluster.Handle(mux, LogLevelMethod, func(_ context.Context, level string) (struct{}, error) {
-		return struct{}{}, a.setLogLevel(level)
-	})
-}
-
-func (a *Agent) setLogLevel(text string) error {
-	level, err := zapcore.ParseLevel(text)
-	if err != nil {
-		return err
-	}
-	if a.LogLevel == nil {
-		return fmt.Errorf("node %s is embedded in a Go program, which controls logging", a.Node.Name())
-	}
-	a.LogLevel.SetLevel(level)
-	return nil
 }

@@ -10,9 +10,8 @@ import (
 // The RPCs that every node serves.
 var (
 	// ReportMethod takes the number of the caller's latest sample.
-	ReportMethod   = cluster.Method[int64, Report]{Name: "admin.report", AnyMember: true}
-	DrainMethod    = cluster.Method[struct{}, struct{}]{Name: "admin.drain", AnyMember: true}
-	LogLevelMethod = cluster.Method[string, struct{}]{Name: "admin.log-level", AnyMember: true}
+	ReportMethod = cluster.Method[int64, Report]{Name: "admin.report", AnyMember: true}
+	DrainMethod  = cluster.Method[struct{}, struct{}]{Name: "admin.drain", AnyMember: true}
 )
 
 // Report is a node's self-reported status.
@@ -20,11 +19,10 @@ type Report struct {
 	Ready    bool                     `json:"ready"`
 	State    string                   `json:"state"` // see Node.Ready
 	Problems []Problem                `json:"problems"`
-	Store    string                   `json:"store"`    // see Node.DescribeStore
-	Usage    string                   `json:"usage"`    // store space by class and tenant, from one node
-	Ahead    time.Duration            `json:"ahead"`    // clock offset from the cluster median
-	Delays   map[string]time.Duration `json:"delays"`   // message latency to each peer
-	LogLevel string                   `json:"logLevel"` // empty if it cannot be changed
+	Store    string                   `json:"store"`  // see Node.DescribeStore
+	Usage    string                   `json:"usage"`  // store space by class and tenant, from one node
+	Ahead    time.Duration            `json:"ahead"`  // clock offset from the cluster median
+	Delays   map[string]time.Duration `json:"delays"` // message latency to each peer
 	Samples  []vitals.Sample          `json:"samples"`
 }
 

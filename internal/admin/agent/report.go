@@ -23,15 +23,11 @@ func (a *Agent) report(ctx context.Context, after int64) (Report, error) {
 	ahead, _ := a.Cluster.Clock()
 	ctx, cancel := context.WithTimeout(ctx, describeTimeout)
 	defer cancel()
-	r := Report{
+	return Report{
 		Ready: ready, State: state, Store: a.Node.DescribeStore(ctx), Ahead: ahead, Delays: a.Cluster.Delays(),
 		Samples: a.vitals.After(after), Problems: ActiveProblems(a.Problems),
 		Usage: describeUsage(a.Records.Quotas.Tenants()),
-	}
-	if a.LogLevel != nil {
-		r.LogLevel = a.LogLevel.String()
-	}
-	return r, nil
+	}, nil
 }
 
 // counts returns the node's cumulative counters.
