@@ -38,7 +38,7 @@ var hurried = strings.NewReplacer("[5m]", "[8s]", "[15m]", "[15s]", "[1d]", "[1m
 
 // startPrometheus starts Prometheus with the shipped alert rules and returns the alert names. targets maps each URL
 // scheme to admin addresses.
-func startPrometheus(t *testing.T, targets map[string][]string, flags ...string) (p *prometheus, alerts []string) {
+func startPrometheus(t *testing.T, targets map[string][]string) (p *prometheus, alerts []string) {
 	t.Helper()
 	rules, err := os.ReadFile("../../deploy/prometheus/alerts.yml")
 	if err != nil {
@@ -65,9 +65,9 @@ func startPrometheus(t *testing.T, targets map[string][]string, flags ...string)
 		}
 	}
 	p = &prometheus{t, testkit.ReserveAddress(t)}
-	process := testcluster.Start(t, exec.Command("prometheus", append(flags,
+	process := testcluster.Start(t, exec.Command("prometheus",
 		"--config.file", filepath.Join(dir, "prometheus.yml"), "--storage.tsdb.path", filepath.Join(dir, "data"),
-		"--web.listen-address", p.address)...))
+		"--web.listen-address", p.address))
 	process.WaitUntil(func() error {
 		_, err := p.query("vector(1)")
 		return err
@@ -188,7 +188,6 @@ func TestPrometheusSeesAClusterAndItsFaults(t *testing.T) {
 	p, alerts := startPrometheus(t, map[string][]string{
 		"http": {all[0].Admin, all[1].Admin, all[2].Admin, sharded.Admin}, "https": {alone.Admin},
 	})
-	native, _ := startPrometheus(t, map[string][]string{"http": {all[0].Admin}}, "--enable-feature=native-histograms")
 	load := startVisits(t, all)
 	check := exec.Command("promtool", "check", "metrics")
 	check.Stdin = strings.NewReader(all[0].Metrics())
@@ -208,13 +207,6 @@ func TestPrometheusSeesAClusterAndItsFaults(t *testing.T) {
 			})
 		}
 	}
-	testcluster.Eventually(t, func() error {
-		found, err := native.query(`histogram_quantile(0.9, sum(rate(klatch_http_request_duration_seconds[8s])))`)
-		if err != nil || len(found) != 1 {
-			return fmt.Errorf("the native histogram has no percentile: %v, %v", found, err)
-		}
-		return nil
-	})
 	testcluster.Eventually(t, func() error {
 		if found, err := p.query(`klatch_ready == 1`); err != nil || len(found) < len(all) {
 			return fmt.Errorf("klatch_ready == 1 returns %v, %v, want at least %d nodes", found, err, len(all))

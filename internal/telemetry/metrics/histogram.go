@@ -8,10 +8,8 @@ import (
 )
 
 const (
-	// Schema is the resolution of all histograms, as in Prometheus native histograms: each bucket is 2^(1/2^Schema)
-	// times as wide as the previous one. Percentiles are therefore accurate to 9%.
-	Schema    = 3
-	perDouble = 1 << Schema
+	// perDouble is the number of buckets per power of two, which makes percentiles accurate to 9%.
+	perDouble = 8
 	// lowest and highest bound the bucket range, as powers of two in seconds: 8 µs and 17 minutes.
 	lowest, highest = -17, 10
 	buckets         = 1 + (highest-lowest)*perDouble
@@ -77,9 +75,6 @@ type Distribution struct {
 func Bound(bucket int) float64 {
 	return math.Ldexp(fractions[bucket%perDouble], lowest+bucket/perDouble+1)
 }
-
-// FirstIndex is the Prometheus native histogram index of the second bucket. The first one maps to the zero bucket.
-const FirstIndex = lowest*perDouble + 1
 
 // With returns the sum of two distributions.
 func (d Distribution) With(other Distribution) Distribution {

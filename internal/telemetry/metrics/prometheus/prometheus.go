@@ -34,13 +34,19 @@ func (read collector) Collect(out chan<- prometheus.Metric) { read(writer(out)) 
 // writer adapts a Prometheus channel to metrics.Writer.
 type writer chan<- prometheus.Metric
 
-// constant returns one value of a metric. pairs are the names and values of its labels.
-func constant(name, help string, kind prometheus.ValueType, n float64, pairs []string) prometheus.Metric {
+// describe returns a metric's descriptor and label values. pairs are the names and values of its labels.
+func describe(name, help string, pairs []string) (*prometheus.Desc, []string) {
 	var names, values []string
 	for pair := range slices.Chunk(pairs, 2) {
 		names, values = append(names, pair[0]), append(values, pair[1])
 	}
-	return prometheus.MustNewConstMetric(prometheus.NewDesc(name, help, names, nil), kind, n, values...)
+	return prometheus.NewDesc(name, help, names, nil), values
+}
+
+// constant returns one value of a metric.
+func constant(name, help string, kind prometheus.ValueType, n float64, pairs []string) prometheus.Metric {
+	desc, values := describe(name, help, pairs)
+	return prometheus.MustNewConstMetric(desc, kind, n, values...)
 }
 
 // Counter implements metrics.Writer.
@@ -65,7 +71,20 @@ func (out writer) Gauge(name, help string, n float64, labels ...string) {
 	out <- constant(name, help, prometheus.GaugeValue, n, labels)
 }
 
+// Exported buckets double from 0.24 ms to 32 s. Each costs one series per label combination.
+const firstBound, lastBound = 1.0 / 4096, 32
+
 // Histogram implements metrics.Writer.
 func (out writer) Histogram(name, help string, d metrics.Distribution, labels ...string) {
-	out <- &histogram{constant(name, help, prometheus.UntypedValue, 0, labels), d}
+	buckets := map[float64]uint64{}
+	below, next := uint64(0), firstBound
+	for i, n := range d.Buckets {
+		below += n
+		if metrics.Bound(i) == next && next <= lastBound {
+			buckets[next] = below
+			next *= 2
+		}
+	}
+	desc, values := describe(name, help, labels)
+	out <- prometheus.MustNewConstHistogram(desc, d.Count, d.Sum.Seconds(), buckets, values...)
 }
