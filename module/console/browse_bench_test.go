@@ -48,16 +48,13 @@ func BenchmarkBrowse(b *testing.B) {
 	const row = "/sessions/detail?"
 	pages := []struct {
 		name, url string
-		rows      bool
 	}{
-		{"first", admin + "/sessions", true},
-		{"deep", admin + "/sessions?cursor=" + cursorAfter(b, admin, count*9/10), true},
-		{"user", admin + "/sessions?user=" + seededUser(count/2), true},
-		{"age", admin + "/sessions?age=168h", true},
-		{"size-without-match", admin + "/sessions?size=100000", false},
+		{"first", admin + "/sessions"},
+		{"deep", admin + "/sessions?cursor=" + cursorAfter(b, admin, count*9/10)},
+		{"user", admin + "/sessions?user=" + seededUser(count/2)},
 	}
 	for _, page := range pages {
-		benchmarkPage(b, page.name, page.url, row, page.rows)
+		benchmarkPage(b, page.name, page.url, row)
 	}
 
 	// The two conditions alternate, so that both see the near cache warm up. The browser never pauses.
@@ -92,17 +89,14 @@ func BenchmarkBrowse(b *testing.B) {
 	})
 }
 
-// benchmarkPage times a console page. wantRows is whether it must contain row.
-func benchmarkPage(b *testing.B, name, url, row string, wantRows bool) {
+// benchmarkPage times a console page, which must contain row.
+func benchmarkPage(b *testing.B, name, url, row string) {
 	b.Run(name, func(b *testing.B) {
 		var slowest time.Duration
 		for b.Loop() {
 			body, took := timedGet(b, url, "text/html")
-			if slowest = max(slowest, took); strings.Contains(body, row) != wantRows {
-				b.Fatalf("GET %s = %.2000s, want rows: %t", url, body, wantRows)
-			}
-			if strings.Contains(body, "no reply from") {
-				b.Fatalf("GET %s = %.2000s, want a reply from the node", url, body)
+			if slowest = max(slowest, took); !strings.Contains(body, row) {
+				b.Fatalf("GET %s = %.2000s, want rows", url, body)
 			}
 		}
 		b.ReportMetric(milliseconds(b.Elapsed())/float64(b.N), "mean-ms")
@@ -153,8 +147,8 @@ const sessionsPerUser = 4
 func seededID(i int) string   { return sessiondb.Secret(fmt.Sprint(i)).ID() }
 func seededUser(i int) string { return fmt.Sprint("user", i/sessionsPerUser) }
 
-// seedSessions writes logged-in sessions of about 300 bytes and their users' records to a new store. One in 100 is
-// older than a week. As in real use, the order of the writes is unrelated to that of the keys.
+// seedSessions writes logged-in sessions of about 300 bytes and their users' records to a new store.
+// As in real use, the order of the writes is unrelated to that of the keys.
 func seedSessions(b *testing.B, path string, count int) {
 	db, err := sqlite.Open(b.Context(), sqlite.Options{Path: path})
 	if err != nil {
@@ -174,9 +168,6 @@ func seedSessions(b *testing.B, path string, count int) {
 	for i := range count {
 		s := proto.Session{
 			Created: now, LastAccess: now, Idle: 24 * time.Hour, User: seededUser(i), Attributes: attributes,
-		}
-		if i%100 == 0 {
-			s.Created = now.Add(-8 * 24 * time.Hour)
 		}
 		s.Stamp(clock.Next(0), 1)
 		s.Changed = s.Version

@@ -13,7 +13,6 @@ import (
 
 	"klatch/internal/access"
 	"klatch/internal/admin"
-	"klatch/internal/admin/page"
 	"klatch/internal/record/pager"
 	"klatch/internal/sessiondb"
 )
@@ -46,30 +45,16 @@ func (b *browser) listed(path string) (ids []string) {
 func TestListsKeepFilterAndTenantAcrossPages(t *testing.T) {
 	f, server, _ := start(t, "")
 	want := map[string][]string{}
-	for i := range 40 {
+	for i := range 5 * pager.DefaultLimit {
 		tenant, _ := f.ByName([]string{"shop", "default"}[i%2])
-		name, large := fmt.Sprintf("%c&<+ %02d", "ab"[i/2%2], i), i%3 == 0
-		draft := sessiondb.Draft{User: name}
-		if large {
-			draft.Attributes = map[string]sessiondb.Value{"cart": sessiondb.JSON([]byte(strings.Repeat("1", 1000)))}
-		}
-		s, err := tenant.Sessions.Create(t.Context(), draft)
+		user := []string{"a&<+ ", "b"}[i/2%2]
+		s, err := tenant.Sessions.Create(t.Context(), sessiondb.Draft{User: user})
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, list := range []struct {
-			path, id string
-			has      bool
-		}{
-			{"/sessions?", s.ID(), true},
-			{"/sessions?size=1000", s.ID(), large},
-			{"/sessions?age=-1h", s.ID(), true},
-			{"/sessions?age=1h", s.ID(), false},
-		} {
-			path := list.path + "&limit=3&tenant=" + tenant.Name
-			if want[path] = append(want[path], list.id); !list.has {
-				want[path] = want[path][:len(want[path])-1]
-			}
+		for _, filter := range []string{"", user} {
+			path := "/sessions?" + url.Values{"user": {filter}, "tenant": {tenant.Name}}.Encode()
+			want[path] = append(want[path], s.ID())
 		}
 	}
 	for path, ids := range want {
@@ -83,8 +68,7 @@ func TestListsKeepFilterAndTenantAcrossPages(t *testing.T) {
 func TestListsRejectBadInput(t *testing.T) {
 	_, server, _ := start(t, "")
 	for path, want := range map[string]int{
-		"/sessions?limit=0": 400, "/sessions?limit=1001": 400, "/sessions?cursor=x": 400, "/sessions?age=old": 400,
-		"/sessions/detail?id=x": 400,
+		"/sessions?cursor=x": 400, "/sessions/detail?id=x": 400,
 	} {
 		if response, body := open(t, server).send(http.MethodGet, path, nil); response.StatusCode != want {
 			t.Errorf("GET %s = %s, want %d: %s", path, response.Status, want, body)
@@ -109,11 +93,7 @@ func TestListSaysWhatItLacks(t *testing.T) {
 		"No sessions yet.":        {},
 		"the next page continues": {Next: "a"},
 	} {
-		l, err := r.forPage(t.Context()).List("sessions")
-		if err != nil {
-			t.Fatal(err)
-		}
-		data := sessionsPage{List: page.Fill(l, found)}
+		data := sessionsPage{Page: found}
 		if got, err := r.render("sessions", "main", frame{Data: data}); !strings.Contains(got, want) {
 			t.Errorf("%+v renders as %s, %v; want %q", found, got, err, want)
 		}

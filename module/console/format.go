@@ -24,7 +24,6 @@ var functions = template.FuncMap{
 	"exact":    exact,
 	"age":      age,
 	"ago":      func(t time.Time) string { return age(time.Since(t)) },
-	"expiry":   expiry,
 	"sentence": admin.Sentence,
 	"join":     strings.Join,
 	"look":     look,
@@ -112,16 +111,4 @@ func age(d time.Duration) string {
 		}
 	}
 	return "0 seconds"
-}
-
-// expiry formats a deadline, as in "in 3 hours" or "2 minutes ago". It rounds the remaining time, in a unit that fits
-// at least twice, so that a TTL that was just set is shown as it was given.
-func expiry(t time.Time) string {
-	left := time.Until(t)
-	for _, unit := range timeUnits {
-		if left >= 2*unit.size || unit.size == time.Second && left > 0 {
-			return "in " + english.Plural(int(math.Round(float64(left)/float64(unit.size))), unit.name, "")
-		}
-	}
-	return age(time.Since(t)) + " ago"
 }

@@ -16,8 +16,6 @@ import (
 //     service, whose Nodes method returns every node's report. A loader that needs more of the local node is a method
 //     of console, as in tenants.go. To query all nodes, register an RPC in Start and call agent.SurveyAll.
 //  3. List the page and its actions below. Pages link to an action by path and query, as in /nodes/drain?node=n2.
-//
-// The Sessions pages are an example of a list with a detail page. Such pages share pages/browse.html.
 func (c *console) ownPages() page.Set {
 	return page.Set{
 		Templates: files,
@@ -25,9 +23,14 @@ func (c *console) ownPages() page.Set {
 			{Path: "/", Title: "Overview", Need: admin.ViewCluster, Live: true, Load: showOverview},
 			{Path: "/nodes", Title: "Nodes", Need: admin.ViewCluster, Live: true, Load: listNodes},
 			{Path: "/tenants", Title: "Tenants", Need: admin.ViewTenant, Load: c.showTenants},
-
-			page.Search("/sessions", "Sessions", listSessions, findSessions),
-			page.Detail("/sessions/detail", "Session", showSession),
+			{
+				Path: "/sessions", Title: "Sessions", Need: admin.ManageData, Data: true,
+				Load: listSessions, Find: findSessions,
+			},
+			{
+				Path: "/sessions/detail", Title: "Session", Need: admin.ManageData, Data: true, Form: true,
+				Load: showSession,
+			},
 		},
 		Actions: []page.Action{
 			{Path: "/nodes/drain", Need: admin.ManageMembers, Prepare: drain},

@@ -23,7 +23,6 @@ import (
 	"klatch/internal/admin/page"
 	"klatch/internal/api"
 	"klatch/internal/budget"
-	"klatch/internal/document"
 	"klatch/internal/record/pager"
 	"klatch/internal/tenant"
 	"klatch/store"
@@ -64,7 +63,7 @@ var build = sync.OnceValue(func() string {
 func (c *console) addTemplate(fsys fs.FS, name string) {
 	c.templates[name] = sync.OnceValue(func() *template.Template {
 		t := template.New("").Funcs(functions)
-		template.Must(t.ParseFS(files, "pages/frame.html", "pages/browse.html"))
+		template.Must(t.ParseFS(files, "pages/frame.html"))
 		return template.Must(t.ParseFS(fsys, "pages/"+name+".html"))
 	})
 }
@@ -113,9 +112,9 @@ func (r request) write(status int, name string, f frame) {
 func statusOf(err error) int {
 	switch {
 	case errors.As(err, new(page.InputError)), errors.Is(err, pager.ErrInvalidPaging),
-		errors.Is(err, store.ErrInvalid), errors.Is(err, document.ErrInvalid):
+		errors.Is(err, store.ErrInvalid):
 		return http.StatusBadRequest
-	case errors.Is(err, store.ErrNotFound), errors.Is(err, document.ErrNotFound), errors.Is(err, tenant.ErrNotFound):
+	case errors.Is(err, store.ErrNotFound), errors.Is(err, tenant.ErrNotFound):
 		return http.StatusNotFound
 	}
 	return http.StatusBadGateway

@@ -2,10 +2,13 @@ package console
 
 import (
 	"errors"
+	"fmt"
+	"net/http"
+	"unicode/utf8"
 
-	"github.com/dustin/go-humanize/english"
 	"go.uber.org/zap"
 
+	"klatch/internal/access"
 	"klatch/internal/admin/page"
 	"klatch/internal/node"
 	"klatch/internal/sessiondb"
@@ -15,10 +18,31 @@ import (
 type sessionDetails struct {
 	ID         string
 	Session    *sessiondb.Session // nil if expired, deleted or unknown
-	Attributes *page.Values       // nil if there are none
+	Attributes []attribute        // nil until the visitor reveals them
 }
 
-// showSession shows the session whose ID is in the query.
+// attribute is a revealed attribute, formatted for display.
+type attribute struct {
+	Name, Text string
+	Bytes      int
+}
+
+// maxShown is the display limit for an attribute, in characters.
+const maxShown = 4000
+
+// newAttribute formats data, truncating it if necessary.
+func newAttribute(name string, data []byte) attribute {
+	format := "%.*s"
+	if !utf8.Valid(data) {
+		format = "%.*q"
+	}
+	if utf8.RuneCount(data) > maxShown {
+		format += " …"
+	}
+	return attribute{name, fmt.Sprintf(format, maxShown, data), len(data)}
+}
+
+// showSession shows the session whose ID is in the query. A POST reveals its attributes, and writes an audit line.
 func showSession(r page.Request) (any, error) {
 	id := r.Query.Get("id")
 	if !sessiondb.ValidID(id) {
@@ -33,16 +57,14 @@ func showSession(r page.Request) (any, error) {
 		return nil, err
 	}
 	details := sessionDetails{ID: id, Session: s}
-	if s != nil && s.Len() > 0 {
-		title := english.Plural(s.Len(), "attribute", "")
-		details.Attributes, err = r.Reveal(title, zap.String("session", id), func() (all []page.Value, _ error) {
-			for name, v := range s.All() {
-				all = append(all, page.NewValue(name, v.Data))
-			}
-			return all, nil
-		})
+	if s != nil && r.Method == http.MethodPost {
+		access.Audit(r.Admin.Logger, r.Caller.Name, r.RemoteAddr, "values revealed in the console",
+			zap.String("tenant", tenant.Name), zap.String("session", id))
+		for name, v := range s.All() {
+			details.Attributes = append(details.Attributes, newAttribute(name, v.Data))
+		}
 	}
-	return details, err
+	return details, nil
 }
 
 // readSession loads a session without resetting its idle timeout. It returns nil if there is none.

@@ -1,13 +1,10 @@
 package console
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"net/url"
-	"strconv"
 	"strings"
-	"time"
 
 	"klatch/internal/admin"
 	"klatch/internal/admin/page"
@@ -28,75 +25,43 @@ var errUnreadable = errors.New("the store cannot be read: try again")
 
 // sessionsPage is the data of the Sessions page.
 type sessionsPage struct {
-	List    *page.Listing
+	pager.Page[admin.Session]
+	Cursor  string // of this page; empty on the first
 	User    string // the user filter
 	NoMatch bool   // the search text is neither a session nor a user, and must not be shown
 }
 
-// sessionList returns the Sessions page's listing, without rows.
-func sessionList(r page.Request) (*page.Listing, error) {
-	l, err := r.List("sessions",
-		page.Filter{Name: "user", Label: "User, cookie value or session ID", Hint: "ann"},
-		page.Filter{Name: "age", Label: "Age", Choices: []page.Choice{ // a negative age is an upper bound
-			{Value: "-5m", Label: "under 5 minutes"},
-			{Value: "-1h", Label: "under 1 hour"},
-			{Value: "-24h", Label: "under 1 day"},
-			{Value: "1h", Label: "over 1 hour"},
-			{Value: "24h", Label: "over 1 day"},
-			{Value: "168h", Label: "over 7 days"},
-			{Value: "720h", Label: "over 30 days"},
-		}},
-		page.Filter{Name: "size", Label: "Size", Choices: []page.Choice{
-			{Value: "1000", Label: "over 1 kB"},
-			{Value: "10000", Label: "over 10 kB"},
-			{Value: "100000", Label: "over 100 kB"},
-		}})
-	if err == nil {
-		l.PostTo = "/sessions/find"
-	}
-	return l, err
-}
-
 func listSessions(r page.Request) (any, error) {
-	l, err := sessionList(r)
-	if err != nil {
-		return nil, err
-	}
 	tenant, err := r.Tenant()
 	if err != nil {
 		return nil, err
 	}
-	age, _ := time.ParseDuration(r.Query.Get("age")) // both are empty or one of the choices
-	bytes, _ := strconv.Atoi(r.Query.Get("size"))
-	selected := sessiondb.Filter{User: r.Query.Get("user"), MinAge: max(age, 0), MaxAge: max(-age, 0), MinBytes: bytes}
-	found, err := admin.ListSessions(r.Context(), tenant, selected, l.Paging)
-	return sessionsPage{List: page.Fill(l, found), User: selected.User}, err
+	shown := sessionsPage{Cursor: r.Query.Get("cursor"), User: r.Query.Get("user")}
+	paging := pager.Paging{Cursor: shown.Cursor}
+	shown.Page, err = admin.ListSessions(r.Context(), tenant, sessiondb.Filter{User: shown.User}, paging)
+	return shown, err
 }
 
 // findSessions redirects to the page for the filter form's input. The search text may be a secret, so it is sent by
 // POST and echoed only if it turns out to be an ID or a user name.
 func findSessions(r page.Request) (any, error) {
-	for _, name := range []string{"age", "size"} {
-		r.Query.Set(name, r.PostFormValue(name))
-	}
-	l, errList := sessionList(r)
 	tenant, err := r.Tenant()
-	if err = cmp.Or(errList, err); err != nil {
+	if err != nil {
 		return nil, page.BadInput(err)
 	}
-	switch to, err := match(r, tenant, strings.TrimSpace(r.PostFormValue("user")), l.Query); {
+	switch to, err := match(r, tenant, strings.TrimSpace(r.PostFormValue("user"))); {
 	case err != nil && !errors.Is(err, store.ErrInvalid): // an invalid key just matches no user
 		return nil, errUnreadable
 	case to == "":
-		return sessionsPage{List: l, NoMatch: true}, nil
+		return sessionsPage{NoMatch: true}, nil
 	default:
 		return page.Redirect(to), nil
 	}
 }
 
-// match returns the URL of the page for a search text, or "" if nothing matches. It adds the user to filters, which are
-// the other parameters of the session list.
-func match(r page.Request, tenant *node.Tenant, text string, filters url.Values) (string, error) {
+// match returns the URL of the page for a search text, or "" if nothing matches.
+func match(r page.Request, tenant *node.Tenant, text string) (string, error) {
+	filters := url.Values{"tenant": {tenant.Name}}
 	if text == "" {
 		return "/sessions?" + filters.Encode(), nil
 	}

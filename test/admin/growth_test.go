@@ -54,8 +54,7 @@ var consoleSamples = []routeSample{
 	{`POST /nodes/remove?node=<#>`, 400, growth.Constant},
 	{`GET /sessions/detail?id=ID`, 200, growth.Constant},
 	{`GET /sessions?user=bob`, 200, growth.Constant},
-	{`GET /sessions?limit=5`, 200, growth.Constant},
-	{`GET /sessions?age=1h&size=1000`, 200, growth.Linear}, // up to the bound of pager.List
+	{`GET /sessions`, 200, growth.Linear}, // up to a full page
 	{`POST /sessions/detail?id=ID`, 200, growth.Constant},
 	{`POST /sessions/find user=bob`, 303, growth.Constant},
 	{`POST /sessions/find user=<c#%3D1%3B>`, 200, growth.Constant},

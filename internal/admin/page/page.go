@@ -45,27 +45,8 @@ type Page struct {
 	Data bool // shows a tenant's data; the navigation groups these pages and keeps the tenant between them
 
 	Load Loader
-	// Find, if set, handles a form that is posted to Path + "/find"; see [Listing.PostTo].
+	// Find, if set, handles a form that is posted to Path + "/find", because its input may be secret.
 	Find Loader
-}
-
-// List returns a page that lists a tenant's data; see [Listing].
-func List(path, title string, load Loader) Page {
-	return Page{Path: path, Title: title, Need: admin.ManageData, Data: true, Load: load}
-}
-
-// Search returns a list whose filter form may contain a secret, and is therefore posted to find.
-func Search(path, title string, load, find Loader) Page {
-	p := List(path, title, load)
-	p.Find = find
-	return p
-}
-
-// Detail returns a page that shows one item of a list, and reveals its values on POST; see [Request.Reveal].
-func Detail(path, title string, load Loader) Page {
-	p := List(path, title, load)
-	p.Form = true
-	return p
 }
 
 // Action is an operation that a visitor can perform. GET on its path shows a confirmation prompt, and POST executes it.

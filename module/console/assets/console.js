@@ -33,29 +33,6 @@ async function again() {
   else setTimeout(again, 1000)
 }
 
-// search follows the pages of a filtered list until one has a match. It pauses for as long as each page took, which
-// leaves the store to the application.
-async function search(list) {
-  let next
-  for (let pages = 2; list && 'unfinished' in list.dataset; pages++) {
-    const began = performance.now()
-    next = list.querySelector('[rel=next]').href
-    const status = list.querySelector('[role=status]')
-    status.textContent = `No matches so far. Searching page ${pages}…`
-    const text = await fetch(next, { headers: { Accept: 'text/html' } }).then(r => r.text()).catch(() => '')
-    const found = new DOMParser().parseFromString(text, 'text/html').getElementById('list')
-    if (!found) {
-      status.textContent = 'No matches so far. The search was interrupted; the next page continues it.'
-      return
-    }
-    await new Promise(resolve => setTimeout(resolve, performance.now() - began))
-    update(list, found)
-  }
-  if (next) history.replaceState(null, '', next)
-}
-
-search(document.getElementById('list'))
-
 if ('live' in document.body.dataset) {
   const lost = document.getElementById('lost')
   const events = new EventSource(location.href)
