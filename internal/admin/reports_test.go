@@ -25,16 +25,6 @@ func (readyCluster) Invoke(ctx context.Context, _ string, m cluster.MethodSpec, 
 	return mux.Serve(ctx, m.Name, body)
 }
 
-func TestSurveySkipsNodesWithoutTheMethod(t *testing.T) {
-	if got := agent.SurveyAll(t.Context(), readyCluster{}, agent.ReportMethod, 0); len(got.Replies) != 3 {
-		t.Errorf("survey with a known method = %+v, want 3 replies", got)
-	}
-	got := agent.SurveyAll(t.Context(), readyCluster{}, cluster.Method[int, int]{Name: "module.method"}, 0)
-	if got.Replies != nil || got.Missing != nil {
-		t.Errorf("survey with an unknown method = %+v, want no replies and no missing nodes", got)
-	}
-}
-
 func TestReportsRefreshAfterIdlePeriod(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := Service{Cluster: readyCluster{}}

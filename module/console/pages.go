@@ -14,7 +14,7 @@ import (
 //     styles and scripts.
 //  2. Write NAME.go with a [page.Loader] that returns the template's data, as nodes.go does. The request has the admin
 //     service, whose Nodes method returns every node's report. A loader that needs more of the local node is a method
-//     of console, as in tenants.go. To query all nodes, register an RPC in Start and call agent.SurveyAll.
+//     of console, as in tenants.go. To query all nodes, register an RPC in Start and call cluster.CallAll.
 //  3. List the page and its actions below. Pages link to an action by path and query, as in /nodes/drain?node=n2.
 func (c *console) ownPages() page.Set {
 	return page.Set{

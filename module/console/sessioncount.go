@@ -16,6 +16,9 @@ import (
 	"klatch/store"
 )
 
+// countTimeout bounds one count of sessions.
+const countTimeout = 3 * time.Second
+
 // countShare throttles counting: the pause between counts is this multiple of the last count's duration.
 const countShare = 200
 
@@ -81,7 +84,7 @@ func (s *sessionCounter) hasConsole(ctx context.Context, m cluster.Member) bool 
 	if m.Name == s.peer.Name && m.Meta.Started == s.peer.Meta.Started {
 		return true
 	}
-	ctx, cancel := context.WithTimeout(ctx, agent.Timeout)
+	ctx, cancel := context.WithTimeout(ctx, countTimeout)
 	defer cancel()
 	if _, err := cluster.Call(ctx, s.host.Bus, m.Name, presentMethod, struct{}{}); err != nil {
 		return false // at worst, both nodes count

@@ -11,7 +11,7 @@ import (
 	"klatch/internal/testkit/testcluster"
 )
 
-// An operator who has nothing but the console solves a task, and then opens every list and detail page.
+// An operator who has nothing but the console solves a task, and then pages through the sessions.
 func TestConsoleBrowsesData(t *testing.T) {
 	t.Parallel()
 	all := startShop(t)
@@ -35,7 +35,7 @@ func TestConsoleBrowsesData(t *testing.T) {
 	o.shoot("sessions")
 }
 
-// startShop starts two nodes, and fills them with data of every kind.
+// startShop starts two nodes, and fills them with sessions.
 func startShop(t *testing.T) nodes {
 	all, store := newNodes(t, 2), testcluster.SQLite(t)
 	all[0].startOn(store)

@@ -32,11 +32,3 @@ type Problem struct {
 	Text  string    `json:"text"` // what is wrong, and what to do about it
 	Since time.Time `json:"since"`
 }
-
-// Subject identifies the tenant or session that a request is about.
-type Subject struct {
-	Tenant string `json:"tenant"`
-}
-
-// Timeout bounds a survey of all nodes.
-const Timeout = 3 * time.Second
