@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -129,6 +130,87 @@ func TestWritesSucceedWithoutTurns(t *testing.T) {
 			n.connect(lost)
 			n.contend(12, 10, func(u *Txn, _ int) error { return increment(u, "a", "b") })
 			n.expect("a", "120")
+		})
+	}
+}
+
+func TestSlowWritesDoNotTimeOutTogether(t *testing.T) {
+	onVirtualTime(t, func(t *testing.T, n *nodes) {
+		n.connect("")
+		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+		defer cancel()
+		var running sync.WaitGroup
+		for range 60 {
+			running.Go(func() {
+				_ = n.all[0].Do(ctx, func(u *Txn) error {
+					time.Sleep(200 * time.Millisecond)
+					return increment(u, "a")
+				})
+			})
+		}
+		running.Wait()
+		n.expect("a", "60")
+	})
+}
+
+func TestSlowWriteKeepsItsTurn(t *testing.T) {
+	onVirtualTime(t, func(t *testing.T, n *nodes) {
+		n.connect("")
+		var running sync.WaitGroup
+		var done atomic.Bool
+		running.Go(func() {
+			for !done.Load() {
+				n.contend(1, 1, func(u *Txn, _ int) error { return increment(u, "a") })
+				time.Sleep(70 * time.Millisecond)
+			}
+		})
+		err := n.all[1].Do(t.Context(), func(u *Txn) error {
+			defer time.Sleep(maxTurn * 3 / 2)
+			return increment(u, "a")
+		})
+		done.Store(true)
+		running.Wait()
+		if err != nil {
+			t.Errorf("Do() = %v, want nil", err)
+		}
+	})
+}
+
+func TestBatchRetainsFewLargeRecords(t *testing.T) {
+	for _, blind := range []bool{false, true} {
+		onVirtualTime(t, func(t *testing.T, n *nodes) {
+			const clients, size = 20, maxBatchBytes / 4
+			for _, m := range n.all {
+				m.opts.MaxBytes = int(m.records.MaxBytes) / 2
+			}
+			for client := range clients {
+				n.set(1, fmt.Sprint(client), text(strings.Repeat("x", size)))
+			}
+			n.connect("")
+			var running sync.WaitGroup
+			for client := range clients {
+				running.Go(func() {
+					n.contend(1, 1, func(u *Txn, _ int) (err error) {
+						if blind {
+							err = u.Put(0, fmt.Append(nil, client), text("x"))
+						} else {
+							_, err = u.Get(0, fmt.Append(nil, client))
+						}
+						retained := 0
+						for _, v := range u.order {
+							if v.base != nil {
+								retained++
+							}
+						}
+						if got := max(retained, len(u.snapshot)); got > 8 {
+							t.Errorf("blind %t: a batch retains %d records, want at most 8", blind, got)
+						}
+						return errors.Join(err, increment(u, "a"))
+					})
+				})
+			}
+			running.Wait()
+			n.expect("a", fmt.Sprint(clients))
 		})
 	}
 }

@@ -11,9 +11,11 @@ import (
 const (
 	// maxBatch limits the requests in a batch, to bound latency.
 	maxBatch = 200
-	// maxBatchKeys and maxBatchBytes limit the keys that they use and the bytes that they write.
+	// maxBatchKeys and maxBatchBytes limit the keys that they use and the bytes that they read and write.
 	maxBatchKeys  = 1000
 	maxBatchBytes = 4 << 20
+	// maxBatchWork is how long the requests of a batch may run before the rest are left to the next one.
+	maxBatchWork = maxTurn / 4
 )
 
 // request is a call of [Manager.Do].
@@ -25,7 +27,7 @@ type request struct {
 	// These describe the run that has shown the work to be a write.
 	keys  []proto.Key // that its commit depends on
 	reads []proto.Key // see Txn.readKeys
-	bytes int         // that it writes
+	bytes int         // that it reads and writes
 
 	// leads receives true if a waiting request is to commit a batch, and false once another one has set err.
 	leads chan bool
@@ -122,13 +124,20 @@ func (qs *queues) take(leader *request) []*request {
 	return batch
 }
 
-// putBack undoes take, and halves the size of the next batch. Later ones grow by one request each.
-func (qs *queues) putBack(batch []*request) {
+// putBack undoes take for all but the first requests of a batch, and returns those.
+func (qs *queues) putBack(batch []*request, kept int) []*request {
 	qs.mu.Lock()
 	defer qs.mu.Unlock()
 	q := qs.byKey[batch[0].keys[0]]
-	q.waiting = slices.Concat(batch[1:], q.waiting)
-	q.limit = len(batch) / 2
+	q.waiting = slices.Concat(batch[kept:], q.waiting)
+	return batch[:kept]
+}
+
+// shrink limits the next batch to half the size of this one. Later ones grow by one request each.
+func (qs *queues) shrink(batch []*request) {
+	qs.mu.Lock()
+	defer qs.mu.Unlock()
+	qs.byKey[batch[0].keys[0]].limit = len(batch) / 2
 }
 
 // leave ends a leader's commit. The waiting requests form new queues, since they may no longer share keys.

@@ -64,6 +64,7 @@ type runner struct {
 
 	held          budget.Reservation // see Txn.held
 	last          *Txn               // the latest attempt
+	worked        time.Duration      // by the requests in that attempt
 	lost          *Txn               // the latest one before it whose commit has conflicted
 	keys          []proto.Key        // to read from a snapshot
 	tears         int                // attempts that have found a changed page
@@ -80,7 +81,7 @@ func (r *runner) lead(w *request) error {
 	r.leads = true
 	ctx, cancel := record.Detach(context.WithoutCancel(w.ctx)) // the others may have later deadlines
 	defer cancel()
-	r.endTurn = m.awaitTurn(ctx, m.queues.keysOf(w))
+	r.endTurn = m.awaitTurn(ctx, m.queues.keysOf(w), 0)
 	for {
 		*r = runner{manager: m, ctx: ctx, batch: m.queues.take(w), leads: true, endTurn: r.endTurn}
 		r.keys = r.staleKeys()
@@ -88,7 +89,8 @@ func (r *runner) lead(w *request) error {
 		if len(r.batch) == 1 || !partMaySucceed(err) {
 			return err
 		}
-		m.queues.putBack(r.batch)
+		m.queues.shrink(r.batch)
+		m.queues.putBack(r.batch, 1)
 	}
 }
 
@@ -141,6 +143,7 @@ func (r *runner) attempt(tx *record.Txn) error {
 		}
 	}
 	barrier := store.NewBarrier(r.manager.records.Store)
+	r.worked = 0
 	err := r.run(tx.Level)
 	u := r.last
 	switch {
@@ -169,7 +172,8 @@ func (r *runner) attempt(tx *record.Txn) error {
 	return r.checkFlushes()
 }
 
-// run runs the batch in a new transaction, r.last. If some work fails, it starts over without it.
+// run runs the batch in a new transaction, r.last. If some work fails, it starts over without it. It cuts the batch
+// short if that takes more time or memory than expected.
 func (r *runner) run(level record.Level) error {
 	u := &Txn{ctx: r.ctx, manager: r.manager, held: &r.held, level: level, used: map[txnKey]*usedValue{}}
 	r.last = u
@@ -178,7 +182,12 @@ func (r *runner) run(level record.Level) error {
 	}
 	u.Now = r.manager.records.Now()
 	u.began = u.Now
+	read := 0
 	for i, w := range r.batch {
+		if i > 0 && (r.worked > maxBatchWork || read > maxBatchBytes) {
+			r.batch = r.manager.queues.putBack(r.batch, i)
+			break
+		}
 		if w.err == nil && r.leads && w.ctx.Err() != nil {
 			w.err = fmt.Errorf("%w: %w", store.ErrUnavailable, w.ctx.Err())
 		}
@@ -188,7 +197,12 @@ func (r *runner) run(level record.Level) error {
 		if len(r.batch) > 1 {
 			u.nextRequest()
 		}
-		switch err := w.work(u); {
+		err := w.work(u)
+		if len(r.batch) > 1 {
+			r.worked += r.manager.records.Now().Sub(u.began)
+			read += u.read
+		}
+		switch {
 		case u.torn != nil:
 			return record.ErrStale
 		case err == nil:
@@ -219,7 +233,7 @@ func (r *runner) enqueue() bool {
 		return false
 	}
 	w.reads = u.readKeys()
-	w.bytes = u.bytes
+	w.bytes = max(u.read, u.bytes)
 	r.leads = r.manager.queues.enter(w)
 	return !r.leads || len(r.manager.turns.contended(w.keys...)) > 0
 }
@@ -237,8 +251,11 @@ func (r *runner) prepareRetry() (err error) {
 		}
 		r.lost = u
 	}
-	if r.leads && r.endTurn == nil {
-		r.endTurn = m.awaitTurn(r.ctx, m.queues.keysOf(r.batch[0]))
+	now := m.records.Now()
+	took := now.Sub(cmp.Or(u.Now, now)) // u.Now is zero if the snapshot has failed
+	if r.leads && (r.endTurn == nil || took > maxTurn/2) {
+		r.yield()
+		r.endTurn = m.awaitTurn(r.ctx, m.queues.keysOf(r.batch[0]), took)
 	}
 	if u.torn != nil {
 		r.tears++
@@ -246,10 +263,16 @@ func (r *runner) prepareRetry() (err error) {
 		return err
 	}
 	keys := append(u.readKeys(), r.keys...)
+	// A record that has not been seen may be of any size. Those that might not fit in memory are read one by one.
+	unseen := min(2*(len(r.batch)-1), int(m.records.MaxBytes)/m.opts.MaxBytes)
 	for _, v := range u.order {
-		// A record that has not been seen may be of any size, so each request may add about one.
-		if v.assumed && (v.base != nil || len(r.batch) > 1 && len(u.order) <= 2*len(r.batch)) {
+		switch {
+		case !v.assumed:
+		case v.base != nil:
 			keys = append(keys, v.key)
+		case unseen > 0:
+			keys = append(keys, v.key)
+			unseen--
 		}
 	}
 	if len(keys) > 1 && u.fitsSnapshot() {
@@ -267,12 +290,17 @@ func (r *runner) abandonLast() {
 	}
 }
 
-// leave lets the next batch begin.
-func (r *runner) leave() {
+// yield ends the turn, if there is one.
+func (r *runner) yield() {
 	if r.endTurn != nil {
 		r.endTurn()
 		r.endTurn = nil
 	}
+}
+
+// leave lets the next batch begin.
+func (r *runner) leave() {
+	r.yield()
 	if r.leads {
 		r.manager.queues.leave(r.batch[0])
 		r.leads = false

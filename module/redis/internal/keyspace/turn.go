@@ -19,22 +19,25 @@ import (
 const (
 	// contendedFor is how long an announcement lasts.
 	contendedFor = 2 * time.Second
-	// maxTurn is how long a turn lasts if its node does not end it, and how long a node waits for one.
+	// maxTurn is how long an ordinary turn lasts at most, and how long a node waits for a reply of the arbiter.
 	maxTurn = time.Second
+	// maxExtraTurn limits what is added for a slow write. A script may run for that long.
+	maxExtraTurn = 5 * time.Second
 	// maxTurnKeys limits the keys of a turn or an announcement.
 	maxTurnKeys = 64
 )
 
 var (
 	contendedMethod = cluster.Method[[]proto.Key, struct{}]{Name: "keyspace.contended"}
-	beginTurnMethod = cluster.Method[turn, struct{}]{Name: "keyspace.begin-turn", AckTimeout: maxTurn / 4}
+	beginTurnMethod = cluster.Method[turn, bool]{Name: "keyspace.begin-turn", AckTimeout: maxTurn / 4}
 	endTurnMethod   = cluster.Method[uint64, struct{}]{Name: "keyspace.end-turn", AckTimeout: maxTurn / 4}
 )
 
 // turn is a node's request to be the only writer of some keys.
 type turn struct {
-	ID   uint64
-	Keys []proto.Key
+	ID    uint64
+	Keys  []proto.Key
+	Extra time.Duration // beyond maxTurn
 
 	ended chan struct{}
 }
@@ -70,28 +73,36 @@ func (ts *turns) mark(_ context.Context, keys []proto.Key) (struct{}, error) {
 	return struct{}{}, nil
 }
 
-// begin handles beginTurnMethod. It returns when the earlier turns on the same keys have ended.
-func (ts *turns) begin(ctx context.Context, t turn) (struct{}, error) {
+// begin handles beginTurnMethod. It returns when the earlier turns on the same keys have ended. Behind a slow write,
+// it refuses the turn before the caller gives up, and the caller asks again.
+func (ts *turns) begin(ctx context.Context, t turn) (granted bool, err error) {
 	t.ended = make(chan struct{})
 	ts.mu.Lock()
 	earlier := slices.Clone(ts.queue)
 	ts.queue = append(ts.queue, t)
 	ts.mu.Unlock()
-	defer time.AfterFunc(maxTurn, func() { _, _ = ts.end(ctx, t.ID) })
+	defer time.AfterFunc(maxTurn+t.Extra, func() { _, _ = ts.end(ctx, t.ID) })
+	timeout := time.After(maxTurn * 3 / 4)
 	for _, other := range earlier {
 		if !slices.ContainsFunc(other.Keys, func(key proto.Key) bool { return slices.Contains(t.Keys, key) }) {
 			continue
 		}
 		if err := cluster.Detach(ctx); err != nil {
-			return struct{}{}, err
+			return false, err
 		}
 		select {
 		case <-other.ended:
+		case <-timeout:
+			if other.Extra < maxTurn {
+				return true, nil // its node may have failed
+			}
+			_, err = ts.end(ctx, t.ID)
+			return false, err
 		case <-ctx.Done():
-			return struct{}{}, ctx.Err()
+			return false, ctx.Err()
 		}
 	}
-	return struct{}{}, nil
+	return true, nil
 }
 
 // end handles endTurnMethod.
@@ -122,9 +133,9 @@ func (m *Manager) announce(keys []proto.Key) {
 }
 
 // awaitTurn waits for a turn on those of the keys that are contended, and returns the function that ends it. It returns
-// nil if no turn is needed.
-func (m *Manager) awaitTurn(ctx context.Context, keys []proto.Key) (end func()) {
-	t := turn{ID: rand.Uint64(), Keys: m.turns.contended(keys...)}
+// nil if no turn is needed. took is the duration of the previous attempt, if any.
+func (m *Manager) awaitTurn(ctx context.Context, keys []proto.Key, took time.Duration) (end func()) {
+	t := turn{Keys: m.turns.contended(keys...), Extra: min(2*took, maxExtraTurn)}
 	if len(t.Keys) == 0 || m.opts.Peers == nil {
 		return nil
 	}
@@ -135,9 +146,15 @@ func (m *Manager) awaitTurn(ctx context.Context, keys []proto.Key) (end func()) 
 		}
 	}
 	arbiter := cluster.Owner(servers, m.opts.Tenant)
-	ctx, cancel := context.WithTimeout(ctx, maxTurn)
-	defer cancel()
-	_, _ = cluster.Call(ctx, m.opts.Peers, arbiter, beginTurnMethod, t) // after an error, the nodes race
+	for {
+		t.ID = rand.Uint64()
+		ctx, cancel := context.WithTimeout(ctx, maxTurn)
+		granted, err := cluster.Call(ctx, m.opts.Peers, arbiter, beginTurnMethod, t)
+		cancel()
+		if granted || err != nil { // after an error, the nodes race
+			break
+		}
+	}
 	return func() {
 		m.tasks.Go(func() { _, _ = cluster.Call(m.life, m.opts.Peers, arbiter, endTurnMethod, t.ID) })
 	}
