@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -117,7 +116,6 @@ func runRedisApps(t *testing.T, address string, lasts time.Duration, disturb fun
 		r.setAtOnce()
 		runs = append(runs, r)
 	}
-	t.Logf("PHP hands over a lock in %v", lockHandover(t, urls["php"]))
 	var visitors sync.WaitGroup
 	until := time.Now().Add(lasts)
 	for _, r := range runs {
@@ -258,45 +256,4 @@ func (r *appRun) setAtOnce() {
 		r.kept += min(n, 1)
 	}
 	r.reload(cookie, "/logout")
-}
-
-// lockHandover returns the median time from one request releasing a PHP session lock until the next one starts. Only
-// requests that were waiting for the lock count.
-func lockHandover(t *testing.T, url string) time.Duration {
-	t.Helper()
-	r := &appRun{t: t, url: url + "/locked"}
-	cookie := r.login()
-	type span struct{ arrived, begin, end float64 } // seconds
-	spans := make(chan span, 200)
-	var clients sync.WaitGroup
-	for range 4 {
-		clients.Go(func() {
-			for range cap(spans) / 4 {
-				var s span
-				_, response := r.reload(cookie, "/count?work=10&name=n")
-				if _, err := fmt.Sscan(response.Header.Get("Session-Time"), &s.arrived, &s.begin, &s.end); err != nil {
-					t.Errorf("PHP sends no time: %v", err)
-				}
-				spans <- s
-			}
-		})
-	}
-	clients.Wait()
-	close(spans)
-	var all []span
-	for s := range spans {
-		all = append(all, s)
-	}
-	slices.SortFunc(all, func(a, b span) int { return int(1e6 * (a.begin - b.begin)) })
-	var gaps []time.Duration
-	for i, s := range all[1:] {
-		if s.arrived < all[i].end {
-			gaps = append(gaps, time.Duration((s.begin-all[i].end)*1e9).Round(10*time.Microsecond))
-		}
-	}
-	if len(gaps) == 0 {
-		t.Fatal("no request has waited for the lock")
-	}
-	slices.Sort(gaps)
-	return gaps[len(gaps)/2]
 }

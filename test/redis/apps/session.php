@@ -20,7 +20,6 @@ function check(bool $done): void
 }
 
 check(session_start());
-$begin = microtime(true);
 $name = $_GET['name'] ?? '';
 $answer = '';
 switch ($action) {
@@ -42,5 +41,4 @@ switch ($action) {
 // session_write_close returns true even if saving fails.
 set_error_handler(fn($level, $message) => check(!str_contains($message, 'Failed to write session data')), E_WARNING);
 session_write_close();
-header(sprintf('Session-Time: %.6f %.6f %.6f', $_SERVER['REQUEST_TIME_FLOAT'], $begin, microtime(true)));
 echo $answer;
