@@ -100,8 +100,22 @@ func (s *nodeStore) startMember(peers, token, state string) (*member, error) {
 	if err != nil {
 		return nil, fmt.Errorf("start the store: %w", err)
 	}
-	s.listener.Serve(peerHandler, clientServer) // not in the call above, which may go on after the member has failed
+	// Not in the call above, which may go on after the member has failed.
+	s.listener.Serve(m.untilStopped(peerHandler), clientServer)
 	return m, nil
+}
+
+// untilStopped refuses requests once the member is stopping, as a removed one does by itself. On a closed database,
+// etcd's handlers panic with a lock held, so that later requests would block forever.
+func (m *member) untilStopped(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		select {
+		case <-m.etcd.Server.StoppingNotify():
+			http.Error(w, "this node's member of the store has stopped", http.StatusServiceUnavailable)
+		default:
+			next.ServeHTTP(w, r)
+		}
+	})
 }
 
 // removeSpareSegments deletes the empty, preallocated WAL segments that a crashed member has left behind. etcd would
