@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
@@ -132,7 +133,7 @@ func (u *maintenance) work(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := u.store.compact(ctx, u.member, revision, maintenanceInterval); err != nil {
+	if err := u.member.compact(ctx, revision); err != nil {
 		return err
 	}
 	if revision < u.revisions[0] {
@@ -141,6 +142,15 @@ func (u *maintenance) work(ctx context.Context) error {
 	u.pause = min(maxPause, int(pauseShare*time.Since(began)/maintenanceInterval))
 	u.store.storage.compacted.Store(server.Backend().SizeInUse())
 	return nil
+}
+
+// compact discards the revisions before the given one on all members, and waits until their pages are free on m.
+func (m *member) compact(ctx context.Context, revision int64) error {
+	_, err := m.client.Compact(ctx, revision, clientv3.WithCompactPhysical())
+	if errors.Is(err, rpctypes.ErrCompacted) {
+		return nil
+	}
+	return err
 }
 
 // isDue reports whether a database with this many bytes in use needs a compaction.
@@ -188,7 +198,7 @@ func (m *member) alarms() []*etcdserverpb.AlarmMember {
 // large, that happens once enough of them have expired.
 func (u *maintenance) reclaimSpace(ctx context.Context, alarms []*etcdserverpb.AlarmMember, leads bool) error {
 	if leads {
-		if err := u.store.compact(ctx, u.member, u.member.etcd.Server.KV().Rev(), maintenanceInterval); err != nil {
+		if err := u.member.compact(ctx, u.member.etcd.Server.KV().Rev()); err != nil {
 			return err
 		}
 	}
