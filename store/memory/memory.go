@@ -37,8 +37,8 @@ type Store struct {
 	mu       sync.RWMutex // guards the rest
 	records  map[proto.Key]*entry
 	ordered  *btree.BTreeG[*entry] // the same entries, for listing
-	expiries expiries
-	last     store.CAS // last CAS issued; shared by all keys so that none is reused
+	expiries *btree.BTreeG[*entry] // those that have a TTL
+	last     store.CAS             // last CAS issued; shared by all keys so that none is reused
 	closed   bool
 }
 
@@ -48,7 +48,6 @@ type entry struct {
 	value   []byte
 	cas     store.CAS
 	expires time.Time // zero means no expiry
-	index   int       // position in the heap expiries, or notQueued
 }
 
 func (e *entry) live(now time.Time) bool { return e.expires.IsZero() || e.expires.After(now) }
@@ -63,7 +62,12 @@ func New(opts Options) *Store {
 	if opts.Now == nil {
 		opts.Now = time.Now
 	}
-	return &Store{now: opts.Now, records: map[proto.Key]*entry{}, ordered: btree.NewG(32, (*entry).before)}
+	return &Store{
+		now:      opts.Now,
+		records:  map[proto.Key]*entry{},
+		ordered:  btree.NewG(32, (*entry).before),
+		expiries: btree.NewG(32, (*entry).expiresBefore),
+	}
 }
 
 // Close drops all records. Later operations fail with store.ErrUnavailable.
@@ -146,18 +150,19 @@ func (s *Store) write(key proto.Key, value []byte, ttl time.Duration, now time.T
 	if e == nil {
 		// Clone the key's strings, which might otherwise pin a much larger buffer.
 		key := proto.Key{Tenant: strings.Clone(key.Tenant), Kind: key.Kind, ID: strings.Clone(key.ID)}
-		e = &entry{key: key, index: notQueued}
+		e = &entry{key: key}
 		s.records[key] = e
 		s.ordered.ReplaceOrInsert(e)
 	}
+	s.expiries.Delete(e)
 	s.last++
 	e.value = slices.Clone(value)
 	e.cas = s.last
 	e.expires = time.Time{}
 	if ttl != store.Forever {
 		e.expires = now.Add(ttl)
+		s.expiries.ReplaceOrInsert(e)
 	}
-	s.expiries.set(e)
 	return e.cas
 }
 

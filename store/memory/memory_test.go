@@ -79,7 +79,7 @@ func TestExpiredRecordsAreCollectedByWrites(t *testing.T) {
 	before := heap()
 	for i := range records {
 		put(fmt.Sprint("old ", i), time.Duration(i+1)*time.Second, size)
-		put("rewritten", time.Minute, size) // must not add an entry to the heap each time
+		put("rewritten", time.Minute, size) // must not add an expiry entry each time
 	}
 	c.Advance(time.Hour)
 	for i := range records / 2 {
