@@ -28,6 +28,8 @@ const (
 	reconnectPause = 250 * time.Millisecond
 	// mapInterval is how often gocb asks one of the servers, in turn, whether the cluster map has changed.
 	mapInterval = 500 * time.Millisecond
+	// connections is the number of connections to each server.
+	connections = 4
 	// queueLength bounds the operations waiting for a connection. Excess operations fail with gocb.ErrOverload.
 	queueLength = 4096
 	// bufferBytes is the size of each connection's read buffer. gocb defaults to 20 MiB.
@@ -181,7 +183,7 @@ func (s *Store) onServers(
 
 func (s *Store) connectionString() string {
 	query := url.Values{
-		"kv_pool_size":         {strconv.Itoa(s.opts.Connections)},
+		"kv_pool_size":         {strconv.Itoa(connections)},
 		"kv_buffer_size":       {strconv.Itoa(bufferBytes)},
 		"max_queue_size":       {strconv.Itoa(queueLength)},
 		"server_wait_backoff":  {strconv.FormatInt(reconnectPause.Milliseconds(), 10)},

@@ -61,9 +61,6 @@ type Options struct {
 	// StartWait is how long Open waits for the cluster to respond. The default is 2 s.
 	StartWait time.Duration
 
-	// Connections is the number of connections to each node. The default is 4.
-	Connections int
-
 	// Logger receives background errors. By default they are discarded. gocb's logger is global, so configuring it is
 	// left to the program; see gocb.SetLogger.
 	Logger *zap.Logger
@@ -110,7 +107,6 @@ func (o Options) withDefaults() (Options, error) {
 	o.DurableTimeout = cmp.Or(o.DurableTimeout, 2*time.Second)
 	o.ConnectTimeout = cmp.Or(o.ConnectTimeout, 5*time.Second)
 	o.StartWait = cmp.Or(o.StartWait, 2*time.Second)
-	o.Connections = cmp.Or(o.Connections, 4)
 	o.Logger = cmp.Or(o.Logger, zap.NewNop())
 	return o, o.validate()
 }
@@ -147,8 +143,6 @@ func (o Options) validate() error {
 	case o.DurableTimeout < durableFloor:
 		return refuse("durable-timeout %s: use at least %s, the client's minimum",
 			o.DurableTimeout, durableFloor)
-	case o.Connections < 1 || o.Connections > 64:
-		return refuse("connections %d: use 1 to 64", o.Connections)
 	}
 	return nil
 }

@@ -6,7 +6,6 @@ import (
 	"maps"
 	"net/url"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -26,7 +25,6 @@ func (o *Options) parameters() map[string]any {
 		"durable-timeout": &o.DurableTimeout,
 		"connect-timeout": &o.ConnectTimeout,
 		"start-wait":      &o.StartWait,
-		"connections":     &o.Connections,
 	}
 }
 
@@ -85,10 +83,6 @@ func parseOption(option any, text string) (err error) {
 	case *time.Duration:
 		if *to, err = clock.ParseDuration(text); err != nil || *to <= 0 {
 			return errors.New("use a duration above zero, such as 500ms")
-		}
-	case *int:
-		if *to, err = strconv.Atoi(text); err != nil || *to < 1 {
-			return errors.New("use a whole number above zero")
 		}
 	}
 	return nil

@@ -25,10 +25,9 @@ func TestParseURL(t *testing.T) {
 			Durability: Fast, KVTimeout: 250 * time.Millisecond,
 		},
 		"couchbases://h/b?ca-file=/etc/ca.pem&network=external&durable-timeout=3s" +
-			"&connect-timeout=4s&start-wait=1s&connections=2": {
+			"&connect-timeout=4s&start-wait=1s": {
 			Hosts: []string{"h"}, Bucket: "b", TLS: true, CAFile: "/etc/ca.pem", Network: "external",
 			DurableTimeout: 3 * time.Second, ConnectTimeout: 4 * time.Second, StartWait: time.Second,
-			Connections: 2,
 		},
 	} {
 		got, err := ParseURL(text)
@@ -53,13 +52,11 @@ func TestParseURLRejectsInvalid(t *testing.T) {
 		"couchbase://h/b?kv-timeot=1s":          `unknown parameter "kv-timeot"`,
 		"couchbase://h/b?kv-timeout=soon":       "kv-timeout=soon",
 		"couchbase://h/b?kv-timeout=-1s":        "kv-timeout=-1s",
-		"couchbase://h/b?connections=0":         "connections=0",
 		"couchbase://h/b?scope=a&scope=b":       `"scope" needs one value`,
 		"couchbase://h/b?scope=":                `"scope" needs one value`,
 		"couchbase://h/b?a;b":                   "invalid query string",
 		"couchbase://h/b?durability=some":       `durability "some"`,
 		"couchbase://h/b?durable-timeout=1s":    "durable-timeout",
-		"couchbase://h/b?connections=65":        "connections 65",
 		"couchbase://h/b?scope=_system":         `scope "_system"`,
 		"couchbase://h/b?collection=a.b":        `collection "a.b"`,
 		"couchbase://h/b?network=lan":           `network "lan"`,
