@@ -156,7 +156,6 @@ func newCluster(opts Options, keyring *memberlist.Keyring) *Cluster {
 		broadcaster: c.broadcaster,
 		calls:       c.calls,
 		inbox:       make(chan arrival, maxInbox),
-		clashes:     map[proto.Sender]clash{},
 	}
 	c.conns = &connections{
 		guard: c.guard, dial: opts.dial, stats: stats, ended: silent, peers: map[proto.Sender]*connection{},

@@ -235,7 +235,7 @@ func TestRestartRejoinsAtNewAddress(t *testing.T) {
 	testkit.WaitFor(t, maxWait, "a raises the barrier", func() bool { return len(a.allBarriers()) > barriers })
 }
 
-func TestNameClashIsReportedOnce(t *testing.T) {
+func TestLaterNodeYieldsAContestedName(t *testing.T) {
 	simulate(t, func(t *testing.T, network *testNetwork) {
 		a := network.start(t, "a", nil)
 		b := network.start(t, "b", seeds(a))
@@ -243,18 +243,10 @@ func TestNameClashIsReportedOnce(t *testing.T) {
 		testkit.WaitFor(t, maxWait, "a has a heartbeat from b", func() bool {
 			return a.InSync(time.Now()) && len(a.Members()) == 2
 		})
+		time.Sleep(time.Millisecond) // the resolution of start times
 		second := network.start(t, "b", seeds(a))
 
-		clashes := func() int { return a.logs.FilterMessageSnippet("two live nodes have the same name").Len() }
-		testkit.WaitFor(t, maxWait, "a reports the clash", func() bool { return clashes() > 0 })
-		for range 5 {
-			if _, err := second.Join(t.Context(), a.address()); err != nil {
-				t.Fatal(err)
-			}
-		}
-		if clashes() != 1 {
-			t.Errorf("a reported the clash %d times, want 1", clashes())
-		}
+		testkit.WaitFor(t, maxWait, "the later node reports the clash", second.NameTaken)
 		testkit.WaitFor(t, maxWait, "the name stands for the earlier node again", func() bool {
 			m, _ := a.sees("b")
 			return m.Address == b.address()

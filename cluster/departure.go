@@ -76,31 +76,3 @@ func (r *receiver) compareRecords(seen records) {
 			r.members.named(o.Node) != nil && r.senders.knows(o)
 	})
 }
-
-// clash tracks an older incarnation that keeps sending heartbeats after a newer one has joined.
-type clash struct {
-	since    time.Time
-	reported bool
-}
-
-// reportNameClash warns, once, if two live nodes share a name. It runs on every heartbeat. After a restart, heartbeats
-// from the old incarnation may briefly remain in flight; if they continue for over a second, it is a second live node.
-func (r *receiver) reportNameClash(from proto.Sender) {
-	const maxClashes, inFlight = 64, time.Second
-	other := r.members.named(from.Node)
-	if from.Node != r.self.Node && (other == nil || other.sender == from) {
-		return
-	}
-	c, known := r.clashes[from]
-	switch {
-	case !known:
-		if len(r.clashes) >= maxClashes {
-			clear(r.clashes)
-		}
-		r.clashes[from] = clash{since: r.now()}
-	case known && !c.reported && r.now().Sub(c.since) > inFlight:
-		r.clashes[from] = clash{reported: true}
-		r.log.Warn("two live nodes have the same name; the node that started last is not ready: give it another name",
-			zap.String("name", from.Node))
-	}
-}

@@ -38,8 +38,7 @@ type receiver struct {
 	inbox   chan arrival
 	backlog backlog
 	dropped atomic.Bool // the inbox overflowed; run calls recoverDropped
-	clashes map[proto.Sender]clash
-	raised  bool // the staleness barrier has been raised at least once
+	raised  bool        // the staleness barrier has been raised at least once
 }
 
 // arrival is an entry of the inbox. Exactly one of message, gone, silent, records and missed is set.
@@ -203,7 +202,6 @@ func (r *receiver) receiveHeartbeat(m proto.Heartbeat, at time.Time) {
 	if m.Poll {
 		r.broadcaster.queueHeartbeat(m.Sender)
 	}
-	r.reportNameClash(m.Sender)
 }
 
 func (r *receiver) receiveLeave(m proto.Leave, at time.Time) {
