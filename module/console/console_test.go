@@ -66,8 +66,7 @@ func (f *fakeCluster) Invoke(ctx context.Context, member string, m cluster.Metho
 	defer f.mu.Unlock()
 	var mux cluster.Mux
 	cluster.Handle(&mux, agent.ReportMethod, func(_ context.Context, after int64) (agent.Report, error) {
-		r := agent.Report{Ready: true, State: "ready", Problems: f.problems,
-			Delays: map[string]time.Duration{"n2": time.Millisecond}}
+		r := agent.Report{Ready: true, State: "ready", Problems: f.problems}
 		for number := vitals.Number(time.Now()) - 10; number <= vitals.Number(time.Now()); number++ {
 			if number > after {
 				r.Samples = append(r.Samples,

@@ -13,19 +13,12 @@ import (
 type row struct {
 	admin.Node
 	load
-	Delays map[string]time.Duration // to each peer; 0 if unknown
 }
 
 func listNodes(r page.Request) (any, error) {
-	nodes := r.Admin.Nodes(r.Context())
 	var rows []row
-	for _, n := range nodes {
-		delays := map[string]time.Duration{}
-		for _, other := range nodes {
-			delays[other.Name] = n.Delays[other.Name]
-		}
-		delete(delays, n.Name)
-		rows = append(rows, row{n, loadOf(n), delays})
+	for _, n := range r.Admin.Nodes(r.Context()) {
+		rows = append(rows, row{n, loadOf(n)})
 	}
 	return rows, nil
 }

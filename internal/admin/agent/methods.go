@@ -16,14 +16,13 @@ var (
 
 // Report is a node's self-reported status.
 type Report struct {
-	Ready    bool                     `json:"ready"`
-	State    string                   `json:"state"` // see Node.Ready
-	Problems []Problem                `json:"problems"`
-	Store    string                   `json:"store"`  // see Node.DescribeStore
-	Usage    string                   `json:"usage"`  // store space by class and tenant, from one node
-	Ahead    time.Duration            `json:"ahead"`  // clock offset from the cluster median
-	Delays   map[string]time.Duration `json:"delays"` // message latency to each peer
-	Samples  []vitals.Sample          `json:"samples"`
+	Ready    bool            `json:"ready"`
+	State    string          `json:"state"` // see Node.Ready
+	Problems []Problem       `json:"problems"`
+	Store    string          `json:"store"` // see Node.DescribeStore
+	Usage    string          `json:"usage"` // store space by class and tenant, from one node
+	Ahead    time.Duration   `json:"ahead"` // clock offset from the cluster median
+	Samples  []vitals.Sample `json:"samples"`
 }
 
 // Problem is an active health problem on a node.

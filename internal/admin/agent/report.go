@@ -24,7 +24,7 @@ func (a *Agent) report(ctx context.Context, after int64) (Report, error) {
 	ctx, cancel := context.WithTimeout(ctx, describeTimeout)
 	defer cancel()
 	return Report{
-		Ready: ready, State: state, Store: a.Node.DescribeStore(ctx), Ahead: ahead, Delays: a.Cluster.Delays(),
+		Ready: ready, State: state, Store: a.Node.DescribeStore(ctx), Ahead: ahead,
 		Samples: a.vitals.After(after), Problems: ActiveProblems(a.Problems),
 		Usage: describeUsage(a.Records.Quotas.Tenants()),
 	}, nil
