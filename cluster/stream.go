@@ -39,8 +39,6 @@ type StreamStats struct {
 	Peers         int    // peers to which a stream is open
 	Sent, Dropped uint64 // payloads written to a stream, or dropped because it was congested or broken
 	Received      uint64
-	// BytesSent and BytesReceived count the frames that carry payloads, with the overhead of TLS.
-	BytesSent, BytesReceived uint64
 	// MessagesDropped is Dropped for [proto.ChannelMessages].
 	MessagesDropped uint64
 }
@@ -64,7 +62,7 @@ type peerStreams struct {
 	tasks    task.Group
 	leaving  atomic.Bool // streams that end are not opened again
 
-	sent, received, bytesSent, bytesReceived atomic.Uint64
+	sent, received atomic.Uint64
 
 	mu      sync.Mutex // guards the fields below
 	closed  bool
@@ -155,7 +153,7 @@ func (s *peerStreams) close() {
 func (s *peerStreams) stats() StreamStats {
 	return StreamStats{
 		Peers: int(s.outbox.readers.Load()), Sent: s.sent.Load(), Dropped: s.outbox.dropped.Load(),
-		Received: s.received.Load(), BytesSent: s.bytesSent.Load(), BytesReceived: s.bytesReceived.Load(),
+		Received:        s.received.Load(),
 		MessagesDropped: s.messages.dropped.Load(),
 	}
 }

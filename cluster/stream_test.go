@@ -179,8 +179,8 @@ func TestStreamReachesOnlyPeersWithTheChannelAndKey(t *testing.T) {
 			}
 		}
 		sent, received := a.Stats().Streams, b.Stats().Streams
-		if sent.Peers != 2 || sent.Sent != 1 || received.Received != 1 || sent.BytesSent != received.BytesReceived {
-			t.Errorf("sender: %+v, receiver: %+v, want 2 peers, 1 payload and equal bytes", sent, received)
+		if sent.Peers != 2 || sent.Sent != 1 || received.Received != 1 {
+			t.Errorf("sender: %+v, receiver: %+v, want 2 peers and 1 payload", sent, received)
 		}
 	})
 }
@@ -425,9 +425,6 @@ func TestStreamResistsAStolenGossipKey(t *testing.T) {
 			t.Fatal("the tap has recorded no stream")
 		}
 		frame := recorded[len(recorded)-1]
-		if got := a.Stats().Streams.BytesSent; got != uint64(len(frame)) {
-			t.Errorf("BytesSent = %d, want %d", got, len(frame))
-		}
 		if bytes.Contains(frame, []byte("session")) || a.guard.open(frame, nil) != nil {
 			t.Error("the gossip key reveals the payload")
 		}

@@ -59,12 +59,6 @@ func (c *streamConn) read(limit uint32) ([]byte, error) {
 	return frame, err
 }
 
-// wireBytes returns the size of a frame, including its length, as TLS records (RFC 8446, section 5).
-func wireBytes(frame int) uint64 {
-	const recordBytes, overhead = 16 << 10, 22
-	return uint64(frame + (frame+recordBytes-1)/recordBytes*overhead)
-}
-
 const (
 	// A receiver sends a tick every busyTick while payloads arrive, and otherwise every idleTick.
 	busyTick = 100 * time.Millisecond

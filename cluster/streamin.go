@@ -77,7 +77,6 @@ func (s *peerStreams) readFrames(ctx context.Context, p streamPeer, in *streamCo
 		}
 		if proto.Channel(frame[0]) != proto.ChannelMessages { // which have frames of their own, and no times
 			signal(busy)
-			s.bytesReceived.Add(wireBytes(lengthBytes + len(frame)))
 		}
 		if s.deliver(p.sender, frame, sent) != nil {
 			break

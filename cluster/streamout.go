@@ -259,7 +259,6 @@ func (s *peerStreams) sendBatch(stream *streamConn, wanted proto.Channels, batch
 		return err
 	}
 	s.sent.Add(count)
-	s.bytesSent.Add(wireBytes(len(frame)))
 	return nil
 }
 

@@ -177,9 +177,6 @@ func writeStreamMetrics(out metrics.Writer, streams cluster.StreamStats) {
 	out.Counters("klatch_stream_messages_total",
 		"Replicas, counted once per peer: sent, dropped from a congested or broken stream, or received.",
 		"event", metrics.Counts{"sent": streams.Sent, "dropped": streams.Dropped, "received": streams.Received})
-	out.Counters("klatch_stream_bytes_total",
-		"Bytes of replicas on the network, including encryption but not TCP.",
-		"direction", metrics.Counts{"sent": streams.BytesSent, "received": streams.BytesReceived})
 }
 
 func oneIf(yes bool) float64 {
