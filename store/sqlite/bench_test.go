@@ -83,7 +83,7 @@ func BenchmarkPut64Writers(b *testing.B) {
 	b.StopTimer()
 	after := s.Stats()
 	b.ReportMetric(float64(b.N)/b.Elapsed().Seconds(), "puts/s")
-	b.ReportMetric(float64(after.Puts-before.Puts)/float64(after.Transactions-before.Transactions), "puts/commit")
+	b.ReportMetric(float64(b.N)/float64(after.Transactions-before.Transactions), "puts/commit")
 }
 
 // BenchmarkPut saves sessions sequentially, so each commit holds a single write.

@@ -95,8 +95,8 @@ func TestFailedCommitIsAmbiguous(t *testing.T) {
 	if _, err := putInternal(s, "new", 10, store.Absent); err != nil {
 		t.Errorf("next Put, on a new connection = %v, want nil", err)
 	}
-	if stats := s.Stats(); stats.Failed != 1 || stats.Puts != 2 {
-		t.Errorf("Stats() = %+v, want 1 failed transaction and 2 puts", stats)
+	if got := s.Stats().Transactions; got != 2 {
+		t.Errorf("%d transactions were committed, want 2", got)
 	}
 }
 

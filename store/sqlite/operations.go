@@ -179,11 +179,7 @@ func (s *Store) submit(ctx context.Context, w *write) (store.CAS, error) {
 	}
 	w.pin = store.PinOf(ctx)
 	err := s.queue.Submit(ctx, w)
-	switch {
-	case errors.Is(err, batch.ErrWithdrawn):
-		s.counters.withdrawn.Add(1)
-		return 0, err
-	case errors.Is(err, batch.ErrInFlight): // the writer still uses w
+	if errors.Is(err, batch.ErrWithdrawn) || errors.Is(err, batch.ErrInFlight) { // the writer may still use w
 		return 0, err
 	}
 	return s.recycle(w), err

@@ -56,7 +56,7 @@ type Store struct {
 
 // counters let tests observe the background work. See Stats in export_test.go.
 type counters struct {
-	puts, refused, withdrawn, transactions, failed, swept, sweeps, busyWaits atomic.Uint64
+	transactions, swept, sweeps, busyWaits atomic.Uint64
 }
 
 // Open opens the database, creating it if necessary. The caller must Close the store.

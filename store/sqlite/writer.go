@@ -70,7 +70,7 @@ func (w *writer) transact() {
 		if err != nil {
 			write.err = err
 		} else {
-			w.count(write)
+			w.counters.swept.Add(uint64(write.deleted))
 		}
 		write.Finish(write.err)
 	}
@@ -101,7 +101,6 @@ func (w *writer) begin() error {
 		w.tx, err = newTransaction(context.Background(), w.dialer)
 	}
 	if err != nil {
-		w.counters.failed.Add(1)
 		return notWritten(err)
 	}
 	err = w.tx.start()
@@ -206,7 +205,6 @@ func (w *writer) applyWithout(i int, err error) error {
 // fail rolls the transaction back. Unless the file was merely locked, it also closes the connection, whose state is
 // then unknown.
 func (w *writer) fail(cause error) {
-	w.counters.failed.Add(1)
 	rolledBack := w.tx.conn.GetAutocommit() || w.tx.rollback.Exec() == nil // SQLite may have done it already
 	if rolledBack && errors.Is(cause, sqlite3.BUSY) {
 		return
@@ -221,19 +219,4 @@ func (w *writer) close() error {
 		return nil
 	}
 	return closeConn(w.tx.conn)
-}
-
-func (w *writer) count(write *write) {
-	switch {
-	case write.err != nil:
-		w.counters.refused.Add(1)
-	case write.verb == verbPut:
-		w.counters.puts.Add(1)
-	case write.verb == verbSweep:
-		w.counters.swept.Add(uint64(write.deleted))
-	case write.verb == verbTransact:
-		for _, part := range write.parts {
-			w.count(part)
-		}
-	}
 }
