@@ -1,4 +1,4 @@
-// Package disk reports free space and file system types.
+// Package disk reports free space and file system types, and prefetches memory-mapped files.
 package disk
 
 // Space is a disk's free and total size in bytes.

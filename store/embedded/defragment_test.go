@@ -1,12 +1,16 @@
 package embedded_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
+	"sync"
 	"testing"
 	"time"
 
+	"klatch/internal/clock"
 	"klatch/internal/testkit"
 	"klatch/proto"
 	"klatch/store"
@@ -37,6 +41,54 @@ func (n *testNode) empty(kind proto.Kind, records int) {
 }
 
 func (n *testNode) measure() (store.Measures, bool) { return n.Conn.(store.Peered).Measure() }
+
+func TestDefragmentOneMemberAtATime(t *testing.T) {
+	testkit.Integration(t)
+	embedded.ShrinkLimits(t)
+	c := newCluster(t)
+	nodes := c.start(allThree, "n1", "n2", "n3")
+	const records = 40
+	if err := nodes[0].fill(proto.KindDocument, records); err != nil {
+		t.Fatal(err)
+	}
+	stops := []func(){nodes[0].keepWriting(), nodes[1].keepWriting()}
+	var changing sync.WaitGroup
+	t.Cleanup(changing.Wait)
+	enough, stop := context.WithCancel(t.Context())
+	defer stop()
+	changing.Go(func() {
+		nodes[0].empty(proto.KindDocument, records)
+		for clock.Sleep(enough, 100*time.Millisecond) == nil { // compaction is triggered by new writes
+			_ = nodes[0].fill(proto.KindDocument, 1) // keepWriting counts the failures
+		}
+	})
+
+	waiting := slices.Clone(nodes)
+	within(t, 3*time.Minute, func() string {
+		away := 0
+		for _, n := range nodes {
+			now, here := n.measure()
+			if !here {
+				away++
+			} else if now.FileBytes < 3<<20 {
+				waiting = slices.DeleteFunc(waiting, func(l *testNode) bool { return l == n })
+			}
+		}
+		if away > 1 {
+			t.Errorf("%d members stopped at once, want at most 1", away)
+		}
+		if len(waiting) > 0 {
+			return waiting[0].peering.Node + " has a large file"
+		}
+		return ""
+	})
+	stop()
+	changing.Wait()
+	for _, stop := range stops {
+		stop()
+	}
+	nodes[0].awaitText(allThree)
+}
 
 func TestDefragmentSingleNodeAtRestart(t *testing.T) {
 	testkit.Integration(t)

@@ -76,3 +76,17 @@ func Corrupt(data []byte, way string, random *rand.Rand) []byte {
 	}
 	return data
 }
+
+// ObservePrefetch passes the values that members prefetch to visit. Call it before starting any.
+func ObservePrefetch(t *testing.T, visit func(value []byte)) {
+	old := prefetchValue
+	t.Cleanup(func() { prefetchValue = old })
+	prefetchValue = visit
+}
+
+// Compact discards the old revisions of the node's cluster.
+func Compact(t *testing.T, node store.Conn) error {
+	s := node.(*nodeStore)
+	m := s.member.Load()
+	return s.compact(t.Context(), m, m.revision(0), time.Minute)
+}

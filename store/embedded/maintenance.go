@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
@@ -30,6 +29,10 @@ const (
 	// intervals if that is sooner.
 	pauseShare = 10
 	maxPause   = 6
+	// defragIntervals is how many intervals a file must stay fragmented before its member stops to defragment it. The
+	// leader waits longer, so that it goes last and leadership moves only once.
+	defragIntervals       = 2
+	leaderDefragIntervals = 60
 )
 
 // These are variables so that tests can override them.
@@ -43,8 +46,8 @@ var (
 	keptIntervals = 2
 	// minGrowth is how much the database must grow to trigger a compaction, which reads all data.
 	minGrowth int64 = 64 << 20
-	// defragThreshold is how many bytes of the file must be free for a member to defragment it, at its start or when
-	// the file has reached the quota. That takes about 6 s with 1 GiB in use.
+	// defragThreshold is how many bytes of the file must be free before the member stops to defragment it.
+	// Defragmentation takes about 6 s with 1 GiB in use. A member needed for quorum defers it to its next start.
 	defragThreshold int64 = 1 << 30
 	// quota is the file size at which etcd rejects all writes. Once half of it is in use, backups no longer hold back
 	// compaction.
@@ -53,11 +56,13 @@ var (
 
 // maintenance bounds the database size. etcd retains every revision of a record until it is compacted.
 type maintenance struct {
-	store     *nodeStore
-	member    *member
-	minGrowth int64
-	revisions []int64 // store revision at each recent interval, oldest first
-	pause     int     // intervals until a crowded store is compacted again
+	store      *nodeStore
+	member     *member
+	minGrowth  int64
+	revisions  []int64 // store revision at each recent interval, oldest first
+	pause      int     // intervals until a crowded store is compacted again
+	fragmented int     // consecutive intervals with a fragmented file
+	sparse     bool    // the member should defragment
 }
 
 // maintain runs maintenance on m until ctx is done or the member must be suspended.
@@ -80,18 +85,31 @@ func (s *nodeStore) maintain(ctx context.Context, m *member) {
 		if err != nil && ctx.Err() == nil {
 			s.logger.Warn("compaction failed; will retry", zap.Error(err))
 		}
+		if u.sparse && s.suspend(ctx, m, true, "its file has become much larger than its data") {
+			return
+		}
 	}
 }
 
 // work runs once per interval. Only the leader requests compaction; etcd replicates it to all members.
 func (u *maintenance) work(ctx context.Context) error {
 	server := u.member.etcd.Server // not its Status RPC, which panics once the member has applied its own removal
-	inUse := server.Backend().SizeInUse()
+	size, inUse := server.Backend().Size(), server.Backend().SizeInUse()
 	leads := server.Leader() == server.MemberID()
+	timeout := defragIntervals
+	if leads {
+		timeout = leaderDefragIntervals
+	}
 	if alarms := u.member.alarms(); len(alarms) > 0 {
 		return u.reclaimSpace(ctx, alarms, leads)
 	}
 	u.revisions = append(u.revisions, server.KV().Rev())
+	if unused := size - inUse; unused < defragThreshold || unused < size/2 {
+		u.fragmented = 0
+	} else {
+		u.fragmented++
+	}
+	u.sparse = u.fragmented >= timeout
 	if len(u.revisions) <= keptIntervals {
 		return nil
 	}
@@ -114,7 +132,7 @@ func (u *maintenance) work(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := u.member.compact(ctx, revision); err != nil {
+	if err := u.store.compact(ctx, u.member, revision, maintenanceInterval); err != nil {
 		return err
 	}
 	if revision < u.revisions[0] {
@@ -123,15 +141,6 @@ func (u *maintenance) work(ctx context.Context) error {
 	u.pause = min(maxPause, int(pauseShare*time.Since(began)/maintenanceInterval))
 	u.store.storage.compacted.Store(server.Backend().SizeInUse())
 	return nil
-}
-
-// compact discards the revisions before the given one on all members, and waits until their pages are free on m.
-func (m *member) compact(ctx context.Context, revision int64) error {
-	_, err := m.client.Compact(ctx, revision, clientv3.WithCompactPhysical())
-	if errors.Is(err, rpctypes.ErrCompacted) {
-		return nil
-	}
-	return err
 }
 
 // isDue reports whether a database with this many bytes in use needs a compaction.
@@ -179,7 +188,7 @@ func (m *member) alarms() []*etcdserverpb.AlarmMember {
 // large, that happens once enough of them have expired.
 func (u *maintenance) reclaimSpace(ctx context.Context, alarms []*etcdserverpb.AlarmMember, leads bool) error {
 	if leads {
-		if err := u.member.compact(ctx, u.member.etcd.Server.KV().Rev()); err != nil {
+		if err := u.store.compact(ctx, u.member, u.member.etcd.Server.KV().Rev(), maintenanceInterval); err != nil {
 			return err
 		}
 	}

@@ -57,7 +57,7 @@ func (s *nodeStore) mustRestart(ctx context.Context, m *member) bool {
 func (s *nodeStore) awaitsAbsentVoter(ctx context.Context, m *member) bool {
 	peers := m.peers(nil)
 	votes := isVoter(find(peers, m.id()))
-	return votes && count(peers, isVoter) >= 3 && !s.canStop(ctx, m)
+	return votes && count(peers, isVoter) >= 3 && !s.canStop(ctx, m, false)
 }
 
 // lockUntilExpiry holds the membership lock for changeLockSeconds. It fails if acquisition takes longer than

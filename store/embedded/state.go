@@ -50,6 +50,7 @@ func (s *nodeStore) state() state {
 		now.Used = s.storage.used(inUse)
 		now.NoDisk = s.storage.noDisk.Load()
 		now.DiskLatency, _ = s.disk.latency()
+		now.Bypassed = s.Bypassed()
 		now.Distrusts = s.distrusts.Load()
 		now.Vacant = now.Leads() && vacant(now.Peers, s.peering)
 	}

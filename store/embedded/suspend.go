@@ -2,19 +2,21 @@ package embedded
 
 import (
 	"context"
+	"fmt"
 
 	"klatch/internal/disk"
+	"klatch/internal/outlier"
 	"klatch/store/internal/remote"
 )
 
 // suspend stops the local member if the others have a quorum without it, in which case the node becomes their client.
-// It reports whether the member must stop.
-func (s *nodeStore) suspend(ctx context.Context, m *member) bool {
-	if !s.canStop(ctx, m) {
+// If all is set, every other voter must also be healthy. suspend reports whether the member must stop.
+func (s *nodeStore) suspend(ctx context.Context, m *member, all bool, why string) bool {
+	if !s.canStop(ctx, m, all) {
 		return false
 	}
 	err := exclusively(ctx, m.client, func(ctx context.Context) error {
-		s.storage.suspended.Store(s.canStop(ctx, m)) // visible to other nodes before the lock is released
+		s.storage.suspended.Store(s.canStop(ctx, m, all)) // visible to other nodes before the lock is released
 		return nil
 	})
 	if err != nil {
@@ -23,22 +25,29 @@ func (s *nodeStore) suspend(ctx context.Context, m *member) bool {
 	if !s.storage.suspended.Load() {
 		return false
 	}
-	s.logger.Warn("suspending the local store member and using the other nodes, because the disk of " + s.dir +
-		" is full: make room on it")
+	s.logger.Warn("suspending the local store member and using the other nodes, because " + why)
 	return true
 }
 
-// canStop reports whether the other voters have a quorum without m.
-func (s *nodeStore) canStop(ctx context.Context, m *member) bool {
+// canStop reports whether the other voters have a quorum without m. If all is set, each of them must also be healthy.
+func (s *nodeStore) canStop(ctx context.Context, m *member, all bool) bool {
 	peers := m.peers(nil)
-	return canStop(peers, m.id(), s.Network.States(ctx, s.Others(peers)))
+	own := state{Member: m.id()}
+	own.DiskLatency, _ = s.disk.latency()
+	return canStop(peers, own, s.Network.States(ctx, s.Others(peers)), all)
 }
 
-func canStop(peers []peer, self uint64, replies map[string]state) bool {
-	return hasQuorum(peers, func(p peer) bool {
+func canStop(peers []peer, own state, replies map[string]state, all bool) bool {
+	up := func(p peer) bool {
 		reply := replies[p.Address]
-		return p.ID != self && reply.Member == p.ID && !reply.Leaving
-	})
+		return p.ID != own.Member && reply.Member == p.ID && !reply.Leaving
+	}
+	// A degraded voter responds too, but every write would have to wait for it.
+	unhealthy := func(p peer) bool {
+		reply := replies[p.Address]
+		return !up(p) || reply.Bypassed || reply.DiskLatency >= max(slowLeader, outlier.Ratio*own.DiskLatency)
+	}
+	return hasQuorum(peers, up) && (!all || count(peers, isVoter, not(hasID(own.Member)), unhealthy) == 0)
 }
 
 // resumeSuspended restarts a suspended member once its disk has free space. The restart also defragments its file.
@@ -73,7 +82,7 @@ func (s *nodeStore) lacksDisk(ctx context.Context, m *member) bool {
 		return false
 	}
 	short := space.Free < remote.DiskReserve || s.storage.noDisk.Load() && space.Free < 2*remote.DiskReserve
-	if short && s.suspend(ctx, m) {
+	if short && s.suspend(ctx, m, false, fmt.Sprintf("the disk of %s is full: make room on it", s.dir)) {
 		return true
 	}
 	if short {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -50,8 +51,11 @@ func (r *route) probe(ctx context.Context, timeout time.Duration) time.Duration 
 	return time.Since(began)
 }
 
-// routing owns the goroutine of [Client.steer]. Only the goroutine that owns the Client uses it.
+// routing owns the goroutine of [Client.steer].
 type routing struct {
+	bypassed atomic.Bool // see State.Bypassed
+
+	// Only the goroutine that owns the Client uses these fields.
 	client *clientv3.Client // of the default route
 	stop   func()           // stops the goroutine and waits for it; nil if none is running
 }
@@ -76,6 +80,9 @@ func (c *Client) Use(client *clientv3.Client, leaderChanged func() <-chan struct
 		running.Wait()
 	}
 }
+
+// Bypassed reports whether the store is using a non-default route.
+func (c *Client) Bypassed() bool { return c.routing.bypassed.Load() }
 
 // stopRouting stops the goroutine of steer, if it is running.
 func (c *Client) stopRouting() {
@@ -121,6 +128,7 @@ func (s *steering) take(next *route) {
 		_ = s.current.client.Close() // returns only that it is closed
 	}
 	s.current = next
+	s.routing.bypassed.Store(next != s.home)
 }
 
 // steerClient runs one round on a node without a member.

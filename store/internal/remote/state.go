@@ -38,6 +38,7 @@ type State struct {
 	Gossiped []string `json:",omitempty"`
 
 	DiskLatency time.Duration // median latency of the member's recent synchronous writes
+	Bypassed    bool          // the node routes through another member because local reads are slow
 	Distrusts   uint64        // the leader's ID if this follower measures it as slow, or 0
 
 	// Log is the end of the Raft log that the node found at its start.

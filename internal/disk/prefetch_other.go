@@ -1,0 +1,6 @@
+//go:build !linux
+
+package disk
+
+// Prefetch does nothing on this system.
+func Prefetch([]byte) {}
