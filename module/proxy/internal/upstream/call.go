@@ -1,24 +1,21 @@
 package upstream
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
-	"maps"
 	"net"
 	"net/http"
-	"net/http/httptrace"
 	"net/url"
 	"slices"
-	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 )
 
 const (
-	// maxSends limits the backends that receive a request, in case it is what makes them fail.
+	// maxSends limits how often a request is sent, in case it is what makes the backends fail.
 	maxSends = 3
 	// maxDialing is the time spent on failed connection attempts after which a request tries no further backend.
 	maxDialing = 3 * dialTime
@@ -29,6 +26,7 @@ type failureKind int
 
 const (
 	unsent    failureKind = iota // the backend provably received nothing
+	dropped                      // see errDropped; the connection may have been stale, so the backend is not blamed
 	broken                       // the connection broke, or the response was malformed
 	timedOut                     // the response did not begin in time
 	badStatus                    // see isBadStatus
@@ -58,6 +56,7 @@ type call struct {
 	failures []failure
 	charged  []*retryBudget // to refund on success
 	dialing  time.Duration  // spent on unsent attempts
+	newConns bool           // a connection has dropped the request, and the other idle ones may be stale too
 	first    attempt        // saves an allocation
 }
 
@@ -130,7 +129,7 @@ func (c *call) send(b *backend) (*attempt, error) {
 		if _, ok := errors.AsType[dialError](err); ok {
 			c.dialing += c.pool.client.now() - began
 			b.update(err, func(down uint32) uint32 { return down | unreachable })
-		} else if stale < maxIdle && a.delivery.wasStale() && c.request.Context().Err() == nil {
+		} else if stale < maxIdle && a.delivery.reused && !a.delivery.maybeSent() && c.request.Context().Err() == nil {
 			continue
 		}
 		return a, err
@@ -140,6 +139,7 @@ func (c *call) send(b *backend) (*attempt, error) {
 // retry records a failure and returns the backend to try next, or nil if the request must not be repeated.
 func (c *call) retry(f failure) *backend {
 	c.failures = append(c.failures, f)
+	c.newConns = c.newConns || f.kind == dropped
 	sends := 0
 	for _, f := range c.failures {
 		if f.kind != unsent {
@@ -155,7 +155,7 @@ func (c *call) retry(f failure) *backend {
 	}
 	if f.kind != unsent {
 		budget := &c.pool.overloadRetries
-		if f.kind == broken {
+		if f.kind == broken || f.kind == dropped {
 			budget = &c.pool.brokenRetries
 		}
 		if !budget.take() {
@@ -171,6 +171,9 @@ func (c *call) retry(f failure) *backend {
 // mayTry reports whether b is a candidate for a retry.
 func (c *call) mayTry(b *backend) bool {
 	return !slices.ContainsFunc(c.failures, func(f failure) bool {
+		if f.kind == dropped {
+			return false
+		}
 		sameServer := f.backend.origin == b.origin && f.backend.fallback != b.fallback
 		// An error response is better than one from a server that is being taken out of service.
 		return f.backend == b || f.kind != unsent && sameServer || f.kind == badStatus && b.down.Load()&unhealthy != 0
@@ -183,7 +186,7 @@ func (c *call) succeeded(b *backend) {
 		b.strikes.Store(0)
 	}
 	for _, f := range c.failures {
-		if f.kind != unsent {
+		if f.kind != unsent && f.kind != dropped {
 			f.backend.strike(f, c.request.URL.Path)
 		}
 	}
@@ -197,9 +200,8 @@ func (c *call) succeeded(b *backend) {
 type attempt struct {
 	call     *call
 	backend  *backend
-	request  http.Request
 	url      url.URL
-	delivery *delivery // nil for safe requests, which need no proof
+	delivery delivery
 
 	response *http.Response
 	body     io.ReadCloser
@@ -212,23 +214,22 @@ type attempt struct {
 func (a *attempt) send(c *call, b *backend) (err error) {
 	a.call = c
 	a.backend = b
-	a.request = *c.request
 	a.url = *c.request.URL
 	a.url.Scheme = b.scheme
 	a.url.Host = b.host
-	a.request.URL = &a.url
-	if a.request.Header["Upgrade"] != nil {
+	request := *c.request
+	request.URL = &a.url
+	request.Host = cmp.Or(request.Host, b.authority)
+	if request.Header["Upgrade"] != nil {
 		a.url.Host += http1Only
 	}
-	if a.request.Host == "" {
-		a.request.Host = b.authority
+	transport := c.pool.client.Transport
+	if c.newConns {
+		transport = c.pool.client.unpooled
 	}
-	request, was := &a.request, b.down.Load()
-	if !c.safe {
-		request.Header = withoutReplay(request.Header)
-		a.delivery, request = watchDelivery(request, time.Duration(b.reuseTime.Load()))
-	}
-	if a.response, err = c.pool.client.RoundTrip(request); err != nil {
+	was := b.down.Load()
+	a.delivery.reuseTime = time.Duration(b.reuseTime.Load())
+	if a.response, err = a.delivery.roundTrip(transport, &request); err != nil {
 		a.release()
 		return err
 	}
@@ -247,118 +248,16 @@ func (a *attempt) send(c *call, b *backend) (err error) {
 	return err
 }
 
-// withoutReplay returns header, or a copy with the names of idempotency keys in lower case. Under their canonical
-// names, they make [http.Transport] resend a write when a connection breaks, although the origin may ignore them.
-func withoutReplay(header http.Header) http.Header {
-	for _, name := range [...]string{"Idempotency-Key", "X-Idempotency-Key"} {
-		if values, ok := header[name]; ok {
-			header = maps.Clone(header)
-			delete(header, name)
-			header[strings.ToLower(name)] = values
-		}
-	}
-	return header
-}
-
 // classify returns the kind of err, which send has returned.
 func (a *attempt) classify(err error) failureKind {
-	if _, dialing := errors.AsType[dialError](err); dialing && a.delivery == nil || a.delivery.isUnsent() {
+	if !a.delivery.maybeSent() {
 		return unsent
+	}
+	if errors.Is(err, errDropped) && !a.call.newConns {
+		return dropped
 	}
 	if failed, ok := errors.AsType[net.Error](err); ok && failed.Timeout() {
 		return timedOut
 	}
 	return broken
-}
-
-// delivery tracks whether any part of an unsafe request may have left this node. It is also the request's body.
-type delivery struct {
-	body      io.ReadCloser
-	reuseTime time.Duration
-	trace     httptrace.ClientTrace
-
-	mu      sync.Mutex
-	sent    bool          // possibly
-	revoked bool          // the body now belongs to another attempt
-	reused  bool          // the last connection had been used before
-	conn    *countingConn // the last connection
-	written int64         // its count before this request
-}
-
-// watchDelivery returns a copy of request whose delivery is tracked. The request is not sent on a connection that has
-// been idle for reuseTime, unless that is 0.
-func watchDelivery(request *http.Request, reuseTime time.Duration) (*delivery, *http.Request) {
-	d := &delivery{body: request.Body, reuseTime: reuseTime}
-	d.trace.GotConn = d.gotConn
-	request = request.WithContext(httptrace.WithClientTrace(request.Context(), &d.trace))
-	if d.body != nil && d.body != http.NoBody {
-		request.Body = d
-	}
-	return d, request
-}
-
-// gotConn is called before the transport writes to a connection. The transport may try several.
-func (d *delivery) gotConn(info httptrace.GotConnInfo) {
-	expired := info.WasIdle && d.reuseTime > 0 && info.IdleTime >= d.reuseTime
-	if expired {
-		info.Conn.Close() // the only way to decline a connection
-	}
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	d.sent = d.maybeSent()
-	d.reused = info.Reused
-	d.conn, _ = info.Conn.(*countingConn)
-	if d.conn != nil {
-		d.written = d.conn.written.Load()
-	} else if !expired {
-		d.sent = true // TLS and HTTP/2 write on their own, so a count would prove nothing
-	}
-}
-
-func (d *delivery) maybeSent() bool {
-	return d.sent || d.conn != nil && d.conn.written.Load() != d.written
-}
-
-// isUnsent reports whether nothing was sent and the body is unread. If so, it keeps the transport from reading it.
-func (d *delivery) isUnsent() bool {
-	if d == nil {
-		return false
-	}
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	d.revoked = d.revoked || !d.maybeSent()
-	return d.revoked
-}
-
-// wasStale reports whether the request was not sent because an idle connection had expired or was closed.
-func (d *delivery) wasStale() bool {
-	if !d.isUnsent() {
-		return false
-	}
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.reused
-}
-
-// Read implements io.Reader.
-func (d *delivery) Read(p []byte) (int, error) {
-	d.mu.Lock()
-	revoked := d.revoked
-	d.sent = !revoked
-	d.mu.Unlock()
-	if revoked {
-		return 0, http.ErrBodyReadAfterClose
-	}
-	return d.body.Read(p)
-}
-
-// Close implements io.Closer. It leaves the body open if another attempt may need it.
-func (d *delivery) Close() error {
-	d.mu.Lock()
-	sent := !d.revoked && d.maybeSent()
-	d.mu.Unlock()
-	if !sent {
-		return nil
-	}
-	return d.body.Close()
 }

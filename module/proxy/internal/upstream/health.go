@@ -30,7 +30,7 @@ const (
 	maxFailedChecks = 2        // consecutive failures that take a backend down
 	maxChecks       = 256      // in flight, for all pools
 	maxCheckRate    = 500      // per second, for all pools
-	maxCheckBytes   = 64 << 10 // of a response's body are read, so that the connection can be reused
+	maxCheckBytes   = 64 << 10 // of a response's body are read, so that the origin sees no reset
 )
 
 // The reasons for which a backend is down, as bits of backend.down.
@@ -219,7 +219,7 @@ func (b *backend) check() error {
 	}
 	request.Host = b.authority
 	request.Header.Set("User-Agent", "klatch-health-check")
-	response, err := b.pool.client.RoundTrip(request)
+	response, err := new(delivery).roundTrip(b.pool.client.unpooled, request)
 	if err != nil {
 		return fmt.Errorf("health check: %w", err)
 	}

@@ -7,9 +7,10 @@
 //	pool     pool.go      resolves names and picks the backend with the fewest requests in flight
 //	backend  health.go    is ejected when requests or health checks fail
 //	call     call.go      one request: tries backends until one succeeds, within the retry budget
+//	delivery delivery.go  one attempt: keeps the transport from retrying by itself
 //	body     body.go      continues a truncated response on another backend
 //
-// All pools share one [http.Transport] (dial.go). Health state is local to the node.
+// All pools share their connections (dial.go). Health state is local to the node.
 package upstream
 
 import (
@@ -73,11 +74,12 @@ type Client struct {
 	Dial   func(ctx context.Context, network, address string) (net.Conn, error)
 	Lookup func(ctx context.Context, network, host string) ([]netip.Addr, error)
 
-	opts    Options
-	tls     *tls.Config
-	started time.Time
-	retries [failureKinds]atomic.Uint64
-	refused atomic.Uint64 // retries that the budget did not allow
+	opts     Options
+	unpooled *http.Transport // opens a connection for each request
+	tls      *tls.Config
+	started  time.Time
+	retries  [failureKinds]atomic.Uint64
+	refused  atomic.Uint64 // retries that the budget did not allow
 
 	life      context.Context // canceled by Close
 	end       context.CancelFunc
@@ -101,6 +103,8 @@ func New(opts Options) *Client {
 		checking: make(chan struct{}, maxChecks), checkRate: rate.NewLimiter(maxCheckRate, maxChecks),
 	}
 	c.Transport = c.newTransport()
+	c.unpooled = c.newTransport()
+	c.unpooled.DisableKeepAlives = true
 	c.life, c.end = context.WithCancel(context.Background())
 	return c
 }
@@ -211,9 +215,9 @@ func (c *Client) WriteMetrics(out metrics.Writer) {
 	const name, help = "klatch_http_cache_origins", "Addresses of the origins in use, by health."
 	out.Gauge(name, help, float64(up), "state", "up")
 	out.Gauge(name, help, float64(len(down)), "state", "down")
-	out.Counters("klatch_http_cache_origin_retries_total", "Requests repeated on another origin, by cause.",
+	out.Counters("klatch_http_cache_origin_retries_total", "Repeated origin requests, by cause.",
 		"cause", metrics.Counts{
-			"unsent": c.retries[unsent].Load(), "broken": c.retries[broken].Load(),
+			"unsent": c.retries[unsent].Load(), "broken": c.retries[broken].Load() + c.retries[dropped].Load(),
 			"timeout": c.retries[timedOut].Load(), "status": c.retries[badStatus].Load(),
 		})
 	out.Counter("klatch_http_cache_origin_retries_refused_total",
