@@ -170,6 +170,7 @@ npm_install bin/conformance http-cache-tests@0.4.5
 install -d bin/redis-apps && cp test/redis/apps/package.json bin/redis-apps
 npm_install bin/redis-apps --legacy-peer-deps
 npm_install clients/node
+[ -z "$all" ] || npm_install bin/nextjs next@16.5.3 react@19.3.1 react-dom@19.3.1 # make e2e RUN=NextJS
 install_java_servers
 
 # Debian 12 lacks Helm and golangci-lint, and only has Compose v1.

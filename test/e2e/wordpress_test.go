@@ -32,14 +32,20 @@ type blog struct {
 	nodes nodes
 }
 
-func startBlog(t *testing.T) blog {
-	all, database, origin := newNodes(t, 3), testkit.ReserveAddress(t), testkit.ReserveAddress(t)
+// startRoundRobin starts a load balancer for the proxies of three nodes.
+func startRoundRobin(t *testing.T, all nodes) *httptest.Server {
 	var turn atomic.Uint32
 	balancer := httptest.NewServer(&httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) {
 		r.Out.URL.Scheme, r.Out.URL.Host = "http", all[turn.Add(1)%3].Proxy
 		r.SetXForwarded()
 	}})
 	t.Cleanup(balancer.Close)
+	return balancer
+}
+
+func startBlog(t *testing.T) blog {
+	all, database, origin := newNodes(t, 3), testkit.ReserveAddress(t), testkit.ReserveAddress(t)
+	balancer := startRoundRobin(t, all)
 
 	dir := t.TempDir()
 	run := func(command ...string) {
@@ -188,6 +194,7 @@ func TestWordPress(t *testing.T) {
 	visitor.do("set a cookie", script(`document.cookie = "_ga=GA1.1.7"`))
 	visitor.load(open("/?utm_source=mail&gclid=7"), hit)
 	visitor.load(chromedp.Reload(), hit)
+	visitor.expectRedirect(b.url+"/sample-page?gclid=7", b.url+"/sample-page/?gclid=7")
 
 	t.Log("The editor's pages are not hits, and are not stored.")
 	editor := visit(b.url + "/wp-login.php?redirect_to=/")

@@ -24,6 +24,7 @@ type cache struct {
 type lookupResult struct {
 	key      cacheKey
 	effect   *rules.Effect
+	query    string  // before the rules filtered it
 	latest   uint64  // latest purge epoch known to this node
 	epoch    uint64  // the store's purge epoch, for the fetch; not set on hits
 	known    bool    // purge state is available; if not, the cache is bypassed

@@ -52,6 +52,7 @@ func (fw *forwarder) newReverseProxy(t *transport) *httputil.ReverseProxy {
 		ModifyResponse: func(response *http.Response) error {
 			fw.opts.Policy.PrepareResponse(response.Header)
 			m := missOf(response.Request)
+			m.effect.RestoreQuery(m.client, m.query, response.StatusCode, response.Header)
 			fw.drainResponse(m, response)
 			closeAfterUpload(m.client, m.reply)
 			if body := pacedBody(m.client); body != nil {

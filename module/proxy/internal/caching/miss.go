@@ -24,6 +24,7 @@ type miss struct {
 	cacheable   bool
 	credentials httpcache.Credentials
 	key         cacheKey
+	query       string  // before the rules filtered it
 	variant     string  // variant needed; empty if the URL's Vary field is unknown
 	epoch       uint64  // purge epoch when the request arrived
 	stored      *object // stale response to revalidate, or nil
@@ -39,6 +40,7 @@ func (p *Proxy) newMiss(r *http.Request, site *Site, found lookupResult) *miss {
 		site: site, client: r, reason: found.decision.Forward, cacheable: found.known && r.Method == http.MethodGet,
 		effect: found.effect, credentials: credentials, key: found.key, epoch: found.epoch, purged: found.purged,
 		fetchAlone: found.entry.notShared(credentials, found.now), reload: found.decision.Forward == httpcache.Request,
+		query: found.query,
 	}
 	if found.entry != nil && len(found.entry.objects) > 0 {
 		latest := found.entry.objects[0]

@@ -21,6 +21,7 @@ func (p *Proxy) Serve(w http.ResponseWriter, r *http.Request, site *Site) {
 	if r == nil {
 		return
 	}
+	query := r.URL.RawQuery
 	effect, uncacheable := applyRules(r, site)
 	if uncacheable != "" {
 		if r.ContentLength != 0 && r.Header["Upgrade"] == nil {
@@ -31,6 +32,7 @@ func (p *Proxy) Serve(w http.ResponseWriter, r *http.Request, site *Site) {
 	}
 	rangesInIdentity(r)
 	found := p.cache.lookup(r, p.ingress.keyOf(r, site, effect), effect)
+	found.query = query
 	switch found.decision.Action {
 	case httpcache.Use:
 		p.serveHit(w, r, &found)
@@ -88,6 +90,7 @@ func (p *Proxy) serveHit(w http.ResponseWriter, r *http.Request, found *lookupRe
 		p.cache.disk.offer(found.key, o)
 	}
 	reply := o.Reply(header, r.Method, r.Header, o.length(), found.now)
+	found.effect.RestoreQuery(r, found.query, reply.Status, header)
 	header["Via"], header["Cache-Status"] = o.via, p.hop.hitStatus(o, found.decision.TTL, found.now)
 	if header["Content-Type"] == nil {
 		header["Content-Type"] = nil // disable content sniffing

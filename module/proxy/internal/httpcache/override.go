@@ -10,12 +10,13 @@ import (
 )
 
 // Override is a correction of a response's caching directives by the operator of the cache. It changes how long a
-// response is used, but never who may be served it: private, no-store, no-cache, Set-Cookie and the request's
+// response is used, but never widens its audience: private, no-store, no-cache, Set-Cookie and the request's
 // [Credentials] keep their effect. Durations are whole seconds, and nil leaves the origin's value.
 type Override struct {
 	// NoStore prohibits storing the response.
 	NoStore bool
-	// Lifetime replaces the freshness lifetime. DefaultLifetime replaces only a heuristic one. MaxLifetime caps it.
+	// Lifetime replaces the freshness lifetime. DefaultLifetime replaces only a heuristic one. MaxLifetime caps it;
+	// 0 makes the origin see every request.
 	Lifetime, DefaultLifetime, MaxLifetime *time.Duration
 	// AnyStatus applies Lifetime and DefaultLifetime also to a status that is not heuristically cacheable, such as 302.
 	AnyStatus bool
@@ -116,6 +117,10 @@ func (r *Response) override() {
 	}
 	if o.MaxLifetime != nil {
 		r.lifetime = min(r.lifetime, *o.MaxLifetime)
+		if *o.MaxLifetime == 0 {
+			r.control.proxyRevalidate = true
+			r.shared = Anonymous // a 304 for one user would not remove the fields that were stored for another
+		}
 	}
 	if o.StaleWhileRevalidate != nil {
 		r.control.staleWhileRevalidate = *o.StaleWhileRevalidate

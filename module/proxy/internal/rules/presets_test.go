@@ -18,6 +18,10 @@ func TestPresetsBypassPersonalRequests(t *testing.T) {
 		{"wordpress", "/wp-login.php/x", "Accept: */*", true},
 		{"wordpress", "/?add-to-cart=7", "Accept: */*", true},
 		{"nextjs", "/blog", "Cookie: __prerender_bypass=1", true},
+		{"nextjs", "/blog", "Cookie: member=1", false},
+		{"nextjs", "/blog?_rsc", "Accept: */*", true},
+		{"nextjs", "/blog", "Rsc: 1", true},
+		{"nextjs", "/_next/data/1/blog.json", "Accept: */*", true},
 		{"tracking", "/?gclid=1", "Cookie: _ga=1", false},
 	} {
 		l := mustParse(t, "- preset: "+test.preset)

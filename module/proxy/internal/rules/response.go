@@ -3,6 +3,7 @@ package rules
 import (
 	"maps"
 	"net/http"
+	"net/url"
 	"slices"
 	"strconv"
 	"strings"
@@ -45,6 +46,46 @@ func (e *Effect) Respond(status int, header http.Header) Outcome {
 	}
 	addVary(header, a.Vary)
 	return Outcome{SkipInvalidation: a.Invalidate != nil && !*a.Invalidate, PurgeTags: a.PurgeTags}
+}
+
+// RestoreQuery adds the parameters that ignore-query hid from the origin to the Location of a redirect within the site,
+// or to the same page on another host. The header must be that of one client, whose request r had the given query
+// before [Effect.Filter]. Repeating the request with that query instead would use up a one-time link.
+func (e *Effect) RestoreQuery(r *http.Request, query string, status int, header http.Header) {
+	if status/100 != 3 || query == "" || query == r.URL.RawQuery || header["Location"] == nil {
+		return
+	}
+	location := header.Get("Location")
+	target, err := url.Parse(location)
+	if err != nil {
+		return
+	}
+	relative := target.Scheme == "" && target.Host == ""
+	if !relative && siteOf(target.Host) != siteOf(r.Host) && target.RequestURI() != r.URL.RequestURI() {
+		return
+	}
+	var restored []string
+	present := target.Query()
+	for pair := range strings.SplitSeq(query, "&") {
+		name, _, _ := strings.Cut(pair, "=")
+		if e.filter(pair, "&", &e.list.queryFilter, false) != pair && !present.Has(unescape(name)) {
+			restored = append(restored, pair)
+		}
+	}
+	if restored == nil {
+		return
+	}
+	separator := "?"
+	base, _, _ := strings.Cut(location, "#")
+	if strings.Contains(base, "?") {
+		separator = "&"
+	}
+	header.Set("Location", base+separator+strings.Join(restored, "&")+location[len(base):])
+}
+
+// siteOf returns a host without its port and www.
+func siteOf(host string) string {
+	return strings.TrimPrefix(strings.ToLower(withoutPort(host)), "www.")
 }
 
 // matchResponse returns the matched rules whose conditions on the response hold.

@@ -1,4 +1,4 @@
-# WordPress and WooCommerce, installed at the root of the host.
+# WordPress, installed at the root of the host. As a precaution, WooCommerce's carts bypass the cache.
 
 - name: anonymous
   keep-cookies: []
