@@ -150,6 +150,10 @@ func (c *call) retry(f failure) *backend {
 		return nil
 	}
 	b := pick(c.backends, c.safe, c.mayTry)
+	if b == f.backend { // it has dropped the request, and may be crashing
+		isBetter := func(other *backend) bool { return other != b && isUp(other) && !other.fallback && c.mayTry(other) }
+		b = cmp.Or(pick(c.backends, c.safe, isBetter), b)
+	}
 	if b == nil {
 		return nil
 	}

@@ -70,6 +70,32 @@ func TestBudgetCoversDroppedRequests(t *testing.T) {
 	})
 }
 
+// A crashing origin has the fewest requests in flight. Retrying there would cost the budget twice.
+func TestDroppedRequestMovesToAnotherOrigin(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, three)
+		for _, ip := range []string{a, b, c} {
+			r.serve(ip, func(w http.ResponseWriter, request *http.Request) {
+				time.Sleep(time.Millisecond)
+				if request.URL.Path == "/crash" && ip == a {
+					reset(w, request)
+				}
+				time.Sleep(time.Millisecond)
+			})
+		}
+		r.fillPool(9)
+		var requests sync.WaitGroup
+		for range 3 {
+			requests.Go(func() { r.get(1, "/crash", 200) })
+			synctest.Wait()
+		}
+		requests.Wait()
+		if got := r.take(); got[0] != 1 {
+			t.Errorf("the origins received %v, want 1 at the first", got)
+		}
+	})
+}
+
 func TestHealthCheckIsSentOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, one)
