@@ -97,8 +97,11 @@ func (c *Conn) Send(method, target, body string, read func(*http.Response) error
 		c.reader = bufio.NewReaderSize(c.conn, 64<<10)
 	}
 	_ = c.conn.SetDeadline(time.Now().Add(c.Timeout)) // if this fails, so does the write
-	_, err = fmt.Fprintf(c.conn, "%s %s HTTP/1.1\r\n%sContent-Length: %d\r\n\r\n%s",
-		method, target, cmp.Or(c.Header, "Host: bench.test\r\n"), len(body), body)
+	header := cmp.Or(c.Header, "Host: bench.test\r\n")
+	if method != http.MethodGet { // RFC 9110, section 8.6
+		header += fmt.Sprintf("Content-Length: %d\r\n", len(body))
+	}
+	_, err = fmt.Fprintf(c.conn, "%s %s HTTP/1.1\r\n%s\r\n%s", method, target, header, body)
 	var response *http.Response
 	if err == nil {
 		response, err = http.ReadResponse(c.reader, nil)
