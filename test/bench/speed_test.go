@@ -19,10 +19,7 @@ import (
 	"klatch/internal/testkit/testcluster"
 )
 
-var (
-	sendfile = flag.String("sendfile", "on", "with off, nginx copies each body, as it does by default")
-	profiles = flag.String("profiles", "", "absolute `directory` to which Speed writes a CPU profile of each turn")
-)
+var profiles = flag.String("profiles", "", "absolute `directory` to which Speed writes a CPU profile of each turn")
 
 // BenchmarkSpeed measures cache hits against nginx, and session reads and saves through the HTTP API. In a cluster, the
 // first node takes the load, and the CPU time is that of all nodes.
@@ -31,14 +28,15 @@ func BenchmarkSpeed(b *testing.B) {
 	b.Run("sessions", benchmarkAPI)
 }
 
-// nginxConfig makes one process both an origin and a cache for it.
+// nginxConfig makes one process both an origin and a cache for it, without and with sendfile.
 const nginxConfig = `daemon off; master_process off; pid nginx.pid; events {}
 http {
-  access_log off; sendfile %[1]s; keepalive_requests 10000000;
+  access_log off; keepalive_requests 10000000;
   client_body_temp_path tmp; proxy_temp_path tmp; fastcgi_temp_path tmp; uwsgi_temp_path tmp; scgi_temp_path tmp;
   proxy_cache_path cache levels=2 keys_zone=objects:1m;
-  server { listen %[2]s; root .; expires 1d; }
-  server { listen %[3]s; location / { proxy_pass http://%[2]s; proxy_cache objects; } }
+  server { listen %[1]s; root .; expires 1d; }
+  server { listen %[2]s; location / { proxy_pass http://%[1]s; proxy_cache objects; } }
+  server { listen %[3]s; sendfile on; location / { proxy_pass http://%[1]s; proxy_cache objects; } }
 }`
 
 // benchmarkHits requests one cached object, with the servers on CPU 0 and wrk on CPU 1.
@@ -52,8 +50,8 @@ func benchmarkHits(b *testing.B) {
 		check(b, os.WriteFile(filepath.Join(dir, name), body, 0o600))
 		objects = append(objects, name)
 	}
-	origin, cache := testkit.ReserveAddress(b), testkit.ReserveAddress(b)
-	config := fmt.Appendf(nil, nginxConfig, *sendfile, origin, cache)
+	origin, cache, sendfile := testkit.ReserveAddress(b), testkit.ReserveAddress(b), testkit.ReserveAddress(b)
+	config := fmt.Appendf(nil, nginxConfig, origin, cache, sendfile)
 	check(b, os.WriteFile(filepath.Join(dir, "nginx.conf"), config, 0o600))
 	nginx := testcluster.Start(b,
 		exec.Command("taskset", "-c", "0", "nginx", "-p", dir, "-c", "nginx.conf", "-e", "stderr"))
@@ -64,6 +62,8 @@ func benchmarkHits(b *testing.B) {
 	}
 	contenders := []contender{{"nginx", []int{nginx.PID()}, func(b *testing.B, object string) sample {
 		return hits(b, cache, object)
+	}}, {"nginx, sendfile", []int{nginx.PID()}, func(b *testing.B, object string) sample {
+		return hits(b, sendfile, object)
 	}}}
 	for _, build := range builds(b) {
 		cluster := startCluster(b, *nodes, defaultStore(b, *nodes), func(n *testcluster.Node) []string {
