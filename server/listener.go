@@ -2,6 +2,7 @@ package server
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -9,6 +10,7 @@ import (
 	"log"
 	"net"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 
@@ -16,8 +18,10 @@ import (
 	"go.uber.org/zap/zapcore"
 	"golang.org/x/time/rate"
 
+	"klatch/internal/http/fastpath"
 	"klatch/internal/http/pace"
 	"klatch/internal/http/traffic"
+	"klatch/internal/module"
 	"klatch/internal/node"
 	"klatch/internal/platform"
 	"klatch/internal/preauth"
@@ -121,7 +125,7 @@ func (h *host) reopener(key string) func() (net.Listener, error) {
 }
 
 // serveHTTP serves the listener configured by the setting key. It disconnects clients that read responses too slowly;
-// see package pace.
+// see package pace. A module's own cleartext listener has a fast path.
 //
 // shutdown stops accepting connections and waits for in-flight requests. If ctx is done first, it closes their
 // connections and returns an error.
@@ -135,6 +139,13 @@ func (h *host) serveHTTP(key string) (shutdown func(ctx context.Context) error) 
 		socket = h.gate.Listener(socket, h.reopener(key))
 	}
 	socket = pace.Listener(socket, h.Config.ClientMinRate)
+	drain := server.Shutdown
+	isModule := slices.ContainsFunc(h.modules, func(m module.Module) bool { return m.Name() == key })
+	if isModule && server.TLSConfig == nil {
+		fast := fastpath.Listen(server, socket)
+		socket = fast
+		drain = func(ctx context.Context) error { return cmp.Or(fast.Drain(ctx), server.Shutdown(ctx)) }
+	}
 	h.serving.Go(func() {
 		var err error
 		if server.TLSConfig == nil {
@@ -142,12 +153,12 @@ func (h *host) serveHTTP(key string) (shutdown func(ctx context.Context) error) 
 		} else {
 			err = server.ServeTLS(socket, "", "")
 		}
-		if !errors.Is(err, http.ErrServerClosed) {
+		if !errors.Is(err, http.ErrServerClosed) && !errors.Is(err, net.ErrClosed) {
 			h.Logger.Error("a listener failed", zap.String("listener", key), zap.Error(err))
 		}
 	})
 	return func(ctx context.Context) error {
-		if err := server.Shutdown(ctx); err != nil {
+		if err := drain(ctx); err != nil {
 			_ = server.Close() // ctx is done; force-close the remaining connections
 			return fmt.Errorf("requests on --%s did not end in time: %w", key, err)
 		}

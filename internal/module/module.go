@@ -66,7 +66,8 @@ type PageProvider interface {
 // HTTPHandler is a [Module] that serves HTTP requests outside of the API.
 type HTTPHandler interface {
 	// Handler is called after Serve, for each HTTP listener. It returns next for those that the module leaves alone.
-	// On the module's own listener, which has the module's name, next responds with 404.
+	// On the module's own listener, which has the module's name, next responds with 404, and the handler must call
+	// fastpath.Leave before it waits for long.
 	Handler(listener string, next http.Handler) http.Handler
 }
 

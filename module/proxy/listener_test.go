@@ -1,11 +1,14 @@
 package proxy
 
 import (
+	"bufio"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"path/filepath"
+	"runtime/pprof"
 	"strings"
 	"sync"
 	"testing"
@@ -160,4 +163,50 @@ func TestShutdownEndsEventStreams(t *testing.T) {
 	if _, err := io.ReadAll(stream.Body); err != nil {
 		t.Errorf("the stream ended with %v, want EOF", err)
 	}
+}
+
+// net/http takes a connection on the fast path for idle, and would close it.
+func TestShutdownCompletesHitOnFastPath(t *testing.T) {
+	body := make([]byte, 16<<20) // more than the kernel buffers
+	origin := serve(t, func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Cache-Control", "max-age=600")
+		w.Header().Set("Content-Length", fmt.Sprint(len(body)))
+		_, _ = w.Write(body)
+	})
+	n := startWithTenants(t, texts{"origin.url": origin, "cache.max-object-bytes": "16MiB"})
+	n.send(t, "proxy", "a.example", http.MethodGet, "/", "")
+
+	conn, err := net.Dial("tcp", n.Address("proxy"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	var hit *http.Response
+	for _, method := range []string{http.MethodHead, http.MethodGet} {
+		fmt.Fprintf(conn, "%s / HTTP/1.1\r\nHost: a.example\r\n\r\n", method)
+		if hit, err = http.ReadResponse(bufio.NewReader(conn), &http.Request{Method: method}); err != nil {
+			t.Fatal(err)
+		}
+		defer hit.Body.Close()
+	}
+	awaitCall(t, "fastpath.(*response).Write")
+	go n.stop()
+	awaitCall(t, "fastpath.(*Listener).Drain")
+	got, err := io.Copy(io.Discard, hit.Body)
+	if status := hit.Header.Get("Cache-Status"); err != nil || !strings.Contains(status, "hit") {
+		t.Errorf("got %d bytes, %v and Cache-Status %q, want a complete hit", got, err, status)
+	}
+}
+
+// awaitCall waits until a goroutine is in the given function.
+func awaitCall(t *testing.T, function string) {
+	t.Helper()
+	testkit.Eventually(t, 30*time.Second, func() error {
+		var stacks strings.Builder
+		_ = pprof.Lookup("goroutine").WriteTo(&stacks, 1) // a builder does not fail
+		if strings.Contains(stacks.String(), function) {
+			return nil
+		}
+		return fmt.Errorf("no goroutine is in %s", function)
+	})
 }

@@ -10,6 +10,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"klatch/internal/http/fastpath"
 	"klatch/internal/http/problem"
 	"klatch/module/proxy/internal/httpcache"
 	"klatch/module/proxy/internal/upstream"
@@ -28,6 +29,7 @@ type forwarder struct {
 
 // forward handles a miss.
 func (fw *forwarder) forward(w http.ResponseWriter, r *http.Request, m *miss) {
+	fastpath.Leave(w)
 	m.site = m.site.routed(m.effect)
 	fw.counters.of(m.site.Tenant).Miss(m.reason)
 	ctx, cancel := context.WithCancelCause(r.Context())

@@ -9,6 +9,7 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/internal/budget"
+	"klatch/internal/http/fastpath"
 	"klatch/internal/http/problem"
 	"klatch/module/proxy/internal/filecache"
 	"klatch/module/proxy/internal/httpcache"
@@ -37,6 +38,7 @@ func (p *Proxy) Serve(w http.ResponseWriter, r *http.Request, site *Site) {
 	case httpcache.Use:
 		p.serveHit(w, r, &found)
 	case httpcache.UseAndRefresh:
+		fastpath.Leave(w)
 		p.refresh(r, site, found)
 		p.serveHit(w, r, &found)
 	case httpcache.Refuse:
@@ -94,6 +96,9 @@ func (p *Proxy) serveHit(w http.ResponseWriter, r *http.Request, found *lookupRe
 	header["Via"], header["Cache-Status"] = o.via, p.hop.hitStatus(o, found.decision.TTL, found.now)
 	if header["Content-Type"] == nil {
 		header["Content-Type"] = nil // disable content sniffing
+	}
+	if o.file != nil {
+		fastpath.Leave(w) // the file may still be downloading
 	}
 	w.WriteHeader(reply.Status)
 	// Write fails only if the client has disconnected.

@@ -3,6 +3,7 @@
 //   node cache-tests.mjs SUITE ORIGIN PROXY...
 //
 // SUITE is the directory of the http-cache-tests npm package. The other arguments are addresses.
+import { Agent } from 'node:http'
 import { createRequire } from 'node:module'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -19,6 +20,7 @@ const load = name => import(pathToFileURL(join(suite, name)))
  */
 function alternate (refused) {
   const fetch = createRequire(join(suite, 'cli.mjs'))('node-fetch')
+  const agent = process.env.KEEP_ALIVE ? new Agent({ keepAlive: true }) : undefined
   const turns = new Map() // by test
   return async (url, init = {}) => {
     const target = new URL(url)
@@ -30,7 +32,7 @@ function alternate (refused) {
     const { first, turn } = turns.get(test) ?? { first: turns.size, turn: 0 }
     turns.set(test, { first, turn: turn + 1 })
     target.host = proxies[(first + turn % 2) % proxies.length]
-    const response = await fetch(target.href, { ...init, headers: [...(init.headers ?? []), ['Host', 'cache.test']] })
+    const response = await fetch(target.href, { ...init, agent, headers: [...(init.headers ?? []), ['Host', 'cache.test']] })
     if (response.status >= 500 && !response.headers.has('Server-Request-Count')) refused.add(test)
     return response
   }
