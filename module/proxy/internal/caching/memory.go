@@ -108,6 +108,7 @@ func newMemory(maxBytes uint64) *memory {
 	m := &memory{maxURL: int(maxBytes / variantShare)}
 	m.entries = otter.Must(&otter.Options[cacheKey, *entry]{
 		MaximumWeight: maxBytes,
+		Executor:      func(maintain func()) { maintain() }, // saves starting a goroutine for each miss
 		OnDeletion: func(e otter.DeletionEvent[cacheKey, *entry]) {
 			if e.Cause == otter.CauseOverflow {
 				m.evictions.Add(1)

@@ -35,7 +35,7 @@ type spool struct {
 	readers map[*spoolReader]bool
 	over    bool          // the body exceeds limit
 	err     error         // io.EOF once complete, or the read error
-	moved   chan struct{} // closed and replaced on every state change
+	moved   chan struct{} // closed at the next state change; nil if nobody waits for that
 	orphan  *time.Timer   // cancels the fetch after orphanTime without readers
 }
 
@@ -58,18 +58,23 @@ func newSpool(limit int, abandon func(), buffers *budget.Budget) *spool {
 	return &spool{
 		limit: limit, abandon: abandon, buffers: buffers,
 		held:    budget.Reservation{Budget: buffers, Account: receivingAccount},
-		readers: map[*spoolReader]bool{}, moved: make(chan struct{}),
+		readers: map[*spoolReader]bool{},
 	}
 }
 
 // wake notifies the writer and all readers of a change. The caller must hold s.mu.
 func (s *spool) wake() {
-	close(s.moved)
-	s.moved = make(chan struct{})
+	if s.moved != nil {
+		close(s.moved)
+		s.moved = nil
+	}
 }
 
 // await blocks until the next change, or until ctx is done. The caller must hold s.mu, which is released meanwhile.
 func (s *spool) await(ctx context.Context) error {
+	if s.moved == nil {
+		s.moved = make(chan struct{})
+	}
 	moved := s.moved
 	s.mu.Unlock()
 	defer s.mu.Lock()
@@ -275,7 +280,7 @@ func (s *spool) reader(ctx context.Context) (*spoolReader, bool) {
 		}
 		r.continueFrom(o)
 	}
-	context.AfterFunc(ctx, func() { _ = r.Close() }) // never fails
+	r.unwatch = context.AfterFunc(ctx, func() { _ = r.Close() }) // never fails
 	s.readers[r] = true
 	return r, true
 }
@@ -286,9 +291,10 @@ type spoolReader struct {
 	ctx   context.Context
 
 	// Guarded by spool.mu.
-	at    int       // bytes read
-	rest  io.Reader // remainder of the stored body, once complete
-	unpin func()
+	at      int       // bytes read
+	rest    io.Reader // remainder of the stored body, once complete
+	unpin   func()
+	unwatch func() bool // stops waiting for ctx
 }
 
 // continueFrom switches r to reading from the stored response. The caller must hold spool.mu.
@@ -330,6 +336,7 @@ func (r *spoolReader) Close() error {
 	s := r.spool
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	r.unwatch()
 	if s.readers[r] {
 		delete(s.readers, r)
 		s.wake()

@@ -29,7 +29,8 @@ func (c *Client) newTransport() *http.Transport {
 		IdleConnTimeout:       c.opts.IdleTimeout,
 		ResponseHeaderTimeout: c.opts.Timeout,
 		ExpectContinueTimeout: time.Second,
-		DisableCompression:    true, // leave content encoding to the client
+		ReadBufferSize:        16 << 10, // most responses take one read
+		DisableCompression:    true,     // leave content encoding to the client
 	}
 }
 
