@@ -91,13 +91,13 @@ func (s *settings) Groups() []setting.Group {
 				Help:  "`bytes` of --memory for cached responses, at most half; 0 means a quarter"},
 			{Key: "cache.max-object-bytes", Default: "8MiB", Needs: proxy,
 				Value: setting.Size(&cache.MaxObjectBytes, 1, 1<<30),
-				Help:  "maximum size of a response in memory, in `bytes`; larger ones are cached only on disk"},
+				Help:  "maximum size of a cached response, in `bytes`; larger ones are passed through"},
 			{Key: "cache.disk", Needs: proxy, Value: setting.Text(&cache.Disk),
 				Help: "`directory` of the disk cache, which persists across restarts. A response is stored on its " +
-					"second request, or its first if it is too large for memory (default: none)"},
+					"second request (default: none)"},
 			{Key: "cache.disk-bytes", Default: "1GiB", Needs: []string{"cache.disk"},
 				Value: setting.Size(&cache.DiskBytes, 1<<20, setting.Unbounded),
-				Help:  "maximum size of the disk cache in `bytes`; one response can take a quarter"},
+				Help:  "maximum size of the disk cache in `bytes`"},
 			{Key: "cache.error-ttl", Default: "0s", Needs: proxy, MustAgree: true,
 				Value: setting.Duration(&cache.Policy.ErrorLifetime, 0, year),
 				Help: "maximum `time` to cache errors such as 503 if the origin allows it. This permits cache " +

@@ -53,10 +53,6 @@ func (c *cache) lookup(r *http.Request, key cacheKey, effect *rules.Effect) look
 	if found.object != nil && found.object.softEpoch.Load() < found.latest {
 		c.checkPurged(&found)
 	}
-	if found.object != nil && !found.object.hasBody() {
-		c.memory.drop(found.key, found.object)
-		found.object, e = nil, nil
-	}
 	if found.object != nil {
 		stored = found.object.Response
 	}
@@ -88,7 +84,7 @@ func (c *cache) checkPurged(found *lookupResult) {
 		c.memory.drop(found.key, o)
 		found.object, found.purged = nil, true
 	case c.softPurged(o):
-		stale := c.withBodyOf(o, found.key, o.Expire(found.now), o.epoch.Load())
+		stale := c.newObject(found.key, o.Expire(found.now), o.body, o.epoch.Load())
 		stale.softEpoch.Store(found.latest)
 		c.keep(found.key, stale)
 		found.object = stale
@@ -157,16 +153,9 @@ func (c *cache) newObject(key cacheKey, response *httpcache.Response, body []byt
 	return o
 }
 
-// withBodyOf returns an object with the given response and the body of old.
-func (c *cache) withBodyOf(old *object, key cacheKey, response *httpcache.Response, epoch uint64) *object {
-	o := c.newObject(key, response, old.body, epoch)
-	o.file, o.charge = old.file, old.charge
-	return o
-}
-
 // servable reports whether o can be served for the request without contacting the origin.
 func (c *cache) servable(o *object, request http.Header) bool {
-	return o != nil && o.Matches(request) && c.alive(o) && !c.softPurged(o) && c.isFresh(o, request) && o.hasBody()
+	return o != nil && o.Matches(request) && c.alive(o) && !c.softPurged(o) && c.isFresh(o, request)
 }
 
 // keep caches o in memory unless it was purged during the fetch. If o needs revalidation on every use, request

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"net/http"
-	"slices"
 	"sync/atomic"
 	"time"
 
@@ -34,8 +33,7 @@ type diskTier struct {
 	queued   atomic.Int64 // bytes in the queue
 	maxBytes int64        // limit on queued
 
-	allowance allowance    // for large bodies
-	overdue   atomic.Int64 // see call
+	overdue atomic.Int64 // see call
 
 	written, dropped atomic.Uint64 // object counts
 }
@@ -56,8 +54,6 @@ const (
 	trimInterval = 10 * time.Second
 	// identifyTime is the timeout for storeID.
 	identifyTime = 500 * time.Millisecond
-	// refPrefix starts a file in which a reference to the body precedes the record. It is not valid in msgpack.
-	refPrefix = 0xc1
 )
 
 // newDiskTier opens the file cache. The caller must call run, and close the files once it returns.
@@ -68,9 +64,8 @@ func newDiskTier(opts *Options, tasks *tasks) (*diskTier, error) {
 	}
 	return &diskTier{
 		files: files, tasks: tasks, logger: opts.Logger, storeID: opts.StoreID,
-		queue:     make(chan queuedObject, maxQueued),
-		maxBytes:  int64(opts.MaxBytes / queueShare),
-		allowance: allowance{capacity: opts.Disk.MaxBytes / allowanceShare},
+		queue:    make(chan queuedObject, maxQueued),
+		maxBytes: int64(opts.MaxBytes / queueShare),
 	}, nil
 }
 
@@ -138,12 +133,7 @@ func (d *diskTier) write(ctx context.Context, one queuedObject) error {
 			d.files.Remove(file)
 		}
 	}()
-	value := one.o.record(one.key.url).Encode()
-	if one.o.file != nil {
-		ref := one.o.file.Ref()
-		value = slices.Concat([]byte{refPrefix}, ref[:], value)
-	}
-	err = d.files.Put(file, value)
+	err = d.files.Put(file, one.o.record(one.key.url).Encode())
 	if err != nil || one.o.variant == "" {
 		return err
 	}
@@ -157,20 +147,13 @@ func (d *diskTier) remove(ctx context.Context, key cacheKey, variant string) {
 	}
 }
 
-// fetchFromDisk returns an object from disk that can be served for m, or nil. If it finds a large object that is
-// stale, it sets m.stored, so that the body is not downloaded again if it is unchanged.
+// fetchFromDisk returns an object from disk that can be served for m, or nil.
 func (c *cache) fetchFromDisk(ctx context.Context, m *miss, epoch uint64) *object {
 	if c.disk == nil || m.stored != nil {
 		return nil
 	}
 	o := c.disk.call(func() *object { return c.loadFromDisk(ctx, m.key, m.client.Header, epoch) })
 	if !c.servable(o, m.client.Header) {
-		if o != nil && o.file != nil && o.Matches(m.client.Header) {
-			m.stored = o
-			if c.softPurged(o) {
-				m.stored = c.withBodyOf(o, m.key, o.Expire(c.opts.Now()), o.epoch.Load())
-			}
-		}
 		return nil
 	}
 	o.offered.Store(true) // already on disk
@@ -189,23 +172,14 @@ func (c *cache) loadFromDisk(ctx context.Context, key cacheKey, request http.Hea
 	if !ok || record.Status == 0 || record.Epoch > epoch {
 		return nil
 	}
-	if o := c.restore(key, record.objectRecord); o != nil && c.alive(o) {
-		o.file = record.file
-		if o.hasBody() {
-			return o
-		}
+	if o := c.restore(key, record); o != nil && c.alive(o) {
+		return o
 	}
 	return nil
 }
 
-// diskRecord is a record and, for a large object, the file with its body.
-type diskRecord struct {
-	objectRecord
-	file *filecache.Blob
-}
-
 // read returns a variant's record and whether it exists.
-func (d *diskTier) read(ctx context.Context, key cacheKey, variant string) (record diskRecord, ok bool) {
+func (d *diskTier) read(ctx context.Context, key cacheKey, variant string) (record objectRecord, ok bool) {
 	id, err := d.identify(ctx)
 	if err != nil {
 		return record, false
@@ -214,11 +188,7 @@ func (d *diskTier) read(ctx context.Context, key cacheKey, variant string) (reco
 	if !ok {
 		return record, false
 	}
-	if len(value) > filecache.RefBytes && value[0] == refPrefix {
-		record.file = d.files.Blob([filecache.RefBytes]byte(value[1:]))
-		value = value[1+filecache.RefBytes:]
-	}
-	record.objectRecord, err = decodeRecord(value)
+	record, err = decodeRecord(value)
 	return record, err == nil
 }
 

@@ -20,8 +20,7 @@
 //	   └─ originClient       origin.go       an origin (package upstream)
 //	   │
 //	   fetcher.receive       fetch.go      streams the body to all clients through a spool (spool.go)
-//	                                       and caches the response in memory (memory.go); a large body goes
-//	                                       through a file (large.go), and ranges are cut from either (ranges.go)
+//	                                       and caches the response in memory (memory.go)
 //
 // No part refers back to the Proxy or to a part that calls it.
 //

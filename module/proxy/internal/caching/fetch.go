@@ -54,11 +54,6 @@ func (fe *fetcher) run(m *miss, f *flight, out *http.Request) {
 		f.kept = fe.receive(m, f, r)
 	default:
 		defer cancel()
-		if r, ok := r.(*wholeResponse); ok && r.receive != nil {
-			f.finish(r, nil)
-			r.receive()
-			return
-		}
 		fe.flights.close(f)
 		f.finish(result, err)
 	}
@@ -145,14 +140,13 @@ func (fe *fetcher) fetchFromOrigin(ctx context.Context, m *miss, f *flight, out 
 	}
 }
 
-// validated updates the stored response from a 304. It returns nil if the 304 does not match, or if the body
-// has been evicted meanwhile.
+// validated updates the stored response from a 304. It returns nil if the 304 does not match.
 func (fe *fetcher) validated(m *miss, f *flight, exchange httpcache.Exchange) result {
 	reply, keep := fe.opts.Policy.Freshen(m.stored.Response, exchange)
-	if reply == nil || !m.stored.hasBody() {
+	if reply == nil {
 		return nil
 	}
-	own := fe.cache.withBodyOf(m.stored, m.key, reply, f.epoch)
+	own := fe.cache.newObject(m.key, reply, m.stored.body, f.epoch)
 	switch keep {
 	case reply:
 		fe.replace(m.key, m.stored, own)
@@ -165,7 +159,7 @@ func (fe *fetcher) validated(m *miss, f *flight, exchange httpcache.Exchange) re
 		fe.dontShare(m, f)
 		return &ownResponse{object: own}
 	}
-	shared := fe.cache.withBodyOf(m.stored, m.key, keep, f.epoch)
+	shared := fe.cache.newObject(m.key, keep, m.stored.body, f.epoch)
 	fe.replace(m.key, m.stored, shared)
 	return &wholeResponse{object: shared, own: own}
 }
@@ -177,9 +171,6 @@ const maxAwaited = minSpool
 // received decides whether to store and share a new response.
 func (fe *fetcher) received(m *miss, f *flight, response *http.Response, exchange httpcache.Exchange) (result, error) {
 	storage := fe.opts.Policy.Store(exchange)
-	if r := fe.receivedLarge(m, f, response, storage.Response); r != nil {
-		return r, nil
-	}
 	tooLong := response.ContentLength > int64(fe.opts.MaxObject) || isEventStream(response)
 	reloaded := m.stored != nil && fe.cache.isFresh(m.stored, nil)
 	// A refusal without HitForMiss is specific to this request, and must not affect others, whatever the length.

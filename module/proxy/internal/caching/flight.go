@@ -36,12 +36,10 @@ type flight struct {
 // result is the outcome of a fetch: a *wholeResponse, *staleResponse, *streamingResponse or *ownResponse.
 type result interface{ isResult() }
 
-// wholeResponse is a response whose body can be read at any offset. It can be served to any matching request.
+// wholeResponse is a response with a complete body. It can be served to any matching request.
 type wholeResponse struct {
 	object *object
 	source string // memory, disk or node; empty if just fetched or revalidated
-	// receive is set if the body has yet to be written to the object's file. It does that, and stores the object.
-	receive func()
 
 	// own and cookies apply only to the request that started the flight.
 	own     *object  // overrides object if the 304 had client-specific fields
@@ -102,17 +100,11 @@ func (g *flights) join(key flightKey, epoch uint64) (f *flight, leader bool) {
 		g.close(old)
 	}
 	cutoff := singleflight.Cutoff{MaxAge: g.opts.Timeout, Now: now}
-	if old.isDownloading(now) {
-		cutoff = singleflight.Cutoff{}
-	}
 	return g.open.Join(key, cutoff, func() *flight { return g.begin(key, epoch) })
 }
 
 // isStale reports whether f's response has expired while its body is still arriving.
 func (f *flight) isStale(now time.Time) bool {
-	if o := f.download(); o != nil {
-		return o.TTL(now) <= 0
-	}
 	select {
 	case <-f.Done():
 		r, ok := f.result.(*streamingResponse)

@@ -10,7 +10,6 @@ import (
 
 	"github.com/maypok86/otter/v2"
 
-	"klatch/module/proxy/internal/filecache"
 	"klatch/module/proxy/internal/httpcache"
 )
 
@@ -28,13 +27,11 @@ func (k cacheKey) parse() *url.URL {
 // object is a stored response with its body. It is immutable, except for the atomic fields and pins.
 type object struct {
 	*httpcache.Response
-	body       []byte          // nil if the body is in file
-	file       *filecache.Blob // the body if it is too large for memory; see large.go
-	charge     *charge         // for the download of file; nil if the object was loaded from disk
-	variant    string          // cached Response.Variant
-	scopes     []string        // a purge of any of these removes the object
-	softScopes []string        // a soft purge of any of these makes the object stale
-	counts     *tenantCounts   // the tenant's counters
+	body       []byte
+	variant    string        // cached Response.Variant
+	scopes     []string      // a purge of any of these removes the object
+	softScopes []string      // a soft purge of any of these makes the object stale
+	counts     *tenantCounts // the tenant's counters
 
 	// epoch and softEpoch are the purge epochs up to which the object has been checked against hard and soft purges.
 	// Both start at the epoch at which the fetch began.
@@ -47,6 +44,9 @@ type object struct {
 	outdated    atomic.Bool               // the disk tier must discard it
 	nextRefresh atomic.Int64              // earliest next background refresh, in Unix nanoseconds
 }
+
+// length returns the length of o's body in bytes.
+func (o *object) length() int64 { return int64(len(o.body)) }
 
 // entry holds the stored objects for one URL. It is immutable.
 type entry struct {

@@ -17,8 +17,7 @@ import (
 func (fe *fetcher) replace(key cacheKey, old, next *object) {
 	if next != nil {
 		fe.cache.keep(key, next)
-		if !fe.cache.isFresh(old, nil) ||
-			fe.cache.isFresh(next, nil) && old.file == next.file && bytes.Equal(old.body, next.body) {
+		if !fe.cache.isFresh(old, nil) || fe.cache.isFresh(next, nil) && bytes.Equal(old.body, next.body) {
 			return
 		}
 	}

@@ -245,9 +245,6 @@ func (p *peers) streamedForPeer(f *flight, r *streamingResponse, q peerRequest) 
 
 // replyWith returns a reply containing o, unless refusalFor withholds it.
 func replyWith(o *object, q peerRequest) peerReply {
-	if o.file != nil {
-		return peerReply{Kind: replyNothing}
-	}
 	if refusal, refused := refusalFor(o.Response, int64(len(o.body)), q); refused {
 		return refusal
 	}

@@ -18,7 +18,7 @@ import (
 //   - A body that stops arriving fails after Options.Timeout. The exception is a body of unknown length with a single
 //     client, which may be an idle event stream or long poll. It ends when that client disconnects.
 //   - A request does not join a flight that is older than Options.Timeout, whatever that flight is waiting for, or one
-//     whose response is stale, purged or truncated. A large body may take longer if it keeps up downloadRate.
+//     whose response is stale, purged or truncated.
 
 // minOriginRate is the least number of bytes per second, averaged over Options.Timeout, at which a cacheable body of
 // known length must arrive. Clients may be waiting for all of such a body before they are sent anything.

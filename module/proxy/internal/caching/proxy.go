@@ -55,7 +55,7 @@ type Options struct {
 	// Buffers bounds the memory for large bodies that are being received or sent. Without room, a body is passed
 	// through uncached. Default: no bound.
 	Buffers *budget.Budget
-	// MaxObject is the largest body in memory, in bytes. Larger bodies are cached on Disk, or passed through.
+	// MaxObject is the largest body that is cached, in bytes. Larger bodies are passed through.
 	MaxObject int
 	// Timeout bounds the wait for the origin's response header, and for each part of the body; see progress.go.
 	Timeout time.Duration

@@ -164,24 +164,18 @@ func (fe *fetcher) ownRange(ctx context.Context, m *miss, own *ownResponse, out 
 // isFarAhead reports whether m requests a range that the finished flight f will not receive soon. It waits for up to
 // seekTime. If the length of the body is unknown, no range can be served before its end.
 func (t *transport) isFarAhead(ctx context.Context, m *miss, f *flight) bool {
-	if !m.hasRange() {
+	r, streaming := f.result.(*streamingResponse)
+	if !streaming || !m.hasRange() {
 		return false
 	}
 	ctx, cancel := context.WithTimeout(ctx, seekTime)
 	defer cancel()
-	switch r := f.result.(type) {
-	case *wholeResponse:
-		if o := r.object; o.file != nil {
-			return o.file.Await(ctx, lastStart(t.replier.replyFor(m, o.Response, o.length()))-nearBytes) != nil
-		}
-	case *streamingResponse:
-		size := r.original.ContentLength
-		if size < 0 {
-			return r.stored.Status == http.StatusOK && !r.body.arrives(ctx, t.opts.MaxObject)
-		}
-		if near := lastStart(t.replier.replyFor(m, r.stored, size)) - nearBytes; near > 0 {
-			return !r.body.arrives(ctx, int(near)) && ctx.Err() != nil
-		}
+	size := r.original.ContentLength
+	if size < 0 {
+		return r.stored.Status == http.StatusOK && !r.body.arrives(ctx, t.opts.MaxObject)
+	}
+	if near := lastStart(t.replier.replyFor(m, r.stored, size)) - nearBytes; near > 0 {
+		return !r.body.arrives(ctx, int(near)) && ctx.Err() != nil
 	}
 	return false
 }

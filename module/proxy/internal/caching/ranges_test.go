@@ -28,7 +28,6 @@ type fileOrigin struct {
 	control string        // Cache-Control; default: an hour
 	chunked bool          // omit Content-Length
 	pause   time.Duration // before each write of at most 32 KiB
-	breakAt int64         // if positive, the number of bytes after which a body breaks off
 
 	fetches, sent atomic.Int64
 	handlers      sync.WaitGroup
@@ -61,7 +60,7 @@ func (o *fileOrigin) proxy(t *testing.T, options ...func(*Options)) *testProxy {
 	return newLocalProxy(t, func(r *http.Request) *http.Response {
 		o.fetches.Add(1)
 		body, pipe := io.Pipe()
-		w := &pipedResponse{o, r, pipe, http.Header{}, make(chan int, 1), 0}
+		w := &pipedResponse{o, r, pipe, http.Header{}, make(chan int, 1)}
 		o.handlers.Go(func() {
 			o.ServeHTTP(w, r)
 			pipe.Close()
@@ -88,7 +87,6 @@ type pipedResponse struct {
 	pipe    *io.PipeWriter
 	header  http.Header
 	status  chan int
-	sent    int64
 }
 
 func (w *pipedResponse) Header() http.Header    { return w.header }
@@ -96,11 +94,10 @@ func (w *pipedResponse) WriteHeader(status int) { w.status <- status }
 
 func (w *pipedResponse) Write(p []byte) (int, error) {
 	time.Sleep(w.origin.pause)
-	if w.request.Context().Err() != nil || w.origin.breakAt > 0 && w.sent >= w.origin.breakAt {
+	if w.request.Context().Err() != nil {
 		w.pipe.CloseWithError(io.ErrUnexpectedEOF)
 	}
 	n, err := w.pipe.Write(p)
-	w.sent += int64(n)
 	w.origin.sent.Add(int64(n))
 	return n, err
 }
@@ -168,12 +165,9 @@ func randomRanges(random *rand.Rand, size int) []string {
 	}[random.IntN(7)], "Range: bytes="+strings.Join(specs, ","))
 }
 
-// withLargeObjects returns an option that sends bodies of more than 128 KiB to a disk tier of the given size.
-func withLargeObjects(dir string, bytes int64) func(*Options) {
-	return func(o *Options) {
-		onDisk(dir, "store")(o)
-		o.MaxObject, o.Disk.MaxBytes, o.Details = 128<<10, bytes, true
-	}
+// withMaxObject returns an option that limits the cached bodies to the given size.
+func withMaxObject(bytes int) func(*Options) {
+	return func(o *Options) { o.MaxObject = bytes }
 }
 
 func TestRangesMatchServeContent(t *testing.T) {
@@ -185,8 +179,7 @@ func TestRangesMatchServeContent(t *testing.T) {
 		"tiny":           {size: 10, cache: true},
 		"memory":         {size: 100_000, cache: true},
 		"unknown length": {size: 100_000, chunked: true, cache: true},
-		"file":           {size: 150_000, cache: true},
-		"whole chunks":   {size: 160 << 10, cache: true},
+		"large":          {size: 150_000, cache: true},
 		"private":        {size: 100_000, control: "private"},
 		"too large":      {size: 300_000},
 	} {
@@ -194,7 +187,7 @@ func TestRangesMatchServeContent(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				origin, random := newFileOrigin(c.size), rand.New(rand.NewPCG(1, uint64(c.size)))
 				origin.control, origin.chunked, origin.pause = c.control, c.chunked, 10*time.Millisecond
-				p := origin.proxy(t, withLargeObjects(t.TempDir(), 1<<20))
+				p := origin.proxy(t, withMaxObject(256<<10))
 				for round := range int64(12) {
 					target := fmt.Sprint(videoURL, round)
 					var clients sync.WaitGroup
@@ -221,33 +214,31 @@ func TestRangesMatchServeContent(t *testing.T) {
 
 func TestRangeIsServedWhileBodyArrives(t *testing.T) {
 	const size = nearBytes + 1<<20
-	for _, maxObject := range []int{size, size - 1} {
-		synctest.Test(t, func(t *testing.T) {
-			origin := newFileOrigin(size)
-			origin.pause = 100 * time.Millisecond // 16 s in total
-			p := origin.proxy(t, withLargeObjects(t.TempDir(), 32<<20), func(o *Options) { o.MaxObject = maxObject })
-			for _, c := range []struct {
-				ranges  string
-				within  time.Duration
-				fetches int64
-			}{
-				{"-100", seekTime + origin.pause, 2}, // starts the fetch, but cannot wait for it
-				{"0-99", 0, 2},
-				{"-100", seekTime + origin.pause, 3},
-				{"500000-500099", time.Second, 3},
-			} {
-				start := time.Now()
-				origin.check(t, p, videoURL, "Range: bytes="+c.ranges)
-				if took := time.Since(start); took > c.within {
-					t.Errorf("range %s took %v, want at most %v", c.ranges, took, c.within)
-				}
-				origin.wantFetches(t, c.fetches)
+	synctest.Test(t, func(t *testing.T) {
+		origin := newFileOrigin(size)
+		origin.pause = 100 * time.Millisecond // 16 s in total
+		p := origin.proxy(t, withMaxObject(size))
+		for _, c := range []struct {
+			ranges  string
+			within  time.Duration
+			fetches int64
+		}{
+			{"-100", seekTime + origin.pause, 2}, // starts the fetch, but cannot wait for it
+			{"0-99", 0, 2},
+			{"-100", seekTime + origin.pause, 3},
+			{"500000-500099", time.Second, 3},
+		} {
+			start := time.Now()
+			origin.check(t, p, videoURL, "Range: bytes="+c.ranges)
+			if took := time.Since(start); took > c.within {
+				t.Errorf("range %s took %v, want at most %v", c.ranges, took, c.within)
 			}
-			origin.settle()
-			origin.check(t, p, videoURL, "Range: bytes=-100")
-			origin.wantFetches(t, 3)
-		})
-	}
+			origin.wantFetches(t, c.fetches)
+		}
+		origin.settle()
+		origin.check(t, p, videoURL, "Range: bytes=-100")
+		origin.wantFetches(t, 3)
+	})
 }
 
 func TestRangeOfUncacheableResponseSkipsBody(t *testing.T) {
@@ -256,7 +247,7 @@ func TestRangeOfUncacheableResponseSkipsBody(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				origin := newFileOrigin(2 << 20)
 				origin.control = control
-				p := origin.proxy(t, func(o *Options) { o.MaxObject = 1 << 20 })
+				p := origin.proxy(t, withMaxObject(1<<20))
 				for range 10 {
 					origin.check(t, p, videoURL, "Range: bytes="+ranges)
 				}
@@ -280,7 +271,7 @@ func TestRangeDoesNotSharePrivateResponse(t *testing.T) {
 					user := r.Header.Get("X-Account")
 					return localResponse(http.StatusOK, bytes.Repeat([]byte(user), size),
 						"Cache-Control: "+control, "Set-Cookie: user="+user)
-				}, withLargeObjects(t.TempDir(), 1<<20))
+				}, withMaxObject(256<<10))
 				var clients sync.WaitGroup
 				for i, user := range []string{"a", "b", "c"} {
 					clients.Go(func() {

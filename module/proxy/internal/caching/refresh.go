@@ -26,9 +26,6 @@ func (p *Proxy) refresh(r *http.Request, site *Site, found lookupResult) {
 	for _, name := range conditionalFields {
 		delete(request.Header, name)
 	}
-	if found.object.file != nil {
-		request.Header.Set("Range", "bytes=0-0") // do not read the whole file only to discard it
-	}
 	found.decision.Action, found.decision.Forward = httpcache.Validate, httpcache.Stale
 	started := p.tasks.Try(p.refreshing, 2*p.opts.Timeout, func(ctx context.Context) {
 		defer nextRefresh.Store(now + int64(refreshPause))

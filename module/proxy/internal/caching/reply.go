@@ -1,7 +1,6 @@
 package caching
 
 import (
-	"context"
 	"io"
 	"net/http"
 
@@ -14,15 +13,12 @@ type replier struct {
 }
 
 // bodyOf returns the parts of o's body selected by reply. The caller must close it.
-func (rp *replier) bodyOf(ctx context.Context, o *object, reply httpcache.Reply) io.ReadCloser {
+func (rp *replier) bodyOf(o *object, reply httpcache.Reply) io.ReadCloser {
 	if reply.Whole {
 		reply.Pieces = []httpcache.Piece{{Length: o.length()}}
 	}
 	if len(reply.Pieces) == 0 {
 		return http.NoBody
-	}
-	if o.file != nil {
-		return bodyFromFile(ctx, o, reply.Pieces)
 	}
 	body := &pinnedBody{}
 	body.Reader = joinPieces(reply.Pieces, func(offset, length int64) io.Reader {
@@ -45,6 +41,6 @@ func (rp *replier) responseFrom(m *miss, o *object, cookies []string) *http.Resp
 	}
 	return &http.Response{
 		StatusCode: reply.Status, Header: header,
-		ContentLength: lengthOf(reply, o.length()), Body: rp.bodyOf(m.client.Context(), o, reply),
+		ContentLength: lengthOf(reply, o.length()), Body: rp.bodyOf(o, reply),
 	}
 }

@@ -11,7 +11,6 @@ import (
 	"klatch/internal/budget"
 	"klatch/internal/http/fastpath"
 	"klatch/internal/http/problem"
-	"klatch/module/proxy/internal/filecache"
 	"klatch/module/proxy/internal/httpcache"
 	"klatch/module/proxy/internal/purgerequest"
 )
@@ -97,24 +96,16 @@ func (p *Proxy) serveHit(w http.ResponseWriter, r *http.Request, found *lookupRe
 	if header["Content-Type"] == nil {
 		header["Content-Type"] = nil // disable content sniffing
 	}
-	if o.file != nil {
-		fastpath.Leave(w) // the file may still be downloading
-	}
 	w.WriteHeader(reply.Status)
 	// Write fails only if the client has disconnected.
-	if reply.Whole && o.file == nil && len(o.body) <= budget.Small {
+	if reply.Whole && len(o.body) <= budget.Small {
 		_, _ = w.Write(o.body)
 		return
 	}
-	body := p.replier.bodyOf(r.Context(), o, reply)
+	body := p.replier.bodyOf(o, reply)
 	*found, o = lookupResult{}, nil
 	defer body.Close()
-	_, err := io.Copy(w, body)
-	unreadable := errors.Is(err, filecache.ErrRead)
-	if unreadable {
-		p.opts.Logger.Warn("disk cache read failed; the response is aborted", zap.Error(err))
-	}
-	if unreadable || errors.Is(err, errEvicted) {
+	if _, err := io.Copy(w, body); errors.Is(err, errEvicted) {
 		panic(http.ErrAbortHandler) // abort the connection to signal a truncated body
 	}
 }

@@ -162,7 +162,6 @@ func (t *transport) resultForFirst(
 	}
 	switch r := f.result.(type) {
 	case *wholeResponse:
-		status.Stored = r.receive != nil
 		if r.source != "" {
 			status.Detail = "from " + r.source
 		}

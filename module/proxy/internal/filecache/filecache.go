@@ -1,8 +1,7 @@
 // Package filecache implements a size-bounded cache in a directory. It evicts the oldest files when it reaches its
 // limit or the disk is nearly full.
 //
-// Each value is a file named by the hash of its key, so values survive restarts and crashes. A [Blob] holds a value
-// that is too large for memory.
+// Each value is a file named by the hash of its key, so values survive restarts and crashes.
 package filecache
 
 import (
@@ -18,7 +17,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 
 	"github.com/hashicorp/golang-lru/simplelru"
@@ -30,7 +28,7 @@ import (
 var (
 	// ErrInUse is returned by Open if another process has locked the directory.
 	ErrInUse = errors.New("another process uses the directory")
-	// ErrNoRoom is returned by Put and Create if the value is larger than the cache, or if the disk is full.
+	// ErrNoRoom is returned by Put if the value is larger than the cache, or if the disk is full.
 	ErrNoRoom = errors.New("insufficient disk space")
 )
 
@@ -54,18 +52,14 @@ type Options struct {
 	MinFree func(disk.Space) int64
 }
 
-// Cache is a bounded set of files. It is safe for concurrent use, except that calls to Put must be serialized.
+// Cache is a bounded set of files. It is safe for concurrent use, except that calls to Put and Trim must be
+// serialized.
 type Cache struct {
 	opts Options
 	lock *os.File // held while open to exclude other processes
 
-	bytes     atomic.Int64 // total disk usage, including reservations
-	unwritten atomic.Int64 // bytes of blobs that will still take free space
-
-	mu       sync.Mutex     // guards all fields below, and changes of bytes
-	sizes    *simplelru.LRU // disk usage by file name, in order of writing or touching
-	reserved int64          // for files that are being written
-	evicted  []string       // files to delete once mu is released
+	bytes atomic.Int64   // total disk usage
+	sizes *simplelru.LRU // disk usage by file name, in order of writing
 }
 
 // Open opens the cache, keeping any values already in the directory. The caller must call Close.
@@ -123,7 +117,7 @@ func (c *Cache) adopt() error {
 		c.bytes.Add(onDisk(file.Size()))
 		c.sizes.Add(file.Name(), onDisk(file.Size()))
 	}
-	c.Trim() // also deletes what has been evicted above
+	c.Trim()
 	return nil
 }
 
@@ -147,7 +141,7 @@ func (c *Cache) Get(key string) ([]byte, bool) {
 func (c *Cache) Put(key string, value []byte) error {
 	value = binary.BigEndian.AppendUint32(value, crc32.Checksum(value, checksums))
 	size := onDisk(int64(len(value)))
-	if !c.reserve(size) {
+	if !c.makeRoom(size) {
 		return ErrNoRoom
 	}
 	// Write and rename, so that readers never see a partial file. The checksum catches torn writes after a power
@@ -159,10 +153,13 @@ func (c *Cache) Put(key string, value []byte) error {
 	}
 	if err != nil {
 		_ = os.Remove(unfinished) // on failure, the next Put overwrites it
-		c.release(size)
 		return err
 	}
-	c.add(name, size)
+	if old, ok := c.sizes.Peek(name); ok {
+		c.bytes.Add(-old.(int64))
+	}
+	c.bytes.Add(size)
+	c.sizes.Add(name, size)
 	return nil
 }
 
@@ -170,76 +167,30 @@ func (c *Cache) Put(key string, value []byte) error {
 func (c *Cache) Remove(key string) { _ = os.Remove(c.path(fileName(key))) } // ignore a missing file
 
 // Trim evicts values until MinFree bytes are free on the disk.
-func (c *Cache) Trim() { c.reserve(0) }
+func (c *Cache) Trim() { c.makeRoom(0) }
 
-// reserve evicts the oldest files to make room for size bytes, and reports whether it succeeded. If so, the caller must
-// pass size to add or release.
-func (c *Cache) reserve(size int64) bool {
+// makeRoom evicts the oldest files to make room for size bytes, and reports whether it succeeded.
+func (c *Cache) makeRoom(size int64) bool {
 	space, err := disk.SpaceAt(c.opts.Dir)
 	if err != nil {
 		return false
 	}
 	// Sample free space only once: the file system may be slow to reflect deletions.
-	spare := space.Free - c.opts.MinFree(space) - c.unwritten.Load()
-	c.mu.Lock()
-	defer c.unlock()
-	missing := max(c.bytes.Load()+size-c.opts.MaxBytes, size-spare)
-	fits := missing <= c.bytes.Load()-c.reserved
-	if !fits { // evict nothing for its sake, but still restore MinFree
-		size = 0
-		missing = max(c.bytes.Load()-c.opts.MaxBytes, -spare)
+	limit := min(c.opts.MaxBytes, c.bytes.Load()+space.Free-c.opts.MinFree(space))
+	fits := size <= limit
+	if fits { // otherwise evict nothing for its sake, but still restore MinFree
+		limit -= size
 	}
-	for before := c.bytes.Load(); before-c.bytes.Load() < missing; {
-		if _, _, ok := c.sizes.RemoveOldest(); !ok {
-			return false
-		}
+	for c.bytes.Load() > limit && c.sizes.Len() > 0 {
+		c.sizes.RemoveOldest()
 	}
-	c.bytes.Add(size)
-	c.reserved += size
 	return fits
 }
 
-// release cancels a reservation.
-func (c *Cache) release(size int64) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.bytes.Add(-size)
-	c.reserved -= size
-}
-
-// add turns a reservation into a file, replacing any entry with the same name.
-func (c *Cache) add(name string, size int64) {
-	c.mu.Lock()
-	defer c.unlock()
-	if old, ok := c.sizes.Peek(name); ok {
-		c.bytes.Add(-old.(int64))
-	}
-	c.reserved -= size
-	c.sizes.Add(name, size)
-}
-
-// touch makes a file the newest one, and reports whether it is known.
-func (c *Cache) touch(name string) bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	_, ok := c.sizes.Get(name)
-	return ok
-}
-
-// remove is the LRU eviction callback. The caller holds c.mu.
+// remove is the LRU eviction callback.
 func (c *Cache) remove(name, size any) {
 	c.bytes.Add(-size.(int64))
-	c.evicted = append(c.evicted, name.(string))
-}
-
-// unlock releases c.mu, and then deletes the evicted files.
-func (c *Cache) unlock() {
-	evicted := c.evicted
-	c.evicted = nil
-	c.mu.Unlock()
-	for _, name := range evicted {
-		_ = os.Remove(c.path(name)) // on failure, the next Open adopts the file
-	}
+	_ = os.Remove(c.path(name.(string))) // on failure, the next Open adopts the file
 }
 
 func (c *Cache) path(name string) string { return filepath.Join(c.opts.Dir, name) }

@@ -5,7 +5,7 @@ probe-prefix: /.klatch
 trusted-proxies: [127.0.0.1]
 purge-from: [127.0.0.1]
 cache:
-  disk: disk
+  max-object-bytes: 32MiB
 rules:
   - preset: tracking
   - match: {cookie: cart}
