@@ -43,8 +43,7 @@ type peers struct {
 	cache   *cache
 	flights *flights
 
-	leases   *leases
-	searches searches
+	leases *leases
 }
 
 // peerReply is the reply to fetchMethod.
@@ -96,9 +95,9 @@ func (p *peers) fetch(ctx context.Context, m *miss, epoch uint64) (*object, erro
 			return nil, nil
 		}
 		if holder.Node == p.opts.Node {
-			return p.search(ctx, m, q, members), nil
+			return nil, nil
 		}
-		if o, err := p.objectFrom(ctx, holder.Node, fetchMethod, m, &q); o != nil || err != nil {
+		if o, err := p.objectFrom(ctx, holder.Node, m, &q); o != nil || err != nil {
 			return o, err
 		}
 		q.Not = holder.Number
@@ -106,20 +105,15 @@ func (p *peers) fetch(ctx context.Context, m *miss, epoch uint64) (*object, erro
 	return nil, nil
 }
 
-// objectMethod is fetchMethod or searchMethod.
-type objectMethod = cluster.Method[peerRequest, peerReply]
-
 // objectFrom returns a peer's object if it can be served for m, and otherwise nil or errNotShared. It corrects
 // q.Variant if the peer reveals the URL's Vary field.
-func (p *peers) objectFrom(
-	ctx context.Context, peer string, method objectMethod, m *miss, q *peerRequest,
-) (*object, error) {
+func (p *peers) objectFrom(ctx context.Context, peer string, m *miss, q *peerRequest) (*object, error) {
 	request := m.client.Header
-	kind, record := p.call(ctx, peer, method, *q)
+	kind, record := p.call(ctx, peer, *q)
 	if kind == replyVaries {
 		if variant, _ := p.opts.Policy.VariantFor(request, record.Header["Vary"]); variant != q.Variant {
 			q.Variant = variant
-			kind, record = p.call(ctx, peer, method, *q)
+			kind, record = p.call(ctx, peer, *q)
 		}
 	}
 	switch kind {
@@ -135,14 +129,12 @@ func (p *peers) objectFrom(
 	return nil, nil
 }
 
-// call calls method and returns the reply's kind and record, if any.
-func (p *peers) call(
-	ctx context.Context, peer string, method objectMethod, q peerRequest,
-) (replyKind, objectRecord) {
+// call calls fetchMethod and returns the reply's kind and record, if any.
+func (p *peers) call(ctx context.Context, peer string, q peerRequest) (replyKind, objectRecord) {
 	ctx, cancel := context.WithTimeout(ctx, maxWait)
 	defer cancel()
 	var record objectRecord
-	reply, err := cluster.Call(ctx, p.opts.Peers, peer, method, q)
+	reply, err := cluster.Call(ctx, p.opts.Peers, peer, fetchMethod, q)
 	if reply.Kind == replyObject || reply.Kind == replyVaries {
 		record, err = decodeRecord(reply.Record)
 	}
@@ -156,7 +148,6 @@ func (p *peers) call(
 func (p *peers) register(mux *cluster.Mux) {
 	cluster.Handle(mux, leaseMethod, p.leases.grant)
 	cluster.Handle(mux, fetchMethod, p.serveToPeer)
-	cluster.Handle(mux, searchMethod, p.searchForPeer)
 	cluster.Handle(mux, removeMethod, p.removeForPeer)
 }
 
