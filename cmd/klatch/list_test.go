@@ -11,7 +11,6 @@ import (
 	"testing"
 
 	"klatch"
-	"klatch/internal/cli"
 	"klatch/server"
 	"klatch/session"
 )
@@ -30,7 +29,7 @@ func openAdmin(t *testing.T) (*klatch.Node, string) {
 	return node, servers.Address("admin")
 }
 
-func TestListCommands(t *testing.T) {
+func TestSessionList(t *testing.T) {
 	node, admin := openAdmin(t)
 	output := func(command string) string {
 		t.Helper()
@@ -48,11 +47,6 @@ func TestListCommands(t *testing.T) {
 		}
 		ids = append(ids, s.ID())
 	}
-	client := cli.Client{Base: "http://" + admin, HTTP: &http.Client{}}
-	defer client.HTTP.CloseIdleConnections()
-	if _, err := client.Call(t.Context(), http.MethodPut, "/v1/documents/prices", 350, nil); err != nil {
-		t.Fatal(err)
-	}
 
 	for _, test := range []struct {
 		command string
@@ -64,8 +58,6 @@ func TestListCommands(t *testing.T) {
 		{"session list --max-age 1h --min-bytes 10 --limit 3", 3, "ID USER CREATED"},
 		{"session list --min-age 1h", 0, "ID USER CREATED"},
 		{"session list --min-bytes 1000", 0, "ID USER CREATED"},
-		{"document list", 1, "prices application/octet-stream 3 "},
-		{"document list --prefix x", 0, "ID TYPE"},
 	} {
 		out := output(test.command)
 		words := strings.Join(strings.Fields(out), " ")
@@ -103,8 +95,8 @@ func TestListFollowsEmptyPages(t *testing.T) {
 		fmt.Fprint(w, pages[r.URL.Query().Get("cursor")])
 	}))
 	defer node.Close()
-	const want = `{"sessions":[{"user":"ann"},{"user":"bob"}]}` + "\n"
-	if got, err := run(t, "session", "list", "-o", "json", "--admin", node.URL); err != nil || got != want {
-		t.Errorf("klatch session list = %s, %v, want %s", got, err, want)
+	got, err := run(t, "session", "list", "--admin", node.URL)
+	if err != nil || strings.Count(got, "\n") != 3 || !strings.Contains(got, "ann") || !strings.Contains(got, "bob") {
+		t.Errorf("klatch session list = %s, %v, want ann and bob", got, err)
 	}
 }

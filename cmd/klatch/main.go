@@ -118,8 +118,7 @@ Start with: klatch demo`,
 	addGroup(root, "Run nodes", newDemo(), newInit(), newServe(server.Options{}), newCheck())
 	addGroup(root, "Monitor a cluster", newStatus(), newHealth())
 	addGroup(root, "Manage membership", newMembers(), newJoin(), newDrain())
-	data := addGroup(root, "Manage data",
-		newSession(), newUser(), newDocument(), newTenant(), newPurge(), newStore())
+	data := addGroup(root, "Manage data", newSession(), newUser(), newTenant(), newPurge(), newStore())
 	addModuleCommands(root, data)
 	addGroup(root, "Manage credentials", newToken(), newKeyring())
 	other := addGroup(root, "Other commands", newBench(), newVersion(), newManual())

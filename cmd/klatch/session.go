@@ -11,9 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"klatch/internal/admin"
 	"klatch/internal/cli"
-	"klatch/internal/clock"
 	"klatch/internal/sessiondb"
 	"klatch/internal/terminal"
 )
@@ -61,30 +59,6 @@ func getSession(ctx context.Context, c *cli.Client, arg string) (id string, text
 		}
 	}
 	return id, text, err
-}
-
-func newSessionList() *cobra.Command {
-	cmd := &cobra.Command{
-		Use:   "list",
-		Short: "List live sessions by ID, without their attributes",
-		Long: `List live sessions by ID, without their attributes.
-
-An ID works with the other session commands, but cannot be used to log in. --user reads only that user's sessions.
-The other filters may have to page through all sessions.`,
-		Example: "  klatch session list --user ann\n  klatch session list --min-age 24h --min-bytes 10000 -o json",
-	}
-	cmd.Flags().String("user", "", "list only the sessions of the user with this `name`")
-	cmd.Flags().Var(new(clock.DurationFlag), "min-age", "list only sessions created at least this `time` ago")
-	cmd.Flags().Var(new(clock.DurationFlag), "max-age", "list only sessions created at most this `time` ago")
-	cmd.Flags().Int("min-bytes", 0, "list only sessions of at least this `size` in the store")
-	return cli.Listing[admin.Session]{
-		Path: "/v1/sessions", Field: "sessions",
-		Filters: map[string]string{"user": "user", "min-age": "minAge", "max-age": "maxAge", "min-bytes": "minBytes"},
-		Columns: []string{"ID", "USER", "CREATED", "LAST ACCESS", "EXPIRES", "BYTES"},
-		Row: func(s admin.Session) []any {
-			return []any{s.ID, s.User, s.Created, s.LastAccess, s.Expires, s.Bytes}
-		},
-	}.Command(cmd)
 }
 
 func newSessionGet() *cobra.Command {
