@@ -34,17 +34,8 @@ func fill(t *testing.T, name string, documents ...string) string {
 	return "sqlite:" + path
 }
 
-func TestStoreStatShowsGrowth(t *testing.T) {
-	before := filepath.Join(t.TempDir(), "monday.json")
-	out, err := run(t, "store", "stat", "--store", fill(t, "old", "a", "b"), "-o", "json")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := os.WriteFile(before, []byte(out), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	out, err = run(t, "store", "stat", "--store", fill(t, "new", "a", "b", "c", strings.Repeat("d", 100)), "--since",
-		before)
+func TestStoreStatCountsRecords(t *testing.T) {
+	out, err := run(t, "store", "stat", "--store", fill(t, "new", "a", "b", "c", strings.Repeat("d", 100)))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -56,7 +47,7 @@ func TestStoreStatShowsGrowth(t *testing.T) {
 			largest = fields
 		}
 	}
-	if len(document) != 6 || document[2] != "4" || document[4] != "+2" || !strings.HasPrefix(document[5], "+") {
+	if len(document) != 4 || document[2] != "4" {
 		t.Errorf("documents: %q in\n%s", document, out)
 	}
 	if largest == nil || largest[0] != "shop/d/"+strings.Repeat("d", 100) {

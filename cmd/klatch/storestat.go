@@ -3,11 +3,9 @@ package main
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"slices"
 	"time"
 
@@ -25,34 +23,20 @@ const maxLargest = 10
 
 func newStoreStat() *cobra.Command {
 	var out cli.Printer
-	var since string
 	cmd := &cobra.Command{
 		Use:   "stat",
 		Short: "Count the records and bytes in the store, by tenant and kind",
 		Long: `Count the records and bytes in the store, by tenant and kind, and list the largest records. Nodes can
 keep running. The command finds the store as klatch serve does: by --store, KLATCH_STORE or --config.
 
-To track growth, save a report and pass it to --since later. Sizes cover keys and values, without the store's
-overhead.`,
+Sizes cover keys and values, without the store's overhead.`,
 		Example: `  klatch store stat
-  klatch store stat -o json > monday.json
-  klatch store stat --since monday.json`,
+  klatch store stat -o json`,
 		Args: cli.NoArguments,
 	}
 	cli.AddStoreFlags(cmd)
-	cmd.Flags().StringVar(&since, "since", "", "`file` with an earlier report in JSON, to show the growth since then")
 	return out.Command(cmd, func(ctx context.Context, _ []string) error {
 		stat := storeStat{At: time.Now().UTC().Truncate(time.Second)}
-		var before storeStat
-		if since != "" {
-			text, err := os.ReadFile(since)
-			if err != nil {
-				return err
-			}
-			if err := json.Unmarshal(text, &before); err != nil || before.At.IsZero() {
-				return fmt.Errorf("%s is not a report of klatch store stat -o json", since)
-			}
-		}
 		config, err := cli.ReadConfig(cmd, schema())
 		if err != nil {
 			return err
@@ -65,7 +49,7 @@ overhead.`,
 		if err := errors.Join(err, opened.Close()); err != nil {
 			return err
 		}
-		return out.Print(stat, func(w io.Writer) { stat.table(w, &before) })
+		return out.Print(stat, stat.table)
 	})
 }
 
@@ -127,27 +111,12 @@ func (s *storeStat) total() groupStat {
 	return all
 }
 
-// table prints the report. If before is an earlier report, it includes the growth since then.
-func (s *storeStat) table(w io.Writer, before *storeStat) {
-	growth := !before.At.IsZero()
-	row := func(g, old groupStat) {
-		fmt.Fprintf(w, "\n%s\t%s\t%d\t%d", g.Tenant, g.Kind, g.Records, g.Bytes)
-		if growth {
-			fmt.Fprintf(w, "\t%+d\t%+d", g.Records-old.Records, g.Bytes-old.Bytes)
-		}
+func (s *storeStat) table(w io.Writer) {
+	fmt.Fprintln(w, "TENANT\tKIND\tRECORDS\tBYTES")
+	for _, g := range append(s.Groups, s.total()) {
+		fmt.Fprintf(w, "%s\t%s\t%d\t%d\n", g.Tenant, g.Kind, g.Records, g.Bytes)
 	}
-	fmt.Fprint(w, "TENANT\tKIND\tRECORDS\tBYTES")
-	if growth {
-		fmt.Fprintf(w, "\tRECORDS SINCE %s\tBYTES SINCE THEN", before.At.Local().Format("2 Jan 15:04"))
-	}
-	for _, old := range before.Groups {
-		s.group(old.Tenant, old.Kind) // list it even if it is now empty
-	}
-	for _, g := range s.Groups {
-		row(g, *before.group(g.Tenant, g.Kind))
-	}
-	row(s.total(), before.total())
-	fmt.Fprintln(w, "\n\nLARGEST RECORDS\tBYTES")
+	fmt.Fprintln(w, "\nLARGEST RECORDS\tBYTES")
 	for _, r := range s.Largest {
 		fmt.Fprintf(w, "%s\t%d\n", r.Key, r.Bytes)
 	}
