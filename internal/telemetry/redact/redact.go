@@ -15,7 +15,6 @@ import (
 	"crypto/sha256"
 	"encoding/base64"
 	"regexp"
-	"slices"
 	"strings"
 	"unicode"
 	"unicode/utf8"
@@ -49,12 +48,6 @@ var (
 	piece = regexp.MustCompile(`(?:%[[:xdigit:]]{2})+|[[:alnum:]]+`)
 	word  = regexp.MustCompile(`^(?:%.*|\d{1,13}|(?:[A-Z]?[a-z]{1,14}|[A-Z]{1,12})\d{0,6}|` +
 		`k8s|i18n|l10n|a11y|b2b|b2c|e2e)$`)
-	camel = regexp.MustCompile(`^[A-Z]?[a-z]{2,14}(?:[A-Z][a-z]{2,14}|By|Id|ID|Of|To)+$`)
-	hump  = regexp.MustCompile(`[A-Z]?[a-z]+`)
-	// English syllables, roughly. Random letters must not pass for camel case.
-	syllables = regexp.MustCompile(`(?i)^(?:(?:[bcdfghjklmnprstvwz]|[bcfgp][lr]|[dt]r|[cpstw]h|s[cpt]r?|sch|qu)?` +
-		`(?:[aeiouy]|a[iuy]|e[aeiy]|i[aeo]|o[aiou]|ue)` +
-		`(?:[bcdfglmnprstvwx]|[cnr]k|[cst]h|n[dg]|r[dmn]|[clnprsx]t|ll|ss)?)+s?$`)
 	uuid    = regexp.MustCompile(`[[:xdigit:]]{4}-[[:xdigit:]]{12}`)
 	leading = regexp.MustCompile(`^(?:[a-z]{3,14}[_./-])+`)
 )
@@ -97,17 +90,11 @@ func beforeSecret(text string, runs *regexp.Regexp) int {
 // readable reports whether a run consists of words and numbers.
 func readable(run string) bool {
 	for _, p := range piece.FindAllString(run, -1) {
-		if !word.MatchString(p) && !isCamelCase(p) {
+		if !word.MatchString(p) {
 			return false
 		}
 	}
 	return !uuid.MatchString(run)
-}
-
-// isCamelCase reports whether a piece consists of pronounceable words, as in "getProductById".
-func isCamelCase(piece string) bool {
-	return camel.MatchString(piece) &&
-		!slices.ContainsFunc(hump.FindAllString(piece, -1), func(w string) bool { return !syllables.MatchString(w) })
 }
 
 // mask shows at most the first safe bytes of text.

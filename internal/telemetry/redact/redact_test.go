@@ -73,7 +73,6 @@ func TestOrdinaryNamesAreUnchanged(t *testing.T) {
 	for _, name := range []string{
 		"", "greeting", "cart:42", "user:1234567:profile", "leaderboard:2026-12-27", "rate_limit:203.0.113.7", "größe",
 		"product_catalog_page_17", "bull:mail:wait", "sess:", "sessions", "author:ann@example.com", "[7 en]",
-		"userProfileSettings:42", "myapp:getProductDetailsById:7", "ShoppingCartItems", "recentlyViewedOrders",
 	} {
 		if got := Name(name); got != name {
 			t.Errorf("Name(%q) = %q, want it unchanged", name, got)
@@ -87,23 +86,6 @@ func TestOrdinaryNamesAreUnchanged(t *testing.T) {
 		if got := URL(url); got != url {
 			t.Errorf("URL(%q) = %q, want it unchanged", url, got)
 		}
-	}
-}
-
-// Few session IDs have the shape of camel case, so TestSessionIDsNeverShow does not meet one.
-func TestRandomLettersRarelyPassForCamelCase(t *testing.T) {
-	r, shown := rand.New(rand.NewPCG(1, 2)), 0
-	for range 1000 {
-		id := []byte("aaaaAaaAaaaaAaaaAaaAaa")
-		for i := range id {
-			id[i] += byte(r.IntN(26))
-		}
-		if Name(string(id)) == string(id) {
-			shown++
-		}
-	}
-	if shown > 1 {
-		t.Errorf("%d of 1000 random IDs are shown, want at most 1", shown)
 	}
 }
 
