@@ -25,7 +25,7 @@ func (all Routes) auditWrites() Routes {
 			c.auditFields = &[]zap.Field{c.pathSubject()}
 			err := handle(c)
 			if err != nil {
-				c.Annotate(zap.String("error", problem.Of(err).Name)) // the detail may quote the request
+				c.annotate(zap.String("error", problem.Of(err).Name)) // the detail may quote the request
 			}
 			c.Audit(*c.auditFields...)
 			return err
@@ -35,8 +35,8 @@ func (all Routes) auditWrites() Routes {
 	return all
 }
 
-// Annotate adds fields to the audit line of a write, if it has one.
-func (c Call) Annotate(fields ...zap.Field) {
+// annotate adds fields to the audit line of a write, if it has one.
+func (c Call) annotate(fields ...zap.Field) {
 	if c.auditFields != nil {
 		*c.auditFields = append(*c.auditFields, fields...)
 	}
@@ -92,5 +92,5 @@ func annotateList[T any](c Call, key string, items []T, name func(T) string) {
 	if more := len(items) - maxAudited; more > 0 {
 		names = append(names, fmt.Sprintf("and %d more", more))
 	}
-	c.Annotate(zap.Strings(key, names))
+	c.annotate(zap.Strings(key, names))
 }

@@ -134,12 +134,12 @@ func TestTimeoutDoesNotCancelTheConnection(t *testing.T) {
 					t.Errorf("body %q: a request starts with %v, want a live context", body, err)
 				}
 				defer c.SetTimeout(time.Second)()
-				if _, err := c.ReadBody(len(body)); err != nil {
+				if _, err := c.readBody(len(body)); err != nil {
 					return err
 				}
 				defer c.SetTimeout(2 * time.Second)()
 				time.Sleep(3 * time.Second)
-				return c.NoContent()
+				return c.noContent()
 			}))
 			for range 2 {
 				got, text := send(t, server.Client(), http.MethodPut, server.URL, body)

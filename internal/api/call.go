@@ -103,8 +103,8 @@ func (c Call) knownParameters(known ...string) error {
 	return nil
 }
 
-// Flag parses a boolean query parameter. It is true if present without a value, and false if absent.
-func Flag(query url.Values, name string) (bool, error) {
+// boolParameter parses a boolean query parameter. It is true if present without a value, and false if absent.
+func boolParameter(query url.Values, name string) (bool, error) {
 	if query.Get(name) == "" {
 		return query.Has(name), nil
 	}
@@ -118,15 +118,15 @@ func Flag(query url.Values, name string) (bool, error) {
 // SetHeader sets a response header.
 func (c Call) SetHeader(name, value string) { c.W.Header().Set(name, value) }
 
-// SetUnconfirmed sets the Klatch-Unconfirmed header to the nodes that have not acknowledged the change.
-func (c Call) SetUnconfirmed(nodes []string) {
+// setUnconfirmed sets the Klatch-Unconfirmed header to the nodes that have not acknowledged the change.
+func (c Call) setUnconfirmed(nodes []string) {
 	if len(nodes) > 0 {
 		c.SetHeader("Klatch-Unconfirmed", strings.Join(nodes, ", "))
 	}
 }
 
-// NoContent responds with 204.
-func (c Call) NoContent() error {
+// noContent responds with 204.
+func (c Call) noContent() error {
 	c.W.WriteHeader(http.StatusNoContent)
 	return nil
 }

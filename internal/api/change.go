@@ -38,7 +38,7 @@ type change struct {
 
 // readChange reads and validates the request body. Only that of a rotation may be empty.
 func (c Call) readChange() (*change, error) {
-	body, err := c.ReadBody(c.Sessions.MaxBytes())
+	body, err := c.readBody(c.Sessions.MaxBytes())
 	if err != nil {
 		return nil, err
 	}

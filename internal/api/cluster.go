@@ -11,10 +11,10 @@ import (
 	"klatch/store"
 )
 
-func (c Call) getCluster() error { return c.WriteJSON(http.StatusOK, c.Status(c.Context())) }
+func (c Call) getCluster() error { return c.writeJSON(http.StatusOK, c.Status(c.Context())) }
 
 func (c Call) getOverview() error {
-	return c.WriteJSON(http.StatusOK, c.Overview(c.Context()))
+	return c.writeJSON(http.StatusOK, c.Overview(c.Context()))
 }
 
 func (c Call) getMetrics() error {
@@ -26,7 +26,7 @@ func (c Call) joinCluster() error {
 	var body struct {
 		Addresses []string `json:"addresses"`
 	}
-	if err := c.ReadJSON(&body); err != nil {
+	if err := c.readJSON(&body); err != nil {
 		return err
 	}
 	if len(body.Addresses) == 0 || len(body.Addresses) > 64 {
@@ -38,7 +38,7 @@ func (c Call) joinCluster() error {
 		return problem.New(http.StatusBadGateway, "join-failed", "No node could be joined",
 			"%v. Give the gossip address of a running node of this cluster.", err)
 	}
-	return c.WriteJSON(http.StatusOK, map[string]any{"joined": joined})
+	return c.writeJSON(http.StatusOK, map[string]any{"joined": joined})
 }
 
 // removeMember permanently removes a failed node from every node's member list.
@@ -46,13 +46,13 @@ func (c Call) removeMember() error {
 	var body struct {
 		Name string `json:"name"`
 	}
-	if err := c.ReadJSON(&body); err != nil {
+	if err := c.readJSON(&body); err != nil {
 		return err
 	}
 	if body.Name == "" {
 		return problem.BadRequest(`Field "name" must be the name of a node.`)
 	}
-	c.Annotate(nameField("member", body.Name))
+	c.annotate(nameField("member", body.Name))
 	err := c.Cluster.RemoveMember(c.Context(), body.Name)
 	refused, permanent := errors.AsType[*store.RefusedError](err)
 	switch {
@@ -71,17 +71,17 @@ func (c Call) removeMember() error {
 		return problem.New(http.StatusServiceUnavailable, "not-forgotten", "Not all nodes have removed the failed node",
 			"%v. Try again.", err).Retry(1)
 	default:
-		return c.WriteJSON(http.StatusOK, map[string]any{"forgotten": body.Name})
+		return c.writeJSON(http.StatusOK, map[string]any{"forgotten": body.Name})
 	}
 }
 
 // drain makes this node finish its requests, leave the cluster and exit. Unless the query has now, the node first waits
 // for load balancers to stop using it.
 func (c Call) drain() error {
-	now, err := Flag(c.URL.Query(), "now")
+	now, err := boolParameter(c.URL.Query(), "now")
 	if err != nil {
 		return err
 	}
 	c.Node.Drain(!now)
-	return c.WriteJSON(http.StatusAccepted, map[string]any{"node": c.Node.Name(), "state": "draining"})
+	return c.writeJSON(http.StatusAccepted, map[string]any{"node": c.Node.Name(), "state": "draining"})
 }

@@ -12,8 +12,8 @@ import (
 
 func etag(v proto.Version) string { return `"` + v.String() + `"` }
 
-// SetETag sets the ETag header to a version.
-func (c Call) SetETag(v proto.Version) { c.SetHeader("ETag", etag(v)) }
+// setETag sets the ETag header to a version.
+func (c Call) setETag(v proto.Version) { c.SetHeader("ETag", etag(v)) }
 
 // notModified sets the ETag. If it matches If-None-Match by weak comparison (RFC 9110, 13.1.2), notModified also
 // responds with 304 and returns true.
@@ -52,8 +52,8 @@ func (c Call) ifMatch() (proto.Version, error) {
 	return version, nil
 }
 
-// Condition parses the If-Match and If-None-Match headers of a write to a document or a tenant.
-func (c Call) Condition() (document.Condition, error) {
+// precondition parses the If-Match and If-None-Match headers of a write to a document or a tenant.
+func (c Call) precondition() (document.Condition, error) {
 	version, err := c.ifMatch()
 	absent := c.Header["If-None-Match"]
 	if err == nil && absent != nil && strings.TrimSpace(strings.Join(absent, ",")) != "*" {

@@ -63,7 +63,7 @@ func (c Call) login(ch *change, save loginFunc) error {
 	if c.cookie.Secret == "" {
 		return problem.BadRequest(`Field "user" needs the session's cookie: use POST /v1/session/save.`)
 	}
-	c.Annotate(nameField("user", ch.user()))
+	c.annotate(nameField("user", ch.user()))
 	load, commit, err := c.writeOptions()
 	if err != nil {
 		return err
@@ -92,9 +92,9 @@ func (c Call) login(ch *change, save loginFunc) error {
 	if commit.Release {
 		_ = c.Sessions.Locker().Release(c.Context(), s.ID(), commit.Lease) // best effort; the lock has a TTL
 	}
-	c.SetUnconfirmed(unconfirmed)
+	c.setUnconfirmed(unconfirmed)
 	c.SetHeader("Location", "/v1/sessions/"+s.ID())
-	c.SetETag(s.Version())
+	c.setETag(s.Version())
 	c.setCookie(s)
 	if ch.Seen != nil {
 		// The session may have been cleared, or have started over.

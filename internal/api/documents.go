@@ -37,7 +37,7 @@ func (c Call) getDocument() error {
 }
 
 func (c Call) putDocument() error {
-	condition, err := c.Condition()
+	condition, err := c.precondition()
 	if err != nil {
 		return err
 	}
@@ -53,7 +53,7 @@ func (c Call) putDocument() error {
 				"Header %s is not stored with a document. Send the whole body, without an encoding.", name)
 		}
 	}
-	if draft.Body, err = c.ReadBody(c.Documents.MaxBytes()); err != nil {
+	if draft.Body, err = c.readBody(c.Documents.MaxBytes()); err != nil {
 		return err
 	}
 	written, created, err := c.Documents.Put(c.writeContext(), c.PathValue("id"), draft, condition)
@@ -64,7 +64,7 @@ func (c Call) putDocument() error {
 }
 
 func (c Call) writePutResult(version proto.Version, created bool) error {
-	c.SetETag(version)
+	c.setETag(version)
 	if created {
 		c.W.WriteHeader(http.StatusCreated)
 	}
@@ -72,7 +72,7 @@ func (c Call) writePutResult(version proto.Version, created bool) error {
 }
 
 func (c Call) deleteDocument() error {
-	condition, err := c.Condition()
+	condition, err := c.precondition()
 	if err != nil {
 		return err
 	}
@@ -80,13 +80,13 @@ func (c Call) deleteDocument() error {
 	if err != nil {
 		return problem.OfDocument(err)
 	}
-	c.SetUnconfirmed(unconfirmed)
+	c.setUnconfirmed(unconfirmed)
 	return c.writeDeleteResult(end)
 }
 
 func (c Call) writeDeleteResult(end proto.Version) error {
 	c.setDeletionVersion(end)
-	return c.NoContent()
+	return c.noContent()
 }
 
 // setDeletionVersion sets the Klatch-After header to the version of the deletion. A client that echoes the header on

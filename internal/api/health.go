@@ -4,14 +4,14 @@ import "net/http"
 
 // healthz is the liveness check. It returns 200 regardless of the node's state.
 func (c Call) healthz() error {
-	return c.WriteJSON(http.StatusOK, map[string]any{"node": c.Node.Name(), "status": "ok"})
+	return c.writeJSON(http.StatusOK, map[string]any{"node": c.Node.Name(), "status": "ok"})
 }
 
 // readyz is the readiness check for load balancers.
 func (c Call) readyz() error {
 	readiness := c.Readiness()
 	if !readiness.Ready {
-		return c.WriteJSON(http.StatusServiceUnavailable, readiness)
+		return c.writeJSON(http.StatusServiceUnavailable, readiness)
 	}
-	return c.WriteJSON(http.StatusOK, readiness)
+	return c.writeJSON(http.StatusOK, readiness)
 }

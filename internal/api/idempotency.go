@@ -32,7 +32,7 @@ func (c Call) applyOnce(handle Handler) error {
 	if err != nil {
 		return problem.BadRequest("Header %s: %v.", keyHeader, err)
 	}
-	body, err := c.ReadBody(c.maxTransactionBody())
+	body, err := c.readBody(c.maxTransactionBody())
 	if err != nil {
 		return err
 	}
@@ -121,7 +121,7 @@ func (c Call) recordOf(result any, content []byte) *proto.Operation {
 	c.respond(resp, func(c Call) error {
 		switch done := result.(type) {
 		case *sessiondb.Session:
-			c.SetETag(done.Version())
+			c.setETag(done.Version())
 		case []document.Written:
 			switch c.Method {
 			case http.MethodPut:
@@ -135,7 +135,7 @@ func (c Call) recordOf(result any, content []byte) *proto.Operation {
 				}
 			}
 		default: // session deletion
-			return c.NoContent()
+			return c.noContent()
 		}
 		return nil
 	})

@@ -11,5 +11,5 @@ func getIndex(paths []string) Handler {
 		"health":    "/readyz",
 		"resources": paths,
 	}
-	return func(c Call) error { return c.WriteJSON(http.StatusOK, body) }
+	return func(c Call) error { return c.writeJSON(http.StatusOK, body) }
 }

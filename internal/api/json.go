@@ -24,8 +24,8 @@ import (
 // errEncoding reports that a response body cannot be encoded, which is a bug.
 var errEncoding = errors.New("cannot encode the response as JSON")
 
-// WriteJSON responds with a status and a JSON body.
-func (c Call) WriteJSON(status int, body any) error {
+// writeJSON responds with a status and a JSON body.
+func (c Call) writeJSON(status int, body any) error {
 	text, err := encodeJSON(body)
 	if err != nil {
 		c.Logger.Error(errEncoding.Error(), zap.Error(err))
@@ -50,8 +50,8 @@ func encodeJSON(v any) ([]byte, error) {
 	return bytes.TrimSuffix(buf.Bytes(), []byte("\n")), err
 }
 
-// ReadBody reads the whole request body. On success the result is non-nil.
-func (c Call) ReadBody(limit int) ([]byte, error) {
+// readBody reads the whole request body. On success the result is non-nil.
+func (c Call) readBody(limit int) ([]byte, error) {
 	body, err := c.bufferBody(http.MaxBytesReader(c.W, c.Body, int64(limit)), limit)
 	switch _, tooLarge := errors.AsType[*http.MaxBytesError](err); {
 	case tooLarge:
@@ -71,25 +71,25 @@ func (c Call) ReadBody(limit int) ([]byte, error) {
 // maxAdminBody is the body size limit for node and cluster requests.
 const maxAdminBody = 1 << 20
 
-// ReadJSON decodes the request body into v. For a tenant's data, the body may be as large as a session.
-func (c Call) ReadJSON(v any) error {
+// readJSON decodes the request body into v. For a tenant's data, the body may be as large as a session.
+func (c Call) readJSON(v any) error {
 	if c.Tenant == nil {
 		return c.readLimitedJSON(v, maxAdminBody)
 	}
 	return c.readLimitedJSON(v, c.Sessions.MaxBytes())
 }
 
-// readOptionalJSON is like ReadJSON, but accepts a request without a body.
+// readOptionalJSON is like readJSON, but accepts a request without a body.
 func (c Call) readOptionalJSON(v any) error {
 	if c.ContentLength == 0 {
 		return nil
 	}
-	return c.ReadJSON(v)
+	return c.readJSON(v)
 }
 
 // readLimitedJSON decodes a request body of at most limit bytes into v.
 func (c Call) readLimitedJSON(v any, limit int) error {
-	body, err := c.ReadBody(limit)
+	body, err := c.readBody(limit)
 	if err != nil {
 		return err
 	}

@@ -11,7 +11,7 @@ import (
 
 // getKeyring lists the fingerprints of the secrets that each node accepts.
 func (c Call) getKeyring() error {
-	return c.WriteJSON(http.StatusOK, map[string]any{"nodes": c.Keys.List(c.Context())})
+	return c.writeJSON(http.StatusOK, map[string]any{"nodes": c.Keys.List(c.Context())})
 }
 
 // installSecret makes all nodes accept a new secret.
@@ -19,7 +19,7 @@ func (c Call) installSecret() error {
 	var body struct {
 		Secret string `json:"secret"`
 	}
-	if err := c.ReadJSON(&body); err != nil {
+	if err := c.readJSON(&body); err != nil {
 		return err
 	}
 	from, err := netip.ParseAddrPort(c.RemoteAddr)
@@ -37,7 +37,7 @@ func stepKeyring(step keyring.Step) Handler {
 		var body struct {
 			Fingerprint string `json:"fingerprint"`
 		}
-		if err := c.ReadJSON(&body); err != nil {
+		if err := c.readJSON(&body); err != nil {
 			return err
 		}
 		return c.changeKeyring(keyring.Change{Step: step, Fingerprint: body.Fingerprint})
@@ -55,7 +55,7 @@ func (c Call) changeKeyring(change keyring.Change) error {
 			"It is unknown whether the secrets were changed",
 			"%v. Look at the secrets of all nodes. It is safe to send the same change again.", err).Retry(1)
 	default:
-		c.Annotate(nameField("fingerprint", change.Fingerprint)) // an unknown one might be a secret
-		return c.WriteJSON(http.StatusOK, map[string]any{"nodes": nodes})
+		c.annotate(nameField("fingerprint", change.Fingerprint)) // an unknown one might be a secret
+		return c.writeJSON(http.StatusOK, map[string]any{"nodes": nodes})
 	}
 }

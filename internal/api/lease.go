@@ -49,7 +49,7 @@ func (c Call) acquireLease() error {
 		_ = c.Sessions.Locker().Release(ctx, id, token) // best effort; the lock has a TTL
 		return sessiondb.ErrLocked
 	}
-	c.SetETag(s.Version())
+	c.setETag(s.Version())
 	c.SetHeader(leaseHeader, token.String())
 	return c.writeSession(http.StatusOK, sessionBody{Session: s, lease: token})
 }
@@ -70,7 +70,7 @@ func (c Call) renewLease() error {
 		return err
 	}
 	c.SetHeader(leaseHeader, token.String())
-	return c.WriteJSON(http.StatusOK, map[string]string{"token": token.String()})
+	return c.writeJSON(http.StatusOK, map[string]string{"token": token.String()})
 }
 
 // releaseLease releases a lock.
@@ -82,7 +82,7 @@ func (c Call) releaseLease() error {
 	if err := c.Sessions.Locker().Release(c.Context(), c.PathValue("id"), token); err != nil {
 		return err
 	}
-	return c.NoContent()
+	return c.noContent()
 }
 
 // requireLease returns the caller's lock token, or an error if there is none.

@@ -13,10 +13,10 @@ import (
 	"klatch/internal/sessiondb"
 )
 
-// Listing returns an operation that pages through the selected tenant's data.
-func Listing(handle func(Call, pager.Paging) error, filters ...string) Operation {
+// listing returns an operation that pages through the selected tenant's data.
+func listing(handle func(Call, pager.Paging) error, filters ...string) Operation {
 	return feature(admin.ManageData, func(c Call) error {
-		limit, err := c.Positive("limit", pager.MaxLimit)
+		limit, err := c.positive("limit", pager.MaxLimit)
 		if err != nil {
 			return err
 		}
@@ -24,17 +24,17 @@ func Listing(handle func(Call, pager.Paging) error, filters ...string) Operation
 	}, append(filters, "limit", "cursor")...)
 }
 
-// WritePage responds with a page whose items are in the field name.
-func WritePage[T any](c Call, name string, page pager.Page[T]) error {
+// writePage responds with a page whose items are in the field name.
+func writePage[T any](c Call, name string, page pager.Page[T]) error {
 	response := map[string]any{name: append([]T{}, page.Items...)} // never null
 	if page.Next != "" {
 		response["next"] = page.Next
 	}
-	return c.WriteJSON(http.StatusOK, response)
+	return c.writeJSON(http.StatusOK, response)
 }
 
-// Positive parses a query parameter that is an integer from 1 to most. It returns zero if the parameter is absent.
-func (c Call) Positive(name string, most int) (int, error) {
+// positive parses a query parameter that is an integer from 1 to most. It returns zero if the parameter is absent.
+func (c Call) positive(name string, most int) (int, error) {
 	text := c.URL.Query().Get(name)
 	if text == "" {
 		return 0, nil
@@ -62,7 +62,7 @@ func (c Call) age(name string) (time.Duration, error) {
 func (c Call) listSessions(paging pager.Paging) error {
 	minAge, errMinAge := c.age("minAge")
 	maxAge, errMaxAge := c.age("maxAge")
-	minBytes, errMinBytes := c.Positive("minBytes", math.MaxInt32)
+	minBytes, errMinBytes := c.positive("minBytes", math.MaxInt32)
 	if err := cmp.Or(errMinAge, errMaxAge, errMinBytes); err != nil {
 		return err
 	}
@@ -74,7 +74,7 @@ func (c Call) listSessions(paging pager.Paging) error {
 	if err != nil {
 		return err
 	}
-	return WritePage(c, "sessions", page)
+	return writePage(c, "sessions", page)
 }
 
 func (c Call) listDocuments(paging pager.Paging) error {
@@ -82,5 +82,5 @@ func (c Call) listDocuments(paging pager.Paging) error {
 	if err != nil {
 		return err
 	}
-	return WritePage(c, "documents", page)
+	return writePage(c, "documents", page)
 }

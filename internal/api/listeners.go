@@ -20,12 +20,12 @@ func (c Call) claimEnded() error {
 	for _, claim := range claims {
 		bodies = append(bodies, claimBody{claim.Receipt, sessionBody{Session: claim.Session}.appendTo(nil)})
 	}
-	return c.WriteJSON(http.StatusOK, map[string]any{"claims": bodies, "more": more})
+	return c.writeJSON(http.StatusOK, map[string]any{"claims": bodies, "more": more})
 }
 
 func (c Call) acknowledgeClaim() error {
 	if err := c.Sessions.Acknowledge(c.Context(), c.PathValue("name"), c.PathValue("receipt")); err != nil {
 		return err
 	}
-	return c.NoContent()
+	return c.noContent()
 }

@@ -41,15 +41,15 @@ func OfNode(scope access.Scope, handle Handler, parameters ...string) Operation 
 	return Operation{scope: scope, handle: handle, parameters: parameters}
 }
 
-// OfTenant returns an operation on the data of the selected tenant.
-func OfTenant(scope access.Scope, handle Handler, parameters ...string) Operation {
+// ofTenant returns an operation on the data of the selected tenant.
+func ofTenant(scope access.Scope, handle Handler, parameters ...string) Operation {
 	return Operation{subject: selectedTenant, scope: scope, handle: handle, parameters: parameters}
 }
 
 // feature returns an operation that serves a feature of the admin service, on the cluster or the selected tenant.
 func feature(need admin.Permission, handle Handler, parameters ...string) Operation {
 	if need.OfTenant {
-		return OfTenant(need.Scope, handle, parameters...)
+		return ofTenant(need.Scope, handle, parameters...)
 	}
 	return OfNode(need.Scope, handle, parameters...)
 }
@@ -68,7 +68,7 @@ func repeatable(handle Handler, parameters ...string) Operation {
 
 // ofChange returns a write whose body is a [change]. Its handler takes care of the Idempotency-Key.
 func ofChange(handle Handler, parameters ...string) Operation {
-	op := OfTenant(access.Write, handle, parameters...)
+	op := ofTenant(access.Write, handle, parameters...)
 	op.repeatable = true
 	return op
 }
@@ -128,7 +128,7 @@ func (c Call) dispatch(m methods, find finder) error {
 	case namedTenant:
 		tenant = c.PathValue("name")
 	}
-	if err := c.Authorize(op.scope, tenant); err != nil {
+	if err := c.authorize(op.scope, tenant); err != nil {
 		return err
 	}
 	return c.withMemory(op.run)
@@ -138,9 +138,9 @@ func (c Call) dispatch(m methods, find finder) error {
 func (c Call) serveTenant(op Operation, find finder) (err error) {
 	if c.Tenant, err = find(c.Request); err != nil {
 		// Only a caller with access to all tenants may learn that a tenant does not exist.
-		return cmp.Or[error](c.Authorize(op.scope, ""), problem.OfTenant(err))
+		return cmp.Or[error](c.authorize(op.scope, ""), problem.OfTenant(err))
 	}
-	if err := c.Authorize(op.scope, c.Name); err != nil || !c.Admit(c.W, c.Request) {
+	if err := c.authorize(op.scope, c.Name); err != nil || !c.Admit(c.W, c.Request) {
 		return err // nil if Admit has responded
 	}
 	defer c.Limiter.Release()
@@ -155,9 +155,9 @@ func (c Call) serveTenant(op Operation, find finder) (err error) {
 	return c.withMemory(op.run)
 }
 
-// Authorize returns an error unless the caller holds scope on tenant, or on all tenants if tenant is empty. The node's
+// authorize returns an error unless the caller holds scope on tenant, or on all tenants if tenant is empty. The node's
 // name is disclosed only to authorized callers.
-func (c Call) Authorize(scope access.Scope, tenant string) error {
+func (c Call) authorize(scope access.Scope, tenant string) error {
 	if c.Allows(c.Request, c.Caller, scope, tenant) {
 		c.SetHeader("Klatch-Node", c.Node.Name())
 		return nil

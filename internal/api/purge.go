@@ -18,13 +18,13 @@ func (c Call) purge() error {
 		purge.Selector
 		User string `json:"user"` // this user's subscribers are notified too
 	}
-	if err := c.ReadJSON(&body); err != nil {
+	if err := c.readJSON(&body); err != nil {
 		return err
 	}
 	annotateList(c, "urls", body.URLs, redact.URL)
 	annotateList(c, "tags", body.Tags, redact.Name)
 	annotateList(c, "groups", body.Groups, redact.Name)
-	c.Annotate(nameField("prefix", redact.URL(body.Prefix)), zap.Bool("all", body.All))
+	c.annotate(nameField("prefix", redact.URL(body.Prefix)), zap.Bool("all", body.All))
 	purged, err := c.Purge(c.Context(), c.Tenant, body.Selector, body.User)
 	switch {
 	case errors.Is(err, purge.ErrInvalid):
@@ -39,5 +39,5 @@ func (c Call) purge() error {
 	case err != nil:
 		return err
 	}
-	return c.WriteJSON(http.StatusOK, purged)
+	return c.writeJSON(http.StatusOK, purged)
 }

@@ -20,32 +20,32 @@ func tenantRoutes() Routes {
 		"POST /v1/sessions":       ofChange(Call.createSession),
 		"POST /v1/session/rotate": ofChange(Call.rotateSession, "release", "wait").withCookie(),
 
-		"GET /v1/users/{name}/sessions":    OfTenant(access.Read, Call.getDevices),
+		"GET /v1/users/{name}/sessions":    ofTenant(access.Read, Call.getDevices),
 		"DELETE /v1/users/{name}/sessions": repeatable(Call.revokeAll),
 
-		"POST /v1/listeners/{name}/claims":             OfTenant(access.Write, Call.claimEnded),
-		"DELETE /v1/listeners/{name}/claims/{receipt}": OfTenant(access.Write, Call.acknowledgeClaim),
+		"POST /v1/listeners/{name}/claims":             ofTenant(access.Write, Call.claimEnded),
+		"DELETE /v1/listeners/{name}/claims/{receipt}": ofTenant(access.Write, Call.acknowledgeClaim),
 
-		"GET /v1/documents/{id}":    OfTenant(access.Read, Call.getDocument, "consistency"),
+		"GET /v1/documents/{id}":    ofTenant(access.Read, Call.getDocument, "consistency"),
 		"PUT /v1/documents/{id}":    repeatable(Call.putDocument, "ttl"),
 		"DELETE /v1/documents/{id}": repeatable(Call.deleteDocument),
 
 		"POST /v1/transactions": repeatable(Call.transact),
-		"GET /v1/events":        OfTenant(access.Read, Call.getEvents, "topic"),
+		"GET /v1/events":        ofTenant(access.Read, Call.getEvents, "topic"),
 		"POST /v1/purge":        repeatable(Call.purge),
 	}
 	// The operations on one session exist twice: the path has the session's ID, or a header has its cookie.
 	for pattern, op := range (Routes{
-		"GET %s":          OfTenant(access.Read, Call.getSession, "consistency", "passive"),
+		"GET %s":          ofTenant(access.Read, Call.getSession, "consistency", "passive"),
 		"PATCH %s":        repeatable(Call.patchSession, ofWrite...),
 		"PUT %s":          repeatable(Call.putSession, ofWrite...),
 		"DELETE %s":       repeatable(Call.deleteSession, "handled"),
 		"POST %s/save":    ofChange(Call.saveSession, ofWrite...),
 		"POST %s/add":     repeatable(Call.addToSession, ofWrite...),
 		"POST %s/append":  repeatable(Call.appendToSession, ofWrite...),
-		"POST %s/lease":   OfTenant(access.Write, Call.acquireLease),
-		"PUT %s/lease":    OfTenant(access.Write, Call.renewLease),
-		"DELETE %s/lease": OfTenant(access.Write, Call.releaseLease),
+		"POST %s/lease":   ofTenant(access.Write, Call.acquireLease),
+		"PUT %s/lease":    ofTenant(access.Write, Call.renewLease),
+		"DELETE %s/lease": ofTenant(access.Write, Call.releaseLease),
 	}) {
 		all[fmt.Sprintf(pattern, "/v1/sessions/{id}")] = op
 		all[fmt.Sprintf(pattern, "/v1/session")] = op.withCookie()
@@ -56,8 +56,8 @@ func tenantRoutes() Routes {
 // adminRoutes returns the operations that only the admin listener serves.
 func adminRoutes() Routes {
 	return Routes{
-		"GET /v1/sessions":  Listing(Call.listSessions, "user", "minAge", "maxAge", "minBytes"),
-		"GET /v1/documents": Listing(Call.listDocuments, "prefix"),
+		"GET /v1/sessions":  listing(Call.listSessions, "user", "minAge", "maxAge", "minBytes"),
+		"GET /v1/documents": listing(Call.listDocuments, "prefix"),
 
 		"GET /v1/tenants":           OfNode(admin.ViewTenant.Scope, Call.getTenants, "after", "limit"),
 		"PUT /v1/tenants":           OfNode(access.Admin, Call.putTenants),

@@ -51,7 +51,7 @@ func (a attributes) values() map[string]sessiondb.Value {
 // readAttributes reads a request body whose members are attributes.
 func (c Call) readAttributes() (attributes, error) {
 	var a attributes
-	if err := c.ReadJSON(&a); err != nil {
+	if err := c.readJSON(&a); err != nil {
 		return nil, err
 	}
 	if isObject(a["attributes"]) {
@@ -92,10 +92,10 @@ func (c Call) createSession() error {
 	if err := c.Sessions.Commit(c.Context(), s, sessiondb.CommitOptions{}); err != nil {
 		return err
 	}
-	c.Annotate(sessionField(s.ID()), nameField("user", ch.user()))
+	c.annotate(sessionField(s.ID()), nameField("user", ch.user()))
 	s.Remember(ch.Remember != nil && *ch.Remember)
 	c.SetHeader("Location", "/v1/sessions/"+s.ID())
-	c.SetETag(s.Version())
+	c.setETag(s.Version())
 	c.setCookie(s)
 	// This is the only response body that contains the secret.
 	return c.writeSession(http.StatusCreated, sessionBody{Session: s, secret: s.Token().Secret})
@@ -112,7 +112,7 @@ func (c Call) getSession() error {
 	}
 	c.setProof(s)
 	if s.UnderOldID() { // a rotation changes the body, but not the version
-		c.SetETag(s.Version())
+		c.setETag(s.Version())
 	} else if c.notModified(s.Version()) {
 		return nil
 	}
@@ -163,7 +163,7 @@ func (c Call) saveSession() error {
 	if body.seen != nil {
 		body.seen.update(body.Session, ch.names())
 	}
-	c.SetETag(body.Version())
+	c.setETag(body.Version())
 	return c.writeSaved(body)
 }
 
@@ -238,7 +238,7 @@ func (c Call) updateSession(change func(*sessiondb.Session) error) error {
 	if err != nil {
 		return err
 	}
-	c.SetETag(s.Version())
+	c.setETag(s.Version())
 	return c.writeSaved(sessionBody{Session: s})
 }
 
@@ -247,7 +247,7 @@ func (c Call) deleteSession() error {
 	if err != nil {
 		return err
 	}
-	handled, err := Flag(c.URL.Query(), "handled")
+	handled, err := boolParameter(c.URL.Query(), "handled")
 	if err != nil {
 		return err
 	}
@@ -259,11 +259,11 @@ func (c Call) deleteSession() error {
 	if deleted.Receipt != "" {
 		c.SetHeader("Klatch-Receipt", deleted.Receipt)
 	}
-	c.SetUnconfirmed(deleted.Unconfirmed)
+	c.setUnconfirmed(deleted.Unconfirmed)
 	if c.cookie.Secret != "" {
 		c.setCookie(nil)
 	}
-	return c.NoContent()
+	return c.noContent()
 }
 
 // writeOptions parses the query parameters and headers of a session write.
@@ -284,7 +284,7 @@ func (c Call) loadOptions() (opts sessiondb.LoadOptions, err error) {
 			return opts, problem.BadRequest("Query parameter consistency: %v.", err)
 		}
 	}
-	if opts.Passive, err = Flag(query, "passive"); err != nil {
+	if opts.Passive, err = boolParameter(query, "passive"); err != nil {
 		return opts, err
 	}
 	if after := c.Header.Get("Klatch-After"); after != "" {
@@ -316,7 +316,7 @@ func (c Call) commitOptions() (opts sessiondb.CommitOptions, err error) {
 	if opts.Lease, err = c.namedLease(); err != nil {
 		return opts, err
 	}
-	if opts.Release, err = Flag(query, "release"); err != nil {
+	if opts.Release, err = boolParameter(query, "release"); err != nil {
 		return opts, err
 	}
 	if opts.Release && opts.Lease == 0 {

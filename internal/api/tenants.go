@@ -50,7 +50,7 @@ func (t *settingText) UnmarshalJSON(text []byte) error {
 }
 
 func (c Call) getTenants() error {
-	limit, err := c.Positive("limit", tenant.MaxBatchSize)
+	limit, err := c.positive("limit", tenant.MaxBatchSize)
 	if err != nil {
 		return err
 	}
@@ -58,7 +58,7 @@ func (c Call) getTenants() error {
 	if err != nil {
 		return problem.OfTenant(err)
 	}
-	return WritePage(c, "tenants", page)
+	return writePage(c, "tenants", page)
 }
 
 // putTenants creates or replaces several tenants in one request.
@@ -66,7 +66,7 @@ func (c Call) putTenants() error {
 	var body struct {
 		Tenants []draftBody `json:"tenants"`
 	}
-	if err := c.ReadJSON(&body); err != nil {
+	if err := c.readJSON(&body); err != nil {
 		return err
 	}
 	drafts := make([]tenant.Draft, len(body.Tenants))
@@ -82,7 +82,7 @@ func (c Call) putTenants() error {
 	for i, t := range changed {
 		all[i] = admin.DescribeTenant(t)
 	}
-	return c.WriteJSON(http.StatusOK, map[string]any{"tenants": all})
+	return c.writeJSON(http.StatusOK, map[string]any{"tenants": all})
 }
 
 func (c Call) getTenant() error {
@@ -93,16 +93,16 @@ func (c Call) getTenant() error {
 	if c.notModified(known.Version) {
 		return nil
 	}
-	return c.WriteJSON(http.StatusOK, admin.DescribeTenant(known))
+	return c.writeJSON(http.StatusOK, admin.DescribeTenant(known))
 }
 
 func (c Call) putTenant() error {
-	condition, err := c.Condition()
+	condition, err := c.precondition()
 	if err != nil {
 		return err
 	}
 	var body draftBody
-	if err := c.ReadJSON(&body); err != nil {
+	if err := c.readJSON(&body); err != nil {
 		return err
 	}
 	name := c.PathValue("name")
@@ -113,7 +113,7 @@ func (c Call) putTenant() error {
 	body.Name = name
 	changed, err := c.PutTenant(c.Context(), c.Caller, body.draft(), tenant.Condition(condition))
 	if errors.Is(err, admin.ErrRestricted) {
-		return c.Authorize(access.Admin, "")
+		return c.authorize(access.Admin, "")
 	}
 	if err != nil {
 		return problem.OfTenant(err)
@@ -122,12 +122,12 @@ func (c Call) putTenant() error {
 	if changed.Made == changed.Version {
 		status = http.StatusCreated
 	}
-	c.SetETag(changed.Version)
-	return c.WriteJSON(status, admin.DescribeTenant(changed))
+	c.setETag(changed.Version)
+	return c.writeJSON(status, admin.DescribeTenant(changed))
 }
 
 func (c Call) deleteTenant() error {
-	condition, err := c.Condition()
+	condition, err := c.precondition()
 	if err != nil {
 		return err
 	}
@@ -135,6 +135,6 @@ func (c Call) deleteTenant() error {
 	if err != nil {
 		return problem.OfTenant(err)
 	}
-	c.SetUnconfirmed(unconfirmed)
-	return c.NoContent()
+	c.setUnconfirmed(unconfirmed)
+	return c.noContent()
 }

@@ -71,7 +71,7 @@ func (c Call) transact() error {
 	if err != nil {
 		return problem.OfDocument(err)
 	}
-	c.SetUnconfirmed(unconfirmed)
+	c.setUnconfirmed(unconfirmed)
 	return c.writeTransactionResult(changed)
 }
 
@@ -86,7 +86,7 @@ func (c Call) writeTransactionResult(changed []document.Written) error {
 			resp = append(resp, written{d.ID, d.Version.String()})
 		}
 	}
-	return c.WriteJSON(http.StatusOK, map[string]any{"writes": resp})
+	return c.writeJSON(http.StatusOK, map[string]any{"writes": resp})
 }
 
 func (d *documentRead) condition() (condition document.Condition, err error) {

@@ -27,7 +27,7 @@ func (c Call) getDevices() error {
 			Bound: d.LoggedIn.UTC().Format(time.RFC3339Nano), LastAccess: d.LastAccess.UTC().Format(time.RFC3339Nano),
 		})
 	}
-	return c.WriteJSON(http.StatusOK, map[string]any{"user": name, "sessions": bodies})
+	return c.writeJSON(http.StatusOK, map[string]any{"user": name, "sessions": bodies})
 }
 
 func (c Call) revokeAll() error {
@@ -35,6 +35,6 @@ func (c Call) revokeAll() error {
 	if err != nil {
 		return err
 	}
-	c.SetUnconfirmed(unconfirmed)
-	return c.NoContent()
+	c.setUnconfirmed(unconfirmed)
+	return c.noContent()
 }

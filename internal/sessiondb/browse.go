@@ -38,8 +38,7 @@ type Summary struct {
 	LastAccess time.Time // as stored, so it may lag by a tenth of the idle timeout
 	Expires    time.Time // if left idle; zero means never
 
-	Attributes int // their number
-	Bytes      int // size of the stored record
+	Bytes int // size of the stored record
 
 	userEpoch uint64
 }
@@ -55,7 +54,7 @@ func (m *Manager) Browse(ctx context.Context, filter Filter, paging pager.Paging
 		s := Summary{
 			ID: found.Key.ID, User: r.User, Label: labels[found.Key.ID], Route: r.Route,
 			Created: r.Created, LastAccess: r.LastAccess, Expires: expires,
-			Attributes: r.Attributes.Len(), Bytes: found.Bytes, userEpoch: r.UserEpoch,
+			Bytes: found.Bytes, userEpoch: r.UserEpoch,
 		}
 		return s, r.End == nil && filter.matches(s, now) // a rotated session is listed under its new ID
 	}

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"klatch/cluster"
-	"klatch/internal/admin/agent"
 	"klatch/internal/clock"
 	"klatch/internal/module"
 	"klatch/internal/storage/scanner"
@@ -44,7 +43,7 @@ type sessionCounter struct {
 // register adds the count to the node's samples, and lets the peers find this console.
 func (s *sessionCounter) register(host *module.Host) {
 	s.host = host
-	host.Agent.Add(agent.Source{Counts: func(c *vitals.Counts) { c.Sessions = s.total.Load() }})
+	host.Agent.Add(func(c *vitals.Counts) { c.Sessions = s.total.Load() })
 	cluster.Handle(host.Mux, presentMethod, func(context.Context, struct{}) (struct{}, error) {
 		return struct{}{}, nil
 	})

@@ -10,7 +10,6 @@ import (
 	"path/filepath"
 	"time"
 
-	"klatch/internal/admin/agent"
 	"klatch/internal/config"
 	"klatch/internal/disk"
 	"klatch/internal/http/problem"
@@ -88,7 +87,7 @@ func (s *service) Start(h *module.Host) (err error) {
 		return err
 	}
 	s.proxy.Register(h.Mux)
-	h.Agent.Add(agent.Source{Counts: s.counters.addTo})
+	h.Agent.Add(s.counters.addTo)
 	h.OnRaiseEpochs(s.proxy.RaiseEpochs)
 	h.OnTenantRemoved(func(space string) {
 		s.proxy.RemoveTenant(space)

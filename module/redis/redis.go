@@ -19,7 +19,6 @@ import (
 
 	"go.uber.org/zap"
 
-	"klatch/internal/admin/agent"
 	"klatch/internal/config"
 	"klatch/internal/module"
 	"klatch/internal/node"
@@ -97,7 +96,7 @@ func (p *port) keysOf(t *node.Tenant) *keyspace.Manager { return p.tenants.Of(t)
 func (p *port) Start(h *module.Host) error {
 	p.values.Register(h.Mux)
 	p.counters.meter = h.Tenants.Traffic()
-	h.Agent.Add(agent.Source{Counts: p.counters.addToVitals})
+	h.Agent.Add(p.counters.addToVitals)
 	socket := h.Listener(listener)
 	if socket == nil {
 		return nil

@@ -27,10 +27,8 @@ type Node interface {
 	DescribeStore(ctx context.Context) string
 }
 
-// Source is a module's contribution to what a node reports. Each function is optional, and adds to its argument.
-type Source struct {
-	Counts func(*vitals.Counts)
-}
+// Source adds a module's counters to those that a node reports.
+type Source func(*vitals.Counts)
 
 // Sources collects the contributions of a node's modules.
 type Sources []Source

@@ -47,9 +47,7 @@ func (a *Agent) counts() vitals.Counts {
 		}
 	}
 	for _, source := range a.Sources {
-		if source.Counts != nil {
-			source.Counts(&c)
-		}
+		source(&c)
 	}
 	return c
 }
