@@ -27,7 +27,6 @@ type fetcher struct {
 	flights *flights
 	peers   *peers
 	origin  *originClient
-	replier *replier
 }
 
 // run executes a flight: it fetches the response, delivers it to the waiters and stores it.

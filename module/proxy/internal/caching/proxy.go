@@ -90,7 +90,6 @@ type Proxy struct {
 	counters  counters
 	hop       *hop
 	cache     *cache
-	replier   *replier
 	forwarder *forwarder
 	purger    *purger
 	peers     *peers
@@ -127,7 +126,6 @@ func New(opts Options) (*Proxy, error) {
 		p.tasks.Go(func() { disk.run(p.tasks.life) })
 	}
 	p.cache.memory = newMemory(opts.MaxBytes)
-	p.replier = &replier{opts: &p.opts}
 	p.buildMissPath()
 	return p, nil
 }
@@ -143,14 +141,14 @@ func (p *Proxy) buildMissPath() {
 	}
 	fetcher := &fetcher{
 		opts: opts, tasks: tasks, cache: p.cache, flights: flights,
-		peers: p.peers, origin: p.origin, replier: p.replier,
+		peers: p.peers, origin: p.origin,
 	}
 	p.forwarder = &forwarder{
 		opts: opts, ingress: &p.ingress, hop: p.hop, counters: &p.counters, draining: newPhase(), overdue: newPhase(),
 	}
 	p.forwarder.reverse = p.forwarder.newReverseProxy(&transport{
 		opts: opts, tasks: tasks, hop: p.hop, counters: &p.counters, cache: p.cache, flights: flights,
-		fetcher: fetcher, origin: p.origin, replier: p.replier, purger: p.purger,
+		fetcher: fetcher, origin: p.origin, purger: p.purger,
 	})
 }
 

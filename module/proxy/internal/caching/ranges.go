@@ -28,8 +28,8 @@ const (
 func (m *miss) hasRange() bool { return m.client.Header["Range"] != nil }
 
 // replyFor evaluates m's preconditions and ranges against a response whose body has the given size.
-func (rp *replier) replyFor(m *miss, r *httpcache.Response, size int64) httpcache.Reply {
-	return r.Reply(http.Header{}, http.MethodGet, m.client.Header, size, rp.opts.Now())
+func (m *miss) replyFor(r *httpcache.Response, size int64, now time.Time) httpcache.Reply {
+	return r.Reply(http.Header{}, http.MethodGet, m.client.Header, size, now)
 }
 
 // isSequential reports whether reply can be produced in a single pass over the body.
@@ -83,16 +83,16 @@ func joinPieces(pieces []httpcache.Piece, section func(offset, length int64) io.
 
 // cut reduces a whole response, described by head, to the ranges that m requests. It leaves the response unchanged if
 // that takes more than one pass over the body, or if the length is unknown.
-func (rp *replier) cut(m *miss, head *httpcache.Response, response *http.Response) *http.Response {
+func (m *miss) cut(head *httpcache.Response, response *http.Response, now time.Time) *http.Response {
 	size := response.ContentLength
 	if !m.hasRange() || size < 0 {
 		return response
 	}
-	if reply := rp.replyFor(m, head, size); reply.Whole || !isSequential(reply) {
+	if reply := m.replyFor(head, size, now); reply.Whole || !isSequential(reply) {
 		return response
 	}
 	hasAge := response.Header["Age"] != nil
-	reply := head.Reply(response.Header, http.MethodGet, m.client.Header, size, rp.opts.Now())
+	reply := head.Reply(response.Header, http.MethodGet, m.client.Header, size, now)
 	if !hasAge {
 		delete(response.Header, "Age") // it would mean that the origin was not contacted
 	}
@@ -145,9 +145,9 @@ func (fe *fetcher) ownRange(ctx context.Context, m *miss, own *ownResponse, out 
 		head := fe.opts.Policy.Restore(httpcache.Head{
 			Status: whole.StatusCode, Header: whole.Header.Clone(), Requested: now, Received: now,
 		})
-		reply := fe.replier.replyFor(m, head, whole.ContentLength)
+		reply := m.replyFor(head, whole.ContentLength, now)
 		if isSequential(reply) && lastStart(reply) <= maxSkipped {
-			fe.replier.cut(m, head, whole)
+			m.cut(head, whole, now)
 			return own, nil
 		}
 	} else if m.client.Header.Get("Range") == "bytes=0-" {
@@ -174,7 +174,7 @@ func (t *transport) isFarAhead(ctx context.Context, m *miss, f *flight) bool {
 	if size < 0 {
 		return r.stored.Status == http.StatusOK && !r.body.arrives(ctx, t.opts.MaxObject)
 	}
-	if near := lastStart(t.replier.replyFor(m, r.stored, size)) - nearBytes; near > 0 {
+	if near := lastStart(m.replyFor(r.stored, size, t.opts.Now())) - nearBytes; near > 0 {
 		return !r.body.arrives(ctx, int(near)) && ctx.Err() != nil
 	}
 	return false

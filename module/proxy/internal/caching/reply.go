@@ -4,16 +4,12 @@ import (
 	"io"
 	"net/http"
 
+	"klatch/internal/budget"
 	"klatch/module/proxy/internal/httpcache"
 )
 
-// replier turns a stored response into the one that a client asks for: its ranges and its preconditions.
-type replier struct {
-	opts *Options
-}
-
-// bodyOf returns the parts of o's body selected by reply. The caller must close it.
-func (rp *replier) bodyOf(o *object, reply httpcache.Reply) io.ReadCloser {
+// bodyFor returns the parts of o's body selected by reply. The caller must close it.
+func (o *object) bodyFor(buffers *budget.Budget, reply httpcache.Reply) io.ReadCloser {
 	if reply.Whole {
 		reply.Pieces = []httpcache.Piece{{Length: o.length()}}
 	}
@@ -22,7 +18,7 @@ func (rp *replier) bodyOf(o *object, reply httpcache.Reply) io.ReadCloser {
 	}
 	body := &pinnedBody{}
 	body.Reader = joinPieces(reply.Pieces, func(offset, length int64) io.Reader {
-		reader, unpin := o.reader(rp.opts.Buffers, offset, length)
+		reader, unpin := o.reader(buffers, offset, length)
 		if unpin != nil {
 			body.unpin = append(body.unpin, unpin)
 		}
@@ -33,14 +29,14 @@ func (rp *replier) bodyOf(o *object, reply httpcache.Reply) io.ReadCloser {
 
 // responseFrom converts a stored response to an http.Response for RoundTrip. cookies holds this client's Set-Cookie
 // values, if any.
-func (rp *replier) responseFrom(m *miss, o *object, cookies []string) *http.Response {
+func (t *transport) responseFrom(m *miss, o *object, cookies []string) *http.Response {
 	header := http.Header{}
-	reply := o.Reply(header, m.client.Method, m.client.Header, o.length(), rp.opts.Now())
+	reply := o.Reply(header, m.client.Method, m.client.Header, o.length(), t.opts.Now())
 	if cookies != nil {
 		header["Set-Cookie"] = cookies
 	}
 	return &http.Response{
 		StatusCode: reply.Status, Header: header,
-		ContentLength: lengthOf(reply, o.length()), Body: rp.bodyOf(o, reply),
+		ContentLength: lengthOf(reply, o.length()), Body: o.bodyFor(t.opts.Buffers, reply),
 	}
 }

@@ -102,7 +102,7 @@ func (p *Proxy) serveHit(w http.ResponseWriter, r *http.Request, found *lookupRe
 		_, _ = w.Write(o.body)
 		return
 	}
-	body := p.replier.bodyOf(o, reply)
+	body := o.bodyFor(p.opts.Buffers, reply)
 	*found, o = lookupResult{}, nil
 	defer body.Close()
 	if _, err := io.Copy(w, body); errors.Is(err, errEvicted) {

@@ -30,7 +30,6 @@ type transport struct {
 	flights  *flights
 	fetcher  *fetcher
 	origin   *originClient
-	replier  *replier
 	purger   *purger
 }
 
@@ -165,20 +164,20 @@ func (t *transport) resultForFirst(
 		if r.source != "" {
 			status.Detail = "from " + r.source
 		}
-		response = t.replier.responseFrom(m, cmp.Or(r.own, r.object), r.cookies)
+		response = t.responseFrom(m, cmp.Or(r.own, r.object), r.cookies)
 	case *staleResponse:
-		response = t.replier.responseFrom(m, r.object, nil)
+		response = t.responseFrom(m, r.object, nil)
 	case *streamingResponse:
 		status.Stored = true
 		if whole := t.awaitWhole(ctx, m, f, r); whole != nil {
-			response = t.replier.responseFrom(m, whole, nil)
+			response = t.responseFrom(m, whole, nil)
 			r.addWithheld(response.Header)
 		} else {
-			response = t.replier.cut(m, r.stored, r.firstResponse())
+			response = m.cut(r.stored, r.firstResponse(), t.opts.Now())
 		}
 	case *ownResponse:
 		if r.object != nil {
-			response = t.replier.responseFrom(m, r.object, nil)
+			response = t.responseFrom(m, r.object, nil)
 		} else {
 			status.Detail = cmp.Or(status.Detail, r.reason)
 			response = r.response
@@ -219,7 +218,7 @@ func (t *transport) resultForWaiting(ctx context.Context, m *miss, f *flight) (r
 		}
 		validated := r.source == "" // just now, by the origin, so it satisfies a reload too
 		if validated && t.cache.reusable(r.object) || !validated && t.cache.isFresh(r.object, m.client.Header) {
-			response = t.replier.responseFrom(m, r.object, nil)
+			response = t.responseFrom(m, r.object, nil)
 		} else if validated {
 			m.fetchAlone = true
 		}
@@ -228,7 +227,7 @@ func (t *transport) resultForWaiting(ctx context.Context, m *miss, f *flight) (r
 			return nil
 		}
 		if t.opts.Policy.OnError(m.client.Header, r.object.Response, r.status, t.opts.Now()) == httpcache.Use {
-			response = t.replier.responseFrom(m, r.object, nil)
+			response = t.responseFrom(m, r.object, nil)
 		} else {
 			m.fetchAlone = true
 		}
@@ -262,7 +261,7 @@ func (t *transport) matchesWaiter(m *miss, r *httpcache.Response) bool {
 func (t *transport) awaitWhole(ctx context.Context, m *miss, f *flight, r *streamingResponse) *object {
 	needed := m.hasRange() && r.stored.Status == http.StatusOK // if the length is unknown
 	if size := r.original.ContentLength; size >= 0 {
-		needed = isConditional(m.client.Header) && !isSequential(t.replier.replyFor(m, r.stored, size))
+		needed = isConditional(m.client.Header) && !isSequential(m.replyFor(r.stored, size, t.opts.Now()))
 	}
 	if !needed || !r.body.arrives(ctx, t.opts.MaxObject) || wait(ctx, f.done) != nil {
 		return nil
@@ -292,7 +291,7 @@ func (r *streamingResponse) addWithheld(header http.Header) {
 // streamedResponse returns a waiter's response, or nil if the spool has discarded the start of the body.
 func (t *transport) streamedResponse(ctx context.Context, m *miss, f *flight, r *streamingResponse) *http.Response {
 	if whole := t.awaitWhole(ctx, m, f, r); whole != nil {
-		return t.replier.responseFrom(m, whole, nil)
+		return t.responseFrom(m, whole, nil)
 	}
 	body, ok := r.body.reader(ctx)
 	if !ok {
@@ -306,7 +305,7 @@ func (t *transport) streamedResponse(ctx context.Context, m *miss, f *flight, r 
 	if response.ContentLength >= 0 {
 		response.Header.Set("Content-Length", strconv.FormatInt(response.ContentLength, 10))
 	}
-	return t.replier.cut(m, r.stored, response)
+	return m.cut(r.stored, response, t.opts.Now())
 }
 
 // conditionalFields are the range and precondition request fields.
