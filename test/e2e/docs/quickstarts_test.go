@@ -58,21 +58,17 @@ func TestQuickStartReadme(t *testing.T) {
 	body = strings.ReplaceAll(strings.TrimSuffix(body, "\t"), "\n\t\n", "\n\n")
 	p.wantContains(readFile(t, p.root+"/docs/getting-started/go.md"), "func main() {"+body+"}\n")
 
-	// The commands in the table of use cases. One that starts with a flag extends the previous command.
+	p.wantContains(readFile(t, p.root+"/docs/getting-started/java.md"), p.next("xml"))
+
+	// The commands in the table of optional features.
 	p.sh("export PATH=$PWD/bin:$PATH")
-	var command string
-	for _, span := range regexp.MustCompile("(?m)^\\| \\[.*?`((?:klatch |--).+?)`").FindAllStringSubmatch(p.text, -1) {
-		if strings.HasPrefix(span[1], "--") {
-			command += " " + span[1]
-		} else {
-			command = span[1]
-		}
+	for _, span := range regexp.MustCompile("(?m)^\\| \\[.*?`(klatch .+?)`").FindAllStringSubmatch(p.text, -1) {
+		command := span[1]
 		if strings.HasPrefix(command, "klatch serve") {
 			p.stop()
 			command += " &"
 		}
 		p.run(command)
-		command = strings.TrimSuffix(command, " &")
 	}
 	p.wantContains(p.sh("klatch tenant list"), "shop.example")
 }
