@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"bytes"
 	"context"
+	"errors"
 	"math"
 	"net"
 	"net/http"
@@ -30,7 +31,7 @@ type conn struct {
 	listener *Listener
 	ctx      context.Context
 	idle     atomic.Bool // the server has finished a request, and has not begun to read the next
-	loop     *loop       // nil until the second request
+	loop     *loop       // nil before the second request, and after a pause
 
 	in    *bufio.Reader
 	left  int64 // bytes of the current request that the server has not read
@@ -93,7 +94,15 @@ func (c *conn) nextRequest() error {
 	case c.loop == nil:
 		c.loop = newLoop(c)
 	}
-	return c.loop.resume()
+	err := c.loop.resume()
+	_ = c.SetReadDeadline(c.loop.idleAt.Add(c.listener.idleTimeout)) // if this fails, so does the next read
+	if !errors.Is(err, errIdle) {
+		return err
+	}
+	c.loop.stop()
+	c.loop = nil
+	c.left = unknown
+	return nil
 }
 
 func (c *conn) buffered() []byte {

@@ -10,6 +10,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"net/http"
+	"runtime"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -120,6 +121,32 @@ func TestConnectionReturnsToFastPath(t *testing.T) {
 		r.send("POST /hit HTTP/1.1\r\nHost: a\r\nContent-Length: 2\r\n\r\na", "b"+hit+hit)
 		r.expect("slow", "slow", "fast")
 	})
+}
+
+func TestIdleConnectionHasNoLoop(t *testing.T) {
+	run(t, http.NotFound, func(r *rig) {
+		time.Sleep(r.server.IdleTimeout - time.Second)
+		stacks := make([]byte, 1<<20)
+		if got := string(stacks[:runtime.Stack(stacks, true)]); strings.Contains(got, "iter.Pull") {
+			r.Errorf("goroutines = %s, want no coroutine", got)
+		}
+		r.send(hit + hit)
+		r.expect("slow", "fast")
+	})
+}
+
+func TestIdleTimeoutCountsFromLastHit(t *testing.T) {
+	for _, start := range []string{"", "GE"} {
+		run(t, http.NotFound, func(r *rig) {
+			began := time.Now()
+			time.Sleep(time.Second)
+			r.send(start)
+			r.expect("closed")
+			if got := time.Since(began); got != r.server.IdleTimeout {
+				r.Errorf("%q: closed after %v, want %v", start, got, r.server.IdleTimeout)
+			}
+		})
+	}
 }
 
 func TestDoubtfulConnectionStaysOnNormalPath(t *testing.T) {

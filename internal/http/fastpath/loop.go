@@ -3,13 +3,20 @@ package fastpath
 import (
 	"bufio"
 	"context"
+	"errors"
 	"fmt"
 	"iter"
 	"maps"
 	"net/http"
+	"os"
 	"runtime/debug"
 	"time"
 )
+
+// linger is how long a loop waits for a request. Then it ends, so that an idle connection holds less memory.
+const linger = 5 * time.Second
+
+var errIdle = errors.New("no request has arrived")
 
 // loop is the coroutine that serves the fast path of a connection. It runs only while the server's goroutine for that
 // connection waits in resume, so the two need no locks.
@@ -17,6 +24,7 @@ type loop struct {
 	conn     *conn
 	remote   string
 	response response
+	idleAt   time.Time // when the latest response ended
 
 	// ctx is the context of all requests up to and including the next one that leaves.
 	ctx    context.Context
@@ -63,7 +71,11 @@ func (l *loop) serveHits() error {
 	l.ctx, l.cancel = context.WithCancel(c.ctx)
 	defer l.cancel()
 	for {
-		if _, err := c.in.Peek(1); err != nil {
+		l.idleAt = time.Now()
+		_ = c.SetReadDeadline(l.idleAt.Add(min(linger, c.listener.idleTimeout))) // if this fails, so does the read
+		if _, err := c.in.Peek(1); errors.Is(err, os.ErrDeadlineExceeded) {
+			return errIdle
+		} else if err != nil {
 			return err
 		}
 		r := c.frame()
@@ -74,9 +86,6 @@ func (l *loop) serveHits() error {
 			return err
 		}
 		_, _ = c.in.Discard(int(c.left)) // cannot fail
-		if err := c.SetReadDeadline(time.Now().Add(c.listener.idleTimeout)); err != nil {
-			return err
-		}
 	}
 }
 
