@@ -65,6 +65,31 @@ func testGuardedPage(t *testing.T, control, member string) {
 	}
 }
 
+// Middleware can choose a page or add a field by the visitor's address or country, which no validator reflects.
+func TestNextJSPresetSharesNothingThroughRevalidation(t *testing.T) {
+	for _, validator := range []string{`Etag: "1"`, "Last-Modified: Fri, 01 Jan 1999 00:00:00 GMT"} {
+		synctest.Test(t, func(t *testing.T) {
+			p := newSimulatedProxy(t, func(w http.ResponseWriter, r *http.Request) {
+				set(w.Header(), "Cache-Control: s-maxage=31536000", validator)
+				w.Header()["Office"] = r.Header["Office"]
+				if isConditional(r.Header) {
+					w.WriteHeader(http.StatusNotModified)
+					return
+				}
+				fmt.Fprint(w, r.Header.Get("Office"))
+			})
+			setRules(t, p, "- preset: nextjs")
+			for _, fields := range [][]string{{"Office: secret"}, nil} {
+				reply := send(p, http.MethodGet, "/staff", fields...)
+				synctest.Wait()
+				if got := fmt.Sprint(reply.Header(), reply.Body); strings.Contains(got, "secret") != (fields != nil) {
+					t.Errorf("%q: got %s, want the secret for the office only", fields, got)
+				}
+			}
+		})
+	}
+}
+
 func TestNextJSPresetCachesAssetsAndPublicPaths(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newRuledSite(t, "[{preset: nextjs}, {match: {path: /news}, max-ttl: 1m}]",
@@ -75,9 +100,8 @@ func TestNextJSPresetCachesAssetsAndPublicPaths(t *testing.T) {
 		s.miss("/news")
 		s.miss("/price", "Cookie: member=ann")
 		s.wantBody(s.miss("/price"), "/price")
-		s.miss("/price")
-		if got := s.last.Header.Get("If-None-Match"); got != `"1"` {
-			t.Errorf("If-None-Match = %q, want a revalidation", got)
+		if got := s.miss("/price", `If-None-Match: "1"`).Code; got != http.StatusNotModified {
+			t.Errorf("status of a revalidation = %d, want 304", got)
 		}
 		s.miss("/_next/static/rewritten.js")
 		s.miss("/_next/static/rewritten.js")

@@ -16,7 +16,7 @@ type Override struct {
 	// NoStore prohibits storing the response.
 	NoStore bool
 	// Lifetime replaces the freshness lifetime. DefaultLifetime replaces only a heuristic one. MaxLifetime caps it;
-	// 0 makes the origin see every request.
+	// 0 prohibits storing, since a 304 for one visitor could release a body or field that was stored for another.
 	Lifetime, DefaultLifetime, MaxLifetime *time.Duration
 	// AnyStatus applies Lifetime and DefaultLifetime also to a status that is not heuristically cacheable, such as 302.
 	AnyStatus bool
@@ -117,10 +117,6 @@ func (r *Response) override() {
 	}
 	if o.MaxLifetime != nil {
 		r.lifetime = min(r.lifetime, *o.MaxLifetime)
-		if *o.MaxLifetime == 0 {
-			r.control.proxyRevalidate = true
-			r.shared = Anonymous // a 304 for one user would not remove the fields that were stored for another
-		}
 	}
 	if o.StaleWhileRevalidate != nil {
 		r.control.staleWhileRevalidate = *o.StaleWhileRevalidate

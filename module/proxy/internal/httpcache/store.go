@@ -101,7 +101,7 @@ func (p *Policy) forbidden(c control, x Exchange) string {
 	explicit := c.maxAge != absent || c.public || original(x.Header, "Expires") != nil && !c.targeted
 	override := parseOverride(x.Header)
 	switch {
-	case override.NoStore:
+	case override.NoStore, override.MaxLifetime != nil && *override.MaxLifetime == 0:
 		return "rule"
 	case c.mustUnderstand && !understood(x.Status):
 		return "status"
