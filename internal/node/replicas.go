@@ -13,7 +13,7 @@ import (
 )
 
 // The record engine decides what to replicate and what to accept. This file connects it to the cluster's streams. See
-// docs/design/decisions/0026-replica-streams.md.
+// docs/design/decisions.md#replica-streams.
 
 func (e *engine) replicates() bool { return e.config.Replication != config.ReplicateOff }
 

@@ -12,7 +12,7 @@ import (
 )
 
 // An invalidation from a peer carries only a record ID, so the node keeps the names of the keys that its clients have
-// cached. See docs/design/decisions/0029-pubsub-and-tracking.md.
+// cached. See docs/design/decisions.md#client-tracking.
 
 const (
 	// trackedPart is how many times the near cache is larger than the memory for tracked keys.
