@@ -224,10 +224,12 @@ fixtures: ## write the stores and messages that later releases must accept to te
 	@test -z "$$(git tag -l v$(RELEASE))" || { echo "v$(RELEASE) is tagged, so its fixtures must not change."; exit 1; }
 	$(GO) test -C test -count=1 ./compat -args -generate $(RELEASE)
 
+ALL_PLATFORMS := linux/amd64 linux/arm64 darwin/amd64 darwin/arm64
+
 .PHONY: release
-release: ## build archives and packages for Linux and macOS in bin/release, with checksums and SBOMs
-	$(call need,jq)
-	$(GOENV) PGO=cmd/klatch/release.pgo deploy/package/release.sh bin/release
+release: ## build archives and packages for Linux, macOS and the three clients in bin/release (PLATFORMS=linux/amd64)
+	$(call need,bin/python/installed jq mvn npm)
+	$(GOENV) PGO=$(or $(PGO),cmd/klatch/release.pgo) deploy/package/release.sh bin/release $(or $(PLATFORMS),$(ALL_PLATFORMS))
 
 # The profile is not named default.pgo, because every build and test of the binary would then recompile all
 # dependencies.

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
-# Builds a release: the archives and packages from build.sh, an SBOM for each platform, and checksums.
-# Usage: release.sh DIRECTORY
+# Builds a release: the archives and packages from build.sh and clients.sh, an SBOM for each platform, and checksums.
+# It publishes nothing.
+# Usage: release.sh DIRECTORY OS/ARCH…
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 export LC_ALL=C
@@ -23,7 +24,8 @@ bill() {
 	}'
 }
 
-deploy/package/build.sh "$1" {linux,darwin}/{amd64,arm64}
+deploy/package/build.sh "$@"
+deploy/package/clients.sh "$1"
 
 program=$(mktemp)
 trap 'rm -f "$program"' EXIT
@@ -32,4 +34,4 @@ for archive in "$1"/*.tar.gz; do
 	bill "$program" >"${archive%.tar.gz}.cdx.json"
 done
 cd "$1"
-sha256sum klatch-* | tee SHA256SUMS
+sha256sum -- *klatch* | tee SHA256SUMS

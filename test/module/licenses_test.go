@@ -24,11 +24,12 @@ func licenses(t *testing.T, dir, pkg string) (notices, complaints string, err er
 }
 
 func TestLicensesCoverEveryReleasedPlatform(t *testing.T) {
-	if len(matches(t, "deploy/package/release.sh", `(\{linux,darwin\}/\{amd64,arm64\})$`)) != 1 {
-		t.Fatal("release.sh builds other platforms than this test checks")
+	platforms := matches(t, "Makefile", `^ALL_PLATFORMS := (.+)`)
+	if len(platforms) != 1 {
+		t.Fatalf("the Makefile sets ALL_PLATFORMS to %q, want one list", platforms)
 	}
 	t.Setenv("CGO_ENABLED", "0")
-	for _, platform := range []string{"linux/amd64", "linux/arm64", "darwin/amd64", "darwin/arm64"} {
+	for platform := range strings.FieldsSeq(platforms[0]) {
 		goos, goarch, _ := strings.Cut(platform, "/")
 		t.Setenv("GOOS", goos)
 		t.Setenv("GOARCH", goarch)

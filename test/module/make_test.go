@@ -36,6 +36,9 @@ func TestMakeToolsIsTheOnlyInstaller(t *testing.T) {
 	for _, path := range append(strings.Fields(string(scripts)), "Makefile", ".ci/run") {
 		file := strings.TrimPrefix(path, "../../")
 		for _, line := range matches(t, file, installer) {
+			if strings.HasPrefix(line, "npm pack ") || strings.Contains(line, "pip -q wheel --no-index ") {
+				continue // these only write an archive
+			}
 			t.Errorf("%s calls sudo or a package manager; only make tools may: %s", file, strings.TrimSpace(line))
 		}
 	}
