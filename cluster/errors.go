@@ -19,7 +19,8 @@ var (
 
 	// ErrOtherCluster is returned by [Cluster.Join] if the remote node closes the connection without replying, usually
 	// because of a cluster label mismatch. The remote node logs the label it received.
-	ErrOtherCluster = errors.New("the node there closed the connection; usually its --cluster differs")
+	ErrOtherCluster = errors.New("the node there closed the connection; usually its --cluster differs, " +
+		"or that is not its gossip port")
 
 	// ErrOtherKey is returned by [Cluster.Join] if the two nodes have no gossip key in common.
 	ErrOtherKey = errors.New("the node there has a different secret")

@@ -8,7 +8,7 @@ import (
 // Reasons for rejecting a message from a non-member.
 const (
 	rejectLabel      = "label"      // the sender belongs to another cluster
-	rejectKey        = "key"        // the sender has a different secret, or none
+	rejectKey        = "key"        // the sender has a different secret
 	rejectName       = "name"       // the sender's name is not a klatch member name
 	rejectRelease    = "release"    // the sender has no protocol version in common with this node
 	rejectUnreadable = "unreadable" // the message is corrupt or came from another program
@@ -27,7 +27,7 @@ var rejections = []rejection{{
 	"it belongs to another cluster; if it should be a member of this one, start both with the same --cluster",
 }, {
 	rejectKey,
-	[]string{"Decrypt packet failed", "no installed keys could decrypt", "encryption is configured but"},
+	[]string{"Decrypt packet failed", "no installed keys could decrypt"},
 	"its secret differs from the secret of this node; " +
 		"if it should be a member, give both the same secret file, or, with a network store, give neither one",
 }, {
@@ -42,7 +42,7 @@ var rejections = []rejection{{
 	rejectUnreadable,
 	[]string{
 		errCompressed.Error(), errTooLong.Error(), "label header", "Failed to decode", "not supported",
-		"invalid msgType", "missing message type", "packet too short",
+		"invalid msgType", "missing message type", "packet too short", "receive: encryption is configured but",
 	},
 	"another program may have sent it, or it was corrupted in transit",
 }}

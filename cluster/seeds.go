@@ -244,6 +244,9 @@ func (c *Cluster) join(addr netip.AddrPort) error {
 	switch {
 	case containsAny(text, "could decrypt"):
 		return fmt.Errorf("join %s: %w", addr, ErrOtherKey) // the text adds nothing
+	case containsAny(text, "is not encrypted"): // nodes encrypt every reply
+		return fmt.Errorf("join %s: %w: that is not a gossip port; use the port of --gossip, 7946 by default",
+			addr, ErrUnreachable)
 	case containsAny(text, "EOF", "connection reset", "broken pipe"):
 		kind = ErrOtherCluster
 	case containsAny(text, "is incompatible"):

@@ -4,7 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
+	"net"
 	"net/netip"
+	"strings"
 	"sync"
 	"testing"
 
@@ -107,4 +110,32 @@ func TestJoinerRejoinsFailedMember(t *testing.T) {
 	// Restart b at the same address without seeds, so that a has to find it.
 	b = startNode(t, "b", listenOn(t, address, ""))
 	introduced(t, a, b)
+}
+
+func TestJoinOfAnHTTPPortDoesNotBlameTheSecret(t *testing.T) {
+	t.Parallel()
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var server sync.WaitGroup
+	defer server.Wait()
+	defer listener.Close()
+	server.Go(func() {
+		conn, err := listener.Accept()
+		if err != nil {
+			return
+		}
+		defer conn.Close()
+		fmt.Fprint(conn, "HTTP/1.1 400 Bad Request\r\n\r\n")
+		_, _ = io.Copy(io.Discard, conn) // closing early could reset the connection
+	})
+	a := startNode(t, "a", nil)
+	_, err = a.Join(t.Context(), listener.Addr().String())
+	if want := "not a gossip port"; err == nil || !strings.Contains(err.Error(), want) {
+		t.Errorf("Join() = %v, want %q", err, want)
+	}
+	if got := a.Stats().Rejected[rejectKey]; got != 0 {
+		t.Errorf("got %d rejections because of the secret, want 0", got)
+	}
 }

@@ -5,6 +5,7 @@ package remote
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"maps"
@@ -127,7 +128,10 @@ func (c *Client) Find(ctx context.Context) (voters []string, newest State) {
 func (c *Client) explain(states map[string]State) {
 	var cause error
 	if failure := c.Network.failure.Load(); failure != nil && len(states) == 0 {
-		cause = fmt.Errorf("no node with this cluster's secret replies: %w", *failure)
+		cause = fmt.Errorf("no node of this cluster replies: %w", *failure)
+		if _, ok := errors.AsType[*tls.CertificateVerificationError](cause); ok {
+			cause = fmt.Errorf("no node with this cluster's secret replies: %w", *failure)
+		}
 	}
 	c.SetCause(cause)
 }
