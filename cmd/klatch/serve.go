@@ -1,8 +1,10 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"net"
 	"os"
 	"os/signal"
 	"runtime"
@@ -32,17 +34,11 @@ func newServe(servers server.Options) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "serve",
 		Short: "Run one node",
-		Long: `Run one node until SIGTERM or SIGINT. The node then shuts down gracefully: /readyz fails while it
-keeps serving for the drain grace period, requests in flight finish, and it leaves the cluster and exits with
-status 0.
-
-Settings come from flags, environment variables (KLATCH_SESSION_IDLE) and a YAML file (session.idle), in this
-order of precedence. See docs/reference/settings.md.
-Certificates and tokens are reloaded when their files change. SIGHUP reloads them at once, with the cluster secret.`,
+		Long: `Run one node. SIGTERM or SIGINT shuts it down gracefully, and SIGHUP reloads certificates and secrets.
+Flags (--session.idle) override environment variables (KLATCH_SESSION_IDLE), which override the file (session.idle).`,
 		Example: `  klatch serve
-  klatch serve --name n3 --join 10.0.0.1:7946,10.0.0.2:7946 --config /etc/klatch.yaml
-  KLATCH_STORE_USER=klatch KLATCH_STORE_PASSWORD=… klatch serve --store postgres://db1/shop   # on every host
-  klatch serve --print-config`,
+  klatch serve --name n3 --join web1,web2 --config /etc/klatch.yaml
+  KLATCH_STORE_USER=klatch KLATCH_STORE_PASSWORD=… klatch serve --store postgres://db1/shop   # on every host`,
 		Args: cli.NoArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			cfg, texts, err := cli.ReadConfigTexts(cmd, schema())
@@ -127,6 +123,7 @@ func runNode(
 	if err != nil {
 		return false, err
 	}
+	logURLs(logger, &cfg, n.Address)
 	ended := make(chan struct{})
 	defer close(ended)
 	go func() {
@@ -159,6 +156,29 @@ func runNode(
 	default:
 	}
 	return false, err
+}
+
+// logURLs logs the URL of each listener. address returns the bound address of a listener, or that for gossip.
+func logURLs(logger *zap.Logger, cfg *config.Config, address func(key string) string) {
+	titles := map[string]string{"http": "application API", "admin": "admin API", "app": "test application"}
+	if hasModule("console") {
+		titles["admin"] = "console and admin API"
+	}
+	advertised, _, _ := net.SplitHostPort(address("gossip"))
+	for _, l := range cfg.ClientListeners() {
+		scheme := "http"
+		if l.Raw {
+			scheme = l.Key
+		}
+		if len(cfg.TLSCert) > 0 {
+			scheme += "s"
+		}
+		host, port, _ := net.SplitHostPort(address(l.Key))
+		if net.ParseIP(host).IsUnspecified() {
+			host = cmp.Or(advertised, "localhost")
+		}
+		logger.Info(cmp.Or(titles[l.Key], l.Key) + ": " + scheme + "://" + net.JoinHostPort(host, port))
+	}
 }
 
 // newLogger returns the node's logger and its writer, which must be flushed before exit.

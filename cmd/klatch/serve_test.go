@@ -7,6 +7,7 @@ import (
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest/observer"
 
+	"klatch/internal/config"
 	"klatch/server"
 	"klatch/store/embedded"
 )
@@ -31,5 +32,25 @@ func TestServeHandsOverIfItIsStoppedDuringItsStart(t *testing.T) {
 	}
 	if want := "the restart of the cluster"; logs.FilterMessageSnippet(want).Len() == 0 {
 		t.Errorf("log = %v, want a warning that %s needs the disk", logs.All(), want)
+	}
+}
+
+func TestLogURLsNamesReachableAddresses(t *testing.T) {
+	for _, tt := range []struct {
+		bound, gossip string
+		certificates  []string
+		want          string
+	}{
+		{"127.0.0.1:1", "10.0.0.1:2", nil, "http://127.0.0.1:1"},
+		{"[::]:1", "[fd00::1]:2", []string{"cert.pem"}, "https://[fd00::1]:1"},
+		{"0.0.0.0:1", "", nil, "http://localhost:1"},
+	} {
+		core, logs := observer.New(zap.InfoLevel)
+		addresses := map[string]string{"admin": tt.bound, "gossip": tt.gossip}
+		cfg := config.Config{Admin: ":0", TLSCert: tt.certificates}
+		logURLs(zap.New(core), &cfg, func(key string) string { return addresses[key] })
+		if logs.FilterMessageSnippet("admin API: "+tt.want).Len() != 1 {
+			t.Errorf("log = %v, want %s", logs.All(), tt.want)
+		}
 	}
 }

@@ -49,62 +49,54 @@ func reference() string {
 
 <!-- Generated from the tables of settings by: go generate ./cmd/klatch -->
 
-Each setting can be given in three ways. Flags override environment variables, which override the file:
+Flags override environment variables, which override the file:
 
 ` + "```sh" + `
-klatch serve --session.idle 2h               # a flag
-KLATCH_SESSION_IDLE=2h klatch serve          # an environment variable: upper case, with _ for . and -
-klatch serve --config klatch.yaml            # a YAML file with the line session.idle: 2h
-klatch serve --print-config                  # prints the merged settings as YAML
+klatch serve --session.idle 2h
+KLATCH_SESSION_IDLE=2h klatch serve    # upper case, with _ for . and -
+klatch serve --config klatch.yaml      # session.idle: 2h, or session: {idle: 2h}
+klatch serve --print-config            # the merged settings
 ` + "```" + `
 
-In the file, any dotted name can also be nested, as in ` + "`store: {url: etcd://db1, user: klatch}`" + `.
-Some settings also have a short flag and variable, such as ` + "`--store` and `KLATCH_STORE` for `store.url`" + `.
-An unknown variable is an error, except for those that Kubernetes injects for Services.
+Write durations as 90s, 2h or 7d, and sizes as 1048576 or 1MiB. Lists are comma-separated or repeated.
+Unknown or invalid settings keep a node from starting.
+A Go program reads only klatch.Config, whose Settings field takes these names.
 
-A Go program uses the fields of klatch.Config instead, and Config.Settings for the rest. It may put the store's password
-in its URL. It does not read flags, environment variables or the file. It accepts a module's settings only if
-server.Options.Modules lists the module.
+A network store is PostgreSQL, etcd or Couchbase. With gossip set to auto, a node listens on the address that reaches
+that store, on the first free port from 7946 to 7955. Under Docker Compose, {replica} at the end of a node's name
+becomes the number of its container.
 
-Lists are comma-separated. Write durations as ` + "`90s`, `2h` or `7d`" + `, and sizes as ` +
-		"`1048576` or `1MiB`" + `.
-Repeating the flag or key of a list adds to it. Repeating any other key is an error, as is repeating any other flag
-with a different value.
-A node with invalid settings lists all errors and does not start.
+Changes need a restart. The notes mean:
 
-The last column shows how a change takes effect:
-
-- **restart**: restart the node with the new value.
-- **file**: edit the file that the setting names. The node reloads it within seconds.
-- **tenant**: a tenant can override it at runtime: ` + "`klatch tenant set shop --set session.idle=2h`" +
-		`. Changing the node's own value needs a restart.
-
-Give a setting marked **all nodes** the same value on every node, including Go programs. Otherwise, the nodes report
-` + "`settings-differ`" + `. A node without the setting's module is not compared.
+- **reloaded**: the node rereads the named file when it changes.
+- **tenant**: a tenant can override it at runtime: ` + "`klatch tenant set shop --set session.idle=2h`" + `.
+- **all nodes**: use the same value everywhere, or the nodes report ` + "`settings-differ`" + `.
 `)
 	for _, group := range schema().Groups() {
-		fmt.Fprintf(&b, "\n## %s\n\n| setting | default | description | change |\n|---|---|---|---|\n", group.Title)
+		fmt.Fprintf(&b, "\n## %s\n\n| setting | default | description | notes |\n|---|---|---|---|\n", group.Title)
 		for _, s := range group.Settings {
-			standard, change := "", "restart"
+			var standard string
+			var notes []string
 			if s.Default != "" {
 				standard = "`" + s.Default + "`"
 			}
 			if s.PerTenant {
-				change = "tenant"
+				notes = append(notes, "tenant")
 			} else if s.Reloaded {
-				change = "file"
+				notes = append(notes, "reloaded")
 			}
 			help := strings.ReplaceAll(s.Help, "`", "")
-			if s.Bounds != "" {
-				help += " (" + s.Bounds + ")"
+			if s.Bounds != "" && s.Bounds != "no less than 0" {
+				help += " (" + strings.TrimPrefix(s.Bounds, "from ") + ")"
 			}
 			if s.Short != "" {
 				help += ". Short flag: `--" + s.Short + "`"
 			}
 			if s.MustAgree {
-				change += ", all nodes"
+				notes = append(notes, "all nodes")
 			}
-			fmt.Fprintf(&b, "| `%s` | %s | %s | %s |\n", s.Key, standard, strings.ReplaceAll(help, "|", `\|`), change)
+			fmt.Fprintf(&b, "| `%s` | %s | %s | %s |\n",
+				s.Key, standard, strings.ReplaceAll(help, "|", `\|`), strings.Join(notes, ", "))
 		}
 	}
 	return b.String()

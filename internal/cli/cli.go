@@ -40,9 +40,15 @@ func NoArguments(cmd *cobra.Command, args []string) error {
 		var known []string
 		for _, c := range cmd.Commands() {
 			known = append(known, c.Name())
+			for _, sub := range c.Commands() {
+				known = append(known, c.Name()+" "+sub.Name())
+			}
 		}
 		return Usagef("unknown command %q for %s%s (see %[2]s --help)",
 			args[0], cmd.CommandPath(), DidYouMean(args[0], known))
+	}
+	if cmd.Flags().Lookup("config") != nil {
+		return Usagef("%s takes no arguments; to read settings from a file, use --config FILE", cmd.CommandPath())
 	}
 	return Usagef("%s takes no arguments (see %[1]s --help)", cmd.CommandPath())
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -50,7 +51,6 @@ func addSettings(flags *pflag.FlagSet, settings []setting.Setting) {
 	for _, s := range settings {
 		if s.Short != "" {
 			short[s.Key] = s.Short
-			s.Help += ". Short for --" + s.Key
 		}
 		flag := flags.VarPF(&settingFlag{setting: s, text: s.Default}, s.Flag(), "", s.Help)
 		if s.IsSwitch {
@@ -66,33 +66,39 @@ func AddSomeSettings(cmd *cobra.Command, keys ...string) {
 	}))
 }
 
-// AddAllSettings adds --config and flags for all settings, which the help lists by group.
+// AddAllSettings adds --config and flags for all settings, which the help lists by topic.
 func AddAllSettings(schema config.Schema, cmd *cobra.Command) *cobra.Command {
 	addSettings(cmd.Flags(), schema.Settings())
 	AddConfigFlag(cmd)
-	cmd.SetUsageFunc(func(cmd *cobra.Command) error { return printSettings(cmd, schema) })
+	cmd.SetHelpFunc(func(cmd *cobra.Command, _ []string) { fmt.Fprint(cmd.OutOrStdout(), settingsHelp(cmd, schema)) })
 	return cmd
 }
 
 // helpWidth is the column at which the settings help wraps.
 const helpWidth = 120
 
-// printSettings prints the usage of klatch serve, with the settings listed by group.
-func printSettings(cmd *cobra.Command, schema config.Schema) error {
-	out := cmd.OutOrStderr()
-	fmt.Fprintf(out, "Usage:\n  %s\n\nExamples:\n%s\n", cmd.UseLine(), cmd.Example)
-	others := pflag.NewFlagSet("", pflag.ContinueOnError)
+// settingsHelp lists the settings of the topic in the command's first argument. Without a known topic, it describes
+// the command and its common flags.
+func settingsHelp(cmd *cobra.Command, schema config.Schema) string {
+	var topics, sections []string
+	for _, group := range schema.Groups() {
+		topics = append(topics, group.Topic)
+		if topic := cmd.Flags().Arg(0); topic == "all" || topic == group.Topic {
+			flags := &pflag.FlagSet{}
+			addSettings(flags, group.Settings)
+			sections = append(sections, group.Title+":\n"+flags.FlagUsagesWrapped(helpWidth))
+		}
+	}
+	if len(sections) > 0 {
+		return strings.Join(sections, "\n")
+	}
+	common := &pflag.FlagSet{}
+	addSettings(common, slices.DeleteFunc(schema.Settings(), func(s setting.Setting) bool { return !s.Common }))
 	cmd.LocalFlags().VisitAll(func(f *pflag.Flag) {
-		if _, isSetting := f.Value.(*settingFlag); !isSetting {
-			others.AddFlag(f)
+		if _, isSetting := f.Value.(*settingFlag); !isSetting && f.Name != "help" {
+			common.AddFlag(f)
 		}
 	})
-	for _, group := range schema.Groups() {
-		flags := pflag.NewFlagSet("", pflag.ContinueOnError)
-		flags.SortFlags = false
-		addSettings(flags, group.Settings)
-		fmt.Fprintf(out, "\n%s:\n%s", group.Title, flags.FlagUsagesWrapped(helpWidth))
-	}
-	fmt.Fprintf(out, "\nOther flags:\n%s", others.FlagUsagesWrapped(helpWidth))
-	return nil
+	return fmt.Sprintf("%s\n\nExamples:\n%s\n\nCommon flags:\n%s\nMore flags: %s --help TOPIC\nTopics: %s, all\n",
+		cmd.Long, cmd.Example, common.FlagUsagesWrapped(helpWidth), cmd.CommandPath(), strings.Join(topics, ", "))
 }

@@ -1,14 +1,33 @@
 package cli
 
-import "fmt"
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+)
 
-// DidYouMean returns an error message suffix that suggests the known word closest to unknown, or "" if none is close
-// enough.
+// synonyms maps what other programs call a command or a setting to its name here.
+var synonyms = map[string]string{
+	"start": "serve", "run": "serve", "stop": "drain", "nodes": "members", "ls": "list",
+	"port": "http", "listen": "http", "bind": "http", "peers": "join", "seeds": "join", "c": "config",
+}
+
+// DidYouMean returns an error message suffix that suggests a known command, flag, variable or key for an unknown one,
+// or "" if none is close enough. It recognizes typos, synonyms, and the last word of a name.
 func DidYouMean(unknown string, known []string) string {
-	best, least := "", min(3, len(unknown)/2)+1
-	for _, word := range known {
-		if d := editDistance(unknown, word); d < least {
-			best, least = word, d
+	words := strings.NewReplacer("--", "", envPrefix, "", "-", " ", "_", " ", ".", " ")
+	want := strings.ToLower(words.Replace(unknown))
+	want = cmp.Or(synonyms[want], want)
+	best, least := "", min(3, len(want)/3)+1
+	for _, name := range known {
+		have := strings.ToLower(words.Replace(name))
+		distance := editDistance(want, have)
+		if strings.HasSuffix(have, " "+want) || slices.Equal(letters(want), letters(have)) {
+			distance = min(distance, 1)
+		}
+		if distance < least || distance == least && len(name) < len(best) {
+			best, least = name, distance
 		}
 	}
 	if best == "" {
@@ -16,6 +35,9 @@ func DidYouMean(unknown string, known []string) string {
 	}
 	return fmt.Sprintf("; did you mean %q?", best)
 }
+
+// letters returns the sorted bytes of word, which a transposition does not change.
+func letters(word string) []byte { return slices.Sorted(slices.Values([]byte(word))) }
 
 // editDistance returns the Levenshtein distance between a and b.
 func editDistance(a, b string) int {

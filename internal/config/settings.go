@@ -23,19 +23,18 @@ const defaultHTTPPort = "7070"
 func (c *Config) coreGroups() []setting.Group {
 	sessions, cookie := &c.Session, &c.Cookie
 	return []setting.Group{
-		{Title: "Node", Settings: []setting.Setting{
-			{Key: "name", Value: nodeName(&c.Name),
-				Help: "`name` of this node, unique in the cluster (default: the host name; if gossip is auto, " +
-					"followed by the HTTP port unless that is 7070)"},
-			{Key: "http", Default: "127.0.0.1:" + defaultHTTPPort, Value: setting.Address(&c.HTTP),
+		{Topic: "node", Title: "Node", Settings: []setting.Setting{
+			{Key: "name", Common: true, Value: nodeName(&c.Name),
+				Help: "unique `name` of this node (default: the host name, plus a nonstandard HTTP port if gossip " +
+					"is auto)"},
+			{Key: "http", Default: "127.0.0.1:" + defaultHTTPPort, Common: true, Value: setting.Address(&c.HTTP),
 				Help: "listen `address` of the application API"},
-			{Key: "admin", Default: "127.0.0.1:7071", Value: setting.Address(&c.Admin),
-				Help: "listen `address` of the admin API, its web pages and the metrics"},
+			{Key: "admin", Default: "127.0.0.1:7071", Common: true, Value: setting.Address(&c.Admin),
+				Help: "listen `address` of the console, the admin API and the metrics"},
 			{Key: "app", Value: setting.Address(&c.App),
-				Help: "listen `address` of the test application (default: none)"},
-			{Key: "memory", Value: memory(&c.Memory),
-				Help: "memory of this node in `bytes`, from which all caches and buffers are sized (default: 75 % of " +
-					"the cgroup limit, or else half of the machine's memory)"},
+				Help: "listen `address` of the test application"},
+			{Key: "memory", Common: true, Value: memory(&c.Memory),
+				Help: "memory budget in `bytes` (default: 75% of the cgroup limit, or half of the machine's)"},
 			{Key: "drain-grace", Default: "3s", Value: setting.Duration(&c.DrainGrace, 0, 10*time.Minute),
 				Help: "`time` to keep serving after /readyz starts failing, so that load balancers can react"},
 			{Key: "log.level", Default: "info", Value: setting.Choice(&c.LogLevel, map[string]zapcore.Level{
@@ -48,48 +47,40 @@ func (c *Config) coreGroups() []setting.Group {
 			{Key: "log.access", Default: "none",
 				Value: setting.Choice(&c.AccessLog, map[string]string{
 					"none": "none", "combined": "combined", "json": "json"}),
-				Help: "`format` of the access log on standard output: " +
-					"combined (as in Apache and nginx), json or none"},
+				Help: "`format` of the access log on standard output: combined, json or none"},
 		}},
-		{Title: "Cluster and store", Settings: []setting.Setting{
-			{Key: "store.url", Short: "store", Default: "sqlite:klatch-data/klatch.db", Value: setting.Text(&c.Store),
-				Help: "store `URL`, the same on all nodes: sqlite:PATH (one machine), cluster:DIR (embedded in the " +
-					"nodes), postgres://HOST,…/DATABASE, etcd://HOST,… (etcds:// for TLS), " +
-					"couchbase://HOST,…/BUCKET (couchbases:// for TLS), or memory: (for tests)"},
+		{Topic: "cluster", Title: "Cluster and store", Settings: []setting.Setting{
+			{Key: "store.url", Short: "store", Default: "sqlite:klatch-data/klatch.db", Common: true,
+				Value: setting.Text(&c.Store),
+				Help: "`URL` of the shared store: sqlite:PATH (one machine), cluster:DIR (embedded in the nodes), " +
+					"postgres://HOSTS/DATABASE, etcd[s]://HOSTS, couchbase[s]://HOSTS/BUCKET or memory:"},
 			{Key: "store.user", Value: setting.Text(&c.StoreUser),
-				Help: "store `user`. The password comes from KLATCH_STORE_PASSWORD or --store.password-file, never " +
-					"from the URL"},
+				Help: "store `user`"},
 			{Key: "store.password-file", Value: setting.Text(&c.StorePasswordFile),
-				Help: "`file` containing the store password"},
+				Help: "`file` containing the store password; or set KLATCH_STORE_PASSWORD"},
 			{Key: "store.key-file", Value: setting.Text(&c.StoreKeyFile),
 				Help: "`file` containing the keys for encryption at rest. The first key encrypts; all keys decrypt"},
 			{Key: "store.min-free", Default: "0", Value: setting.Size(&c.StoreMinFree, 0, setting.Unbounded),
-				Help: "warn in /readyz and the log when free space on the SQLite volume drops below this many " +
-					"`bytes`; 0 means 5 % of the disk, at most 1GiB"},
+				Help: "warn below this many free `bytes` on the SQLite volume; 0 means 5%, at most 1GiB"},
 			{Key: "store.voters", Default: "5", Value: setting.ValueOf(&c.StoreVoters, "0, 1, 3 or 5", strconv.Atoi,
 				func(n int) bool { return n == 0 || n == 1 || n == 3 || n == 5 }),
-				Help: "maximum `number` of Raft voters in the embedded store (1, 3 or 5). The same number of " +
-					"additional nodes, up to 3, are spares; the rest are clients. With 0, this node never holds data"},
-			{Key: "gossip", Default: "127.0.0.1:7946", Value: gossipAddress(&c.Gossip),
-				Help: "listen `address` for peer traffic, TCP and UDP, or off. With PostgreSQL, etcd or Couchbase " +
-					"and no seeds, the default is auto: the address that reaches the store, and the first free " +
-					"port from 7946 to 7955. With seeds on other machines, the default is 0.0.0.0:7946"},
+				Help: "maximum `number` of embedded Raft voters: 1, 3 or 5. With 0, this node holds no data"},
+			{Key: "gossip", Default: "127.0.0.1:7946", Common: true, Value: gossipAddress(&c.Gossip),
+				Help: "listen `address` for peers (TCP and UDP), auto or off. Remote seeds imply 0.0.0.0:7946; a " +
+					"network store without seeds implies auto"},
 			{Key: "advertise", Needs: []string{"gossip"}, Value: advertised(&c.Advertise),
-				Help: "IP `address`, and optionally port, at which peers reach this node (default: the address of " +
-					"--gossip)"},
-			{Key: "join", Needs: []string{"gossip"},
+				Help: "IP `address`, with an optional port, at which peers reach this node (default: --gossip)"},
+			{Key: "join", Needs: []string{"gossip"}, Common: true,
 				Value: setting.ListOf(&c.Join, "the machines of other nodes, such as web1,web2, "+
 					"or their gossip addresses as host:port", cluster.SeedAddress),
-				Help: "seed `hosts`, such as web1,web2,web3; may include this node. Add a port if it is not 7946: " +
-					"web1:7900. Not needed with PostgreSQL, etcd or Couchbase"},
+				Help: "seed `hosts`, such as web1,web2:7900. Not needed with PostgreSQL, etcd or Couchbase"},
 			{Key: "cluster", Default: "klatch", Value: setting.ValidText(&c.Cluster, "a name", isText),
 				Help: "cluster `name`. Nodes of other clusters are rejected"},
-			{Key: "secret-file", Value: setting.Text(&c.SecretFile),
-				Help: "`file` containing the cluster secret, the same on all nodes; the first node creates it " +
-					"(default: secret in the store directory. PostgreSQL, etcd and Couchbase hold the secret " +
-					"themselves)"},
+			{Key: "secret-file", Common: true, Value: setting.Text(&c.SecretFile),
+				Help: "`file` containing the cluster secret, which the first node creates (default: secret in the " +
+					"store directory; a network store holds it itself)"},
 		}},
-		{Title: "Security", Settings: []setting.Setting{
+		{Topic: "security", Title: "Security", Settings: []setting.Setting{
 			{Key: "tls.cert", Reloaded: true, Value: setting.Words(&c.TLSCert, "paths of files", isText),
 				Help: "PEM certificate `files` of the listeners, selected by SNI"},
 			{Key: "tls.key", Reloaded: true, Value: setting.Words(&c.TLSKey, "paths of files", isText),
@@ -97,13 +88,13 @@ func (c *Config) coreGroups() []setting.Group {
 			{Key: "api-tokens", Reloaded: true, Value: setting.Text(&c.APITokens),
 				Help: "token `file` with one line per API client; see klatch token new"},
 			{Key: "tls.client-ca", Reloaded: true, Value: setting.Text(&c.TLSClientCA),
-				Help: "PEM `file` with the CA for clients that authenticate by certificate instead of a token"},
+				Help: "PEM `file` with the CA of client certificates, which replace tokens"},
 			{Key: "insecure",
 				Value: setting.Words(&c.Insecure, "http (no TLS), api (no tokens), or both: --insecure=http,api",
 					func(what string) bool { return InsecureRisk(what) != "" }),
 				Help: "`protections` to waive on non-loopback listeners: http (TLS), api (tokens), or both"},
 		}},
-		{Title: "Sessions", Settings: slices.Concat(sessions.Table(), []setting.Setting{
+		{Topic: "sessions", Title: "Sessions", Settings: slices.Concat(sessions.Table(), []setting.Setting{
 			{Key: "session.consistency", Default: "session", PerTenant: true,
 				Value: setting.Choice(&sessions.Consistency, map[string]record.Level{
 					"local": record.Local, "session": record.Session, "latest": record.Latest}),
@@ -135,39 +126,34 @@ func (c *Config) coreGroups() []setting.Group {
 				Value: setting.Bool(&cookie.Partitioned),
 				Help:  "set the Partitioned attribute, for applications that other sites embed; implies Secure"},
 		})},
-		{Title: "Sites", Settings: []setting.Setting{
+		{Topic: "sites", Title: "Sites", Settings: []setting.Setting{
 			{Key: "trusted-proxies", Value: setting.Networks(&c.TrustedProxies),
-				Help: "`addresses` or networks of load balancers that are trusted to forward the client address " +
-					"(default: none)"},
+				Help: "`addresses` or networks of load balancers that may forward the client address"},
 			{Key: "probe-prefix", Value: pathPrefix(&c.ProbePrefix),
-				Help: "`path` under which the listeners for a site's visitors serve /healthz and /readyz, " +
-					"so that the site can have its own (default: none)"},
+				Help: "`path` under which a site's listeners serve /healthz and /readyz"},
 			{Key: "client.min-rate", Default: "500", Value: setting.Number(&c.ClientMinRate, 0, setting.Unbounded),
-				Help: "minimum transfer rate of a client after the first 10 s, in `bytes` per second; 0 disables " +
-					"the check"},
+				Help: "minimum `bytes` per second that a client transfers after 10s; 0 disables the check"},
 		}},
-		{Title: "Tenants and limits", Settings: []setting.Setting{
+		{Topic: "tenants", Title: "Tenants and limits", Settings: []setting.Setting{
 			{Key: "host", MustAgree: true,
 				Value: setting.List(&c.Hosts, "hosts such as shop.example or *.shop.example", tenant.ParseHosts),
-				Help: "`hosts` of the default tenant, such as shop.example,*.shop.example (default: all hosts that " +
-					"no tenant claims)"},
+				Help:  "`hosts` of the default tenant, such as *.shop.example (default: all unclaimed hosts)"},
 			{Key: "quota.sessions", Default: "0", PerTenant: true, MustAgree: true,
 				Value: setting.Size(&c.Quota.Sessions, 0, setting.Unbounded),
-				Help: "store space for a tenant's sessions, and as much again for those that a module keeps, in " +
-					"`bytes`; 0 means unlimited"},
+				Help:  "stored `bytes` of a tenant's sessions, and as many for a module's; 0 means unlimited"},
 			{Key: "quota.documents", Default: "0", PerTenant: true, MustAgree: true,
 				Value: setting.Size(&c.Quota.Documents, 0, setting.Unbounded),
-				Help:  "store space for a tenant's documents, in `bytes`; 0 means unlimited"},
+				Help:  "stored `bytes` of a tenant's documents; 0 means unlimited"},
 			{Key: "quota.idempotency", Default: "0", PerTenant: true, MustAgree: true,
 				Value: setting.Size(&c.Quota.Idempotency, 0, setting.Unbounded),
-				Help:  "store space for a tenant's idempotency records, in `bytes`; 0 means unlimited"},
+				Help:  "stored `bytes` of a tenant's idempotency records; 0 means unlimited"},
 			{Key: "limits.rate", Default: "0", PerTenant: true, Value: requestRate(&c.Limits.Rate),
 				Help: "maximum `requests` per second, per tenant and node, and the largest burst; 0 means unlimited"},
 			{Key: "limits.concurrent", Default: "0", PerTenant: true,
 				Value: setting.Number(&c.Limits.Concurrent, 0, setting.Unbounded),
 				Help:  "maximum `requests` in flight, per tenant and node; 0 means unlimited"},
 		}},
-		{Title: "Near cache", Settings: []setting.Setting{
+		{Topic: "near-cache", Title: "Near cache", Settings: []setting.Setting{
 			{Key: "near.max-age", Default: "30m", Value: setting.Duration(&c.Near.MaxAge, time.Second, 24*time.Hour),
 				Help: "`age` after which an entry is revalidated against the store"},
 			{Key: "near.stale-if-error", Default: "5m", Value: setting.Duration(&c.Near.StaleIfError, 0, 24*time.Hour),
@@ -175,15 +161,14 @@ func (c *Config) coreGroups() []setting.Group {
 			{Key: "near.prefer", Default: "consistency",
 				Value: setting.Choice(&c.Near.PreferAvailability, map[string]bool{
 					"consistency": false, "availability": true}),
-				Help: "`priority` when this node cannot reach the store but its peers may: consistency (fail with " +
-					"503) or availability (serve from memory, possibly including revoked sessions)"},
+				Help: "`priority` when only this node may have lost the store: consistency (503) or availability " +
+					"(serve from memory, even revoked sessions)"},
 			{Key: "replication", Default: "auto", MustAgree: true,
 				Value: setting.Choice(&c.Replication, replicationNames),
 				Help: "`policy` for sending writes to the peers' near caches: auto (where it saves store reads), " +
 					"always (also sticky sessions, for warm failover) or off"},
 			{Key: "near.confirm-writes", Default: "false", MustAgree: true, Value: setting.Bool(&c.Near.ConfirmWrites),
-				Help: "acknowledge a write only after all healthy peers have confirmed its invalidation, so that " +
-					"every later read sees it; costs a network round trip"},
+				Help: "acknowledge a write only after all healthy peers have confirmed its invalidation"},
 		}},
 	}
 }

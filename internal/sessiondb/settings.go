@@ -35,12 +35,12 @@ type Settings struct {
 // Table declares the settings, with values that point into s. After changing it, run go generate ./cmd/klatch.
 func (s *Settings) Table() []setting.Setting {
 	return []setting.Setting{
-		{Key: "session.idle", Default: "30m", PerTenant: true, MustAgree: true, Value: lifetime(&s.Idle),
+		{Key: "session.idle", Default: "30m", PerTenant: true, MustAgree: true, Common: true, Value: lifetime(&s.Idle),
 			Help: "idle `timeout` of a session, or never"},
 		{Key: "session.first-idle", Default: "24h", PerTenant: true, MustAgree: true,
 			Value: lifetime(&s.FirstIdle),
-			Help: "cap on the idle `timeout` until the client's second request, so that crawler sessions expire; " +
-				"at most 10m while the store or quota.sessions is 70 % full, unless never"},
+			Help: "idle `timeout` until a client's second request, to expire crawlers; at most 10m while the store " +
+				"or quota is 70% full, unless never"},
 		{Key: "session.absolute", Default: "never", PerTenant: true, MustAgree: true,
 			Value: lifetime(&s.Absolute),
 			Help:  "absolute `timeout` of a session, regardless of activity, or never"},
@@ -53,25 +53,22 @@ func (s *Settings) Table() []setting.Setting {
 		{Key: "session.over-limit", Default: "drop-oldest", PerTenant: true, MustAgree: true,
 			Value: setting.Choice(&s.OverLimit, map[string]OverLimit{
 				"drop-oldest": DropOldest, "refuse": Refuse}),
-			Help: "`policy` for a login above that limit: drop-oldest destroys the user's oldest session, " +
-				"refuse fails the login"},
+			Help: "`policy` for a login above that limit: drop-oldest or refuse"},
 		{Key: "session.write-behind", Default: "false", PerTenant: true, MustAgree: true,
 			Value: setting.Bool(&s.WriteBehind),
 			Help:  "acknowledge session writes before the store has them; a crash may lose them"},
 		{Key: "session.conflict", Default: "merge", PerTenant: true, MustAgree: true,
 			Value: setting.Choice(&s.Conflict, map[string]Conflict{
 				"merge": Merge, "strict": Strict}),
-			Help: "`policy` for concurrent writes to one attribute: merge (the last write wins) or strict (the " +
-				"second write fails)"},
+			Help: "`policy` for concurrent writes to one attribute: merge (the last wins) or strict (it fails)"},
 		{Key: "session.locking", Default: "optimistic", PerTenant: true, MustAgree: true,
 			Value: setting.Choice(&s.Locking, map[string]Locking{
 				"optimistic": Optimistic, "exclusive": Exclusive}),
-			Help: "concurrency `mode` for the requests of one session: optimistic (concurrent) or exclusive " +
-				"(serialized)"},
+			Help: "`mode` for the requests of one session: optimistic (concurrent) or exclusive (serialized)"},
 		{Key: "session.lock-wait", Default: "5s", PerTenant: true,
 			Value: setting.Duration(&s.LeaseWait, 0, MaxLeaseWait),
 			Help:  "maximum `time` that a request waits for a session lock"},
-		{Key: "session.mode", Default: "non-sticky", PerTenant: true, MustAgree: true,
+		{Key: "session.mode", Default: "non-sticky", PerTenant: true, MustAgree: true, Common: true,
 			Value: setting.Choice(&s.Sticky, map[string]bool{
 				"non-sticky": false, "sticky": true}),
 			Help: "load balancing `mode`: non-sticky (any node) or sticky (session affinity)"},

@@ -16,6 +16,7 @@ type Setting struct {
 	Help    string // one line; the `backquoted` word names the value
 
 	Needs        []string // the setting is rejected unless one of these keys is also set
+	Common       bool     // the help lists it without a topic
 	PerTenant    bool     // tenants may override it at run time
 	NotInherited bool     // the node's value applies only to the default tenant
 	MustAgree    bool     // status reports nodes that have different values
@@ -64,6 +65,7 @@ func (s Setting) Text(texts map[string]string) string {
 
 // Group is a section of the help.
 type Group struct {
+	Topic    string // selects the group in klatch serve --help TOPIC
 	Title    string
 	Settings []Setting
 }

@@ -63,18 +63,15 @@ func (s *settings) Groups() []setting.Group {
 	proxy := []string{"proxy.listen"}
 	feed := []string{"changes.feed"}
 	return []setting.Group{
-		{Title: "Caching proxy", Settings: []setting.Setting{
-			{Key: "proxy.listen", Short: "proxy", Needs: []string{"origin.url", "host"},
+		{Topic: "proxy", Title: "Caching proxy", Settings: []setting.Setting{
+			{Key: "proxy.listen", Short: "proxy", Needs: []string{"origin.url", "host"}, Common: true,
 				Value: setting.Address(&s.Listen),
-				Help: "listen `address` of the proxy (default: none). Requires --origin, or --host if only tenants " +
-					"have origins"},
-			{Key: "origin.url", Short: "origin", Default: s.defaultOrigin, Needs: proxy, PerTenant: true,
+				Help:  "listen `address` of the caching proxy; requires --origin or --host"},
+			{Key: "origin.url", Short: "origin", Default: s.defaultOrigin, Needs: proxy, PerTenant: true, Common: true,
 				Value: originList(&s.Origin),
-				Help: "`URLs` of the origin servers, such as http://127.0.0.1:3000 or unix:/run/app.sock; requests " +
-					"are balanced among them"},
+				Help:  "`URLs` of the origin servers, such as http://127.0.0.1:3000 or unix:/run/app.sock"},
 			{Key: "origin.health", Needs: proxy, PerTenant: true, Value: requestTarget(&s.OriginHealth),
-				Help: "`path` to request from each origin every 2 s, such as /healthz (default: only failed requests " +
-					"mark an origin as down)"},
+				Help: "`path` for a health check of each origin every 2s, such as /healthz"},
 			{Key: "origin.timeout", Default: "1m", Needs: proxy,
 				Value: setting.Duration(&s.OriginTimeout, time.Millisecond, time.Hour),
 				Help:  "maximum `time` to wait for the origin's response header, and for more of a body"},
@@ -85,7 +82,7 @@ func (s *settings) Groups() []setting.Group {
 				Value: setting.Structured(&s.Rules, rules.Parse),
 				Help:  "cache rules, as a `YAML` list; tenants do not inherit them"},
 			{Key: "purge-from", Needs: proxy, Value: setting.Networks(&s.PurgeFrom),
-				Help: "`addresses` or networks that may send PURGE and BAN (default: none)"},
+				Help: "`addresses` or networks that may send PURGE and BAN"},
 			{Key: "cache.max-bytes", Default: "0", Needs: proxy,
 				Value: setting.Size(&cache.MaxBytes, 0, setting.Unbounded),
 				Help:  "`bytes` of --memory for cached responses, at most half; 0 means a quarter"},
@@ -93,30 +90,26 @@ func (s *settings) Groups() []setting.Group {
 				Value: setting.Size(&cache.MaxObjectBytes, 1, 1<<30),
 				Help:  "maximum size of a cached response, in `bytes`; larger ones are passed through"},
 			{Key: "cache.disk", Needs: proxy, Value: setting.Text(&cache.Disk),
-				Help: "`directory` of the disk cache, which persists across restarts. A response is stored on its " +
-					"second request (default: none)"},
+				Help: "`directory` of the disk cache, which persists across restarts"},
 			{Key: "cache.disk-bytes", Default: "1GiB", Needs: []string{"cache.disk"},
 				Value: setting.Size(&cache.DiskBytes, 1<<20, setting.Unbounded),
 				Help:  "maximum size of the disk cache in `bytes`"},
 			{Key: "cache.error-ttl", Default: "0s", Needs: proxy, MustAgree: true,
 				Value: setting.Duration(&cache.Policy.ErrorLifetime, 0, year),
-				Help: "maximum `time` to cache errors such as 503 if the origin allows it. This permits cache " +
-					"poisoning: an error triggered by one client is served to others"},
+				Help:  "maximum `time` to cache errors such as 503; one client's error then reaches others"},
 			{Key: "cache.surrogate", Needs: proxy, MustAgree: true, Value: setting.Text(&cache.Policy.Surrogate),
 				Help: "the proxy's `name` in the origin's Surrogate-Control header (default: ignore the header)"},
 			{Key: "cache.details", Default: "false", Needs: proxy, Value: setting.Bool(&cache.Details),
 				Help: "reveal to clients which node responded and why a response was not cached"},
 		}},
-		{Title: "CouchDB change feed", Settings: []setting.Setting{
+		{Topic: "couchdb", Title: "CouchDB change feed", Settings: []setting.Setting{
 			{Key: "changes.feed", PerTenant: true, NotInherited: true, Value: setting.Parsed(&changes.Feed, parseFeed),
 				Help: "`URL` of the CouchDB database whose changes purge cached responses"},
 			{Key: "changes.credentials-file", Value: setting.Text(&changes.CredentialsFile),
-				Help: "`file` with the database credentials of all tenants, one per line: http://127.0.0.1:5984 " +
-					"USER:PASSWORD"},
+				Help: "`file` with a line per database server: http://127.0.0.1:5984 USER:PASSWORD"},
 			{Key: "changes.match", PerTenant: true, Needs: feed, NotInherited: true, MustAgree: true,
 				Value: setting.Text(&changes.Match),
-				Help: "regular `expression` for document IDs; the templates can use its groups (default: all " +
-					"documents)"},
+				Help:  "regular `expression` that selects document IDs; the templates can use its groups"},
 			{Key: "changes.urls", PerTenant: true, Needs: feed, NotInherited: true, MustAgree: true,
 				Value: setting.Words(&changes.URLs, "paths such as /shop/$0", func(u string) bool { return u != "" }),
 				Help:  "`templates` of the paths to purge for a document (default: /DATABASE/$0)"},

@@ -29,16 +29,14 @@ type settings struct {
 
 // Groups implements config.Section.
 func (s *settings) Groups() []setting.Group {
-	return []setting.Group{{Title: "Redis protocol", Settings: []setting.Setting{
-		{Key: "redis.listen", Short: "redis", Value: setting.Address(&s.listen),
-			Help: "listen `address` for Redis clients, such as 127.0.0.1:6380 (default: none)"},
+	return []setting.Group{{Topic: "redis", Title: "Redis protocol", Settings: []setting.Setting{
+		{Key: "redis.listen", Short: "redis", Common: true, Value: setting.Address(&s.listen),
+			Help: "listen `address` for Redis clients, such as 127.0.0.1:6380"},
 		{Key: "redis.advertise", Needs: []string{"redis.listen"}, Value: dialable(&s.advertise),
-			Help: "`address` of this node's Redis port that Sentinel clients are given, if they reach it through " +
-				"NAT or need a host name for TLS (default: the listen address, or its port on the gossip IP)"},
+			Help: "`address` that Sentinel clients are given for this node, for NAT or TLS host names"},
 		{Key: "redis.maxmemory", Default: "512MiB", PerTenant: true, MustAgree: true,
 			Value: setting.Size(&s.maxMemory, 0, setting.Unbounded),
-			Help: "store space for a tenant's Redis keys, other than sessions and locks, in `bytes`; 0 means " +
-				"unlimited"},
+			Help:  "stored `bytes` of a tenant's Redis keys, except protected ones; 0 means unlimited"},
 		{Key: "redis.maxmemory-policy", Default: "noeviction", PerTenant: true, MustAgree: true,
 			Value: setting.Choice(&s.policy, map[string]quota.Policy{
 				"noeviction": quota.NoEviction, "allkeys-lru": quota.AllKeysLRU,
@@ -47,8 +45,7 @@ func (s *settings) Groups() []setting.Group {
 				"volatile-ttl"},
 		{Key: "redis.protected", Default: protectedKeys, MustAgree: true,
 			Value: setting.Words(&s.protected, "patterns of keys", func(text string) bool { return text != "" }),
-			Help: "`patterns` of keys that hold sessions or locks. They are never evicted, and count " +
-				"against --quota.sessions"},
+			Help:  "`patterns` of session and lock keys: never evicted, and counted against --quota.sessions"},
 	}}}
 }
 
