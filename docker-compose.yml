@@ -116,11 +116,12 @@ services:
       KLATCH_NAME: n3
     volumes: ["klatch3-data:/var/lib/klatch", "secrets:/run/secrets:ro"]
 
-  # Additional nodes, named after their containers: docker compose up -d --scale klatch-extra=2
+  # Additional nodes, named extra-1, extra-2 and so on: docker compose up -d --scale klatch-extra=2
   klatch-extra:
     <<: *klatch
     environment:
       <<: *klatch-environment
+      KLATCH_NAME: extra-{replica} # the node inserts the number of its container
       KLATCH_STORE_VOTERS: 0 # never holds data, so removing any number of these containers keeps the quorum
     volumes: ["secrets:/run/secrets:ro"]
     tmpfs: ["/var/lib/klatch:uid=65532,gid=65532"]

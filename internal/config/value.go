@@ -2,12 +2,17 @@ package config
 
 import (
 	"cmp"
+	"fmt"
+	"net"
 	"net/netip"
 	"os"
 	"path"
 	"regexp"
 	"strconv"
 	"strings"
+	"time"
+
+	"github.com/miekg/dns"
 
 	"klatch/internal/sessionhttp"
 	"klatch/internal/setting"
@@ -47,9 +52,12 @@ func requestRate(field *float64) setting.Value {
 
 var nodeNamePattern = regexp.MustCompile(`^[a-z0-9-]{1,32}$`)
 
-// nodeName accepts a node name. An empty value selects the host name.
+// nodeName accepts a node name. An empty value selects the host name, and a final {replica} is replaced.
 func nodeName(field *string) setting.Value {
 	return setting.ValueOf(field, "1 to 32 of a-z, 0-9 and -, such as n1", func(text string) (string, error) {
+		if prefix, ok := strings.CutSuffix(text, "{replica}"); ok {
+			return fmt.Sprintf("%s%.12s", prefix, cmp.Or(composeReplica(), hostName())), nil
+		}
 		return cmp.Or(text, hostName()), nil
 	}, nodeNamePattern.MatchString)
 }
@@ -59,6 +67,23 @@ func hostName() string {
 	host, _, _ = strings.Cut(strings.ToLower(host), ".")
 	name := regexp.MustCompile(`[^a-z0-9-]`).ReplaceAllString(host, "")
 	return cmp.Or(name[:min(len(name), 32)], "node")
+}
+
+// composeReplica returns the number at the end of this container's name, or "" outside Docker Compose. Only Docker's
+// name server reveals that name: net.LookupAddr would return the container's ID from /etc/hosts.
+func composeReplica() string {
+	ips, err := net.LookupHost(hostName())
+	if err != nil {
+		return ""
+	}
+	reverse, _ := dns.ReverseAddr(ips[0]) // the address is valid
+	client := dns.Client{Net: "tcp", Timeout: 10 * time.Second}
+	reply, _, err := client.Exchange(new(dns.Msg).SetQuestion(reverse, dns.TypePTR), "127.0.0.11:53")
+	if err != nil || len(reply.Answer) == 0 {
+		return ""
+	}
+	container, _, _ := strings.Cut(dns.Field(reply.Answer[0], 1), ".") // PROJECT-SERVICE-NUMBER.NETWORK
+	return container[strings.LastIndexAny(container, "-_")+1:]
 }
 
 // pathPrefix is a clean URL path without a trailing slash, or empty.

@@ -219,6 +219,7 @@ func TestClusterStartsInAnyOrder(t *testing.T) {
 	bootstrapper, n2, n3 := c.node("n1"), c.node("n2"), c.node("n3")
 	n2.open()
 	n2.awaitText("waits for its cluster")
+	n2.awaitText("if there is none, run klatch init")
 	key := proto.NewKey("t", proto.KindDocument, "a")
 	if _, err := n2.Get(t.Context(), key); !errors.Is(err, store.ErrUnavailable) {
 		t.Fatalf("Get without a cluster = %v, want ErrUnavailable", err)

@@ -17,6 +17,9 @@ var _ store.Describer = (*nodeStore)(nil)
 func (s *nodeStore) Describe(context.Context) string {
 	if !s.Connected() {
 		text := s.waitsFor()
+		if !s.used && len(s.KnownPeers()) == 0 && !hasMember(s.dir) { // not logged: usually its peers are just starting
+			text += "; if there is none, run klatch init on one machine"
+		}
 		return strings.ToUpper(text[:1]) + text[1:] + "."
 	}
 	return describe(s.KnownPeers(), s.peering.Voters)
@@ -34,12 +37,11 @@ func (s *nodeStore) waitsFor() string {
 		return fmt.Sprintf("this node is checking its peers for newer data, for at most %s: %s",
 			aloneTimeout, strings.Join(s.peering.Seeds, ", "))
 	}
-	advice := "if there is none, run klatch init on one machine"
+	text := "this node has no data yet and waits for its cluster: " + strings.Join(s.peering.Seeds, ", ")
 	if s.used {
-		advice = adviseEmpty(s.dir)
+		text += "; " + adviseEmpty(s.dir)
 	}
-	return fmt.Sprintf("this node has no data yet and waits for its cluster: %s; %s",
-		strings.Join(s.peering.Seeds, ", "), advice)
+	return text
 }
 
 // adviseEmpty returns recovery advice for a directory that was part of a cluster but has no data. klatch init rejects

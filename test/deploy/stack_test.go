@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"net/url"
 	"path"
+	"regexp"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -57,12 +58,14 @@ func (p *project) checkImage(version string) {
 func testQuickStart(t *testing.T, p *project) {
 	p.up()
 	w := p.welcome()
+	p.checkQuietStart()
 	p.checkConsole(w)
 	p.redis(w.redis, "GET greeting", "-NOAUTH")
 	s := p.populate(w, 3)
 
 	p.compose("stop", "klatch2")
 	s.checkData(2)
+	p.awaitLog("haproxy", "DOWN")
 	p.compose("start", "klatch2")
 	s.verify(3)
 
@@ -79,12 +82,36 @@ func testQuickStart(t *testing.T, p *project) {
 	})
 }
 
+// checkQuietStart looks for messages that a first start must not log, however slow the machine is.
+func (p *project) checkQuietStart() {
+	p.t.Helper()
+	p.awaitLog("klatch1", "console and admin API: http://")
+	p.awaitLog("haproxy", "nodes/slot3")
+	alarming := regexp.MustCompile(`.*(\[WARNING]|\[ALERT]|klatch init|\t(warn|error)\t.*store-waiting).*`)
+	if got := alarming.FindAllString(p.compose("logs"), -1); len(got) > 0 {
+		p.t.Errorf("the first start logged these lines, want none:\n%s", strings.Join(got, "\n"))
+	}
+}
+
+// awaitLog waits until the log of a service contains want.
+func (p *project) awaitLog(service, want string) {
+	p.t.Helper()
+	eventually(p.t, func() error {
+		if !strings.Contains(p.compose("logs", service), want) {
+			return fmt.Errorf("the log of %s lacks %q", service, want)
+		}
+		return nil
+	})
+}
+
 func testScalingAndRestart(_ *testing.T, p *project) {
 	p.up()
 	w := p.welcome()
 	s := p.populate(w, 3)
 	p.up("--scale", "klatch-extra=2")
 	s.verify(5)
+	p.awaitLog("klatch-extra", `"node": "extra-1"`)
+	p.awaitLog("klatch-extra", `"node": "extra-2"`)
 	p.compose("restart")
 	s.verify(5)
 	p.checkLogsOmitSecrets()

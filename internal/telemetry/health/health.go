@@ -110,6 +110,8 @@ func (p *Problems) Set(kind Kind, text string) {
 	// Update before logging, so that /readyz agrees with the log line. Log outside the lock, because logging blocks on
 	// a hung disk.
 	switch before, had := p.update(kind, text); {
+	case !had && text != "" && kind == StoreWaiting: // normal while nodes start; StoreDown follows if it lasts
+		p.logger.Info("not ready: "+text, zap.String("problem", kind.Name))
 	case !had && text != "" && kind.NotReady:
 		p.logger.Error("not ready: "+text, zap.String("problem", kind.Name))
 	case !had && text != "":

@@ -68,3 +68,13 @@ func TestProblemsUpdateBeforeLogging(t *testing.T) {
 		t.Errorf("Has() at the two log entries = %v, want [true false]", listed)
 	}
 }
+
+func TestProblemsDoNotLogWaitingAsAnError(t *testing.T) {
+	for kind, want := range map[Kind]zapcore.Level{StoreWaiting: zap.InfoLevel, StoreLost: zap.ErrorLevel} {
+		core, logs := observer.New(zap.InfoLevel)
+		New(zap.New(core)).Set(kind, "text")
+		if logs.FilterLevelExact(want).Len() != 1 {
+			t.Errorf("log for %s = %+v, want one entry at level %s", kind.Name, logs.All(), want)
+		}
+	}
+}

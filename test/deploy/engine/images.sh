@@ -13,7 +13,7 @@ root=$1 # the file system of the next image
 add_programs() {
 	local program
 	install -D "$(command -v busybox)" "$root/bin/busybox"
-	for program in cat dirname head httpd sed sh sleep wget; do
+	for program in cat dirname head httpd sed sh sleep timeout wget; do
 		ln -s busybox "$root/bin/$program"
 	done
 	for program in "$@"; do
