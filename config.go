@@ -41,6 +41,8 @@ type Config struct {
 	// first free port from 7946 to 7955. If the store is on loopback, so is the listener; set Gossip if that is a local
 	// proxy for a remote database. With other stores, there is no listener by default. If Join is set, the default is a
 	// free loopback port if all seeds are on this host, and "0.0.0.0:7946" otherwise.
+	//
+	// Programs that share a SQLite file find each other, without Join, if all set Gossip to "127.0.0.1:0".
 	Gossip string
 	// Name is the node's name, which must be unique in the cluster: 1 to 32 characters from a-z, 0-9 and "-". By
 	// default, a random name is generated at each start.

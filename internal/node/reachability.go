@@ -22,8 +22,12 @@ type reachability struct {
 	problems *health.Problems
 }
 
-// listenAdvice is the advice for a node that does not listen on the network.
-const listenAdvice = "set --gossip (in Go, Config.Gossip) to 0.0.0.0:7946"
+const (
+	// listenAdvice is the advice for a node that does not listen on the network.
+	listenAdvice = "set --gossip (in Go, Config.Gossip) to 0.0.0.0:7946"
+	// oneHostAdvice follows it for a node that does not listen at all.
+	oneHostAdvice = ", or to 127.0.0.1:0 if all nodes are on one host"
+)
 
 // seek tries to contact nodes that share the store but are not members, and reports those that remain
 // unreachable.
@@ -58,9 +62,9 @@ func (r reachability) diagnose(n liveness.Node) string {
 	case invalid != nil:
 		return n.Name + " has an unreadable address in the store: give all nodes the same --store.key-file"
 	case at.Port() == 0:
-		return n.Name + " has gossip turned off: " + listenAdvice + " there"
+		return n.Name + " has gossip turned off: " + listenAdvice + " there" + oneHostAdvice
 	case own.Port() == 0:
-		advice = "this node has gossip turned off: " + listenAdvice
+		advice = "this node has gossip turned off: " + listenAdvice + oneHostAdvice
 	case errors.Is(err, cluster.ErrOtherKey):
 		advice = "it has a different cluster secret, and this node has " + r.secretSource() +
 			": give all nodes the same secret file, or, with a network store, give none of them one"
