@@ -48,8 +48,7 @@ func judge(nodes []Node) Verdict {
 	for _, n := range nodes {
 		switch {
 		case !n.Alive:
-			note(failed, n.Name, "it crashed or is partitioned: start it again. "+
-				"If it is gone for good, run klatch members remove NAME")
+			note(failed, n.Name, "") // the text needs all their names
 			continue
 		case n.Silent:
 			note(silent, n.Name, "it is alive but not reporting its status: "+
@@ -63,6 +62,11 @@ func judge(nodes []Node) Verdict {
 		}
 		for _, p := range n.Problems {
 			note(p.Name, n.Name, p.Text)
+		}
+	}
+	for i, t := range troubles {
+		if t.Name == failed {
+			troubles[i].Text = adviseOnFailed(t.Nodes)
 		}
 	}
 	// List a lost quorum first: the failed nodes are only its cause, and the store errors its effect. A lack of CPU
@@ -90,6 +94,16 @@ func judge(nodes []Node) Verdict {
 		v.Ready = fmt.Sprintf("All %d nodes are ready.", ready)
 	}
 	return v
+}
+
+// adviseOnFailed returns what to do about failed nodes.
+func adviseOnFailed(names []string) string {
+	const remove = "klatch members remove "
+	if len(names) == 1 {
+		return "it crashed or is partitioned: start it again. If it is gone for good, run " + remove + names[0]
+	}
+	return "they crashed or are partitioned: start them again. If they are gone for good, run " +
+		remove + strings.Join(names, "; "+remove)
 }
 
 // headline describes the problem without its remedy.

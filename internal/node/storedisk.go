@@ -38,7 +38,7 @@ func (d *storeDisk) watch(ctx context.Context) {
 			d.space.Store(&space)
 			minFree := d.config.MinFree(space)
 			d.problems.SetIf(space.Free < minFree, health.DiskLow,
-				"the disk of the store is nearly full, %s has %d MB left and should have %d: "+
+				"the disk of the store is nearly full, %s has %d MiB left and should have %d: "+
 					"free up space, or session writes will fail", dir, space.Free>>20, minFree>>20+1)
 		}
 		if clock.Sleep(ctx, diskInterval) != nil {

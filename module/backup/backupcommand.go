@@ -91,7 +91,7 @@ func downloadBackup(ctx context.Context, c *cli.Client, out io.Writer) error {
 // saveBackup writes a backup to a file, which is renamed to path only once it is complete.
 func saveBackup(c *cli.Client, path string, write func(io.Writer) error) error {
 	saved, summary, err := archive.Save(path, func(file io.Writer) error {
-		return write(io.MultiWriter(file, cli.NewProgress(c.Notes, "MB copied", 1<<20)))
+		return write(io.MultiWriter(file, cli.NewProgress(c.Notes, "MiB copied", 1<<20)))
 	})
 	if err != nil {
 		return err

@@ -113,7 +113,8 @@ type total struct {
 	nodes               int     // number of nodes with a sample; 0 is a gap
 	rate, errors, cores float64 // per second
 	requests, store     vitals.Times
-	reads, hits, memory uint64
+	reads, hits         uint64
+	memory              float64 // in MiB
 	sessions            *int
 }
 
@@ -146,7 +147,7 @@ func (t *total) add(s vitals.Sample) {
 	t.store.Add(s.Store)
 	t.reads += s.Reads
 	t.hits += s.Hits
-	t.memory += s.Memory
+	t.memory += float64(s.Memory) / (1 << 20)
 	if s.Sessions != nil { // a single node reports the cluster-wide count
 		t.sessions = s.Sessions
 	}

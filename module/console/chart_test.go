@@ -17,7 +17,7 @@ func TestChartsFillTheirWidthWithAnyHistory(t *testing.T) {
 			samples = append(samples, vitals.Sample{
 				Number:   vitals.Number(now.Add(-reportDelay)) - int64(age),
 				Requests: vitals.Times{80: 50}, Store: vitals.Times{70: 5}, Reads: 2, Hits: 1, Sessions: new(7),
-				Errors: 10, Memory: 30e6,
+				Errors: 10, Memory: 30 << 20,
 			})
 		}
 		nodes := make([]admin.Node, 2)
@@ -33,8 +33,8 @@ func TestChartsFillTheirWidthWithAnyHistory(t *testing.T) {
 			}
 		}
 		want := time.Duration(length) * vitals.Interval
-		if o.Shown != want || latest["Errors"] != 4 || latest["Memory"] != 60e6 {
-			t.Errorf("%d samples: got %s and %v, want %s, 4 errors per second and 60 MB",
+		if o.Shown != want || latest["Errors"] != 4 || latest["Memory"] != 60 {
+			t.Errorf("%d samples: got %s and %v, want %s, 4 errors per second and 60 MiB",
 				length, o.Shown, latest, want)
 		}
 	}

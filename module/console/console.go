@@ -27,6 +27,8 @@ type console struct {
 	open     context.Context // canceled by Drain
 	close    context.CancelFunc
 
+	hasTenants func() bool // reports whether there are any besides the default tenant
+
 	// Set by Serve.
 	pages     []page.Page
 	actions   []page.Action
@@ -48,6 +50,7 @@ func (*console) Settings() config.Section { return nil }
 // Start implements module.Module.
 func (c *console) Start(host *module.Host) error {
 	c.host = host
+	c.hasTenants = func() bool { return host.Tenants.Len() > 0 }
 	c.sessions.register(host)
 	return nil
 }

@@ -145,6 +145,7 @@ func (fakeNode) Name() string { return "n1" }
 func serve(service *admin.Service, more page.Set) *console {
 	c := newConsole()
 	c.host = &module.Host{Admin: service, Pages: []page.Set{more}, Go: func(func(context.Context)) {}}
+	c.hasTenants = func() bool { return true }
 	_ = c.Serve() // never fails
 	return c
 }
@@ -241,7 +242,7 @@ func TestOverviewShowsClusterHealth(t *testing.T) {
 	f.mu.Lock()
 	f.dead = "n2"
 	f.mu.Unlock()
-	b.expect("/", "n2 has failed.", "2 of 3 nodes are ready.", "start it again")
+	b.expect("/", "n2 has failed.", "2 of 3 nodes are ready.", "start it again", "klatch members remove n2")
 
 	f.mu.Lock()
 	f.dead, f.problems = "", []agent.Problem{{Name: "store-down", Text: "the store is unavailable: look at its load"}}

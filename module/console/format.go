@@ -19,7 +19,7 @@ import (
 // functions are available in all page templates.
 var functions = template.FuncMap{
 	"amount":   func(n any) string { return amount(number(n)) },
-	"size":     func(n any) string { return size(uint64(number(n))) },
+	"size":     func(n any) string { return humanize.IBytes(uint64(number(n))) },
 	"duration": duration,
 	"exact":    exact,
 	"age":      age,
@@ -57,15 +57,6 @@ func amount(n float64) string {
 		return strconv.FormatFloat(n, 'f', 1, 64)
 	}
 	return humanize.Commaf(math.RoundToEven(n))
-}
-
-// size formats a byte count, as in "83 MB".
-func size(n uint64) string {
-	value, unit := float64(n), 0
-	for ; value >= 999.5 && unit < 4; unit++ {
-		value /= 1000
-	}
-	return amount(value) + " " + [...]string{"B", "kB", "MB", "GB", "TB"}[unit]
 }
 
 // duration formats a short duration, as in "0.4 ms".

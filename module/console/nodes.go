@@ -55,7 +55,7 @@ func removeMember(r page.Request) (page.Plan, error) {
 type load struct {
 	Requests              float64       // per second
 	Notifications         float64       // per second, to each peer
-	Cores                 float64       // CPU usage
+	CPU                   float64       // in percent of one core
 	Latency, StoreLatency time.Duration // p99; 0 if there was no traffic
 	Memory                uint64
 }
@@ -64,7 +64,7 @@ func loadOf(n admin.Node) load {
 	s, interval := n.Latest(), vitals.Interval.Seconds()
 	return load{
 		Requests: float64(s.Requests.Count()) / interval, Notifications: float64(s.Notifications) / interval,
-		Cores: s.CPU.Seconds() / interval, Memory: s.Memory,
+		CPU: 100 * s.CPU.Seconds() / interval, Memory: s.Memory,
 		Latency: s.Requests.Quantile(0.99), StoreLatency: s.Store.Quantile(0.99),
 	}
 }

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/dustin/go-humanize"
+
 	"klatch/internal/admin"
 	"klatch/internal/admin/page"
 	"klatch/internal/telemetry/vitals"
@@ -53,8 +55,8 @@ func charts(all []total) []chart {
 		one("Hit rate", "read from memory", 100, hits, percent),
 		one("Sessions", "stored", 10, sessions, amount),
 		times("Store", "latency", all, func(t total) vitals.Times { return t.store }),
-		one("CPU", "cores", 1, curve(all, func(t total) float64 { return t.cores }), amount),
-		one("Memory", "of all nodes", 1e6, curve(all, func(t total) float64 { return float64(t.memory) }), memorySize),
+		one("CPU", "of one core", 10, curve(all, func(t total) float64 { return 100 * t.cores }), percent),
+		one("Memory", "of all nodes", 1, curve(all, func(t total) float64 { return t.memory }), mebibytes),
 	}
 }
 
@@ -86,14 +88,14 @@ func percent(n float64) string {
 	if math.IsNaN(n) {
 		return "–"
 	}
-	return amount(math.Round(n)) + " %"
+	return amount(n) + " %"
 }
 
-func memorySize(bytes float64) string {
-	if math.IsNaN(bytes) {
+func mebibytes(n float64) string {
+	if math.IsNaN(n) {
 		return "–"
 	}
-	return size(uint64(bytes))
+	return humanize.IBytes(uint64(n * humanize.MiByte))
 }
 
 func seconds(s float64) string {

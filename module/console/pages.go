@@ -21,8 +21,6 @@ func (c *console) ownPages() page.Set {
 		Templates: files,
 		Pages: []page.Page{
 			{Path: "/", Title: "Overview", Need: admin.ViewCluster, Live: true, Load: showOverview},
-			{Path: "/nodes", Title: "Nodes", Need: admin.ViewCluster, Live: true, Load: listNodes},
-			{Path: "/tenants", Title: "Tenants", Need: admin.ViewTenant, Load: c.showTenants},
 			{
 				Path: "/sessions", Title: "Sessions", Need: admin.ManageData, Data: true,
 				Load: listSessions, Find: findSessions,
@@ -31,6 +29,8 @@ func (c *console) ownPages() page.Set {
 				Path: "/sessions/detail", Title: "Session", Need: admin.ManageData, Data: true, Form: true,
 				Load: showSession,
 			},
+			{Path: "/nodes", Title: "Nodes", Need: admin.ViewCluster, Live: true, Load: listNodes},
+			{Path: "/tenants", Title: "Tenants", Need: admin.ViewTenant, InUse: c.hasTenants, Load: c.showTenants},
 		},
 		Actions: []page.Action{
 			{Path: "/nodes/drain", Need: admin.ManageMembers, Prepare: drain},

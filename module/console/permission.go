@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
-	"slices"
 
 	"klatch/internal/access"
 	"klatch/internal/admin"
@@ -68,23 +67,20 @@ func (r *request) chooseTenant(need admin.Permission, host page.HostFunc) error 
 // link is an entry of the navigation.
 type link struct{ Path, Title, URL string }
 
-// navigation returns the pages that the visitor may open, in two groups: the cluster and a tenant's data. Empty groups
-// are omitted.
-func (v visitor) navigation(pages []page.Page) [][]link {
-	var cluster, data []link
+// navigation returns the pages that are in use and that the visitor may open.
+func (v visitor) navigation(pages []page.Page) (links []link) {
 	for _, p := range pages {
 		switch {
 		case v.token == nil || p.Path != section(p.Path):
+		case p.InUse != nil && !p.InUse():
 		case !v.token.Allows(p.Need.Scope, "") && (!p.Need.OfTenant || v.token.FirstTenant(p.Need.Scope) == ""):
-		case !p.Data:
-			cluster = append(cluster, link{p.Path, p.Title, p.Path})
-		case v.token.Allows(p.Need.Scope, v.tenant):
-			data = append(data, link{p.Path, p.Title, v.inTenant(p.Path)})
+		case p.Data && v.token.Allows(p.Need.Scope, v.tenant):
+			links = append(links, link{p.Path, p.Title, v.inTenant(p.Path)})
 		default:
-			data = append(data, link{p.Path, p.Title, p.Path})
+			links = append(links, link{p.Path, p.Title, p.Path})
 		}
 	}
-	return slices.DeleteFunc([][]link{cluster, data}, func(group []link) bool { return group == nil })
+	return links
 }
 
 // inTenant returns the URL of the page at path for the visitor's current tenant.

@@ -41,7 +41,8 @@ type frame struct {
 
 	// Set by render.
 	Node       string
-	Navigation [][]link
+	Navigation []link
+	HasTenants bool
 	visitor
 }
 
@@ -83,6 +84,7 @@ func assets() http.Handler {
 func (r request) render(name, part string, f frame) (string, error) {
 	f.Node = r.host.Admin.Node.Name()
 	f.Navigation = r.navigation(r.pages)
+	f.HasTenants = r.hasTenants()
 	f.visitor = r.visitor
 	var text strings.Builder
 	err := r.templates[name]().ExecuteTemplate(&text, part, f)

@@ -7,6 +7,7 @@ import (
 	"klatch/cluster"
 	"klatch/internal/admin"
 	"klatch/internal/admin/agent"
+	"klatch/internal/telemetry/vitals"
 )
 
 func TestFailedNodeIsShownAsFailed(t *testing.T) {
@@ -19,5 +20,16 @@ func TestFailedNodeIsShownAsFailed(t *testing.T) {
 	got, err := request{console: withoutCluster()}.render("nodes", "main", frame{Data: data})
 	if !strings.Contains(got, ">failed<") {
 		t.Errorf("the Nodes page = %s, %v, want the state failed", got, err)
+	}
+}
+
+func TestNodesPageShowsUsageOfIdleNode(t *testing.T) {
+	n := admin.Node{Member: cluster.Member{Name: "n1", Alive: true}}
+	n.Samples = []vitals.Sample{{CPU: vitals.Interval / 250, Memory: 64 << 20}}
+	got, err := request{console: withoutCluster()}.render("nodes", "main", frame{Data: []row{{n, loadOf(n)}}})
+	for _, want := range []string{"0.4 % of one core", "64 MiB"} {
+		if !strings.Contains(got, want) {
+			t.Errorf("the Nodes page = %s, %v, want %q", got, err, want)
+		}
 	}
 }

@@ -19,10 +19,11 @@ var templates embed.FS
 
 // Pages implements module.PageProvider.
 func (s *service) Pages() page.Set {
+	inUse := func() bool { return s.proxy != nil }
 	return page.Set{
 		Templates: templates,
 		Pages: []page.Page{
-			{Path: "/cache", Title: "Cache", Need: admin.ManageData, Data: true, Load: showPurgeForm},
+			{Path: "/cache", Title: "Cache", Need: admin.ManageData, Data: true, InUse: inUse, Load: showPurgeForm},
 		},
 		Actions: []page.Action{
 			{Path: "/cache/purge", Need: admin.ManageData, Host: purgedHost, Prepare: planPurge},

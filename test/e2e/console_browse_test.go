@@ -5,6 +5,7 @@ package e2e
 import (
 	"fmt"
 	"net/http"
+	"strings"
 	"testing"
 	"time"
 
@@ -17,6 +18,7 @@ func TestConsoleBrowsesData(t *testing.T) {
 	all := startShop(t)
 	o := newOperator(openBrowser(t)("http://"+all[0].Admin), all[0].Admin, all)
 
+	o.wantTabs("Overview Sessions Nodes")
 	o.task("find a user's sessions and end one", func() {
 		o.navigate("/sessions", "Sessions")
 		o.submit("user", "grace")
@@ -68,4 +70,12 @@ func (o operator) navigate(path, heading string) {
 	o.t.Helper()
 	o.click(fmt.Sprintf("nav a[href^=%q]", path))
 	o.waitFor("h1", heading)
+}
+
+// wantTabs checks the titles in the navigation.
+func (o operator) wantTabs(want string) {
+	o.t.Helper()
+	if got := strings.Join(strings.Fields(o.waitFor("nav", "Overview")), " "); got != want {
+		o.t.Errorf("the tabs are %q, want %q", got, want)
+	}
 }

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/dustin/go-humanize"
+
 	"klatch/internal/http/traffic"
 	"klatch/internal/platform"
 	"klatch/internal/record/quota"
@@ -71,7 +73,7 @@ func describeUsage(tenants []quota.Tenant) string {
 	var classes, largest []string
 	for class, bytes := range sum {
 		if bytes > 0 {
-			classes = append(classes, fmt.Sprintf("%s %s", quota.Class(class), mebibytes(bytes)))
+			classes = append(classes, fmt.Sprintf("%s %s", quota.Class(class), size(bytes)))
 		}
 	}
 	text := strings.Join(classes, ", ") + "."
@@ -79,12 +81,12 @@ func describeUsage(tenants []quota.Tenant) string {
 		return text
 	}
 	for _, t := range tenants[:min(len(tenants), 3)] {
-		largest = append(largest, t.Name+" "+mebibytes(t.Usage.Total()))
+		largest = append(largest, t.Name+" "+size(t.Usage.Total()))
 	}
 	return text + " Largest tenants: " + strings.Join(largest, ", ") + "."
 }
 
-func mebibytes(bytes int64) string { return fmt.Sprintf("%.1f MiB", max(float64(bytes)/(1<<20), 0.1)) }
+func size(bytes int64) string { return humanize.IBytes(uint64(max(bytes, 0))) }
 
 // ActiveProblems returns a node's current health problems. The result is never nil.
 func ActiveProblems(problems *health.Problems) []Problem {

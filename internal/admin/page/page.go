@@ -42,7 +42,10 @@ type Page struct {
 
 	Live bool // an open page is updated, for which Load runs four times a second; only for cluster-wide pages
 	Form bool // also accepts POST, for input that must stay out of URLs
-	Data bool // shows a tenant's data; the navigation groups these pages and keeps the tenant between them
+	Data bool // shows a tenant's data; the navigation keeps the tenant between these pages
+
+	// InUse, if set, reports whether the page's feature is in use. Otherwise the page has no tab.
+	InUse func() bool
 
 	Load Loader
 	// Find, if set, handles a form that is posted to Path + "/find", because its input may be secret.
