@@ -19,18 +19,20 @@ import (
 )
 
 func newDemo() *cobra.Command {
-	opts := demo.Options{Redis: hasModule("redis"), Console: hasModule("console")}
+	opts := demo.Options{Redis: hasModule("redis"), Proxy: hasModule("proxy"), Console: hasModule("console")}
+	var noVisitors bool
 	var client demo.Client
 	var out cli.Printer
 	cmd := &cobra.Command{
 		Use:   "demo",
 		Short: "Run a local three-node cluster with a demo application",
 		Long: `Run a local cluster: node processes that share a store, behind a sticky and a non-sticky load balancer.
-Each node serves a casino for browsers, and the test application at /app. Ctrl-C stops everything and cleans up.
+Each node serves a casino for browsers, and the test application at /app. Simulated visitors log in and fill
+carts in the background. Ctrl-C stops everything and cleans up.
 
 Ports, relative to --base-port: +0 control, +1 sticky, +2 non-sticky, +3 console and admin API of any running
-node. Node i uses +10i for its API, +10i+1 for its application, +10i+2 for its admin API, +10i+3 for gossip and
-+10i+4 for Redis.
+node, +4 caching proxy. Node i uses +10i for its API, +10i+1 for its application, +10i+2 for its admin API,
++10i+3 for gossip, +10i+4 for Redis and +10i+5 for its proxy.
 
 The nodes read KLATCH_* environment variables; see klatch serve --help.`,
 		Example: `  klatch demo
@@ -48,6 +50,7 @@ The nodes read KLATCH_* environment variables; see klatch serve --help.`,
 		"store `URL`, or cluster: for the embedded store (default: a SQLite file)")
 	cmd.Flags().StringVar(&opts.Dir, "dir", "",
 		"`directory` for the store and the logs, kept afterwards (default: a temporary one)")
+	cmd.Flags().BoolVar(&noVisitors, "no-visitors", false, "simulate no visitors, as for a benchmark")
 	cmd.AddCommand(newDemoNode(&client), out.Command(&cobra.Command{
 		Use:     "add",
 		Short:   "Restart a stopped node of a running demo, or add a new one",
@@ -91,6 +94,7 @@ The nodes read KLATCH_* environment variables; see klatch serve --help.`,
 			return err
 		}
 		opts.BasePort = client.BasePort
+		opts.Visitors = !noVisitors
 		opts.JSON = out.Format == "json"
 		opts.Stdout = out.Out
 		return demo.Run(ctx, opts)

@@ -19,7 +19,7 @@ import (
 	"time"
 )
 
-// NodeInfo holds a node's addresses. API, App and Admin are URLs; Gossip and Redis are host:port pairs.
+// NodeInfo holds a node's addresses. API, App, Admin and Proxy are URLs; Gossip and Redis are host:port pairs.
 type NodeInfo struct {
 	Name   string `json:"name"`
 	PID    int    `json:"pid"`
@@ -28,6 +28,7 @@ type NodeInfo struct {
 	Admin  string `json:"admin"`
 	Gossip string `json:"gossip"`
 	Redis  string `json:"redis,omitempty"`
+	Proxy  string `json:"proxy,omitempty"`
 }
 
 // child is a node process started by the demo.
@@ -58,10 +59,14 @@ func spawn(opts Options, dir string, number int, at layout, seeds []string, pare
 		"--name", name, "--http", at.api, "--admin", at.admin, "--app", at.app, "--gossip", at.gossip,
 		"--join", strings.Join(seeds, ","), "--store", storeURL(opts, dir, name),
 	}
-	var redis string
+	var redis, proxy string
 	if opts.Redis {
 		redis = at.redis
 		flags = append(flags, "--redis", redis)
+	}
+	if opts.Proxy {
+		proxy = "http://" + at.proxy
+		flags = append(flags, "--proxy", at.proxy, "--origin", "http://"+at.app)
 	}
 	c.process = exec.Command(opts.Binary, slices.Concat(opts.subcommand, flags, opts.Settings)...)
 	c.process.Stdout, c.process.Stderr = log, log
@@ -77,7 +82,7 @@ func spawn(opts Options, dir string, number int, at layout, seeds []string, pare
 	c.info = NodeInfo{
 		Name: name, PID: c.process.Process.Pid,
 		API: "http://" + at.api, App: "http://" + at.app, Admin: "http://" + at.admin,
-		Gossip: at.gossip, Redis: redis,
+		Gossip: at.gossip, Redis: redis, Proxy: proxy,
 	}
 	go func() { // exits with the process
 		c.err = c.process.Wait()

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"klatch/internal/demo/shop"
 	"klatch/internal/telemetry/output"
 )
 
@@ -37,13 +38,16 @@ func (c *console) flush() {
 	c.notes.Flush(time.Second)
 }
 
-// Cluster holds the addresses of a running demo. Sticky, Nonsticky and Admin are the load balancers' URLs.
+// Cluster holds the addresses of a running demo. Sticky, Nonsticky, Proxy and Admin are the load balancers' URLs.
 type Cluster struct {
 	Sticky    string     `json:"sticky"`
 	Nonsticky string     `json:"nonsticky"`
+	Proxy     string     `json:"proxy,omitempty"`
 	Admin     string     `json:"admin"`
 	Nodes     []NodeInfo `json:"nodes"`
 	dir       string     // holds the store and the logs
+	admins    *pool
+	visitors  []*shop.Group
 }
 
 // announce prints the addresses.
@@ -64,8 +68,15 @@ func (a Cluster) text(opts Options) string {
 		admin = "console, admin API"
 		fmt.Fprintf(&text, "Watch the cluster in the console at %s.\n", a.Admin)
 	}
+	if opts.Visitors {
+		fmt.Fprintf(&text, "%d simulated visitors log in and fill carts, and count any session that is lost.\n",
+			len(a.visitors)*shop.GroupSize)
+	}
 	fmt.Fprintf(&text, "\nThe casino runs on a klatch cluster of %d nodes:\n\n", len(a.Nodes))
 	fmt.Fprintf(&text, "  sticky balancer      %s\n  non-sticky balancer  %s\n", a.Sticky, a.Nonsticky)
+	if opts.Proxy {
+		fmt.Fprintf(&text, "  caching proxy        %s (try /shop/catalog)\n", a.Proxy)
+	}
 	fmt.Fprintf(&text, "  %-20s %s (on any running node)\n", admin, a.Admin)
 	for _, n := range a.Nodes {
 		fmt.Fprintf(&text, "  %-4s api %s  app %s  admin %s", n.Name, n.API, n.App, n.Admin)

@@ -5,7 +5,9 @@ import (
 	"encoding/json"
 	"errors"
 	"net/http"
+	"net/url"
 
+	"klatch/internal/demo/shop"
 	"klatch/internal/http/inbound"
 	"klatch/internal/http/problem"
 )
@@ -13,11 +15,12 @@ import (
 // control returns the handler for the control port:
 //
 //	GET    /             describes this port
-//	GET    /console      redirects to the console
+//	GET    /console      redirects to the console, or to its page for ?session=ID
+//	GET    /visitors     reports what the simulated visitors have seen
 //	GET    /nodes        lists the running nodes
 //	POST   /nodes        restarts a stopped node or starts a new one, and waits until it is ready
 //	DELETE /nodes/NAME   kills a node to simulate a crash
-func control(s *supervisor) http.Handler {
+func control(s *supervisor, visitors []*shop.Group) http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /{$}", func(w http.ResponseWriter, _ *http.Request) {
 		respond(w, http.StatusOK, map[string]string{
@@ -26,7 +29,20 @@ func control(s *supervisor) http.Handler {
 			"nodes":  "/nodes",
 		}, nil)
 	})
-	mux.Handle("GET /console", http.RedirectHandler(adminURL(s.opts.BasePort), http.StatusFound))
+	mux.HandleFunc("GET /console", func(w http.ResponseWriter, r *http.Request) {
+		target := adminURL(s.opts.BasePort)
+		if id := r.FormValue("session"); id != "" {
+			target += "/sessions/detail?id=" + url.QueryEscape(id)
+		}
+		http.Redirect(w, r, target, http.StatusFound)
+	})
+	mux.HandleFunc("GET /visitors", func(w http.ResponseWriter, _ *http.Request) {
+		var reports []shop.Report
+		for _, group := range visitors {
+			reports = append(reports, group.Report())
+		}
+		respond(w, http.StatusOK, reports, nil)
+	})
 	mux.HandleFunc("GET /nodes", func(w http.ResponseWriter, _ *http.Request) {
 		respond(w, http.StatusOK, s.nodes(), nil)
 	})

@@ -13,6 +13,9 @@ import (
 	"strconv"
 	"sync"
 	"time"
+
+	"klatch/internal/bench"
+	"klatch/internal/demo/shop"
 )
 
 // ErrOptions is returned for invalid options.
@@ -22,11 +25,13 @@ var ErrOptions = errors.New("invalid options")
 type Options struct {
 	Nodes    int    // number of nodes to start, 1 to 64
 	Dir      string // directory for the store and logs; defaults to a temporary one, removed on exit
-	BasePort int    // control port (default DefaultBasePort); +1 sticky, +2 non-sticky, +3 admin, +10i node i
+	BasePort int    // control port (default DefaultBasePort); the balancers follow, and node i starts at +10i
 	JSON     bool   // print the addresses as one line of JSON
 	Binary   string // path of the klatch executable; defaults to the current one
 	Redis    bool   // open a Redis port on each node; Binary must have that module
+	Proxy    bool   // put a caching proxy in front of each node's application; Binary must have that module
 	Console  bool   // point the user to the console; Binary must have that module
+	Visitors bool   // simulate visitors; only Run does
 
 	Store    string   // store URL; defaults to a SQLite file in Dir; "cluster:" is the embedded store in Dir
 	Settings []string // extra klatch serve flags for every node; nodes also inherit KLATCH_* variables
@@ -46,8 +51,8 @@ func (o Options) withDefaults() (Options, error) {
 	if o.Nodes < 1 || o.Nodes > maxNodes {
 		return o, fmt.Errorf("%w: --nodes %d: use 1 to %d", ErrOptions, o.Nodes, maxNodes)
 	}
-	if most := 65535 - 10*maxNodes - 4; o.BasePort < 1 || o.BasePort > most {
-		return o, fmt.Errorf("%w: --base-port %d: use 1024 to %d, because node i uses ports +10i to +10i+4",
+	if most := 65535 - 10*maxNodes - 5; o.BasePort < 1 || o.BasePort > most {
+		return o, fmt.Errorf("%w: --base-port %d: use 1024 to %d, because node i uses ports +10i to +10i+5",
 			ErrOptions, o.BasePort, most)
 	}
 	if err := checkStore(o.Store); err != nil {
@@ -91,10 +96,29 @@ func Run(ctx context.Context, opts Options) error {
 		if err := out.announce(opts, c); err != nil {
 			return err
 		}
+		var visiting sync.WaitGroup
+		defer visiting.Wait()
+		if opts.Visitors {
+			visiting.Go(func() { keepCharts(ctx, c.admins) })
+			for _, group := range c.visitors {
+				visiting.Go(func() { group.Run(ctx) })
+			}
+		}
 		<-ctx.Done()
 		out.say("\nstopping: draining the nodes takes about three seconds\n")
 		return nil
 	})
+}
+
+// keepCharts polls the overview on the node that serves the console and on its successor, until ctx is done. A node
+// collects its peers' samples only while it is asked for them, so a kill would otherwise erase part of the charts.
+func keepCharts(ctx context.Context, admins *pool) {
+	runner := bench.Runner{Client: admins.checker}
+	bench.Workload{Clients: 2, Pause: 2 * time.Second, Do: func(i, _ int) {
+		if nodes := admins.all(); i < len(nodes) {
+			_, _ = runner.Try(ctx, bench.Request{URL: nodes[i].url.String() + "/v1/overview"}) // best effort
+		}
+	}}.Run(ctx)
 }
 
 // ControlURL returns the control URL of the demo at basePort.
@@ -129,10 +153,11 @@ func serveDuring(ctx context.Context, opts Options, out *console, use func(Clust
 	if err := bootstrap(opts, dir); err != nil {
 		return fmt.Errorf("create the cluster secret: %w", err)
 	}
-	apps, admins := newPool(checkInterval), newPool(checkInterval)
+	apps, admins, proxies := newPool(checkInterval), newPool(checkInterval), newPool(checkInterval)
 	defer apps.close()
 	defer admins.close()
-	nodes, err := newSupervisor(opts, dir, apps, admins, out)
+	defer proxies.close()
+	nodes, err := newSupervisor(opts, dir, apps, admins, proxies, out)
 	if err != nil {
 		return err
 	}
@@ -143,20 +168,28 @@ func serveDuring(ctx context.Context, opts Options, out *console, use func(Clust
 		}
 		return errors.Join(err, stopErr)
 	}
-	closeServers := serve(sockets, map[int]http.Handler{
-		controlPort:   control(nodes),
-		stickyPort:    newBalancer(apps, sticky),
-		nonstickyPort: newBalancer(apps, roundRobin),
-		adminPort:     newBalancer(admins, failover),
-	})
-	defer closeServers()
-	err = use(Cluster{
+	c := Cluster{
 		Sticky:    "http://" + loopback(opts.BasePort+stickyPort),
 		Nonsticky: "http://" + loopback(opts.BasePort+nonstickyPort),
 		Admin:     adminURL(opts.BasePort),
 		Nodes:     nodes.nodes(),
 		dir:       dir,
+		admins:    admins,
+	}
+	c.visitors = []*shop.Group{shop.NewGroup("sticky", c.Sticky), shop.NewGroup("non-sticky", c.Nonsticky)}
+	if opts.Proxy {
+		c.Proxy = "http://" + loopback(opts.BasePort+proxyPort)
+		c.visitors = append(c.visitors, shop.NewGroup("proxy", c.Proxy))
+	}
+	closeServers := serve(sockets, map[int]http.Handler{
+		controlPort:   control(nodes, c.visitors),
+		stickyPort:    newBalancer(apps, sticky),
+		nonstickyPort: newBalancer(apps, roundRobin),
+		adminPort:     newBalancer(admins, failover),
+		proxyPort:     newBalancer(proxies, roundRobin),
 	})
+	defer closeServers()
+	err = use(c)
 	return errors.Join(err, nodes.stop()) // the balancers keep serving while the nodes drain
 }
 

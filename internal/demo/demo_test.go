@@ -1,15 +1,18 @@
 package demo
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -238,4 +241,28 @@ func TestDuringStopsClusterAfterUse(t *testing.T) {
 		t.Errorf("the log is %q, %v", log, err)
 	}
 	expectFree(t, base)
+}
+
+func TestKeepChartsPollsConsoleAndSuccessor(t *testing.T) {
+	admins := newPool(time.Hour)
+	defer admins.close()
+	ctx, cancel := context.WithTimeout(t.Context(), maxWait)
+	defer cancel()
+	var polled [2]atomic.Bool
+	for i := range polled {
+		node := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+			polled[i].Store(r.URL.Path == "/v1/overview")
+			if polled[0].Load() && polled[1].Load() {
+				cancel()
+			}
+		}))
+		t.Cleanup(node.Close)
+		if err := admins.add(nodeName(i+1), node.URL); err != nil {
+			t.Fatal(err)
+		}
+	}
+	keepCharts(ctx, admins)
+	if !polled[0].Load() || !polled[1].Load() {
+		t.Errorf("polled n1: %t, n2: %t; want both", polled[0].Load(), polled[1].Load())
+	}
 }

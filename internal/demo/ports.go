@@ -17,17 +17,18 @@ const (
 	stickyPort
 	nonstickyPort
 	adminPort
+	proxyPort
 	ownPorts
 )
 
-// layout holds a node's addresses. Each node is assigned a block of ten ports and uses five.
-type layout struct{ api, app, admin, gossip, redis string }
+// layout holds a node's addresses. Each node is assigned a block of ten ports and uses six.
+type layout struct{ api, app, admin, gossip, redis, proxy string }
 
 func layoutOf(basePort, number int) layout {
 	port := basePort + 10*number
 	return layout{
 		api: loopback(port), app: loopback(port + 1), admin: loopback(port + 2),
-		gossip: loopback(port + 3), redis: loopback(port + 4),
+		gossip: loopback(port + 3), redis: loopback(port + 4), proxy: loopback(port + 5),
 	}
 }
 
@@ -57,7 +58,7 @@ func closeAll(sockets []net.Listener) {
 
 // free returns an error if any of the node's ports is in use. Gossip needs both TCP and UDP.
 func (l layout) free() error {
-	for _, address := range []string{l.api, l.app, l.admin, l.gossip, l.redis} {
+	for _, address := range []string{l.api, l.app, l.admin, l.gossip, l.redis, l.proxy} {
 		socket, err := listen(address)
 		if err != nil {
 			return err

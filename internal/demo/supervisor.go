@@ -25,6 +25,7 @@ type supervisor struct {
 	dir        string
 	apps       *pool // the nodes' application addresses
 	admins     *pool // their admin addresses
+	proxies    *pool // their caching proxies
 	console    *console
 	parentPipe *os.File // read end of a pipe that every child inherits; a child exits on EOF
 	parentEnd  *os.File // write end of the pipe; closed when this process exits or crashes (see WatchParent)
@@ -37,13 +38,14 @@ type supervisor struct {
 	stopping bool
 }
 
-func newSupervisor(opts Options, dir string, apps, admins *pool, c *console) (*supervisor, error) {
+func newSupervisor(opts Options, dir string, apps, admins, proxies *pool, c *console) (*supervisor, error) {
 	parentPipe, parentEnd, err := os.Pipe()
 	if err != nil {
 		return nil, err
 	}
 	return &supervisor{
-		opts: opts, dir: dir, apps: apps, admins: admins, console: c, parentPipe: parentPipe, parentEnd: parentEnd,
+		opts: opts, dir: dir, apps: apps, admins: admins, proxies: proxies, console: c,
+		parentPipe: parentPipe, parentEnd: parentEnd,
 		inUse: map[string]bool{}, joined: map[string]bool{},
 	}, nil
 }
@@ -176,6 +178,11 @@ func (s *supervisor) admit(c *child) error {
 		return nil
 	}
 	s.joined[c.info.Name] = true
+	if s.opts.Proxy {
+		if err := s.proxies.add(c.info.Name, c.info.Proxy); err != nil {
+			return err
+		}
+	}
 	return s.apps.add(c.info.Name, c.info.App)
 }
 
@@ -206,6 +213,7 @@ func (s *supervisor) release(c *child) {
 	}
 	s.children = slices.Delete(s.children, i, i+1)
 	s.apps.remove(c.info.Name)
+	s.proxies.remove(c.info.Name)
 	s.admins.remove(c.info.Name)
 	delete(s.inUse, c.info.Name)
 }

@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"os"
 	"os/exec"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -33,10 +34,18 @@ type demoCluster struct {
 	stdout   io.ReadCloser
 }
 
+// startDemo starts a demo without simulated visitors.
 func startDemo(t *testing.T, flags ...string) *demoCluster {
 	t.Helper()
+	return launchDemo(t, append(flags, "--no-visitors")...)
+}
+
+// launchDemo starts a demo, and waits until it has printed its addresses.
+func launchDemo(t *testing.T, flags ...string) *demoCluster {
+	t.Helper()
 	d := &demoCluster{basePort: strconv.Itoa(testkit.ReservePorts(t, 100)), temp: t.TempDir()}
-	command := exec.Command(binary(t), append([]string{"demo", "-o", "json", "--base-port", d.basePort}, flags...)...)
+	args := []string{"demo", "-o", "json", "--base-port", d.basePort}
+	command := exec.Command(binary(t), append(args, flags...)...)
 	command.Env = append(os.Environ(), "TMPDIR="+d.temp)
 	var err error
 	d.stdout, err = command.StdoutPipe()
@@ -81,9 +90,28 @@ func (d *demoCluster) expectAllGone(t *testing.T) {
 	}
 }
 
+// expectVisitors waits until the nodes that serve each group of visitors satisfy done. No session may be lost.
+func (d *demoCluster) expectVisitors(t *testing.T, what string, done func(nodes []string) bool) {
+	t.Helper()
+	type group struct {
+		Nodes []string
+		Lost  int
+	}
+	testcluster.Eventually(t, func() error {
+		var groups []group
+		response := send(t, http.MethodGet, "http://127.0.0.1:"+d.basePort+"/visitors", "", ok)
+		check(t, json.Unmarshal(response.body, &groups))
+		wrong := func(g group) bool { return g.Lost > 0 || !done(g.Nodes) }
+		if len(groups) != 3 || slices.ContainsFunc(groups, wrong) {
+			return fmt.Errorf("visitors = %+v, want 3 groups that have %s and lost nothing", groups, what)
+		}
+		return nil
+	})
+}
+
 func TestDemoSurvivesKillScalesAndCleansUp(t *testing.T) {
 	t.Parallel()
-	d := startDemo(t)
+	d := launchDemo(t)
 	if len(d.Nodes) != 3 {
 		t.Fatalf("%d nodes", len(d.Nodes))
 	}
@@ -102,6 +130,7 @@ func TestDemoSurvivesKillScalesAndCleansUp(t *testing.T) {
 			return nil
 		})
 	}
+	d.expectVisitors(t, "logged in", func(nodes []string) bool { return !slices.Contains(nodes, "") })
 	d.run(t, "kill", "n1")
 	testcluster.Eventually(t, func() error { // requests may fail until the balancer detects the crash
 		a, err := request(t.Context(), http.MethodPut, d.Nonsticky+"/app?name=a0&value=x", "",
@@ -112,6 +141,7 @@ func TestDemoSurvivesKillScalesAndCleansUp(t *testing.T) {
 		return nil
 	})
 	status("n1 has failed")
+	d.expectVisitors(t, "left n1", func(nodes []string) bool { return !slices.Contains(nodes, "n1") })
 	d.run(t, "add")
 	status("All is well.")
 	d.run(t, "add")

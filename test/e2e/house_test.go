@@ -131,6 +131,7 @@ func TestCasinoRoundSurvivesKillOfDealer(t *testing.T) {
 		t.Errorf("after the kill the page says %q", outcome)
 	}
 	t.Log(outcome)
+	ann.waitFor("#moves", "bet 50")
 	testcluster.Eventually(t, func() error {
 		for _, p := range players {
 			p.try("[data-do=hit]")

@@ -21,6 +21,7 @@ import (
 
 	"klatch"
 	"klatch/internal/demo/casino"
+	"klatch/internal/demo/shop"
 	"klatch/session"
 )
 
@@ -50,6 +51,7 @@ func Handler(node *klatch.Node, control *url.URL) http.Handler {
 	mux.Handle("/", http.FileServerFS(page))
 	mux.HandleFunc("GET /events", s.events)
 	mux.HandleFunc("GET /chips", s.chips)
+	mux.HandleFunc("GET /session", s.session)
 	mux.HandleFunc("POST /play", s.play)
 	if control != nil {
 		// Preserve Host, which the control port needs to reject cross-origin requests.
@@ -60,6 +62,8 @@ func Handler(node *klatch.Node, control *url.URL) http.Handler {
 		mux.Handle("/console", proxy)
 		mux.Handle("/nodes", proxy)
 		mux.Handle("/nodes/", proxy)
+		mux.Handle("/visitors", proxy)
+		mux.Handle("/shop/", shop.Handler(node.Name()))
 	}
 	return http.NewCrossOriginProtection().Handler(secure(node.Middleware(mux)))
 }
@@ -167,7 +171,8 @@ func (s site) play(w http.ResponseWriter, r *http.Request) {
 	}
 	op := casino.Operation{UID: player, OID: r.PostFormValue("oid")}
 	var err error
-	switch do := r.PostFormValue("do"); do {
+	do := r.PostFormValue("do")
+	switch do {
 	case "join":
 		err = s.casino.JoinTable(ctx, op, player, table)
 	case "leave":
@@ -175,12 +180,16 @@ func (s site) play(w http.ResponseWriter, r *http.Request) {
 	case "bet":
 		chips, _ := strconv.Atoi(r.PostFormValue("bet")) // the casino refuses 0
 		err = s.casino.PlaceBet(ctx, op, player, chips)
+		do = fmt.Sprint("bet ", chips)
 	case "deal":
 		err = s.casino.StartGame(ctx, op, player, table)
 	case "refill":
 		err = s.casino.Refill(ctx, op, player, gift)
 	default:
 		err = s.casino.Play(ctx, op, player, casino.Move(do))
+	}
+	if err == nil && do != "join" { // the page also joins on its own, to time a failover
+		err = remember(session.From(r), move{ID: op.OID, Action: do, Server: s.node.Name()})
 	}
 	if err != nil {
 		fail(w, err)

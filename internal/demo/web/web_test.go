@@ -7,6 +7,7 @@ import (
 	"net/http/cookiejar"
 	"net/http/httptest"
 	"net/url"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -146,5 +147,28 @@ func TestPlayRefusesRefillWhilePlayerHasChips(t *testing.T) {
 	ann.until(func(update) bool { return true })
 	if got := ann.play("1", "refill"); got != http.StatusConflict {
 		t.Errorf("refill with %d chips: status %d, want %d", gift, got, http.StatusConflict)
+	}
+}
+
+func TestSessionKeepsLatestMovesOnce(t *testing.T) {
+	ann := visit(t, open(t))
+	ann.play("join", "join")
+	for i := range maxMoves + 1 {
+		bet := strconv.Itoa(10 * (i + 1))
+		ann.play(bet, "bet", bet)
+		ann.play(bet, "bet", bet) // as if the response was lost
+	}
+	ann.play("refused", "refill")
+	response, err := ann.client.Get(ann.site + "/session")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer response.Body.Close()
+	var got sessionView
+	if err := json.NewDecoder(response.Body).Decode(&got); err != nil {
+		t.Fatal(err)
+	}
+	if want := (move{"20", "bet 20", got.Server}); len(got.Moves) != maxMoves || got.Moves[0] != want {
+		t.Errorf("moves = %v, want %d, starting with %v", got.Moves, maxMoves, want)
 	}
 }

@@ -51,6 +51,7 @@ function act(what) {
 		if (action === form) action = "";
 		if (response.status === 401) location.reload();
 		if (!response.ok) $("#status").textContent = await response.text();
+		showSession();
 	});
 	action = form;
 	return completed;
@@ -224,7 +225,7 @@ const servers = new Map(); // name → whether it is running
 
 function showServers(table) {
 	const last = table?.dealtBy;
-	$("#dealt").innerHTML = last ? "Server <strong></strong> dealt the last card." : "Server <strong></strong> is serving you.";
+	$("#dealt").innerHTML = last ? "Server <strong></strong> dealt the last card." : "Server <strong></strong> sends you the tables.";
 	$("#dealt strong").textContent = last || latest.server;
 	if (!latest.demo) return;
 	$("#plug").hidden = false;
@@ -256,13 +257,68 @@ async function countChips() {
 	return missing ? `${chips(missing)} are missing!` : `All ${chips(sum.issued)} are accounted for.`;
 }
 
+const hues = [120, 150, 250, 85, 310, 200]; // no red, which means down
+
+// showServer labels an element with a server's name, in that server's color.
+function showServer(element, name) {
+	element.textContent = name;
+	element.className = name && (servers.get(name) === false ? "server down" : "server");
+	element.style.setProperty("--hue", hues[(Number(name.slice(1)) || 0) % hues.length]);
+}
+
+async function showSession() {
+	const session = await (await send("GET", "session")).json(), moves = session.moves ?? [];
+	const next = moves.length ? "Your moves, and the servers that saved them:" : "Your moves will be saved here.";
+	$("#login").textContent = session.user ? `Server ${session.server} knows you as ${session.user}. ${next}` : "Your session has ended. Reload the page to start a new one.";
+	$("#inspect").hidden = !latest.demo || !session.user;
+	$("#inspect").href = "console?session=" + session.id;
+	list($("#moves"), moves, copy("#move"), (item, move) => {
+		item.firstChild.textContent = move.action;
+		showServer(item.lastChild, move.server);
+	});
+}
+
+const balancers = {"sticky": "Sticky balancer", "non-sticky": "Non-sticky balancer", "proxy": "Caching proxy"};
+
+async function showVisitors() {
+	const groups = await (await send("GET", "visitors")).json();
+	const sum = field => groups.reduce((total, group) => total + group[field], 0);
+	$("#visitors").hidden = !sum("requests");
+	list($("#groups"), groups, copy("#group"), (element, group) => {
+		element.firstChild.textContent = balancers[group.name];
+		list(element.lastChild, group.nodes, () => document.createElement("li"), showServer);
+	});
+	$("#lost").textContent = sum("lost") ? `Sessions lost, or ended by you: ${sum("lost")}` : "No login or cart was lost.";
+	$("#requests").textContent = `${sum("requests").toLocaleString("en")} requests, ${sum("retries").toLocaleString("en")} retried`;
+	showBalancer(groups);
+}
+
+// showBalancer offers the other balancer. Cookies ignore ports, so the session comes along.
+function showBalancer(groups) {
+	const port = name => new URL(groups.find(group => group.name === name).url).port;
+	const sticky = location.port === port("sticky"), other = sticky ? "non-sticky" : "sticky";
+	const link = $("#balancer a");
+	$("#balancer").hidden = !sticky && location.port !== port("non-sticky");
+	$("#balancer span").textContent = sticky ? "You stay on one server until it fails." : "Each of your requests may reach another server.";
+	link.textContent = `Switch to the ${other} balancer`;
+	link.href = location.href;
+	link.port = port(other);
+}
+
+let audited; // the tables at the last audit of the chips, which reads every player from the store
+
 // lookAround polls for state that has no events, such as servers killed by other visitors.
 async function lookAround() {
-	if (!document.hidden) {
-		if (latest.demo) await countServers();
-		await countChips();
+	try {
+		if (document.hidden) return;
+		if (latest.demo) await countServers().then(showVisitors);
+		await showSession();
+		const tables = JSON.stringify(latest.tables);
+		if (tables !== audited) await countChips();
+		audited = tables;
+	} finally {
+		setTimeout(lookAround, 1000);
 	}
-	setTimeout(lookAround, 3000);
 }
 
 // Measure the pause from the kill until this page receives a change made after it.
