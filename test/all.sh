@@ -35,7 +35,7 @@ all)
 '')
 	integration=$(git grep --untracked -lE 'testkit\.Integration|testing\.Short' '*_test.go' ':!test' | xargs -n1 dirname)
 	product=$(go list work | grep -Ev '/(docs|examples|internal/(bench|testkit)|test/(compat|module|couchbase/.*))(/|$)')
-	sample='TestChaos|TestClusterShrinksAndGrowsUnderLoad|TestSpareReplacesLostVoter|TestSecretRotationUnderLoad'
+	sample='TestClusterShrinksAndGrowsUnderLoad|TestSpareReplacesLostVoter|TestSecretRotationUnderLoad'
 	# These spend seconds on the computation of a single client. Other tests cover the same code with concurrent ones.
 	sequential='TestMeasurement(CoversEveryFunction|MatchesGarbageCollector)|TestLargeAllocationIsRefused'
 	sequential+='|TestAbortedScriptChangesNothing|TestDelBeyondTransactionLimit|Test(Browse|Collection)MatchesModel'
@@ -50,9 +50,12 @@ all)
 	trap - EXIT
 	wait $!
 
-	race -short -skip "^($sequential)\$" $product |
+	# The race detector itself crashes if two threads fire timers in virtual time: https://go.dev/issue/78156.
+	# It finds races on one thread too.
+	race -cpu 1 -short -skip "^($sequential)\$" $product |
 		grep --line-buffered -Ev '^$|^=== (SKIP|Skipped)|NOT TESTED: integration' # they ran above
-	race -run "^($sample)\$" -skip 'TestChaos/.*/seed_[^1]' ./store/embedded ./internal/node ./module/redis
+	race -cpu 1 -run '^TestChaos$' -skip 'TestChaos/.*/seed_[^1]' ./internal/node ./module/redis
+	race -run "^($sample)\$" ./store/embedded
 	;;
 *)
 	echo "RACE must be all, or empty." >&2
