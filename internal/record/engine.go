@@ -110,7 +110,6 @@ type Engine struct {
 type anyTable interface {
 	Invalidate(proto.Invalidate) bool
 	notify(proto.Sender, proto.Notification)
-	notifyBarrier()
 	applyReplica(proto.Sender, proto.Replica, time.Time) bool
 	revalidate(ctx context.Context, keys []proto.Key, read *volume) error
 	drop(proto.Key)
@@ -226,7 +225,6 @@ func (e *Engine) RaiseBarrier() {
 	advance(&e.horizon, now)
 	advance(&e.barrier, now)
 	e.stats.barriers.Add(1)
-	e.eachTable(anyTable.notifyBarrier)
 }
 
 // advance moves a time forward to now.

@@ -31,8 +31,6 @@ type Kind[V Value] struct {
 	// OnNotification is called for each notification from a peer about a record of this kind, after the cache has been
 	// updated. It must not block.
 	OnNotification func(from proto.Sender, notification proto.Notification)
-	// OnBarrier is called when notifications may have been lost. It must not block.
-	OnBarrier func()
 }
 
 // Table reads and writes the records of one kind, for all tenants. It is safe for concurrent use.
@@ -71,11 +69,5 @@ func (t *Table[V]) Decode(key proto.Key, data []byte) (V, error) {
 func (t *Table[V]) notify(from proto.Sender, notification proto.Notification) {
 	if t.kind.OnNotification != nil {
 		t.kind.OnNotification(from, notification)
-	}
-}
-
-func (t *Table[V]) notifyBarrier() {
-	if t.kind.OnBarrier != nil {
-		t.kind.OnBarrier()
 	}
 }

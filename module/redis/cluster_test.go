@@ -190,26 +190,17 @@ func TestKeyspaceEventsCrossNodesWithoutReplication(t *testing.T) {
 	})
 }
 
-func TestIsolatedNodeStopsServingKeysAndInvalidatesTrackers(t *testing.T) {
+func TestIsolatedNodeStopsServingKeys(t *testing.T) {
 	onSite(t, 1, func(t *testing.T, s *site) {
 		all := []*member{s.start(1, serving), s.start(2, serving), s.start(3, serving)}
 		s.await(all...)
 		reader := all[2].connect()
 		reader.expect("SET cached v", "OK")
-		var notified atomic.Bool
-		tracker := all[2].port.values.NewTracker(func([]string) { notified.Store(true) })
-		defer tracker.Close()
-		tracker.Track(0, []byte("cached"))
 		time.Sleep(10 * time.Second)
-		if notified.Load() {
-			t.Error("got an invalidation in a healthy cluster, want none")
-		}
+		reader.expect("GET cached", "v")
 		s.network.Freeze(netsim.Addr(3))
 		all[2].Inject(anyMethod, fake.Fail(store.ErrUnavailable))
 		time.Sleep(cluster.MaxLag)
-		if !notified.Load() {
-			t.Error("got no invalidation within the staleness bound, want one")
-		}
 		reader.expect("GET cached", "-TRYAGAIN")
 	})
 }

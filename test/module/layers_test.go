@@ -52,8 +52,8 @@ var owners = map[string][]string{
 	"github.com/yuin/gopher-lua":      {"module/redis/internal/resp"},
 	"go.etcd.io":                      {"store/etcd", "store/embedded", "store/internal/remote"},
 
-	// Records, RPC bodies, cached values, and Lua's cmsgpack.
-	"github.com/vmihailenco/msgpack": {"proto", "cluster", "internal/cache", "module/redis/internal/resp/script"},
+	// Records, RPC bodies and cached values.
+	"github.com/vmihailenco/msgpack": {"proto", "cluster", "internal/cache"},
 }
 
 // edge is an import. Packages of the main module are named by their directory, and others by their import path.

@@ -38,18 +38,13 @@ var onPurpose = []struct {
 			redis.sorted().equal(klatch.sorted())
 	}},
 	{reason: "the reply is random", is: func(command []string, redis, klatch reply) bool {
-		return slices.Contains([]string{"randomkey", "hrandfield", "srandmember", "zrandmember"}, command[0]) &&
+		return slices.Contains([]string{"randomkey", "srandmember"}, command[0]) &&
 			redis.kind == klatch.kind && len(redis.parts) == len(klatch.parts)
 	}},
 	{ends: true, reason: "SPOP removes random members", is: func(command []string, redis, klatch reply) bool {
 		return command[0] == "spop" && !redis.sorted().equal(klatch.sorted()) && redis.kind == klatch.kind &&
 			redis.kind != '-' && len(redis.parts) == len(klatch.parts)
 	}},
-	{ends: true, reason: "a flush is not reported to a client that tracks no key yet",
-		is: func(_ []string, redis, klatch reply) bool {
-			return redis.kind == '>' && klatch.kind != '>' && len(redis.parts) == 2 &&
-				strings.Contains(redis.parts[0].text, "invalidate") && redis.parts[1].kind == '_'
-		}},
 	{reason: "sets and scans have no order", is: func(command []string, redis, klatch reply) bool {
 		return slices.Contains(strings.Fields("smembers sunion sinter sdiff spop sscan zscan"), command[0]) &&
 			redis.sorted().equal(klatch.sorted())

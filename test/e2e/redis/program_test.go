@@ -131,9 +131,6 @@ var luaGrammar = map[string]string{
 	"logic": "band | bor | bxor | lshift | rshift | arshift | rol | ror",
 	"bits":  "<float> | <numeric>",
 	"codec": "cjson.encode(<value>) | cjson.decode(cjson.encode(<value>)) | cjson.decode([==[<json>]==]) | " +
-		"cmsgpack.pack(<value>,<value>) | cmsgpack.unpack(cmsgpack.pack(<value>,nil,<value>)) | " +
-		"cmsgpack.unpack(cmsgpack.pack(<value>):sub(1,<small>)) | cmsgpack.unpack(<bytes>) | " +
-		"cmsgpack.unpack_one(<bytes>,<int>) | cmsgpack.unpack_limit(<bytes>,<int>,<int>) | " +
 		"struct.pack('<option><option><option>',<integer>,<integer>,<integer>) | " +
 		"struct.unpack('<option><option><option>',<bytes>:rep(3),<int>) | struct.size('<option><option><option>')",
 	"json": `1 | -0.5e1 | 0x10 | +1 | 01 | 1. | .5 | -inf | 1e999 | true | nul | null | "a\n\/" | ` +

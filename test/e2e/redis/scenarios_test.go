@@ -41,8 +41,6 @@ var scenarios = []scenario{
 	{"Symfony lock and limiter, Predis", "php scenarios.php symfony_lock predis", false},
 	{"phpredis scan loop", "php scenarios.php scan phpredis", false},
 	{"socket.io", "node scenarios.mjs socketio", false},
-	{"rueidis", "./scenarios tracking", false},
-	{"rueidisaside", "./scenarios aside", false},
 	{"redis-py, Sentinel", "/usr/bin/python3 scenarios.py sentinel", false},
 	{"ioredis, Sentinel", "node scenarios.mjs sentinel", false},
 

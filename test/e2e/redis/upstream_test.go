@@ -31,7 +31,8 @@ type suite struct {
 const blocking = `B(L|R|Z)M?(POP|MOVE)|[Bb]lock|BLOCK`
 
 // omitted matches the tests of commands that klatch rejects as unsupported.
-const omitted = `SORT|[GS]ETBIT|LCS`
+const omitted = `SORT|[GS]ETBIT|LCS|cmsgpack|HRANDFIELD|SINTERCARD|LINSERT|LPOS|LMOVE|RPOPLPUSH|[LZ]MPOP|` +
+	`Z(UNION|INTER|DIFF|RANGESTORE|RANDMEMBER)|LEX`
 
 var suites = []suite{
 	phpredisSuite,
@@ -39,13 +40,13 @@ var suites = []suite{
 	redisSuite("multi", omitted),
 	redisSuite("type/string", omitted),
 	redisSuite("type/incr"),
-	redisSuite("type/hash"),
+	redisSuite("type/hash", omitted),
 }
 
 var longSuites = []suite{
-	redisSuite("type/set"),
-	redisSuite("type/zset", blocking),
-	redisSuite("type/list", blocking),
+	redisSuite("type/set", omitted),
+	redisSuite("type/zset", blocking, omitted),
+	redisSuite("type/list", blocking, omitted),
 	redisSuite("keyspace"),
 	redisSuite("scan"),
 	redisSuite("protocol"),

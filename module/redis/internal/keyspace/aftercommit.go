@@ -4,9 +4,6 @@ import (
 	"errors"
 
 	"klatch/internal/record"
-	"klatch/internal/record/quota"
-	"klatch/proto"
-	"klatch/store"
 )
 
 // AfterCommit runs f once, after the transaction has committed and the peers have confirmed its invalidations. It does
@@ -18,24 +15,13 @@ func (u *Txn) AfterCommit(bytes int, f func()) {
 }
 
 // committed notifies the local clients and the peers of a transaction that has committed.
-func (u *Txn) committed(invalidations []proto.Notification) {
-	if len(invalidations) > 0 {
-		u.reportWrites()
+func (u *Txn) committed(wrote bool) {
+	if wrote {
 		u.manager.records.Propagate(true)
 		u.publishExpiries()
 	}
 	for _, effect := range u.effects {
 		effect()
-	}
-}
-
-// failed notifies the local clients of the writes of a failed transaction, unless they were certainly not applied.
-func (m *Manager) failed(err error, invalidations []proto.Notification) {
-	if quota.Refused(err) || errors.Is(err, store.ErrConflict) {
-		return
-	}
-	for _, n := range invalidations {
-		m.changed(n.(proto.Invalidate).Key)
 	}
 }
 

@@ -54,7 +54,6 @@ func (m *Manager) completeFlush(ctx context.Context, marked map[int]header) erro
 	m.observePeers(keys)
 	err := m.Do(ctx, func(u *Txn) (err error) {
 		u.Writing(true)
-		u.flushes = true
 		for database, old := range marked {
 			err = cmp.Or(err, u.changeHeader(database, func(h *header) {
 				if h.flushed == old.flushed {

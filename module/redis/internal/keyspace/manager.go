@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 	"time"
 	"unsafe"
 
@@ -44,7 +43,6 @@ type Manager struct {
 	opts     Options
 	records  *record.Engine
 	table    *record.Table[*revision]
-	trackers *trackers
 	expiries *expiries
 	listings chan struct{} // semaphore; see maxListings
 	queues   *queues
@@ -74,7 +72,6 @@ func New(opts Options) (*Manager, error) {
 	}
 	m := &Manager{
 		opts: opts, records: opts.Records, tasks: &task.Group{}, maxVictims: maxVictims, pending: &pendingTrees{},
-		trackers: newTrackers(int64(opts.Records.MaxBytes)),
 		expiries: &expiries{pending: map[proto.Key]bool{}},
 		listings: make(chan struct{}, min(max(opts.Records.MaxBytes/listingBytes, 2), maxListings)),
 		sweeps:   &sweeps{next: map[sweepKey]bool{}},
@@ -87,16 +84,9 @@ func New(opts Options) (*Manager, error) {
 	m.table = record.NewTable(m.records, record.Kind[*revision]{
 		ID: Kind, Decode: decode, Missing: absent,
 		// A client cannot repair a corrupt value, but it can set the key again.
-		Corrupt: func(error) (*revision, error) { return absent(), nil },
-		OnNotification: func(_ proto.Sender, n proto.Notification) {
-			if inv, ok := n.(proto.Invalidate); ok && !isPage(inv.Key) {
-				m.changed(inv.Key)
-			}
-		},
-		OnBarrier:  m.missedChanges,
+		Corrupt:    func(error) (*revision, error) { return absent(), nil },
 		Replicable: func(proto.Key, *revision) bool { return true },
 	})
-	m.trackers.start = sync.OnceFunc(func() { m.tasks.Go(m.notifyWhileOutOfSync) })
 	return m, nil
 }
 

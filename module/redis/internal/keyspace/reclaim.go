@@ -260,7 +260,6 @@ func (p *reclaimer) replace(ctx context.Context, victims []victim) {
 
 // replaced reports that this node has replaced a victim.
 func (p *reclaimer) replaced(v victim) {
-	p.changed(v.key)
 	if v.tree != 0 {
 		p.collectSoon(v.tree)
 	}

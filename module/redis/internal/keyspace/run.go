@@ -48,7 +48,7 @@ func (m *Manager) Do(ctx context.Context, work func(*Txn) error) error {
 	r.leave() // the next write need not wait for the peers
 	if err == nil {
 		r.last.collectLater()
-		r.last.committed(r.invalidations)
+		r.last.committed(r.wrote)
 	}
 	outcome = err
 	return cmp.Or(w.err, err)
@@ -72,7 +72,7 @@ type runner struct {
 	ahead         bool               // the store has refused to write the pages together with their roots
 	aheadAttempts int                // that have written ahead in vain
 	abandoned     []reservation      // by those attempts
-	invalidations []proto.Notification
+	wrote         bool               // the last attempt has staged writes
 }
 
 // lead commits w together with the requests that wait behind it.
@@ -126,7 +126,6 @@ func (r *runner) commit() error {
 	}
 	if err != nil {
 		r.abandonLast()
-		m.failed(err, r.invalidations)
 		if u := r.last; u != nil && (len(u.effects) > 0 || slices.ContainsFunc(u.order, u.replacesExpired)) {
 			m.unpublished(err)
 		}
@@ -164,7 +163,7 @@ func (r *runner) attempt(tx *record.Txn) error {
 	if err != nil {
 		return err
 	}
-	r.invalidations = u.stage(tx)
+	r.wrote = u.stage(tx)
 	tx.CallerPropagates = true
 	for _, page := range pages {
 		record.Stage(tx, r.manager.table, page)

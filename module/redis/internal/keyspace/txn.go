@@ -45,8 +45,6 @@ type Txn struct {
 	inheritedBytes int // the part of bytes that earlier requests of the batch write
 
 	paging
-
-	flushes bool // it flushes a database
 }
 
 // txnKey identifies a value within a transaction.
@@ -296,22 +294,22 @@ func (u *Txn) Deleted(database int, name []byte) (bool, error) {
 	return old.Type == 0 && old.Expires.IsZero() || old.Version <= v.flushed, nil
 }
 
-// stage adds the buffered writes to tx and returns their invalidations.
-func (u *Txn) stage(tx *record.Txn) (invalidations []proto.Notification) {
+// stage adds the buffered writes to tx and reports whether there are any.
+func (u *Txn) stage(tx *record.Txn) (wrote bool) {
 	if !u.writes() {
-		return nil
+		return false
 	}
 	for _, v := range u.order {
 		switch {
 		case v.written:
 			write := v.write(u.manager, u.Now, u.multiKey && len(u.order) > 1)
 			record.Stage(tx, u.manager.table, write)
-			invalidations = append(invalidations, write.Notifications...)
+			wrote = true
 		case v.checked:
 			tx.Require(record.Unchanged(v.key, v.base))
 		}
 	}
-	return invalidations
+	return wrote
 }
 
 // write returns the write that replaces the old record with the new value or a tombstone.

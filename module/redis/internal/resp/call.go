@@ -62,9 +62,6 @@ func (c *call) proceedIf(condition bool) bool {
 func (c *call) get(key []byte) *keyspace.Value { return c.getIn(c.database, key) }
 
 func (c *call) getIn(database int, key []byte) (v *keyspace.Value) {
-	if tracked := c.track(database, key); tracked != nil {
-		defer func() { c.tracking.tracker.Saw(tracked, v) }()
-	}
 	switch {
 	case c.stopped():
 	case c.out.err != nil: // the reply is lost, so further reads are wasted

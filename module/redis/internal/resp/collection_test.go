@@ -88,8 +88,9 @@ var memberModel = porcupine.Model{
 // Clients of three nodes grow a collection from one record to three levels, while nodes fail during their writes.
 func TestSplittingCollectionIsLinearizable(t *testing.T) {
 	for name, commands := range map[string][4]string{
-		"set":  {"sadd k %s", "srem k %s", "sismember k %s", "smembers k"},
-		"zset": {"zadd k 1 %s", "zrem k %s", "zlexcount k [%s [%[1]s", "zrange k 0 -1"},
+		"set": {"sadd k %s", "srem k %s", "sismember k %s", "smembers k"},
+		"zset": {"zadd k 1 %s", "zrem k %s", "eval_ro return(redis.call('zrank','k',ARGV[1])and(1)or(0)) 0 %s",
+			"zrange k 0 -1"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { checkLinearizable(t, commands) })

@@ -1,7 +1,6 @@
 package resp
 
 import (
-	"cmp"
 	"fmt"
 	"strings"
 	"time"
@@ -15,29 +14,18 @@ type clientInfo struct {
 	name, library, release string
 	database               int
 	protocol               int64 // RESP version
-	tracking               bool
 	subscriptions          [pubsub.Kinds]int
-}
-
-// withoutPushes returns i as it is after endPushes.
-func (i clientInfo) withoutPushes() clientInfo {
-	i.tracking, i.subscriptions = false, [pubsub.Kinds]int{}
-	return i
 }
 
 // describe returns the connection's line in CLIENT LIST.
 func (c *connection) describe() string {
-	i, flags := c.info.Load(), ""
+	i, flags := c.info.Load(), "N"
 	if i.subscriptions != [pubsub.Kinds]int{} {
 		flags = "P"
 	}
-	if i.tracking {
-		flags += "t"
-	}
 	return fmt.Sprintf("id=%d addr=%s laddr=%s fd=0 name=%s age=%d idle=0 flags=%s db=%d "+
 		"sub=%d psub=%d ssub=%d multi=-1 qbuf=0 user=default resp=%d lib-name=%s lib-ver=%s\n",
-		c.id, c.net.RemoteAddr(), c.net.LocalAddr(), i.name, int(time.Since(c.began).Seconds()),
-		cmp.Or(flags, "N"), i.database,
+		c.id, c.net.RemoteAddr(), c.net.LocalAddr(), i.name, int(time.Since(c.began).Seconds()), flags, i.database,
 		i.subscriptions[pubsub.Channel], i.subscriptions[pubsub.Pattern], i.subscriptions[pubsub.Shard],
 		i.protocol, i.library, i.release)
 }
@@ -78,10 +66,6 @@ func client(c *call) {
 		c.out.verbatim(text.String())
 	case "no-evict", "no-touch":
 		c.out.ok()
-	case "caching":
-		c.setCaching(c.args[1])
-	case "tracking":
-		c.setTracking(c.args[1], c.args[2:])
 	}
 }
 

@@ -104,7 +104,7 @@ func (c *call) login(name string, password []byte) {
 		if values := grant(); values != nil {
 			if values.Space() != c.values.Space() {
 				c.endPushes()
-				c.change(func(i *clientInfo) { *i = i.withoutPushes() })
+				c.change(func(i *clientInfo) { clear(i.subscriptions[:]) })
 			}
 			c.values = values
 			c.grant = grant

@@ -2,7 +2,6 @@ package resp
 
 import (
 	"bytes"
-	"slices"
 
 	"klatch/module/redis/internal/keyspace"
 )
@@ -17,7 +16,6 @@ var hashCommands = []command{
 	{"hlen", 2, hlen, reads},
 	{"hexists", 3, hexists, reads},
 	{"hstrlen", 3, hstrlen, reads},
-	{"hrandfield", -2, hrandfield, reads},
 	{"hset", -4, hset, writes},
 	{"hmset", -4, hset, writes},
 	{"hsetnx", 4, hsetnx, writes},
@@ -112,56 +110,6 @@ func hvals(c *call) {
 	c.out.array(h.Len())
 	for field := range h.Fields(0, h.Len()) {
 		c.out.bulk(field.Data)
-	}
-}
-
-// hrandfield replies with one field name, or with an array if a count is given. A negative count allows duplicates.
-func hrandfield(c *call) {
-	h := c.hash()
-	if len(c.args) == 1 {
-		if chosen := c.randomFields(h, 1); len(chosen) == 0 {
-			c.out.null()
-		} else {
-			c.out.bulk(chosen[0])
-		}
-		return
-	}
-	count, values := c.integer(c.args[1]), len(c.args) == 3 && is(c.args[2], "withvalues")
-	if len(c.args) > 2 && !values {
-		c.fail(errSyntax)
-	}
-	c.out.fields(c.randomFields(h, count), values)
-}
-
-func (c *call) randomFields(h *collection, count int64) (chosen fields) {
-	bytes := 0
-	for rank := range c.randomRanks(h.Len(), count) {
-		for field := range h.Fields(rank, rank+1) {
-			chosen = append(chosen, field.Key, field.Data)
-			bytes = bytes + len(field.Key) + len(field.Data)
-		}
-		if count < 0 && bytes > maxResult {
-			c.fail(errRange)
-		}
-	}
-	return chosen
-}
-
-// fields writes an array of fields, with or without their values.
-func (r *reply) fields(f fields, values bool) {
-	if values && !r.resp3 {
-		r.array(len(f))
-		r.bulks(f)
-		return
-	}
-	r.array(len(f) / 2)
-	for pair := range slices.Chunk(f, 2) {
-		if values {
-			r.array(2)
-			r.bulks(pair)
-		} else {
-			r.bulk(pair[0])
-		}
 	}
 }
 

@@ -12,20 +12,15 @@ var listCommands = []command{
 	{"llen", 2, cardinality(keyspace.ListValue), reads},
 	{"lindex", 3, lindex, reads},
 	{"lrange", 4, lrange, reads},
-	{"lpos", -3, lpos, reads},
 	{"lpush", -3, push(left, true), writes},
 	{"rpush", -3, push(right, true), writes},
 	{"lpushx", -3, push(left, false), writes},
 	{"rpushx", -3, push(right, false), writes},
 	{"lpop", -2, pop(left), writes},
 	{"rpop", -2, pop(right), writes},
-	{"linsert", 5, linsert, writes},
 	{"lset", 4, lset, writes},
 	{"lrem", 4, lrem, writes},
 	{"ltrim", 4, ltrim, writes},
-	{"lmove", 5, lmove, writes | isolated},
-	{"rpoplpush", 3, lmove, writes | isolated},
-	{"lmpop", -4, popFirst(keyspace.ListValue, "left", "right"), writes | isolated},
 }
 
 // The ends of a list, as values of interval.reverse.
@@ -63,9 +58,8 @@ func (s sequence) index(text []byte) (rank int, ok bool) {
 	return int(i), i >= 0 && i < n
 }
 
-// find returns the ranks in p at which text occurs. It skips the first skip occurrences, and stops after count of
-// them unless count is zero.
-func (s sequence) find(text []byte, p interval, skip, count int64) (ranks []int) {
+// find returns the ranks in p at which text occurs. It stops after count of them, unless count is zero.
+func (s sequence) find(text []byte, p interval, count int64) (ranks []int) {
 	rank, step := p.from-1, 1
 	if p.reverse {
 		rank, step = p.to, -1
@@ -73,10 +67,6 @@ func (s sequence) find(text []byte, p interval, skip, count int64) (ranks []int)
 	for e := range s.elements(p) {
 		rank += step
 		if !bytes.Equal(e.text, text) {
-			continue
-		}
-		if skip > 0 {
-			skip--
 			continue
 		}
 		ranks = append(ranks, rank)
@@ -153,25 +143,10 @@ func ltrim(c *call) {
 	c.out.ok()
 }
 
-func linsert(c *call) {
-	after := c.end(c.args[1], "before", "after")
-	s := c.open(c.args[0], keyspace.ListValue)
-	switch ranks := s.find(c.args[2], s.whole(left), 0, 1); {
-	case len(ranks) > 0 && after:
-		s.replace(ranks[0]+1, ranks[0]+1, c.args[3])
-	case len(ranks) > 0:
-		s.replace(ranks[0], ranks[0], c.args[3])
-	case s.len() > 0:
-		c.out.integer(-1)
-		return
-	}
-	c.out.count(s.len())
-}
-
 func lrem(c *call) {
 	count := max(c.integer(c.args[1]), -math.MaxInt64)
 	s := c.open(c.args[0], keyspace.ListValue)
-	ranks := s.find(c.args[2], s.whole(count < 0), 0, max(count, -count))
+	ranks := s.find(c.args[2], s.whole(count < 0), max(count, -count))
 	c.out.count(len(ranks))
 	slices.Sort(ranks)
 	for to := len(ranks); to > 0; { // each run of adjacent ranks, last first, so that the others stay valid
@@ -182,59 +157,4 @@ func lrem(c *call) {
 		s.cut(interval{from: ranks[from], to: ranks[to-1] + 1})
 		to = from
 	}
-}
-
-func lpos(c *call) {
-	rank, count, most := int64(1), int64(-1), int64(-1)
-	for option := range slices.Chunk(c.args[2:], 2) {
-		switch {
-		case len(option) == 1:
-			c.fail(errSyntax)
-		case is(option[0], "rank"):
-			rank = max(c.integer(option[1]), -math.MaxInt64)
-			if rank == 0 {
-				c.failf("ERR RANK can't be zero: use 1 to start from the first match, 2 from the second ... " +
-					"or use negative to start from the end of the list")
-			}
-		case is(option[0], "count"):
-			count = c.atLeast(0, option[1], errorReply("ERR COUNT can't be negative"))
-		case is(option[0], "maxlen"):
-			most = c.atLeast(0, option[1], errorReply("ERR MAXLEN can't be negative"))
-			if most == 0 {
-				most = -1
-			}
-		default:
-			c.fail(errSyntax)
-		}
-	}
-	s := c.open(c.args[0], keyspace.ListValue)
-	ranks := s.find(c.args[1], s.whole(rank < 0).limit(0, most), max(rank, -rank)-1, max(count, -count))
-	if count >= 0 {
-		c.out.array(len(ranks))
-	} else if len(ranks) == 0 {
-		c.out.null()
-	}
-	for _, found := range ranks {
-		c.out.count(found)
-	}
-}
-
-// lmove implements LMOVE and RPOPLPUSH.
-func lmove(c *call) {
-	fromEnd, toEnd := right, left
-	if c.name == "lmove" {
-		fromEnd, toEnd = c.end(c.args[2], "left", "right"), c.end(c.args[3], "left", "right")
-	}
-	from := c.open(c.args[0], keyspace.ListValue)
-	moved := from.collect(from.whole(fromEnd).limit(0, 1))
-	c.out.single(moved)
-	if len(moved) == 0 {
-		return
-	}
-	to, rotates := from, bytes.Equal(c.args[0], c.args[1])
-	if !rotates {
-		to = c.open(c.args[1], keyspace.ListValue)
-	}
-	to.push(toEnd, moved[0].text) // first, so that a rotated list is never empty and keeps its TTL
-	from.cut(from.whole(fromEnd).limit(0, 1))
 }

@@ -154,9 +154,8 @@ func (c *connection) endSubscription(kind pubsub.Kind, name string) {
 	}
 }
 
-// endPushes ends the connection's subscriptions and tracking, and drops the pushes that it has not sent.
+// endPushes ends the connection's subscriptions, and drops the pushes that it has not sent.
 func (c *connection) endPushes() {
-	c.endTracking()
 	for kind, names := range c.subscribed.names {
 		for name := range names {
 			c.endSubscription(pubsub.Kind(kind), name)
@@ -187,7 +186,7 @@ func (c *connection) Missed(name string) {
 }
 
 // disconnect closes the connection after its current commands and queued pushes. Any goroutine may call it.
-func (c *connection) disconnect() { c.push(0, func() { c.closing = true }) }
+func (c *connection) disconnect() { c.push(func() { c.closing = true }) }
 
 func (c *connection) writeMessage(m pubsub.Message) {
 	switch m.Kind {

@@ -158,7 +158,7 @@ func evalsha(c *call) {
 func (c *call) keyCount() int64 {
 	keys := c.integer(c.args[1])
 	if keys > int64(len(c.args)-2) {
-		c.fail(errKeyCount)
+		c.failf("ERR Number of keys can't be greater than number of args")
 	} else if keys < 0 {
 		c.failf("ERR Number of keys can't be negative")
 	}
@@ -270,7 +270,7 @@ func fromScript(l *lua.LState) lua.LValue {
 	c.out.buf = c.out.buf[:0]
 	c.noteUnknown(args[0], r)
 	switch {
-	case r.command == nil && omitted[string(args[0])]:
+	case r.command == nil && slices.Contains(omitted, string(args[0])):
 		inner.fail(errUnsupported(string(args[0])))
 	case r.command == nil:
 		inner.failf("ERR Unknown Redis command called from script: '%.128s'", args[0])

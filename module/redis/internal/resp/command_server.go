@@ -86,14 +86,7 @@ var lastKeys = map[string][2]int64{
 	"rename": {2, 1}, "renamenx": {2, 1}, "copy": {2, 1},
 	"sunion": {-1, 1}, "sinter": {-1, 1}, "sdiff": {-1, 1},
 	"sunionstore": {-1, 1}, "sinterstore": {-1, 1}, "sdiffstore": {-1, 1},
-	"smove": {2, 1}, "zrangestore": {2, 1}, "lmove": {2, 1}, "rpoplpush": {2, 1},
-}
-
-// movableKeys lists the commands whose keys can be found only by parsing the arguments. The value is the position of
-// the one key that has a fixed position, or zero.
-var movableKeys = map[string]int{
-	"sintercard": 0, "zunion": 0, "zinter": 0, "zdiff": 0, "zintercard": 0, "zmpop": 0, "lmpop": 0,
-	"zunionstore": 1, "zinterstore": 1, "zdiffstore": 1,
+	"smove": {2, 1},
 }
 
 // describe writes a command's entry in the reply to COMMAND. Standalone commands have none.
@@ -108,13 +101,6 @@ func (r *reply) describe(c *command) {
 	}
 	r.array(6)
 	r.values(c.name, c.arity)
-	if fixed, movable := movableKeys[c.name]; movable {
-		r.set(2)
-		r.status(access)
-		r.status("movablekeys")
-		r.values(fixed, fixed, fixed)
-		return
-	}
 	r.set(1)
 	r.status(access)
 	if c.has(lists) || c.name == "publish" {

@@ -16,38 +16,24 @@ var setCommands = []command{
 	{"sismember", 3, sismember, reads},
 	{"smismember", -3, sismember, reads},
 	{"smembers", 2, smembers, reads},
-	{"srandmember", -2, randomMembers(keyspace.SetValue), reads},
+	{"srandmember", -2, srandmember, reads},
 	{"sscan", -3, scanMembers(keyspace.SetValue), reads},
-	{"sunion", -2, combineSets(union, toReply), reads},
-	{"sinter", -2, combineSets(intersection, toReply), reads},
-	{"sdiff", -2, combineSets(difference, toReply), reads},
-	{"sintercard", -3, sintercard, reads},
+	{"sunion", -2, combineSets(union), reads},
+	{"sinter", -2, combineSets(intersection), reads},
+	{"sdiff", -2, combineSets(difference), reads},
 	{"sadd", -3, sadd, writes},
 	{"srem", -3, removeMembers(keyspace.SetValue), writes},
 	{"spop", -2, spop, writes},
 	{"smove", 4, smove, writes | isolated},
-	{"sunionstore", -3, combineSets(union, toKey), writes | isolated},
-	{"sinterstore", -3, combineSets(intersection, toKey), writes | isolated},
-	{"sdiffstore", -3, combineSets(difference, toKey), writes | isolated},
+	{"sunionstore", -3, storeCombined(union), writes | isolated},
+	{"sinterstore", -3, storeCombined(intersection), writes | isolated},
+	{"sdiffstore", -3, storeCombined(difference), writes | isolated},
 }
 
 const (
 	errRange    errorReply = "ERR value is out of range"
 	errNegative errorReply = errRange + ", must be positive"
-	errNumKeys  errorReply = "ERR numkeys should be greater than 0"
-	errKeyCount errorReply = "ERR Number of keys can't be greater than number of args"
-	errLimit    errorReply = "ERR LIMIT can't be negative"
 )
-
-// atLeast parses an integer argument. If it is invalid or below least, the call fails with err and the result is least.
-func (c *call) atLeast(least int64, text []byte, err error) int64 {
-	n, ok := integer(text)
-	if !ok || n < least {
-		c.fail(err)
-		return least
-	}
-	return n
-}
 
 // cardinality returns the handler for SCARD, ZCARD or LLEN.
 func cardinality(kind keyspace.ValueType) func(*call) {
@@ -152,28 +138,20 @@ func (r *reply) single(all []element) {
 	}
 }
 
-// randomMembers returns the handler for SRANDMEMBER or ZRANDMEMBER.
-func randomMembers(kind keyspace.ValueType) func(*call) {
-	return func(c *call) {
-		if len(c.args) == 1 {
-			c.out.single(c.open(c.args[0], kind).random(1))
-			return
-		}
-		if kind == keyspace.SetValue && len(c.args) > 2 {
-			c.fail(errSyntax)
-		}
-		count, withScores := c.integer(c.args[1]), len(c.args) == 3 && is(c.args[2], "withscores")
-		switch {
-		case count == math.MinInt64:
-			c.failf("%s, value must between %d and %d", errRange, -math.MaxInt64, math.MaxInt64)
-		case len(c.args) > 2 && !withScores:
-			c.fail(errSyntax)
-		case withScores && max(count, -count) > math.MaxInt64/2:
-			c.fail(errRange)
-		}
-		chosen := c.open(c.args[0], kind).random(count)
-		c.out.elements(len(chosen), slices.Values(chosen), c.out.layout(withScores))
+func srandmember(c *call) {
+	if len(c.args) == 1 {
+		c.out.single(c.open(c.args[0], keyspace.SetValue).random(1))
+		return
 	}
+	if len(c.args) > 2 {
+		c.fail(errSyntax)
+	}
+	count := c.integer(c.args[1])
+	if count == math.MinInt64 {
+		c.failf("%s, value must between %d and %d", errRange, -math.MaxInt64, math.MaxInt64)
+	}
+	chosen := c.open(c.args[0], keyspace.SetValue).random(count)
+	c.out.elements(len(chosen), slices.Values(chosen), bare)
 }
 
 // popCount parses the optional count of SPOP, ZPOPMIN, LPOP and their siblings, which defaults to 1.
@@ -184,7 +162,12 @@ func (c *call) popCount(tooMany error) (count int64, given bool) {
 	if len(c.args) > 2 {
 		c.fail(tooMany)
 	}
-	return c.atLeast(0, c.args[1], errNegative), true
+	count, ok := integer(c.args[1])
+	if !ok || count < 0 {
+		c.fail(errNegative)
+		return 0, true
+	}
+	return count, true
 }
 
 func spop(c *call) {

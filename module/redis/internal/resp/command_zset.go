@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"math"
 	"slices"
-	"sort"
 	"strconv"
 
 	"klatch/module/redis/internal/keyspace"
@@ -16,33 +15,19 @@ var sortedSetCommands = []command{
 	{"zmscore", -3, zscore, reads},
 	{"zrank", 3, zrank, reads},
 	{"zrevrank", 3, zrank, reads},
-	{"zcount", 4, zcount(scoreRange), reads},
-	{"zlexcount", 4, zcount(lexRange), reads},
-	{"zrange", -4, zrange(anyRange, false, toReply), reads},
-	{"zrevrange", -4, zrange(rankRange, true, toReply), reads},
-	{"zrangebyscore", -4, zrange(scoreRange, false, toReply), reads},
-	{"zrevrangebyscore", -4, zrange(scoreRange, true, toReply), reads},
-	{"zrangebylex", -4, zrange(lexRange, false, toReply), reads},
-	{"zrevrangebylex", -4, zrange(lexRange, true, toReply), reads},
-	{"zrandmember", -2, randomMembers(keyspace.SortedSetValue), reads},
+	{"zcount", 4, zcount, reads},
+	{"zrange", -4, zrange(anyRange, false), reads},
+	{"zrevrange", -4, zrange(rankRange, true), reads},
+	{"zrangebyscore", -4, zrange(scoreRange, false), reads},
+	{"zrevrangebyscore", -4, zrange(scoreRange, true), reads},
 	{"zscan", -3, scanMembers(keyspace.SortedSetValue), reads},
-	{"zunion", -3, combineSorted(union, toReply), reads},
-	{"zinter", -3, combineSorted(intersection, toReply), reads},
-	{"zdiff", -3, combineSorted(difference, toReply), reads},
-	{"zintercard", -3, combineSorted(intersection, toCount), reads},
 	{"zadd", -4, zadd, writes},
 	{"zincrby", 4, zadd, writes},
 	{"zrem", -3, removeMembers(keyspace.SortedSetValue), writes},
 	{"zremrangebyrank", 4, zremrange(rankRange), writes},
 	{"zremrangebyscore", 4, zremrange(scoreRange), writes},
-	{"zremrangebylex", 4, zremrange(lexRange), writes},
 	{"zpopmin", -2, zpop, writes},
 	{"zpopmax", -2, zpop, writes},
-	{"zmpop", -4, popFirst(keyspace.SortedSetValue, "min", "max"), writes | isolated},
-	{"zrangestore", -5, zrange(anyRange, false, toKey), writes | isolated},
-	{"zunionstore", -4, combineSorted(union, toKey), writes | isolated},
-	{"zinterstore", -4, combineSorted(intersection, toKey), writes | isolated},
-	{"zdiffstore", -4, combineSorted(difference, toKey), writes | isolated},
 }
 
 // zscore implements ZSCORE and ZMSCORE.
@@ -164,7 +149,6 @@ const (
 	anyRange rangeKind = iota // chosen by the command's options
 	rankRange
 	scoreRange
-	lexRange
 )
 
 // openRange parses the bounds of a range, and returns the sorted set at key with the interval that they select. start
@@ -176,11 +160,7 @@ func (c *call) openRange(key []byte, by rangeKind, start, stop []byte, reverse b
 	if reverse {
 		start, stop = stop, start
 	}
-	parse := c.scoreBound
-	if by == lexRange {
-		parse = c.lexBound
-	}
-	low, high := parse(start, false), parse(stop, true)
+	low, high := c.scoreBound(start, false), c.scoreBound(stop, true)
 	s := c.open(key, keyspace.SortedSetValue)
 	if c.err != nil {
 		return s, interval{}
@@ -208,34 +188,12 @@ func (c *call) scoreBound(text []byte, upper bool) bound {
 	return func(s sequence) int { return s.rank(element{score: score}) }
 }
 
-// lexBound parses -, +, [member or (member. As in Redis, the bound is meaningful only if the order of the sorted set
-// is also that of its members, which is so if all scores are equal.
-func (c *call) lexBound(text []byte, upper bool) bound {
-	switch {
-	case string(text) == "-":
-		return func(sequence) int { return 0 }
-	case string(text) == "+":
-		return sequence.len
-	case len(text) == 0 || text[0] != '[' && text[0] != '(':
-		c.failf("ERR min or max not valid string range item")
-	}
-	return func(s sequence) int {
-		return sort.Search(s.len(), func(rank int) bool {
-			order := bytes.Compare(s.at(rank).text, text[1:])
-			return order > 0 || order == 0 && (text[0] == '(') == upper
-		})
-	}
+func zcount(c *call) {
+	_, p := c.openRange(c.args[0], scoreRange, c.args[1], c.args[2], false)
+	c.out.count(p.len())
 }
 
-// zcount returns the handler for ZCOUNT or ZLEXCOUNT.
-func zcount(by rangeKind) func(*call) {
-	return func(c *call) {
-		_, p := c.openRange(c.args[0], by, c.args[1], c.args[2], false)
-		c.out.count(p.len())
-	}
-}
-
-// zremrange returns the handler for ZREMRANGEBYRANK, ZREMRANGEBYSCORE or ZREMRANGEBYLEX.
+// zremrange returns the handler for ZREMRANGEBYRANK or ZREMRANGEBYSCORE.
 func zremrange(by rangeKind) func(*call) {
 	return func(c *call) {
 		s, p := c.openRange(c.args[0], by, c.args[1], c.args[2], false)
@@ -251,11 +209,11 @@ type rangeOptions struct {
 	offset, count       int64
 }
 
-// parse applies args to o. Only the commands for anyRange accept REV, BYSCORE and BYLEX.
-func (o *rangeOptions) parse(c *call, out output, args [][]byte) {
+// parse applies args to o. Only ZRANGE itself accepts REV and BYSCORE.
+func (o *rangeOptions) parse(c *call, args [][]byte) {
 	for reversible := o.by == anyRange; len(args) > 0; args = args[1:] {
 		switch {
-		case is(args[0], "withscores") && out == toReply:
+		case is(args[0], "withscores"):
 			o.withScores = true
 		case is(args[0], "limit") && len(args) > 2:
 			o.offset = c.integer(args[1])
@@ -266,7 +224,8 @@ func (o *rangeOptions) parse(c *call, out output, args [][]byte) {
 		case is(args[0], "byscore") && o.by == anyRange:
 			o.by = scoreRange
 		case is(args[0], "bylex") && o.by == anyRange:
-			o.by = lexRange
+			c.unsupported("zrange|bylex")
+			c.fail(errUnsupported("zrange bylex"))
 		default:
 			c.fail(errSyntax)
 		}
@@ -275,8 +234,6 @@ func (o *rangeOptions) parse(c *call, out output, args [][]byte) {
 	switch {
 	case o.by == rankRange && o.count != -1:
 		c.failf("%s, LIMIT is only supported in combination with either BYSCORE or BYLEX", errSyntax)
-	case o.by == lexRange && o.withScores:
-		c.failf("%s, WITHSCORES not supported in combination with BYLEX", errSyntax)
 	case o.by == rankRange:
 		o.offset = 0
 	case o.offset < 0:
@@ -284,18 +241,14 @@ func (o *rangeOptions) parse(c *call, out output, args [][]byte) {
 	}
 }
 
-// zrange returns the handler for ZRANGE, one of its older variants, or ZRANGESTORE.
-func zrange(by rangeKind, reverse bool, out output) func(*call) {
+// zrange returns the handler for ZRANGE or one of its older variants.
+func zrange(by rangeKind, reverse bool) func(*call) {
 	return func(c *call) {
-		args, o := c.operands(out), rangeOptions{by: by, reverse: reverse, count: -1}
-		o.parse(c, out, args[3:])
-		s, p := c.openRange(args[0], o.by, args[1], args[2], o.reverse)
+		o := rangeOptions{by: by, reverse: reverse, count: -1}
+		o.parse(c, c.args[3:])
+		s, p := c.openRange(c.args[0], o.by, c.args[1], c.args[2], o.reverse)
 		p = p.limit(o.offset, o.count)
-		if out == toKey {
-			c.store(c.args[0], keyspace.SortedSetValue, s.collect(p))
-		} else {
-			c.out.elements(p.len(), s.elements(p), c.out.layout(o.withScores))
-		}
+		c.out.elements(p.len(), s.elements(p), c.out.layout(o.withScores))
 	}
 }
 
@@ -314,46 +267,4 @@ func zpop(c *call) {
 		form = c.out.layout(true)
 	}
 	c.open(c.args[0], keyspace.SortedSetValue).pop(count, c.name == "zpopmax", form)
-}
-
-// end parses the name of one end of a sequence, and reports whether it is the last one.
-func (c *call) end(text []byte, first, last string) bool {
-	if !is(text, first) && !is(text, last) {
-		c.fail(errSyntax)
-	}
-	return is(text, last)
-}
-
-// popFirst returns the handler for ZMPOP or LMPOP, which pop from the first of their keys that exists.
-func popFirst(kind keyspace.ValueType, first, last string) func(*call) {
-	form := nested
-	if kind == keyspace.ListValue {
-		form = bare
-	}
-	return func(c *call) {
-		keys, options := c.countedKeys(c.atLeast(1, c.args[0], errNumKeys), c.args[1:], errSyntax)
-		if len(options) == 0 {
-			c.fail(errSyntax)
-			return
-		}
-		fromLast := c.end(options[0], first, last)
-		count := int64(1)
-		options = options[1:]
-		if len(options) > 1 && is(options[0], "count") {
-			count = c.atLeast(1, options[1], errorReply("ERR count should be greater than 0"))
-			options = options[2:]
-		}
-		if len(options) > 0 {
-			c.fail(errSyntax)
-		}
-		for _, key := range keys {
-			if s := c.open(key, kind); s.len() > 0 {
-				c.out.array(2)
-				c.out.bulk(key)
-				s.pop(count, fromLast, form)
-				return
-			}
-		}
-		c.out.noArray()
-	}
 }

@@ -62,11 +62,10 @@ type connection struct {
 	watchdog watchdog
 	reading  call // reused by read-only commands to avoid allocation
 
-	info     atomic.Pointer[clientInfo]
-	began    time.Time
-	tracking tracking
-	usage    usage
-	php      phpLock
+	info  atomic.Pointer[clientInfo]
+	began time.Time
+	usage usage
+	php   phpLock
 
 	subscribed subscriptions
 	mailbox    mailbox
@@ -189,7 +188,6 @@ func (c *connection) process() error {
 		c.stopStall()
 		c.countCommand()
 		c.dispatch(args[begin], slices.Clip(args[begin+1:]))
-		c.endCaching(args[begin])
 	}
 	c.run()
 	return nil
@@ -228,7 +226,7 @@ func (c *connection) admit(name []byte, r request) error {
 		c.noteUnknown(name, r)
 	}
 	if r.command == nil {
-		if omitted[string(name)] {
+		if slices.Contains(omitted, string(name)) {
 			return errUnsupported(string(name))
 		}
 		return errUnknown(name, r.args)

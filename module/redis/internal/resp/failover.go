@@ -89,7 +89,7 @@ func (s *Server) AnnounceFailovers() {
 		slices.Sort(names)
 		names = slices.Compact(names)
 		for _, old := range lost {
-			c.push(0, func() { c.writeFailover(names, old, next) })
+			c.push(func() { c.writeFailover(names, old, next) })
 		}
 	}
 }

@@ -32,28 +32,24 @@ var samples = []string{
 	"renamenx str new", "copy str new [replace]", "move str 1",
 
 	"hget hash f", "hmget hash [f#]", "hgetall hash", "hkeys hash", "hvals hash", "hscan hash 0 [match f*]",
-	"hlen hash", "hexists hash f", "hstrlen hash f", "hrandfield hash 2", "hset hash [g# v]", "hmset hash [f# w]",
+	"hlen hash", "hexists hash f", "hstrlen hash f", "hset hash [g# v]", "hmset hash [f# w]",
 	"hsetnx hash f v", "hdel hash [f#]", "hincrby hash f 1", "hincrbyfloat hash f 1",
 
 	"scard tags", "sismember tags m", "smismember tags [m#]", "smembers tags", "srandmember tags 2",
 	"sscan tags 0 [match m*]", "sadd tags [n#]", "srem tags [m#]", "spop tags 1", "smove tags new m000001",
-	"sunion tags [new:#]", "sinter tags [new:#]", "sdiff tags [new:#]", "sintercard 2 tags tags [limit 1]",
+	"sunion tags [new:#]", "sinter tags [new:#]", "sdiff tags [new:#]",
 	"sunionstore new tags [new:#]", "sinterstore new tags tags", "sdiffstore new tags [new:#]",
 
 	"zcard zset", "zscore zset m000001", "zmscore zset [m#]", "zrank zset m000001", "zrevrank zset m000001",
-	"zcount zset 0 inf", "zlexcount zset - (n", "zrange zset 0 1 [withscores]", "zrevrange zset 0 1",
-	"zrangebyscore zset 0 inf [limit 1 2]", "zrevrangebyscore zset inf 0 limit 1 2", "zrangebylex zset - + limit 1 2",
-	"zrevrangebylex zset + - limit 1 2", "zrandmember zset 2", "zscan zset 0 [match m*]", "zadd zset [1 n#]",
+	"zcount zset 0 inf", "zrange zset 0 1 [withscores]", "zrevrange zset 0 1",
+	"zrangebyscore zset 0 inf [limit 1 2]", "zrevrangebyscore zset inf 0 limit 1 2",
+	"zscan zset 0 [match m*]", "zadd zset [1 n#]",
 	"zincrby zset 1 m000001", "zrem zset [m#]", "zremrangebyrank zset 0 0", "zremrangebyscore zset 0 0",
-	"zremrangebylex zset - (m000001", "zpopmin zset", "zpopmax zset 1", "zmpop 2 new zset min",
-	"zrangestore new zset 0 1", "zunion 2 zset tags [weights 1 2]", "zinter 2 zset tags", "zdiff 2 zset tags",
-	"zintercard 2 zset tags limit 1", "zunionstore new 2 zset tags", "zinterstore new 2 zset tags",
-	"zdiffstore new 2 zset new",
+	"zpopmin zset", "zpopmax zset 1",
 
-	"llen list", "lindex list 1", "lrange list 0 1", "lpos list none [rank 1]", "lpush list [n#]", "rpush list [n#]",
-	"lpushx list [n#]", "rpushx list [n#]", "lpop list", "rpop list 1", "linsert list after m000001 n", "lset list 1 n",
-	"lrem list 0 m000001", "ltrim list 1 -1", "lmove list new left right", "rpoplpush list list",
-	"lmpop 2 new list left",
+	"llen list", "lindex list 1", "lrange list 0 1", "lpush list [n#]", "rpush list [n#]",
+	"lpushx list [n#]", "rpushx list [n#]", "lpop list", "rpop list 1", "lset list 1 n",
+	"lrem list 0 m000001", "ltrim list 1 -1",
 
 	"eval return 0 [v]", "eval_ro return 0 [v]", "script load return", "script exists [#]", "script flush",
 	"script load return; evalsha " + hashOf([]byte("return")) + " 0 [v]", "script kill",
@@ -71,8 +67,6 @@ var samples = []string{
 	"command info [get]", "wait 0 0", "role", "readonly",
 	"readwrite", "cluster info", "client id", "client getname", "client setname v", "client setinfo lib-name v",
 	"client info", "client list", "client no-evict on", "client no-touch on",
-	"hello 3; client tracking on optin; client caching yes",
-	"hello 3; client tracking on [optout]",
 }
 
 // The declared complexities. Every command is linear in its input. It is constant in the stored data, except as listed.
@@ -83,8 +77,7 @@ var (
 	linearInValue = strings.Fields("get getex append setrange persist expire pexpire " +
 		"expireat pexpireat rename renamenx copy move hgetall hkeys hvals " +
 		// These commands read or search a whole collection.
-		"smembers sunion sdiff sunionstore sinterstore sdiffstore zunion zinter zdiff " +
-		"zunionstore zinterstore zdiffstore lpos lrem")
+		"smembers sunion sdiff sunionstore sinterstore sdiffstore lrem")
 
 	alwaysRefused = []string{"script|kill", "readonly", "readwrite", "cluster", "auth"}
 )

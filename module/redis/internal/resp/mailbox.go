@@ -43,11 +43,11 @@ func (p *pending) release() {
 	*p = pending{}
 }
 
-// push queues write, which retains the given number of bytes. If the client has fallen too far behind, push disconnects
-// it. It may be called from any goroutine, and does not block.
-func (c *connection) push(bytes int, write func()) { c.pushShared(bytes, nil, write) }
+// push queues write. If the client has fallen too far behind, push disconnects it. It may be called from any
+// goroutine, and does not block.
+func (c *connection) push(write func()) { c.pushShared(0, nil, write) }
 
-// pushShared is like push, if write also retains a payload that other connections share.
+// pushShared is like push, if write retains the given bytes, and a payload that other connections share.
 func (c *connection) pushShared(bytes int, payload []byte, write func()) {
 	m := &c.mailbox
 	m.mu.Lock()

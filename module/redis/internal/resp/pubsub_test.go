@@ -13,6 +13,7 @@ import (
 	"klatch/internal/budget"
 	"klatch/internal/record"
 	"klatch/internal/testkit/fake"
+	"klatch/internal/testkit/growth"
 	"klatch/internal/testkit/netsim"
 	"klatch/module/redis/internal/keyspace"
 	"klatch/module/redis/internal/keyspace/pubsub"
@@ -201,5 +202,30 @@ func TestSlowSubscriberIsDisconnected(t *testing.T) {
 		if got := hub.Receivers("t", pubsub.Message{Channel: "x"}); got != 1 || used != 0 {
 			t.Errorf("%d subscribers hold %d bytes, want 1 and 0", got, used)
 		}
+	})
+}
+
+func TestEventsCoverPagedCollections(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		nodes := startNodes(t, 0)
+		writer := connect(t, nodes[1].listener)
+		writer.expect("config set notify-keyspace-events Egx; hset h f 0 "+growth.Repeat("field# 012345678", " ", 1999),
+			"+OK | :2000")
+		subscriber := connect(t, nodes[0].listener)
+		subscriber.expect("psubscribe *", frame("*", "psubscribe * :1"))
+		writer.expect("pexpire h 100", ":1")
+		time.Sleep(time.Second)
+		subscriber.expectEvents("expired h")
+	})
+}
+
+func TestTransactionCannotChangeTenant(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := connect(t, startNodes(t, 0)[0].listener)
+		for _, login := range []string{"auth other", "hello 2 AUTH u other", "hello 2 setname n auth u other"} {
+			c.expect("multi; "+login+"; exec",
+				"+OK | -ERR Command not allowed inside a transaction | -"+string(errAborted))
+		}
+		c.expect("multi; hello 2 setname auth; discard", "+OK | +QUEUED | +OK")
 	})
 }

@@ -28,7 +28,7 @@ const (
 	byScore  = 's'
 )
 
-// element is an element of a sequence. The members of a set have the score 1, as ZUNION and its siblings define.
+// element is an element of a sequence. Only those of a sorted set have a score.
 type element struct {
 	text  []byte
 	score float64
@@ -40,14 +40,6 @@ const elementBytes = 96
 // open returns the sequence at key, which is empty if the key does not exist. Any other type fails the call.
 func (c *call) open(key []byte, kind keyspace.ValueType) sequence {
 	return sequence{c.collection(key, kind), kind, c}
-}
-
-// openAny is like open, but accepts several types.
-func (c *call) openAny(key []byte, kinds ...keyspace.ValueType) sequence {
-	if v := c.get(key); v != nil && slices.Contains(kinds, v.Type) {
-		return c.open(key, v.Type)
-	}
-	return c.open(key, kinds[0])
 }
 
 // holds reserves working memory of the given size in bytes, and reports whether the call may continue.
@@ -127,7 +119,7 @@ func (s sequence) decode(item keyspace.Item) element {
 	case s.kind == keyspace.ListValue:
 		return element{text: item.Data}
 	case s.kind == keyspace.SetValue:
-		return element{keyspace.MemberName(item.Key), 1}
+		return element{text: keyspace.MemberName(item.Key)}
 	case item.Key[0] == byMember:
 		return element{keyspace.MemberName(item.Key[1:]), keyspace.DecodeScore(item.Data)}
 	}
@@ -231,31 +223,20 @@ func (s sequence) cut(p interval) {
 	}
 }
 
-// store replaces key, whatever its type and TTL, with a sequence of the given elements, and replies with their number.
-// Except in a list, they must be distinct.
-func (c *call) store(key []byte, kind keyspace.ValueType, all []element) {
+// storeSet replaces key, whatever its type and TTL, with a set of distinct members, and replies with their number.
+func (c *call) storeSet(key []byte, all []element) {
 	c.out.count(len(all))
 	c.set(key, nil)
-	s, size := c.open(key, kind), 0
+	s, size := c.open(key, keyspace.SetValue), 0
 	var items []keyspace.Item
 	for _, e := range all {
 		size += 2 * (elementBytes + len(e.text))
 		if !c.holds(size) {
 			return
 		}
-		switch kind {
-		case keyspace.ListValue:
-			items = append(items, keyspace.Item{Data: e.text})
-		case keyspace.SetValue:
-			items = append(items, keyspace.Item{Key: s.memberKey(e.text)})
-		default:
-			items = append(items, keyspace.Item{Key: s.memberKey(e.text), Data: keyspace.AppendScore(nil, e.score)},
-				keyspace.Item{Key: scoreKey(e)})
-		}
+		items = append(items, keyspace.Item{Key: s.memberKey(e.text)})
 	}
-	if kind != keyspace.ListValue {
-		slices.SortFunc(items, func(a, b keyspace.Item) int { return bytes.Compare(a.Key, b.Key) })
-	}
+	slices.SortFunc(items, func(a, b keyspace.Item) int { return bytes.Compare(a.Key, b.Key) })
 	s.items.Splice(0, 0, items...)
 }
 

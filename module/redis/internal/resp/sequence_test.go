@@ -35,32 +35,28 @@ func TestSequenceReplies(t *testing.T) {
 	for _, step := range [][2]string{
 		{"sadd s a b c a; srem s c x; smismember s a x; sadd t b d; sinter s t; sdiff s t",
 			":3 :1 *2 :1 :0 :2 *1 b *1 a"},
-		{"sunionstore u s t; sintercard 2 u s limit 1; smove s t a; spop s; exists s", ":3 :1 :1 b :0"},
+		{"sunionstore u s t; smove s t a; spop s; exists s", ":3 :1 b :0"},
 		{"sadd s a; srandmember s -2; srandmember s 2; sscan s 0; spop s 2", ":1 *2 a a *1 a *2 0 *1 a *1 a"},
 
 		{"zadd z 1 a 2 b 3 c; zadd z gt ch 0 a 5 b; zadd z nx incr 1 a; zincrby z 0.1 a; zrevrank z b",
 			":3 :1 $-1 1.1000000000000001 :0"},
 		{"zrange z +inf (1.1 byscore rev limit 1 5 withscores; zcount z (3 inf", "*2 c 3 :1"},
-		{"zunion 2 z t weights 2 1 aggregate max withscores", "*8 d 1 a 2.2000000000000002 c 6 b 10"},
-		{"zadd x 0 a 0 b 0 c; zrevrangebylex x (c -; zremrangebylex x [b +; zscan x 0", ":3 *2 b a :2 *2 0 *2 a 0"},
-		{"zmpop 2 none z max; zpopmin z 5; exists z", "*2 z *1 *2 b 5 *4 a 1.1000000000000001 c 3 :0"},
+		{"zadd x 0 a; zscan x 0", ":1 *2 0 *2 a 0"},
+		{"zpopmax z; zpopmin z 5; exists z", "*2 b 5 *4 a 1.1000000000000001 c 3 :0"},
 
-		{"rpush l a b a; lpush l y x; lpos l a rank -1; linsert l after b c; lrem l 0 a; lrange l 0 -1",
-			":3 :5 :4 :6 :2 *4 x y b c"},
-		{"lset l -1 d; ltrim l 1 -1; lmove l m right left; lmpop 1 l right count 5; lpop l 1",
-			"+OK +OK d *2 l *2 b y *-1"},
+		{"rpush l a b c a; lpush l y x; lrem l 0 a; lrange l 0 -1", ":4 :6 :2 *4 x y b c"},
+		{"lset l -1 d; ltrim l 1 -1; rpop l; rpop l 5; lpop l 1", "+OK +OK d *2 b y *-1"},
 
 		// A change keeps the TTL, even that of a single element. A STORE form replaces it.
-		{"expireat m 4102444800; rpoplpush m m; expiretime m", ":1 d :4102444800"},
-		{"expireat x 4102444800; zadd x 1 a; expiretime x; zunionstore x 1 x; ttl x", ":1 :0 :4102444800 :1 :-1"},
+		{"expireat x 4102444800; zadd x 1 a; expiretime x", ":1 :0 :4102444800"},
+		{"expireat u 4102444800; sunionstore u u; ttl u", ":1 :3 :-1"},
 
 		// An error changes nothing.
 		{"set w1 3", "+OK"},
 		{"zadd x 2 a nan b; zscore x a", "-" + string(errNotFloat) + " 1"},
-		{"smove t w1 a; lmove m w1 left left; sunionstore t t w1; scard t; llen m",
-			strings.Repeat(wrongType+" ", 3) + ":3 :1"},
+		{"smove t w1 a; sunionstore t t w1; scard t", strings.Repeat(wrongType+" ", 2) + ":3"},
 
-		{"command info zunionstore", "*1 *6 zunionstore :-4 *2 +write +movablekeys :1 :1 :1"},
+		{"command info sunionstore", "*1 *6 sunionstore :-3 *1 +write :1 :-1 :1"},
 	} {
 		if got := do("%s", step[0]); got != step[1] {
 			t.Errorf("%s = %q, want %q", step[0], got, step[1])
@@ -103,8 +99,9 @@ func TestScoreEncodingKeepsOrder(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	scores := []float64{0, math.Copysign(0, -1), math.Inf(1), math.Inf(-1), 5e-324, -5e-324, math.MaxFloat64}
 	for range 100 {
-		scores = append(scores, unlessNaN(math.Float64frombits(r.Uint64()), 1))
+		scores = append(scores, math.Float64frombits(r.Uint64()))
 	}
+	scores = slices.DeleteFunc(scores, math.IsNaN)
 	for _, a := range scores {
 		encoded := keyspace.AppendScore(nil, a)
 		if got, err := parseDouble([]byte(formatDouble(keyspace.DecodeScore(encoded)))); got != a || err != nil {
@@ -155,7 +152,7 @@ func TestLargeSequencesMatchModel(t *testing.T) {
 		}
 	}
 	expect("lrange l 0 -1", list)
-	expect("zinter 2 z s weights 1 0", ranked())
+	expect("zrange z 0 -1", ranked())
 
 	scanned := map[string]int{}
 	for cursor := ""; cursor != "0"; {
@@ -169,10 +166,13 @@ func TestLargeSequencesMatchModel(t *testing.T) {
 	if !maps.Equal(scanned, scores) {
 		t.Errorf("zscan found %d members, want %d with their scores", len(scanned), len(scores))
 	}
-	do("zrangestore copy z 0 -1; sunionstore s2 s")
-	expect("zrange copy 0 -1", ranked())
+	do("sunionstore s2 s")
 	popped := strings.Fields(do("spop s2 500"))[1:]
 	slices.Sort(popped)
 	do("sdiffstore s2 s s2")
-	expect("zunion 1 s2", popped)
+	got := strings.Fields(do("sinter s s2"))[1:]
+	slices.Sort(got)
+	if !slices.Equal(got, popped) {
+		t.Errorf("the difference has %d members, want the %d that were popped", len(got), len(popped))
+	}
 }

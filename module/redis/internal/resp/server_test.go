@@ -127,10 +127,6 @@ func TestCommandRepliesMatchRedis(t *testing.T) {
 			{"hincrby h d 2; hincrbyfloat h d 0.5; hincrby h d 1; hdel h c d; exists h; hset b x 1; get h",
 				":3 | $3 | 3.5 | -ERR hash value is not an integer | :2 | :0 | " +
 					"-WRONGTYPE Operation against a key holding the wrong kind of value | $-1"},
-			{"hset h a 1; hrandfield h; hrandfield h -3 withvalues; hrandfield h 5; hrandfield none; " +
-				"hrandfield none 1; hrandfield h -9223372036854775808; del h",
-				":1 | $1 | a | *6 | $1 | a | $1 | 1 | $1 | a | $1 | 1 | $1 | a | $1 | 1 | *1 | $1 | a | $-1 | *0 | " +
-					"-ERR value is out of range | :1"},
 			{"set m 1; move m 0; move m 1; move m 1; select 1; getdel m; select 0",
 				"+OK | -ERR source and destination objects are the same | :1 | :0 | +OK | $1 | 1 | +OK"},
 			{"set e 1 exat 1; getdel e; incr e; getex e persist; del e", "+OK | $-1 | :1 | $1 | 1 | :1"},

@@ -56,17 +56,16 @@ var sequenceWrites = []struct{ states, examples []string }{
 	}},
 	{[]string{"zadd k 1 a", "zadd k 2 a 3 b; zadd other 1 a"}, []string{
 		"zadd k 1 a", "zadd k gt 2 a", "zincrby k 0 a", "zrem k b", "zremrangebyrank k 1 1", "zremrangebyscore k 2 2",
-		"zremrangebylex k (a +", "zpopmin k", "zpopmax k", "zmpop 2 other k min", "zrangestore new k 1 1",
-		"zunionstore new 2 k other", "zinterstore new 2 k other", "zdiffstore new 2 k other",
+		"zpopmin k", "zpopmax k",
 	}},
 	{[]string{"rpush k a", "rpush k b c; rpush other a"}, []string{
-		"lpush k a", "rpush k a", "lpushx k a", "rpushx k a", "lpop k", "rpop k 2", "linsert k after b a", "lset k 1 a",
-		"lrem k 0 b", "ltrim k 0 0", "lmove k new left left", "rpoplpush k k", "lmpop 2 other k left",
+		"lpush k a", "rpush k a", "lpushx k a", "rpushx k a", "lpop k", "rpop k 2", "lset k 1 a",
+		"lrem k 0 b", "ltrim k 0 0",
 	}},
 }
 
-// readSequences reads the keys that sequenceWrites use, whatever their type. ZUNION returns a set in order.
-const readSequences = "zunion 1 k withscores; zunion 1 other withscores; zunion 1 new withscores; " +
+// readSequences reads the keys that sequenceWrites use, whatever their type.
+const readSequences = "smembers k; smembers other; smembers new; zrange k 0 -1 withscores; " +
 	"lrange k 0 -1; lrange other 0 -1; lrange new 0 -1"
 
 // pipeline sends commands in one batch and returns all their replies.

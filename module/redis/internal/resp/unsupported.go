@@ -16,9 +16,11 @@ var probes = map[string]bool{
 
 // omitted are the commands that klatch lacks although it has their data types. Their error says so, because "unknown
 // command" would suggest a typo or an old server.
-var omitted = map[string]bool{
-	"setbit": true, "getbit": true, "bitcount": true, "bitpos": true, "bitop": true,
-	"bitfield": true, "bitfield_ro": true, "lcs": true, "sort": true, "sort_ro": true,
+var omitted = []string{
+	"setbit", "getbit", "bitcount", "bitpos", "bitop", "bitfield", "bitfield_ro", "lcs", "sort", "sort_ro",
+	"hrandfield", "sintercard", "linsert", "lpos", "lmove", "rpoplpush", "lmpop",
+	"zunion", "zinter", "zdiff", "zintercard", "zunionstore", "zinterstore", "zdiffstore", "zrangestore",
+	"zlexcount", "zrangebylex", "zrevrangebylex", "zremrangebylex", "zmpop", "zrandmember",
 }
 
 // commandName matches the names that are safe to log. A client that has lost its place in the protocol can send a key

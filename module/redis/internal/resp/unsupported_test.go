@@ -63,7 +63,8 @@ func TestOmittedCommandsFailAsUnsupported(t *testing.T) {
 		var counter Unsupported
 		c := connect(t, start(t, "", func(o *Options) { o.Unsupported = &counter }))
 		want := map[string]uint64{}
-		for _, name := range strings.Fields("SETBIT GETBIT BITCOUNT BITPOS BITOP BITFIELD LCS SORT SORT_RO") {
+		for _, name := range omitted {
+			name = strings.ToUpper(name)
 			c.expect(name+" k", prefix+name)
 			c.expect("multi; set k v; "+name+" k; exec; exists k",
 				"+OK | +QUEUED | "+prefix+name+" | -"+string(errAborted)+" | :0")
@@ -71,13 +72,9 @@ func TestOmittedCommandsFailAsUnsupported(t *testing.T) {
 			want[strings.ToLower(name)] = 3
 		}
 
-		c.refused("client tracking on", "needs RESP3")
-		c.hello3()
-		for _, option := range strings.Fields("BCAST PREFIX REDIRECT NOLOOP") {
-			c.expect("client tracking on optin "+option, prefix+"CLIENT TRACKING "+option)
-			c.refused("client caching yes", "only when the client is in tracking mode")
-			want["client|tracking-"+strings.ToLower(option)] = 1
-		}
+		c.expect("zrange k - + bylex", prefix+"ZRANGE BYLEX")
+		c.refused("client tracking on", "unknown subcommand")
+		want["zrange|bylex"], want["client|tracking"] = 1, 1
 		if got := counter.Counts(); !maps.Equal(got, want) {
 			t.Errorf("Counts() = %v, want %v", got, want)
 		}

@@ -29,7 +29,6 @@ var endless = []string{
 	"local s=('a'):rep(1e6) return s:gsub('(b?)',('%1'):rep(1e6))",
 	"local s,t=('a'):rep(1e7),{} for i=1,1e4 do t[i]=s end table.sort(t)",
 	"local s=('a'):rep(1e7) while s<=s do end",
-	"local t={} t[1e6]=nil for i=1,15 do t={t,t,t,t} end return cmsgpack.pack(t)",
 	"local t={} t[1e6]=nil for i=1,30 do t={t,t} end return cjson.encode(t)",
 }
 
@@ -94,9 +93,7 @@ func TestLargeAllocationIsRefused(t *testing.T) {
 		"while true do t[#t+1]={1} end", "while true do t[#t+1]=s:upper() end",
 		"s=s:rep(9) for i=1,1e3 do xpcall(function() return _G[s] end,function(e) t[i]=e end) end",
 		"pcall(string.rep,s,1e4) return 1", "for i=1,1e5 do t[i]=loadstring('return 1') end",
-		"return struct.pack(('s'):rep(1000),unpack(t))", "return cmsgpack.pack(t)",
-		`return cmsgpack.unpack('\221\0\16\0\0'..('\144'):rep(2^20))`,
-		`return cmsgpack.unpack('\129\206\3\0\0\0\1')`,
+		"return struct.pack(('s'):rep(1000),unpack(t))",
 	} {
 		before := allocated()
 		_, err := run(t, smallPool(), "local s,t=('x'):rep(1e5),{} for i=1,1000 do t[i]=s end "+text)

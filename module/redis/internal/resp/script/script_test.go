@@ -89,10 +89,6 @@ func TestScriptsFollowLuaSemantics(t *testing.T) {
 			"\xff\xfe\x00\x00\x01\x02\x01a\x00\x07\x00\x00\n\x00\x00\x00"},
 		{"return table.concat({struct.unpack('dLc0',struct.pack('dLc0',1.5,3,'abc'))},' ')", "1.5 abc 20"},
 		{"return struct.size('!bdh')..struct.unpack('>i2','x\\255\\254',2)", "18-2"},
-		{"return cmsgpack.pack({1,-200,'a',{x=0.5}},true)",
-			"\x94\x01\xd1\xff8\xa1a\x81\xa1x\xca?\x00\x00\x00\xc3"},
-		{"return cmsgpack.unpack(cmsgpack.pack({a={2^40,0.1}})).a[2]", "0.1"},
-		{"return table.concat({cmsgpack.unpack_limit(cmsgpack.pack(7,8,9,10),2,1)},' ')", "3 8 9"},
 	} {
 		if got, err := run(t, p, c.text); err != nil || got != c.want {
 			t.Errorf("%s\ngot  %s, %v\nwant %s", c.text, got, err, c.want)

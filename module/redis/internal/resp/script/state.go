@@ -60,7 +60,6 @@ func (p *Pool) newState(tenant string) *state {
 	s.SetGlobal("cjson", openJSON(s.LState))
 	s.SetGlobal("bit", openBit(s.LState))
 	s.SetGlobal("struct", openStruct(s.LState))
-	s.SetGlobal("cmsgpack", openMessagePack(s.LState))
 	p.open(s.LState)
 	s.replaceFunctions()
 
