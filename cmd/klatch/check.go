@@ -21,7 +21,7 @@ func newCheckConfig() *cobra.Command {
 		Use:   "config",
 		Short: "Validate a node's configuration without starting it",
 		Long: `Validate the settings of a node and the files that they name. Pass the settings as for klatch serve.
-If the node would not start, the command lists all errors and exits with status 2.`,
+The command lists all errors and then exits with status 2. It does not open the store or any port.`,
 		Example: `  klatch check config --config /etc/klatch.yaml
   KLATCH_ADMIN=0.0.0.0:7071 klatch check config --api-tokens tokens`,
 		Args: cli.NoArguments,
@@ -33,7 +33,7 @@ If the node would not start, the command lists all errors and exits with status 
 			if err := node.Check(&cfg, node.ServersOf(server.New(server.Options{Modules: modules()}))); err != nil {
 				return err
 			}
-			return cli.Printf(cmd, "a node can start with these settings\n")
+			return cli.Printf(cmd, "the settings are valid; the store and the ports were not checked\n")
 		},
 	})
 }

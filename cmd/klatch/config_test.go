@@ -104,7 +104,7 @@ func TestCheckConfigListsAllErrors(t *testing.T) {
 			t.Errorf("%v, want an error with %q", err, says)
 		}
 	}
-	if out, err := run(t, "check", "config", "--name", "n1"); err != nil || !strings.Contains(out, "can start") {
+	if out, err := run(t, "check", "config", "--name", "n1"); err != nil || !strings.Contains(out, "are valid") {
 		t.Errorf("check config = %q, %v, want success", out, err)
 	}
 	if left, err := os.ReadDir("."); err != nil || len(left) != 1 {

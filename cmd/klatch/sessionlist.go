@@ -88,7 +88,7 @@ func listSessions(ctx context.Context, c *cli.Client, query url.Values, limit in
 }
 
 func (l sessionList) table(w io.Writer) {
-	fmt.Fprintln(w, "ID\tUSER\tCREATED\tLAST ACCESS\tEXPIRES\tBYTES")
+	fmt.Fprintln(w, "ID\tUSER\tCREATED\tRENEWED\tEXPIRES\tBYTES")
 	for _, s := range l.Sessions {
 		expires := "-"
 		if !s.Expires.IsZero() {

@@ -116,6 +116,7 @@ func (s *storeStat) table(w io.Writer) {
 	for _, g := range append(s.Groups, s.total()) {
 		fmt.Fprintf(w, "%s\t%s\t%d\t%d\n", g.Tenant, g.Kind, g.Records, g.Bytes)
 	}
+	fmt.Fprintln(w, "Each kind includes its deleted and expired records, which klatch status counts as internal.")
 	fmt.Fprintln(w, "\nLARGEST RECORDS\tBYTES")
 	for _, r := range s.Largest {
 		fmt.Fprintf(w, "%s\t%d\n", r.Key, r.Bytes)

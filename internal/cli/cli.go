@@ -50,6 +50,9 @@ func NoArguments(cmd *cobra.Command, args []string) error {
 	if cmd.Flags().Lookup("config") != nil {
 		return Usagef("%s takes no arguments; to read settings from a file, use --config FILE", cmd.CommandPath())
 	}
+	if cmd.Flags().Lookup("admin") != nil {
+		return Usagef("%s takes no arguments; --admin selects the node (see %[1]s --help)", cmd.CommandPath())
+	}
 	return Usagef("%s takes no arguments (see %[1]s --help)", cmd.CommandPath())
 }
 

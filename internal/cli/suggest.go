@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -18,7 +17,10 @@ var synonyms = map[string]string{
 func DidYouMean(unknown string, known []string) string {
 	words := strings.NewReplacer("--", "", envPrefix, "", "-", " ", "_", " ", ".", " ")
 	want := strings.ToLower(words.Replace(unknown))
-	want = cmp.Or(synonyms[want], want)
+	isSynonym := func(name string) bool { return strings.EqualFold(words.Replace(name), synonyms[want]) }
+	if slices.ContainsFunc(known, isSynonym) {
+		want = synonyms[want]
+	}
 	best, least := "", min(3, len(want)/3)+1
 	for _, name := range known {
 		have := strings.ToLower(words.Replace(name))

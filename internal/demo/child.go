@@ -36,6 +36,7 @@ type child struct {
 	info      NodeInfo
 	logPath   string
 	process   *exec.Cmd
+	admitted  atomic.Bool   // set once the load balancers know it
 	expected  atomic.Bool   // set once the demo has signaled the process to exit
 	terminate sync.Once     // sends SIGTERM only once; a second one would abort the drain
 	ended     chan struct{} // closed when the process exits

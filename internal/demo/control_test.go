@@ -87,16 +87,22 @@ func TestAddKeepsRestartedNodeThatIsNotReady(t *testing.T) {
 }
 
 func TestSupervisorReportsCrashWithoutRestart(t *testing.T) {
+	checkExitReport(t, syscall.SIGKILL, "n1 exited unexpectedly (signal: killed); its log is ")
+}
+
+func TestSupervisorReportsDrain(t *testing.T) { checkExitReport(t, syscall.SIGTERM, "n1 was drained") }
+
+func checkExitReport(t *testing.T, signal syscall.Signal, want string) {
 	r := startUp(t, Options{Nodes: 2})
 	nodes, err := r.client().Nodes(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := syscall.Kill(nodes[0].PID, syscall.SIGKILL); err != nil {
+	if err := syscall.Kill(nodes[0].PID, signal); err != nil {
 		t.Fatal(err)
 	}
 	testkit.Eventually(t, maxWait, func() error {
-		if said := r.stdout.String(); !strings.Contains(said, "n1 exited unexpectedly (signal: killed); its log is ") {
+		if said := r.stdout.String(); !strings.Contains(said, want) {
 			return fmt.Errorf("output does not report the exit of n1:\n%s", said)
 		}
 		return nil

@@ -178,6 +178,7 @@ func (s *supervisor) admit(c *child) error {
 		return nil
 	}
 	s.joined[c.info.Name] = true
+	c.admitted.Store(true)
 	if s.opts.Proxy {
 		if err := s.proxies.add(c.info.Name, c.info.Proxy); err != nil {
 			return err
@@ -191,6 +192,9 @@ func (s *supervisor) watch(c *child) {
 	<-c.ended
 	s.release(c)
 	switch {
+	case !c.admitted.Load(): // the caller that waits for it to be ready reports the error
+	case !c.expected.Load() && c.process.ProcessState.Success():
+		s.console.say("%s was drained\n%s", c.info.Name, s.hint())
 	case !c.expected.Load():
 		s.console.say("%s exited unexpectedly (%s); its log is %s\n%s",
 			c.info.Name, c.exitStatus(), c.logPath, s.hint())

@@ -1,6 +1,7 @@
 package console
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -37,5 +38,13 @@ func TestChartsFillTheirWidthWithAnyHistory(t *testing.T) {
 			t.Errorf("%d samples: got %s and %v, want %s, 4 errors per second and 60 MiB",
 				length, o.Shown, latest, want)
 		}
+	}
+}
+
+func TestSessionsChartHasNoGapWhenTheCountingNodeFails(t *testing.T) {
+	all := charts([]total{{nodes: 3, sessions: new(30)}, {nodes: 2}, {nodes: 2, sessions: new(31)}})
+	got := all[slices.IndexFunc(all, func(c chart) bool { return c.Title == "Sessions" })].Values
+	if want := (line{30, 30, 31}); !slices.Equal(got, want) {
+		t.Errorf("sessions = %v, want %v", got, want)
 	}
 }

@@ -42,11 +42,12 @@ func charts(all []total) []chart {
 		}
 		return 100 * float64(t.hits) / float64(t.reads)
 	})
+	counted := math.NaN() // holds until the next count, also while another node takes over the counting
 	sessions := curve(all, func(t total) float64 {
-		if t.sessions == nil {
-			return math.NaN()
+		if t.sessions != nil {
+			counted = float64(*t.sessions)
 		}
-		return float64(*t.sessions)
+		return counted
 	})
 	return []chart{
 		one("Requests", "per second", 10, curve(all, func(t total) float64 { return t.rate }), amount),
