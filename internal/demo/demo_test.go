@@ -173,7 +173,7 @@ func TestRunFailsOnEarlyNodeExit(t *testing.T) {
 }
 
 func TestRunCanceledDuringStartup(t *testing.T) {
-	t.Setenv(faultEnv, "n1=never ready")
+	t.Setenv(faultEnv, "n1=still starting")
 	dir := t.TempDir()
 	r := startRun(t, Options{Dir: dir})
 	testkit.Eventually(t, maxWait, func() error {

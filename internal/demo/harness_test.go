@@ -83,7 +83,7 @@ func fakeNode(args []string) int {
 		return 1
 	}
 	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Path == "/readyz" && fault == "never ready" {
+		if r.URL.Path == "/readyz" && (fault == "never ready" || fault == "still starting") {
 			w.WriteHeader(http.StatusServiceUnavailable)
 			return
 		}
