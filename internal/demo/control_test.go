@@ -200,7 +200,7 @@ func TestClientDetectsForeignServer(t *testing.T) {
 }
 
 func TestAddAbortsOnShutdown(t *testing.T) {
-	t.Setenv(faultEnv, "n2=never ready")
+	t.Setenv(faultEnv, "n2=still starting")
 	dir := t.TempDir()
 	r := startUp(t, Options{Nodes: 1, Dir: dir})
 	added := make(chan error, 1)

@@ -89,7 +89,7 @@ func fakeNode(args []string) int {
 		}
 		fmt.Fprint(w, *name)
 	})
-	for _, address := range []string{*api, *app, *admin, *gossip} {
+	for _, address := range []string{*app, *admin, *gossip, *api} { // the API is last, because it signals readiness
 		socket, err := net.Listen("tcp", address)
 		if err != nil {
 			fmt.Println(err)

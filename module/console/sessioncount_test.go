@@ -37,8 +37,10 @@ func TestFirstNodeWithConsoleCountsSessions(t *testing.T) {
 		}
 		t.Cleanup(func() { _ = opened.Close() })
 	}
-	for name, c := range consoles {
+	for _, c := range consoles {
 		testkit.WaitFor(t, time.Minute, "three ready nodes", func() bool { return len(cluster.Ready(c.host.Bus)) == 3 })
+	}
+	for name, c := range consoles {
 		counter := sessionCounter{host: c.host}
 		if got, want := counter.isFirst(t.Context()), name == "n2"; got != want {
 			t.Errorf("%s counts = %t, want %t", name, got, want)

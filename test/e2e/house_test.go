@@ -112,6 +112,9 @@ func TestCasinoRoundSurvivesKillOfDealer(t *testing.T) {
 			p.click("[data-do=deal]")
 		}
 		testcluster.Eventually(t, func() error {
+			if status := ann.text("#status"); strings.Contains(status, "Waiting for the other bets") {
+				return fmt.Errorf("the new round has not begun: %s", status)
+			}
 			if cards := ann.text("#dealer"); cards == "" || bob.text("#dealer") != cards {
 				return errors.New("the players do not see the dealer's card")
 			}

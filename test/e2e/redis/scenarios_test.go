@@ -202,9 +202,7 @@ func (p *program) survive(running func(), killed <-chan struct{}, tolerated *reg
 func startScenarios(t *testing.T, list []scenario, addresses, sentinels []string) (programs []*program) {
 	dir := t.TempDir()
 	check(t, os.CopyFS(dir, os.DirFS("../../redis/apps/scenarios")))
-	for _, name := range []string{"node_modules", "scenarios"} {
-		check(t, os.Symlink(testcluster.Binary(t, "redis-apps/"+name), filepath.Join(dir, name)))
-	}
+	check(t, os.Symlink(testcluster.Binary(t, "redis-apps/node_modules"), filepath.Join(dir, "node_modules")))
 	for i, s := range list {
 		if s.long && !*long || !regexp.MustCompile(*only).MatchString(s.name) {
 			continue
