@@ -12,8 +12,8 @@ GOVULNCHECK := golang.org/x/vuln/cmd/govulncheck@latest
 export PATH := $(CURDIR)/bin/tools/bin:$(PATH):/usr/sbin:/sbin
 
 # Everything except the race-enabled tests uses the same build settings, so the dependencies are compiled once.
-# make lint runs go vet.
-GOENV := CGO_ENABLED=0 GOFLAGS="$$GOFLAGS -trimpath -buildvcs=false -vet=off"
+# make lint runs go vet. The linker strips debug information, so the compiler need not generate it.
+GOENV := CGO_ENABLED=0 GOFLAGS="$$GOFLAGS -trimpath -buildvcs=false -vet=off -gcflags=all=-dwarf=false"
 GO := $(GOENV) go
 MODULES := $(dir $(wildcard go.mod examples/go.mod session/*/go.mod test/go.mod test/*/go.mod))
 

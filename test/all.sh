@@ -14,7 +14,7 @@ export GORACE="atexit_sleep_ms=0 suppressions=\"$PWD/test/couchbase/gocb.race\""
 run() { "$GOTESTSUM" --format-hide-empty-pkg -- -count=1 -p 3 -timeout 10m -exec 'env GOWORK=off' "$@"; }
 
 # SQLite's engine is machine-translated C with a private heap. Instrumenting it is slow, and can find nothing.
-race_flags=(-race -gcflags='github.com/ncruces/go-sqlite3-wasm/...=-race=false -d=checkptr=0')
+race_flags=(-race -gcflags='github.com/ncruces/go-sqlite3-wasm/...=-race=false -d=checkptr=0 -dwarf=false')
 race() { CGO_ENABLED=1 run "${race_flags[@]}" "$@"; }
 
 # remaining_tests prints a pattern for the tests that make test does not run in full: those that call

@@ -65,8 +65,6 @@ func run(t *testing.T, dir, program string, args ...string) string {
 	var stderr strings.Builder
 	cmd := exec.CommandContext(t.Context(), program, args...)
 	cmd.Dir, cmd.Stderr = dir, &stderr
-	// Match the settings of make build to share its build cache.
-	cmd.Env = append(cmd.Environ(), "CGO_ENABLED=0", "GOFLAGS=-trimpath -buildvcs=false")
 	output, err := cmd.Output()
 	if err != nil {
 		t.Fatalf("%v: %v\n%s%s", cmd, err, output, &stderr)

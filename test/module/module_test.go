@@ -22,8 +22,7 @@ func TestMakeModuleRenamesEverything(t *testing.T) {
 		t.Helper()
 		cmd := exec.CommandContext(t.Context(), name, args...)
 		cmd.Dir = dir
-		// Match the settings of make build to share its build cache.
-		cmd.Env = append(os.Environ(), "GOPROXY=off", "GOWORK=off", "CGO_ENABLED=0", "GOFLAGS=-trimpath")
+		cmd.Env = append(os.Environ(), "GOPROXY=off", "GOWORK=off")
 		output, err := cmd.CombinedOutput()
 		if err != nil {
 			t.Fatalf("%s %s: %v\n%s", name, strings.Join(args, " "), err, output)
