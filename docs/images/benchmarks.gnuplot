@@ -16,7 +16,7 @@ set yrange [7.6:-0.6]
 set arrow 1 from 1, graph 0 to 1, graph 1 nohead dashtype 2 front
 plot data index "ratios" using 2:0:(0):2:($0 - 0.35):($0 + 0.35):($2 < 1 ? 2 : 1):ytic(1) \
 	with boxxyerror linecolor variable notitle, \
-	data index "ratios" using 2:0:(strcol(2)) with labels left offset 0.3, 0 notitle
+	data index "ratios" using ($2 < 1 ? 1 : $2):0:(strcol(2)) with labels left offset 0.3, 0 notitle
 unset arrow 1
 
 set yrange [0:*]
@@ -40,7 +40,7 @@ plot for [i = 2:5] data index "caches" using (column(i) / $2):xtic(1) title colu
 set terminal svg size 720,220 background "white" font "sans-serif,13" noenhanced
 set output "benchmarks-tomcat.svg"
 set title "Tomcat requests per second (higher is better)"
-set xrange [0:4000]
+set xrange [0:2200]
 set yrange [4.6:-0.6]
 unset grid
 plot data index "tomcat" using 2:0:(0):2:($0 - 0.35):($0 + 0.35):3:ytic(1) with boxxyerror linecolor variable notitle, \
