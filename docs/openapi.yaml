@@ -6,9 +6,10 @@ info:
   description: |
     Distributed sessions and small documents for load-balanced web applications.
 
-    **Listeners.** `/v1/cluster`, `/v1/tenants`, `/v1/keyring`, `/metrics` and the paged listings are served only on
-    the admin listener (`--admin`). `/healthz` and `/readyz` are served on every listener
-    and need no token. All other paths are served on both the public listener (`--http`) and the admin listener.
+    **Listeners.** `/v1/cluster`, `/v1/tenants`, `/v1/keyring`, `/v1/overview`, `/v1/store/backup`, `/debug/pprof`,
+    `/metrics` and the paged listings are served only on the admin listener (`--admin`). `/healthz` and `/readyz` are
+    served on every listener and need no token. All other paths are served on both the public listener (`--http`) and
+    the admin listener.
 
     **Authentication.** If the node has a token file (`--api-tokens`), send `Authorization: Bearer TOKEN`. Each
     operation's `security` field gives the required scope. The scopes are metrics, read, write and admin, and each
