@@ -21,12 +21,14 @@ func newPurge() *cobra.Command {
 		Use:   "purge [URL…]",
 		Short: "Purge cached responses on all nodes",
 		Long: `Purge cached responses on all nodes, by URL, tag, cache group or path prefix. The next request goes
-to the origin. A response that is in flight during the purge is not cached.`,
+to the origin. A response that is in flight during the purge is not cached.
+
+A purge applies to one tenant, which --tenant selects. The host of a URL does not.`,
 		Example: `  klatch purge http://shop.example/products/7
   klatch purge /products/7 /products/8
   klatch purge --tag product-7 --tag sale
   klatch purge --prefix /products
-  klatch purge --all`,
+  klatch purge --tenant shop --all`,
 	}
 	cmd.Flags().StringSliceVar(&selector.Tags, "tag", nil, "`tags` from Surrogate-Key, Cache-Tag and similar headers")
 	cmd.Flags().StringSliceVar(&selector.Groups, "group", nil, "cache `groups` (RFC 9875)")
@@ -34,7 +36,7 @@ to the origin. A response that is in flight during the purge is not cached.`,
 	cmd.Flags().BoolVar(&selector.All, "all", false, "purge all responses")
 	cmd.Flags().BoolVar(&selector.Soft, "soft", false,
 		"mark responses stale instead, so that stale-while-revalidate applies")
-	return client.Command(cmd, func(ctx context.Context, args []string) error {
+	return client.TenantCommand(cmd, func(ctx context.Context, args []string) error {
 		selector.URLs = args
 		if _, err := selector.Scopes(); err != nil {
 			return cli.Usagef("%w (see klatch purge --help)", err)
