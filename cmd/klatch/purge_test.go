@@ -20,3 +20,18 @@ func TestPurgeSaysWhatAPrefixCovers(t *testing.T) {
 		t.Errorf("printed %q, %v, want %q", out, err, want)
 	}
 }
+
+func TestCommandsOnTenantDataSelectTheTenant(t *testing.T) {
+	_, admin := openAdmin(t)
+	if _, err := run(t, "tenant", "add", "shop", "--host", "shop.example", "--admin", admin); err != nil {
+		t.Fatal(err)
+	}
+	for _, command := range []string{"purge --all", "session list", "user logout ann"} {
+		for tenant, exists := range map[string]bool{"shop": true, "blog": false} {
+			_, err := run(t, append(strings.Fields(command), "--tenant", tenant, "--admin", admin)...)
+			if (err == nil) != exists {
+				t.Errorf("%s --tenant %s = %v, want success: %t", command, tenant, err, exists)
+			}
+		}
+	}
+}
