@@ -7,28 +7,25 @@ import (
 	"net/http"
 	"strings"
 	"testing"
-	"time"
 
 	"klatch/internal/testkit/testcluster"
 )
 
-// An operator who has nothing but the console solves a task, and then pages through the sessions.
+// An operator who has nothing but the console ends one of a user's sessions, and then pages through all of them.
 func TestConsoleBrowsesData(t *testing.T) {
 	t.Parallel()
 	all := startShop(t)
 	o := newOperator(openBrowser(t)("http://"+all[0].Admin), all[0].Admin, all)
 
 	o.wantTabs("Overview Sessions Nodes")
-	o.task("find a user's sessions and end one", func() {
-		o.navigate("/sessions", "Sessions")
-		o.submit("user", "grace")
-		o.waitFor("h1", "Sessions of grace")
-		o.waitFor("#list", "phone")
-		o.click(`td a[href^="/sessions/end"]`)
-		o.waitFor("h1", `End one session of "grace"`)
-		o.click("form.narrow button")
-		o.waitFor("main", "Confirmed by")
-	})
+	o.navigate("/sessions", "Sessions")
+	o.submit("user", "grace")
+	o.waitFor("h1", "Sessions of grace")
+	o.waitFor("#list", "phone")
+	o.click(`td a[href^="/sessions/end"]`)
+	o.waitFor("h1", `End one session of "grace"`)
+	o.click("form.narrow button")
+	o.waitFor("main", "Confirmed by")
 	o.reloadUntil("/sessions?user=grace", "#list tbody", `^(phone|laptop)\t[^\n]*\n?$`, func() {})
 
 	o.navigate("/sessions", "Sessions")
@@ -54,15 +51,6 @@ func startShop(t *testing.T) nodes {
 		logIn(fmt.Sprintf("customer%d@shop.example", i), "")
 	}
 	return all
-}
-
-// task runs steps from the overview, and logs how many clicks and how much time they took.
-func (o operator) task(name string, steps func()) {
-	o.t.Helper()
-	o.open("/")
-	clicks, began := *o.clicks, time.Now()
-	steps()
-	o.t.Logf("%s: %d clicks, %s", name, *o.clicks-clicks, time.Since(began).Round(time.Millisecond))
 }
 
 // navigate opens a page through the navigation, and waits for its heading.

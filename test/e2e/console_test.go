@@ -31,11 +31,10 @@ type operator struct {
 	player
 	console string // host:port
 	all     nodes
-	clicks  *int // so far
 }
 
 func newOperator(p player, console string, all nodes) operator {
-	o := operator{p, console, all, new(int)}
+	o := operator{p, console, all}
 	o.resize(wideWindow) // table text depends on the width
 	return o
 }
@@ -124,7 +123,6 @@ func (o operator) purgesAPage(price *atomic.Int64) {
 		}
 		return nil
 	})
-
 }
 
 func (o operator) looksAtATenant() {
@@ -162,23 +160,10 @@ func (o operator) open(page string) {
 	o.do("open "+page, chromedp.Navigate("http://"+o.console+page))
 }
 
-// click waits for the page to load before clicking, because elements may shift until then.
-func (o operator) click(selector string) {
-	o.t.Helper()
-	testcluster.Eventually(o.t, func() error {
-		if state, _ := chromedp.Run(o.tab, chromedp.Evaluate[string]("document.readyState")); state != "complete" {
-			return fmt.Errorf("the state of the page is %q", state)
-		}
-		return nil
-	})
-	o.player.click(selector)
-	*o.clicks++
-}
-
 // submit fills in a field of the first form and submits it.
 func (o operator) submit(field, text string) {
 	o.t.Helper()
-	o.do("fill in "+field, chromedp.SetValue(chromedp.CSS("[name="+field+"]"), text))
+	o.fill("[name="+field+"]", text)
 	o.click("main form button")
 }
 

@@ -55,10 +55,41 @@ func (p player) do(what string, action chromedp.Action[chromedp.Void]) {
 	}
 }
 
-// click waits until an element is visible and enabled, then clicks it.
+// actOn is a script that runs statements on a selected element, or throws the reason why a user could not use it yet.
+const actOn = `{
+	if (document.readyState != "complete") throw Error("the page is loading")
+	const element = document.querySelector(%q + ":not(:disabled)")
+	if (!element) throw Error("it is missing or disabled")
+	element.scrollIntoView({block: "center", behavior: "instant"})
+	const onTop = box => element.contains(document.elementFromPoint(box.x + box.width / 2, box.y + box.height / 2))
+	if (![...element.getClientRects()].some(onTop)) throw Error("it is hidden or covered")
+	element.focus()
+	%s
+}`
+
+// act waits until a user could use an element, then runs statements on it. A single script finds and uses the element.
+// chromedp's selectors would take several calls, and their node IDs expire if the page loads or changes in between.
+func (p player) act(selector, statements string) {
+	p.t.Helper()
+	testcluster.Eventually(p.t, func() error {
+		ctx, cancel := context.WithTimeout(p.tab, maxWait)
+		defer cancel()
+		_, err := chromedp.Run(ctx, chromedp.Evaluate[chromedp.Void](fmt.Sprintf(actOn, selector, statements)))
+		if err != nil {
+			return fmt.Errorf("use %s: %w; the page says %q", selector, err, p.text("main"))
+		}
+		return nil
+	})
+}
+
 func (p player) click(selector string) {
 	p.t.Helper()
-	p.do("click on "+selector, chromedp.Click(chromedp.CSS(selector+":not(:disabled)"), chromedp.NodeVisible))
+	p.act(selector, "element.click()")
+}
+
+func (p player) fill(selector, text string) {
+	p.t.Helper()
+	p.act(selector, fmt.Sprintf("element.value = %q", text))
 }
 
 // try clicks a button if it is currently visible.
@@ -68,12 +99,12 @@ func (p player) try(selector string) {
 	p.do("try "+selector, chromedp.Steps(chromedp.Evaluate[chromedp.Void](script)))
 }
 
+// text returns the text of an element, or "" if it is missing or the page is still loading.
 func (p player) text(selector string) string {
 	ctx, cancel := context.WithTimeout(p.tab, maxWait)
 	defer cancel()
-	// Errors are ignored because the caller checks the text.
-	text, _ := chromedp.Run(ctx,
-		chromedp.Evaluate[string](fmt.Sprintf("document.querySelector(%q).innerText", selector)))
+	script := fmt.Sprintf(`document.readyState == "complete" ? document.querySelector(%q).innerText : ""`, selector)
+	text, _ := chromedp.Run(ctx, chromedp.Evaluate[string](script)) // the caller checks the text
 	return text
 }
 

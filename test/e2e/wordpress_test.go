@@ -158,14 +158,9 @@ func script(code string) chromedp.Action[chromedp.Void] {
 	return chromedp.Steps(chromedp.Evaluate[chromedp.Void](code))
 }
 
-// press activates an element without the mouse, which could miss it during an animation.
+// press returns an action that clicks on an element of a page that has loaded.
 func press(selector string) chromedp.Action[chromedp.Void] {
 	return script(fmt.Sprintf("document.querySelector(%q).click()", selector))
-}
-
-func (p player) fill(selector, text string) {
-	p.t.Helper()
-	p.do("fill in "+selector, chromedp.SetValue(chromedp.CSS(selector), text, chromedp.NodeVisible))
 }
 
 // picture saves a screenshot, if -screenshots is set.
