@@ -31,6 +31,16 @@ type Member struct {
 // Serves reports whether the member is alive and ready, and not known to use another store.
 func (m Member) Serves() bool { return m.Alive && m.Meta.State == proto.Ready && !m.Unregistered }
 
+// DialAddress returns the host:port at which to reach a listener of the member. If listen has a wildcard address, as in
+// "[::]:7070", the member's gossip IP address replaces it. Anything else is returned unchanged.
+func (m Member) DialAddress(listen string) string {
+	address, _ := netip.ParseAddrPort(listen)
+	if gossip, err := netip.ParseAddrPort(m.Address); err == nil && address.Addr().IsUnspecified() {
+		return netip.AddrPortFrom(gossip.Addr(), address.Port()).String()
+	}
+	return listen
+}
+
 // StateName returns the state for the API and metrics: the name of the member's NodeState, or "failed".
 func (m Member) StateName() string {
 	if !m.Alive {

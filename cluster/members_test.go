@@ -124,3 +124,18 @@ func TestMembersDropCrashedPredecessorOnLeave(t *testing.T) {
 		}
 	}
 }
+
+func TestDialAddressReplacesOnlyWildcards(t *testing.T) {
+	for _, test := range []struct{ gossip, listen, want string }{
+		{"10.0.0.2:7946", "[::]:7070", "10.0.0.2:7070"},
+		{"[fd00::2]:7946", "0.0.0.0:7070", "[fd00::2]:7070"},
+		{"10.0.0.2:7946", "127.0.0.1:7070", "127.0.0.1:7070"},
+		{"10.0.0.2:7946", "n2.example:7070", "n2.example:7070"},
+		{"10.0.0.2:7946", "", ""},
+		{"", "[::]:7070", "[::]:7070"},
+	} {
+		if got := (Member{Address: test.gossip}).DialAddress(test.listen); got != test.want {
+			t.Errorf("DialAddress(%q) of a member at %q = %q, want %q", test.listen, test.gossip, got, test.want)
+		}
+	}
+}

@@ -45,7 +45,8 @@ func (s *Service) Status(ctx context.Context) Status {
 	status := Status{Readiness: s.Readiness(), Members: []Member{}, Store: s.Node.DescribeStore(ctx)}
 	for _, m := range s.Cluster.Members() {
 		status.Members = append(status.Members, Member{
-			Name: m.Name, Address: m.Address, HTTP: m.Meta.HTTP, Admin: m.Meta.Admin, Release: m.Meta.Release,
+			Name: m.Name, Address: m.Address, Release: m.Meta.Release,
+			HTTP: m.DialAddress(m.Meta.HTTP), Admin: m.DialAddress(m.Meta.Admin),
 			State: m.StateName(), Self: m.Self,
 		})
 	}

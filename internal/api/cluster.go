@@ -60,7 +60,8 @@ func (c Call) removeMember() error {
 		member, _ := c.Member(body.Name) // it may have left since
 		return problem.New(http.StatusConflict, "node-alive", "The node is alive",
 			"%s is a live member. To stop it, use its own admin address: "+
-				"klatch drain --admin %s, or POST /v1/cluster/drain.", body.Name, cmp.Or(member.Meta.Admin, "URL"))
+				"klatch drain --admin %s, or POST /v1/cluster/drain.",
+			body.Name, cmp.Or(member.DialAddress(member.Meta.Admin), "URL"))
 	case errors.Is(err, cluster.ErrNotMissed):
 		return problem.New(http.StatusNotFound, "node-not-missed", "There is no such node to remove",
 			"%.40q is not among the failed nodes. GET /v1/cluster and klatch members list them.", body.Name)

@@ -16,13 +16,10 @@ func others(members []cluster.Member, tls bool) (all []other) {
 		scheme = "https://"
 	}
 	for _, m := range members {
-		admin, err := netip.ParseAddrPort(m.Meta.Admin)
+		admin, err := netip.ParseAddrPort(m.DialAddress(m.Meta.Admin))
 		gossip, gossipErr := netip.ParseAddrPort(m.Address)
 		if m.Self || !m.Alive || err != nil || gossipErr != nil {
 			continue
-		}
-		if admin.Addr().IsUnspecified() {
-			admin = netip.AddrPortFrom(gossip.Addr(), admin.Port())
 		}
 		if admin.Addr().IsLoopback() && !gossip.Addr().IsLoopback() {
 			continue // reachable only from that machine

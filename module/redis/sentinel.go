@@ -50,7 +50,7 @@ func (p *port) topology() (self resp.Node, peers []resp.Node) {
 	own := ownMember(members)
 	self.Started = own.Meta.Started
 	if len(peers) > 0 { // a client would take another address than theirs for another master
-		self.Address = clientAddress(own, p.endpoint)
+		self.Address = own.DialAddress(p.endpoint)
 	}
 	return self, peers
 }
@@ -61,14 +61,6 @@ func ownMember(members []cluster.Member) cluster.Member {
 		return members[i]
 	}
 	return cluster.Member{}
-}
-
-// clientAddress returns m's endpoint, with its gossip IP address if it listens on all interfaces.
-func clientAddress(m cluster.Member, endpoint string) string {
-	if address, _ := netip.ParseAddrPort(endpoint); address.Addr().IsUnspecified() {
-		return netip.AddrPortFrom(gossipIP(m), address.Port()).String()
-	}
-	return endpoint
 }
 
 // redisPeers returns the other live members that have a Redis port which this node's clients can reach.
@@ -90,7 +82,7 @@ func redisPeers(self resp.Node, members []cluster.Member) (peers []resp.Node) {
 		wrongStore := m.Meta.StoreID != own.Meta.StoreID && (self.Ready || self.Draining)
 		peers = append(peers, resp.Node{
 			ID:      runID(proto.Sender{Node: m.Name, Incarnation: m.Incarnation}),
-			Address: clientAddress(m, m.Meta.Endpoint), Started: m.Meta.Started,
+			Address: m.DialAddress(m.Meta.Endpoint), Started: m.Meta.Started,
 			Ready: m.Meta.State == proto.Ready && !wrongStore, Draining: m.Meta.State == proto.Draining,
 		})
 	}
