@@ -48,3 +48,22 @@ func TestSessionsChartHasNoGapWhenTheCountingNodeFails(t *testing.T) {
 		t.Errorf("sessions = %v, want %v", got, want)
 	}
 }
+
+func TestFiguresOfTheNodesAddUpToTheTotalAtAnyMoment(t *testing.T) {
+	start := time.Now()
+	for now := start; now.Sub(start) < vitals.Interval; now = now.Add(100 * time.Millisecond) {
+		var nodes []admin.Node
+		var sum uint64
+		for _, age := range []time.Duration{0, reportDelay / 2, reportDelay} { // of the node's report
+			var n admin.Node
+			for number := vitals.Number(start) - 2; number <= vitals.Number(now.Add(-age)); number++ {
+				n.Samples = append(n.Samples, vitals.Sample{Number: number, Memory: uint64(number%100) << 20})
+			}
+			nodes = append(nodes, n)
+			sum += loadOf(n, now).Memory >> 20
+		}
+		if total := totals(nodes, now)[vitals.Kept-1].memory; float64(sum) != total {
+			t.Fatalf("at %s the nodes add up to %d MiB, but the total is %g MiB", now, sum, total)
+		}
+	}
+}

@@ -18,7 +18,7 @@ type row struct {
 func listNodes(r page.Request) (any, error) {
 	var rows []row
 	for _, n := range r.Admin.Nodes(r.Context()) {
-		rows = append(rows, row{n, loadOf(n)})
+		rows = append(rows, row{n, loadOf(n, time.Now())})
 	}
 	return rows, nil
 }
@@ -51,7 +51,7 @@ func removeMember(r page.Request) (page.Plan, error) {
 	}, err
 }
 
-// load is a node's activity during its latest sample.
+// load is a node's activity during one interval.
 type load struct {
 	Requests              float64       // per second
 	Notifications         float64       // per second, to each peer
@@ -60,7 +60,11 @@ type load struct {
 	Memory                uint64
 }
 
-func loadOf(n admin.Node) load {
+// loadOf returns the node's share of the newest of the [totals], so that the nodes' figures add up to the cluster's.
+func loadOf(n admin.Node, now time.Time) load {
+	if n.Latest().Number > vitals.Number(now.Add(-reportDelay)) {
+		n.Samples = n.Samples[:len(n.Samples)-1]
+	}
 	s, interval := n.Latest(), vitals.Interval.Seconds()
 	return load{
 		Requests: float64(s.Requests.Count()) / interval, Notifications: float64(s.Notifications) / interval,

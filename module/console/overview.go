@@ -28,7 +28,7 @@ func showOverview(r page.Request) (any, error) {
 
 func newOverview(nodes []admin.Node, now time.Time) overview {
 	all := totals(nodes, now)
-	o := overview{Overview: admin.Summarize(nodes), Picture: picture(nodes), Charts: charts(all)}
+	o := overview{Overview: admin.Summarize(nodes), Picture: picture(nodes, now), Charts: charts(all)}
 	o.First = max(slices.IndexFunc(all, func(t total) bool { return t.nodes > 0 }), 0)
 	o.Shown = time.Duration(len(all)-o.First) * vitals.Interval
 	return o

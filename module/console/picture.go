@@ -5,6 +5,7 @@ import (
 	"html/template"
 	"math"
 	"strings"
+	"time"
 
 	"klatch/internal/admin"
 )
@@ -16,7 +17,7 @@ const (
 )
 
 // picture draws the nodes in a ring. The width of a link reflects the traffic between its two nodes.
-func picture(nodes []admin.Node) template.HTML {
+func picture(nodes []admin.Node, now time.Time) template.HTML {
 	var svg strings.Builder
 	fmt.Fprintf(&svg, `<svg class="picture" viewBox="0 0 %g %g" role="img" aria-label="The nodes of the cluster">`,
 		pictureWidth, pictureHeight)
@@ -24,12 +25,12 @@ func picture(nodes []admin.Node) template.HTML {
 	if len(nodes) <= maxLinked {
 		for i, a := range nodes {
 			for j, b := range nodes[:i] {
-				drawLink(&svg, a, b, place(i, len(nodes)), place(j, len(nodes)))
+				drawLink(&svg, a, b, place(i, len(nodes)), place(j, len(nodes)), now)
 			}
 		}
 	}
 	for i, n := range nodes {
-		drawNode(&svg, n, place(i, len(nodes)), radius)
+		drawNode(&svg, n, place(i, len(nodes)), radius, now)
 	}
 	svg.WriteString(`</svg>`)
 	return template.HTML(svg.String()) // safe: all names are escaped
@@ -52,21 +53,21 @@ func place(i, of int) point {
 	return point{middle.x + 150*math.Cos(angle), middle.y + 84*math.Sin(angle)}
 }
 
-func drawLink(svg *strings.Builder, a, b admin.Node, from, to point) {
+func drawLink(svg *strings.Builder, a, b admin.Node, from, to point, now time.Time) {
 	if !a.Alive || !b.Alive {
 		return
 	}
-	traffic := loadOf(a).Notifications + loadOf(b).Notifications
+	traffic := loadOf(a, now).Notifications + loadOf(b, now).Notifications
 	fmt.Fprintf(svg, `<line class="link" x1="%.4g" y1="%.4g" x2="%.4g" y2="%.4g" stroke-width="%.2g">`+
 		`<title>%s and %s exchange %s changes per second</title></line>`,
 		from.x, from.y, to.x, to.y, 1+1.5*math.Log10(1+traffic),
 		template.HTMLEscapeString(a.Name), template.HTMLEscapeString(b.Name), amount(traffic))
 }
 
-func drawNode(svg *strings.Builder, n admin.Node, at point, radius float64) {
+func drawNode(svg *strings.Builder, n admin.Node, at point, radius float64, now time.Time) {
 	name, below := template.HTMLEscapeString(n.Name), n.StateName()
 	if n.Alive && len(n.Samples) > 0 {
-		below = amount(loadOf(n).Requests) + "/s"
+		below = amount(loadOf(n, now).Requests) + "/s"
 	}
 	inside, outside := name, ""
 	if len(n.Name) > 6 { // too long for the circle

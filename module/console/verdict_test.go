@@ -3,6 +3,7 @@ package console
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"klatch/cluster"
 	"klatch/internal/admin"
@@ -12,7 +13,7 @@ import (
 
 func TestFailedNodeIsShownAsFailed(t *testing.T) {
 	n := admin.Node{Member: cluster.Member{Name: "n1"}}
-	if got := picture([]admin.Node{n}); !strings.Contains(string(got), ">failed<") {
+	if got := picture([]admin.Node{n}, time.Now()); !strings.Contains(string(got), ">failed<") {
 		t.Errorf("picture = %s, want the state failed", got)
 	}
 	n.State, n.Problems = "ready", []agent.Problem{{Name: "disk-low"}} // from its last report
@@ -26,7 +27,8 @@ func TestFailedNodeIsShownAsFailed(t *testing.T) {
 func TestNodesPageShowsUsageOfIdleNode(t *testing.T) {
 	n := admin.Node{Member: cluster.Member{Name: "n1", Alive: true}}
 	n.Samples = []vitals.Sample{{CPU: vitals.Interval / 250, Memory: 64 << 20}}
-	got, err := request{console: withoutCluster()}.render("nodes", "main", frame{Data: []row{{n, loadOf(n)}}})
+	rows := []row{{n, loadOf(n, time.Now())}}
+	got, err := request{console: withoutCluster()}.render("nodes", "main", frame{Data: rows})
 	for _, want := range []string{"0.4 % of one core", "64 MiB"} {
 		if !strings.Contains(got, want) {
 			t.Errorf("the Nodes page = %s, %v, want %q", got, err, want)
