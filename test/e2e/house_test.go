@@ -133,7 +133,7 @@ func TestCasinoRoundSurvivesKillOfDealer(t *testing.T) {
 	ann, bob := visit(d.Nonsticky), visit(d.Nonsticky)
 	players := []player{ann, bob}
 	for _, p := range players {
-		p.click("#tables .card") // a new table shows cards too
+		p.click("#tables a:has(.card)") // a new table shows cards too
 		p.waitFor("#status", "Place your bet")
 	}
 	deal := func() {
