@@ -17,8 +17,9 @@ type row struct {
 
 func listNodes(r page.Request) (any, error) {
 	var rows []row
+	now := time.Now()
 	for _, n := range r.Admin.Nodes(r.Context()) {
-		rows = append(rows, row{n, loadOf(n, time.Now())})
+		rows = append(rows, row{n, loadOf(n, now)})
 	}
 	return rows, nil
 }

@@ -17,6 +17,7 @@ import (
 
 	"github.com/gomodule/redigo/redis"
 
+	"klatch/cluster"
 	"klatch/internal/bench"
 )
 
@@ -130,6 +131,14 @@ func requestWith(ctx context.Context, client *http.Client, method, url, body str
 func (n *node) do(method, path, body string, statuses []int, headers ...string) reply {
 	n.t.Helper()
 	return send(n.t, method, "http://"+n.API+path, body, statuses, headers...)
+}
+
+// deleteEverywhere deletes path. If the response names nodes that have not confirmed that, it waits until they can no
+// longer serve their copies, as a client has to.
+func (n *node) deleteEverywhere(path string) {
+	n.t.Helper()
+	deleted := n.do(http.MethodDelete, path, "", []int{http.StatusNoContent})
+	check(n.t, cluster.AwaitUnconfirmed(n.t.Context(), deleted.unconfirmed))
 }
 
 func send(t *testing.T, method, url, body string, statuses []int, headers ...string) reply {

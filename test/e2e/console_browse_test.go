@@ -26,7 +26,7 @@ func TestConsoleBrowsesData(t *testing.T) {
 	o.waitFor("h1", `End one session of "grace"`)
 	o.click("form.narrow button")
 	o.waitFor("main", "Confirmed by")
-	o.reloadUntil("/sessions?user=grace", "#list tbody", `^(phone|laptop)\t[^\n]*\n?$`, func() {})
+	o.reloadUntil("/sessions?user=grace", "#list tbody", `^(phone|laptop)\t[^\n]*\n?$`)
 
 	o.navigate("/sessions", "Sessions")
 	o.click("[rel=next]")

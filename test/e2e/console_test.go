@@ -134,7 +134,7 @@ func (o operator) looksAtATenant() {
 	o.shoot("tenants")
 	o.reloadUntil("/tenants?tenant=shop", "main",
 		`(?s)session.idle\t2h\tnode n1.*`+
-			`limits.rate\t100\tthe tenant.*cookie.name\tklatch\tdefault`, func() {})
+			`limits.rate\t100\tthe tenant.*cookie.name\tklatch\tdefault`)
 	o.shoot("tenant")
 }
 
@@ -177,12 +177,11 @@ func (o operator) confirm(question string) {
 	o.shoot("receipt")
 }
 
-// reloadUntil repeatedly calls cause and reloads page until the selected element's text matches pattern.
-func (o operator) reloadUntil(page, selector, pattern string, cause func()) {
+// reloadUntil reloads page until the selected element's text matches pattern.
+func (o operator) reloadUntil(page, selector, pattern string) {
 	o.t.Helper()
 	want := regexp.MustCompile(pattern)
 	testcluster.Eventually(o.t, func() error {
-		cause()
 		o.open(page)
 		if !want.MatchString(o.text(selector)) {
 			return fmt.Errorf("%s of %s does not match %s: %q", selector, page, want, o.text("main"))

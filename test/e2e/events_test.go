@@ -130,10 +130,7 @@ func TestSessionEventsReachAllDevicesOfAUser(t *testing.T) {
 		}
 
 		var accepted sync.WaitGroup
-		ended := cluster[1].do(http.MethodDelete, "/v1/users/ann/sessions", "", []int{http.StatusNoContent})
-		if len(ended.unconfirmed) > 0 {
-			time.Sleep(3 * time.Second) // after 3 s, even an unconfirmed node revalidates every read
-		}
+		cluster[1].deleteEverywhere("/v1/users/ann/sessions")
 		for i := range 10 {
 			accepted.Go(func() {
 				for j := range 100 {

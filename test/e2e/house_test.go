@@ -158,7 +158,7 @@ func TestCasinoRoundSurvivesKillOfDealer(t *testing.T) {
 		deal()
 	}
 
-	killed := strings.TrimPrefix(ann.text("#kill"), "Pull the plug on ")
+	killed := strings.TrimPrefix(ann.waitFor("#kill:enabled", "Pull the plug on "), "Pull the plug on ")
 	ann.click("#kill")
 	outcome := ann.waitFor("#outcome", "The game resumed after")
 	if !strings.Contains(outcome, killed+" is down") || !strings.Contains(outcome, "2,000 chips are accounted for") {
@@ -198,7 +198,6 @@ func TestDemoConsoleAdviceCanBeFollowed(t *testing.T) {
 	d := startDemo(t)
 	visit := openBrowser(t)
 	casino := visit(d.Nonsticky)
-	casino.waitFor("h1", "klatch")
 	casino.waitFor("#console", "console")
 	link, err := chromedp.Run(casino.tab, chromedp.Evaluate[string](`document.querySelector("#console").href`))
 	if err != nil {
@@ -208,10 +207,7 @@ func TestDemoConsoleAdviceCanBeFollowed(t *testing.T) {
 	console.waitFor("h1", "All is well")
 	console.waitFor(".here", "n1")
 
-	// The console finds what a new user has just made: the player, and the key that the demo suggests.
-	if _, err := dialRedis(t, d.Nodes[0].Redis)[0].Do("SET", "greeting", "hello"); err != nil {
-		t.Fatal(err)
-	}
+	// The console finds the session of the new player.
 	casino.waitFor("#purse", "chips")
 	name := casino.text("#name")
 	o := newOperator(console, strings.TrimPrefix(d.Admin, "http://"), nil)

@@ -172,7 +172,7 @@ func TestSessionLogoutWinsOverSlowSave(t *testing.T) {
 			}
 			return nil
 		})
-		b.do(http.MethodDelete, path, "", []int{http.StatusNoContent})
+		b.deleteEverywhere(path)
 		got := <-slow
 		if got.status != http.StatusNotFound || got.problem.Type != "urn:klatch:error:session-gone" ||
 			got.cookie != "" {
