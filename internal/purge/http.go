@@ -224,9 +224,7 @@ func parseTarget(text string) (*url.URL, error) {
 		return nil, invalid("%.100q looks like a pattern; purge a prefix such as /shop/, or percent-encode %s",
 			text, patternBytes)
 	}
-	if target.Path == "" {
-		target.Path = "/"
-	}
+	target.Path = cmp.Or(target.Path, "/")
 	return target, nil
 }
 

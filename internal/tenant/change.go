@@ -177,9 +177,7 @@ func (r *Registry[T]) change(
 		version := r.engine.Clock.Next(known.record().Version)
 		for _, t := range changed {
 			t.Version = version
-			if t.Made == 0 {
-				t.Made = version
-			}
+			t.Made = cmp.Or(t.Made, version)
 		}
 		return known.record().With(version, r.engine.Writer, changed...), nil
 	})

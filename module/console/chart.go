@@ -49,17 +49,6 @@ func (l line) newest() float64 {
 	return math.NaN()
 }
 
-// highest returns the highest value, or -1 if the line has only gaps.
-func (l line) highest() float64 {
-	most := -1.0
-	for _, value := range l {
-		if value > most { // false for gaps
-			most = value
-		}
-	}
-	return most
-}
-
 // draw renders lines as SVG on a shared y-axis from 0 to top. The first line is the primary series.
 func draw(top float64, lines ...line) template.HTML {
 	var svg strings.Builder
@@ -98,7 +87,12 @@ func draw(top float64, lines ...line) template.HTML {
 
 // ceiling returns a round upper bound for least and all values in l.
 func ceiling(least float64, l line) float64 {
-	most := max(least, l.highest())
+	most := least
+	for _, value := range l {
+		if value > most { // false for gaps
+			most = value
+		}
+	}
 	size := math.Pow(10, math.Floor(math.Log10(most)))
 	for _, round := range []float64{1, 2, 5, 10} {
 		if most <= round*size {

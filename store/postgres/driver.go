@@ -58,12 +58,8 @@ func parse(url string) (store.Connector, error) {
 	}
 	// A standby may lag, so reads also go to the primary, whatever the URL says.
 	config.ConnConfig.ValidateConnect = pgconn.ValidateConnectTargetSessionAttrsReadWrite
-	if config.ConnConfig.ConnectTimeout == 0 {
-		config.ConnConfig.ConnectTimeout = defaultTimeout
-	}
-	if parameters["application_name"] == "" {
-		parameters["application_name"] = "klatch"
-	}
+	config.ConnConfig.ConnectTimeout = cmp.Or(config.ConnConfig.ConnectTimeout, defaultTimeout)
+	parameters["application_name"] = cmp.Or(parameters["application_name"], "klatch")
 	return c, nil
 }
 

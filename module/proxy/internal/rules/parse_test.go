@@ -93,8 +93,8 @@ func TestParseNamesRuleAndField(t *testing.T) {
 }
 
 func TestParseBoundsCountAndSize(t *testing.T) {
-	if l := mustParse(t, strings.Repeat("- ttl: 1h\n", MaxRules)); l.Len() != MaxRules {
-		t.Errorf("Len() = %d, want %d", l.Len(), MaxRules)
+	if l := mustParse(t, strings.Repeat("- ttl: 1h\n", MaxRules)); len(l.rules) != MaxRules {
+		t.Errorf("got %d rules, want %d", len(l.rules), MaxRules)
 	}
 	for name, text := range map[string]string{
 		"rules":          strings.Repeat("- ttl: 1h\n", MaxRules+1),
@@ -151,7 +151,8 @@ func FuzzParse(f *testing.F) {
 		if err != nil {
 			return
 		}
-		if again := mustParse(t, l.String()); again.String() != l.String() || again.Len() != l.Len() {
+		again := mustParse(t, l.String())
+		if again.String() != l.String() || l != nil && len(again.rules) != len(l.rules) {
 			t.Fatalf("%s parsed to %s", l, again)
 		}
 		r := request("GET /a//b.css?c=1&d", "Cookie: e=1; f", "X_A: b")

@@ -40,14 +40,6 @@ func (l *List) String() string {
 	return l.text
 }
 
-// Len returns the number of rules, including those of presets.
-func (l *List) Len() int {
-	if l == nil {
-		return 0
-	}
-	return len(l.rules)
-}
-
 // rule is one item of a list. The JSON tags define the canonical form.
 type rule struct {
 	Preset string     `json:"preset,omitzero"`
