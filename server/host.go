@@ -177,7 +177,7 @@ func (h *host) newAPI(members node.Membership) *api.API {
 		maps.Copy(routes, m.Routes())
 	}
 	return api.New(api.Options{
-		Service: h.Admin, Routes: routes, Keys: members.Keys, Buffers: h.Buffers,
+		Service: h.Admin, Routes: routes, Keys: members.Keys, Buffers: h.Buffers, AdmitWrite: h.Node.AdmitWrite,
 		PublicHosts: h.namedHosts("http", h.Tenants.Has), AdminHosts: h.AdminHosts,
 		Metrics: prometheus.Handler(h.writeMetrics),
 	})

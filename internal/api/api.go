@@ -17,6 +17,7 @@ import (
 	"klatch/internal/http/problem"
 	"klatch/internal/membership/keyring"
 	"klatch/internal/telemetry/health"
+	"klatch/proto"
 )
 
 const (
@@ -39,6 +40,8 @@ type Options struct {
 
 	// Buffers bounds the memory for large bodies. If it is nil, there is no bound.
 	Buffers *budget.Budget
+	// AdmitWrite sheds a write before it reads from the store; see monitor.Store.AdmitWrite. It is optional.
+	AdmitWrite func(tenant string, kind proto.Kind) error
 
 	Metrics http.Handler // serves GET /metrics on the admin listener
 }
@@ -52,6 +55,9 @@ type API struct {
 
 // New returns the API of a node.
 func New(opts Options) *API {
+	if opts.AdmitWrite == nil {
+		opts.AdmitWrite = func(string, proto.Kind) error { return nil }
+	}
 	return &API{Options: opts, responses: sync.Pool{New: func() any { return new([]byte) }}}
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"klatch/internal/http/problem"
 	"klatch/internal/sessiondb"
+	"klatch/proto"
 )
 
 // change is the request body of create, save and rotate: everything that a web request did to its session.
@@ -36,7 +37,7 @@ type change struct {
 	request string            // the same for a request and its retries; empty without a secret or an Idempotency-Key
 }
 
-// readChange reads and validates the request body. Only that of a rotation may be empty.
+// readChange reads and validates the request body, and admits a login. Only that of a rotation may be empty.
 func (c Call) readChange() (*change, error) {
 	body, err := c.readBody(c.Sessions.MaxBytes())
 	if err != nil {
@@ -62,6 +63,9 @@ func (c Call) readChange() (*change, error) {
 	}
 	if ch.Secret != "" || c.Header[keyHeader] != nil {
 		ch.request, err = c.fingerprint(body)
+	}
+	if err == nil && ch.user() != "" { // the transaction of a login counts as a write of the user's record
+		err = c.AdmitWrite(c.Space, proto.KindUser)
 	}
 	return ch, err
 }

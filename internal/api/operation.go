@@ -11,6 +11,7 @@ import (
 	"klatch/internal/access"
 	"klatch/internal/admin"
 	"klatch/internal/http/problem"
+	"klatch/proto"
 )
 
 // Operation is one method of one path.
@@ -18,10 +19,11 @@ type Operation struct {
 	subject    subject
 	scope      access.Scope // required of the caller, on the subject
 	handle     Handler
-	parameters []string // the query parameters that it accepts, or anyQuery
-	repeatable bool     // it accepts Idempotency-Key, which all other writes reject
-	recorded   bool     // with that header, it writes an idempotency record; see applyOnce
-	byCookie   bool     // the Klatch-Session header identifies the session
+	parameters []string   // the query parameters that it accepts, or anyQuery
+	repeatable bool       // it accepts Idempotency-Key, which all other writes reject
+	recorded   bool       // with that header, it writes an idempotency record; see applyOnce
+	byCookie   bool       // the Klatch-Session header identifies the session
+	writes     proto.Kind // if set, it is shed on arrival while the store cannot keep up with such writes
 }
 
 // subject is what an operation acts on.
@@ -76,6 +78,12 @@ func ofChange(handle Handler, parameters ...string) Operation {
 // withCookie adapts an operation on /v1/sessions/{id} to /v1/session.
 func (op Operation) withCookie() Operation {
 	op.byCookie = true
+	return op
+}
+
+// writing declares the kind of record that an operation creates or changes.
+func (op Operation) writing(kind proto.Kind) Operation {
+	op.writes = kind
 	return op
 }
 
@@ -144,6 +152,11 @@ func (c Call) serveTenant(op Operation, find finder) (err error) {
 		return err // nil if Admit has responded
 	}
 	defer c.Limiter.Release()
+	if op.writes != 0 {
+		if err := c.AdmitWrite(c.Space, op.writes); err != nil {
+			return err
+		}
+	}
 	if op.byCookie {
 		if err := c.readCookie(); err != nil {
 			return err

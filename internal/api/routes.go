@@ -8,6 +8,7 @@ import (
 	"klatch/internal/access"
 	"klatch/internal/admin"
 	"klatch/internal/membership/keyring"
+	"klatch/proto"
 )
 
 // Routes maps patterns of the form "METHOD /path" to operations.
@@ -17,7 +18,7 @@ type Routes map[string]Operation
 func tenantRoutes() Routes {
 	ofWrite := []string{"consistency", "passive", "conflict", "release", "wait"}
 	all := Routes{
-		"POST /v1/sessions":       ofChange(Call.createSession),
+		"POST /v1/sessions":       ofChange(Call.createSession).writing(proto.KindSession),
 		"POST /v1/session/rotate": ofChange(Call.rotateSession, "release", "wait").withCookie(),
 
 		"GET /v1/users/{name}/sessions":    ofTenant(access.Read, Call.getDevices),
@@ -27,22 +28,22 @@ func tenantRoutes() Routes {
 		"DELETE /v1/listeners/{name}/claims/{receipt}": ofTenant(access.Write, Call.acknowledgeClaim),
 
 		"GET /v1/documents/{id}":    ofTenant(access.Read, Call.getDocument, "consistency"),
-		"PUT /v1/documents/{id}":    repeatable(Call.putDocument, "ttl"),
+		"PUT /v1/documents/{id}":    repeatable(Call.putDocument, "ttl").writing(proto.KindDocument),
 		"DELETE /v1/documents/{id}": repeatable(Call.deleteDocument),
 
-		"POST /v1/transactions": repeatable(Call.transact),
+		"POST /v1/transactions": repeatable(Call.transact).writing(proto.KindDocument),
 		"GET /v1/events":        ofTenant(access.Read, Call.getEvents, "topic"),
 		"POST /v1/purge":        repeatable(Call.purge),
 	}
 	// The operations on one session exist twice: the path has the session's ID, or a header has its cookie.
 	for pattern, op := range (Routes{
 		"GET %s":          ofTenant(access.Read, Call.getSession, "consistency", "passive"),
-		"PATCH %s":        repeatable(Call.patchSession, ofWrite...),
-		"PUT %s":          repeatable(Call.putSession, ofWrite...),
+		"PATCH %s":        repeatable(Call.patchSession, ofWrite...).writing(proto.KindSession),
+		"PUT %s":          repeatable(Call.putSession, ofWrite...).writing(proto.KindSession),
 		"DELETE %s":       repeatable(Call.deleteSession, "handled"),
-		"POST %s/save":    ofChange(Call.saveSession, ofWrite...),
-		"POST %s/add":     repeatable(Call.addToSession, ofWrite...),
-		"POST %s/append":  repeatable(Call.appendToSession, ofWrite...),
+		"POST %s/save":    ofChange(Call.saveSession, ofWrite...).writing(proto.KindSession),
+		"POST %s/add":     repeatable(Call.addToSession, ofWrite...).writing(proto.KindSession),
+		"POST %s/append":  repeatable(Call.appendToSession, ofWrite...).writing(proto.KindSession),
 		"POST %s/lease":   ofTenant(access.Write, Call.acquireLease),
 		"PUT %s/lease":    ofTenant(access.Write, Call.renewLease),
 		"DELETE %s/lease": ofTenant(access.Write, Call.releaseLease),

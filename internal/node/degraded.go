@@ -7,6 +7,7 @@ import (
 	"klatch/cluster"
 	"klatch/internal/storage/monitor"
 	"klatch/internal/telemetry/health"
+	"klatch/proto"
 )
 
 // storeReportMethod is the RPC that returns a node's view of the store's health.
@@ -40,4 +41,9 @@ func (p storePeers) Names() []string {
 // Report implements monitor.Peers.
 func (p storePeers) Report(ctx context.Context, name string) (monitor.Report, error) {
 	return cluster.Call(ctx, p.cluster, name, storeReportMethod, struct{}{})
+}
+
+// AdmitWrite returns store.ErrOverloaded while the store cannot keep up with a tenant's writes of the given kind.
+func (n *Node) AdmitWrite(tenant string, kind proto.Kind) error {
+	return n.storage.observed.AdmitWrite(tenant, kind)
 }

@@ -34,15 +34,24 @@ func TestOverloadKeepsThroughput(t *testing.T) {
 		"save sessions": func(session string) (_, _, _ string) {
 			return http.MethodPatch, session, fmt.Sprintf(`{"b":%d}`, rand.N(1000))
 		},
+		"log in": func(string) (_, _, _ string) {
+			return http.MethodPost, "/v1/sessions", fmt.Sprintf(`{"user":"%d",%s`, rand.Uint64(), kilobyteSession[1:])
+		},
+		"transact": func(string) (_, _, _ string) {
+			return http.MethodPost, "/v1/transactions",
+				fmt.Sprintf(`{"writes":[{"document":"%d","json":%s}]}`, rand.Uint64(), kilobyteSession)
+		},
 		"put documents": func(string) (_, _, _ string) {
 			return http.MethodPut, fmt.Sprint("/v1/documents/", rand.Uint64()), kilobyteSession
 		},
 	}
+	loads["save sessions once"] = loads["save sessions"] // with an Idempotency-Key, whose record is read first
 	for _, name := range slices.Sorted(maps.Keys(loads)) {
 		t.Run(name, func(t *testing.T) {
 			n, sessions := startThrottled(t)
 			g := &generator{
 				url:    "http://" + n.API,
+				keyed:  strings.HasSuffix(name, " once"),
 				next:   func() (_, _, _ string) { return loads[name](sessions[rand.N(len(sessions))]) },
 				client: &http.Client{Timeout: clientTimeout, Transport: &http.Transport{MaxIdleConnsPerHost: 10_000}},
 			}
@@ -132,6 +141,7 @@ func limitCPU(t *testing.T, pid int) {
 type generator struct {
 	url    string
 	next   func() (method, path, body string)
+	keyed  bool // requests have an Idempotency-Key
 	client *http.Client
 	pool   chan *http.Client // if set, replaces client; a request fails if none is free
 
@@ -218,6 +228,9 @@ func (g *generator) send() {
 func (g *generator) request(client *http.Client) (status int) {
 	method, path, body := g.next()
 	request, _ := http.NewRequest(method, g.url+path, strings.NewReader(body))
+	if g.keyed {
+		request.Header.Set("Idempotency-Key", fmt.Sprint(rand.Uint64()))
+	}
 	response, err := client.Do(request)
 	if err != nil {
 		return 0

@@ -24,6 +24,10 @@ const (
 	maxQueueTime = 500 * time.Millisecond
 	// maxOperations limits the operations that wait or are in flight. One flow can use half of the free places.
 	maxOperations = 8192
+	// For throttleTime after a drop, a flow accepts only throttleRatio requests for each operation that completes. This
+	// is adaptive throttling (Beyer et al., Site Reliability Engineering, chapter 21).
+	throttleTime  = 2 * time.Second
+	throttleRatio = 2
 )
 
 var errOverloaded = fmt.Errorf("%w: %w", store.ErrUnavailable, store.ErrOverloaded)
@@ -62,6 +66,8 @@ type flow struct {
 	latency   time.Duration // of that operation, but at least targetLatency
 	completed float64       // cost as of responded, decaying exponentially with the time constant targetLatency
 	progress  time.Duration // a clock that runs only while the store is responding
+	dropped   time.Time     // when a waiter was last dropped
+	credit    int           // requests that may be accepted while the flow is throttled
 }
 
 type waiter struct {
@@ -137,11 +143,13 @@ func (a *admission) leave(p permit, responded bool) {
 		f.completed = f.recent(now) + float64(p.cost)*targetLatency.Seconds()/latency.Seconds()
 		f.progress += min(max(now.Sub(f.responded), 0), f.latency)
 		f.responded, f.latency = now, latency
+		f.credit = min(f.credit+throttleRatio, throttleRatio*(minWindow+int(f.completed)))
 	}
 	for head := f.waiters.Front(); head != nil; head = f.waiters.Front() {
 		w := head.Value.(*waiter)
 		if f.progress-w.arrived > maxQueueTime {
 			a.count(f, -1)
+			f.dropped = now
 			w.result <- errOverloaded
 		} else if f.hasRoom(now) {
 			f.inFlight += w.cost
@@ -155,6 +163,19 @@ func (a *admission) leave(p permit, responded bool) {
 		a.pruned = now
 		maps.DeleteFunc(a.flows, func(_ flowID, f *flow) bool { return f.operations == 0 && f.recent(now) < 1 })
 	}
+}
+
+// accept reports whether to begin a request that will lead to an operation of the flow.
+func (a *admission) accept(id flowID) bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if f := a.flows[id]; f != nil && a.now().Sub(f.dropped).Abs() < throttleTime {
+		if f.credit == 0 {
+			return false
+		}
+		f.credit--
+	}
+	return true
 }
 
 // count adds n operations to a flow. The caller holds a.mu.

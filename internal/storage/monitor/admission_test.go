@@ -181,6 +181,36 @@ func TestAdmissionKeepsThroughputAtTenTimesTheCapacity(t *testing.T) {
 	}
 }
 
+func TestAdmitWriteBoundsTheRequestsThatPrepareInVain(t *testing.T) {
+	const capacity, seconds = 200, 10
+	var prepared atomic.Int64
+	put := calls[0]
+	request := call{do: func(ctx context.Context, s *Store, key proto.Key) error {
+		if err := s.AdmitWrite(key.Tenant, key.Kind); err != nil {
+			return err
+		}
+		prepared.Add(1)
+		time.Sleep(50 * time.Millisecond) // its reads
+		return put.do(ctx, s, key)
+	}}
+	saturated(t, put, capacity, func(t *testing.T, _ *saturable, s *Store) {
+		flood := offer(s, request, key, 10*capacity, seconds*time.Second, time.Minute)
+		if err := s.AdmitWrite("other", key.Kind); err != nil {
+			t.Errorf("AdmitWrite() of another tenant = %v, want nil", err)
+		}
+		flood.clients.Wait()
+		if served := flood.served.Load(); served < seconds*capacity || prepared.Load() > 3*served {
+			t.Errorf("%d requests were served and %d prepared, want at least %d and at most three times as many",
+				served, prepared.Load(), seconds*capacity)
+		}
+		after := offer(s, request, key, capacity/2, 2*throttleTime, time.Minute)
+		after.clients.Wait()
+		if shed := after.shed.Load(); shed > 0 {
+			t.Errorf("%d requests were shed after the flood, want 0", shed)
+		}
+	})
+}
+
 func TestAdmissionProtectsOtherFlows(t *testing.T) {
 	others := map[string]proto.Key{
 		"tenant": proto.NewKey("other", key.Kind, "a"), "kind": proto.NewKey(key.Tenant, 'k', "a"),

@@ -137,6 +137,16 @@ func (s *Store) Refuse(all *store.RefusedError) {
 // Refuses reports whether all operations fail because of [Store.Refuse].
 func (s *Store) Refuses() bool { return s.writes.refusal.Load() != nil }
 
+// AdmitWrite returns store.ErrOverloaded if a write in the default lane would probably be shed. Call it before the
+// reads that prepare the write, or those of a flood take the store's capacity from the writes that it could serve.
+func (s *Store) AdmitWrite(tenant string, kind proto.Kind) error {
+	if s.writes.admission.accept(flowID{tenant, kind, DefaultLane}) {
+		return nil
+	}
+	s.count(operation{kind, verbPut, outcomeOverloaded}, true)
+	return s.blameCPU(errOverloaded)
+}
+
 // Get implements store.Store.
 func (s *Store) Get(ctx context.Context, key proto.Key) (store.Record, error) {
 	return run(ctx, s, verbGet, key, 1, func(ctx context.Context) (store.Record, error) {
