@@ -236,8 +236,8 @@ func (b *browser) expect(path string, want ...string) {
 func TestOverviewShowsClusterHealth(t *testing.T) {
 	f, server, _ := start(t, "")
 	b := open(t, server)
-	b.expect("/", "All is well.", "All 3 nodes are ready.", "30</p>", "90 %</p>",
-		`<a href="http://127.0.0.1:7071">n3</a>`)
+	b.expect("/", "All is well.", "All 3 nodes are ready.", "30</p>", "90 %</p>")
+	b.expect("/nodes", "admin 127.0.0.1:7071")
 
 	f.mu.Lock()
 	f.dead = "n2"

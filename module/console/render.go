@@ -33,11 +33,10 @@ var files embed.FS
 
 // frame is the data passed to every template.
 type frame struct {
-	Title  string
-	Path   string // path of the current navigation entry
-	Data   any    // page-specific data
-	Live   bool
-	Others []other // the other nodes' consoles
+	Title string
+	Path  string // path of the current navigation entry
+	Data  any    // page-specific data
+	Live  bool
 
 	// Set by render.
 	Node       string
@@ -154,9 +153,6 @@ func (r request) servePage(p page.Page, load page.Loader) {
 		return
 	}
 	f := frame{Title: p.Title, Path: section(p.Path), Data: data, Live: p.Live}
-	if f.Live {
-		f.Others = others(r.host.Admin.Cluster.Members(), r.TLS != nil)
-	}
 	r.write(http.StatusOK, templateName(p), f)
 }
 
