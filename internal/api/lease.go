@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 	"time"
@@ -16,9 +17,7 @@ const leaseHeader = "Klatch-Lease"
 // allowWait extends the request's deadline by the lock wait, so that a full requestTimeout remains once the lock is
 // acquired.
 func (c *Call) allowWait(wait time.Duration) context.CancelFunc {
-	if wait == 0 {
-		wait = c.Sessions.LeaseWait()
-	}
+	wait = cmp.Or(wait, c.Sessions.LeaseWait())
 	return c.SetTimeout(requestTimeout + min(max(wait, 0), sessiondb.MaxLeaseWait))
 }
 

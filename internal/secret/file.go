@@ -2,6 +2,7 @@ package secret
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -53,9 +54,7 @@ func (f File) Make() (made bool, err error) {
 // prepareDir creates the file's directory and adds the file to .gitignore.
 func (f File) prepareDir() error {
 	dir, name := filepath.Split(string(f))
-	if dir == "" {
-		dir = "."
-	}
+	dir = cmp.Or(dir, ".")
 	ignored := "/" + name
 	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
 		ignored = "*" // a node's directory also holds sessions, which are secret too

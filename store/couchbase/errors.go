@@ -30,16 +30,14 @@ func partial(err error) error { return &failure{err.Error(), errors.Join(err, st
 
 // described returns err with a message that omits the key.
 func described(err error) error {
-	var timeout *gocb.TimeoutError
-	if errors.As(err, &timeout) {
+	if timeout, ok := errors.AsType[*gocb.TimeoutError](err); ok {
 		where := "waiting for a connection"
 		if timeout.LastDispatchedTo != "" {
 			where = "last sent to " + timeout.LastDispatchedTo
 		}
 		return &failure{fmt.Sprintf("%v, %d retries, %s", timeout.InnerError, timeout.RetryAttempts, where), err}
 	}
-	var kv *gocb.KeyValueError
-	if errors.As(err, &kv) {
+	if kv, ok := errors.AsType[*gocb.KeyValueError](err); ok {
 		text := fmt.Sprintf("%v (status %#x from %s)", kv.InnerError, uint16(kv.StatusCode), kv.LastDispatchedTo)
 		return &failure{text, err}
 	}
