@@ -165,11 +165,12 @@ func (a *admission) leave(p permit, responded bool) {
 	}
 }
 
-// accept reports whether to begin a request that will lead to an operation of the flow.
+// accept reports whether to begin a request that may lead to an operation of the flow. Not every request does, so the
+// credit can run out while the store is idle, and counts only if there is a queue.
 func (a *admission) accept(id flowID) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if f := a.flows[id]; f != nil && a.now().Sub(f.dropped).Abs() < throttleTime {
+	if f := a.flows[id]; f != nil && f.waiters.Len() > 0 && a.now().Sub(f.dropped).Abs() < throttleTime {
 		if f.credit == 0 {
 			return false
 		}

@@ -211,6 +211,18 @@ func TestAdmitWriteBoundsTheRequestsThatPrepareInVain(t *testing.T) {
 	})
 }
 
+func TestAdmitWriteShedsNothingWithoutAQueue(t *testing.T) {
+	const capacity = 200
+	saturated(t, calls[0], capacity, func(t *testing.T, _ *saturable, s *Store) {
+		offer(s, calls[0], key, 10*capacity, time.Second, time.Minute).clients.Wait()
+		for i := range 10 * capacity { // requests that turn out to have nothing to write
+			if err := s.AdmitWrite(key.Tenant, key.Kind); err != nil {
+				t.Fatalf("AdmitWrite() number %d after a burst = %v, want nil", i, err)
+			}
+		}
+	})
+}
+
 func TestAdmissionProtectsOtherFlows(t *testing.T) {
 	others := map[string]proto.Key{
 		"tenant": proto.NewKey("other", key.Kind, "a"), "kind": proto.NewKey(key.Tenant, 'k', "a"),
