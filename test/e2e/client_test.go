@@ -134,7 +134,7 @@ func (n *node) do(method, path, body string, statuses []int, headers ...string) 
 }
 
 // deleteEverywhere deletes path. If the response names nodes that have not confirmed that, it waits until they can no
-// longer serve their copies, as a client has to.
+// longer serve their cache entries, as a client has to.
 func (n *node) deleteEverywhere(path string) {
 	n.t.Helper()
 	deleted := n.do(http.MethodDelete, path, "", []int{http.StatusNoContent})
