@@ -177,7 +177,7 @@ func killUnderLoad(t *testing.T, tabs []*tab, victim string, mayFail bool, kill 
 		}
 		switch p := tabs[i].write(fmt.Sprintf("%s-%d-%d", victim, i, n)); {
 		case p.status == http.StatusOK && p.User == tabs[i].user:
-		case mayFail && dying.Load() && late[i] <= 1 && (p.status == 0 || p.status >= http.StatusBadGateway):
+		case mayFail && dying.Load() && late[i] <= 1 && (p.status == 0 || p.status == http.StatusBadGateway):
 			failed.Add(1)
 		default:
 			t.Errorf("killing a %s: %s, want 200 and the user %s", victim, p.summary, tabs[i].user)

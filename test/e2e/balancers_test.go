@@ -3,6 +3,7 @@
 package e2e
 
 import (
+	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -10,12 +11,15 @@ import (
 	"net/http"
 	"net/http/cookiejar"
 	"net/http/httptest"
+	"net/http/httputil"
 	"os"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 
 	"klatch/internal/bench"
+	"klatch/internal/testkit"
 	"klatch/internal/testkit/testcluster"
 )
 
@@ -35,9 +39,14 @@ func testBalancer(t *testing.T, name string) {
 
 // balancedUser is a client of the test application with a cookie jar.
 type balancedUser struct {
-	client http.Client
-	url    string
+	client    http.Client
+	url       string
+	requestID string // of the last request
 }
+
+// errNoResponse means that the load balancer got no response from the server that it had chosen. It then responds with
+// 502, or closes the client's connection.
+var errNoResponse = errors.New("the server did not respond")
 
 // do sends a request and returns the name of the node that served it. It fails if the session was lost.
 func (u *balancedUser) do(method string) (node string, err error) {
@@ -45,11 +54,19 @@ func (u *balancedUser) do(method string) (node string, err error) {
 	if err != nil {
 		return "", err
 	}
+	u.requestID = rand.Text()
+	r.Header.Set("Request-Id", u.requestID)
 	response, err := u.client.Do(r)
+	if errors.Is(err, io.EOF) {
+		return "", fmt.Errorf("%w: %w", errNoResponse, err)
+	}
 	if err != nil {
 		return "", err
 	}
 	defer response.Body.Close()
+	if response.StatusCode == http.StatusBadGateway {
+		return "", fmt.Errorf("%w: %s: %s", errNoResponse, method, response.Status)
+	}
 	if response.StatusCode/100 != 2 {
 		return "", fmt.Errorf("%s: %s", method, response.Status)
 	}
@@ -58,39 +75,52 @@ func (u *balancedUser) do(method string) (node string, err error) {
 	return reply.Node, err
 }
 
-// testKilledNode kills a node while users update their sessions. Only requests in flight at that moment may fail,
-// and those that HAProxy sends on a pooled connection before it has seen that connection close. It then closes the
-// client's connection without a response.
+// recordRequests returns the address of a proxy for the node's application, which adds the ID of each request to ids.
+func recordRequests(t *testing.T, n *node, ids *sync.Map) (address string) {
+	proxy := httptest.NewServer(&httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) {
+		ids.Store(r.In.Header.Get("Request-Id"), true)
+		r.Out.URL.Scheme = "http"
+		r.Out.URL.Host = n.App
+	}})
+	t.Cleanup(proxy.Close)
+	return proxy.Listener.Addr().String()
+}
+
+// testKilledNode kills a node while users update their sessions. A write may fail only if the load balancer sent it to
+// that node before it noticed the death. That is a write in flight, or a user's next one, which may get a pooled
+// connection that the load balancer has not yet seen close.
 func testKilledNode(t *testing.T, name, mode string) {
 	cluster := startNodes(t, 3, "--session.mode", mode)
-	servers := []string{cluster[0].App, cluster[1].App, cluster[2].App}
+	victim := cluster[0]
+	var reachedSurvivor sync.Map
+	servers := []string{
+		victim.App, recordRequests(t, cluster[1], &reachedSurvivor), recordRequests(t, cluster[2], &reachedSurvivor),
+	}
 	url := testcluster.StartBalancer(t, name, servers, "JSESSIONID", "klatch")[mode]
 	users := make([]balancedUser, 12)
-	var victim string // the last user's node
 	for i := range users {
-		jar, _ := cookiejar.New(nil) // never fails
-		users[i] = balancedUser{http.Client{Jar: jar, Timeout: maxWait}, url}
-		var err error
-		if victim, err = users[i].do(http.MethodPost); err != nil {
-			t.Fatal(err)
-		}
+		users[i] = newUserOn(t, cluster[i%len(cluster)], url)
 	}
 	checkStickiness(t, users, mode)
 
 	var answered, failed atomic.Int64
-	var dead atomic.Bool
+	var dying, dead atomic.Bool
 	late := make([]int, len(users)) // requests of each user that began after the kill
 	stop := startLoad(t, bench.Workload{Clients: len(users), Do: func(i, _ int) {
 		defer answered.Add(1)
 		if dead.Load() {
 			late[i]++
 		}
-		if _, err := users[i].do(http.MethodPut); err != nil {
-			failed.Add(1)
-			pooled := name == "haproxy" && late[i] == 1 && errors.Is(err, io.EOF)
-			if late[i] > 0 && !pooled {
-				t.Errorf("a request that began after the kill failed: %v", err)
-			}
+		_, err := users[i].do(http.MethodPut)
+		if err == nil {
+			return
+		}
+		failed.Add(1)
+		switch _, healthy := reachedSurvivor.Load(users[i].requestID); {
+		case healthy || !dying.Load():
+			t.Errorf("a request to a healthy node failed: %v", err)
+		case late[i] > 1 || !errors.Is(err, errNoResponse):
+			t.Errorf("a user's request number %d after the kill failed: %v", late[i], err)
 		}
 	}})
 	waitForRequests := func() {
@@ -103,16 +133,26 @@ func testKilledNode(t *testing.T, name, mode string) {
 		})
 	}
 	waitForRequests()
-	for _, n := range cluster {
-		if n.Name == victim {
-			n.Kill()
-			dead.Store(true)
-		}
-	}
+	dying.Store(true)
+	victim.Kill()
+	dead.Store(true)
 	waitForRequests()
 	stop()
 	checkStickiness(t, users, mode)
 	t.Logf("%d of %d requests failed", failed.Load(), answered.Load())
+}
+
+// newUserOn starts sessions through the load balancer at url until one is served by the given node.
+func newUserOn(t *testing.T, n *node, url string) (user balancedUser) {
+	t.Helper()
+	testkit.WaitFor(t, maxWait, "a new session on "+n.Name, func() bool {
+		jar, _ := cookiejar.New(nil) // never fails
+		user = balancedUser{client: http.Client{Jar: jar, Timeout: maxWait}, url: url}
+		servedBy, err := user.do(http.MethodPost)
+		check(t, err)
+		return servedBy == n.Name
+	})
+	return user
 }
 
 // checkStickiness checks that each user still has a session and is served by one node in sticky mode, or by several
