@@ -32,9 +32,13 @@ func ParallelIdle(t *testing.T) { runParallel(t, idleWeight) }
 // ParallelBusy replaces t.Parallel in a cluster test that writes a lot or restarts members repeatedly.
 func ParallelBusy(t *testing.T) { runParallel(t, busyWeight) }
 
-// runParallel waits until there is room for the test. The duration that go test reports includes this wait.
 func runParallel(t *testing.T, weight int64) {
 	t.Parallel()
+	reserve(t, weight)
+}
+
+// reserve waits until there is room for the test. The duration that go test reports includes this wait.
+func reserve(t *testing.T, weight int64) {
 	if err := load.Acquire(t.Context(), weight); err != nil {
 		t.Fatal(err)
 	}
