@@ -12,7 +12,7 @@ GOVULNCHECK := golang.org/x/vuln/cmd/govulncheck@latest
 export PATH := $(CURDIR)/bin/tools/bin:$(PATH):/usr/sbin:/sbin
 
 # Everything except the race-enabled tests uses the same build settings, so the dependencies are compiled once.
-# make lint runs go vet. The linker strips debug information, so the compiler need not generate it.
+# make vet runs go vet. The linker strips debug information, so the compiler need not generate it.
 GOENV := CGO_ENABLED=0 GOFLAGS="$$GOFLAGS -trimpath -buildvcs=false -vet=off -gcflags=all=-dwarf=false"
 GO := $(GOENV) go
 MODULES := $(dir $(wildcard go.mod examples/go.mod session/*/go.mod test/go.mod test/*/go.mod))
@@ -26,7 +26,7 @@ need = @missing=; for tool in $(1); do \
 
 .PHONY: help
 help: ## list the targets
-	@awk -F ':.*## ' '/^##@/ { printf "\n%s\n", substr($$0, 5) } /^[a-z0-9-]+:.*## / { printf "  make %-15s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^##@/ { printf "\n%s\n", substr($$0, 5) } /^[a-z0-9-]+:.*## / { printf "  make %-17s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 .PHONY: run
 run: build ## start the demo: three nodes, load balancers, and a casino to play in your browser
@@ -59,9 +59,40 @@ bin/go.work: Makefile $(MODULES:=go.mod)
 	@rm -f $@ && mkdir -p bin
 	@$(WORKSPACE) go work init $(abspath $(MODULES))
 
+# Tests that run the go command must see their own module, not the workspace.
+TEST_WORKSPACE = $(GOENV) $(WORKSPACE) "$(GOTESTSUM)" --format-hide-empty-pkg -- -count=1 -p 3 -timeout 20m -exec 'env GOWORK=off'
+
+.PHONY: vet
+vet: bin/go.work ## run gofmt and go vet on all Go modules
+	@test -z "$$(git ls-files -co --exclude-standard '*.go' | xargs gofmt -l | tee -a /dev/stderr)" || { echo "Run gofmt -w on these files."; exit 1; }
+	$(WORKSPACE) $(GO) vet -tags e2e,manual,lint work
+
 .PHONY: test-all
-test-all: bin/go.work ## run the integration tests, the other Go modules and the race detector (RACE=all: on every test)
-	@$(GOENV) $(WORKSPACE) GOTESTSUM="$(GOTESTSUM)" test/all.sh $(RACE)
+test-all: test-integration test-race ## run the next two
+
+# The stores take longest, so they start first.
+.PHONY: test-integration
+test-integration: bin/go.work ## run the fast tests and the integration tests of all Go modules
+	@$(TEST_WORKSPACE) ./store/... work
+
+.PHONY: test-race
+test-race: bin/go.work ## run the race detector (RACE=core: on gossip, the record engine and sessions; RACE=all: on every test)
+	@$(GOENV) $(WORKSPACE) GOTESTSUM="$(GOTESTSUM)" test/race.sh $(or $(RACE),product)
+
+.PHONY: test-stores
+test-stores: bin/go.work ## run the whole conformance suite on every store; Couchbase is simulated
+	@$(TEST_WORKSPACE) -run '^TestConformance' ./store/... ./test/couchbase
+
+SEED ?= 1
+RUNS ?= 40
+
+.PHONY: simulate
+simulate: bin/go.work ## run the simulated faults and the models with more seeds (SEED=1 RUNS=40)
+	@status=0; \
+	$(TEST_WORKSPACE) -timeout 24h -run '^Test(Chaos|History)$$' ./internal/node ./module/redis \
+		-chaos.seed $(SEED) -chaos.runs $(RUNS) || status=1; \
+	$(TEST_WORKSPACE) -timeout 24h ./internal/sessiondb/modeltest -model.seed $(SEED) -model.runs $$((25 * $(RUNS))) || status=1; \
+	exit $$status
 
 # The tests mostly wait for records to expire, so many run in parallel.
 .PHONY: test-couchbase
@@ -72,9 +103,10 @@ test-couchbase: ## test the driver and sessions on your own server (COUCHBASE=co
 
 .PHONY: fuzz
 fuzz: ## run each fuzz target (FUZZTIME=1m)
-	@for package in $$(grep -rl --include='*_test.go' '^func Fuzz' . | xargs -n1 dirname | sort -u); do \
-		for target in $$(grep -h -o '^func Fuzz[A-Za-z0-9]*' $$package/*_test.go | cut -c6-); do \
-			go test -run '^$$' -fuzz "^$$target\$$" -fuzztime $(or $(FUZZTIME),1m) $$package || exit 1; \
+	@packages=$$($(GO) list ./...) && for package in $$packages; do \
+		targets=$$($(GO) test -list '^Fuzz' $$package | sed -n '/^Fuzz/p') || exit 1; \
+		for target in $$targets; do \
+			$(GO) test -run '^$$' -fuzz "^$$target\$$" -fuzztime $(or $(FUZZTIME),1m) $$package || exit 1; \
 		done; \
 	done
 
@@ -85,15 +117,14 @@ vuln: ## check the dependencies against the Go vulnerability database
 ##@ Tests that need external programs (Linux; tests with network namespaces need root)
 
 .PHONY: tools
-tools: ## install the dependencies of the targets below with apt-get, npm, pip, Maven and micromamba (ALL=1: for the manual targets too)
-	test/tools.sh $(if $(ALL),all)
+tools: ## install the dependencies of the targets below with apt-get, npm, pip, Maven and micromamba (GATE=1: only for .ci/run; ALL=1: for the manual runs too)
+	test/tools.sh $(if $(ALL),all,$(if $(GATE),gate,full))
 
 .PHONY: lint
 lint: bin/go.work ## run golangci-lint, type-check for other platforms, and check that the injected bugs still apply
 	$(call need,golangci-lint)
 	$(GOENV) $(WORKSPACE) golangci-lint run $(MODULES:=...)
 	$(WORKSPACE) $(GO) test -tags lint -count=1 -run TestOtherBuildsTypeCheck ./test/module
-	@test -z "$$(git ls-files -co --exclude-standard '*.go' | xargs gofmt -l | tee -a /dev/stderr)" || { echo "Run gofmt -w on these files."; exit 1; }
 	@for fault in {internal/node,test/lifecycle}/testdata/faults/*.patch; do git apply --check "$$fault" || \
 		{ echo "$$fault no longer applies: inject the same bug into the new code, and save it with git diff"; exit 1; }; done
 
@@ -117,8 +148,10 @@ bin/redis-apps/apps: build
 .PHONY: e2e
 e2e: bin/klatch-clockoffset bin/cbserver bin/redis-apps/apps ## test real processes (RUN=TestChurn ARGS="-churn 1m": selected tests, including manual ones)
 ifdef RUN
-	@packages=$$(cd test && grep -rEo '^func Test\w+' ./e2e | \
-		awk -F '/[^/]*:func ' '$$2 ~ /$(firstword $(subst /, ,$(value RUN)))/ { print $$1 }' | sort -u); \
+	@packages=; for package in $$($(GO) list -C test -tags e2e,manual ./e2e/...); do \
+		tests=$$($(E2E) -tags e2e,manual -list '$(firstword $(subst /, ,$(value RUN)))' $$package) || exit 1; \
+		[[ $$tests != Test* ]] || packages="$$packages $$package"; \
+	done; \
 	test -n "$$packages" || { echo 'No test in test/e2e matches $(value RUN).'; exit 1; }; \
 	$(E2E) -p 1 -tags e2e,manual -timeout 3h -run '$(value RUN)' -v $$packages $(ARGS)
 else
@@ -140,24 +173,42 @@ bin/applications/java: $(wildcard test/applications/*/*.java)
 MVN = MAVEN_OPTS="-XX:TieredStopAtLevel=1 -XX:+UseSerialGC $$MAVEN_OPTS" mvn -B -q -f clients/java
 PYTHON = cd clients/python && ../../bin/python/bin/python -m
 
-.PHONY: clients
-clients: bin/applications/go bin/applications/java ## test the Java, Node.js and Python clients, and applications that use them (RUN=django/sticky: only those scenarios)
-	$(call need,apache2 caddy haproxy mvn node clients/node/node_modules bin/python/installed)
-ifdef RUN
+.PHONY: jar
+jar:
+	$(call need,mvn)
 	$(MVN) package -Dmaven.test.skip
-else
+
+.PHONY: test-clients
+test-clients: build ## check the formatting of the Java, Node.js and Python clients, and run their unit tests
+	$(call need,mvn node clients/node/node_modules bin/python/installed)
 	$(MVN) verify
 	cd clients/node && npm run --silent lint && npm test
 	$(PYTHON) ruff format --check --config pyproject.toml . ../../test/applications/django
 	$(PYTHON) ruff check --config pyproject.toml . ../../test/applications/django
 	$(PYTHON) unittest
-endif
+
+.PHONY: clients
+clients: jar bin/applications/go bin/applications/java ## run one suite of scenarios on an application of each framework (RUN=django/sticky: only those)
+	$(call need,apache2 caddy haproxy node clients/node/node_modules bin/python/installed)
 	$(E2E) -timeout 10m -run 'TestScenarios/$(value RUN)' ./applications $(ARGS)
+
+.PHONY: smoke
+smoke: build jar bin/applications/java ## kill a node behind HAProxy, and try each client's framework, a Redis client and the proxy
+	$(call need,haproxy node clients/node/node_modules bin/python/installed)
+	$(E2E) -p 1 -run '^TestSmoke' -v ./e2e ./applications $(ARGS) | grep --line-buffered -v '^=== '
+
+# The commit that the profile upgrade starts from. No format is frozen yet, so by default no earlier commit must work.
+FROM ?= HEAD
+
+bin/klatch-older: build
+	@commit=$$(git rev-parse --quiet --verify --short '$(FROM)^{commit}') || { echo 'FROM=$(FROM) is not a commit of this clone.'; exit 1; }; \
+	source=$$(mktemp -d) && trap 'rm -rf "$$source"' EXIT && git archive $$commit | tar -x -C "$$source" && \
+	$(GO) build -C "$$source" -ldflags "-s -w -X main.release=older-$$commit" -o "$(CURDIR)/$@" ./cmd/klatch
 
 # The driver limits its own parallelism, and bounds each of its waits.
 .PHONY: faults
-faults: bin/klatch-smalllimits bin/cbserver ## inject faults into real clusters (PROFILE=lifecycle|chaos|matrix|soak|scripts SEEDS=0-99 ACTIONS=15 ONLY=partition)
-	$(if $(filter-out lifecycle chaos matrix soak scripts,$(subst |, ,$(PROFILE))),$(error PROFILE must be lifecycle, chaos, matrix, soak or scripts))
+faults: $(if $(findstring upgrade,$(PROFILE)),bin/klatch-older) bin/klatch-smalllimits bin/cbserver ## inject faults into real clusters (PROFILE=lifecycle|chaos|matrix|soak|scripts|upgrade SEEDS=0-99 ACTIONS=15 ONLY=partition FROM=COMMIT)
+	$(if $(filter-out lifecycle chaos matrix soak scripts upgrade,$(subst |, ,$(PROFILE))),$(error PROFILE must be lifecycle, chaos, matrix, soak, scripts or upgrade))
 	$(call need,haproxy curl nft ip fsfreeze mkfs.ext4 $(if $(filter soak,$(PROFILE)),gnuplot))
 	$(GO) build -C test -ldflags "-s -w" -o ../bin/lifecycle-application ./lifecycle/application
 	$(GO) test -C test -tags e2e -count=1 -parallel 64 -timeout 0 -v -run '(?i)^Test($(or $(PROFILE),lifecycle)|Curve)' \
@@ -173,8 +224,7 @@ mutants: ## inject known bugs one at a time, and check that the fault drivers fi
 ##@ Benchmarks (results in docs/reference/benchmarks.md)
 
 .PHONY: bench
-bench: $(if $(NAME),build) $(if $(filter Tomcat%,$(NAME)),bin/applications/java) ## run a benchmark, or list them (NAME=Speed ARGS="-benchtime 5x" BEFORE=another/klatch)
-	$(if $(filter Tomcat%,$(NAME)),$(MVN) package -Dmaven.test.skip)
+bench: $(if $(NAME),build) $(if $(filter Tomcat%,$(NAME)),jar bin/applications/java) ## run a benchmark, or list them (NAME=Speed ARGS="-benchtime 5x" BEFORE=another/klatch)
 	@$(GOENV) test/bench/run.sh '$(NAME)' $(ARGS) $(if $(BEFORE),-before $(abspath $(BEFORE)))
 
 ##@ Packaging and deployment
@@ -197,10 +247,10 @@ deploy-check: build ## check the Compose files, Helm chart, alert rules and syst
 	$(call need,docker-compose helm shellcheck promtool haproxy systemd-analyze)
 	$(GOENV) deploy/check.sh
 
-# The subtests mostly wait for health checks, but more than three stacks at once overload two cores.
+# A stack that starts keeps a core busy, and fails its health checks with less. So -parallel keeps its default: one per core.
 .PHONY: compose-test
 compose-test: ## build the image and test docker compose up, on your Docker engine or, as root, on a private one
-	$(GO) test -C test -tags e2e -count=1 -parallel 3 -timeout 15m -exec "$(CURDIR)/test/deploy/engine/run.sh" \
+	$(GO) test -C test -tags e2e -count=1 -timeout 30m -exec "$(CURDIR)/test/deploy/engine/run.sh" \
 		-run '^TestStack$$' -v ./deploy | grep --line-buffered -v '^=== '
 
 .PHONY: kubernetes

@@ -2,27 +2,28 @@
 # Installs the programs that the make targets need beyond Go: Debian packages system-wide, the rest inside the checkout.
 # This is the only script that calls sudo or a package manager. It skips what is already installed.
 #
-# Usage: tools.sh [all]. With "all", it also installs what only the manual targets need.
+# Usage: tools.sh gate|full|all, for what .ci/run needs, what .ci/full needs, or what the manual runs need too.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-all=${1:-}
+tier=$1
 
 packages=(
-	gcc libc6-dev postgresql pgbouncer                                    # make test, make test-all
-	haproxy nginx-light caddy prometheus chromium curl nftables iproute2  # make e2e
+	gcc libc6-dev postgresql pgbouncer nginx-light       # make test, make test-race
+	openjdk-17-jdk-headless maven haproxy python3-redis  # make test-clients, make smoke
+)
+[ "$tier" = gate ] || packages+=(
+	apache2-bin caddy prometheus chromium curl nftables iproute2          # make e2e, make clients
 	e2fsprogs mount util-linux                                            # make faults
 	redis-server php-cli php-redis ruby ruby-redis-rack ruby-webrick      # Redis applications
 	python3-django python3-django-redis python3-flask-session
 	php-illuminate-{cache,container,redis} php-symfony-{cache,lock,rate-limiter} php-predis
-	dpkg-dev tcl python3-redis python3-asgiref python3-sqlparse python3-tz # upstream suites
-	openjdk-17-jdk-headless                                               # quick starts
-	apache2-bin maven                                                     # make clients
+	dpkg-dev tcl python3-asgiref python3-sqlparse python3-tz              # upstream suites
+	wordpress{,-theme-twentytwentyone} mariadb-server php-mysql php-xml   # presets
 	wrk gnuplot-nox varnish trafficserver                                 # measurements
 	shellcheck systemd rpm jq wget                                        # packages and deployment
 	iptables libdevmapper1.02.1 libseccomp2 ca-certificates               # make compose-test
 )
-[ -z "$all" ] || packages+=(debootstrap python3-django-cacheops python3-limits ruby-activesupport)
-[ -z "$all" ] || packages+=(wordpress wordpress-theme-twentytwentyone mariadb-server php-mysql php-xml) # make e2e RUN=WordPress
+[ "$tier" != all ] || packages+=(debootstrap python3-django-cacheops python3-limits ruby-activesupport)
 command -v npm >/dev/null || packages+=(nodejs npm)
 
 as_root() {
@@ -157,11 +158,14 @@ install_alternatives() {
 status=0
 if command -v apt-get >/dev/null; then
 	install_debian_packages
-	unpack_docker
 else
 	echo "There is no apt-get. Install the equivalents of these Debian packages yourself: ${packages[*]}" >&2
 	status=1
 fi
+npm_install clients/node
+install_java_servers
+install_python
+[ "$tier" != gate ] || exit $status
 
 npm_install bin/openapi @redocly/cli@2.83.0 openapi-typescript@7.13.0 openapi-fetch@0.17.0 typescript@5.9.3
 npm_install bin/pouchdb pouchdb-server@4 # a CouchDB-compatible server
@@ -169,9 +173,7 @@ fetch_java_quick_start
 npm_install bin/conformance http-cache-tests@0.4.5
 install -d bin/redis-apps && cp test/redis/apps/package.json bin/redis-apps
 npm_install bin/redis-apps --legacy-peer-deps
-npm_install clients/node
-[ -z "$all" ] || npm_install bin/nextjs next@16.5.3 react@19.3.1 react-dom@19.3.1 # make e2e RUN=NextJS
-install_java_servers
+npm_install bin/nextjs next@16.5.3 react@19.3.1 react-dom@19.3.1
 
 # Debian 12 lacks Helm and golangci-lint, and only has Compose v1.
 if command -v micromamba >/dev/null; then
@@ -185,15 +187,15 @@ elif ! hash helm docker-compose golangci-lint 2>/dev/null; then
 fi
 
 if command -v apt-get >/dev/null && [ -n "$(mirror)" ]; then
+	unpack_docker
 	fetch_source redis bookworm
 	fetch_source php-redis bookworm
-	[ -z "$all" ] || fetch_source python-django trixie
-	[ -z "$all" ] || bootstrap_debian
+	[ "$tier" != all ] || fetch_source python-django trixie
+	[ "$tier" != all ] || bootstrap_debian
 else
-	echo "No Debian package lists were found (run apt-get update). make e2e and make packages-test need them." >&2
+	echo "No Debian package lists were found (run apt-get update). make e2e, compose-test and packages-test need them." >&2
 	status=1
 fi
-install_python
-[ -z "$all" ] || install_alternatives
-[ -z "$all" ] || install_redis_java
+[ "$tier" != all ] || install_alternatives
+[ "$tier" != all ] || install_redis_java
 exit $status

@@ -15,7 +15,7 @@ import (
 func Integration(t testing.TB) {
 	t.Helper()
 	if testing.Short() {
-		t.Skip("NOT TESTED: integration tests; run make test-all")
+		t.Skip("NOT TESTED: integration tests; run make test-integration")
 	}
 }
 

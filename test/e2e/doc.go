@@ -2,5 +2,5 @@
 // builds the binaries first. "make tools" installs HAProxy and the other dependencies.
 //
 // Tests that take minutes, need an idle machine or need rare programs have the build tag manual. They run only when
-// selected, as in "make e2e RUN=TestChurn".
+// selected, as in "make e2e RUN=TestChurn" or by a suite of .ci/full. The gate runs only smoke_test.go.
 package e2e

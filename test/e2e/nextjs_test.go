@@ -44,7 +44,7 @@ func (a *nextApp) deploy(release string) {
 		a.server.Kill()
 	}
 	if output, err := next("build").CombinedOutput(); err != nil {
-		a.t.Fatalf("build with Next.js, which make tools ALL=1 installs: %v\n%s", err, output)
+		a.t.Fatalf("build with Next.js, which make tools installs: %v\n%s", err, output)
 	}
 	host, port, _ := strings.Cut(a.address, ":")
 	a.server = testcluster.Start(a.t, next("start", "--hostname", host, "--port", port))

@@ -12,7 +12,8 @@
 //   - after each action the cluster heals, either by itself or with exactly the command it suggests (site.settle).
 //
 // The chaos profile also checks the history of concurrent clients (history_test.go), and the soak profile that resource
-// use levels off (curve_test.go). Scripts run fixed sequences on the same sites (scripts_test.go).
+// use levels off (curve_test.go). Scripts run fixed sequences on the same sites (scripts_test.go), and so does the
+// rolling upgrade between two builds (upgrade_test.go).
 //
 // The matrix profile breaks one peer or link under load, with a near or distant store. The healthy nodes must fail no
 // request and keep their guarantees, and klatch status must name the cause (matrix_test.go).

@@ -41,6 +41,7 @@ type site struct {
 	clients *clients
 
 	realSizes     bool          // see the flag -real-sizes
+	olderBuild    bool          // nodes and commands that start now use bin/klatch-older
 	faultDuration time.Duration // how long endure waits
 	storeDelay    time.Duration // round trip to a database server; set it before the first node starts
 
@@ -259,7 +260,9 @@ func (s *site) processes() []*process {
 }
 
 func (s *site) program(name string) string {
-	if name == "klatch" && !s.realSizes {
+	if name == "klatch" && s.olderBuild {
+		name = "klatch-older"
+	} else if name == "klatch" && !s.realSizes {
 		name = "klatch-smalllimits"
 	}
 	path, err := filepath.Abs(filepath.Join(*binDir, name))

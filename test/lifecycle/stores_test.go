@@ -93,9 +93,12 @@ func (s *site) raftState(m *machine) (state raftState, err error) {
 }
 
 // awaitTolerance waits until the embedded store can tolerate the loss of any one node, a state that it must reach
-// unaided with three or more servers. It returns the running voters, leader first.
+// unaided with three or more servers. It returns the running voters, leader first. Other stores have none.
 func (s *site) awaitTolerance() (voters []*machine) {
 	s.t.Helper()
+	if s.kind != onCluster {
+		return nil
+	}
 	s.await("the store to tolerate a failure", func() error {
 		states := map[*machine]raftState{}
 		var leader *machine

@@ -33,7 +33,7 @@ func TestMakeToolsIsTheOnlyInstaller(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, path := range append(strings.Fields(string(scripts)), "Makefile", ".ci/run") {
+	for _, path := range append(strings.Fields(string(scripts)), "Makefile", ".ci/run", ".ci/full", ".ci/steps.sh") {
 		file := strings.TrimPrefix(path, "../../")
 		for _, line := range matches(t, file, installer) {
 			if strings.HasPrefix(line, "npm pack ") || strings.Contains(line, "pip -q wheel --no-index ") {

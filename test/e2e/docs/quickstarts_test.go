@@ -51,7 +51,7 @@ func TestQuickStartReadme(t *testing.T) {
 	p.sh("kill -INT %1; wait") // Ctrl-C
 
 	p.skip("make test", "it is a step of CI")
-	p.wantContains(readFile(t, p.root+"/.ci/run"), "\nmake test ")
+	p.wantContains(readFile(t, p.root+"/.ci/run"), "\nstep test make test ")
 
 	// The Go snippet is the body of the program that TestQuickStartGo runs.
 	body := strings.ReplaceAll("\n"+p.next("go"), "\n", "\n\t")
