@@ -126,8 +126,8 @@ func (p player) chips() int {
 	return count
 }
 
+// The test is not parallel, because the dealer waits only some seconds for a bet or a move.
 func TestCasinoRoundSurvivesKillOfDealer(t *testing.T) {
-	t.Parallel()
 	d := startDemo(t)
 	visit := openBrowser(t)
 	ann, bob := visit(d.Nonsticky), visit(d.Nonsticky)
