@@ -19,6 +19,7 @@ import (
 
 	"klatch/internal/bench"
 	"klatch/internal/bench/report"
+	"klatch/internal/testkit"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -77,7 +78,13 @@ func TestTrialMeasuresEachPhase(t *testing.T) {
 		trial := &trial{Runner: r, Options: &options, result: result, origin: o}
 		trial.address = proxy.Listener.Addr().String()
 		for _, phase := range []string{fill, steady, rising} {
-			trial.measure(phase)
+			// A phase ends on time even if no client has been scheduled yet, so repeat an empty one.
+			earlier := result.Rows
+			testkit.WaitFor(t, time.Minute, "a request in the phase "+phase, func() bool {
+				result.Rows = earlier
+				trial.measure(phase)
+				return result.Rows[len(earlier)].Requests > 0
+			})
 		}
 	})
 	if err != nil || len(result.Rows) != 3 {
