@@ -76,8 +76,9 @@ const rounding = 3 * time.Second
 
 func TestConformance(t *testing.T) {
 	t.Parallel()
+	start := time.Now() // only Advance moves the clock, because the suite reads records just before they expire
 	var ahead atomic.Int64
-	node := startNode(t, cbnode.Options{Now: func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }})
+	node := startNode(t, cbnode.Options{Now: func() time.Time { return start.Add(time.Duration(ahead.Load())) }})
 	storetest.Run(t, storetest.Harness{
 		Open:     func(t *testing.T) store.Store { return open(t, options(t, node, slowMachine)) },
 		Advance:  func(d time.Duration) { ahead.Add(int64(d)) },
