@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"go.uber.org/zap"
@@ -134,21 +135,31 @@ func TestStoreKeyRotationRejectsStepsOutOfOrder(t *testing.T) {
 }
 
 func TestStartWaitsForAPeerToAnnounceItsKeys(t *testing.T) {
-	key := secret.New().Encode()
-	k := startKeyed(t, t.TempDir(), "none", key)
-	k.must(keyregistry.Announce(t.Context(), k.store, encryption.Off(), "n1")) // the key list from its previous run
-	var announcing sync.WaitGroup
-	defer announcing.Wait()
-	announcing.Go(func() {
-		time.Sleep(identity.CheckInterval / 4)
-		if err := keyregistry.Announce(t.Context(), k.store, k.storeKeys.get(), "n1"); err != nil {
-			t.Error(err)
+	onSite(t, func(t *testing.T, s *site) {
+		withKeys := func(lines ...string) func(*Config) {
+			path := (&keyed{t: t, dir: t.TempDir()}).write(lines...)
+			return func(c *Config) { c.StoreKeyFile = path }
+		}
+		key := secret.New().Encode()
+		n1 := s.start(withKeys("none", key), 1)[0]
+		awaitState(t, n1, "ready")
+		synctest.Wait()
+		noError(t, keyregistry.Announce(t.Context(), n1.store, encryption.Off(), "n1")) // the keys of its previous run
+		const delay = identity.CheckInterval / 4
+		began := time.Now()
+		var announcing sync.WaitGroup
+		defer announcing.Wait()
+		announcing.Go(func() {
+			time.Sleep(delay)
+			if err := keyregistry.Announce(t.Context(), n1.store, n1.storeKeys.get(), "n1"); err != nil {
+				t.Error(err)
+			}
+		})
+		s.start(withKeys(key, "none"), 2)
+		if took := time.Since(began); took < delay {
+			t.Errorf("Start took %v, want it to wait %v for the announcement", took, delay)
 		}
 	})
-	path := (&keyed{t: t, dir: t.TempDir()}).write(key, "none")
-	if _, err := startAt(t, "n2", k.dir, zap.NewNop(), func(c *Config) { c.StoreKeyFile = path }); err != nil {
-		t.Errorf("Start = %v, want nil", err)
-	}
 }
 
 // After a crash of all nodes, the store still lists their previous keys. They must not refuse each other for that.
