@@ -176,6 +176,9 @@ func TestStreamTimesOutStalledReader(t *testing.T) {
 			t.Errorf("protocol = %s, want HTTP/2", r.Proto)
 		}
 		s := &stream{ResponseWriter: w, control: http.NewResponseController(w), maxWait: time.Second}
+		if err := s.control.Flush(); err != nil { // the timeout must not reset the stream before its header is sent
+			t.Error(err)
+		}
 		_, err := s.Write(make([]byte, 64<<20))
 		ended <- err
 	}))
