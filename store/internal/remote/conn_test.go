@@ -3,6 +3,7 @@ package remote
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net"
 	"os"
 	"path/filepath"
@@ -15,9 +16,13 @@ import (
 
 	"klatch/internal/secret"
 	"klatch/internal/storage/embedding"
+	"klatch/internal/testkit"
 	"klatch/proto"
 	"klatch/store"
 )
+
+// maxWait is how long a test repeats Find, which skips a server that has not replied within StateTimeout.
+const maxWait = 30 * time.Second
 
 func TestOpenClientRefusesMisconfiguration(t *testing.T) {
 	for entry, want := range map[string]string{
@@ -63,11 +68,17 @@ func TestClientFindsReplacedServers(t *testing.T) {
 	}
 	find := func(c *Client, when, want string) {
 		t.Helper()
-		voters, newest := c.Find(t.Context())
-		if !slices.Equal(voters, []string{want}) {
-			t.Fatalf("%s: voters = %v, want %s", when, voters, want)
-		}
-		c.Learn(newest.Peers)
+		testkit.Eventually(t, maxWait, func() error {
+			voters, newest := c.Find(t.Context())
+			if len(voters) == 0 {
+				return fmt.Errorf("%s: no voters, want %s", when, want)
+			}
+			if !slices.Equal(voters, []string{want}) {
+				t.Fatalf("%s: voters = %v, want %s", when, voters, want)
+			}
+			c.Learn(newest.Peers)
+			return nil
+		})
 	}
 	client := start()
 	find(client, "at the start", blue)
@@ -89,12 +100,15 @@ func TestErrorsNameTheCause(t *testing.T) {
 		peering := &embedding.Peering{Seeds: []string{seed}, Secrets: func() []secret.Secret { return ours }}
 		c := NewClient(t.TempDir(), peering, store.OpenOptions{Logger: zap.NewNop()})
 		t.Cleanup(func() { c.Network.Close(); c.Close() })
-		c.Find(t.Context())
-		ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
-		_, err := c.Get(ctx, proto.NewKey("t", proto.KindDocument, "a"))
-		cancel()
-		if !errors.Is(err, store.ErrUnavailable) || !strings.Contains(err.Error(), want) {
-			t.Errorf("seed %s: Get() = %v, want ErrUnavailable naming %q", seed, err, want)
-		}
+		testkit.Eventually(t, maxWait, func() error {
+			c.Find(t.Context())
+			ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
+			_, err := c.Get(ctx, proto.NewKey("t", proto.KindDocument, "a"))
+			cancel()
+			if !errors.Is(err, store.ErrUnavailable) || !strings.Contains(err.Error(), want) {
+				return fmt.Errorf("seed %s: Get() = %v, want ErrUnavailable naming %q", seed, err, want)
+			}
+			return nil
+		})
 	}
 }

@@ -18,6 +18,7 @@ import (
 	"klatch/internal/connqueue"
 	"klatch/internal/secret"
 	"klatch/internal/storage/embedding"
+	"klatch/internal/testkit"
 	"klatch/store"
 )
 
@@ -36,7 +37,12 @@ func TestListenerServesOnlyHoldersOfTheSecret(t *testing.T) {
 	for want, secrets := range [][]secret.Secret{{secret.New(), ours[0]}, ours} {
 		peering := &embedding.Peering{Seeds: []string{address}, Secrets: func() []secret.Secret { return secrets }}
 		c := NewClient(t.TempDir(), peering, store.OpenOptions{Logger: zap.NewNop()})
-		if voters, _ := c.Find(t.Context()); len(voters) != want {
+		var voters []string
+		testkit.WaitFor(t, maxWait, "a voter", func() bool {
+			voters, _ = c.Find(t.Context())
+			return len(voters) >= want
+		})
+		if len(voters) != want {
 			t.Errorf("voters = %v, want %d", voters, want)
 		}
 		c.Network.Close()
