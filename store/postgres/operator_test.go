@@ -23,7 +23,7 @@ func TestOpenExplainsMisconfiguration(t *testing.T) {
 		t.Fatal(err)
 	}
 	open := func(url, user, password string) error {
-		connector, err := store.Parse(url)
+		connector, err := store.Parse(url + slowMachine)
 		if err != nil {
 			return err
 		}

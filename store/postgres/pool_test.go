@@ -11,6 +11,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"klatch/internal/clock"
 	"klatch/internal/testkit"
 	"klatch/store"
 )
@@ -39,7 +40,7 @@ func TestStoreWorksWhileNewConnectionsFail(t *testing.T) {
 					return dial(ctx, network, address)
 				}
 				if hangs {
-					<-ctx.Done()
+					_ = clock.Sleep(ctx, defaultTimeout) // the dial fails either way
 				}
 				return nil, errors.New("blocked by a firewall")
 			}

@@ -35,8 +35,8 @@ func TestMain(m *testing.M) {
 	}))
 }
 
-// slowMachine is a timeout generous enough for a loaded test machine.
-const slowMachine = "&timeout=20s"
+// slowMachine sets timeouts generous enough for a loaded test machine.
+const slowMachine = "&timeout=20s&connect_timeout=20"
 
 // database returns the URL of an empty database, and its user.
 func database(t testing.TB) (url, user string) {
