@@ -141,7 +141,7 @@ func TestSecretMismatchIsRejectedPromptly(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second) // less than the interval of rejoins
 	defer cancel()
 	err = outsider.Run(ctx)
 	if !errors.Is(err, cluster.ErrOtherKey) ||

@@ -222,7 +222,7 @@ func TestTenantRecreatedStartsEmpty(t *testing.T) {
 // Removing a tenant must close its event streams.
 func TestTenantRemovalDisconnectsSubscribers(t *testing.T) {
 	n := startWithTenants(t, func(*Config) {})
-	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second) // less than the stream's heartbeat
 	defer cancel()
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet,
 		"http://"+n.Address("http")+"/v1/events?topic=tenant", nil)

@@ -90,19 +90,17 @@ func TestRestoreOverridesCachedEntriesAndTokens(t *testing.T) {
 	}
 
 	n = startBare(t, cfg)
-	began := time.Now()
-	for range 20 {
-		read, err := n.Sessions().Load(t.Context(), made.ID(), sessiondb.LoadOptions{After: seen})
+	// A read waits up to a second for a version missing from the store. If these reads did, they would time out.
+	ctx, cancel := context.WithTimeout(t.Context(), maxWait)
+	defer cancel()
+	for range 200 {
+		read, err := n.Sessions().Load(ctx, made.ID(), sessiondb.LoadOptions{After: seen})
 		if err != nil {
 			t.Fatal(err)
 		}
 		if cart, _ := read.Get("cart"); string(cart.Data) != "in the backup" || read.Version() <= seen {
 			t.Fatalf("the cart is %s, the version %v; the browser has seen %v", cart.Data, read.Version(), seen)
 		}
-	}
-	// Each read waits up to a second for a version missing from the store.
-	if took := time.Since(began); took > 10*time.Second {
-		t.Errorf("20 reads took %v", took)
 	}
 }
 
