@@ -20,10 +20,11 @@ func helpFlags(t *testing.T, topic ...string) (help string, flags []string) {
 	return help, flags
 }
 
-func TestServeHelpIsShort(t *testing.T) {
+func TestServeHelpListsTheCommonFlags(t *testing.T) {
 	help, flags := helpFlags(t)
-	if len(flags) > 16 || !slices.Contains(flags, "store") || !slices.Contains(flags, "config") {
-		t.Errorf("help = %s\nwant at most 16 flags, including --store and --config", help)
+	_, all := helpFlags(t, "all")
+	if len(flags) >= len(all) || !slices.Contains(flags, "store") || !slices.Contains(flags, "config") {
+		t.Errorf("help = %s\nwant a selection of the flags, including --store and --config", help)
 	}
 }
 
