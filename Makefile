@@ -64,7 +64,8 @@ TEST_WORKSPACE = $(GOENV) $(WORKSPACE) "$(GOTESTSUM)" --format-hide-empty-pkg --
 
 .PHONY: vet
 vet: bin/go.work ## run gofmt and go vet on all Go modules
-	@test -z "$$(git ls-files -co --exclude-standard '*.go' | xargs gofmt -l | tee -a /dev/stderr)" || { echo "Run gofmt -w on these files."; exit 1; }
+	@files=$$(git ls-files -co --exclude-standard '*.go' | xargs gofmt -l) || exit 1; \
+	test -z "$$files" || { echo "Run: gofmt -w" $$files; exit 1; }
 	$(WORKSPACE) $(GO) vet -tags e2e,manual,lint work
 
 .PHONY: test-all
@@ -85,13 +86,14 @@ test-stores: bin/go.work ## run the whole conformance suite on every store; Couc
 
 SEED ?= 1
 RUNS ?= 40
+SIMULATE = $(TEST_WORKSPACE) -timeout 24h
 
 .PHONY: simulate
 simulate: bin/go.work ## run the simulated faults and the models with more seeds (SEED=1 RUNS=40)
 	@status=0; \
-	$(TEST_WORKSPACE) -timeout 24h -run '^Test(Chaos|History)$$' ./internal/node ./module/redis \
-		-chaos.seed $(SEED) -chaos.runs $(RUNS) || status=1; \
-	$(TEST_WORKSPACE) -timeout 24h ./internal/sessiondb/modeltest -model.seed $(SEED) -model.runs $$((25 * $(RUNS))) || status=1; \
+	$(SIMULATE) -run '^TestChaos$$' ./internal/node ./module/redis -chaos.seed $(SEED) -chaos.runs $(RUNS) || status=1; \
+	$(SIMULATE) -run '^TestHistory$$' ./module/redis -chaos.seed $(SEED) -history.runs $(RUNS) || status=1; \
+	$(SIMULATE) ./internal/record ./internal/sessiondb/modeltest -model.seed $(SEED) -model.runs $$((25 * $(RUNS))) || status=1; \
 	exit $$status
 
 # The tests mostly wait for records to expire, so many run in parallel.

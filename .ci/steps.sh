@@ -4,9 +4,13 @@
 export CI=true # a test that lacks a tool fails instead of being skipped
 # The compiler needs a sixth less time if it collects garbage less often. The tests keep Go's default.
 export GOFLAGS="${GOFLAGS:-} '-toolexec=env GOGC=400 GOMEMLIMIT=5GiB'"
+# The Makefile would take these from the environment, and run fewer tests.
+unset ACTIONS ARGS GATE MAKEFLAGS ONLY RACE RUN RUNS SEEDS
 
 logs=bin/logs/$(basename "$0")
-rows=()
+table=()
+
+row() { printf '%-14s %5d s  %s\n' "$@"; } # NAME SECONDS RESULT
 
 # step runs a command, copies its output to a log, adds its result to the table, and returns its exit status.
 step() { # NAME COMMAND…
@@ -14,13 +18,19 @@ step() { # NAME COMMAND…
 	shift
 	echo "==== $name: $*"
 	mkdir -p "$logs"
+	table+=("$name was interrupted")
 	"$@" 2>&1 | tee "$logs/$name.log" || status=$?
 	[ $status = 0 ] || result="FAILED: see $logs/$name.log"
-	rows+=("$(row "$name" $((SECONDS - start)) "$result")")
+	table[-1]=$(row "$name" $((SECONDS - start)) "$result")
 	return $status
 }
 
-row() { printf '%-14s %5d s  %s\n' "$@"; } # NAME SECONDS [RESULT]
+finish() {
+	local status=$? result=passed
+	[ $status = 0 ] || result=FAILED
+	printf '%s\n' '' "${table[@]}"
+	row total $SECONDS $result
+}
 
-trap 'printf "%s\n" "" "${rows[@]}"; row total $SECONDS' EXIT
-trap 'exit 130' INT # or Ctrl-C would count as the failure of one step
+trap finish EXIT
+trap 'exit 130' INT TERM # once the current step has ended; otherwise Ctrl-C would only fail that step

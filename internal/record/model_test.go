@@ -17,13 +17,16 @@ import (
 	"klatch/store"
 )
 
-var modelRuns = flag.Int("model.runs", 40, "how many seeds TestReplicasNeverGoBackInTime tries")
+var (
+	modelRuns = flag.Uint64("model.runs", 40, "how many seeds TestReplicasNeverGoBackInTime tries")
+	modelSeed = flag.Uint64("model.seed", 0, "the first seed that it tries")
+)
 
 // TestReplicasNeverGoBackInTime checks the argument in the package documentation on generated histories: a node never
 // serves a revision that is older than one that it has seen, or than the store's at its last barrier.
 func TestReplicasNeverGoBackInTime(t *testing.T) {
 	var total Stats
-	for seed := range uint64(*modelRuns) {
+	for seed := *modelSeed; seed < *modelSeed+*modelRuns; seed++ {
 		runReplicated(t, func(_ *testing.T, f *replicaFixture) {
 			m := newModel(f, seed)
 			for range 1000 {

@@ -98,9 +98,10 @@ func Run(t *testing.T, h Harness) {
 			if h.Advance == nil { // parallel tests would move each other's clock
 				t.Parallel()
 			}
+			opened := h.Open(t) // may wait for its turn, which must not count against the timeout
 			ctx, cancel := context.WithTimeout(context.Background(), 2*h.Timeout)
 			t.Cleanup(cancel)
-			s := &suite{T: t, h: h, ctx: ctx, store: h.Open(t)}
+			s := &suite{T: t, h: h, ctx: ctx, store: opened}
 			s.tenant = fmt.Sprintf("%s%x-%d", KeyPrefix, time.Now().UnixNano(), suites.Add(1))
 			part.run(s)
 		})

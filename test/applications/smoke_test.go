@@ -30,7 +30,7 @@ func testLogoutReachesAllServers(t *testing.T, s *site) {
 	b := s.login(t)
 	thief := b.clone()
 	for server := range s.servers {
-		thief.at(server).do("GET /app")
+		thief.at(server).want(http.StatusOK, "GET /app")
 	}
 	b.want(http.StatusOK, "POST /logout")
 	for server := range s.servers {
