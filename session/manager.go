@@ -101,7 +101,7 @@ func (m *Manager) UpdateLocked(
 	if err != nil {
 		return nil, err
 	}
-	defer lease.Release(ctx) // a no-op after a successful commit; if it fails, the lease expires
+	defer lease.Release(ctx) //nolint:errcheck // a no-op after a commit; on failure the lease expires
 
 	locked, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)

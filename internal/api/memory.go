@@ -2,6 +2,7 @@ package api
 
 import (
 	"cmp"
+	"errors"
 	"io"
 	"maps"
 	"net/http"
@@ -39,7 +40,7 @@ func (c Call) withMemory(h Handler) error {
 		defer c.held.Release()
 	}
 	err := h(c)
-	refused, ok := err.(noRoomError)
+	refused, ok := errors.AsType[noRoomError](err)
 	if !ok {
 		return err
 	}

@@ -43,9 +43,16 @@ type Request struct {
 	JSON   any   // if not nil, receives the decoded response body
 }
 
+// Response is what remains of an HTTP response after its body has been consumed.
+type Response struct {
+	StatusCode int
+	Header     http.Header
+	Cookies    []*http.Cookie // from Set-Cookie
+}
+
 // Try sends a request and consumes the response body. It returns a failure, as an [*Error] of kind TRANSPORT,
 // STATUS nnn or BODY, instead of ending the benchmark.
-func (r *Runner) Try(ctx context.Context, q Request) (*http.Response, error) {
+func (r *Runner) Try(ctx context.Context, q Request) (*Response, error) {
 	var body []byte
 	if q.Body != nil {
 		body, _ = json.Marshal(q.Body) // benchmarks send only strings and integers, which cannot fail
@@ -73,7 +80,7 @@ func (r *Runner) Try(ctx context.Context, q Request) (*http.Response, error) {
 			return nil, Errorf("BODY", "%v", err)
 		}
 	}
-	return response, nil
+	return &Response{StatusCode: response.StatusCode, Header: response.Header, Cookies: response.Cookies()}, nil
 }
 
 // Conn is an HTTP/1.1 client with a single connection, for benchmarks in which the client's overhead matters. It needs

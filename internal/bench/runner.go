@@ -94,7 +94,7 @@ func (r *Runner) Ports(count int) *reserve.Range {
 }
 
 // Send sends a request that must succeed.
-func (r *Runner) Send(request Request) *http.Response {
+func (r *Runner) Send(request Request) *Response {
 	response, err := r.Try(r.Context, request)
 	r.Check(err)
 	return response

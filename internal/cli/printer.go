@@ -44,7 +44,7 @@ func (p *Printer) Print(result any, text func(w io.Writer)) error {
 	if p.Format != "json" {
 		table := tabwriter.NewWriter(&output, 0, 0, 2, ' ', 0)
 		text(table)
-		table.Flush()
+		_ = table.Flush() // writes to a buffer
 	} else if encoded, ok := result.([]byte); ok {
 		fmt.Fprintf(&output, "%s\n", bytes.TrimSpace(encoded))
 	} else if err := json.NewEncoder(&output).Encode(result); err != nil {

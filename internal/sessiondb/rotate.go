@@ -158,7 +158,7 @@ func (t *transition) commitOrWait(ctx context.Context) (*storedRevision, error) 
 	lease, err := t.m.Locker().Acquire(ctx, s.id, LeaseOptions{Wait: t.Wait, saving: true})
 	switch {
 	case err == nil:
-		defer lease.Release(ctx) // on failure the lease expires
+		defer lease.Release(ctx) //nolint:errcheck // on failure the lease expires
 	case !errors.Is(err, ErrGone) && !errors.Is(err, ErrNotFound): // a session that has ended needs no lock
 		return nil, err
 	}

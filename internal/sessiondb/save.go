@@ -208,7 +208,7 @@ func (m *Manager) saveLocked(
 	if err != nil {
 		return nil, err
 	}
-	defer lease.Release(ctx) // a no-op unless the save fails
+	defer lease.Release(ctx) //nolint:errcheck // a no-op unless the save fails
 	opts.Release = true
 	return m.save(ctx, lease.session, opts, mutate)
 }

@@ -55,12 +55,12 @@ func (p *proposer) propose(batch []*write, bytes int) (again []*write, err error
 			w.Finish(err)
 			continue
 		}
-		switch outcome := p.outcome(w, i, done); outcome {
-		case nil:
+		switch outcome := p.outcome(w, i, done); {
+		case outcome == nil:
 			w.revision = done.revision
 			p.store.cacheDeadlines(w)
 			w.Finish(nil)
-		case errExpired:
+		case errors.Is(outcome, errExpired):
 			if w.Unclaim() {
 				w.prepare()
 				again = append(again, w)
@@ -110,7 +110,7 @@ func (p *proposer) send(batch []*write, extra time.Duration) (result, error) {
 			return result{}, p.failed(refused(err))
 		}
 		p.ambiguous = p.ambiguous || !notSent(err)
-		if err != errSlow {
+		if !errors.Is(err, errSlow) {
 			_ = clock.Sleep(ctx, attemptPause) // the loop condition checks ctx
 		}
 	}

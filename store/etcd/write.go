@@ -3,6 +3,7 @@ package etcd
 import (
 	"context"
 	"encoding/binary"
+	"errors"
 	"slices"
 	"time"
 
@@ -168,7 +169,7 @@ func (w *write) check(found func(n int, key string) *mvccpb.KeyValue) error {
 		if !c.conditional() {
 			continue
 		}
-		if err := c.check(found(n, c.key), w.now); err != nil && (result == nil || result == errExpired) {
+		if err := c.check(found(n, c.key), w.now); err != nil && (result == nil || errors.Is(result, errExpired)) {
 			result = err
 		}
 		n++

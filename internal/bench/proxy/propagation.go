@@ -20,7 +20,7 @@ const (
 
 // stream is a streaming response that is read in the background.
 type stream struct {
-	body  io.Closer
+	body  io.ReadCloser
 	lines chan line // closed when the response ends
 }
 
@@ -33,7 +33,7 @@ type line struct {
 func (r *run) subscribe(url string) stream {
 	request, err := http.NewRequestWithContext(r.Context, http.MethodGet, url, nil)
 	r.Check(err)
-	response, err := r.Client.Do(request)
+	response, err := r.Client.Do(request) //nolint:bodyclose // the stream outlives this call
 	r.Check(err)
 	lines := make(chan line, 1024)
 	go func() {

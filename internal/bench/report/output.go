@@ -88,7 +88,7 @@ func (o Output) prepare(earlier any) error {
 		if err != nil {
 			return bench.Invalid("--report: %w", err)
 		}
-		page.Close()
+		return page.Close()
 	}
 	return nil
 }

@@ -81,7 +81,7 @@ func (r *run) perform(base, op string, t *tab) (got reply, err error) {
 	if err != nil {
 		return got, err
 	}
-	for _, c := range response.Cookies() {
+	for _, c := range response.Cookies {
 		t.put(c)
 	}
 	switch {
@@ -89,7 +89,7 @@ func (r *run) perform(base, op string, t *tab) (got reply, err error) {
 		err = bench.Errorf("STALE", "%s returned version %d to a request with version %d", got.Node, *got.Version, sent)
 	case op != remove && got.Attributes != r.attributes:
 		err = bench.Errorf("ATTRIBUTES", "%s returned %d attributes, want %d", got.Node, got.Attributes, r.attributes)
-	case op == create && len(response.Cookies()) == 0:
+	case op == create && len(response.Cookies) == 0:
 		err = bench.Errorf("COOKIE", "%s created a session without setting a cookie", got.Node)
 	case op == update && r.children <= r.attributes:
 		t.name, t.value = query.Get("name"), query.Get("value")
@@ -100,7 +100,7 @@ func (r *run) perform(base, op string, t *tab) (got reply, err error) {
 }
 
 // sendOnce reports a broken connection, which http.Transport would hide by retrying an idempotent request.
-func (r *run) sendOnce(request bench.Request) (*http.Response, error) {
+func (r *run) sendOnce(request bench.Request) (*bench.Response, error) {
 	ctx, cancel := context.WithTimeout(r.Context, requestTimeout+time.Duration(r.sleepMs)*time.Millisecond)
 	defer cancel()
 	var sent, retried atomic.Bool

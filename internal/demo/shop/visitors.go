@@ -123,7 +123,7 @@ func (v visitor) send(ctx context.Context, s step) (got receipt, _ error) {
 	if err != nil {
 		return got, err
 	}
-	for _, cookie := range response.Cookies() {
+	for _, cookie := range response.Cookies {
 		v.header.Set("Cookie", cookie.Name+"="+cookie.Value)
 	}
 	return got, nil

@@ -56,7 +56,7 @@ func (l *loop) resume() error {
 func (l *loop) run(yield func(error) bool) {
 	defer func() {
 		l.panicked = recover()
-		if l.panicked != nil && l.panicked != http.ErrAbortHandler {
+		if l.panicked != nil && l.panicked != http.ErrAbortHandler { //nolint:errorlint // as in net/http
 			l.panicked = fmt.Sprintf("%v\n%s", l.panicked, debug.Stack())
 		}
 	}()

@@ -136,9 +136,9 @@ func MethodNotAllowed(method, allowed string) Problem {
 		"This resource does not support the method %.20q. Use %s.", method, allowed)
 }
 
-// Of maps an error from package session or store to a Problem. If err is a Problem already, Of returns it.
+// Of maps an error from package session or store to a Problem. If err is or wraps a Problem, Of returns that.
 func Of(err error) Problem {
-	if p, ok := err.(Problem); ok {
+	if p, ok := errors.AsType[Problem](err); ok {
 		return p
 	}
 	status := session.Status(err)

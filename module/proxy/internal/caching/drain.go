@@ -87,7 +87,7 @@ type eventStream struct {
 // Read implements io.Reader.
 func (s eventStream) Read(p []byte) (int, error) {
 	n, err := s.ReadCloser.Read(p)
-	if err != nil && context.Cause(s.request) == errStopping {
+	if err != nil && errors.Is(context.Cause(s.request), errStopping) {
 		err = io.EOF
 	}
 	return n, err

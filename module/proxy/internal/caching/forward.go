@@ -101,7 +101,7 @@ func (fw *forwarder) writeOriginError(w http.ResponseWriter, r *http.Request, er
 			"it ends too early, or its chunks are malformed.").WriteToVisitor(w, r)
 		return
 	}
-	if context.Cause(r.Context()) == errStopping {
+	if errors.Is(context.Cause(r.Context()), errStopping) {
 		nodeStopping.WriteToVisitor(w, r)
 		return
 	}

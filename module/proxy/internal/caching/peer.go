@@ -3,6 +3,7 @@ package caching
 import (
 	"cmp"
 	"context"
+	"errors"
 	"time"
 
 	"klatch/cluster"
@@ -210,7 +211,7 @@ func (p *peers) fetchedForPeer(f *flight, q peerRequest) peerReply {
 	case *staleResponse:
 		return peerReply{Kind: replyNothing}
 	case nil:
-		if f.Err() != errNotShared {
+		if !errors.Is(f.Err(), errNotShared) {
 			return peerReply{Kind: replyNothing}
 		}
 	}

@@ -147,14 +147,14 @@ func (fe *fetcher) ownRange(ctx context.Context, m *miss, own *ownResponse, out 
 		})
 		reply := m.replyFor(head, whole.ContentLength, now)
 		if isSequential(reply) && lastStart(reply) <= maxSkipped {
-			m.cut(head, whole, now)
+			m.cut(head, whole, now) //nolint:bodyclose // changes whole in place
 			return own, nil
 		}
 	} else if m.client.Header.Get("Range") == "bytes=0-" {
 		return own, nil // a 206 would need the length
 	}
 	whole.Body.Close()
-	response, _, err := fe.origin.call(m, out.Clone(ctx))
+	response, _, err := fe.origin.call(m, out.Clone(ctx)) //nolint:bodyclose // the result owns the body
 	if err != nil {
 		return nil, err
 	}

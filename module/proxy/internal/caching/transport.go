@@ -141,7 +141,7 @@ func (t *transport) startFlight(m *miss, f *flight, out *http.Request) (*http.Re
 	}
 	if t.isFarAhead(out.Context(), m, f) {
 		if r, ok := f.result.(*streamingResponse); ok {
-			r.first.Close()
+			_ = r.first.Close() // only releases the reader
 		}
 		return t.passThrough(m, out)
 	}

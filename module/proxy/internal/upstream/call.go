@@ -233,7 +233,8 @@ func (a *attempt) send(c *call, b *backend) (err error) {
 	}
 	was := b.down.Load()
 	a.delivery.reuseTime = time.Duration(b.reuseTime.Load())
-	if a.response, err = a.delivery.roundTrip(transport, &request); err != nil {
+	a.response, err = a.delivery.roundTrip(transport, &request) //nolint:bodyclose // the attempt owns the body
+	if err != nil {
 		a.release()
 		return err
 	}

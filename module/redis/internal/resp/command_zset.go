@@ -2,6 +2,7 @@ package resp
 
 import (
 	"bytes"
+	"errors"
 	"math"
 	"slices"
 	"strconv"
@@ -176,7 +177,7 @@ type bound func(sequence) int
 func (c *call) scoreBound(text []byte, upper bool) bound {
 	text, exclusive := bytes.CutPrefix(text, []byte("("))
 	score, err := parseDouble(text)
-	if err == strconv.ErrSyntax {
+	if errors.Is(err, strconv.ErrSyntax) {
 		c.failf("ERR min or max is not a float")
 	}
 	if exclusive != upper { // the elements with this very score are below the bound

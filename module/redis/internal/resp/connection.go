@@ -121,7 +121,7 @@ func (c *connection) serve() {
 			return
 		case err == nil:
 			continue
-		case err != errIncomplete:
+		case !errors.Is(err, errIncomplete):
 			return
 		}
 		c.park()
@@ -179,7 +179,7 @@ func (c *connection) process() error {
 		args, err := c.reader.next(c.arguments)
 		if err != nil {
 			c.run()
-			if err != errIncomplete {
+			if !errors.Is(err, errIncomplete) {
 				c.out.failure(errorReply("ERR " + err.Error()))
 			}
 			return err
