@@ -34,6 +34,7 @@ func TestBalancers(t *testing.T) {
 func testBalancer(t *testing.T, name string) {
 	t.Run("sticky", func(t *testing.T) { testKilledNode(t, name, "sticky") })
 	t.Run("non-sticky", func(t *testing.T) { testKilledNode(t, name, "non-sticky") })
+	t.Run("refused", func(t *testing.T) { testRefusedConnections(t, name) })
 	t.Run("requests", func(t *testing.T) { testPassedRequests(t, name) })
 }
 
@@ -75,15 +76,15 @@ func (u *balancedUser) do(method string) (node string, err error) {
 	return reply.Node, err
 }
 
-// recordRequests returns the address of a proxy for the node's application, which adds the ID of each request to ids.
-func recordRequests(t *testing.T, n *node, ids *sync.Map) (address string) {
+// startRecorder starts a proxy for the node's application, which adds the ID of each request to ids.
+func startRecorder(t *testing.T, n *node, ids *sync.Map) *httptest.Server {
 	proxy := httptest.NewServer(&httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) {
 		ids.Store(r.In.Header.Get("Request-Id"), true)
 		r.Out.URL.Scheme = "http"
 		r.Out.URL.Host = n.App
 	}})
 	t.Cleanup(proxy.Close)
-	return proxy.Listener.Addr().String()
+	return proxy
 }
 
 // testKilledNode kills a node while users update their sessions. A write may fail only if the load balancer sent it to
@@ -93,8 +94,9 @@ func testKilledNode(t *testing.T, name, mode string) {
 	cluster := startNodes(t, 3, "--session.mode", mode)
 	victim := cluster[0]
 	var reachedSurvivor sync.Map
-	servers := []string{
-		victim.App, recordRequests(t, cluster[1], &reachedSurvivor), recordRequests(t, cluster[2], &reachedSurvivor),
+	servers := []string{victim.App}
+	for _, survivor := range cluster[1:] {
+		servers = append(servers, startRecorder(t, survivor, &reachedSurvivor).Listener.Addr().String())
 	}
 	url := testcluster.StartBalancer(t, name, servers, "JSESSIONID", "klatch")[mode]
 	users := make([]balancedUser, 12)
@@ -140,6 +142,27 @@ func testKilledNode(t *testing.T, name, mode string) {
 	stop()
 	checkStickiness(t, users, mode)
 	t.Logf("%d of %d requests failed", failed.Load(), answered.Load())
+}
+
+// testRefusedConnections closes the port of a server to which the load balancer has no connection. No write can have
+// been sent there, so none may fail, even before the next health check.
+func testRefusedConnections(t *testing.T, name string) {
+	cluster := startNodes(t, 3, "--session.mode", "sticky")
+	victim := startRecorder(t, cluster[0], &sync.Map{})
+	victim.Config.SetKeepAlivesEnabled(false)
+	servers := []string{victim.Listener.Addr().String(), cluster[1].App, cluster[2].App}
+	var users []balancedUser
+	for _, url := range testcluster.StartBalancer(t, name, servers, "JSESSIONID", "klatch") {
+		for range 6 {
+			users = append(users, newUserOn(t, cluster[0], url))
+		}
+	}
+	victim.Close()
+	bench.Workload{Clients: len(users), Requests: 3, Do: func(i, _ int) {
+		if _, err := users[i].do(http.MethodPut); err != nil {
+			t.Errorf("a write failed instead of going to another server: %v", err)
+		}
+	}}.Run(t.Context())
 }
 
 // newUserOn starts sessions through the load balancer at url until one is served by the given node.
