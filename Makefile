@@ -64,7 +64,7 @@ TEST_WORKSPACE = $(GOENV) $(WORKSPACE) "$(GOTESTSUM)" --format-hide-empty-pkg --
 
 .PHONY: vet
 vet: bin/go.work ## run gofmt and go vet on all Go modules
-	@files=$$(git ls-files -co --exclude-standard '*.go' | xargs gofmt -l) || exit 1; \
+	@files=$$(git ls-files -co --exclude-standard '*.go' | grep -vxFf <(git ls-files --deleted) | xargs gofmt -l) || exit 1; \
 	test -z "$$files" || { echo "Run: gofmt -w" $$files; exit 1; }
 	$(WORKSPACE) $(GO) vet -tags e2e,manual,lint work
 

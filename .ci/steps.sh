@@ -20,6 +20,8 @@ step() { # NAME COMMAND…
 	mkdir -p "$logs"
 	table+=("$name was interrupted")
 	"$@" 2>&1 | tee "$logs/$name.log" || status=$?
+	# go test succeeds if -run matches nothing, for example after a test has been renamed.
+	! grep -E '^DONE 0 tests|\[no tests to run]$' "$logs/$name.log" || status=1
 	[ $status = 0 ] || result="FAILED: see $logs/$name.log"
 	table[-1]=$(row "$name" $((SECONDS - start)) "$result")
 	return $status
@@ -33,4 +35,4 @@ finish() {
 }
 
 trap finish EXIT
-trap 'exit 130' INT TERM # once the current step has ended; otherwise Ctrl-C would only fail that step
+trap 'exit 130' HUP INT TERM # once the current step has ended; otherwise Ctrl-C would only fail that step

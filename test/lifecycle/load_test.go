@@ -129,6 +129,24 @@ func (o *origin) pages(c *clients) {
 	})
 }
 
+// purges is a workload that purges a page that every node has cached. None may serve it beyond the staleness bound.
+func (o *origin) purges(c *clients) {
+	c.load("purges", 200*time.Millisecond, func(purger *process) error {
+		want := fmt.Sprint(o.edition.Add(1))
+		if err := purger.send(http.MethodPost, apiPort+"/v1/purge", `{"urls":["/front"]}`); err != nil {
+			return err
+		}
+		time.Sleep(stalenessBound)
+		c.everyNode(func(p *process) { // also fills the caches for the next step
+			got, err := p.call(requestTimeout, http.MethodGet, proxyPort+"/front", "")
+			if err == nil && string(got.body) != want {
+				c.site.violation("page on %s after a purge on %s = %s, want %s", p.name, purger.name, got.body, want)
+			}
+		})
+		return nil
+	})
+}
+
 // visit creates a session, logs in, and reads the session on random nodes, closing each connection. Half of the
 // visitors log out; the other sessions expire.
 func (c *clients) visit(p *process) error {

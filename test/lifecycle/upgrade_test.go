@@ -19,15 +19,20 @@ func TestUpgrade(t *testing.T) {
 			s := newSite(t, kind, 0)
 			s.realSizes = true
 			s.olderBuild = true
-			s.flags = append(s.flags, "--session.locking=exclusive")
-			behindHAProxy((*site).upgradeEach)(s)
+			origin := startOrigin(t)
+			s.flags = append(s.flags, "--session.locking=exclusive",
+				"--proxy=0.0.0.0"+proxyPort, "--origin=unix:"+origin.socket)
+			behindHAProxy(func(s *site) {
+				s.clients.start(boundedCounters, growingCounters, contendedCounter, deletions, origin.purges)
+				s.upgradeEach()
+				s.clients.finish()
+			})(s)
 		})
 	}
 }
 
 func (s *site) upgradeEach() {
-	s.clients.start(boundedCounters, growingCounters, contendedCounter, deletions)
-	s.sleep(stalenessBound) // so that the older build writes every kind of record
+	s.sleep(stalenessBound) // so that the older build writes the records of every client
 	s.olderBuild = false
 	for _, m := range s.nodes() {
 		s.perform(action{name: fmt.Sprint("upgrade ", m), run: func(s *site) {
@@ -41,7 +46,6 @@ func (s *site) upgradeEach() {
 			s.sleep(2 * stalenessBound) // so that the clients would notice a lost invalidation
 		}})
 	}
-	s.clients.finish()
 }
 
 // releaseOf returns the version of klatch that a node runs.
