@@ -17,7 +17,7 @@ linters:
         - (*net/http.Server).Close
         - (*klatch/cluster.inbound).Close
         - (*go.etcd.io/etcd/client/v3.Client).Close
-        - (*klatch/internal/connqueue.Listener).Close
+        - (*klatch/internal/listener/connqueue.Listener).Close
         - (io.ReadCloser).Close
         - (*klatch/module/proxy/internal/upstream.attempt).Close
         # Text for a terminal, a buffer or a client that may be gone.

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"klatch/internal/clock"
-	"klatch/internal/task"
+	"klatch/internal/concurrency/task"
 	"klatch/proto"
 )
 

@@ -13,9 +13,9 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/internal/clock"
-	"klatch/internal/connqueue"
+	"klatch/internal/listener/connqueue"
+	"klatch/internal/listener/preauth"
 	"klatch/internal/platform"
-	"klatch/internal/preauth"
 )
 
 const (

@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"klatch/internal/task"
+	"klatch/internal/concurrency/task"
 	"klatch/proto"
 )
 

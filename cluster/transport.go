@@ -12,7 +12,7 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"klatch/internal/clock"
-	"klatch/internal/task"
+	"klatch/internal/concurrency/task"
 )
 
 const (

@@ -7,7 +7,7 @@ import (
 )
 
 // Intent is a write intent: it replaces a record that a transaction may change, and holds the record's previous state.
-// It is needed only for stores without native transactions; see package internal/storage/intent.
+// It is needed only for stores without native transactions; see package store/intent.
 type Intent struct {
 	Commit Key // key of the deciding [Commit]; empty if the transaction ended without changing the record
 

@@ -11,9 +11,9 @@ import (
 	"go.uber.org/zap"
 
 	"klatch"
-	"klatch/internal/access"
 	"klatch/internal/admin"
 	"klatch/internal/api"
+	"klatch/internal/api/access"
 	"klatch/internal/budget"
 	"klatch/internal/config"
 	"klatch/internal/http/inbound"
@@ -24,7 +24,7 @@ import (
 	"klatch/internal/opaque"
 	"klatch/internal/purge"
 	"klatch/internal/telemetry/metrics/prometheus"
-	"klatch/internal/testapp"
+	"klatch/server/internal/testapp"
 )
 
 // host runs the servers of one node.

@@ -21,10 +21,10 @@ import (
 	"klatch/internal/http/fastpath"
 	"klatch/internal/http/pace"
 	"klatch/internal/http/traffic"
+	"klatch/internal/listener/preauth"
 	"klatch/internal/module"
 	"klatch/internal/node"
 	"klatch/internal/platform"
-	"klatch/internal/preauth"
 )
 
 // listen binds the address configured by the setting key.

@@ -12,8 +12,8 @@ import (
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest/observer"
 
-	"klatch/internal/access"
-	"klatch/internal/preauth"
+	"klatch/internal/api/access"
+	"klatch/internal/listener/preauth"
 	"klatch/internal/testkit/netsim"
 )
 

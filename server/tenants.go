@@ -4,7 +4,7 @@ import (
 	"errors"
 	"net/netip"
 
-	"klatch/internal/authority"
+	"klatch/internal/http/authority"
 	"klatch/internal/node"
 	"klatch/internal/tenant"
 )

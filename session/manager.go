@@ -5,9 +5,9 @@ import (
 	"time"
 
 	"klatch/cluster"
+	"klatch/internal/http/sessionhttp"
 	"klatch/internal/opaque"
 	"klatch/internal/sessiondb"
-	"klatch/internal/sessionhttp"
 	"klatch/proto"
 )
 

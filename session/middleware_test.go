@@ -9,9 +9,9 @@ import (
 	"strings"
 	"testing"
 
+	"klatch/internal/http/sessionhttp"
 	"klatch/internal/opaque"
 	"klatch/internal/sessiondb"
-	"klatch/internal/sessionhttp"
 	"klatch/internal/testkit/fake"
 	"klatch/store"
 	"klatch/store/memory"

@@ -15,7 +15,7 @@ import (
 	"testing/iotest"
 	"testing/synctest"
 
-	"klatch/internal/sessionhttp"
+	"klatch/internal/http/sessionhttp"
 )
 
 // The module test/routers compares whole responses on real routers. These tests cover what it cannot observe.

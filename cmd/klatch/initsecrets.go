@@ -12,9 +12,9 @@ import (
 	"strings"
 	"unicode"
 
-	"klatch/internal/access"
-	"klatch/internal/atomicfile"
+	"klatch/internal/api/access"
 	"klatch/internal/cli"
+	"klatch/internal/platform/atomicfile"
 	"klatch/internal/secret"
 )
 

@@ -12,7 +12,7 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/internal/cli"
-	"klatch/internal/shell"
+	"klatch/internal/platform"
 	"klatch/proto"
 	"klatch/store/embedded"
 )
@@ -70,7 +70,7 @@ func recoverEmpty(cmd *cobra.Command, dir string, file string) error {
 	}
 	return cli.Printf(cmd, "Any previous data is now in %s. Start klatch here as before: it has an "+
 		"empty store, which the other nodes join. Then run klatch store restore --replace --store %s FILE.\n",
-		old, shell.Quote("cluster:"+dir))
+		old, platform.ShellQuote("cluster:"+dir))
 }
 
 // explain describes the recovery and what data may be lost.

@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"klatch/internal/setting"
+	"klatch/internal/config/setting"
 )
 
 func TestEveryFlagAccumulatesOrRejectsRepeats(t *testing.T) {

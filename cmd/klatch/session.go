@@ -12,8 +12,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"klatch/internal/cli"
+	"klatch/internal/platform/terminal"
 	"klatch/internal/sessiondb"
-	"klatch/internal/terminal"
 )
 
 // idsLast moves session IDs that start with a hyphen, one in 64, after "--" so that they are not parsed as flags.

@@ -14,8 +14,8 @@ import (
 	"klatch/internal/admin"
 	"klatch/internal/cli"
 	"klatch/internal/clock"
+	"klatch/internal/platform/terminal"
 	"klatch/internal/record/pager"
-	"klatch/internal/terminal"
 )
 
 // sessionFilters maps the flags of klatch session list to query parameters.

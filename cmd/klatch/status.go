@@ -10,7 +10,7 @@ import (
 
 	"klatch/internal/admin"
 	"klatch/internal/cli"
-	"klatch/internal/terminal"
+	"klatch/internal/platform/terminal"
 )
 
 func newStatus() *cobra.Command {

@@ -13,7 +13,7 @@ import (
 
 	"klatch/internal/admin"
 	"klatch/internal/cli"
-	"klatch/internal/setting"
+	"klatch/internal/config/setting"
 )
 
 func newTenant() *cobra.Command {

@@ -11,8 +11,8 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/cluster"
-	"klatch/internal/access"
 	"klatch/internal/admin/agent"
+	"klatch/internal/api/access"
 	"klatch/internal/events"
 	"klatch/internal/node"
 	"klatch/internal/purge"

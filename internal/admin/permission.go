@@ -3,7 +3,7 @@ package admin
 import (
 	"net/http"
 
-	"klatch/internal/access"
+	"klatch/internal/api/access"
 )
 
 // Permission is the access that a feature requires.

@@ -8,8 +8,8 @@ import (
 	"slices"
 	"strings"
 
-	"klatch/internal/access"
 	"klatch/internal/admin"
+	"klatch/internal/api/access"
 	"klatch/internal/http/problem"
 	"klatch/proto"
 )

@@ -5,8 +5,8 @@ import (
 	"net/http"
 	"strings"
 
-	"klatch/internal/access"
 	"klatch/internal/admin"
+	"klatch/internal/api/access"
 	"klatch/internal/membership/keyring"
 	"klatch/proto"
 )

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"klatch/internal/reserve"
+	"klatch/internal/listener/reserve"
 )
 
 // Runner is to a benchmark what testing.T is to a test: the first failure ends the benchmark, after its deferred calls

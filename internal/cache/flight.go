@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"klatch/internal/singleflight"
+	"klatch/internal/concurrency/singleflight"
 )
 
 // maxFlights is the number of flights of one key at which readers stop starting new ones. It keeps a key whose loads

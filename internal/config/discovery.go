@@ -5,7 +5,7 @@ import (
 	"net"
 	"strings"
 
-	"klatch/internal/setting"
+	"klatch/internal/config/setting"
 	"klatch/store"
 )
 

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"klatch/internal/setting"
+	"klatch/internal/config/setting"
 )
 
 // mail is the section of an imaginary module.

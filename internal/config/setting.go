@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"klatch/internal/setting"
+	"klatch/internal/config/setting"
 	"klatch/proto"
 )
 

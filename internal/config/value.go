@@ -14,8 +14,8 @@ import (
 
 	"github.com/miekg/dns"
 
-	"klatch/internal/sessionhttp"
-	"klatch/internal/setting"
+	"klatch/internal/config/setting"
+	"klatch/internal/http/sessionhttp"
 )
 
 // advertised accepts an address that peers can dial. An empty value selects the gossip address.

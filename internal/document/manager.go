@@ -5,8 +5,8 @@ import (
 	"fmt"
 
 	"klatch/internal/clock"
+	"klatch/internal/concurrency/task"
 	"klatch/internal/record"
-	"klatch/internal/task"
 	"klatch/proto"
 )
 

@@ -12,7 +12,7 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/internal/config"
-	"klatch/internal/shell"
+	"klatch/internal/platform"
 	"klatch/internal/storage/embedding"
 	"klatch/internal/storage/identity"
 	"klatch/store"
@@ -99,15 +99,15 @@ func storeFlags(c *config.Config) (url, flags string) {
 			url = scheme + ":" + full
 		}
 	}
-	flags = shell.Quote("--store=" + url)
+	flags = platform.ShellQuote("--store=" + url)
 	if c.StoreUser != "" {
-		flags += " " + shell.Quote("--store.user="+c.StoreUser)
+		flags += " " + platform.ShellQuote("--store.user="+c.StoreUser)
 	}
 	if c.StorePasswordFile != "" {
-		flags += " " + shell.Quote("--store.password-file="+c.StorePasswordFile)
+		flags += " " + platform.ShellQuote("--store.password-file="+c.StorePasswordFile)
 	}
 	if c.Peered() && c.SecretFile != "" {
-		flags += " " + shell.Quote("--secret-file="+c.SecretFile)
+		flags += " " + platform.ShellQuote("--secret-file="+c.SecretFile)
 	}
 	return url, flags
 }

@@ -8,7 +8,7 @@ import (
 
 	"klatch/internal/clock"
 	"klatch/internal/config"
-	"klatch/internal/disk"
+	"klatch/internal/platform/disk"
 	"klatch/internal/telemetry/health"
 )
 

@@ -1,5 +1,5 @@
-// Package platform wraps the system calls that differ between Unix and Windows: file locks, file identity, directory
-// sync, process resources and error numbers.
+// Package platform is klatch's interface to the operating system: file locks, file identity, directory sync, process
+// resources, error numbers and shell quoting. It hides the differences between the system calls of Unix and Windows.
 package platform
 
 import (

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"time"
 
-	"klatch/internal/batch"
 	"klatch/internal/clock"
+	"klatch/internal/concurrency/batch"
 	"klatch/internal/record"
 	"klatch/proto"
 	"klatch/store"

@@ -9,10 +9,10 @@ import (
 	"time"
 
 	"klatch/cluster"
-	"klatch/internal/batch"
 	"klatch/internal/clock"
+	"klatch/internal/concurrency/batch"
+	"klatch/internal/concurrency/task"
 	"klatch/internal/record"
-	"klatch/internal/task"
 	"klatch/proto"
 	"klatch/store"
 )

@@ -6,9 +6,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"klatch/internal/batch"
+	"klatch/internal/concurrency/batch"
+	"klatch/internal/concurrency/singleflight"
 	"klatch/internal/record"
-	"klatch/internal/singleflight"
 	"klatch/proto"
 )
 

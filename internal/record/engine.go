@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"klatch/internal/budget"
+	"klatch/internal/concurrency/task"
 	"klatch/internal/record/quota"
-	"klatch/internal/task"
 	"klatch/proto"
 	"klatch/store"
 )

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"klatch/internal/singleflight"
+	"klatch/internal/concurrency/singleflight"
 	"klatch/proto"
 )
 

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"klatch/internal/clock"
-	"klatch/internal/singleflight"
+	"klatch/internal/concurrency/singleflight"
 	"klatch/internal/storage/monitor"
 	"klatch/internal/telemetry/tracing"
 	"klatch/proto"

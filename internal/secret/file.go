@@ -11,7 +11,7 @@ import (
 	"slices"
 	"strings"
 
-	"klatch/internal/atomicfile"
+	"klatch/internal/platform/atomicfile"
 )
 
 // FileName is the default name of the secret file.

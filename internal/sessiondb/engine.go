@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"klatch/internal/clock"
+	"klatch/internal/concurrency/task"
 	"klatch/internal/record"
-	"klatch/internal/task"
 	"klatch/proto"
 )
 

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"klatch/internal/authority"
+	"klatch/internal/http/authority"
 	"klatch/proto"
 )
 

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"klatch/internal/authority"
+	"klatch/internal/http/authority"
 	"klatch/proto"
 )
 

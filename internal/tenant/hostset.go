@@ -3,7 +3,7 @@ package tenant
 import (
 	"strings"
 
-	"klatch/internal/authority"
+	"klatch/internal/http/authority"
 )
 
 // Hosts is a set of configured hosts, such as shop.example and *.example.com. Wildcards are keyed without the asterisk.

@@ -14,8 +14,8 @@ import (
 
 	"go.uber.org/zap"
 
+	"klatch/internal/concurrency/task"
 	"klatch/internal/record"
-	"klatch/internal/task"
 	"klatch/proto"
 )
 

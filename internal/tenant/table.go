@@ -5,7 +5,7 @@ import (
 	"strings"
 	"sync"
 
-	"klatch/internal/authority"
+	"klatch/internal/http/authority"
 	"klatch/proto"
 )
 

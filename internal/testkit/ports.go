@@ -6,7 +6,7 @@ import (
 	"net/http/httptest"
 	"testing"
 
-	"klatch/internal/reserve"
+	"klatch/internal/listener/reserve"
 )
 
 // ReserveAddress returns a loopback address whose TCP and UDP port belongs to the test until it ends. The address

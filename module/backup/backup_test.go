@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"klatch"
-	"klatch/internal/access"
+	"klatch/internal/api/access"
 	"klatch/internal/config"
 	"klatch/internal/module"
 	"klatch/internal/storage/identity"

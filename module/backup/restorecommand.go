@@ -20,7 +20,7 @@ import (
 	"klatch/internal/cli"
 	"klatch/internal/config"
 	"klatch/internal/node"
-	"klatch/internal/shell"
+	"klatch/internal/platform"
 	"klatch/module/backup/internal/archive"
 	"klatch/store"
 )
@@ -147,8 +147,8 @@ func replaceCommand(cmd *cobra.Command, path string) string {
 	words := []string{"klatch store restore --replace"}
 	cmd.Flags().Visit(func(flag *pflag.Flag) {
 		if flag.Name != "replace" && flag.Name != "save-to" {
-			words = append(words, "--"+flag.Name+"="+shell.Quote(flag.Value.String()))
+			words = append(words, "--"+flag.Name+"="+platform.ShellQuote(flag.Value.String()))
 		}
 	})
-	return strings.Join(append(words, shell.Quote(path)), " ")
+	return strings.Join(append(words, platform.ShellQuote(path)), " ")
 }

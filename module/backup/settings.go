@@ -3,7 +3,7 @@ package backup
 import (
 	"time"
 
-	"klatch/internal/setting"
+	"klatch/internal/config/setting"
 )
 
 // settings configures scheduled backups.

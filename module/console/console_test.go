@@ -22,11 +22,11 @@ import (
 	"go.uber.org/zap/zaptest/observer"
 
 	"klatch/cluster"
-	"klatch/internal/access"
 	"klatch/internal/admin"
 	"klatch/internal/admin/agent"
 	"klatch/internal/admin/page"
 	"klatch/internal/api"
+	"klatch/internal/api/access"
 	"klatch/internal/events"
 	"klatch/internal/module"
 	"klatch/internal/record"

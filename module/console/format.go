@@ -13,7 +13,7 @@ import (
 	"github.com/dustin/go-humanize/english"
 
 	"klatch/internal/admin"
-	"klatch/internal/terminal"
+	"klatch/internal/platform/terminal"
 )
 
 // functions are available in all page templates.

@@ -13,10 +13,10 @@ import (
 	"sync"
 	"time"
 
-	"klatch/internal/access"
 	"klatch/internal/admin"
 	"klatch/internal/admin/page"
-	"klatch/internal/preauth"
+	"klatch/internal/api/access"
+	"klatch/internal/listener/preauth"
 	"klatch/proto"
 )
 

@@ -11,7 +11,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"klatch/internal/access"
+	"klatch/internal/api/access"
 )
 
 // newLoginHandler returns a console without a cluster, and a token that it accepts.

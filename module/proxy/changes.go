@@ -11,11 +11,11 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/internal/clock"
+	"klatch/internal/concurrency/task"
 	"klatch/internal/config"
 	"klatch/internal/module"
 	"klatch/internal/purge"
 	"klatch/internal/secret"
-	"klatch/internal/task"
 	"klatch/module/proxy/internal/changefeed"
 	"klatch/proto"
 )

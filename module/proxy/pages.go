@@ -9,7 +9,7 @@ import (
 
 	"klatch/internal/admin"
 	"klatch/internal/admin/page"
-	"klatch/internal/authority"
+	"klatch/internal/http/authority"
 	"klatch/internal/purge"
 	"klatch/internal/telemetry/redact"
 )

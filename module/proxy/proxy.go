@@ -11,10 +11,10 @@ import (
 	"time"
 
 	"klatch/internal/config"
-	"klatch/internal/disk"
 	"klatch/internal/http/problem"
 	"klatch/internal/module"
 	"klatch/internal/node"
+	"klatch/internal/platform/disk"
 	"klatch/module/proxy/internal/caching"
 	"klatch/module/proxy/internal/changefeed"
 	"klatch/module/proxy/internal/filecache"

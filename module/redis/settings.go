@@ -8,8 +8,8 @@ import (
 	"strings"
 
 	"klatch/internal/config"
+	"klatch/internal/config/setting"
 	"klatch/internal/record/quota"
-	"klatch/internal/setting"
 	"klatch/proto"
 )
 

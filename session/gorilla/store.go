@@ -10,9 +10,9 @@ import (
 	"github.com/gorilla/securecookie"
 	"github.com/gorilla/sessions"
 
+	"klatch/internal/http/sessionhttp"
 	"klatch/internal/opaque"
 	"klatch/internal/sessiondb"
-	"klatch/internal/sessionhttp"
 	"klatch/session"
 )
 

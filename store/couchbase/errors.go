@@ -8,8 +8,8 @@ import (
 	"github.com/couchbase/gocb/v2"
 	"github.com/couchbase/gocbcore/v10/memd"
 
-	"klatch/internal/storage/driver"
 	"klatch/store"
+	"klatch/store/internal/driver"
 )
 
 // noSpace is the reason for [isOutOfSpace].

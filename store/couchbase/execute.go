@@ -7,8 +7,8 @@ import (
 
 	"github.com/couchbase/gocb/v2"
 
-	"klatch/internal/storage/driver"
 	"klatch/store"
+	"klatch/store/internal/driver"
 )
 
 // errAbandoned is returned when the caller's context ends while the operation is still running.

@@ -8,10 +8,10 @@ import (
 
 	"github.com/couchbase/gocb/v2"
 
-	"klatch/internal/storage/driver"
-	"klatch/internal/storage/intent"
 	"klatch/proto"
 	"klatch/store"
+	"klatch/store/intent"
+	"klatch/store/internal/driver"
 )
 
 // Get implements store.Store.

@@ -8,10 +8,10 @@ import (
 	"sync"
 	"time"
 
-	"klatch/internal/storage/driver"
 	"klatch/proto"
 	"klatch/store"
 	"klatch/store/couchbase/internal/rangescan"
+	"klatch/store/internal/driver"
 )
 
 // Range scans supply only the keys. Each record is then read like any other, because the document on disk may have

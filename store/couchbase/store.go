@@ -19,13 +19,13 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/internal/clock"
-	"klatch/internal/storage/driver"
-	"klatch/internal/storage/intent"
-	"klatch/internal/task"
+	"klatch/internal/concurrency/task"
 	"klatch/proto"
 	"klatch/store"
 	"klatch/store/couchbase/internal/direct"
 	"klatch/store/couchbase/internal/rangescan"
+	"klatch/store/intent"
+	"klatch/store/internal/driver"
 )
 
 // Store is the connection to a cluster. It is safe for concurrent use.

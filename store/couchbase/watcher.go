@@ -13,7 +13,7 @@ import (
 	"github.com/couchbase/gocbcore/v10/memd"
 
 	"klatch/internal/clock"
-	"klatch/internal/task"
+	"klatch/internal/concurrency/task"
 	"klatch/store"
 	"klatch/store/couchbase/internal/direct"
 )

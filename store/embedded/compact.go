@@ -14,7 +14,7 @@ import (
 	"go.etcd.io/etcd/server/v3/storage/backend"
 	"go.etcd.io/etcd/server/v3/storage/mvcc"
 
-	"klatch/internal/disk"
+	"klatch/internal/platform/disk"
 )
 
 // prefetchPath is where a member prefetches its records up to the revision in the query.

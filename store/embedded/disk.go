@@ -10,7 +10,7 @@ import (
 	"go.etcd.io/etcd/client/pkg/v3/fileutil"
 
 	"klatch/internal/clock"
-	"klatch/internal/outlier"
+	"klatch/internal/storage/outlier"
 	"klatch/internal/telemetry/health"
 )
 

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"klatch/internal/disk"
+	"klatch/internal/platform/disk"
 	"klatch/internal/telemetry/health"
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/disktest"

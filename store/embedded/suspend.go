@@ -4,8 +4,8 @@ import (
 	"context"
 	"fmt"
 
-	"klatch/internal/disk"
-	"klatch/internal/outlier"
+	"klatch/internal/platform/disk"
+	"klatch/internal/storage/outlier"
 	"klatch/store/internal/remote"
 )
 

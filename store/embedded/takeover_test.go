@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"klatch/internal/outlier"
+	"klatch/internal/storage/outlier"
 )
 
 func TestLeaderWatchTakesOverOnlyWithAQuorumOfFasterVoters(t *testing.T) {

@@ -12,9 +12,9 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"klatch/internal/storage/driver"
 	"klatch/proto"
 	"klatch/store"
+	"klatch/store/internal/driver"
 )
 
 // Key namespaces under the prefix.

@@ -13,8 +13,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"klatch/internal/clock"
-	"klatch/internal/storage/driver"
 	"klatch/store"
+	"klatch/store/internal/driver"
 )
 
 const (

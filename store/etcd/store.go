@@ -10,10 +10,10 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
-	"klatch/internal/batch"
 	"klatch/internal/clock"
-	"klatch/internal/storage/driver"
+	"klatch/internal/concurrency/batch"
 	"klatch/store"
+	"klatch/store/internal/driver"
 )
 
 const (

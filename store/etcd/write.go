@@ -10,7 +10,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"klatch/internal/batch"
+	"klatch/internal/concurrency/batch"
 	"klatch/store"
 )
 

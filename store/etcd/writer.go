@@ -6,8 +6,8 @@ import (
 	"math/rand/v2"
 	"slices"
 
-	"klatch/internal/batch"
-	"klatch/internal/storage/driver"
+	"klatch/internal/concurrency/batch"
+	"klatch/store/internal/driver"
 )
 
 const (

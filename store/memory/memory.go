@@ -13,9 +13,9 @@ import (
 
 	"github.com/google/btree"
 
-	"klatch/internal/storage/driver"
 	"klatch/proto"
 	"klatch/store"
+	"klatch/store/internal/driver"
 )
 
 var (

@@ -4,8 +4,8 @@ import (
 	"context"
 	"fmt"
 
-	"klatch/internal/storage/driver"
 	"klatch/store"
+	"klatch/store/internal/driver"
 )
 
 // Transact implements store.Store.

@@ -10,8 +10,8 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"klatch/internal/storage/driver"
 	"klatch/store"
+	"klatch/store/internal/driver"
 )
 
 // SQLSTATE codes and classes.

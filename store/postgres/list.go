@@ -8,9 +8,9 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"klatch/internal/storage/driver"
 	"klatch/proto"
 	"klatch/store"
+	"klatch/store/internal/driver"
 )
 
 var (

@@ -6,7 +6,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgxpool"
 
-	"klatch/internal/batch"
+	"klatch/internal/concurrency/batch"
 )
 
 // lockWaitDivisor gives the part of its timeout for which a batch waits for a lock: 50 ms by default, enough for

@@ -20,9 +20,9 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 	"go.uber.org/zap"
 
-	"klatch/internal/batch"
-	"klatch/internal/storage/driver"
+	"klatch/internal/concurrency/batch"
 	"klatch/store"
+	"klatch/store/internal/driver"
 )
 
 const (

@@ -9,9 +9,9 @@ import (
 
 	"github.com/jackc/pgx/v5/pgxpool"
 
-	"klatch/internal/batch"
-	"klatch/internal/storage/driver"
+	"klatch/internal/concurrency/batch"
 	"klatch/store"
+	"klatch/store/internal/driver"
 )
 
 // Transact implements store.Store. Concurrent transactions share a commit.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"klatch/internal/batch"
+	"klatch/internal/concurrency/batch"
 	"klatch/proto"
 	"klatch/store"
 )

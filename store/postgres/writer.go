@@ -13,10 +13,10 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgxpool"
 
-	"klatch/internal/batch"
 	"klatch/internal/clock"
-	"klatch/internal/storage/driver"
+	"klatch/internal/concurrency/batch"
 	"klatch/store"
+	"klatch/store/internal/driver"
 )
 
 const (

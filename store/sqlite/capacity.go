@@ -6,7 +6,7 @@ import (
 
 	"github.com/ncruces/go-sqlite3"
 
-	"klatch/internal/disk"
+	"klatch/internal/platform/disk"
 )
 
 // Capacity implements store.Bounded. It returns the file size plus the free disk space.

@@ -5,9 +5,9 @@ import (
 
 	"github.com/ncruces/go-sqlite3"
 
-	"klatch/internal/storage/driver"
 	"klatch/proto"
 	"klatch/store"
+	"klatch/store/internal/driver"
 )
 
 var _ store.Counter = (*Store)(nil)

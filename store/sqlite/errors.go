@@ -7,8 +7,8 @@ import (
 
 	"github.com/ncruces/go-sqlite3"
 
-	"klatch/internal/storage/driver"
 	"klatch/store"
+	"klatch/store/internal/driver"
 )
 
 var (

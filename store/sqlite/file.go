@@ -11,8 +11,8 @@ import (
 
 	"go.uber.org/zap"
 
-	"klatch/internal/atomicfile"
 	"klatch/internal/platform"
+	"klatch/internal/platform/atomicfile"
 )
 
 const (

@@ -7,10 +7,10 @@ import (
 
 	"github.com/ncruces/go-sqlite3"
 
-	"klatch/internal/batch"
-	"klatch/internal/storage/driver"
+	"klatch/internal/concurrency/batch"
 	"klatch/proto"
 	"klatch/store"
+	"klatch/store/internal/driver"
 )
 
 // Get implements store.Store.

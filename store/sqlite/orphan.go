@@ -13,7 +13,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"klatch/internal/atomicfile"
+	"klatch/internal/platform/atomicfile"
 )
 
 // An orphan is a write-ahead log or rollback journal that was separated from its database. It may contain acknowledged

@@ -7,9 +7,9 @@ import (
 
 	"github.com/ncruces/go-sqlite3"
 
-	"klatch/internal/storage/driver"
 	"klatch/proto"
 	"klatch/store"
+	"klatch/store/internal/driver"
 )
 
 // reader is a read-only connection. It is not safe for concurrent use. A read sees every write acknowledged before it

@@ -9,9 +9,9 @@ import (
 
 	"github.com/ncruces/go-sqlite3"
 
-	"klatch/internal/storage/driver"
 	"klatch/proto"
 	"klatch/store"
+	"klatch/store/internal/driver"
 )
 
 var _ store.Snapshotter = (*Store)(nil)

@@ -24,10 +24,10 @@ import (
 	"github.com/ncruces/go-sqlite3"
 	"go.uber.org/zap"
 
-	"klatch/internal/batch"
+	"klatch/internal/concurrency/batch"
 	"klatch/internal/platform"
-	"klatch/internal/storage/driver"
 	"klatch/store"
+	"klatch/store/internal/driver"
 )
 
 var (

@@ -3,7 +3,7 @@ package sqlite
 import (
 	"time"
 
-	"klatch/internal/batch"
+	"klatch/internal/concurrency/batch"
 	"klatch/store"
 )
 

@@ -10,10 +10,10 @@ import (
 
 	"github.com/ncruces/go-sqlite3"
 
-	"klatch/internal/batch"
-	"klatch/internal/disk"
-	"klatch/internal/storage/driver"
+	"klatch/internal/concurrency/batch"
+	"klatch/internal/platform/disk"
 	"klatch/store"
+	"klatch/store/internal/driver"
 )
 
 const (

@@ -19,7 +19,7 @@ import (
 	"testing"
 	"time"
 
-	"klatch/internal/atomicfile"
+	"klatch/internal/platform/atomicfile"
 	"klatch/internal/secret"
 	"klatch/internal/testkit/cmdline"
 	"klatch/internal/testkit/netns"

@@ -51,7 +51,7 @@ func TestLibraryLinksNoDriverOrServer(t *testing.T) {
 		"./store/couchbase": {"github.com/couchbase"},
 		"./cmd/klatch": {
 			"module", "server", "internal/api", "github.com/spf13/cobra", "github.com/yuin/gopher-lua",
-			"internal/terminal", "golang.org/x/term",
+			"internal/platform/terminal", "golang.org/x/term",
 			"github.com/prometheus/client_golang",
 		},
 	} {

@@ -23,23 +23,22 @@ var layers = [][]string{
 	{"module"},
 	{"internal/cli"},
 	{"server", "klatchtest"},
-	{"internal/module", "internal/api", "internal/admin", "internal/access", "internal/testapp"},
+	{"internal/module", "internal/api", "internal/admin"},
 	{"."},
 	{"internal/node", "internal/config"},
 	{"internal/http", "internal/admin/agent"},
 	{
 		"session", "internal/sessiondb", "internal/document", "internal/cache", "internal/tenant",
 		"internal/events", "internal/membership", "internal/storage/bulk", "internal/storage/keyregistry",
-		"internal/purge", "internal/sessionhttp", "internal/storage/identity",
+		"internal/purge", "internal/http/sessionhttp", "internal/storage/identity",
 	},
 	{"internal/record"},
 	{"cluster", "store", "internal/storage"},
 	{"proto"},
 	{
-		"internal/telemetry", "internal/atomicfile", "internal/authority", "internal/batch", "internal/budget",
-		"internal/clock", "internal/connqueue", "internal/disk", "internal/outlier", "internal/platform",
-		"internal/preauth", "internal/reserve", "internal/secret", "internal/shell", "internal/singleflight",
-		"internal/setting", "internal/task", "internal/terminal", "internal/opaque",
+		"internal/telemetry", "internal/secret", "internal/concurrency", "internal/platform", "internal/listener",
+		"internal/budget", "internal/clock", "internal/config/setting", "internal/http/authority",
+		"internal/opaque",
 	},
 }
 

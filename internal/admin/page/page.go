@@ -10,8 +10,8 @@ import (
 	"net/url"
 	"strings"
 
-	"klatch/internal/access"
 	"klatch/internal/admin"
+	"klatch/internal/api/access"
 	"klatch/internal/node"
 	"klatch/proto"
 )

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"klatch/internal/bench"
-	"klatch/internal/reserve"
+	"klatch/internal/listener/reserve"
 )
 
 const (

@@ -15,7 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"klatch/internal/shell"
+	"klatch/internal/platform"
 )
 
 //go:embed page.html
@@ -27,7 +27,7 @@ var pageTemplate = template.Must(template.New("page").Funcs(template.FuncMap{"te
 func (r *Report) writePage(o Output, data []byte) error {
 	command := "klatch" // reproduces the run
 	for _, arg := range os.Args[1:] {
-		command += " " + shell.Quote(arg)
+		command += " " + platform.ShellQuote(arg)
 	}
 	var page bytes.Buffer
 	err := pageTemplate.Execute(&page, map[string]any{

@@ -9,7 +9,7 @@ import (
 
 	"klatch/internal/bench"
 	"klatch/internal/demo"
-	"klatch/internal/reserve"
+	"klatch/internal/listener/reserve"
 )
 
 // situation is a kind of cluster to measure.

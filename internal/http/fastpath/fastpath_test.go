@@ -16,9 +16,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"klatch/internal/connqueue"
 	"klatch/internal/http/pace"
 	"klatch/internal/http/traffic"
+	"klatch/internal/listener/connqueue"
 )
 
 const hit = "GET /hit HTTP/1.1\r\nHost: a\r\n\r\n"

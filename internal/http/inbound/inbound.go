@@ -5,7 +5,7 @@ import (
 	"net/http"
 	"strings"
 
-	"klatch/internal/authority"
+	"klatch/internal/http/authority"
 	"klatch/internal/http/problem"
 )
 

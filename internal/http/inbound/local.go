@@ -4,7 +4,7 @@ import (
 	"net/http"
 	"net/netip"
 
-	"klatch/internal/authority"
+	"klatch/internal/http/authority"
 	"klatch/internal/http/problem"
 )
 

@@ -18,7 +18,7 @@ import (
 	"time"
 
 	"klatch/cluster"
-	"klatch/internal/task"
+	"klatch/internal/concurrency/task"
 	"klatch/internal/telemetry/health"
 	"klatch/proto"
 )

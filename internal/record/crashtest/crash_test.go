@@ -13,9 +13,9 @@ import (
 	"klatch/internal/document"
 	"klatch/internal/record"
 	"klatch/internal/sessiondb"
-	"klatch/internal/storage/intent"
 	"klatch/internal/testkit/crash"
 	"klatch/internal/testkit/fake"
+	"klatch/store/intent"
 )
 
 // TestCrashLosesOnlyPlainUpdates runs random operations on a store in which each shard loses a random number of its

@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"klatch/internal/task"
+	"klatch/internal/concurrency/task"
 	"klatch/internal/telemetry/health"
 	"klatch/proto"
 	"klatch/store"

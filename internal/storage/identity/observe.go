@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"klatch/cluster"
-	"klatch/internal/atomicfile"
+	"klatch/internal/platform/atomicfile"
 	"klatch/internal/storage/prefetch"
 	"klatch/proto"
 	"klatch/store"

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"klatch/internal/clock"
-	"klatch/internal/outlier"
+	"klatch/internal/storage/outlier"
 	"klatch/internal/telemetry/health"
 	"klatch/proto"
 	"klatch/store"

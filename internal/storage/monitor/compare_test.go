@@ -16,7 +16,7 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/internal/clock"
-	"klatch/internal/outlier"
+	"klatch/internal/storage/outlier"
 	"klatch/internal/telemetry/health"
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/fake"

@@ -12,10 +12,10 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"klatch/internal/http/sessionhttp"
 	"klatch/internal/opaque"
 	"klatch/internal/record"
 	"klatch/internal/sessiondb"
-	"klatch/internal/sessionhttp"
 	"klatch/internal/testkit/fake"
 	"klatch/proto"
 	"klatch/session"

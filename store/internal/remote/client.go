@@ -20,7 +20,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
-	"klatch/internal/atomicfile"
+	"klatch/internal/platform/atomicfile"
 	"klatch/internal/storage/embedding"
 	"klatch/internal/telemetry/health"
 	"klatch/store"

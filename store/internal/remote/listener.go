@@ -14,7 +14,7 @@ import (
 	"google.golang.org/grpc"
 
 	"klatch/internal/clock"
-	"klatch/internal/connqueue"
+	"klatch/internal/listener/connqueue"
 	"klatch/internal/secret"
 )
 

@@ -15,7 +15,7 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
 
-	"klatch/internal/connqueue"
+	"klatch/internal/listener/connqueue"
 	"klatch/internal/secret"
 	"klatch/internal/storage/embedding"
 	"klatch/internal/testkit"

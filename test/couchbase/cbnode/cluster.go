@@ -16,7 +16,7 @@ import (
 
 	"github.com/couchbase/gocbcore/v10/memd"
 
-	"klatch/internal/reserve"
+	"klatch/internal/listener/reserve"
 )
 
 // ClientLeak names a goroutine that leak checks must ignore. If a connection breaks during authentication, gocbcore

@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"klatch/internal/atomicfile"
+	"klatch/internal/platform/atomicfile"
 )
 
 const (

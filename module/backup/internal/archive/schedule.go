@@ -15,8 +15,8 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/internal/clock"
-	"klatch/internal/disk"
 	"klatch/internal/platform"
+	"klatch/internal/platform/disk"
 	"klatch/internal/telemetry/health"
 )
 

@@ -15,7 +15,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"klatch/internal/disk"
+	"klatch/internal/platform/disk"
 	"klatch/internal/telemetry/health"
 	"klatch/module/backup/internal/archive"
 	"klatch/store"

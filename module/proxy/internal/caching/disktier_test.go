@@ -8,7 +8,7 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"klatch/internal/disk"
+	"klatch/internal/platform/disk"
 	"klatch/module/proxy/internal/filecache"
 )
 

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"klatch/internal/authority"
+	"klatch/internal/http/authority"
 	"klatch/module/proxy/internal/httpcache/identity"
 )
 

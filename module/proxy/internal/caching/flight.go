@@ -5,7 +5,7 @@ import (
 	"net/http"
 	"time"
 
-	"klatch/internal/singleflight"
+	"klatch/internal/concurrency/singleflight"
 	"klatch/module/proxy/internal/httpcache"
 )
 

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"klatch/internal/authority"
+	"klatch/internal/http/authority"
 	"klatch/module/proxy/internal/httpcache"
 	"klatch/module/proxy/internal/rules"
 )

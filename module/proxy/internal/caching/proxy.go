@@ -9,8 +9,8 @@ import (
 
 	"klatch/cluster"
 	"klatch/internal/budget"
+	"klatch/internal/concurrency/task"
 	"klatch/internal/purge"
-	"klatch/internal/task"
 	"klatch/internal/telemetry/health"
 	"klatch/module/proxy/internal/filecache"
 	"klatch/module/proxy/internal/httpcache"

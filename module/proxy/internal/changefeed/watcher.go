@@ -13,7 +13,7 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/internal/clock"
-	"klatch/internal/task"
+	"klatch/internal/concurrency/task"
 	"klatch/proto"
 	"klatch/store"
 )

@@ -21,8 +21,8 @@ import (
 
 	"github.com/hashicorp/golang-lru/simplelru"
 
-	"klatch/internal/disk"
 	"klatch/internal/platform"
+	"klatch/internal/platform/disk"
 )
 
 var (

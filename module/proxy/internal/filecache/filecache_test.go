@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"klatch/internal/disk"
+	"klatch/internal/platform/disk"
 )
 
 func free(bytes int64) func(disk.Space) int64 { return func(disk.Space) int64 { return bytes } }

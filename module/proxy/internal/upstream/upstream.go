@@ -31,7 +31,7 @@ import (
 	"go.uber.org/zap"
 	"golang.org/x/time/rate"
 
-	"klatch/internal/task"
+	"klatch/internal/concurrency/task"
 	"klatch/internal/telemetry/health"
 	"klatch/internal/telemetry/metrics"
 	"klatch/module/proxy/internal/origins"

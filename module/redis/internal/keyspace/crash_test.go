@@ -11,12 +11,12 @@ import (
 	"time"
 
 	"klatch/internal/record"
-	"klatch/internal/storage/intent"
 	"klatch/internal/testkit/crash"
 	"klatch/internal/testkit/fake"
 	"klatch/module/redis/internal/keyspace"
 	"klatch/proto"
 	"klatch/store"
+	"klatch/store/intent"
 )
 
 // TestCrashLosesOnlyPlainUpdates runs random operations on a store in which each shard loses a random number of its

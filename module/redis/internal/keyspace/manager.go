@@ -10,8 +10,8 @@ import (
 
 	"klatch/cluster"
 	"klatch/internal/budget"
+	"klatch/internal/concurrency/task"
 	"klatch/internal/record"
-	"klatch/internal/task"
 	"klatch/proto"
 	"klatch/store"
 )

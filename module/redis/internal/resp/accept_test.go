@@ -10,7 +10,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"klatch/internal/preauth"
+	"klatch/internal/listener/preauth"
 	"klatch/internal/testkit/netsim"
 )
 

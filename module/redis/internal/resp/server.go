@@ -14,7 +14,7 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/internal/budget"
-	"klatch/internal/preauth"
+	"klatch/internal/listener/preauth"
 	"klatch/internal/tenant"
 	"klatch/module/redis/internal/keyspace"
 	"klatch/module/redis/internal/keyspace/pubsub"

@@ -7,10 +7,10 @@ import (
 	"testing/synctest"
 	"time"
 
-	"klatch/internal/storage/intent"
 	"klatch/internal/testkit/fake"
 	"klatch/proto"
 	"klatch/store"
+	"klatch/store/intent"
 )
 
 func TestRefusedWritesDoNotFailOthers(t *testing.T) {

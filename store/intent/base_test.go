@@ -8,10 +8,10 @@ import (
 	"testing"
 	"time"
 
-	"klatch/internal/storage/intent"
 	"klatch/internal/testkit/fake"
 	"klatch/proto"
 	"klatch/store"
+	"klatch/store/intent"
 )
 
 // base is an in-memory intent.Base that can be closed.

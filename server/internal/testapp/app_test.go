@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"klatch/internal/http/problem"
+	"klatch/internal/http/sessionhttp"
 	"klatch/internal/opaque"
 	"klatch/internal/record"
 	"klatch/internal/sessiondb"
-	"klatch/internal/sessionhttp"
 	"klatch/internal/testkit/fake"
 	"klatch/proto"
 	"klatch/session"

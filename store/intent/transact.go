@@ -12,9 +12,9 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"klatch/internal/clock"
-	"klatch/internal/storage/driver"
 	"klatch/proto"
 	"klatch/store"
+	"klatch/store/internal/driver"
 )
 
 const (

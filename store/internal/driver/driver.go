@@ -8,7 +8,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"klatch/internal/batch"
+	"klatch/internal/concurrency/batch"
 	"klatch/proto"
 	"klatch/store"
 )

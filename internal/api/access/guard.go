@@ -11,7 +11,7 @@ import (
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
 
-	"klatch/internal/preauth"
+	"klatch/internal/listener/preauth"
 )
 
 // Reason is why an API request was rejected.

@@ -11,10 +11,10 @@ import (
 	"testing/synctest"
 	"time"
 
-	"klatch/internal/storage/intent"
 	"klatch/internal/testkit/fake"
 	"klatch/proto"
 	"klatch/store"
+	"klatch/store/intent"
 )
 
 var errPartial = &store.RefusedError{Reason: "the server is down", Cause: store.ErrPartial}

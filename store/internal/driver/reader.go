@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"klatch/internal/batch"
+	"klatch/internal/concurrency/batch"
 	"klatch/proto"
 	"klatch/store"
 )

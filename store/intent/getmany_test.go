@@ -10,9 +10,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"klatch/internal/storage/intent"
 	"klatch/proto"
 	"klatch/store"
+	"klatch/store/intent"
 )
 
 // slowReader is a base store whose reads are slower than the transactions of other nodes.

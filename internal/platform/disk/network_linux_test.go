@@ -4,7 +4,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"klatch/internal/disk"
+	"klatch/internal/platform/disk"
 	"klatch/internal/testkit/disktest"
 )
 

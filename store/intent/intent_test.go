@@ -14,9 +14,9 @@ import (
 
 	"go.uber.org/goleak"
 
-	"klatch/internal/storage/intent"
 	"klatch/proto"
 	"klatch/store"
+	"klatch/store/intent"
 	"klatch/store/storetest"
 )
 

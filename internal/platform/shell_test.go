@@ -1,16 +1,16 @@
-package shell
+package platform
 
 import "testing"
 
-func TestQuoteQuotesOnlyIfNeeded(t *testing.T) {
+func TestShellQuoteQuotesOnlyIfNeeded(t *testing.T) {
 	for word, want := range map[string]string{
 		"--store=postgres://app@db1,db2/shop": "--store=postgres://app@db1,db2/shop",
 		"":                                    "''",
 		"my data/$HOME":                       "'my data/$HOME'",
 		"it's":                                `'it'\''s'`,
 	} {
-		if got := Quote(word); got != want {
-			t.Errorf("Quote(%q) = %s, want %s", word, got, want)
+		if got := ShellQuote(word); got != want {
+			t.Errorf("ShellQuote(%q) = %s, want %s", word, got, want)
 		}
 	}
 }

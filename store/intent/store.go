@@ -28,10 +28,10 @@ import (
 	"sync"
 	"time"
 
-	"klatch/internal/storage/driver"
-	"klatch/internal/task"
+	"klatch/internal/concurrency/task"
 	"klatch/proto"
 	"klatch/store"
+	"klatch/store/internal/driver"
 )
 
 // Base is a store with single-record atomicity. Its methods and errors match [store.Store], but it need not validate
