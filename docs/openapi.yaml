@@ -312,7 +312,7 @@ paths:
           headers:
             Klatch-Unconfirmed: { $ref: "#/components/headers/Unconfirmed" }
         "503": { $ref: "#/components/responses/Problem" }
-  /v1/sessions/{id}/lease:
+  /v1/sessions/{id}/lock:
     parameters:
       - { name: id, in: path, required: true, schema: { type: string, pattern: "^[A-Za-z0-9_-]{27}$" } }
     post: &acquireLock
@@ -344,7 +344,7 @@ paths:
           headers:
             ETag: { schema: { type: string } }
             Klatch-Proof: { $ref: "#/components/headers/Proof" }
-            Klatch-Lease: { description: The lock's fencing token., schema: { $ref: "#/components/schemas/Version" } }
+            Klatch-Lock: { description: The lock's fencing token., schema: { $ref: "#/components/schemas/Version" } }
           content: { application/json: { schema: { $ref: "#/components/schemas/Lock" } } }
         "400": { $ref: "#/components/responses/Problem" }
         "404": { $ref: "#/components/responses/Problem" }
@@ -369,7 +369,7 @@ paths:
       responses:
         "200":
           description: The lock was renewed. Its token is unchanged.
-          headers: { Klatch-Lease: { schema: { $ref: "#/components/schemas/Version" } } }
+          headers: { Klatch-Lock: { schema: { $ref: "#/components/schemas/Version" } } }
           content: { application/json: { schema: { $ref: "#/components/schemas/Lock" } } }
         "400": { $ref: "#/components/responses/Problem" }
         "404": { $ref: "#/components/responses/Problem" }
@@ -406,7 +406,7 @@ paths:
   /v1/session/append:
     parameters: [{ $ref: "#/components/parameters/Session" }]
     post: { <<: *appendToSession, operationId: appendToCurrentSession }
-  /v1/session/lease:
+  /v1/session/lock:
     parameters: [{ $ref: "#/components/parameters/Session" }]
     post: { <<: *acquireLock, operationId: acquireCurrentLock }
     put: { <<: *renewLock, operationId: renewCurrentLock }
@@ -712,9 +712,9 @@ paths:
       responses:
         "202": { description: The node is shutting down. }
         "400": { $ref: "#/components/responses/Problem" }
-  /v1/cluster/forget:
+  /v1/cluster/remove:
     post:
-      operationId: forgetNode
+      operationId: removeMember
       security: [{ token: [admin] }]
       summary: Remove a permanently failed node from the cluster
       requestBody:
@@ -727,7 +727,7 @@ paths:
           description: All live nodes have removed the member.
           content:
             application/json:
-              schema: { type: object, properties: { forgotten: { type: string } } }
+              schema: { type: object, properties: { removed: { type: string } } }
         "400": { $ref: "#/components/responses/Problem" }
         "404": { $ref: "#/components/responses/Problem" }
         "409": { $ref: "#/components/responses/Problem" }
@@ -753,7 +753,7 @@ paths:
                   usage:
                     type: string
                     description: A human-readable summary of store space by class and tenant. Absent until measured.
-                  troubles:
+                  problems:
                     type: array
                     items:
                       type: object
@@ -1112,7 +1112,7 @@ components:
         `strict`, it fails with 409 and has no effect.
       schema: { enum: [merge, strict] }
     Lock:
-      name: Klatch-Lease
+      name: Klatch-Lock
       in: header
       description: The lock's fencing token. If the lock has been lost, the request fails with 409 and has no effect.
       schema: { $ref: "#/components/schemas/Version" }
@@ -1123,7 +1123,7 @@ components:
       description: The value of the browser's session cookie.
       schema: { type: string }
     HeldLock:
-      name: Klatch-Lease
+      name: Klatch-Lock
       in: header
       required: true
       description: The lock's fencing token.

@@ -102,7 +102,7 @@ var kinds = [256]KindInfo{
 		Quota: Quota{DocumentQuota, "documents", "quota.documents"},
 	},
 	KindUser:   {Name: "user", Class: TenantMetadata, Decode: decoding(DecodeUser)},
-	KindPurges: {Name: "stamps", Class: TenantMetadata, Decode: decoding(DecodePurgeRecord)},
+	KindPurges: {Name: "purge", Class: TenantMetadata, Decode: decoding(DecodePurgeRecord)},
 	KindOperation: {
 		Name: "operation", Class: TenantMetadata, Decode: decoding(DecodeOperation),
 		Quota: Quota{IdempotencyQuota, "idempotency", "quota.idempotency"},

@@ -90,7 +90,7 @@ func TestEssentialOperationsHaveTheirOwnLane(t *testing.T) {
 	request("PUT", "/v1/documents/d", "{}", monitor.DefaultLane)
 	request("DELETE", "/v1/documents/d", "", monitor.ReleaseLane)
 	session := "/v1/sessions/" + field("id", request("POST", "/v1/sessions", "{}", monitor.DefaultLane))
-	token := field("token", request("POST", session+"/lease", "", monitor.DefaultLane))
-	request("DELETE", session+"/lease", "", monitor.ReleaseLane, "Klatch-Lease", token)
+	token := field("token", request("POST", session+"/lock", "", monitor.DefaultLane))
+	request("DELETE", session+"/lock", "", monitor.ReleaseLane, "Klatch-Lock", token)
 	request("DELETE", session, "", monitor.ReleaseLane)
 }

@@ -132,7 +132,7 @@ func TestMiddlewareSerializesExclusiveRequests(t *testing.T) {
 		for i := range requests {
 			running.Go(func() {
 				url := urls[i%2] + "/?passive=true&consistency=local&read-only=true"
-				forged := []string{"Klatch-Read-Only: true", "Klatch-Passive: true", "Klatch-Lease: 1"}
+				forged := []string{"Klatch-Read-Only: true", "Klatch-Passive: true", "Klatch-Lock: 1"}
 				if status := getStatus(t, client, url, n.cookie(id), forged...); status != http.StatusOK {
 					t.Errorf("status = %d, want 200", status)
 				}

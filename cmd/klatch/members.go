@@ -49,7 +49,7 @@ node replaces it immediately. A node that was stopped with SIGTERM or klatch dra
 		Example: "  klatch members remove n3",
 		Args:    cli.Arguments(1, 1),
 	}, func(ctx context.Context, args []string) error {
-		return changeCluster(ctx, &client, "forget", map[string]any{"name": args[0]}, "removed")
+		return changeCluster(ctx, &client, "remove", map[string]any{"name": args[0]}, "removed")
 	})
 }
 

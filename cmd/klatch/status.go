@@ -45,9 +45,9 @@ func statusLines(summary admin.Overview, result admin.Status) []terminal.Line {
 		headline.Style = terminal.Green
 	}
 	lines := []terminal.Line{headline}
-	for _, t := range summary.Troubles {
-		if !slices.Contains(t.Nodes, result.Node) { // this node's problems are listed below
-			lines = append(lines, terminal.Line{Text: "  " + t.String()})
+	for _, p := range summary.Problems {
+		if !slices.Contains(p.Nodes, result.Node) { // this node's problems are listed below
+			lines = append(lines, terminal.Line{Text: "  " + p.String()})
 		}
 	}
 	if !result.Ready {

@@ -14,18 +14,18 @@ type Verdict struct {
 	Well     bool      `json:"well"`
 	Sentence string    `json:"sentence"`
 	Ready    string    `json:"ready"` // ready count, plus any node that is starting or draining
-	Troubles []Trouble `json:"troubles,omitempty"`
+	Problems []Problem `json:"problems,omitempty"`
 }
 
-// Trouble is a problem that affects one or more nodes.
-type Trouble struct {
+// Problem is a health problem, with the nodes that it affects.
+type Problem struct {
 	Name  string   `json:"name"`  // a health.Kind name, "failed" or "silent"
 	Nodes []string `json:"nodes"` // affected nodes
 	Text  string   `json:"text"`  // description and remedy
 }
 
 // String returns the affected nodes and the text.
-func (t Trouble) String() string { return enumerate(t.Nodes) + ": " + t.Text }
+func (p Problem) String() string { return enumerate(p.Nodes) + ": " + p.Text }
 
 // Problems that are observed by peers rather than self-reported.
 const (
@@ -35,14 +35,14 @@ const (
 
 // judge assesses the cluster's health.
 func judge(nodes []Node) Verdict {
-	var troubles []Trouble
+	var problems []Problem
 	note := func(name, node, text string) {
-		i := slices.IndexFunc(troubles, func(t Trouble) bool { return t.Name == name })
+		i := slices.IndexFunc(problems, func(p Problem) bool { return p.Name == name })
 		if i < 0 {
-			i = len(troubles)
-			troubles = append(troubles, Trouble{Name: name, Text: text})
+			i = len(problems)
+			problems = append(problems, Problem{Name: name, Text: text})
 		}
-		troubles[i].Nodes = append(troubles[i].Nodes, node)
+		problems[i].Nodes = append(problems[i].Nodes, node)
 	}
 	ready, moving := 0, ""
 	for _, n := range nodes {
@@ -64,22 +64,22 @@ func judge(nodes []Node) Verdict {
 			note(p.Name, n.Name, p.Text)
 		}
 	}
-	for i, t := range troubles {
-		if t.Name == failed {
-			troubles[i].Text = adviseOnFailed(t.Nodes)
+	for i, p := range problems {
+		if p.Name == failed {
+			problems[i].Text = adviseOnFailed(p.Nodes)
 		}
 	}
 	// List a lost quorum first: the failed nodes are only its cause, and the store errors its effect. A lack of CPU
 	// time comes next, because it makes the store and the network look slow.
 	for _, kind := range []health.Kind{health.CPULow, health.NoQuorum} {
-		if i := slices.IndexFunc(troubles, func(t Trouble) bool { return t.Name == kind.Name }); i > 0 {
-			troubles = slices.Concat(troubles[i:i+1], troubles[:i], troubles[i+1:])
+		if i := slices.IndexFunc(problems, func(p Problem) bool { return p.Name == kind.Name }); i > 0 {
+			problems = slices.Concat(problems[i:i+1], problems[:i], problems[i+1:])
 		}
 	}
-	v := Verdict{Well: len(troubles) == 0, Sentence: "All is well.", Troubles: troubles}
+	v := Verdict{Well: len(problems) == 0, Sentence: "All is well.", Problems: problems}
 	switch {
 	case !v.Well:
-		v.Sentence = troubles[0].headline(len(nodes))
+		v.Sentence = problems[0].headline(len(nodes))
 	case ready == 0:
 		v.Sentence = "The cluster is starting."
 	}
@@ -107,21 +107,21 @@ func adviseOnFailed(names []string) string {
 }
 
 // headline describes the problem without its remedy.
-func (t Trouble) headline(nodes int) string {
-	who := enumerate(t.Nodes)
+func (p Problem) headline(nodes int) string {
+	who := enumerate(p.Nodes)
 	has := " has"
 	does := " does"
-	if len(t.Nodes) > 1 {
+	if len(p.Nodes) > 1 {
 		has, does = " have", " do"
 	}
-	switch t.Name {
+	switch p.Name {
 	case failed:
 		return who + has + " failed."
 	case silent:
 		return who + does + " not report."
 	}
-	what, _, _ := strings.Cut(t.Text, ": ")
-	if len(t.Nodes) == nodes || t.Name == health.NoQuorum.Name {
+	what, _, _ := strings.Cut(p.Text, ": ")
+	if len(p.Nodes) == nodes || p.Name == health.NoQuorum.Name {
 		return Sentence(what)
 	}
 	return who + ": " + what + "."

@@ -123,7 +123,7 @@ func TestOperationsRequireScope(t *testing.T) {
 
 func TestHealthNeedsNoToken(t *testing.T) {
 	r := newRig(t)
-	r.api.Guard, _ = callers(t, "admin")
+	r.api.Service.Guard, _ = callers(t, "admin")
 	r.expect(http.StatusOK, http.MethodGet, "/readyz", "")
 	r.expect(http.StatusOK, http.MethodGet, "/healthz", "")
 	r.expectProblem(http.StatusUnauthorized, "unauthorized", http.MethodGet, "/v1/cluster", "")
@@ -190,7 +190,7 @@ func TestEventStreamClosesOnTokenRevocation(t *testing.T) {
 func TestTenantAdminCannotChangeSharedSettings(t *testing.T) {
 	r := newRig(t)
 	guard, headers := callers(t, "admin", "admin:shop")
-	r.api.Guard = guard
+	r.api.Service.Guard = guard
 	all, one := "Authorization: "+headers["admin"], "Authorization: "+headers["admin:shop"]
 	r.expect(http.StatusCreated, http.MethodPut, "/v1/tenants/shop",
 		`{"hosts":["shop.example"],"settings":{"limits.rate":5}}`, all)

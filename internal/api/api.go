@@ -29,8 +29,8 @@ const (
 
 // Options configures an [API]. All fields except PublicHosts, AdminHosts, Routes and Buffers are required.
 type Options struct {
-	*admin.Service
-	Keys *keyring.Rotation
+	Service *admin.Service
+	Keys    *keyring.Rotation
 	// PublicHosts and AdminHosts report whether the listener accepts a Host header. They protect listeners that require
 	// no token; see inbound.LocalOnly. A nil function accepts every host.
 	PublicHosts, AdminHosts func(host string) bool
@@ -86,9 +86,10 @@ func (a *API) front(hosts func(string) bool, find finder, served Routes) http.Ha
 	inner := inbound.LocalOnly(hosts, inbound.SameOrigin(mux))
 	return a.withHealth(a.handle(func(c Call) error {
 		defer c.SetTimeout(requestTimeout)()
-		if len(c.RequestURI) > 2*len(c.URL.Path)+128 {
+		if len(c.Request.RequestURI) > 2*len(c.Request.URL.Path)+128 {
 			// IDs are substrings of the request line, and caches and timers keep them long after the request.
-			c.URL.Path, c.URL.RawPath = strings.Clone(c.URL.Path), strings.Clone(c.URL.RawPath)
+			c.Request.URL.Path = strings.Clone(c.Request.URL.Path)
+			c.Request.URL.RawPath = strings.Clone(c.Request.URL.RawPath)
 		}
 		inner.ServeHTTP(c.W, c.Request)
 		return nil
@@ -100,18 +101,18 @@ func (a *API) front(hosts func(string) bool, find finder, served Routes) http.Ha
 func (a *API) withHealth(next http.Handler) http.Handler {
 	probes := healthRoutes().byPath()
 	return a.handle(func(c Call) error {
-		if a.Problems.Has(health.StoreDown) { // other problems do not affect the response
+		if a.Service.Problems.Has(health.StoreDown) { // other problems do not affect the response
 			c.SetHeader("Klatch-Degraded", "store")
 		}
-		if _, err := url.ParseQuery(c.URL.RawQuery); err != nil { // net/http would ignore the malformed part
+		if _, err := url.ParseQuery(c.Request.URL.RawQuery); err != nil { // net/http would ignore the malformed part
 			return problem.BadRequest(
 				"The query string is malformed: %v. Encode it as application/x-www-form-urlencoded.", err)
 		}
-		if m, ok := probes[c.URL.Path]; ok {
+		if m, ok := probes[c.Request.URL.Path]; ok {
 			return c.dispatch(m, nil)
 		}
 		// HAProxy's "option httpchk" sends OPTIONS / by default.
-		if c.Method == http.MethodOptions && c.URL.Path == "/" {
+		if c.Request.Method == http.MethodOptions && c.Request.URL.Path == "/" {
 			return c.readyz()
 		}
 		next.ServeHTTP(c.W, c.Request)
@@ -132,7 +133,7 @@ func (a *API) WithProbes(prefix string, next http.Handler) http.Handler {
 		switch path {
 		case healthz:
 		case readyz:
-			if ready, _ := a.Node.Ready(); !ready {
+			if ready, _ := a.Service.Node.Ready(); !ready {
 				w.WriteHeader(http.StatusServiceUnavailable)
 			}
 		default:

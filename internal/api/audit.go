@@ -44,23 +44,24 @@ func (c Call) annotate(fields ...zap.Field) {
 
 // Audit writes an audit line. A read that discloses hidden values calls it before responding.
 func (c Call) Audit(fields ...zap.Field) {
-	if c.Tenant != nil {
-		fields = append(fields, zap.String("tenant", c.Name))
+	if c.tenant != nil {
+		fields = append(fields, zap.String("tenant", c.tenant.Name))
 	}
-	access.Audit(c.Logger, c.Caller.Name, c.RemoteAddr, "API: "+c.Method+" "+c.Pattern, fields...)
+	message := "API: " + c.Request.Method + " " + c.Request.Pattern
+	access.Audit(c.api.Service.Logger, c.Caller.Name, c.Request.RemoteAddr, message, fields...)
 }
 
 // pathSubject identifies the record that the path names. If the path has an opaque ID, the handler does that instead.
 func (c Call) pathSubject() zap.Field {
-	switch id := c.PathValue("id"); {
+	switch id := c.Request.PathValue("id"); {
 	case c.onSession() && id != "":
 		return sessionField(id)
-	case strings.HasPrefix(c.Pattern, "/v1/documents/"):
+	case strings.HasPrefix(c.Request.Pattern, "/v1/documents/"):
 		return zap.String("document", redact.Name(id))
-	case strings.HasPrefix(c.Pattern, "/v1/users/"):
-		return nameField("user", c.PathValue("name"))
-	case strings.HasPrefix(c.Pattern, "/v1/tenants/"):
-		return nameField("tenant", c.PathValue("name"))
+	case strings.HasPrefix(c.Request.Pattern, "/v1/users/"):
+		return nameField("user", c.Request.PathValue("name"))
+	case strings.HasPrefix(c.Request.Pattern, "/v1/tenants/"):
+		return nameField("tenant", c.Request.PathValue("name"))
 	}
 	return zap.Skip()
 }

@@ -17,7 +17,7 @@ import (
 // observeAudit returns the rig's log, at a level that only audit lines pass.
 func (r *rig) observeAudit() *observer.ObservedLogs {
 	core, logs := observer.New(zap.FatalLevel)
-	r.api.Logger = zap.New(core)
+	r.api.Service.Logger = zap.New(core)
 	return logs
 }
 
@@ -65,7 +65,7 @@ func TestAuditNamesSubjectsWithoutSecrets(t *testing.T) {
 		{"POST /v1/purge", `{"prefix":"/shop"}`, "prefix:/shop"},
 		{"POST /v1/purge", `{"all":true}`, "all:true"},
 		{"POST /v1/cluster/join", `{"addresses":["10.0.0.7:7946"]}`, "addresses:[10.0.0.7:7946]"},
-		{"POST /v1/cluster/forget", `{"name":"n2"}`, "member:n2"},
+		{"POST /v1/cluster/remove", `{"name":"n2"}`, "member:n2"},
 		{"POST /v1/keyring/install", `{"SECRET":1}`, "error:bad-request"},
 		{"DELETE /v1/tenants/shop", "", "tenant:shop"},
 	} {

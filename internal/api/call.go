@@ -21,12 +21,12 @@ import (
 
 // Call is one request to the API. It is passed by value, which keeps it off the heap.
 type Call struct {
-	*API
-	*Tenant // nil unless the operation acts on the selected tenant
-	*http.Request
-	W http.ResponseWriter
+	Request *http.Request
+	W       http.ResponseWriter
+	Caller  *access.Token // nil if the operation needs no token
 
-	Caller    *access.Token       // nil if the operation needs no token
+	api       *API
+	tenant    *Tenant             // nil unless the operation acts on the selected tenant
 	cookie    sessiondb.Token     // from the Klatch-Session header; see readCookie
 	operation *record.Operation   // nil without an Idempotency-Key; see applyOnce
 	held      *budget.Reservation // nil if the request is small; see withMemory
@@ -34,12 +34,15 @@ type Call struct {
 	auditFields *[]zap.Field // nil unless the call is an audited write; see auditWrites
 }
 
+// Context returns the request's context.
+func (c Call) Context() context.Context { return c.Request.Context() }
+
 // Handler serves a call. It either writes the response, or returns an error for [Call.respond] to write.
 type Handler func(Call) error
 
 // handle adapts a handler to net/http.
 func (a *API) handle(h Handler) http.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request) { Call{API: a, Request: r}.respond(w, h) }
+	return func(w http.ResponseWriter, r *http.Request) { Call{api: a, Request: r}.respond(w, h) }
 }
 
 // respond runs h with w as the response writer, and writes its error, if any, as a problem document.
@@ -67,7 +70,7 @@ func (c *Call) SetTimeout(timeout time.Duration) context.CancelFunc {
 		SetDeadlines(c.W, c.Request, timeout)
 	}
 	ctx, cancel := context.WithTimeout(context.WithValue(client, clientKey{}, client), timeout)
-	c.Request = c.WithContext(ctx)
+	c.Request = c.Request.WithContext(ctx)
 	return cancel
 }
 
@@ -91,7 +94,7 @@ func SetResponseDeadline(w http.ResponseWriter, r *http.Request, timeout time.Du
 
 // knownParameters rejects unknown query parameters, so that a typo is not silently ignored.
 func (c Call) knownParameters(known ...string) error {
-	for name := range c.URL.Query() {
+	for name := range c.Request.URL.Query() {
 		if len(known) == 0 {
 			return problem.BadRequest("Query parameter %.64q is unknown here. This request takes no parameters.", name)
 		}
@@ -131,7 +134,7 @@ func (c Call) noContent() error {
 	return nil
 }
 
-func (c Call) notFound() error { return problem.NotFound(c.URL.Path) }
+func (c Call) notFound() error { return problem.NotFound(c.Request.URL.Path) }
 
 // write responds with a status and a body.
 func (c Call) write(status int, body []byte) error {

@@ -39,17 +39,17 @@ type change struct {
 
 // readChange reads and validates the request body, and admits a login. Only that of a rotation may be empty.
 func (c Call) readChange() (*change, error) {
-	body, err := c.readBody(c.Sessions.MaxBytes())
+	body, err := c.readBody(c.tenant.Sessions.MaxBytes())
 	if err != nil {
 		return nil, err
 	}
 	ch := new(change)
 	text := body
 	var trailer []byte
-	if isBinaryType(c.Header.Get("Content-Type")) {
+	if isBinaryType(c.Request.Header.Get("Content-Type")) {
 		text, trailer, _ = bytes.Cut(body, []byte("\n"))
 	}
-	if len(text) > 0 || c.Pattern != rotatePath {
+	if len(text) > 0 || c.Request.Pattern != rotatePath {
 		if err := c.parseJSON(text, ch); err != nil {
 			return nil, err
 		}
@@ -61,11 +61,11 @@ func (c Call) readChange() (*change, error) {
 	if ch.binary, err = ch.Binary.slice(trailer); err != nil {
 		return nil, err
 	}
-	if ch.Secret != "" || c.Header[keyHeader] != nil {
+	if ch.Secret != "" || c.Request.Header[keyHeader] != nil {
 		ch.request, err = c.fingerprint(body)
 	}
 	if err == nil && ch.user() != "" { // the transaction of a login counts as a write of the user's record
-		err = c.AdmitWrite(c.Space, proto.KindUser)
+		err = c.api.AdmitWrite(c.tenant.Space, proto.KindUser)
 	}
 	return ch, err
 }
@@ -137,7 +137,7 @@ func (c Call) apply(ch *change, s *sessiondb.Session) error {
 			return err
 		}
 	}
-	settings := c.Sessions.Settings()
+	settings := c.tenant.Sessions.Settings()
 	return s.SetTimeouts(ch.Idle.resolve(settings.Idle), ch.Absolute.resolve(settings.Absolute))
 }
 

@@ -126,7 +126,7 @@ func TestBinaryAttributesAreNotEncoded(t *testing.T) {
 	cookie := r.start(`{}`)
 	r.expect(200, "POST", save, "{"+rest+"\n\xff\n\x00x", cookie, "Content-Type: "+binaryType+"; charset=utf-8")
 	r.expectAttributes(cookie, `{"a":{"$base64":"/woA"},"b":{"$base64":""},"c":{"$base64":"eA=="},"n":1}`)
-	for route, want := range map[string]string{"GET /v1/session": rest, "POST /v1/session/lease": rest + "}"} {
+	for route, want := range map[string]string{"GET /v1/session": rest, "POST /v1/session/lock": rest + "}"} {
 		method, path, _ := strings.Cut(route, " ")
 		got := r.expect(200, method, path, "", cookie, "Accept: "+binaryType+";q=1")
 		if !strings.HasSuffix(got.text, want+"\n\xff\n\x00x") || got.header.Get("Content-Type") != binaryType {
@@ -254,7 +254,7 @@ func TestSaveIsAppliedOnceInOneStoreCall(t *testing.T) {
 	counted := fake.NewStore(other.store)
 	r := newRigOn(t, counted, 2)
 	cookie := r.start(`{}`)
-	lock := r.expect(200, "POST", "/v1/session/lease", "", cookie).echo(leaseHeader)
+	lock := r.expect(200, "POST", "/v1/session/lock", "", cookie).echo(lockHeader)
 	var calls atomic.Int32
 	counted.Inject(fake.Get|fake.Put|fake.Transact, func(op *fake.Op) error {
 		calls.Add(1)
@@ -280,7 +280,7 @@ func TestSaveIsAppliedOnceInOneStoreCall(t *testing.T) {
 
 func TestSaveFollowsConflictSetting(t *testing.T) {
 	r := newRig(t)
-	r.api.Tenants.(only).Sessions = *r.manager.Tenant("strict", sessiondb.Settings{Conflict: sessiondb.Strict})
+	r.api.Service.Tenants.(only).Sessions = *r.manager.Tenant("strict", sessiondb.Settings{Conflict: sessiondb.Strict})
 	cookie := r.start(`{"changed":1,"deleted":1,"mine":1}`)
 	seen := r.read(cookie).body["seen"]
 	r.expect(200, "PATCH", "/v1/session", `{"changed":2,"deleted":null,"added":2}`, cookie)
@@ -298,7 +298,7 @@ func TestSaveFollowsConflictSetting(t *testing.T) {
 
 func TestClearAndLoginFollowConflictSetting(t *testing.T) {
 	r := newRig(t)
-	r.api.Tenants.(only).Sessions = *r.manager.Tenant("strict", sessiondb.Settings{Conflict: sessiondb.Strict})
+	r.api.Service.Tenants.(only).Sessions = *r.manager.Tenant("strict", sessiondb.Settings{Conflict: sessiondb.Strict})
 	for _, c := range []struct {
 		path, change string
 		want         int

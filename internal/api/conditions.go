@@ -20,7 +20,7 @@ func (c Call) setETag(v proto.Version) { c.SetHeader("ETag", etag(v)) }
 func (c Call) notModified(version proto.Version) bool {
 	current := etag(version)
 	c.SetHeader("ETag", current)
-	for tag := range strings.SplitSeq(strings.Join(c.Header["If-None-Match"], ","), ",") {
+	for tag := range strings.SplitSeq(strings.Join(c.Request.Header["If-None-Match"], ","), ",") {
 		tag = strings.TrimSpace(tag)
 		if tag == "*" || strings.TrimPrefix(tag, "W/") == current {
 			c.W.WriteHeader(http.StatusNotModified)
@@ -35,7 +35,7 @@ const matchesNothing = proto.MaxVersion
 
 // ifMatch returns the version in the If-Match header, or zero if any version is acceptable.
 func (c Call) ifMatch() (proto.Version, error) {
-	fields := c.Header["If-Match"]
+	fields := c.Request.Header["If-Match"]
 	condition := strings.TrimSpace(strings.Join(fields, ","))
 	tag := strings.TrimPrefix(condition, "W/")
 	switch {
@@ -55,9 +55,9 @@ func (c Call) ifMatch() (proto.Version, error) {
 // precondition parses the If-Match and If-None-Match headers of a write to a document or a tenant.
 func (c Call) precondition() (document.Condition, error) {
 	version, err := c.ifMatch()
-	absent := c.Header["If-None-Match"]
+	absent := c.Request.Header["If-None-Match"]
 	if err == nil && absent != nil && strings.TrimSpace(strings.Join(absent, ",")) != "*" {
 		err = problem.BadRequest("Header If-None-Match: use *, which creates a document only if there is none.")
 	}
-	return document.Condition{Version: version, Exists: c.Header["If-Match"] != nil, Absent: absent != nil}, err
+	return document.Condition{Version: version, Exists: c.Request.Header["If-Match"] != nil, Absent: absent != nil}, err
 }

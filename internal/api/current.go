@@ -23,19 +23,19 @@ const rotatePath = "/v1/session/rotate"
 
 // readCookie identifies the session by the Klatch-Session header, and sets the path value "id" accordingly.
 func (c *Call) readCookie() error {
-	value := c.Header.Get(sessionHeader)
+	value := c.Request.Header.Get(sessionHeader)
 	if value == "" {
 		return problem.BadRequest("Header %s is missing: send the value of the browser's session cookie.",
 			sessionHeader)
 	}
 	var ok bool
 	if c.cookie, ok = sessiondb.ParseToken(value); !ok {
-		if c.Pattern != rotatePath {
+		if c.Request.Pattern != rotatePath {
 			return sessiondb.ErrNotFound // not 400: a browser may send any cookie
 		}
 		c.cookie.Secret = sessiondb.Secret(value) // names no session, but must not prevent a login
 	}
-	c.SetPathValue("id", c.cookie.Secret.ID())
+	c.Request.SetPathValue("id", c.cookie.Secret.ID())
 	return nil
 }
 
@@ -52,7 +52,7 @@ func (c Call) rotateSession() error {
 	if ch.LogoutOthers && ch.unbinds() {
 		return problem.BadRequest(`Field "logoutOthers" keeps this session logged in, so "user" must not be empty.`)
 	}
-	return c.login(ch, c.Sessions.Rotate)
+	return c.login(ch, c.tenant.Sessions.Rotate)
 }
 
 // loginFunc saves a session with a new secret or user, and returns the nodes that did not confirm it.
@@ -69,7 +69,7 @@ func (c Call) login(ch *change, save loginFunc) error {
 		return err
 	}
 	defer c.allowWait(commit.Wait)()
-	s, err := c.Sessions.Open(c.Context(), c.cookie, load)
+	s, err := c.tenant.Sessions.Open(c.Context(), c.cookie, load)
 	if err != nil {
 		return err
 	}
@@ -90,7 +90,7 @@ func (c Call) login(ch *change, save loginFunc) error {
 		s.Remember(*ch.Remember)
 	}
 	if commit.Release {
-		_ = c.Sessions.Locker().Release(c.Context(), s.ID(), commit.Lease) // best effort; the lock has a TTL
+		_ = c.tenant.Sessions.Locker().Release(c.Context(), s.ID(), commit.Lease) // best effort; the lock has a TTL
 	}
 	c.setUnconfirmed(unconfirmed)
 	c.SetHeader("Location", "/v1/sessions/"+s.ID())
@@ -108,7 +108,7 @@ func (c Call) login(ch *change, save loginFunc) error {
 func (c Call) writeSaved(body sessionBody) error {
 	if s := body.Session; s.Authenticate(c.cookie.Secret) {
 		s.Remember(c.cookie.Remember)
-		body.replaced = c.Sessions.Rotated(c.Context(), s)
+		body.replaced = c.tenant.Sessions.Rotated(c.Context(), s)
 		if !body.replaced && s.Token() != c.cookie {
 			c.setCookie(s)
 		}
@@ -125,5 +125,5 @@ func (c Call) setProof(s *sessiondb.Session) {
 
 // setCookie sends the cookie for s, or a deletion cookie if s is nil.
 func (c Call) setCookie(s *sessiondb.Session) {
-	c.SetHeader(setCookieHeader, c.Policy.Cookie(c.Request, s).String())
+	c.SetHeader(setCookieHeader, c.tenant.Policy.Cookie(c.Request, s).String())
 }

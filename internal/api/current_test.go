@@ -80,7 +80,7 @@ func TestCookieSessionLifecycle(t *testing.T) {
 		{http.MethodPut, "/v1/session", `{"m":3}`, 200, `"m":3`, true},
 		{http.MethodPost, "/v1/session/rotate", `{"user":"ann"}`, 200, `"user":"ann"`, true},
 		{http.MethodGet, "/v1/session?passive=true", "", 200, `"m":3`, false},
-		{http.MethodPost, "/v1/session/lease", `{}`, 200, `"token":`, false},
+		{http.MethodPost, "/v1/session/lock", `{}`, 200, `"token":`, false},
 		{http.MethodDelete, "/v1/session", "", 204, "", true},
 	} {
 		before := b.cookie.Value
@@ -138,11 +138,11 @@ func TestRememberSetsPersistentCookie(t *testing.T) {
 func TestWriteWithOldSecretSetsNoCookie(t *testing.T) {
 	r := newRig(t)
 	path, created := r.create(`{}`)
-	leased := r.expect(http.StatusOK, http.MethodPost, path+"/lease", `{}`)
+	locked := r.expect(http.StatusOK, http.MethodPost, path+"/lock", `{}`)
 	old, login := newBrowser(r, created), newBrowser(r, created)
-	login.do(http.StatusOK, http.MethodPost, "/v1/session/rotate", "", leased.echo(leaseHeader))
+	login.do(http.StatusOK, http.MethodPost, "/v1/session/rotate", "", locked.echo(lockHeader))
 	got, set := old.do(http.StatusOK, http.MethodPatch, "/v1/session", `{"x":1}`,
-		"Klatch-Lease: "+leased.body["token"].(string))
+		"Klatch-Lock: "+locked.body["token"].(string))
 	if set {
 		t.Errorf("PATCH with the old secret set a cookie: %v", got.header)
 	}
@@ -162,7 +162,7 @@ func TestCookieSessionRequiresValidCookie(t *testing.T) {
 	id := created.body["id"].(string)
 	r.expectProblem(http.StatusBadRequest, "bad-request", http.MethodGet, "/v1/session", "")
 	for _, cookie := range []string{"junk", id, id + "~1.n1"} {
-		for _, path := range []string{"/v1/session", "/v1/session/rotate", "/v1/session/lease"} {
+		for _, path := range []string{"/v1/session", "/v1/session/rotate", "/v1/session/lock"} {
 			method := http.MethodPost
 			if path == "/v1/session" {
 				method = http.MethodGet

@@ -17,7 +17,7 @@ func (c Call) getDocument() error {
 		return err
 	}
 	opts := document.ReadOptions{Level: load.Level, After: load.After}
-	d, err := c.Documents.Get(c.Context(), c.PathValue("id"), opts)
+	d, err := c.tenant.Documents.Get(c.Context(), c.Request.PathValue("id"), opts)
 	if err != nil {
 		if absent, ok := errors.AsType[*document.AbsentError](err); ok {
 			c.setDeletionVersion(absent.Since)
@@ -41,22 +41,22 @@ func (c Call) putDocument() error {
 	if err != nil {
 		return err
 	}
-	draft := document.Draft{ContentType: cmp.Or(c.Header.Get("Content-Type"), "application/octet-stream")}
-	if text := c.URL.Query().Get("ttl"); text != "" && text != "never" {
+	draft := document.Draft{ContentType: cmp.Or(c.Request.Header.Get("Content-Type"), "application/octet-stream")}
+	if text := c.Request.URL.Query().Get("ttl"); text != "" && text != "never" {
 		if draft.TTL, err = parseDuration(text); err != nil {
 			return problem.BadRequest("Query parameter ttl: %v.", err)
 		}
 	}
 	for _, name := range []string{"Content-Encoding", "Content-Range"} { // readers would need these to decode the body
-		if c.Header.Get(name) != "" {
+		if c.Request.Header.Get(name) != "" {
 			return problem.BadRequest(
 				"Header %s is not stored with a document. Send the whole body, without an encoding.", name)
 		}
 	}
-	if draft.Body, err = c.readBody(c.Documents.MaxBytes()); err != nil {
+	if draft.Body, err = c.readBody(c.tenant.Documents.MaxBytes()); err != nil {
 		return err
 	}
-	written, created, err := c.Documents.Put(c.writeContext(), c.PathValue("id"), draft, condition)
+	written, created, err := c.tenant.Documents.Put(c.writeContext(), c.Request.PathValue("id"), draft, condition)
 	if err != nil {
 		return problem.OfDocument(err)
 	}
@@ -76,7 +76,7 @@ func (c Call) deleteDocument() error {
 	if err != nil {
 		return err
 	}
-	end, unconfirmed, err := c.Documents.Delete(c.writeContext(), c.PathValue("id"), condition)
+	end, unconfirmed, err := c.tenant.Documents.Delete(c.writeContext(), c.Request.PathValue("id"), condition)
 	if err != nil {
 		return problem.OfDocument(err)
 	}

@@ -38,7 +38,7 @@ type eventBody struct {
 
 // getEvents streams events as they happen (server-sent events, HTML Standard, section 9.2).
 func (c Call) getEvents() error {
-	names := c.URL.Query()["topic"]
+	names := c.Request.URL.Query()["topic"]
 	if len(names) == 0 || len(names) > maxTopics {
 		return problem.BadRequest(
 			"Send 1 to %d topics: topic=session:ID, document:ID, user:NAME, url:/PATH or tenant.", maxTopics)
@@ -46,11 +46,11 @@ func (c Call) getEvents() error {
 	topics := make([]events.Topic, len(names))
 	for i, name := range names {
 		var err error
-		if topics[i], err = events.ParseTopic(c.Space, name); err != nil {
+		if topics[i], err = events.ParseTopic(c.tenant.Space, name); err != nil {
 			return problem.BadRequest("Query parameter topic: %v.", err)
 		}
 	}
-	subscriber, err := c.Events.Subscribe(topics, c.Header.Get("Last-Event-ID"))
+	subscriber, err := c.api.Service.Events.Subscribe(topics, c.Request.Header.Get("Last-Event-ID"))
 	if err != nil {
 		return problem.New(http.StatusServiceUnavailable, "no-events", "This node cannot stream events now",
 			"Cause: %v. Reconnect through the load balancer, and send your last id as Last-Event-ID.", err).Retry(1)
@@ -61,8 +61,8 @@ func (c Call) getEvents() error {
 	BeginStream(c.W)
 	for text := ": klatch\nretry: 1000\n\n"; err == nil; text, err = nextEvent(c.Context(), subscriber) {
 		// Recheck access, since the token may be revoked while the stream is open.
-		caller, reason := c.Guard.Identify(c.Request)
-		if reason != "" || !caller.Allows(access.Read, c.Name) || Push(c.W, text) != nil {
+		caller, reason := c.api.Service.Guard.Identify(c.Request)
+		if reason != "" || !caller.Allows(access.Read, c.tenant.Name) || Push(c.W, text) != nil {
 			break
 		}
 	}

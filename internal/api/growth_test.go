@@ -27,12 +27,12 @@ var samples = map[string][]string{
 	"POST /v1/sessions/{id}/save": {
 		`{"attributes":{<"a#":2>}}`, `{"delete":[<"a#">]}`, `{"delete":[<["a1","#"]>]}`, `{"merge":{"a":{<"#":1>}}}`,
 	},
-	"POST /v1/sessions/{id}/add":     {`{<"a#":1>}`},
-	"POST /v1/sessions/{id}/append":  {`{<"a#":1>}`},
-	"POST /v1/sessions/{id}/lease":   {""},
-	"PUT /v1/sessions/{id}/lease":    {""},
-	"DELETE /v1/sessions/{id}/lease": {""},
-	"POST /v1/sessions/{id}/rotate":  {`{"user":"bob"}`},
+	"POST /v1/sessions/{id}/add":    {`{<"a#":1>}`},
+	"POST /v1/sessions/{id}/append": {`{<"a#":1>}`},
+	"POST /v1/sessions/{id}/lock":   {""},
+	"PUT /v1/sessions/{id}/lock":    {""},
+	"DELETE /v1/sessions/{id}/lock": {""},
+	"POST /v1/sessions/{id}/rotate": {`{"user":"bob"}`},
 
 	"GET /v1/sessions":  {""},
 	"GET /v1/documents": {""},
@@ -62,7 +62,7 @@ var samples = map[string][]string{
 	"GET /v1/cluster":         {""},
 	"POST /v1/cluster/join":   {`{"addresses":[<"n#:1">]}`},
 	"POST /v1/cluster/drain":  {""},
-	"POST /v1/cluster/forget": {`{"name":"n2"}`},
+	"POST /v1/cluster/remove": {`{"name":"n2"}`},
 	"GET /healthz":            {""},
 	"GET /readyz":             {""},
 }
@@ -157,8 +157,8 @@ func prepareRoute(r *rig, route, body string, d data, n int) func() {
 	cookie, _ := http.ParseSetCookie(created.Get(setCookieHeader))
 	header := http.Header{sessionHeader: {cookie.Value}}
 	method, path, _ := strings.Cut(route, " ")
-	if strings.HasSuffix(path, "/lease") && method != "POST" {
-		header.Set(leaseHeader, must("POST", created.Get("Location")+"/lease", "").Get(leaseHeader))
+	if strings.HasSuffix(path, "/lock") && method != "POST" {
+		header.Set(lockHeader, must("POST", created.Get("Location")+"/lock", "").Get(lockHeader))
 	}
 	path = strings.NewReplacer("/v1/sessions/{id}", created.Get("Location"), "{id}", "bob", "{name}", "bob",
 		"{receipt}", "00000000000001.a", "/v1/events", "/v1/events?topic=tenant").Replace(path)

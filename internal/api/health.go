@@ -4,12 +4,12 @@ import "net/http"
 
 // healthz is the liveness check. It returns 200 regardless of the node's state.
 func (c Call) healthz() error {
-	return c.writeJSON(http.StatusOK, map[string]any{"node": c.Node.Name(), "status": "ok"})
+	return c.writeJSON(http.StatusOK, map[string]any{"node": c.api.Service.Node.Name(), "status": "ok"})
 }
 
 // readyz is the readiness check for load balancers.
 func (c Call) readyz() error {
-	readiness := c.Readiness()
+	readiness := c.api.Service.Readiness()
 	if !readiness.Ready {
 		return c.writeJSON(http.StatusServiceUnavailable, readiness)
 	}

@@ -28,7 +28,7 @@ const keyHeader = "Idempotency-Key"
 // applyOnce serves a request that has an Idempotency-Key. If the request has already been applied, it replays the
 // response; otherwise it calls handle, which writes with [Call.writeContext].
 func (c Call) applyOnce(handle Handler) error {
-	key, err := idempotencyKey(c.Header[keyHeader])
+	key, err := idempotencyKey(c.Request.Header[keyHeader])
 	if err != nil {
 		return problem.BadRequest("Header %s: %v.", keyHeader, err)
 	}
@@ -36,18 +36,19 @@ func (c Call) applyOnce(handle Handler) error {
 	if err != nil {
 		return err
 	}
-	c.Body = io.NopCloser(bytes.NewReader(body))
-	hash := sha256.Sum256(fmt.Appendf(nil, "%q %q %s", c.URL.RawQuery, c.Header.Get("Content-Type"), body))
+	c.Request.Body = io.NopCloser(bytes.NewReader(body))
+	contentType := c.Request.Header.Get("Content-Type")
+	hash := sha256.Sum256(fmt.Appendf(nil, "%q %q %s", c.Request.URL.RawQuery, contentType, body))
 	content := hash[:]
 
-	c.operation = c.Documents.Operation(func(result any) *proto.Operation { return c.recordOf(result, content) },
-		c.Caller.Name, c.Method, c.URL.EscapedPath(), c.PathValue("id"), key)
-	if _, running := c.running.LoadOrStore(c.operation.Key(), nil); running {
+	c.operation = c.tenant.Documents.Operation(func(result any) *proto.Operation { return c.recordOf(result, content) },
+		c.Caller.Name, c.Request.Method, c.Request.URL.EscapedPath(), c.Request.PathValue("id"), key)
+	if _, running := c.api.running.LoadOrStore(c.operation.Key(), nil); running {
 		return problem.New(http.StatusConflict, "request-running",
 			"The first request with this Idempotency-Key is still running",
 			"No changes were made. Send it again to get the original response.").Retry(1)
 	}
-	defer c.running.Delete(c.operation.Key())
+	defer c.api.running.Delete(c.operation.Key())
 
 	switch done, err := c.operation.Find(c.Context()); {
 	case err != nil:
@@ -94,8 +95,8 @@ func idempotencyKey(fields []string) (string, error) {
 // idempotency record.
 func (c Call) fingerprint(body []byte) (string, error) {
 	hash := sha256.New()
-	if c.Header[keyHeader] != nil {
-		key, err := idempotencyKey(c.Header[keyHeader])
+	if c.Request.Header[keyHeader] != nil {
+		key, err := idempotencyKey(c.Request.Header[keyHeader])
 		if err != nil {
 			return "", problem.BadRequest("Header %s: %v.", keyHeader, err)
 		}
@@ -107,7 +108,7 @@ func (c Call) fingerprint(body []byte) (string, error) {
 
 // checkRepeatable rejects an Idempotency-Key on a request for a secret that klatch chooses.
 func (c Call) checkRepeatable(ch *change) error {
-	if ch.Secret == "" && c.Header[keyHeader] != nil {
+	if ch.Secret == "" && c.Request.Header[keyHeader] != nil {
 		return problem.BadRequest(`Header %s needs the field "secret", because klatch does not store secrets.`,
 			keyHeader)
 	}
@@ -123,7 +124,7 @@ func (c Call) recordOf(result any, content []byte) *proto.Operation {
 		case *sessiondb.Session:
 			c.setETag(done.Version())
 		case []document.Written:
-			switch c.Method {
+			switch c.Request.Method {
 			case http.MethodPut:
 				return c.writePutResult(done[0].Version, done[0].Created)
 			case http.MethodDelete:
@@ -162,7 +163,7 @@ func (c Call) toRecord(resp *bufferedResponse, content []byte) *proto.Operation 
 }
 
 // onSession reports whether the request acts on one session.
-func (c Call) onSession() bool { return strings.HasPrefix(c.Pattern, "/v1/session") }
+func (c Call) onSession() bool { return strings.HasPrefix(c.Request.Pattern, "/v1/session") }
 
 // replay responds to a request that has already been applied. The record holds only the status and the versions, so
 // the rest of the response comes from the request's body or from the store.
@@ -174,17 +175,17 @@ func (c Call) replay(done *proto.Operation, content, body []byte, handle Handler
 				"different. No changes were made. Send it with a new key.")
 	}
 	switch {
-	case c.onSession() && c.Method == http.MethodDelete:
+	case c.onSession() && c.Request.Method == http.MethodDelete:
 		// The first node may have crashed before notifying its peers, so repeat the delete. This is safe because
 		// secrets are not reused.
-		c.Header.Del("If-Match")
+		c.Request.Header.Del("If-Match")
 		c.operation = nil
 		return handle(c)
 	case c.onSession():
 		return c.replaySession(done)
 	case len(done.Body) > 0:
 		return c.writeEncoded(done.Status, bytes.TrimSpace(done.Body))
-	case c.Pattern == "/v1/transactions":
+	case c.Request.Pattern == "/v1/transactions":
 		return c.replayTransaction(done.Versions, body)
 	}
 	c.replayHeader(done)
@@ -210,8 +211,8 @@ func (c Call) replaySession(done *proto.Operation) error {
 // loadApplied returns the session for a write that was applied before. It reads the store, so that it reveals nothing
 // after a logout.
 func (c Call) loadApplied() (*sessiondb.Session, error) {
-	s, err := c.Sessions.Load(c.Context(), c.PathValue("id"),
-		sessiondb.LoadOptions{Level: record.Latest, Passive: true, Proof: c.Header.Get(proofHeader)})
+	s, err := c.tenant.Sessions.Load(c.Context(), c.Request.PathValue("id"),
+		sessiondb.LoadOptions{Level: record.Latest, Passive: true, Proof: c.Request.Header.Get(proofHeader)})
 	if errors.Is(err, store.ErrUnavailable) {
 		return nil, store.ErrAmbiguous // ErrUnavailable would tell the client that nothing was written
 	}

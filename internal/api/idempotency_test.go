@@ -157,11 +157,11 @@ func TestIdempotencyWithConcurrentRetries(t *testing.T) {
 func TestIdempotencyKeyScope(t *testing.T) {
 	r := newRig(t)
 	guard, headers := callers(t, "write", "admin")
-	r.api.Guard = guard
-	tenant := r.api.Tenants.(only).Tenant
+	r.api.Service.Guard = guard
+	tenant := r.api.Service.Tenants.(only).Tenant
 	shop := *tenant
 	shop.Name, shop.Space, shop.Documents = "shop", "shop", tenant.Documents.Tenant("shop", 0)
-	r.api.Tenants = sites{"": tenant, "shop": &shop}
+	r.api.Service.Tenants = sites{"": tenant, "shop": &shop}
 
 	writer, admin := "Authorization: "+headers["write"], "Authorization: "+headers["admin"]
 	r.expect(http.StatusCreated, http.MethodPut, "/v1/documents/a", "x", opKey, writer)
@@ -209,7 +209,7 @@ func TestIdempotencyKeyRejectedIfUnsupportedOrMalformed(t *testing.T) {
 	for _, c := range []struct{ method, path, header string }{
 		{"POST", "/v1/sessions", opKey},
 		{"POST", "/v1/session/rotate", opKey},
-		{"POST", path + "/lease", opKey},
+		{"POST", path + "/lock", opKey},
 		{"PUT", "/v1/tenants/a", opKey},
 		{"POST", "/v1/cluster/drain", opKey},
 		{"PATCH", path, "Idempotency-Key: a,b"},
@@ -309,12 +309,12 @@ func TestIdempotencyRejectsRetryInFlight(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
 		path, _ := r.create(`{"attributes":{"n":0}}`)
-		token := r.expect(http.StatusOK, http.MethodPost, path+"/lease", `{"ttl":"1m"}`).header.Get("Klatch-Lease")
+		token := r.expect(http.StatusOK, http.MethodPost, path+"/lock", `{"ttl":"1m"}`).header.Get("Klatch-Lock")
 		var client sync.WaitGroup
 		client.Go(func() { r.expect(http.StatusOK, http.MethodPost, path+"/add", `{"n":1}`, opKey) })
-		synctest.Wait() // the request is now blocked on the lease
+		synctest.Wait() // the request is now blocked on the lock
 		r.expectProblem(http.StatusConflict, "request-running", http.MethodPost, path+"/add", `{"n":1}`, opKey)
-		r.expect(http.StatusNoContent, http.MethodDelete, path+"/lease", "", "Klatch-Lease: "+token)
+		r.expect(http.StatusNoContent, http.MethodDelete, path+"/lock", "", "Klatch-Lock: "+token)
 		client.Wait()
 		again := r.expect(http.StatusOK, http.MethodPost, path+"/add", `{"n":1}`, opKey)
 		if !strings.Contains(again.text, `"n":1`) {
@@ -326,7 +326,7 @@ func TestIdempotencyRejectsRetryInFlight(t *testing.T) {
 func TestIdempotencyWithWriteBehind(t *testing.T) {
 	r := newRig(t)
 	engine := r.manager.Tenant("async", sessiondb.Settings{WriteBehind: true, MaxBytes: 64 << 10})
-	r.api.Tenants.(only).Sessions = *engine
+	r.api.Service.Tenants.(only).Sessions = *engine
 	path, created := r.create(`{"attributes":{"n":0}}`)
 	s, err := engine.Load(t.Context(), created.body["id"].(string), sessiondb.LoadOptions{})
 	if err != nil {

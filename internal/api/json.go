@@ -28,7 +28,7 @@ var errEncoding = errors.New("cannot encode the response as JSON")
 func (c Call) writeJSON(status int, body any) error {
 	text, err := encodeJSON(body)
 	if err != nil {
-		c.Logger.Error(errEncoding.Error(), zap.Error(err))
+		c.api.Service.Logger.Error(errEncoding.Error(), zap.Error(err))
 		return errEncoding
 	}
 	return c.writeEncoded(status, text)
@@ -52,7 +52,7 @@ func encodeJSON(v any) ([]byte, error) {
 
 // readBody reads the whole request body. On success the result is non-nil.
 func (c Call) readBody(limit int) ([]byte, error) {
-	body, err := c.bufferBody(http.MaxBytesReader(c.W, c.Body, int64(limit)), limit)
+	body, err := c.bufferBody(http.MaxBytesReader(c.W, c.Request.Body, int64(limit)), limit)
 	switch _, tooLarge := errors.AsType[*http.MaxBytesError](err); {
 	case tooLarge:
 		return nil, problem.TooLarge(
@@ -73,15 +73,15 @@ const maxAdminBody = 1 << 20
 
 // readJSON decodes the request body into v. For a tenant's data, the body may be as large as a session.
 func (c Call) readJSON(v any) error {
-	if c.Tenant == nil {
+	if c.tenant == nil {
 		return c.readLimitedJSON(v, maxAdminBody)
 	}
-	return c.readLimitedJSON(v, c.Sessions.MaxBytes())
+	return c.readLimitedJSON(v, c.tenant.Sessions.MaxBytes())
 }
 
 // readOptionalJSON is like readJSON, but accepts a request without a body.
 func (c Call) readOptionalJSON(v any) error {
-	if c.ContentLength == 0 {
+	if c.Request.ContentLength == 0 {
 		return nil
 	}
 	return c.readJSON(v)

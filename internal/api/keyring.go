@@ -11,7 +11,7 @@ import (
 
 // getKeyring lists the fingerprints of the secrets that each node accepts.
 func (c Call) getKeyring() error {
-	return c.writeJSON(http.StatusOK, map[string]any{"nodes": c.Keys.List(c.Context())})
+	return c.writeJSON(http.StatusOK, map[string]any{"nodes": c.api.Keys.List(c.Context())})
 }
 
 // installSecret makes all nodes accept a new secret.
@@ -22,8 +22,8 @@ func (c Call) installSecret() error {
 	if err := c.readJSON(&body); err != nil {
 		return err
 	}
-	from, err := netip.ParseAddrPort(c.RemoteAddr)
-	if c.TLS == nil && (err != nil || !from.Addr().Unmap().IsLoopback()) {
+	from, err := netip.ParseAddrPort(c.Request.RemoteAddr)
+	if c.Request.TLS == nil && (err != nil || !from.Addr().Unmap().IsLoopback()) {
 		return problem.BadRequest("The secret was sent over the network in clear text: do not use it. " +
 			"Make a new one, and send it by HTTPS or from the node's own machine.")
 	}
@@ -45,7 +45,7 @@ func stepKeyring(step keyring.Step) Handler {
 }
 
 func (c Call) changeKeyring(change keyring.Change) error {
-	switch nodes, err := c.Keys.Change(c.Context(), change); {
+	switch nodes, err := c.api.Keys.Change(c.Context(), change); {
 	case errors.Is(err, keyring.ErrInvalid):
 		return problem.BadRequest("%v.", err)
 	case errors.Is(err, keyring.ErrRefused):

@@ -33,12 +33,12 @@ func TestListingsShowOneTenantWithoutSecrets(t *testing.T) {
 	backing := memory.New(memory.Options{})
 	t.Cleanup(func() { backing.Close() })
 	r := newRigOn(t, backing, 1)
-	tenants, first := sites{}, r.api.Tenants.(only)
+	tenants, first := sites{}, r.api.Service.Tenants.(only)
 	for _, name := range []string{"shop", "shop2"} {
 		tenants[name] = &Tenant{Name: name, Space: name, Policy: first.Policy,
 			Sessions: *r.manager.Tenant(name, sessiondb.Settings{}), Documents: first.Documents.Tenant(name, 0)}
 	}
-	r.api.Tenants = tenants
+	r.api.Service.Tenants = tenants
 
 	hidden := []string{"private"}
 	ids, names := map[string][]string{}, map[string][]string{}

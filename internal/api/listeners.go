@@ -12,7 +12,7 @@ type claimBody struct {
 }
 
 func (c Call) claimEnded() error {
-	claims, more, err := c.Sessions.Claim(c.Context(), c.PathValue("name"))
+	claims, more, err := c.tenant.Sessions.Claim(c.Context(), c.Request.PathValue("name"))
 	if err != nil {
 		return err
 	}
@@ -24,7 +24,8 @@ func (c Call) claimEnded() error {
 }
 
 func (c Call) acknowledgeClaim() error {
-	if err := c.Sessions.Acknowledge(c.Context(), c.PathValue("name"), c.PathValue("receipt")); err != nil {
+	err := c.tenant.Sessions.Acknowledge(c.Context(), c.Request.PathValue("name"), c.Request.PathValue("receipt"))
+	if err != nil {
 		return err
 	}
 	return c.noContent()

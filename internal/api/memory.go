@@ -25,9 +25,9 @@ const (
 
 // newReservation returns an empty reservation for the request's tenant.
 func (c Call) newReservation() *budget.Reservation {
-	held := &budget.Reservation{Budget: c.Buffers}
-	if c.Tenant != nil {
-		held.Account = c.Space
+	held := &budget.Reservation{Budget: c.api.Buffers}
+	if c.tenant != nil {
+		held.Account = c.tenant.Space
 	}
 	return held
 }
@@ -35,7 +35,7 @@ func (c Call) newReservation() *budget.Reservation {
 // withMemory runs h with a reservation for the request body, if that may be large. If there is no room for the response
 // to a GET, withMemory waits for the room and runs h again: waiting with the response in hand would defeat the budget.
 func (c Call) withMemory(h Handler) error {
-	if c.ContentLength < 0 || c.ContentLength > plainBody {
+	if c.Request.ContentLength < 0 || c.Request.ContentLength > plainBody {
 		c.held = c.newReservation()
 		defer c.held.Release()
 	}
@@ -62,8 +62,8 @@ func (noRoomError) Unwrap() error   { return budget.ErrExhausted }
 func (c Call) reserveResponse(bytes int) error {
 	timeout := responseTimeout
 	switch {
-	case c.Method == http.MethodHead || c.held.Grow(bytes):
-	case c.Method == http.MethodGet:
+	case c.Request.Method == http.MethodHead || c.held.Grow(bytes):
+	case c.Request.Method == http.MethodGet:
 		maps.DeleteFunc(c.W.Header(), func(name string, _ []string) bool { // these describe the refused body
 			return name != "Connection" && name != "Klatch-Node" && name != "Klatch-Degraded"
 		})
@@ -78,7 +78,7 @@ func (c Call) reserveResponse(bytes int) error {
 
 // reserveDecoded extends c.held to cover the result of decoding a tenant's JSON body into v.
 func (c Call) reserveDecoded(body []byte, v any) error {
-	if c.held == nil || c.Tenant == nil {
+	if c.held == nil || c.tenant == nil {
 		return nil
 	}
 	depth := 2 // the fields of v, and their members or elements
@@ -127,8 +127,9 @@ func (c Call) bufferBody(body io.Reader, limit int) ([]byte, error) {
 	var text []byte
 	for {
 		if len(text) == cap(text) {
-			size := min(max(int(c.ContentLength), 2*len(text), 4<<10), limit) + 1 // the extra byte detects the end
-			if c.ContentLength > int64(limit) || c.held.Await(c.Context(), size) != nil {
+			// The extra byte detects the end.
+			size := min(max(int(c.Request.ContentLength), 2*len(text), 4<<10), limit) + 1
+			if c.Request.ContentLength > int64(limit) || c.held.Await(c.Context(), size) != nil {
 				_, err := io.Copy(io.Discard, body)
 				return nil, cmp.Or(err, budget.ErrExhausted)
 			}

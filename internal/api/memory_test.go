@@ -30,7 +30,7 @@ func (r *rig) exhaust() (release func()) {
 // newLargeRig returns a rig that accepts sessions and documents of 1 MiB.
 func newLargeRig(t *testing.T) *rig {
 	r := newRig(t)
-	served, _ := r.api.Tenants.ByName("")
+	served, _ := r.api.Service.Tenants.ByName("")
 	served.Documents = served.Documents.Tenant(served.Space, 1<<20)
 	served.Sessions = *r.manager.Tenant(served.Space, sessiondb.Settings{})
 	return r

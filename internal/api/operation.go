@@ -109,23 +109,24 @@ var unauthorized = map[access.Reason]string{
 
 // dispatch selects the operation for the request's method, authenticates the caller and serves the request.
 func (c Call) dispatch(m methods, find finder) error {
-	op, ok := m[c.Method]
+	op, ok := m[c.Request.Method]
 	if !ok {
 		allowed := strings.Join(slices.Sorted(maps.Keys(m)), ", ")
 		c.SetHeader("Allow", allowed)
-		return problem.MethodNotAllowed(c.Method, allowed)
+		return problem.MethodNotAllowed(c.Request.Method, allowed)
 	}
 	if op.scope == access.Anyone {
 		return op.run(c)
 	}
 	var reason access.Reason
-	c.Caller, reason = c.Guard.Identify(c.Request)
+	c.Caller, reason = c.api.Service.Guard.Identify(c.Request)
 	if reason != "" {
-		c.Guard.Refuse(c.Context(), c.RemoteAddr, reason, "")
+		c.api.Service.Guard.Refuse(c.Context(), c.Request.RemoteAddr, reason, "")
 		c.SetHeader("WWW-Authenticate", `Bearer realm="klatch"`)
 		return problem.New(http.StatusUnauthorized, "unauthorized", "The caller is unknown", "%s", unauthorized[reason])
 	}
-	if !op.repeatable && c.Method != http.MethodGet && c.Method != http.MethodHead && c.Header[keyHeader] != nil {
+	isRead := c.Request.Method == http.MethodGet || c.Request.Method == http.MethodHead
+	if !op.repeatable && !isRead && c.Request.Header[keyHeader] != nil {
 		return problem.BadRequest("This request does not support Idempotency-Key: " +
 			"it manages a lock, tenants or the cluster. No changes were made. Send it without the header.")
 	}
@@ -134,7 +135,7 @@ func (c Call) dispatch(m methods, find finder) error {
 	case selectedTenant:
 		return c.serveTenant(op, find)
 	case namedTenant:
-		tenant = c.PathValue("name")
+		tenant = c.Request.PathValue("name")
 	}
 	if err := c.authorize(op.scope, tenant); err != nil {
 		return err
@@ -144,16 +145,16 @@ func (c Call) dispatch(m methods, find finder) error {
 
 // serveTenant serves an operation on the selected tenant's data, within that tenant's limits.
 func (c Call) serveTenant(op Operation, find finder) (err error) {
-	if c.Tenant, err = find(c.Request); err != nil {
+	if c.tenant, err = find(c.Request); err != nil {
 		// Only a caller with access to all tenants may learn that a tenant does not exist.
 		return cmp.Or[error](c.authorize(op.scope, ""), problem.OfTenant(err))
 	}
-	if err := c.authorize(op.scope, c.Name); err != nil || !c.Admit(c.W, c.Request) {
+	if err := c.authorize(op.scope, c.tenant.Name); err != nil || !c.tenant.Admit(c.W, c.Request) {
 		return err // nil if Admit has responded
 	}
-	defer c.Limiter.Release()
+	defer c.tenant.Limiter.Release()
 	if op.writes != 0 {
-		if err := c.AdmitWrite(c.Space, op.writes); err != nil {
+		if err := c.api.AdmitWrite(c.tenant.Space, op.writes); err != nil {
 			return err
 		}
 	}
@@ -162,7 +163,7 @@ func (c Call) serveTenant(op Operation, find finder) (err error) {
 			return err
 		}
 	}
-	if op.recorded && c.Header[keyHeader] != nil {
+	if op.recorded && c.Request.Header[keyHeader] != nil {
 		return c.withMemory(func(c Call) error { return c.applyOnce(op.run) })
 	}
 	return c.withMemory(op.run)
@@ -171,8 +172,8 @@ func (c Call) serveTenant(op Operation, find finder) (err error) {
 // authorize returns an error unless the caller holds scope on tenant, or on all tenants if tenant is empty. The node's
 // name is disclosed only to authorized callers.
 func (c Call) authorize(scope access.Scope, tenant string) error {
-	if c.Allows(c.Request, c.Caller, scope, tenant) {
-		c.SetHeader("Klatch-Node", c.Node.Name())
+	if c.api.Service.Allows(c.Request, c.Caller, scope, tenant) {
+		c.SetHeader("Klatch-Node", c.api.Service.Node.Name())
 		return nil
 	}
 	c.SetHeader("WWW-Authenticate", fmt.Sprintf(`Bearer realm="klatch", error="insufficient_scope", scope="%s"`, scope))

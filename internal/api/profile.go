@@ -17,7 +17,7 @@ const maxProfileSeconds = 300
 // getProfile serves a profile for go tool pprof. It avoids net/http/pprof, whose import would register the profiles on
 // http.DefaultServeMux in every program that uses klatch.
 func (c Call) getProfile() error {
-	name := c.PathValue("name")
+	name := c.Request.PathValue("name")
 	if name == "profile" {
 		return c.profileCPU()
 	}
@@ -37,7 +37,7 @@ func (c Call) profileCPU() error {
 	if err := c.knownParameters("seconds"); err != nil {
 		return err
 	}
-	seconds, err := strconv.Atoi(cmp.Or(c.URL.Query().Get("seconds"), "30"))
+	seconds, err := strconv.Atoi(cmp.Or(c.Request.URL.Query().Get("seconds"), "30"))
 	if err != nil || seconds < 1 || seconds > maxProfileSeconds {
 		return problem.BadRequest("The parameter seconds must be a number from 1 to %d.", maxProfileSeconds)
 	}

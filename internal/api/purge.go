@@ -25,7 +25,7 @@ func (c Call) purge() error {
 	annotateList(c, "tags", body.Tags, redact.Name)
 	annotateList(c, "groups", body.Groups, redact.Name)
 	c.annotate(nameField("prefix", redact.URL(body.Prefix)), zap.Bool("all", body.All))
-	purged, err := c.Purge(c.Context(), c.Tenant, body.Selector, body.User)
+	purged, err := c.api.Service.Purge(c.Context(), c.tenant, body.Selector, body.User)
 	switch {
 	case errors.Is(err, purge.ErrInvalid):
 		return problem.BadRequest("%v.", err)

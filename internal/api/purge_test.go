@@ -16,7 +16,7 @@ import (
 func TestPurgeInvalidatesEarlierFetches(t *testing.T) {
 	r := newRig(t)
 	alive := func(fetched uint64, tag string) bool {
-		return r.api.Purges.Alive(proto.DefaultTenant, fetched, purge.ScopeOfTag(tag))
+		return r.api.Service.Purges.Alive(proto.DefaultTenant, fetched, purge.ScopeOfTag(tag))
 	}
 	receipt := r.expect(http.StatusOK, http.MethodPost, "/v1/purge", `{"tags":["red"]}`)
 	want := `{"epoch":"1","acknowledged":["n1"],"unconfirmed":[],"bound":"3s"}`
@@ -73,7 +73,7 @@ func TestOriginEventsListURLs(t *testing.T) {
 	defer response.Body.Close()
 	versions := proto.NewClock(time.Now)
 	for _, path := range []string{"/other", "/shop/cart"} {
-		r.api.Events.Publish(purge.Event(proto.DefaultTenant, versions, []string{path}, "ann"),
+		r.api.Service.Events.Publish(purge.Event(proto.DefaultTenant, versions, []string{path}, "ann"),
 			func(proto.Event) {})
 	}
 	lines := bufio.NewScanner(response.Body)

@@ -37,16 +37,16 @@ func tenantRoutes() Routes {
 	}
 	// The operations on one session exist twice: the path has the session's ID, or a header has its cookie.
 	for pattern, op := range (Routes{
-		"GET %s":          ofTenant(access.Read, Call.getSession, "consistency", "passive"),
-		"PATCH %s":        repeatable(Call.patchSession, ofWrite...).writing(proto.KindSession),
-		"PUT %s":          repeatable(Call.putSession, ofWrite...).writing(proto.KindSession),
-		"DELETE %s":       repeatable(Call.deleteSession, "handled"),
-		"POST %s/save":    ofChange(Call.saveSession, ofWrite...).writing(proto.KindSession),
-		"POST %s/add":     repeatable(Call.addToSession, ofWrite...).writing(proto.KindSession),
-		"POST %s/append":  repeatable(Call.appendToSession, ofWrite...).writing(proto.KindSession),
-		"POST %s/lease":   ofTenant(access.Write, Call.acquireLease),
-		"PUT %s/lease":    ofTenant(access.Write, Call.renewLease),
-		"DELETE %s/lease": ofTenant(access.Write, Call.releaseLease),
+		"GET %s":         ofTenant(access.Read, Call.getSession, "consistency", "passive"),
+		"PATCH %s":       repeatable(Call.patchSession, ofWrite...).writing(proto.KindSession),
+		"PUT %s":         repeatable(Call.putSession, ofWrite...).writing(proto.KindSession),
+		"DELETE %s":      repeatable(Call.deleteSession, "handled"),
+		"POST %s/save":   ofChange(Call.saveSession, ofWrite...).writing(proto.KindSession),
+		"POST %s/add":    repeatable(Call.addToSession, ofWrite...).writing(proto.KindSession),
+		"POST %s/append": repeatable(Call.appendToSession, ofWrite...).writing(proto.KindSession),
+		"POST %s/lock":   ofTenant(access.Write, Call.acquireLock),
+		"PUT %s/lock":    ofTenant(access.Write, Call.renewLock),
+		"DELETE %s/lock": ofTenant(access.Write, Call.releaseLock),
 	}) {
 		all[fmt.Sprintf(pattern, "/v1/sessions/{id}")] = op
 		all[fmt.Sprintf(pattern, "/v1/session")] = op.withCookie()
@@ -69,7 +69,7 @@ func adminRoutes() Routes {
 		"GET /v1/cluster":         feature(admin.ViewCluster, Call.getCluster, anyQuery),
 		"POST /v1/cluster/join":   feature(admin.ManageMembers, Call.joinCluster, anyQuery),
 		"POST /v1/cluster/drain":  feature(admin.ManageMembers, Call.drain, "now"),
-		"POST /v1/cluster/forget": feature(admin.ManageMembers, Call.removeMember),
+		"POST /v1/cluster/remove": feature(admin.ManageMembers, Call.removeMember),
 
 		"GET /v1/overview": feature(admin.ViewCluster, Call.getOverview, anyQuery),
 

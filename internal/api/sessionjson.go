@@ -35,7 +35,7 @@ type sessionBody struct {
 	previous proto.Version // the version that a save was applied to
 	seen     digests
 	replaced bool          // the session has been rotated since it had the request's secret
-	lease    proto.Version // a new lock's token; the body is then {"token": …, "session": …}
+	lock     proto.Version // a new lock's token; the body is then {"token": …, "session": …}
 
 	minimal bool // omit the attributes
 	binary  bool // use binaryType
@@ -44,13 +44,13 @@ type sessionBody struct {
 // writeSession responds with a session, in the form that the client prefers. The caller sets the ETag.
 func (c Call) writeSession(status int, body sessionBody) error {
 	body.replaced = body.replaced || body.UnderOldID()
-	body.binary = isBinaryType(c.Header.Get("Accept"))
-	body.minimal = c.Method != http.MethodGet && c.prefersMinimal()
+	body.binary = isBinaryType(c.Request.Header.Get("Accept"))
+	body.minimal = c.Request.Method != http.MethodGet && c.prefersMinimal()
 	if body.minimal {
 		c.SetHeader("Preference-Applied", "return=minimal")
 	}
 	// After a minimal response, the client has still not seen the changes of other requests.
-	if c.Sessions.Settings().Conflict == sessiondb.Strict && (body.seen == nil || !body.minimal) {
+	if c.tenant.Sessions.Settings().Conflict == sessiondb.Strict && (body.seen == nil || !body.minimal) {
 		body.seen = digests{}
 		body.seen.update(body.Session, body.Keys())
 	}
@@ -58,12 +58,12 @@ func (c Call) writeSession(status int, body sessionBody) error {
 	if body.binary {
 		contentType = binaryType
 	}
-	buffer := c.responses.Get().(*[]byte)
+	buffer := c.api.responses.Get().(*[]byte)
 	text := body.appendTo((*buffer)[:0])
 	if cap(text) <= maxPooledResponse {
 		*buffer = text
 	}
-	defer c.responses.Put(buffer)
+	defer c.api.responses.Put(buffer)
 	c.setProof(body.Session)
 	c.SetHeader("Content-Type", contentType)
 	c.SetHeader("Content-Length", strconv.Itoa(len(text)))
@@ -73,7 +73,7 @@ func (c Call) writeSession(status int, body sessionBody) error {
 
 // prefersMinimal reports whether the request has the preference return=minimal (RFC 7240).
 func (c Call) prefersMinimal() bool {
-	for preference := range strings.SplitSeq(strings.Join(c.Header["Prefer"], ","), ",") {
+	for preference := range strings.SplitSeq(strings.Join(c.Request.Header["Prefer"], ","), ",") {
 		preference, _, _ = strings.Cut(preference, ";")
 		if name, value, _ := strings.Cut(preference, "="); strings.EqualFold(strings.TrimSpace(name), "return") {
 			return strings.Trim(value, ` "`) == "minimal"
@@ -91,8 +91,8 @@ func (b sessionBody) appendTo(text []byte) []byte {
 	}
 	text = slices.Grow(text, attributes.Size()+512) // usually enough for the other fields
 	end := "}\n"
-	if b.lease != 0 {
-		text = fmt.Appendf(text, `{"token":"%s","session":`, b.lease)
+	if b.lock != 0 {
+		text = fmt.Appendf(text, `{"token":"%s","session":`, b.lock)
 		end = "}}\n"
 	}
 	text = b.appendMetadata(append(text, '{'))

@@ -62,7 +62,7 @@ func (c Call) readAttributes() (attributes, error) {
 }
 
 func (c Call) createSession() error {
-	c.cookie, _ = sessiondb.ParseToken(c.Header.Get(sessionHeader)) // optional
+	c.cookie, _ = sessiondb.ParseToken(c.Request.Header.Get(sessionHeader)) // optional
 	ch, err := c.readChange()
 	if err != nil {
 		return err
@@ -78,18 +78,18 @@ func (c Call) createSession() error {
 		draft.Replaces = c.cookie.Secret.ID()
 	}
 	if draft.User == "" { // a login may overwrite another's cookie
-		if err := c.Sessions.CheckNotReplaced(c.Context(), draft.Replaces, 0); err != nil {
+		if err := c.tenant.Sessions.CheckNotReplaced(c.Context(), draft.Replaces, 0); err != nil {
 			return err
 		}
 	}
-	s, err := c.Sessions.Start(draft)
+	s, err := c.tenant.Sessions.Start(draft)
 	if err != nil {
 		return err
 	}
 	if err := c.apply(ch, s); err != nil {
 		return err
 	}
-	if err := c.Sessions.Commit(c.Context(), s, sessiondb.CommitOptions{}); err != nil {
+	if err := c.tenant.Sessions.Commit(c.Context(), s, sessiondb.CommitOptions{}); err != nil {
 		return err
 	}
 	c.annotate(sessionField(s.ID()), nameField("user", ch.user()))
@@ -106,7 +106,7 @@ func (c Call) getSession() error {
 	if err != nil {
 		return err
 	}
-	s, err := c.Sessions.Load(c.Context(), c.PathValue("id"), load)
+	s, err := c.tenant.Sessions.Load(c.Context(), c.Request.PathValue("id"), load)
 	if err != nil {
 		return err
 	}
@@ -131,7 +131,7 @@ func (c Call) saveSession() error {
 			`only with "user". Use POST /v1/session/rotate.`)
 	}
 	if ch.User != nil {
-		return c.login(ch, c.Sessions.SetUser)
+		return c.login(ch, c.tenant.Sessions.SetUser)
 	}
 	load, commit, err := c.writeOptions()
 	if err != nil {
@@ -140,7 +140,7 @@ func (c Call) saveSession() error {
 	commit.Request = ch.request
 	defer c.allowWait(commit.Wait)()
 	body := sessionBody{seen: ch.Seen}
-	body.Session, err = c.Sessions.Update(c.Context(), c.PathValue("id"), load, commit,
+	body.Session, err = c.tenant.Sessions.Update(c.Context(), c.Request.PathValue("id"), load, commit,
 		func(s *sessiondb.Session) error {
 			body.previous = s.Version()
 			if ch.Seen != nil && commit.Conflict != sessiondb.Merge {
@@ -234,7 +234,7 @@ func (c Call) updateSession(change func(*sessiondb.Session) error) error {
 		return err
 	}
 	defer c.allowWait(commit.Wait)()
-	s, err := c.Sessions.Update(c.writeContext(), c.PathValue("id"), load, commit, change)
+	s, err := c.tenant.Sessions.Update(c.writeContext(), c.Request.PathValue("id"), load, commit, change)
 	if err != nil {
 		return err
 	}
@@ -247,12 +247,12 @@ func (c Call) deleteSession() error {
 	if err != nil {
 		return err
 	}
-	handled, err := boolParameter(c.URL.Query(), "handled")
+	handled, err := boolParameter(c.Request.URL.Query(), "handled")
 	if err != nil {
 		return err
 	}
-	opts := sessiondb.DeleteOptions{Proof: c.Header.Get(proofHeader), IfMatch: condition, Handled: handled}
-	deleted, err := c.Sessions.DeleteWith(c.writeContext(), c.PathValue("id"), opts)
+	opts := sessiondb.DeleteOptions{Proof: c.Request.Header.Get(proofHeader), IfMatch: condition, Handled: handled}
+	deleted, err := c.tenant.Sessions.DeleteWith(c.writeContext(), c.Request.PathValue("id"), opts)
 	if err != nil {
 		return err
 	}
@@ -276,9 +276,9 @@ func (c Call) writeOptions() (sessiondb.LoadOptions, sessiondb.CommitOptions, er
 
 // loadOptions parses the query parameters and headers of a session read.
 func (c Call) loadOptions() (opts sessiondb.LoadOptions, err error) {
-	query := c.URL.Query()
-	opts.Level, opts.After = c.Consistency, c.cookie.Version
-	opts.Proof = c.Header.Get(proofHeader)
+	query := c.Request.URL.Query()
+	opts.Level, opts.After = c.tenant.Consistency, c.cookie.Version
+	opts.Proof = c.Request.Header.Get(proofHeader)
 	if level := query.Get("consistency"); level != "" {
 		if opts.Level, err = record.ParseLevel(level); err != nil {
 			return opts, problem.BadRequest("Query parameter consistency: %v.", err)
@@ -287,7 +287,7 @@ func (c Call) loadOptions() (opts sessiondb.LoadOptions, err error) {
 	if opts.Passive, err = boolParameter(query, "passive"); err != nil {
 		return opts, err
 	}
-	if after := c.Header.Get("Klatch-After"); after != "" {
+	if after := c.Request.Header.Get("Klatch-After"); after != "" {
 		version, err := proto.ParseVersion(after)
 		if err != nil {
 			// Do not echo the value: it may be a cookie, and clients log errors.
@@ -300,7 +300,7 @@ func (c Call) loadOptions() (opts sessiondb.LoadOptions, err error) {
 
 // commitOptions parses a write's preconditions, and what it does about the session's lock.
 func (c Call) commitOptions() (opts sessiondb.CommitOptions, err error) {
-	query := c.URL.Query()
+	query := c.Request.URL.Query()
 	switch query.Get("conflict") {
 	case "":
 	case "merge":
@@ -313,7 +313,7 @@ func (c Call) commitOptions() (opts sessiondb.CommitOptions, err error) {
 	if opts.IfMatch, err = c.ifMatch(); err != nil {
 		return opts, err
 	}
-	if opts.Lease, err = c.namedLease(); err != nil {
+	if opts.Lease, err = c.namedLock(); err != nil {
 		return opts, err
 	}
 	if opts.Release, err = boolParameter(query, "release"); err != nil {
@@ -321,7 +321,7 @@ func (c Call) commitOptions() (opts sessiondb.CommitOptions, err error) {
 	}
 	if opts.Release && opts.Lease == 0 {
 		return opts, problem.BadRequest("Query parameter release needs the token of your lock in the header %s.",
-			leaseHeader)
+			lockHeader)
 	}
 	if text := query.Get("wait"); text != "" {
 		var wait maxWait

@@ -15,8 +15,8 @@ type Tenant = node.Tenant
 // finder resolves a request's tenant from its host or its Klatch-Tenant header.
 type finder func(*http.Request) (*Tenant, error)
 
-func (a *API) byHost(r *http.Request) (*Tenant, error) { return a.Tenants.ByHost(r.Host) }
+func (a *API) byHost(r *http.Request) (*Tenant, error) { return a.Service.Tenants.ByHost(r.Host) }
 
 func (a *API) byHeader(r *http.Request) (*Tenant, error) {
-	return a.Tenants.ByName(r.Header.Get(tenantHeader))
+	return a.Service.Tenants.ByName(r.Header.Get(tenantHeader))
 }

@@ -54,7 +54,8 @@ func (c Call) getTenants() error {
 	if err != nil {
 		return err
 	}
-	page, err := c.ListTenants(c.Context(), c.URL.Query().Get("after"), cmp.Or(limit, tenant.MaxBatchSize))
+	after := c.Request.URL.Query().Get("after")
+	page, err := c.api.Service.ListTenants(c.Context(), after, cmp.Or(limit, tenant.MaxBatchSize))
 	if err != nil {
 		return problem.OfTenant(err)
 	}
@@ -73,7 +74,7 @@ func (c Call) putTenants() error {
 	for i, b := range body.Tenants {
 		drafts[i] = b.draft()
 	}
-	changed, err := c.Registry.Put(c.Context(), tenant.Condition{}, drafts...)
+	changed, err := c.api.Service.Registry.Put(c.Context(), tenant.Condition{}, drafts...)
 	annotateList(c, "tenants", drafts, func(d tenant.Draft) string { return redact.Name(d.Name) })
 	if err != nil {
 		return problem.OfTenant(err)
@@ -86,7 +87,7 @@ func (c Call) putTenants() error {
 }
 
 func (c Call) getTenant() error {
-	known, err := c.Registry.Get(c.Context(), c.PathValue("name"))
+	known, err := c.api.Service.Registry.Get(c.Context(), c.Request.PathValue("name"))
 	if err != nil {
 		return problem.OfTenant(err)
 	}
@@ -105,13 +106,13 @@ func (c Call) putTenant() error {
 	if err := c.readJSON(&body); err != nil {
 		return err
 	}
-	name := c.PathValue("name")
+	name := c.Request.PathValue("name")
 	if body.Name != "" && body.Name != name {
 		return problem.BadRequest("The body names the tenant %.80q and the path %.80q. A tenant cannot be renamed.",
 			body.Name, name)
 	}
 	body.Name = name
-	changed, err := c.PutTenant(c.Context(), c.Caller, body.draft(), tenant.Condition(condition))
+	changed, err := c.api.Service.PutTenant(c.Context(), c.Caller, body.draft(), tenant.Condition(condition))
 	if errors.Is(err, admin.ErrRestricted) {
 		return c.authorize(access.Admin, "")
 	}
@@ -131,7 +132,8 @@ func (c Call) deleteTenant() error {
 	if err != nil {
 		return err
 	}
-	unconfirmed, err := c.Registry.Remove(c.Context(), c.PathValue("name"), tenant.Condition(condition))
+	name := c.Request.PathValue("name")
+	unconfirmed, err := c.api.Service.Registry.Remove(c.Context(), name, tenant.Condition(condition))
 	if err != nil {
 		return problem.OfTenant(err)
 	}

@@ -35,7 +35,9 @@ type documentWrite struct {
 }
 
 // maxTransactionBody returns the size limit of a transaction body, which is a multiple of the document size limit.
-func (c Call) maxTransactionBody() int { return min(8*c.Sessions.MaxBytes(), store.MaxValueBytes) }
+func (c Call) maxTransactionBody() int {
+	return min(8*c.tenant.Sessions.MaxBytes(), store.MaxValueBytes)
+}
 
 // transact updates several documents atomically.
 func (c Call) transact() error {
@@ -67,7 +69,7 @@ func (c Call) transact() error {
 	}
 	held := c.newReservation()
 	defer held.Release()
-	changed, unconfirmed, err := c.Documents.Transact(document.WithReservation(c.writeContext(), held), changes)
+	changed, unconfirmed, err := c.tenant.Documents.Transact(document.WithReservation(c.writeContext(), held), changes)
 	if err != nil {
 		return problem.OfDocument(err)
 	}

@@ -15,8 +15,8 @@ type deviceBody struct {
 }
 
 func (c Call) getDevices() error {
-	name := c.PathValue("name")
-	devices, err := c.Sessions.Users().Devices(c.Context(), name)
+	name := c.Request.PathValue("name")
+	devices, err := c.tenant.Sessions.Users().Devices(c.Context(), name)
 	if err != nil {
 		return err
 	}
@@ -31,7 +31,7 @@ func (c Call) getDevices() error {
 }
 
 func (c Call) revokeAll() error {
-	unconfirmed, err := c.Sessions.Users().RevokeAll(c.Context(), c.PathValue("name"))
+	unconfirmed, err := c.tenant.Sessions.Users().RevokeAll(c.Context(), c.Request.PathValue("name"))
 	if err != nil {
 		return err
 	}

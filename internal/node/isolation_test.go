@@ -80,7 +80,7 @@ func TestTenantDataIsIsolated(t *testing.T) {
 		t.Fatalf("create session = %d %s, want 201", made.status, made.text)
 	}
 	var lease struct{ Token string }
-	leased := n.send(t, "http", "a.example", http.MethodPost, "/v1/sessions/"+session.ID+"/lease", `{}`)
+	leased := n.send(t, "http", "a.example", http.MethodPost, "/v1/sessions/"+session.ID+"/lock", `{}`)
 	if err := json.Unmarshal([]byte(leased.text), &lease); err != nil || leased.status != http.StatusOK {
 		t.Fatalf("acquire lease = %d %s, want 200", leased.status, leased.text)
 	}
@@ -112,15 +112,15 @@ func TestTenantDataIsIsolated(t *testing.T) {
 		},
 		"read by secret":   {"http", http.MethodGet, "/v1/session", "", []string{"Klatch-Session: SECRET"}},
 		"delete by secret": {"http", http.MethodDelete, "/v1/session", "", []string{"Klatch-Session: SECRET"}},
-		"take the lease":   {"http", http.MethodPost, "/v1/sessions/ID/lease", "{}", nil},
+		"take the lease":   {"http", http.MethodPost, "/v1/sessions/ID/lock", "{}", nil},
 		"renew the lease": {
-			"http", http.MethodPut, "/v1/sessions/ID/lease", "{}", []string{"Klatch-Lease: " + lease.Token},
+			"http", http.MethodPut, "/v1/sessions/ID/lock", "{}", []string{"Klatch-Lock: " + lease.Token},
 		},
 		"free the lease": {
-			"http", http.MethodDelete, "/v1/sessions/ID/lease", "", []string{"Klatch-Lease: " + lease.Token},
+			"http", http.MethodDelete, "/v1/sessions/ID/lock", "", []string{"Klatch-Lock: " + lease.Token},
 		},
 		"change under the lease": {
-			"http", http.MethodPatch, "/v1/sessions/ID", `{"secret":2}`, []string{"Klatch-Lease: " + lease.Token},
+			"http", http.MethodPatch, "/v1/sessions/ID", `{"secret":2}`, []string{"Klatch-Lock: " + lease.Token},
 		},
 		"list a user's sessions":   {"http", http.MethodGet, "/v1/users/USER/sessions", "", nil},
 		"revoke a user's sessions": {"http", http.MethodDelete, "/v1/users/USER/sessions", "", nil},

@@ -76,7 +76,7 @@ func TestLeaseWaitersAreReleasedOnLeave(t *testing.T) {
 	}
 	answered := make(chan error, 1)
 	go func() {
-		response, err := http.Post("http://"+n.Address("http")+"/v1/sessions/"+s.ID()+"/lease", "application/json",
+		response, err := http.Post("http://"+n.Address("http")+"/v1/sessions/"+s.ID()+"/lock", "application/json",
 			strings.NewReader(`{"wait":"1m"}`))
 		if err == nil {
 			response.Body.Close()

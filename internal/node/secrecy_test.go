@@ -149,15 +149,15 @@ func TestOnlyTheCookieAuthenticates(t *testing.T) {
 	s.expect(400, b, "http", "PATCH", "/v1/session", `{"n":`)
 	s.expect(400, b, "http", "GET", "/v1/session?secret", "")
 	s.expect(400, b, "http", "GET", "/v1/session", "", "Klatch-After: "+s.cookie)
-	s.expect(400, b, "http", "PATCH", "/v1/session", "{}", "Klatch-Lease: x")
+	s.expect(400, b, "http", "PATCH", "/v1/session", "{}", "Klatch-Lock: x")
 	s.expect(404, b, "http", "GET", "/v1/session", "", "Klatch-Session: klatch="+s.cookie)
 	s.expect(405, b, "http", "POST", "/v1/session", "")
 
-	lease := s.expect(200, a, "http", "POST", "/v1/session/lease", `{"ttl":"1m"}`).header.Get("Klatch-Lease")
+	lease := s.expect(200, a, "http", "POST", "/v1/session/lock", `{"ttl":"1m"}`).header.Get("Klatch-Lock")
 	s.expect(423, b, "http", "PATCH", "/v1/session?wait=0", `{"n":6}`)
-	s.expect(423, b, "http", "POST", byID+"/lease", `{"wait":0}`)
-	s.expect(200, b, "http", "PUT", "/v1/session/lease", "", "Klatch-Lease: "+lease)
-	s.expect(204, b, "http", "DELETE", "/v1/session/lease", "", "Klatch-Lease: "+lease)
+	s.expect(423, b, "http", "POST", byID+"/lock", `{"wait":0}`)
+	s.expect(200, b, "http", "PUT", "/v1/session/lock", "", "Klatch-Lock: "+lease)
+	s.expect(204, b, "http", "DELETE", "/v1/session/lock", "", "Klatch-Lock: "+lease)
 
 	before := s.cookie
 	s.expect(200, b, "http", "POST", "/v1/session/rotate", `{"user":"ann","label":"phone"}`)

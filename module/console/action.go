@@ -16,19 +16,19 @@ func (r request) serveAction(a page.Action) {
 		r.fail(http.StatusBadRequest, err)
 		return
 	}
-	back := cmp.Or(p.Back, r.inTenant(section(a.Path)))
-	if r.Method != http.MethodPost {
+	back := cmp.Or(p.Back, r.visitor.inTenant(section(a.Path)))
+	if r.http.Method != http.MethodPost {
 		r.write(http.StatusOK, "confirm", frame{Title: p.Title, Data: struct {
 			page.Plan
 			To, Back string
-		}{p, r.URL.RequestURI(), back}})
+		}{p, r.http.URL.RequestURI(), back}})
 		return
 	}
 	note, err := p.Run()
-	fields := []zap.Field{zap.String("action", r.URL.RequestURI())}
+	fields := []zap.Field{zap.String("action", r.http.URL.RequestURI())}
 	if p.Subject != "" {
 		fields = []zap.Field{
-			zap.String("action", a.Path), zap.String("tenant", r.Tenant()), zap.String("subject", p.Subject),
+			zap.String("action", a.Path), zap.String("tenant", r.visitor.Tenant()), zap.String("subject", p.Subject),
 		}
 	}
 	r.audit("console action", append(fields, zap.Error(err))...)

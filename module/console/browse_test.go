@@ -88,7 +88,7 @@ func TestOversizedFormIsRejected(t *testing.T) {
 }
 
 func TestListSaysWhatItLacks(t *testing.T) {
-	r := request{console: withoutCluster(), Request: httptest.NewRequest(http.MethodGet, "/sessions", nil)}
+	r := request{console: withoutCluster(), http: httptest.NewRequest(http.MethodGet, "/sessions", nil)}
 	for want, found := range map[string]pager.Page[admin.Session]{
 		"No sessions yet.":        {},
 		"the next page continues": {Next: "a"},

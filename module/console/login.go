@@ -119,17 +119,17 @@ func (c *console) cookieName() string {
 
 // identify sets the visitor's token and login, and reports whether the request is authenticated.
 func (r *request) identify() bool {
-	token, reason := r.host.Admin.Guard.Identify(r.Request)
+	token, reason := r.console.host.Admin.Guard.Identify(r.http)
 	r.visitor = visitor{token: token}
-	if cookie, err := r.Cookie(r.cookieName()); reason != "" && err == nil {
+	if cookie, err := r.http.Cookie(r.console.cookieName()); reason != "" && err == nil {
 		// The token may have been revoked or rescoped since the login.
-		token = r.host.Admin.Guard.Renew(r.logins.use(cookie.Value, time.Now()))
+		token = r.console.host.Admin.Guard.Renew(r.console.logins.use(cookie.Value, time.Now()))
 		r.visitor = visitor{token: token, login: cookie.Value}
-		if r.token != nil {
-			preauth.Authenticated(r.Request)
+		if r.visitor.token != nil {
+			preauth.Authenticated(r.http)
 		}
 	}
-	return r.token != nil
+	return r.visitor.token != nil
 }
 
 // with wraps serve in a permission check. Unauthenticated visitors are sent to the login page.
@@ -138,8 +138,8 @@ func (c *console) with(need admin.Permission, host page.HostFunc, serve func(req
 		switch {
 		case r.identify():
 			r.authorize(need, host, serve)
-		case r.Method == http.MethodGet && !isStream(r.Request):
-			r.redirect(loginPath + "?to=" + url.QueryEscape(r.URL.RequestURI()))
+		case r.http.Method == http.MethodGet && !isStream(r.http):
+			r.redirect(loginPath + "?to=" + url.QueryEscape(r.http.URL.RequestURI()))
 		default:
 			r.writeLogin(http.StatusUnauthorized, "/", "")
 		}
@@ -153,18 +153,18 @@ func (r request) writeLogin(status int, to, message string) {
 	r.write(status, "login", frame{Title: "Log in", Data: struct{ To, Error string }{to, message}})
 }
 
-func (r request) showLogin() { r.writeLogin(http.StatusOK, r.URL.Query().Get("to"), "") }
+func (r request) showLogin() { r.writeLogin(http.StatusOK, r.http.URL.Query().Get("to"), "") }
 
 func (r request) logIn() {
-	r.Body = http.MaxBytesReader(r.w, r.Body, maxForm)
-	to := r.PostFormValue("to")
-	r.token = r.host.Admin.Guard.Login("default", strings.TrimSpace(r.PostFormValue("token")))
-	if r.token == nil {
-		r.host.Admin.Guard.Refuse(r.Context(), r.RemoteAddr, access.UnknownToken, "")
+	r.http.Body = http.MaxBytesReader(r.w, r.http.Body, maxForm)
+	to := r.http.PostFormValue("to")
+	r.visitor.token = r.console.host.Admin.Guard.Login("default", strings.TrimSpace(r.http.PostFormValue("token")))
+	if r.visitor.token == nil {
+		r.console.host.Admin.Guard.Refuse(r.http.Context(), r.http.RemoteAddr, access.UnknownToken, "")
 		r.writeLogin(http.StatusUnauthorized, to, "This node does not know the token.")
 		return
 	}
-	id := r.logins.add(r.token, time.Now())
+	id := r.console.logins.add(r.visitor.token, time.Now())
 	if id == "" {
 		r.writeLogin(http.StatusServiceUnavailable, to,
 			"Too many people are logged in with this token. Try again later.")
@@ -172,10 +172,10 @@ func (r request) logIn() {
 	}
 	r.audit("console login")
 	http.SetCookie(r.w, &http.Cookie{
-		Name: r.cookieName(), Value: id, Path: "/",
-		HttpOnly: true, Secure: r.TLS != nil, SameSite: http.SameSiteStrictMode,
+		Name: r.console.cookieName(), Value: id, Path: "/",
+		HttpOnly: true, Secure: r.http.TLS != nil, SameSite: http.SameSiteStrictMode,
 	})
-	r.redirect(r.ownPage(to))
+	r.redirect(r.console.ownPage(to))
 }
 
 // ownPage returns the URL of the page or confirmation prompt that to names, and "/" if there is none. To prevent an
@@ -192,11 +192,11 @@ func (c *console) ownPage(to string) string {
 }
 
 func (r request) logOut() {
-	if cookie, err := r.Cookie(r.cookieName()); err == nil {
-		r.logins.remove(cookie.Value)
+	if cookie, err := r.http.Cookie(r.console.cookieName()); err == nil {
+		r.console.logins.remove(cookie.Value)
 	}
 	http.SetCookie(r.w, &http.Cookie{
-		Name: r.cookieName(), Path: "/", MaxAge: -1, HttpOnly: true, SameSite: http.SameSiteStrictMode,
+		Name: r.console.cookieName(), Path: "/", MaxAge: -1, HttpOnly: true, SameSite: http.SameSiteStrictMode,
 	})
 	r.redirect(loginPath)
 }

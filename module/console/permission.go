@@ -13,11 +13,11 @@ import (
 
 // authorize calls serve if the visitor has the permission.
 func (r request) authorize(need admin.Permission, host page.HostFunc, serve func(request)) {
-	ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
+	ctx, cancel := context.WithTimeout(r.http.Context(), requestTimeout)
 	defer cancel()
-	r.ctx, r.query = ctx, r.URL.Query()
-	r.Body = http.MaxBytesReader(r.w, r.Body, maxForm)
-	if err := r.ParseForm(); err != nil && r.Method == http.MethodPost { // or its fields would count as empty
+	r.ctx, r.query = ctx, r.http.URL.Query()
+	r.http.Body = http.MaxBytesReader(r.w, r.http.Body, maxForm)
+	if err := r.http.ParseForm(); err != nil && r.http.Method == http.MethodPost { // or its fields would count as empty
 		r.fail(http.StatusBadRequest, fmt.Errorf("the form is malformed or exceeds %d bytes; "+
 			"the klatch command accepts longer input", maxForm))
 		return
@@ -25,17 +25,18 @@ func (r request) authorize(need admin.Permission, host page.HostFunc, serve func
 	switch err := r.chooseTenant(need, host); {
 	case err != nil:
 		r.fail(http.StatusBadRequest, err)
-	case r.URL.Path == "/" && !r.token.Allows(access.Read, "") && r.token.FirstTenant(access.Read) != "":
+	case r.http.URL.Path == "/" && !r.visitor.token.Allows(access.Read, "") &&
+		r.visitor.token.FirstTenant(access.Read) != "":
 		r.redirect("/tenants") // the landing page for a single-tenant token
-	case r.host.Admin.Allows(r.WithContext(ctx), r.token, need.Scope, r.tenant):
+	case r.console.host.Admin.Allows(r.http.WithContext(ctx), r.visitor.token, need.Scope, r.visitor.tenant):
 		serve(r)
 	default:
 		whose := "all tenants"
-		if r.tenant != "" {
+		if r.visitor.tenant != "" {
 			whose = "this tenant"
 		}
 		text := fmt.Sprintf("Your token %s lacks the scope %s for %s. Log in with another one.",
-			r.token.Name, need.Scope, whose)
+			r.visitor.token.Name, need.Scope, whose)
 		r.write(http.StatusForbidden, "message", frame{Title: "Not allowed", Data: text})
 	}
 }
@@ -46,21 +47,21 @@ func (r *request) chooseTenant(need admin.Permission, host page.HostFunc) error 
 	if !need.OfTenant {
 		return nil
 	}
-	name := r.FormValue("tenant")
+	name := r.http.FormValue("tenant")
 	if host != nil && host(r.query) != "" {
-		found, err := r.host.Admin.Tenants.ByHost(host(r.query))
+		found, err := r.console.host.Admin.Tenants.ByHost(host(r.query))
 		if err != nil {
 			return err
 		}
 		name = found.Name
 	}
-	if name == "" && !r.token.Allows(need.Scope, "") {
-		name = r.token.FirstTenant(need.Scope)
+	if name == "" && !r.visitor.token.Allows(need.Scope, "") {
+		name = r.visitor.token.FirstTenant(need.Scope)
 	}
-	r.tenant = name
+	r.visitor.tenant = name
 	r.query.Set("tenant", name)
-	r.Request = r.WithContext(r.Context()) // a copy
-	r.URL = &url.URL{Path: r.URL.Path, RawQuery: r.query.Encode()}
+	r.http = r.http.WithContext(r.http.Context()) // a copy
+	r.http.URL = &url.URL{Path: r.http.URL.Path, RawQuery: r.query.Encode()}
 	return nil
 }
 

@@ -81,12 +81,12 @@ func assets() http.Handler {
 
 // render executes a part of the template pages/NAME.html: "frame.html" for the whole page, or "main" for its content.
 func (r request) render(name, part string, f frame) (string, error) {
-	f.Node = r.host.Admin.Node.Name()
-	f.Navigation = r.navigation(r.pages)
-	f.HasTenants = r.hasTenants()
+	f.Node = r.console.host.Admin.Node.Name()
+	f.Navigation = r.visitor.navigation(r.console.pages)
+	f.HasTenants = r.console.hasTenants()
 	f.visitor = r.visitor
 	var text strings.Builder
-	err := r.templates[name]().ExecuteTemplate(&text, part, f)
+	err := r.console.templates[name]().ExecuteTemplate(&text, part, f)
 	return text.String(), err
 }
 
@@ -94,11 +94,11 @@ func (r request) render(name, part string, f frame) (string, error) {
 func (r request) write(status int, name string, f frame) {
 	text, err := r.render(name, "frame.html", f)
 	if err != nil {
-		r.host.Admin.Logger.Error("cannot render a console page", zap.String("page", name), zap.Error(err))
+		r.console.host.Admin.Logger.Error("cannot render a console page", zap.String("page", name), zap.Error(err))
 		http.Error(r.w, "This page could not be rendered. See the node's log.", http.StatusInternalServerError)
 		return
 	}
-	held := budget.Reservation{Budget: r.host.Buffers, Account: "web console"}
+	held := budget.Reservation{Budget: r.console.host.Buffers, Account: "web console"}
 	defer held.Release()
 	if !held.Grow(len(text)) {
 		http.Error(r.w, "This node has no memory for such a large page now. Try again.", http.StatusServiceUnavailable)
@@ -139,7 +139,7 @@ func section(path string) string {
 
 // servePage responds with the page, or with its live-update stream.
 func (r request) servePage(p page.Page, load page.Loader) {
-	if isStream(r.Request) && p.Live {
+	if isStream(r.http) && p.Live {
 		r.stream(p)
 		return
 	}
@@ -166,14 +166,15 @@ const (
 // stream pushes the page's content whenever it changes, until the visitor disconnects or loses access.
 func (r request) stream(p page.Page) {
 	api.BeginStream(r.w)
-	api.SetResponseDeadline(r.w, r.Request, api.Forever)
-	ctx, cancel := context.WithCancel(r.Context()) // without requestTimeout
+	api.SetResponseDeadline(r.w, r.http, api.Forever)
+	ctx, cancel := context.WithCancel(r.http.Context()) // without requestTimeout
 	defer cancel()
-	defer context.AfterFunc(r.open, cancel)()
+	defer context.AfterFunc(r.console.open, cancel)()
 	tick := time.NewTicker(redrawEvery)
 	defer tick.Stop()
 	last, sent := "", time.Time{}
-	for r.identify() && r.token.Allows(p.Need.Scope, "") { // otherwise the browser reconnects and gets the error
+	// When the visitor loses access, the stream ends. The browser then reconnects and gets the error.
+	for r.identify() && r.visitor.token.Allows(p.Need.Scope, "") {
 		data, err := p.Load(r.forPage(ctx))
 		if err != nil {
 			return

@@ -17,10 +17,10 @@ const requestTimeout = 10 * time.Second
 
 // request is one request to the console.
 type request struct {
-	*console
-	*http.Request
-	w http.ResponseWriter
-	visitor
+	console *console
+	http    *http.Request
+	w       http.ResponseWriter
+	visitor visitor
 
 	// Set only for requests that need a permission; see authorize.
 	ctx   context.Context // bounded by requestTimeout
@@ -29,20 +29,21 @@ type request struct {
 
 // handle adapts a handler to net/http.
 func (c *console) handle(serve func(request)) http.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request) { serve(request{console: c, Request: r, w: w}) }
+	return func(w http.ResponseWriter, r *http.Request) { serve(request{console: c, http: r, w: w}) }
 }
 
 // redirect sends the browser to another page.
-func (r request) redirect(to string) { http.Redirect(r.w, r.Request, to, http.StatusSeeOther) }
+func (r request) redirect(to string) { http.Redirect(r.w, r.http, to, http.StatusSeeOther) }
 
 // audit records a visitor's action in the log.
 func (r request) audit(message string, fields ...zap.Field) {
-	access.Audit(r.host.Admin.Logger, r.token.Name, r.RemoteAddr, message, fields...)
+	access.Audit(r.console.host.Admin.Logger, r.visitor.token.Name, r.http.RemoteAddr, message, fields...)
 }
 
 // forPage returns the request as a page or an action receives it.
 func (r request) forPage(ctx context.Context) page.Request {
 	return page.Request{
-		Request: r.WithContext(ctx), Query: r.query, Admin: r.host.Admin, Caller: r.token, Selected: r.tenant,
+		Request: r.http.WithContext(ctx), Query: r.query, Admin: r.console.host.Admin,
+		Caller: r.visitor.token, Selected: r.visitor.tenant,
 	}
 }

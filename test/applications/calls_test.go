@@ -74,7 +74,7 @@ func testLostResponses(t *testing.T, s *site) {
 	var lost atomic.Int64
 	s.network.intercept(t, func(w http.ResponseWriter, r *http.Request, node http.Handler) {
 		_, retry := seen.LoadOrStore(r.Method+r.URL.Path+r.Header.Get("Idempotency-Key"), true)
-		if retry || r.Method == http.MethodGet || strings.HasSuffix(r.URL.Path, "/lease") {
+		if retry || r.Method == http.MethodGet || strings.HasSuffix(r.URL.Path, "/lock") {
 			node.ServeHTTP(w, r)
 			return
 		}

@@ -310,7 +310,7 @@ func forwardingHeaders(t *testing.T, s *site) {
 	for _, name := range []string{
 		"X-Forwarded-Host", "X-Forwarded-For", "X-Forwarded-Server", "X-Real-IP", "X-Client-IP", "X-Cluster-Client-IP",
 		"True-Client-IP",
-		"CF-Connecting-IP", "X-Original-URL", "X-Rewrite-URL", "X-Host", "Proxy", "Klatch-Tenant", "Klatch-Lease",
+		"CF-Connecting-IP", "X-Original-URL", "X-Rewrite-URL", "X-Host", "Proxy", "Klatch-Tenant", "Klatch-Lock",
 	} {
 		forged = append(forged, name+": "+evil)
 	}

@@ -225,7 +225,7 @@ func TestDemoConsoleAdviceCanBeFollowed(t *testing.T) {
 	d.run(t, "kill", "n1")
 	console.waitFor("h1", "n1 has failed")
 	console.waitFor(".here", "n2")
-	console.waitFor(".troubles", "start it again")
+	console.waitFor(".problems", "start it again")
 	casino.click("#add")
 	casino.waitFor("#outcome", "n1 has joined")
 	console.waitFor("h1", "All is well")

@@ -262,10 +262,10 @@ func TestPrometheusSeesAClusterAndItsFaults(t *testing.T) {
 // waitForLocks makes clients wait for a locked session.
 func waitForLocks(n *node) {
 	path, _ := n.create(`{}`)
-	n.do(http.MethodPost, path+"/lease", `{"ttl":"1m"}`, []int{http.StatusOK, http.StatusCreated})
+	n.do(http.MethodPost, path+"/lock", `{"ttl":"1m"}`, []int{http.StatusOK, http.StatusCreated})
 	var clients sync.WaitGroup
 	for range 20 {
-		clients.Go(func() { n.do(http.MethodPost, path+"/lease", `{"wait":"2s"}`, []int{http.StatusLocked}) })
+		clients.Go(func() { n.do(http.MethodPost, path+"/lock", `{"wait":"2s"}`, []int{http.StatusLocked}) })
 	}
 	clients.Wait()
 }

@@ -101,7 +101,7 @@ func TestSessionStrictModeRejectsConflictingWrite(t *testing.T) {
 	})
 }
 
-// Six clients increment a counter 200 times through three nodes, using conditional writes instead of leases. No
+// Six clients increment a counter 200 times through three nodes, using conditional writes instead of locks. No
 // increment may be lost.
 func TestSessionConditionalIncrementsAllCount(t *testing.T) {
 	onBothStores(t, func(t *testing.T, store string) {

@@ -110,9 +110,9 @@ func TestTracesPropagateFromClientToOrigin(t *testing.T) {
 		map[string]string{"GET": "", "load session": "GET", "store get": "load session"})
 	expect(3, func(header string) { n.do(http.MethodPatch, path, `{"x":1}`, []int{http.StatusOK}, header) },
 		map[string]string{"PATCH": "", "save session": "PATCH", "store put": "save session"})
-	n.do(http.MethodPost, path+"/lease", `{}`, []int{http.StatusOK, http.StatusCreated})
+	n.do(http.MethodPost, path+"/lock", `{}`, []int{http.StatusOK, http.StatusCreated})
 	expect(4, func(header string) {
-		n.do(http.MethodPost, path+"/lease", `{"wait":"100ms"}`, []int{http.StatusLocked}, header)
+		n.do(http.MethodPost, path+"/lock", `{"wait":"100ms"}`, []int{http.StatusLocked}, header)
 	},
 		map[string]string{"POST": "", "wait for a lock": "POST"})
 	if found.service != "shop" {

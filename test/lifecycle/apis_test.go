@@ -85,15 +85,15 @@ func lockedCounter(s *site, p *process) counterAPI {
 
 // incrementUnderLock returns the new value, or 0 and an error.
 func incrementUnderLock(p *process, path string) (int, error) {
-	lease, err := callJSON[struct {
+	lock, err := callJSON[struct {
 		Token   string
 		Session sessionJSON
-	}](p, http.MethodPost, path+"/lease", `{"ttl":"2s","wait":"3s"}`)
+	}](p, http.MethodPost, path+"/lock", `{"ttl":"2s","wait":"3s"}`)
 	if err != nil {
 		return 0, err
 	}
-	body := fmt.Sprintf(`{"n":%d}`, lease.Session.Attributes.N+1)
-	got, err := callJSON[sessionJSON](p, http.MethodPatch, path+"?release", body, "Klatch-Lease", lease.Token)
+	body := fmt.Sprintf(`{"n":%d}`, lock.Session.Attributes.N+1)
+	got, err := callJSON[sessionJSON](p, http.MethodPatch, path+"?release", body, "Klatch-Lock", lock.Token)
 	return got.Attributes.N, err
 }
 

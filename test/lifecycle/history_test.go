@@ -127,7 +127,7 @@ func (c *recordedClient) writeAndRead() {
 func (c *recordedClient) writeLocked() {
 	path := c.path(c.locked)
 	take := history.Operation{Key: c.locked, Kind: history.Take, Turn: c.unique("turn")}
-	taken := c.send(c.anyNode(), take, http.MethodPost, path+"/lease", `{"ttl":"1s","wait":"2s"}`)
+	taken := c.send(c.anyNode(), take, http.MethodPost, path+"/lock", `{"ttl":"1s","wait":"2s"}`)
 	if taken.Outcome != history.OK {
 		return
 	}
@@ -137,7 +137,7 @@ func (c *recordedClient) writeLocked() {
 	o, body := c.newWrite(history.CAS, c.locked)
 	o.Turn = take.Turn
 	o.Expect = taken.Version
-	c.send(c.anyNode(), o, http.MethodPatch, path+"?release", body, "Klatch-Lease", taken.Lease.String())
+	c.send(c.anyNode(), o, http.MethodPatch, path+"?release", body, "Klatch-Lock", taken.Lease.String())
 }
 
 // replace creates a session and deletes the oldest one.
@@ -242,19 +242,19 @@ func interpret(kind history.Kind, got response, transportErr error) (result, err
 	if got.status/100 != 2 {
 		return interpretProblem(got)
 	}
-	var lease struct {
+	var lock struct {
 		Token   proto.Version `json:",string"`
 		Session recordedSession
 	}
 	var err error
 	if kind == history.Take {
-		err = json.Unmarshal(got.body, &lease)
+		err = json.Unmarshal(got.body, &lock)
 	} else if kind != history.Delete {
-		err = json.Unmarshal(got.body, &lease.Session)
+		err = json.Unmarshal(got.body, &lock.Session)
 	}
-	return result{session: lease.Session, Response: history.Response{
-		Outcome: history.OK, Version: lease.Session.Version, Value: lease.Session.Attributes["value"],
-		Lease: lease.Token, Unconfirmed: got.unconfirmed(),
+	return result{session: lock.Session, Response: history.Response{
+		Outcome: history.OK, Version: lock.Session.Version, Value: lock.Session.Attributes["value"],
+		Lease: lock.Token, Unconfirmed: got.unconfirmed(),
 	}}, err
 }
 

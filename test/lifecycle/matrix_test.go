@@ -162,16 +162,16 @@ func (c *crowd) watchStatus(f peerFault, healthy []*machine) {
 		if err == nil {
 			err = json.Unmarshal(got.body, &verdict)
 		}
-		for _, trouble := range verdict.Troubles {
-			if !slices.Contains(seen, trouble.Name) {
-				seen = append(seen, trouble.Name)
-				c.site.logf("status: %s: %s", trouble.Name, trouble)
+		for _, problem := range verdict.Problems {
+			if !slices.Contains(seen, problem.Name) {
+				seen = append(seen, problem.Name)
+				c.site.logf("status: %s: %s", problem.Name, problem)
 			}
-			named = named || slices.Contains(f.causes, trouble.Name)
-			listed := func(m *machine) bool { return slices.Contains(trouble.Nodes, m.name) }
+			named = named || slices.Contains(f.causes, problem.Name)
+			listed := func(m *machine) bool { return slices.Contains(problem.Nodes, m.name) }
 			blamed := slices.ContainsFunc(healthy, listed)
-			if !slices.Contains(allowed, trouble.Name) || blamed && !slices.Contains(aboutPeers, trouble.Name) {
-				err = fmt.Errorf("wrong cause %s: %s", trouble.Name, trouble)
+			if !slices.Contains(allowed, problem.Name) || blamed && !slices.Contains(aboutPeers, problem.Name) {
+				err = fmt.Errorf("wrong cause %s: %s", problem.Name, problem)
 			}
 		}
 		c.note("status", err)

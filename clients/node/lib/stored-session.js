@@ -23,7 +23,7 @@ class StoredSession {
   #client;
   #proof; // that this request began before such a login
   #seen; // what the request read, for session.conflict=strict
-  #lease;
+  #lockToken;
   #renewal;
 
   constructor(client, secret, version) {
@@ -48,23 +48,23 @@ class StoredSession {
   /** Locks and reads the session. The lock is renewed until it is released, or until `abandoned` returns true. */
   async lock(abandoned) {
     const ttl = `${LOCK_TTL_MS}ms`;
-    const acquire = (wait) => this.#find("POST", "/v1/session/lease", { body: { ttl, wait: `${wait}ms` }, wait });
+    const acquire = (wait) => this.#find("POST", "/v1/session/lock", { body: { ttl, wait: `${wait}ms` }, wait });
     const response = await acquire(FIRST_LOCK_WAIT_MS).catch((error) => {
       if (error.code !== "session-locked") throw error;
       return acquire(LOCK_WAIT_MS);
     });
     if (!response) return this.read(); // a replaced session may still be readable
     this.#remember(response.proof, response.body.session);
-    this.#lease = response.body.token;
+    this.#lockToken = response.body.token;
     this.#renewal = setInterval(() => {
       if (abandoned()) return clearInterval(this.#renewal);
-      this.#call("PUT", "/v1/session/lease", { body: { ttl } }).catch(() => {}); // the save reports a lost lock
+      this.#call("PUT", "/v1/session/lock", { body: { ttl } }).catch(() => {}); // the save reports a lost lock
     }, LOCK_RENEWAL_MS).unref();
   }
 
   /** Releases the lock, if any, in the background. */
   unlock() {
-    if (this.#lease) this.#call("DELETE", "/v1/session/lease").catch(() => {}); // the lock then expires
+    if (this.#lockToken) this.#call("DELETE", "/v1/session/lock").catch(() => {}); // the lock then expires
     this.#forgetLock();
   }
 
@@ -128,7 +128,7 @@ class StoredSession {
 
   async #write(path, body, attributes, release) {
     const headers = { "Idempotency-Key": randomUUID(), Prefer: "return=minimal" };
-    const response = await this.#call("POST", release && this.#lease ? `${path}?release` : path, { headers, body });
+    const response = await this.#call("POST", release && this.#lockToken ? `${path}?release` : path, { headers, body });
     if (release) this.#forgetLock();
     this.#remember(response.proof, { ...response.body, attributes });
     this.secret = body.secret ?? this.secret;
@@ -139,7 +139,7 @@ class StoredSession {
     if (this.secret) headers["Klatch-Session"] = this.secret;
     if (this.version) headers["Klatch-After"] = this.version;
     if (this.#proof) headers["Klatch-Proof"] = this.#proof;
-    if (this.#lease) headers["Klatch-Lease"] = this.#lease;
+    if (this.#lockToken) headers["Klatch-Lock"] = this.#lockToken;
     const affinity = this.exists ? this.secret : (body?.secret ?? this.secret);
     return this.#client.call(method, path, { headers, body, wait, affinity });
   }
@@ -155,7 +155,7 @@ class StoredSession {
 
   #forgetLock() {
     clearInterval(this.#renewal);
-    this.#lease = undefined;
+    this.#lockToken = undefined;
   }
 }
 

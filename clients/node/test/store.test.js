@@ -127,8 +127,8 @@ test("a lock is renewed, and released by a request that saves nothing", async (t
   await browser.visit(set({ a: 1 }));
   for (const handler of [undefined, set({ a: 1n })]) {
     const finish = await browser.begin(handler);
-    if (!handler) await called("PUT /v1/session/lease");
-    await Promise.all([called("DELETE /v1/session/lease"), finish()]);
+    if (!handler) await called("PUT /v1/session/lock");
+    await Promise.all([called("DELETE /v1/session/lock"), finish()]);
   }
 });
 

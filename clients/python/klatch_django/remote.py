@@ -31,7 +31,7 @@ class RemoteSession:
         self.issued = False  # this request has made the secret
         self.written = False
         self.deleted = False
-        self.lease: str | None = None
+        self.lock_token: str | None = None
         self._proof: str | None = None
         self._unlocked: threading.Event | None = None
 
@@ -53,7 +53,7 @@ class RemoteSession:
             return
         terms = {"ttl": f"{LOCK_TTL}s", "wait": f"{wait}s"}
         try:
-            response = self._call("POST /v1/session/lease", terms, wait)
+            response = self._call("POST /v1/session/lock", terms, wait)
         except KlatchError as error:
             if error.name == "session-locked" and wait < LOCK_WAIT:
                 self.lock(LOCK_WAIT)
@@ -64,23 +64,23 @@ class RemoteSession:
             return
         granted = json.loads(response.body)
         self._accept(granted["session"], response.proof)
-        self.lease = granted["token"]
+        self.lock_token = granted["token"]
         self._unlocked = threading.Event()
         threading.Thread(target=self._renew, args=[self._unlocked], name="klatch-lock", daemon=True).start()
 
     def _renew(self, unlocked: threading.Event) -> None:
-        while not unlocked.wait(LOCK_RENEWAL) and self.lease:
+        while not unlocked.wait(LOCK_RENEWAL) and self.lock_token:
             with contextlib.suppress(KlatchError):  # if the lock is lost, the save fails
-                self._call("PUT /v1/session/lease", {"ttl": f"{LOCK_TTL}s"})
+                self._call("PUT /v1/session/lock", {"ttl": f"{LOCK_TTL}s"})
 
     def unlock(self) -> None:
         """Release the lock, if it is still held."""
         if self._unlocked:
             self._unlocked.set()
-        if self.lease:
+        if self.lock_token:
             with contextlib.suppress(KlatchError):  # the lock expires by itself
-                self._call("DELETE /v1/session/lease")
-            self.lease = None
+                self._call("DELETE /v1/session/lock")
+            self.lock_token = None
 
     def write(self, change: dict[str, Any], release: bool = False) -> None:
         """Apply a change. If it has a secret, it creates or rotates the session. release may end the lock early."""
@@ -88,7 +88,7 @@ class RemoteSession:
         if "seen" in self.state:
             change = change | {"seen": self.state["seen"]}
         if "secret" not in change:
-            route = "POST /v1/session/save?release" if release and self.lease else "POST /v1/session/save"
+            route = "POST /v1/session/save?release" if release and self.lock_token else "POST /v1/session/save"
         elif self.state or (self.secret and change.get("user")):
             # Even a dead secret lets the per-user limit recognize a login that is repeated.
             route = "POST /v1/session/rotate"
@@ -105,7 +105,7 @@ class RemoteSession:
             self.issued = True
             self.unlock()  # no other request knows the new secret
         elif release:
-            self.lease = None
+            self.lock_token = None
 
     def delete(self) -> None:
         """End the session and its lock."""
@@ -113,7 +113,7 @@ class RemoteSession:
             self._call("DELETE /v1/session")
         self.state = {}
         self.deleted = True
-        self.lease = None
+        self.lock_token = None
         self._proof = None
 
     def _call(self, route: str, body: object = None, wait: float = 0) -> Response:
@@ -124,7 +124,7 @@ class RemoteSession:
             "Klatch-Session": self.secret,
             "Klatch-After": self.version,
             "Klatch-Proof": self._proof,
-            "Klatch-Lease": self.lease,
+            "Klatch-Lock": self.lock_token,
         }
 
     def _accept(self, state: dict[str, Any], proof: str | None) -> None:

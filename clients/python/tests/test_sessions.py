@@ -218,7 +218,7 @@ class LoginTests(SimpleTestCase):
 
 def is_locked(key):
     try:
-        get_client().call("POST /v1/session/lease", key, {"Klatch-Session": key}, {"wait": "0s"})
+        get_client().call("POST /v1/session/lock", key, {"Klatch-Session": key}, {"wait": "0s"})
     except KlatchError as error:
         if error.name != "session-locked":
             raise

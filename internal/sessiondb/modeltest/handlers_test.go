@@ -204,12 +204,12 @@ func (h *remoteHandler) lock() result {
 	if h.absent {
 		return result{status: ok}
 	}
-	return h.call("POST /v1/session/lease", object{"ttl": "10m"})
+	return h.call("POST /v1/session/lock", object{"ttl": "10m"})
 }
 
 func (h *remoteHandler) unlock() {
 	if h.lease != "" {
-		h.call("DELETE /v1/session/lease", nil) // fails if the lock has ended with its session
+		h.call("DELETE /v1/session/lock", nil) // fails if the lock has ended with its session
 		h.lease = ""
 	}
 }
@@ -274,7 +274,7 @@ func (h *remoteHandler) call(route string, body object) result {
 func (h *remoteHandler) send(route string, body object, idempotencyKey string) *httptest.ResponseRecorder {
 	h.calls++
 	return send(h.nodes[h.calls%2], route, body, map[string]string{
-		"Klatch-Session": h.cookie, "Klatch-Proof": h.proof, "Klatch-Lease": h.lease, "Idempotency-Key": idempotencyKey,
+		"Klatch-Session": h.cookie, "Klatch-Proof": h.proof, "Klatch-Lock": h.lease, "Idempotency-Key": idempotencyKey,
 	})
 }
 
@@ -292,7 +292,7 @@ func (h *remoteHandler) receive(w *httptest.ResponseRecorder) result {
 		h.view = view
 	}
 	h.proof = cmp.Or(w.Header().Get("Klatch-Proof"), h.proof)
-	h.lease = cmp.Or(w.Header().Get("Klatch-Lease"), h.lease)
+	h.lease = cmp.Or(w.Header().Get("Klatch-Lock"), h.lease)
 	h.setCookie = cmp.Or(w.Header().Get("Klatch-Set-Cookie"), h.setCookie)
 	return result{status: statusOf(w.Code), detail: body.Detail, view: view}
 }

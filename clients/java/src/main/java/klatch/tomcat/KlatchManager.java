@@ -137,7 +137,7 @@ public final class KlatchManager extends ManagerBase {
         secretSuffix = name == null ? "" : "-" + Key.hash(name);
         listeners = new Listeners(this, "tomcat" + secretSuffix);
         renewals = new ScheduledThreadPoolExecutor(
-                RENEWAL_THREADS, new TaskThreadFactory("klatch-lease-", true, Thread.NORM_PRIORITY));
+                RENEWAL_THREADS, new TaskThreadFactory("klatch-lock-", true, Thread.NORM_PRIORITY));
         renewals.setRemoveOnCancelPolicy(true);
         valve = new KlatchValve(this);
         synchronized (host.getPipeline()) { // applications may start in parallel

@@ -93,7 +93,7 @@ final class KlatchSession extends StandardSession {
             return views.stream()
                     .max(Comparator.comparing((View view) -> view.exchange.isAsync())
                             .thenComparing(view -> !view.fresh)
-                            .thenComparing(view -> view.lease != null))
+                            .thenComparing(view -> view.clusterLock != null))
                     .orElse(spare);
         }
     }
@@ -109,8 +109,8 @@ final class KlatchSession extends StandardSession {
         }
         boolean streaming = view.exchange.isCommitted();
         return viewsOf(view.state.key)
-                .filter(other -> streaming || other.lease != null || other.state == view.state)
-                .max(Comparator.comparing((View other) -> other.lease != null).thenComparing(views::indexOf))
+                .filter(other -> streaming || other.clusterLock != null || other.state == view.state)
+                .max(Comparator.comparing((View other) -> other.clusterLock != null).thenComparing(views::indexOf))
                 .orElseThrow();
     }
 

@@ -26,7 +26,7 @@ final class View {
     /** The unsaved timeout, or null. */
     volatile Integer idleSeconds;
 
-    volatile Lease lease;
+    volatile ClusterLock clusterLock;
     /** Whether this request has made the key, so that nobody else can know it. */
     volatile boolean fresh;
     /** Whether another request has changed the ID, so that the browser may have newer cookies. */
@@ -62,7 +62,7 @@ final class View {
         }
         long version = Math.max(after, newest);
         Reply reply = exclusive
-                ? Lease.acquire(manager.client, storedKey, version)
+                ? ClusterLock.acquire(manager.client, storedKey, version)
                 : manager.client.send(read.after(version));
         if (exclusive && reply.isError("session-replaced")) {
             return load(after, false);
@@ -77,7 +77,7 @@ final class View {
             used.values().removeIf(attribute -> !attribute.isUnsaved());
             writable.retainAll(used.keySet());
             if (exclusive) {
-                lease = new Lease(manager, storedKey, (String) reply.json().get("token"));
+                clusterLock = new ClusterLock(manager, storedKey, (String) reply.json().get("token"));
                 state = new State(storedKey);
             }
             if (reply.status() != 304) {
@@ -208,10 +208,10 @@ final class View {
 
     private void write(Map<Attribute, Object> changes, String user, boolean last) {
         boolean newKey = storedKey != state.key;
-        boolean locked = lease != null && lease.isHeld();
+        boolean locked = clusterLock != null && clusterLock.isHeld();
         Call call = newCall(user != null, locked && last);
         call.header("Klatch-Proof", proof);
-        call.header("Klatch-Lease", locked ? lease.token : null);
+        call.header("Klatch-Lock", locked ? clusterLock.token : null);
         synchronized (session.lock) {
             call.after(state.newest()).change(fields(changes.keySet(), user), values(changes, user));
         }
@@ -226,9 +226,9 @@ final class View {
             idleSeconds = null;
         }
         if (locked && newKey) {
-            lease.release(storedKey);
+            clusterLock.release(storedKey);
         } else if (locked && last) {
-            lease.forget();
+            clusterLock.forget();
         }
     }
 
@@ -308,13 +308,13 @@ final class View {
         synchronized (session.lock) {
             if (failed) {
                 writable.forEach(name -> state.revert(used.get(name)));
-            } else if (lease != null && !ended) {
+            } else if (clusterLock != null && !ended) {
                 session.viewsOf(state.key).forEach(this::handOver);
             }
             session.close(this);
         }
-        if (lease != null) {
-            lease.release(storedKey);
+        if (clusterLock != null) {
+            clusterLock.release(storedKey);
         }
     }
 }

@@ -22,29 +22,29 @@ import (
 	"klatch/store/memory"
 )
 
-// lock locks a session and returns the Klatch-Lease header and the full response.
+// lock locks a session and returns the Klatch-Lock header and the full response.
 func (r *rig) lock(path, body string) (header string, taken testResponse) {
 	r.t.Helper()
-	taken = r.expect(http.StatusOK, http.MethodPost, path+"/lease", body)
+	taken = r.expect(http.StatusOK, http.MethodPost, path+"/lock", body)
 	token, _ := taken.body["token"].(string)
-	if token == "" || taken.header.Get("Klatch-Lease") != token {
-		r.t.Fatalf("POST lease = %v %s, want the token in header and body", taken.header, taken.text)
+	if token == "" || taken.header.Get("Klatch-Lock") != token {
+		r.t.Fatalf("POST lock = %v %s, want the token in header and body", taken.header, taken.text)
 	}
-	return "Klatch-Lease: " + token, taken
+	return "Klatch-Lock: " + token, taken
 }
 
-func TestLeaseExcludesOtherWriters(t *testing.T) {
+func TestLockExcludesOtherWriters(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
 		path, created := r.create(`{"attributes":{"n":1}}`)
-		lease, taken := r.lock(path, "")
+		lock, taken := r.lock(path, "")
 		if taken.header.Get("ETag") != created.header.Get("ETag") ||
 			fmt.Sprint(taken.body["session"].(map[string]any)["attributes"]) != "map[n:1]" {
-			t.Errorf("POST lease = %v %s, want the unchanged session", taken.header, taken.text)
+			t.Errorf("POST lock = %v %s, want the unchanged session", taken.header, taken.text)
 		}
 
 		for _, refused := range []testResponse{
-			r.expectProblem(http.StatusLocked, "session-locked", http.MethodPost, path+"/lease", `{"wait":"20ms"}`),
+			r.expectProblem(http.StatusLocked, "session-locked", http.MethodPost, path+"/lock", `{"wait":"20ms"}`),
 			r.expectProblem(http.StatusLocked, "session-locked", http.MethodPatch, path+"?wait=0", `{"n":7}`),
 			r.expectProblem(http.StatusLocked, "session-locked", http.MethodPut, path+"?wait=0.02", `{"n":7}`),
 		} {
@@ -54,33 +54,33 @@ func TestLeaseExcludesOtherWriters(t *testing.T) {
 		}
 		r.expect(http.StatusOK, http.MethodGet, path+"?consistency=latest", "")
 
-		r.expect(http.StatusOK, http.MethodPatch, path, `{"n":2}`, lease)
-		renewed := r.expect(http.StatusOK, http.MethodPut, path+"/lease", `{"ttl":60}`, lease)
+		r.expect(http.StatusOK, http.MethodPatch, path, `{"n":2}`, lock)
+		renewed := r.expect(http.StatusOK, http.MethodPut, path+"/lock", `{"ttl":60}`, lock)
 		if renewed.body["token"] != taken.body["token"] {
-			t.Errorf("PUT lease = %s, want the same token", renewed.text)
+			t.Errorf("PUT lock = %s, want the same token", renewed.text)
 		}
-		r.expect(http.StatusOK, http.MethodPut, path+"?release", `{"n":3}`, lease)
+		r.expect(http.StatusOK, http.MethodPut, path+"?release", `{"n":3}`, lock)
 		r.expect(http.StatusOK, http.MethodPatch, path+"?wait=0", `{"m":1}`)
 
-		lease, _ = r.lock(path, `{"ttl":"1m","wait":0}`)
-		r.expect(http.StatusNoContent, http.MethodDelete, path+"/lease", "", lease)
+		lock, _ = r.lock(path, `{"ttl":"1m","wait":0}`)
+		r.expect(http.StatusNoContent, http.MethodDelete, path+"/lock", "", lock)
 		if got := r.expect(http.StatusOK, http.MethodGet, path, ""); !strings.Contains(got.text, `{"m":1,"n":3}`) {
 			t.Errorf("session = %s, want m = 1, n = 3", got.text)
 		}
 	})
 }
 
-func TestLostLeaseIsRejected(t *testing.T) {
+func TestLostLockIsRejected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
 		path, _ := r.create(`{"attributes":{"n":1}}`)
 		late, _ := r.lock(path, `{"ttl":"100ms"}`)
 		current, _ := r.lock(path, "") // blocks until the first lock expires
-		for _, lease := range []string{late, "Klatch-Lease: 1"} {
-			r.expectProblem(http.StatusConflict, "lock-lost", http.MethodPatch, path, `{"n":7}`, lease)
-			r.expectProblem(http.StatusConflict, "lock-lost", http.MethodPut, path+"?release", `{"n":7}`, lease)
-			r.expectProblem(http.StatusConflict, "lock-lost", http.MethodPut, path+"/lease", "", lease)
-			r.expectProblem(http.StatusConflict, "lock-lost", http.MethodDelete, path+"/lease", "", lease)
+		for _, lock := range []string{late, "Klatch-Lock: 1"} {
+			r.expectProblem(http.StatusConflict, "lock-lost", http.MethodPatch, path, `{"n":7}`, lock)
+			r.expectProblem(http.StatusConflict, "lock-lost", http.MethodPut, path+"?release", `{"n":7}`, lock)
+			r.expectProblem(http.StatusConflict, "lock-lost", http.MethodPut, path+"/lock", "", lock)
+			r.expectProblem(http.StatusConflict, "lock-lost", http.MethodDelete, path+"/lock", "", lock)
 		}
 		got := r.expect(http.StatusOK, http.MethodPatch, path, `{"m":1}`, current)
 		if !strings.Contains(got.text, `{"m":1,"n":1}`) {
@@ -89,33 +89,33 @@ func TestLostLeaseIsRejected(t *testing.T) {
 	})
 }
 
-func TestLeaseDoesNotBlockDelete(t *testing.T) {
+func TestLockDoesNotBlockDelete(t *testing.T) {
 	r := newRig(t)
 	path, _ := r.create(`{}`)
-	lease, _ := r.lock(path, "")
+	lock, _ := r.lock(path, "")
 	r.expect(http.StatusNoContent, http.MethodDelete, path, "")
-	r.expectProblem(http.StatusNotFound, "session-gone", http.MethodPatch, path, `{"n":1}`, lease)
-	r.expectProblem(http.StatusNotFound, "session-gone", http.MethodPut, path+"/lease", "", lease)
-	r.expectProblem(http.StatusNotFound, "session-gone", http.MethodPost, path+"/lease", "")
+	r.expectProblem(http.StatusNotFound, "session-gone", http.MethodPatch, path, `{"n":1}`, lock)
+	r.expectProblem(http.StatusNotFound, "session-gone", http.MethodPut, path+"/lock", "", lock)
+	r.expectProblem(http.StatusNotFound, "session-gone", http.MethodPost, path+"/lock", "")
 }
 
-func TestLeaseRejectsMalformedRequests(t *testing.T) {
+func TestLockRejectsMalformedRequests(t *testing.T) {
 	r := newRig(t)
 	path, _ := r.create(`{}`)
 	for _, c := range []struct{ method, at, body, header string }{
-		{"POST", "/lease", `{"ttl":"1ms"}`, ""},
-		{"POST", "/lease", `{"ttl":"never"}`, ""},
-		{"POST", "/lease", `{"wait":"2m"}`, ""},
-		{"POST", "/lease", `{"wait":"never"}`, ""},
-		{"POST", "/lease", `{"time":1}`, ""},
-		{"POST", "/lease?wait=1", ``, ""},
-		{"PUT", "/lease", ``, ""},
-		{"PUT", "/lease", `{"ttl":"11m"}`, "Klatch-Lease: 1"},
-		{"DELETE", "/lease", ``, ""},
-		{"DELETE", "/lease", ``, "Klatch-Lease: mine"},
-		{"PATCH", "", `{}`, "Klatch-Lease: 0"},
+		{"POST", "/lock", `{"ttl":"1ms"}`, ""},
+		{"POST", "/lock", `{"ttl":"never"}`, ""},
+		{"POST", "/lock", `{"wait":"2m"}`, ""},
+		{"POST", "/lock", `{"wait":"never"}`, ""},
+		{"POST", "/lock", `{"time":1}`, ""},
+		{"POST", "/lock?wait=1", ``, ""},
+		{"PUT", "/lock", ``, ""},
+		{"PUT", "/lock", `{"ttl":"11m"}`, "Klatch-Lock: 1"},
+		{"DELETE", "/lock", ``, ""},
+		{"DELETE", "/lock", ``, "Klatch-Lock: mine"},
+		{"PATCH", "", `{}`, "Klatch-Lock: 0"},
 		{"PATCH", "?release", `{}`, ""},
-		{"PATCH", "?release=perhaps", `{}`, "Klatch-Lease: 1"},
+		{"PATCH", "?release=perhaps", `{}`, "Klatch-Lock: 1"},
 		{"PATCH", "?wait=soon", `{}`, ""},
 		{"PUT", "?wait=61", `{}`, ""},
 	} {
@@ -174,15 +174,15 @@ func send(t *testing.T, client *http.Client, method, url, body string) (status i
 	return response.StatusCode, string(read)
 }
 
-func TestLeaseWaitExtendsRequestTimeout(t *testing.T) {
+func TestLockWaitExtendsRequestTimeout(t *testing.T) {
 	onVirtualTime(t, asIs, func(t *testing.T, path string, client *http.Client) {
 		for _, c := range []struct{ method, url, body string }{
-			{http.MethodPost, path + "/lease", `{"wait":"50s"}`},
+			{http.MethodPost, path + "/lock", `{"wait":"50s"}`},
 			{http.MethodPatch, path + "?wait=50s", `{"x":1}`},
 		} {
-			status, text := send(t, client, http.MethodPost, path+"/lease", `{"ttl":"40s","wait":"1m"}`)
+			status, text := send(t, client, http.MethodPost, path+"/lock", `{"ttl":"40s","wait":"1m"}`)
 			if status != http.StatusOK {
-				t.Fatalf("POST lease = %d %s, want 200", status, text)
+				t.Fatalf("POST lock = %d %s, want 200", status, text)
 			}
 			begun := time.Now()
 			status, text = send(t, client, c.method, c.url, c.body)
@@ -194,7 +194,7 @@ func TestLeaseWaitExtendsRequestTimeout(t *testing.T) {
 	})
 }
 
-func TestLeaseReleasedOnClientDisconnect(t *testing.T) {
+func TestLockReleasedOnClientDisconnect(t *testing.T) {
 	var s *fake.Store
 	wrap := func(kept store.Store) store.Store { s = fake.NewStore(kept); return s }
 	onVirtualTime(t, wrap, func(t *testing.T, path string, client *http.Client) {
@@ -207,7 +207,7 @@ func TestLeaseReleasedOnClientDisconnect(t *testing.T) {
 			}
 			return op.Apply()
 		})
-		request, err := http.NewRequestWithContext(ctx, http.MethodPost, path+"/lease", nil)
+		request, err := http.NewRequestWithContext(ctx, http.MethodPost, path+"/lock", nil)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -16,26 +16,26 @@ import (
 	"klatch/internal/testkit/testcluster"
 )
 
-// clientLease is a lease acquired through the API.
-type clientLease struct {
-	header string // request header carrying the lease token
+// clientLock is a lock acquired through the API.
+type clientLock struct {
+	header string // request header carrying the lock token
 	n      int    // session attribute n at acquisition
 	at     time.Time
 }
 
-// errLocked means that the wait for a lease timed out.
+// errLocked means that the wait for a lock timed out.
 var errLocked = errors.New("the session is locked")
 
-// acquire acquires a client lease, or returns errLocked if the wait times out. It is safe for concurrent use.
-func (n *node) acquire(path, body string) (clientLease, error) {
-	got, err := request(n.t.Context(), http.MethodPost, "http://"+n.API+path+"/lease", body)
+// acquire acquires a client lock, or returns errLocked if the wait times out. It is safe for concurrent use.
+func (n *node) acquire(path, body string) (clientLock, error) {
+	got, err := request(n.t.Context(), http.MethodPost, "http://"+n.API+path+"/lock", body)
 	if err == nil && got.status == http.StatusLocked {
-		return clientLease{}, fmt.Errorf("%s: %w", n.Name, errLocked)
+		return clientLock{}, fmt.Errorf("%s: %w", n.Name, errLocked)
 	}
 	if err != nil || got.status != http.StatusOK {
-		return clientLease{}, fmt.Errorf("acquiring a lease through %s: %d %s, %v", n.Name, got.status, got.body, err)
+		return clientLock{}, fmt.Errorf("acquiring a lock through %s: %d %s, %v", n.Name, got.status, got.body, err)
 	}
-	lease := clientLease{at: time.Now()}
+	lock := clientLock{at: time.Now()}
 	var taken struct {
 		Token   string
 		Session struct {
@@ -43,35 +43,35 @@ func (n *node) acquire(path, body string) (clientLease, error) {
 		}
 	}
 	err = json.Unmarshal(got.body, &taken)
-	lease.header, lease.n = "Klatch-Lease: "+taken.Token, taken.Session.Attributes.N
-	return lease, err
+	lock.header, lock.n = "Klatch-Lock: "+taken.Token, taken.Session.Attributes.N
+	return lock, err
 }
 
-// free releases a client's lease. It is safe for concurrent use.
-func (n *node) free(path string, lease clientLease) error {
-	got, err := request(n.t.Context(), http.MethodDelete, "http://"+n.API+path+"/lease", "", lease.header)
+// free releases a client's lock. It is safe for concurrent use.
+func (n *node) free(path string, lock clientLock) error {
+	got, err := request(n.t.Context(), http.MethodDelete, "http://"+n.API+path+"/lock", "", lock.header)
 	if err != nil || got.status != http.StatusNoContent {
-		return fmt.Errorf("releasing a lease through %s: %d %s, %v", n.Name, got.status, got.body, err)
+		return fmt.Errorf("releasing a lock through %s: %d %s, %v", n.Name, got.status, got.body, err)
 	}
 	return nil
 }
 
-// incrementAlone acquires a lease through the node and adds one to attribute n. The write also releases the lease.
+// incrementAlone acquires a lock through the node and adds one to attribute n. The write also releases the lock.
 func (n *node) incrementAlone(path string) error {
-	lease, err := n.acquire(path, `{"wait":"30s"}`)
+	lock, err := n.acquire(path, `{"wait":"30s"}`)
 	if err != nil {
 		return err
 	}
 	got, err := request(n.t.Context(), http.MethodPatch, "http://"+n.API+path+"?release",
-		fmt.Sprintf(`{"n":%d}`, lease.n+1), lease.header)
+		fmt.Sprintf(`{"n":%d}`, lock.n+1), lock.header)
 	if err != nil || got.status != http.StatusOK {
 		return fmt.Errorf("saving through %s: %d %s, %v", n.Name, got.status, got.body, err)
 	}
 	return nil
 }
 
-// leases returns the value of klatch_locks_total for an event.
-func (n *node) leases(event string) int {
+// locks returns the value of klatch_locks_total for an event.
+func (n *node) locks(event string) int {
 	n.t.Helper()
 	return n.counter("klatch_locks_total", `event="`+event+`"`)
 }
@@ -95,8 +95,8 @@ func (all nodes) expectAttribute(path, name, want string) {
 	}
 }
 
-// Eight clients increment a counter 200 times under leases, through three nodes. No increment may be lost.
-func TestLeaseSerializesIncrements(t *testing.T) {
+// Eight clients increment a counter 200 times under locks, through three nodes. No increment may be lost.
+func TestLockSerializesIncrements(t *testing.T) {
 	onBothStores(t, func(t *testing.T, store string) {
 		const writers, increments = 8, 200
 		cluster := startNodesOn(t, 3, store, "--session.locking", "exclusive", "--session.lock-wait", "30s")
@@ -104,7 +104,7 @@ func TestLeaseSerializesIncrements(t *testing.T) {
 			by        string
 			increment func(n *node, path, secret string) error
 		}{
-			{"clients with leases", func(n *node, path, _ string) error { return n.incrementAlone(path) }},
+			{"clients with locks", func(n *node, path, _ string) error { return n.incrementAlone(path) }},
 			{"exclusive requests", func(n *node, _, secret string) error {
 				got, err := request(t.Context(), http.MethodPut, "http://"+n.App+"/app?name=n&add=1", "",
 					"Cookie: klatch="+secret)
@@ -140,9 +140,9 @@ func TestLeaseSerializesIncrements(t *testing.T) {
 	})
 }
 
-// A client lets its one-second lease expire. Once another client has taken over, the first can neither write nor
+// A client lets its one-second lock expire. Once another client has taken over, the first can neither write nor
 // release.
-func TestLeaseFencesExpiredHolder(t *testing.T) {
+func TestLockFencesExpiredHolder(t *testing.T) {
 	onBothStores(t, func(t *testing.T, store string) {
 		cluster := startNodesOn(t, 3, store)
 		a, b := cluster[0], cluster[1]
@@ -155,12 +155,12 @@ func TestLeaseFencesExpiredHolder(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		t.Logf("the lease of 1 s was taken over after %s", next.at.Sub(late.at).Round(time.Millisecond))
+		t.Logf("the lock of 1 s was taken over after %s", next.at.Sub(late.at).Round(time.Millisecond))
 		b.do(http.MethodPatch, path+"?release", `{"x":2}`, ok, next.header)
 
 		for _, refused := range []reply{
 			a.do(http.MethodPatch, path+"?release", `{"x":1}`, []int{http.StatusConflict}, late.header),
-			a.do(http.MethodDelete, path+"/lease", "", []int{http.StatusConflict}, late.header),
+			a.do(http.MethodDelete, path+"/lock", "", []int{http.StatusConflict}, late.header),
 		} {
 			if refused.problem.Type != "urn:klatch:error:lock-lost" {
 				t.Errorf("refused by %s", refused.body)
@@ -170,8 +170,8 @@ func TestLeaseFencesExpiredHolder(t *testing.T) {
 	})
 }
 
-// Twenty requests on three nodes wait for one lease. Each node must serve its waiters in FIFO order.
-func TestLeaseWakesWaitersInOrderWithoutPolling(t *testing.T) {
+// Twenty requests on three nodes wait for one lock. Each node must serve its waiters in FIFO order.
+func TestLockWakesWaitersInOrderWithoutPolling(t *testing.T) {
 	onBothStores(t, func(t *testing.T, store string) {
 		const waiters = 20
 		cluster := startNodesOn(t, 3, store)
@@ -190,18 +190,18 @@ func TestLeaseWakesWaitersInOrderWithoutPolling(t *testing.T) {
 		for i := range waiters {
 			n := cluster[i%3]
 			waiting.Go(func() {
-				lease, err := n.acquire(path, `{"wait":"30s"}`)
+				lock, err := n.acquire(path, `{"wait":"30s"}`)
 				if err != nil {
 					t.Error(err)
 					return
 				}
-				turns <- turn{i, i % 3, lease.at, time.Now()}
-				if err := n.free(path, lease); err != nil {
+				turns <- turn{i, i % 3, lock.at, time.Now()}
+				if err := n.free(path, lock); err != nil {
 					t.Error(err)
 				}
 			})
 			testcluster.Eventually(t, func() error { // queue the waiters one at a time
-				if i < 3 && n.leases("waited") == 0 ||
+				if i < 3 && n.locks("waited") == 0 ||
 					i >= 3 && !strings.Contains(n.Metrics(), fmt.Sprintf("\nklatch_lock_queue %d\n", i/3)) {
 					return fmt.Errorf("waiter %d is not waiting yet", i)
 				}
@@ -230,7 +230,7 @@ func TestLeaseWakesWaitersInOrderWithoutPolling(t *testing.T) {
 			handOvers = append(handOvers, turn.taken.Sub(freed))
 			freed = turn.freed
 			if turn.waiter < last[turn.node] {
-				t.Errorf("%s gave the lease to waiter %d after waiter %d",
+				t.Errorf("%s gave the lock to waiter %d after waiter %d",
 					cluster[turn.node].Name, turn.waiter, last[turn.node])
 			}
 			last[turn.node] = turn.waiter
@@ -247,13 +247,13 @@ func TestLeaseWakesWaitersInOrderWithoutPolling(t *testing.T) {
 	})
 }
 
-// A node is killed while holding a lease. Waiters on the other nodes must acquire it one at a time.
-func TestLeaseOfKilledNodePassesToOneWaiterAtATime(t *testing.T) {
+// A node is killed while holding a lock. Waiters on the other nodes must acquire it one at a time.
+func TestLockOfKilledNodePassesToOneWaiterAtATime(t *testing.T) {
 	onBothStores(t, func(t *testing.T, store string) {
 		cluster := startNodesOn(t, 3, store, "--session.locking", "exclusive")
 		holder, others := cluster[0], cluster[1:]
 		path, created := holder.create(`{"x":0}`)
-		leases := holder.leases("taken")
+		locks := holder.locks("taken")
 		go func() {
 			_, err := request(t.Context(), http.MethodPut, "http://"+holder.App+"/app?name=x&value=1&sleep=60000", "",
 				"Cookie: klatch="+created.session.Secret)
@@ -262,36 +262,36 @@ func TestLeaseOfKilledNodePassesToOneWaiterAtATime(t *testing.T) {
 			}
 		}()
 		testcluster.Eventually(t, func() error {
-			if holder.leases("taken") == leases {
-				return errors.New("the node has not acquired the lease yet")
+			if holder.locks("taken") == locks {
+				return errors.New("the node has not acquired the lock yet")
 			}
 			return nil
 		})
 
 		taken := make(chan time.Time, len(others))
-		var holding sync.Mutex // held by the current lease holder
+		var holding sync.Mutex // held by the current lock holder
 		var waiting sync.WaitGroup
 		for _, n := range others {
-			waited := n.leases("waited")
+			waited := n.locks("waited")
 			waiting.Go(func() {
-				lease, err := n.acquire(path, `{"wait":"30s"}`)
+				lock, err := n.acquire(path, `{"wait":"30s"}`)
 				if err != nil {
 					t.Error(err)
 					return
 				}
 				if !holding.TryLock() {
-					t.Error("two requests have the lease at once")
+					t.Error("two requests have the lock at once")
 					return
 				}
-				taken <- lease.at
+				taken <- lock.at
 				time.Sleep(100 * time.Millisecond)
 				holding.Unlock()
-				if err := n.free(path, lease); err != nil {
+				if err := n.free(path, lock); err != nil {
 					t.Error(err)
 				}
 			})
 			testcluster.Eventually(t, func() error {
-				if n.leases("waited") == waited {
+				if n.locks("waited") == waited {
 					return fmt.Errorf("%s has no waiting request yet", n.Name)
 				}
 				return nil
@@ -302,14 +302,14 @@ func TestLeaseOfKilledNodePassesToOneWaiterAtATime(t *testing.T) {
 		waiting.Wait()
 		close(taken)
 		for at := range taken {
-			t.Logf("the first waiter got the lease %s after the kill", at.Sub(killed).Round(time.Millisecond))
+			t.Logf("the first waiter got the lock %s after the kill", at.Sub(killed).Round(time.Millisecond))
 		}
 		others.expectAttribute(path, "x", "0")
 	})
 }
 
-// Requests that match --session.read-only must not wait for a lease.
-func TestLeaseDoesNotBlockReads(t *testing.T) {
+// Requests that match --session.read-only must not wait for a lock.
+func TestLockDoesNotBlockReads(t *testing.T) {
 	onBothStores(t, func(t *testing.T, store string) {
 		cluster := startNodesOn(t, 3, store, "--session.locking", "exclusive", "--session.read-only", "GET /app")
 		path, created := cluster[0].create(`{"x":0}`)
@@ -322,7 +322,7 @@ func TestLeaseDoesNotBlockReads(t *testing.T) {
 					cluster[i%3].Name, got.app.Version, created.session.Version)
 			}
 		}
-		lease, err := cluster[0].acquire(path, "")
+		lock, err := cluster[0].acquire(path, "")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -338,15 +338,15 @@ func TestLeaseDoesNotBlockReads(t *testing.T) {
 		if r, w := cluster.operations(); r != reads || w != writes {
 			t.Errorf("50 reads caused %d reads and %d writes of the store, want none", r-reads, w-writes)
 		}
-		t.Logf("50 reads under a lease took %s", took)
-		// This succeeds only if the client still holds the lease.
-		cluster[1].do(http.MethodPatch, path+"?release", `{"x":1}`, ok, lease.header)
+		t.Logf("50 reads under a lock took %s", took)
+		// This succeeds only if the client still holds the lock.
+		cluster[1].do(http.MethodPatch, path+"?release", `{"x":1}`, ok, lock.header)
 	})
 }
 
-// In sticky mode, the owner retains a session's lease, so it must serve reads without the store and write only on
+// In sticky mode, the owner retains a session's lock, so it must serve reads without the store and write only on
 // changes. Any other node that receives a request takes over.
-func TestLeaseLetsStickyOwnerReadWithoutTheStore(t *testing.T) {
+func TestLockLetsStickyOwnerReadWithoutTheStore(t *testing.T) {
 	onBothStores(t, func(t *testing.T, store string) {
 		cluster := startNodesOn(t, 3, store, "--session.mode", "sticky", "--session.locking", "exclusive")
 		a, b := cluster[0], cluster[1]
@@ -355,7 +355,7 @@ func TestLeaseLetsStickyOwnerReadWithoutTheStore(t *testing.T) {
 		send(t, http.MethodGet, "http://"+a.App+"/app", "", ok, cookie)
 
 		reads, writes := cluster.operations()
-		taken := a.leases("taken")
+		taken := a.locks("taken")
 		begun := time.Now()
 		var last reply
 		for i := range 1000 {
@@ -365,9 +365,9 @@ func TestLeaseLetsStickyOwnerReadWithoutTheStore(t *testing.T) {
 			}
 		}
 		took := time.Since(begun)
-		if r, w := cluster.operations(); r != reads || w-writes != 10 || a.leases("taken") != taken {
-			t.Errorf("1000 reads and 10 changes: %d reads and %d writes of the store, %d leases taken",
-				r-reads, w-writes, a.leases("taken")-taken)
+		if r, w := cluster.operations(); r != reads || w-writes != 10 || a.locks("taken") != taken {
+			t.Errorf("1000 reads and 10 changes: %d reads and %d writes of the store, %d locks taken",
+				r-reads, w-writes, a.locks("taken")-taken)
 		}
 		t.Logf("1000 reads and 10 changes on the owner took %s", took)
 
@@ -387,7 +387,7 @@ func TestLeaseLetsStickyOwnerReadWithoutTheStore(t *testing.T) {
 
 // A session's owner is frozen and another node takes over. On resuming, the old owner must not overwrite newer writes,
 // with or without a request in flight.
-func TestLeaseFencesResumedOwner(t *testing.T) {
+func TestLockFencesResumedOwner(t *testing.T) {
 	onBothStores(t, func(t *testing.T, store string) {
 		cluster := startNodesOn(t, 3, store, "--session.mode", "sticky", "--session.locking", "exclusive")
 		a, b := cluster[0], cluster[1]
@@ -439,8 +439,8 @@ func TestLeaseFencesResumedOwner(t *testing.T) {
 	})
 }
 
-// Fifty concurrent requests update one session on its owner, which must acquire the lease only once.
-func TestLeaseIsSharedByParallelRequestsOnOwner(t *testing.T) {
+// Fifty concurrent requests update one session on its owner, which must acquire the lock only once.
+func TestLockIsSharedByParallelRequestsOnOwner(t *testing.T) {
 	onBothStores(t, func(t *testing.T, store string) {
 		const tabs = 50
 		cluster := startNodesOn(t, 3, store, "--session.mode", "sticky", "--session.locking", "exclusive",
@@ -448,7 +448,7 @@ func TestLeaseIsSharedByParallelRequestsOnOwner(t *testing.T) {
 		a := cluster[0]
 		path, created := a.create(`{"n":0}`)
 		_, before := cluster.operations()
-		taken := a.leases("taken")
+		taken := a.locks("taken")
 		begun := time.Now()
 		var running sync.WaitGroup
 		for range tabs {
@@ -462,9 +462,9 @@ func TestLeaseIsSharedByParallelRequestsOnOwner(t *testing.T) {
 		}
 		running.Wait()
 		took := time.Since(begun)
-		if _, writes := cluster.operations(); writes-before != tabs+1 || a.leases("taken")-taken != 1 {
-			t.Errorf("%d requests: %d writes of the store, %d leases taken",
-				tabs, writes-before, a.leases("taken")-taken)
+		if _, writes := cluster.operations(); writes-before != tabs+1 || a.locks("taken")-taken != 1 {
+			t.Errorf("%d requests: %d writes of the store, %d locks taken",
+				tabs, writes-before, a.locks("taken")-taken)
 		}
 		t.Logf("%d parallel requests took %s", tabs, took)
 		cluster.expectAttribute(path, "n", fmt.Sprint(tabs))

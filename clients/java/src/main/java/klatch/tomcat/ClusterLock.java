@@ -5,7 +5,7 @@ import java.util.concurrent.Future;
 import java.util.concurrent.TimeUnit;
 
 /** A request's cluster-wide lock on a session. It renews itself until it is released. */
-final class Lease {
+final class ClusterLock {
     private static final String TTL = "5s";
     /** Longer than the TTL, so that a failed holder causes only a delay. */
     private static final int WAIT_MILLIS = 13_000;
@@ -27,15 +27,15 @@ final class Lease {
     }
 
     private static Call newCall(Key key, int waitMillis) {
-        var call = new Call("POST /v1/session/lease", key.secret());
+        var call = new Call("POST /v1/session/lock", key.secret());
         call.waitMillis = waitMillis;
         return call.json(Map.of("ttl", TTL, "wait", waitMillis + "ms"));
     }
 
-    Lease(KlatchManager manager, Key key, String token) {
+    ClusterLock(KlatchManager manager, Key key, String token) {
         this.manager = manager;
         this.token = token;
-        Runnable renew = () -> send(new Call("PUT /v1/session/lease", key.secret()).json(Map.of("ttl", TTL)));
+        Runnable renew = () -> send(new Call("PUT /v1/session/lock", key.secret()).json(Map.of("ttl", TTL)));
         renewal = manager.renewals.scheduleWithFixedDelay(renew, RENEW_MILLIS, RENEW_MILLIS, TimeUnit.MILLISECONDS);
     }
 
@@ -51,14 +51,14 @@ final class Lease {
     void release(Key key) {
         if (isHeld()) {
             forget();
-            send(new Call("DELETE /v1/session/lease", key.secret()));
+            send(new Call("DELETE /v1/session/lock", key.secret()));
         }
     }
 
     /** Ignores failures: the lock then expires, and klatch refuses the saves that depend on it. */
     private void send(Call call) {
         try {
-            manager.client.send(call.header("Klatch-Lease", token));
+            manager.client.send(call.header("Klatch-Lock", token));
         } catch (KlatchException e) {
             manager.getContext().getLogger().debug("Cannot renew or release a session lock", e);
         }

@@ -1,0 +1,107 @@
+package api
+
+import (
+	"cmp"
+	"context"
+	"net/http"
+	"time"
+
+	"klatch/internal/http/problem"
+	"klatch/internal/sessiondb"
+	"klatch/proto"
+)
+
+// lockHeader carries the caller's lock token.
+const lockHeader = "Klatch-Lock"
+
+// allowWait extends the request's deadline by the lock wait, so that a full requestTimeout remains once the lock is
+// acquired.
+func (c *Call) allowWait(wait time.Duration) context.CancelFunc {
+	wait = cmp.Or(wait, c.tenant.Sessions.LeaseWait())
+	return c.SetTimeout(requestTimeout + min(max(wait, 0), sessiondb.MaxLeaseWait))
+}
+
+// acquireLock locks a session on behalf of a client.
+func (c Call) acquireLock() error {
+	var body struct {
+		TTL  duration `json:"ttl"`
+		Wait maxWait  `json:"wait"`
+	}
+	if err := c.readOptionalJSON(&body); err != nil {
+		return err
+	}
+	load, err := c.loadOptions()
+	if err != nil {
+		return err
+	}
+	defer c.allowWait(time.Duration(body.Wait))()
+	id := c.Request.PathValue("id")
+	token, s, err := c.tenant.Sessions.Locker().AcquireForClient(c.Context(), id, sessiondb.LeaseOptions{
+		TTL: time.Duration(body.TTL), Wait: time.Duration(body.Wait), After: load.After, Proof: load.Proof,
+	})
+	if err != nil {
+		return err
+	}
+	if c.Context().Err() != nil { // the client disconnected without the token, so it cannot release the lock
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(c.Context()), requestTimeout)
+		defer cancel()
+		_ = c.tenant.Sessions.Locker().Release(ctx, id, token) // best effort; the lock has a TTL
+		return sessiondb.ErrLocked
+	}
+	c.setETag(s.Version())
+	c.SetHeader(lockHeader, token.String())
+	return c.writeSession(http.StatusOK, sessionBody{Session: s, lock: token})
+}
+
+// renewLock extends a lock's TTL.
+func (c Call) renewLock() error {
+	var body struct {
+		TTL duration `json:"ttl"`
+	}
+	if err := c.readOptionalJSON(&body); err != nil {
+		return err
+	}
+	token, err := c.requireLock()
+	if err != nil {
+		return err
+	}
+	err = c.tenant.Sessions.Locker().Renew(c.Context(), c.Request.PathValue("id"), token, time.Duration(body.TTL))
+	if err != nil {
+		return err
+	}
+	c.SetHeader(lockHeader, token.String())
+	return c.writeJSON(http.StatusOK, map[string]string{"token": token.String()})
+}
+
+// releaseLock releases a lock.
+func (c Call) releaseLock() error {
+	token, err := c.requireLock()
+	if err != nil {
+		return err
+	}
+	if err := c.tenant.Sessions.Locker().Release(c.Context(), c.Request.PathValue("id"), token); err != nil {
+		return err
+	}
+	return c.noContent()
+}
+
+// requireLock returns the caller's lock token, or an error if there is none.
+func (c Call) requireLock() (proto.Version, error) {
+	if c.Request.Header.Get(lockHeader) == "" {
+		return 0, problem.BadRequest("Header %s is missing: send the token that you got with the lock.", lockHeader)
+	}
+	return c.namedLock()
+}
+
+// namedLock returns the caller's lock token, or zero if there is none.
+func (c Call) namedLock() (proto.Version, error) {
+	text := c.Request.Header.Get(lockHeader)
+	if text == "" {
+		return 0, nil
+	}
+	token, err := proto.ParseVersion(text)
+	if err != nil || token == 0 {
+		return 0, problem.BadRequest("Header %s is malformed: send the token that you got with the lock.", lockHeader)
+	}
+	return token, nil
+}
