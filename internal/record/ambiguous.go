@@ -52,41 +52,60 @@ func (w *Write[V]) options() store.PutOptions {
 	return store.PutOptions{CAS: w.Base.cas(), TTL: w.TTL, Durability: w.Durability}
 }
 
-// commit is [Table.Commit] for one record.
-func commit[V any](ctx context.Context, records Records[V], w Write[V]) (entry *Entry[V], newest bool, err error) {
+// sendAndResolve sends a write or a transaction, and resolves an ambiguous outcome. It returns nil if the write was
+// applied, and ErrOutcomeUnknown if time runs out first.
+//
+// After an ambiguous attempt it calls resolve with the error of send, and sends again while the outcome is open. send
+// must repeat the same bytes with the same CAS, which the store cannot apply twice. The error of a resend says nothing
+// about the first attempt, so each one is resolved too.
+func sendAndResolve(
+	ctx context.Context, send func(context.Context) error, resolve func(context.Context, error) (outcome, error),
+) error {
 	if ctx.Err() != nil {
-		return nil, false, fmt.Errorf("%w: %w", store.ErrUnavailable, context.Cause(ctx)) // nothing was sent
+		return fmt.Errorf("%w: %w", store.ErrUnavailable, context.Cause(ctx)) // nothing was sent
 	}
 	ctx, cancel := detach(ctx, maxWait)
 	defer cancel()
+	first := send(ctx)
+	if !errors.Is(first, store.ErrAmbiguous) {
+		return first
+	}
+	for sendErr := first; sendErr != nil; sendErr = send(ctx) {
+		if found, err := resolve(ctx, sendErr); found != open {
+			return err
+		}
+		if clock.Sleep(ctx, RetryPause) != nil {
+			return fmt.Errorf("%w: %w", ErrOutcomeUnknown, first)
+		}
+	}
+	return nil
+}
+
+// commit is [Table.Commit] for one record.
+func commit[V any](ctx context.Context, records Records[V], w Write[V]) (entry *Entry[V], newest bool, err error) {
 	if isTracked(w.Value) {
 		defer records.pending().end(track(records.pending(), &w))
 	}
-	// The error of a resend says nothing about the first attempt, so each one is followed by a read.
-	var ambiguous error // the error of the first attempt that may have been applied
 	sinceSent := records.durability()
-	for {
-		entry, err := records.Put(ctx, w)
-		switch {
-		case err == nil:
-			return entry, true, nil
-		case ambiguous != nil:
-		case errors.Is(err, store.ErrAmbiguous) && isTracked(w.Value):
-			ambiguous = err
-		default:
-			return nil, false, err
+	send := func(ctx context.Context) (err error) {
+		entry, err = records.Put(ctx, w)
+		return err
+	}
+	var found outcome
+	resolve := func(ctx context.Context, sendErr error) (_ outcome, err error) {
+		if !isTracked(w.Value) {
+			return failed, sendErr // the record cannot show the outcome
 		}
-		entry, outcome, err := readBack(ctx, records, &w, sinceSent)
-		if outcome == applied || outcome == overtaken {
+		entry, found, err = readBack(ctx, records, &w, sinceSent)
+		if found == applied || found == overtaken {
 			records.publish(w.Notifications...)
 		}
-		if outcome != open {
-			return entry, outcome == applied, err
-		}
-		if clock.Sleep(ctx, RetryPause) != nil {
-			return nil, false, fmt.Errorf("%w: %w", ErrOutcomeUnknown, ambiguous)
-		}
+		return found, err
 	}
+	if err := sendAndResolve(ctx, send, resolve); err != nil {
+		return nil, false, err
+	}
+	return entry, found != overtaken, nil
 }
 
 // track registers a write in flight and returns its version, for pending.end.

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 
-	"klatch/internal/clock"
 	"klatch/internal/record/quota"
 	"klatch/proto"
 	"klatch/store"
@@ -83,11 +82,6 @@ func (tx *Txn) ApplyOnce(ctx context.Context, result any) error {
 
 // commit sends the transaction and resolves an ambiguous outcome.
 func (tx *Txn) commit(ctx context.Context) error {
-	if ctx.Err() != nil {
-		return fmt.Errorf("%w: %w", store.ErrUnavailable, context.Cause(ctx)) // nothing was sent
-	}
-	ctx, cancel := detach(ctx, maxWait)
-	defer cancel()
 	changes := make([]store.Change, 0, len(tx.writes)+len(tx.others))
 	var notifications []proto.Notification
 	for _, w := range tx.writes {
@@ -98,36 +92,24 @@ func (tx *Txn) commit(ctx context.Context) error {
 		notifications = append(notifications, w.notifications()...)
 	}
 	changes = append(changes, tx.others...)
-	// All writes are applied or none, so one record shows the outcome. It must list a new write.
-	witness := max(0, slices.IndexFunc(tx.writes, anyWrite.listsNewWrite))
-	var ambiguous error // of the first attempt that may have been applied
 	sinceSent := store.NewBarrier(tx.engine.Store)
-	for {
-		sent := tx.send(ctx, changes, notifications)
-		switch {
-		case sent == nil:
-			return nil
-		case ambiguous != nil:
-		case !errors.Is(sent, store.ErrAmbiguous):
-			return sent
-		case len(tx.writes) == 0:
-			return fmt.Errorf("%w: %v", store.ErrUnavailable, sent) // no record could change
-		default:
-			ambiguous = sent
+	send := func(ctx context.Context) error { return tx.send(ctx, changes, notifications) }
+	resolve := func(ctx context.Context, sendErr error) (outcome, error) {
+		if len(tx.writes) == 0 {
+			return failed, fmt.Errorf("%w: %v", store.ErrUnavailable, sendErr) // no record could change
 		}
-		outcome, err := tx.writes[witness].readBack(ctx, sinceSent)
+		// All writes are applied or none, so one record shows the outcome. It must list a new write.
+		witness := max(0, slices.IndexFunc(tx.writes, anyWrite.listsNewWrite))
+		found, err := tx.writes[witness].readBack(ctx, sinceSent)
 		switch {
-		case outcome == applied, outcome == overtaken:
+		case found == applied, found == overtaken:
 			tx.engine.Publish(notifications...)
-			return nil
-		case outcome == failed:
-			return err
-		case errors.Is(sent, store.ErrConflict) && !errors.Is(err, store.ErrUnavailable):
-			return sent // another record changed, so no attempt can succeed now
-		case clock.Sleep(ctx, RetryPause) != nil:
-			return fmt.Errorf("%w: %w", ErrOutcomeUnknown, ambiguous)
+		case found == open && errors.Is(sendErr, store.ErrConflict) && !errors.Is(err, store.ErrUnavailable):
+			return failed, sendErr // another record changed, so no attempt can succeed now
 		}
+		return found, err
 	}
+	return sendAndResolve(ctx, send, resolve)
 }
 
 // send is to a transaction what [Table.Put] is to one write.
