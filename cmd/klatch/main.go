@@ -14,10 +14,10 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"klatch/internal/bench"
+	"klatch/bench"
+	"klatch/demo"
 	"klatch/internal/cli"
 	"klatch/internal/config"
-	"klatch/internal/demo"
 	"klatch/internal/module"
 	"klatch/internal/telemetry/output"
 	"klatch/server"
@@ -38,7 +38,7 @@ func main() {
 	root := newRoot()
 	root.SetArgs(idsLast(os.Args[1:]))
 	err := root.ExecuteContext(ctx)
-	err = suggestDemo(ctx, demo.Client{}, err)
+	err = demo.Suggest(ctx, demo.Client{}, err)
 	stop()
 	if err != nil {
 		os.Exit(printError(err))
@@ -57,15 +57,14 @@ const maxFlush = time.Second
 
 // printError prints err and returns the exit code.
 func printError(err error) int {
-	if code, ok := errors.AsType[exitCode](err); ok {
-		return int(code)
+	if errors.Is(err, cli.ErrReported) {
+		return exitFailed
 	}
 	out := output.New(os.Stderr, nil)
 	fmt.Fprintln(out, "klatch:", err)
 	out.Flush(maxFlush)
 	var usage cli.UsageError
-	if errors.As(err, &usage) || errors.Is(err, config.ErrInvalid) || errors.Is(err, demo.ErrOptions) ||
-		errors.Is(err, bench.ErrOptions) {
+	if errors.As(err, &usage) || errors.Is(err, config.ErrInvalid) {
 		return exitUsage
 	}
 	return exitFailed
@@ -81,11 +80,6 @@ func outliveTerminal(cmd *cobra.Command, _ []string) {
 		cmd.SetContext(ctx)
 	}
 }
-
-// exitCode is an error that sets the exit status silently, for commands that have already reported the failure.
-type exitCode int
-
-func (c exitCode) Error() string { return fmt.Sprintf("exit code %d", int(c)) }
 
 func newRoot() *cobra.Command {
 	root := cli.Parent(&cobra.Command{
@@ -115,13 +109,14 @@ Start with: klatch demo`,
 	})
 	root.SetVersionTemplate(versionLine())
 	root.Flags().Bool("version", false, "print the version") // declared explicitly so that cobra does not claim -v
-	addGroup(root, "Run nodes", newDemo(), newInit(), newServe(server.Options{}), newCheck())
+	addGroup(root, "Run nodes",
+		demo.Command(newServe, hasModule, outliveTerminal), newInit(), newServe(server.Options{}), newCheck())
 	addGroup(root, "Monitor a cluster", newStatus(), newHealth())
 	addGroup(root, "Manage membership", newMembers(), newJoin(), newDrain())
 	data := addGroup(root, "Manage data", newSession(), newUser(), newTenant(), newPurge(), newStore())
 	addModuleCommands(root, data)
 	addGroup(root, "Manage credentials", newToken(), newKeyring())
-	other := addGroup(root, "Other commands", newBench(), newVersion(), newManual())
+	other := addGroup(root, "Other commands", bench.Command(release, outliveTerminal), newVersion(), newManual())
 	root.SetHelpCommandGroupID(other)
 	root.SetCompletionCommandGroupID(other)
 	cli.RejectRepeatedFlags(root)

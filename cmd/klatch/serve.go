@@ -15,9 +15,9 @@ import (
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
 
+	"klatch/demo"
 	"klatch/internal/cli"
 	"klatch/internal/config"
-	"klatch/internal/demo"
 	"klatch/internal/node"
 	"klatch/internal/telemetry/output"
 	"klatch/server"

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"klatch"
-	"klatch/internal/demo/web"
+	"klatch/demo/web"
 )
 
 func main() {

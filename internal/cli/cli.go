@@ -3,6 +3,7 @@
 package cli
 
 import (
+	"errors"
 	"fmt"
 
 	"github.com/spf13/cobra"
@@ -16,6 +17,9 @@ type Commander interface {
 	// has the settings of all modules, because a configuration file may contain any of them.
 	Commands(schema config.Schema) []*cobra.Command
 }
+
+// ErrReported makes a command fail without a message, because its output already says why.
+var ErrReported = errors.New("the command has reported a failure")
 
 // UsageError reports invalid flags or arguments.
 type UsageError struct{ error }

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"klatch/internal/bench"
+	"klatch/bench/loadgen"
 	"klatch/internal/testkit/testcert"
 	"klatch/internal/testkit/testcluster"
 )
@@ -167,7 +167,7 @@ func killUnderLoad(t *testing.T, tabs []*tab, victim string, mayFail bool, kill 
 	var dying, dead atomic.Bool
 	var failed atomic.Int64
 	late := make([]int, len(tabs)) // how many requests of each tab began after the kill
-	bench.Workload{Clients: len(tabs), Requests: requests, Do: func(i, n int) {
+	loadgen.Workload{Clients: len(tabs), Requests: requests, Do: func(i, n int) {
 		if n == requests/3 && !dying.Swap(true) {
 			kill()
 			dead.Store(true)

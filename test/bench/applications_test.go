@@ -17,7 +17,7 @@ import (
 
 	"github.com/prometheus/procfs"
 
-	"klatch/internal/bench"
+	"klatch/bench/loadgen"
 	"klatch/internal/testkit/pgtest"
 	"klatch/internal/testkit/testcluster"
 	"klatch/test/applications"
@@ -121,8 +121,8 @@ var typical = sessionSize{20, 100}
 
 // loadReport is the output of klatch bench sessions.
 type loadReport struct {
-	bench.Failures
-	Operations          map[string]bench.Times
+	loadgen.Failures
+	Operations          map[string]loadgen.Times
 	Seconds             float64
 	OperationsPerSecond float64
 }

@@ -12,7 +12,7 @@ import (
 
 	"github.com/gomodule/redigo/redis"
 
-	"klatch/internal/bench"
+	"klatch/bench/loadgen"
 	"klatch/internal/testkit/testcluster"
 )
 
@@ -134,7 +134,7 @@ func (e endpoint) benchmarkWithWait(b *testing.B, name string) sample {
 		conns[i] = e.dial(b)
 		defer conns[i].Close()
 	}
-	got := generate(b, bench.Workload{Clients: redisClients, Duration: turnTime}, func(client, _ int) error {
+	got := generate(b, loadgen.Workload{Clients: redisClients, Duration: turnTime}, func(client, _ int) error {
 		return e.exchange(conns[client], load.command, load.pipeline, func(int) int { return rand.N(redisKeys) })
 	})
 	got.requests *= float64(load.pipeline)

@@ -12,7 +12,7 @@ import (
 
 	"github.com/prometheus/procfs"
 
-	"klatch/internal/bench"
+	"klatch/bench/loadgen"
 )
 
 // turnTime is how long a contender takes the load in each round.
@@ -65,8 +65,8 @@ func compare(b *testing.B, contenders []contender, loads ...string) {
 }
 
 // generate runs a workload whose requests must all succeed.
-func generate(b *testing.B, w bench.Workload, request func(client, n int) error) sample {
-	var recorder bench.Recorder
+func generate(b *testing.B, w loadgen.Workload, request func(client, n int) error) sample {
+	var recorder loadgen.Recorder
 	w.Do = func(client, n int) {
 		start := time.Now()
 		err := request(client, n)

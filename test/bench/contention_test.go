@@ -11,7 +11,7 @@ import (
 
 	"github.com/gomodule/redigo/redis"
 
-	"klatch/internal/bench"
+	"klatch/bench/loadgen"
 	"klatch/internal/testkit/testcluster"
 )
 
@@ -80,7 +80,7 @@ func contend(b *testing.B, conns []redis.Conn, send func(redis.Conn, string) (an
 	for b.Loop() {
 		for _, clients := range []int{1, 48, len(conns)} {
 			shared := rand.Text()
-			got := generate(b, bench.Workload{Clients: clients, Duration: turnTime}, func(client, _ int) error {
+			got := generate(b, loadgen.Workload{Clients: clients, Duration: turnTime}, func(client, _ int) error {
 				_, err := send(conns[client], shared)
 				return err
 			})

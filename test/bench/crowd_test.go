@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"klatch/internal/bench"
+	"klatch/bench/loadgen"
 	"klatch/internal/testkit/testcluster"
 )
 
@@ -25,21 +25,21 @@ const (
 // identified by their indexes. Different clients may send concurrently.
 type crowd struct {
 	cluster   testcluster.Cluster
-	conns     [pacedClients][]*bench.Conn // by client and node
-	cookies   []string                    // by user
-	anonymous []string                    // the cookies of visitors who have yet to log in
+	conns     [pacedClients][]*loadgen.Conn // by client and node
+	cookies   []string                      // by user
+	anonymous []string                      // the cookies of visitors who have yet to log in
 }
 
 func newCrowd(b *testing.B, users int, cluster testcluster.Cluster) *crowd {
 	c := &crowd{cluster: cluster, cookies: make([]string, users)}
 	for client := range c.conns {
 		for _, n := range cluster {
-			conn := &bench.Conn{Address: n.API, Timeout: testcluster.Timeout}
+			conn := &loadgen.Conn{Address: n.API, Timeout: testcluster.Timeout}
 			b.Cleanup(conn.Close)
 			c.conns[client] = append(c.conns[client], conn)
 		}
 	}
-	generate(b, bench.Workload{Clients: clients / 2, Total: users}, func(client, user int) error {
+	generate(b, loadgen.Workload{Clients: clients / 2, Total: users}, func(client, user int) error {
 		return c.create(client, c.home(user), fmt.Sprint("user", user), &c.cookies[user])
 	})
 	return c
@@ -94,11 +94,11 @@ func (c *crowd) visit(client, node, user int) error {
 func (c *crowd) logins(b *testing.B) sample {
 	const visitors = 2000
 	added := make([]string, visitors-len(c.anonymous))
-	generate(b, bench.Workload{Clients: clients, Total: len(added)}, func(client, n int) error {
+	generate(b, loadgen.Workload{Clients: clients, Total: len(added)}, func(client, n int) error {
 		return c.create(client, 0, "", &added[n])
 	})
 	c.anonymous = append(c.anonymous, added...)
-	turn := bench.Workload{Clients: clients, Total: visitors, Duration: turnTime}
+	turn := loadgen.Workload{Clients: clients, Total: visitors, Duration: turnTime}
 	got := generate(b, turn, func(client, n int) error {
 		cookie := c.anonymous[n]
 		c.anonymous[n] = ""
@@ -111,11 +111,11 @@ func (c *crowd) logins(b *testing.B) sample {
 
 // browse sends visits of random users to the first nodes at a fixed rate, so think times are roughly exponential.
 // Latencies count from when a request was due, which avoids coordinated omission.
-func (c *crowd) browse(b *testing.B, nodes int, think, duration time.Duration) bench.Stats {
+func (c *crowd) browse(b *testing.B, nodes int, think, duration time.Duration) loadgen.Stats {
 	interval := think / time.Duration(len(c.cookies))
-	load := bench.Workload{Clients: pacedClients, Stagger: interval, Period: pacedClients * interval}
+	load := loadgen.Workload{Clients: pacedClients, Stagger: interval, Period: pacedClients * interval}
 	load.Duration = duration
-	var recorder bench.Recorder
+	var recorder loadgen.Recorder
 	start := time.Now()
 	load.Do = func(client, n int) {
 		node := rand.N(nodes)

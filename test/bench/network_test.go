@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"klatch/internal/bench"
+	"klatch/bench/loadgen"
 	"klatch/internal/testkit/testcluster"
 )
 
@@ -75,7 +75,7 @@ func (start remoteStore) throughput(b *testing.B) {
 			if load == "logins" {
 				return c.logins(b)
 			}
-			return generate(b, bench.Workload{Clients: clients, Duration: turnTime}, func(client, _ int) error {
+			return generate(b, loadgen.Workload{Clients: clients, Duration: turnTime}, func(client, _ int) error {
 				if load == "writes" {
 					return c.write(client, 0, c.pick(client, clients))
 				}
@@ -148,7 +148,7 @@ func startRouting(b *testing.B, build build, sticky bool) contender {
 		return nil
 	}))
 	turn := func(b *testing.B, load string) sample {
-		return generate(b, bench.Workload{Clients: clients, Duration: turnTime}, func(client, _ int) error {
+		return generate(b, loadgen.Workload{Clients: clients, Duration: turnTime}, func(client, _ int) error {
 			user := c.pick(client, clients)
 			node := rand.N(len(c.cluster))
 			if sticky {

@@ -11,7 +11,7 @@ import (
 	"os/exec"
 	"testing"
 
-	"klatch/internal/bench"
+	"klatch/bench/loadgen"
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/testcluster"
 )
@@ -47,7 +47,7 @@ func (s site) countKeptUpdates(b *testing.B) {
 		url := func(route string, i int) string {
 			return fmt.Sprintf("%s/%s?name=v%d&work=30", s.urls[i%len(s.urls)], route, i)
 		}
-		generate(b, bench.Workload{Clients: updates, Requests: 1}, func(i, _ int) error {
+		generate(b, loadgen.Workload{Clients: updates, Requests: 1}, func(i, _ int) error {
 			return v.get(url("count", i), nil)
 		})
 		for i := range updates {
@@ -81,7 +81,7 @@ func BenchmarkSessionStores(b *testing.B) {
 			visitors[i] = newVisitor(b, s.urls[i%len(s.urls)])
 		}
 		contenders = append(contenders, contender{s.name, s.pids, func(b *testing.B, load string) sample {
-			return generate(b, bench.Workload{Clients: len(visitors), Duration: turnTime}, func(i, n int) error {
+			return generate(b, loadgen.Workload{Clients: len(visitors), Duration: turnTime}, func(i, n int) error {
 				path := readPath
 				if load == "saves" || load == "mixed" && n%2 == 0 {
 					path = savePath
@@ -137,7 +137,7 @@ const (
 
 // visitor is a browser. It sends its latest cookie to every port on 127.0.0.1, so the servers of a site look like one.
 // This matters because klatch's cookie carries the session version.
-type visitor struct{ *bench.Runner }
+type visitor struct{ *loadgen.Runner }
 
 // newVisitor returns a visitor with a new session.
 func newVisitor(b *testing.B, server string) visitor {
@@ -145,13 +145,13 @@ func newVisitor(b *testing.B, server string) visitor {
 	check(b, err)
 	client := &http.Client{Jar: jar, Transport: &http.Transport{}, Timeout: testcluster.Timeout}
 	b.Cleanup(client.CloseIdleConnections)
-	v := visitor{&bench.Runner{Context: b.Context(), Client: client}}
+	v := visitor{&loadgen.Runner{Context: b.Context(), Client: client}}
 	check(b, v.get(server+savePath, nil))
 	return v
 }
 
 // get requests a page, and decodes it as JSON unless result is nil.
 func (v visitor) get(url string, result any) error {
-	_, err := v.Try(v.Context, bench.Request{URL: url, JSON: result})
+	_, err := v.Try(v.Context, loadgen.Request{URL: url, JSON: result})
 	return err
 }

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"klatch/internal/bench"
+	"klatch/bench/loadgen"
 	"klatch/internal/testkit/testcluster"
 )
 
@@ -24,10 +24,10 @@ func BenchmarkSizes(b *testing.B) {
 		store = "sqlite:klatch.db" // in the node's directory
 	}
 	cluster := startCluster(b, *nodes, store, func(*testcluster.Node) []string { return nil })
-	elapsed, err := bench.Run(b.Context(), b.Logf, func(r *bench.Runner, elapsed *time.Duration) {
-		*elapsed = r.Run(bench.Workload{Clients: 128, Total: *sessions, Do: func(_, i int) {
+	elapsed, err := loadgen.Run(b.Context(), b.Logf, func(r *loadgen.Runner, elapsed *time.Duration) {
+		*elapsed = r.Run(loadgen.Workload{Clients: 128, Total: *sessions, Do: func(_, i int) {
 			url := "http://" + cluster[i%len(cluster)].App + "/app?attributes=10&size=100"
-			r.Send(bench.Request{Method: http.MethodPost, URL: url})
+			r.Send(loadgen.Request{Method: http.MethodPost, URL: url})
 		}})
 	})
 	check(b, err)

@@ -14,7 +14,7 @@ import (
 	"strings"
 	"testing"
 
-	"klatch/internal/bench"
+	"klatch/bench/loadgen"
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/testcluster"
 )
@@ -98,12 +98,12 @@ func benchmarkAPI(b *testing.B) {
 
 // createSessions creates 1,000 sessions of 1 KiB, and returns their IDs.
 func createSessions(b *testing.B, n *testcluster.Node) []string {
-	request := bench.Request{
+	request := loadgen.Request{
 		Method: http.MethodPost,
 		URL:    "http://" + n.API + "/v1/sessions",
 		Body:   json.RawMessage(`{"attributes": {"cart": "` + strings.Repeat("0", 1000) + `"}}`),
 	}
-	ids, err := bench.Run(b.Context(), b.Logf, func(r *bench.Runner, ids *[]string) {
+	ids, err := loadgen.Run(b.Context(), b.Logf, func(r *loadgen.Runner, ids *[]string) {
 		for range 1000 {
 			var session struct{ ID string }
 			request.JSON = &session

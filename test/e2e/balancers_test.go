@@ -18,7 +18,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"klatch/internal/bench"
+	"klatch/bench/loadgen"
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/testcluster"
 )
@@ -108,7 +108,7 @@ func testKilledNode(t *testing.T, name, mode string) {
 	var answered, failed atomic.Int64
 	var dying, dead atomic.Bool
 	late := make([]int, len(users)) // requests of each user that began after the kill
-	stop := startLoad(t, bench.Workload{Clients: len(users), Do: func(i, _ int) {
+	stop := startLoad(t, loadgen.Workload{Clients: len(users), Do: func(i, _ int) {
 		defer answered.Add(1)
 		if dead.Load() {
 			late[i]++
@@ -158,7 +158,7 @@ func testRefusedConnections(t *testing.T, name string) {
 		}
 	}
 	victim.Close()
-	bench.Workload{Clients: len(users), Requests: 3, Do: func(i, _ int) {
+	loadgen.Workload{Clients: len(users), Requests: 3, Do: func(i, _ int) {
 		if _, err := users[i].do(http.MethodPut); err != nil {
 			t.Errorf("a write failed instead of going to another server: %v", err)
 		}

@@ -13,8 +13,8 @@ import (
 	"testing"
 	"time"
 
-	"klatch/internal/bench"
-	"klatch/internal/bench/launch"
+	"klatch/bench/launch"
+	"klatch/bench/loadgen"
 	"klatch/internal/testkit/testcluster"
 )
 
@@ -33,7 +33,7 @@ func startDatabase(t *testing.T, name string) string {
 	started, stop, stopped := make(chan string), make(chan struct{}), make(chan error, 1)
 	go func() {
 		defer close(started)
-		_, err := bench.Run(context.Background(), t.Logf, func(r *bench.Runner, _ *any) {
+		_, err := loadgen.Run(context.Background(), t.Logf, func(r *loadgen.Runner, _ *any) {
 			started <- launch.Database(r, filepath.Dir(binary(t)), name)
 			<-stop
 		})

@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"klatch/internal/bench"
+	"klatch/bench/loadgen"
 )
 
 var (
@@ -110,12 +110,12 @@ func churn(t *testing.T, c localCluster) {
 		smallPaths = append(smallPaths, path)
 	}
 	// Changing one attribute stores the whole session again.
-	rewrite := func(paths []string, period time.Duration, recorder *bench.Recorder) (stop func()) {
-		return startLoad(t, bench.Workload{Clients: len(paths), Period: period, Do: func(client, i int) {
+	rewrite := func(paths []string, period time.Duration, recorder *loadgen.Recorder) (stop func()) {
+		return startLoad(t, loadgen.Workload{Clients: len(paths), Period: period, Do: func(client, i int) {
 			c.nodes[client%len(c.nodes)].update(paths[client], i, recorder)
 		}})
 	}
-	var large, small bench.Recorder
+	var large, small loadgen.Recorder
 	began := time.Now()
 	stopLarge := rewrite(largePaths, sessions*time.Second/time.Duration(*churnRate), &large)
 	stopSmall := rewrite(smallPaths, 50*time.Millisecond, &small)

@@ -17,8 +17,8 @@ import (
 
 	"github.com/gomodule/redigo/redis"
 
+	"klatch/bench/loadgen"
 	"klatch/cluster"
-	"klatch/internal/bench"
 )
 
 var (
@@ -174,7 +174,7 @@ func (n *node) call(method, path, body string, headers ...string) (reply, error)
 }
 
 // startLoad runs a workload until stop is called or the test ends. stop waits for the requests in flight.
-func startLoad(t *testing.T, workload bench.Workload) (stop func()) {
+func startLoad(t *testing.T, workload loadgen.Workload) (stop func()) {
 	ctx, cancel := context.WithCancel(t.Context())
 	var running sync.WaitGroup
 	running.Go(func() { workload.Run(ctx) })
@@ -187,7 +187,7 @@ func startLoad(t *testing.T, workload bench.Workload) (stop func()) {
 }
 
 // wantNoFailures logs the statistics of a load, and fails the test unless it had requests and all of them succeeded.
-func wantNoFailures(t *testing.T, what string, recorder *bench.Recorder) bench.Stats {
+func wantNoFailures(t *testing.T, what string, recorder *loadgen.Recorder) loadgen.Stats {
 	t.Helper()
 	stats := recorder.Stats()
 	t.Logf("%s: %d times, median %.1f ms, p99 %.1f ms, longest %.1f ms",
@@ -200,7 +200,7 @@ func wantNoFailures(t *testing.T, what string, recorder *bench.Recorder) bench.S
 }
 
 // update sets an attribute of a session to value, and records the outcome.
-func (n *node) update(path string, value int, recorder *bench.Recorder) {
+func (n *node) update(path string, value int, recorder *loadgen.Recorder) {
 	began := time.Now()
 	_, err := n.call(http.MethodPatch, path, fmt.Sprintf(`{"n":%d}`, value))
 	recorder.Add(time.Since(began), err)

@@ -17,7 +17,7 @@ import (
 	"testing"
 	"time"
 
-	"klatch/internal/bench"
+	"klatch/bench/loadgen"
 	"klatch/internal/secret"
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/testcluster"
@@ -77,8 +77,8 @@ func TestSecretRotatesWithoutDowntime(t *testing.T) {
 	}
 
 	path, _ := a.create(`{"x":0}`)
-	var updates bench.Recorder
-	stop := startLoad(t, bench.Workload{Clients: 1, Do: func(_, i int) { b.update(path, i, &updates) }})
+	var updates loadgen.Recorder
+	stop := startLoad(t, loadgen.Workload{Clients: 1, Do: func(_, i int) { b.update(path, i, &updates) }})
 	first := a.keyring()[0][0]
 	file := filepath.Join(t.TempDir(), "new.secret")
 	if err := os.WriteFile(file, []byte(fresh+"\n"), 0o600); err != nil {

@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"klatch/internal/bench"
+	"klatch/bench/loadgen"
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/testcluster"
 )
@@ -65,7 +65,7 @@ func TestKilledOriginFailsNoGet(t *testing.T) {
 	client := &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: clients}, Timeout: maxWait}
 	defer client.CloseIdleConnections()
 	var failed, fromVictim atomic.Int64
-	bench.Workload{Clients: clients, Total: requests, Duration: 2 * maxWait, Do: func(_, i int) {
+	loadgen.Workload{Clients: clients, Total: requests, Duration: 2 * maxWait, Do: func(_, i int) {
 		url := fmt.Sprintf("/%s?control=%s&i=%d",
 			[]string{"sized", "chunked"}[i%2], []string{"max-age=60", "no-store"}[i/2%2], i)
 		response, err := client.Get("http://" + n.Proxy + url)

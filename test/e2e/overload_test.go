@@ -21,7 +21,7 @@ import (
 	"testing"
 	"time"
 
-	"klatch/internal/bench"
+	"klatch/bench/loadgen"
 	"klatch/internal/testkit/testcluster"
 )
 
@@ -41,12 +41,12 @@ type overloaded struct{ *node }
 func TestOverload(t *testing.T) {
 	n := startOverloaded(t)
 	for _, a := range n.attacks() {
-		startLoad(t, bench.Workload{Clients: a.clients, Do: func(_, _ int) { a.send(t.Context()) }})
+		startLoad(t, loadgen.Workload{Clients: a.clients, Do: func(_, _ int) { a.send(t.Context()) }})
 	}
 	requests := n.wellBehaved()
 	names := slices.Sorted(maps.Keys(requests))
-	recorders := make([]bench.Recorder, len(names))
-	bench.Workload{Clients: 1, Duration: *overloadFor, Pause: 10 * time.Millisecond, Do: func(_, _ int) {
+	recorders := make([]loadgen.Recorder, len(names))
+	loadgen.Workload{Clients: 1, Duration: *overloadFor, Pause: 10 * time.Millisecond, Do: func(_, _ int) {
 		for i, name := range names {
 			began := time.Now()
 			err := requests[name]()

@@ -21,7 +21,7 @@ import (
 
 	redigo "github.com/gomodule/redigo/redis"
 
-	"klatch/internal/bench"
+	"klatch/bench/loadgen"
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/testcert"
 	"klatch/internal/testkit/testcluster"
@@ -136,7 +136,7 @@ type visits struct {
 func startVisits(t *testing.T, all nodes) *visits {
 	v := &visits{}
 	path, _ := all[0].create(`{"cart":"book"}`)
-	v.stop = startLoad(t, bench.Workload{Clients: len(all), Pause: 50 * time.Millisecond, Do: func(i, turn int) {
+	v.stop = startLoad(t, loadgen.Workload{Clients: len(all), Pause: 50 * time.Millisecond, Do: func(i, turn int) {
 		n := all[i]
 		page := fmt.Sprint(turn % 4)
 		if v.missing.Load() || turn%5 == 0 {

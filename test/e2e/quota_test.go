@@ -16,7 +16,7 @@ import (
 
 	"github.com/gomodule/redigo/redis"
 
-	"klatch/internal/bench"
+	"klatch/bench/loadgen"
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/testcluster"
 )
@@ -116,8 +116,9 @@ func (c localCluster) startVisitors(t *testing.T) (stop func()) {
 		startProgram(t, address, []string{"REDIS=" + port}, "php", "-S", address, "../redis/apps/session.php")
 		all = append(all, n.visitOnce, (&appRun{t: t, url: "http://" + address + "/locked"}).visitOnce)
 	}
-	var visits bench.Recorder
-	stopLoad := startLoad(t, bench.Workload{Clients: len(all), Pause: 250 * time.Millisecond, Do: func(client, _ int) {
+	var visits loadgen.Recorder
+	const loadPause = 250 * time.Millisecond
+	stopLoad := startLoad(t, loadgen.Workload{Clients: len(all), Pause: loadPause, Do: func(client, _ int) {
 		began := time.Now()
 		err := all[client]()
 		visits.Add(time.Since(began), err)

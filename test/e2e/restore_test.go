@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"klatch/internal/bench"
+	"klatch/bench/loadgen"
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/testcluster"
 	"klatch/test/etcdtest"
@@ -71,7 +71,7 @@ func createDocuments(t *testing.T, all nodes) (stop func() []createdDocument) {
 		d.unknown = err != nil || strings.Contains(string(got.body), "outcome-unknown")
 		results[client] = append(results[client], d)
 	}
-	stopLoad := startLoad(t, bench.Workload{
+	stopLoad := startLoad(t, loadgen.Workload{
 		Clients: len(all), Requests: 2000, Pause: 25 * time.Millisecond, Do: create,
 	})
 	return func() []createdDocument {

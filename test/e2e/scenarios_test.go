@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"klatch/internal/bench"
+	"klatch/bench/loadgen"
 	"klatch/internal/testkit/testcluster"
 )
 
@@ -214,7 +214,7 @@ func TestSessionWritesSurviveKillUnderLoad(t *testing.T) {
 			_, created := cluster[i%3].create(`{"n":0}`)
 			all[i] = client{id: created.session.ID, cookie: created.session.Secret + "~" + created.session.Version}
 		}
-		stop := startLoad(t, bench.Workload{Clients: clients, Do: func(i, _ int) {
+		stop := startLoad(t, loadgen.Workload{Clients: clients, Do: func(i, _ int) {
 			c := &all[i]
 			c.requests++
 			url := fmt.Sprintf("http://%s/app?name=n&value=%d", balancer.nonsticky, c.requests)

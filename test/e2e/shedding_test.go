@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"klatch/internal/bench"
+	"klatch/bench/loadgen"
 	"klatch/internal/testkit/pgtest"
 )
 
@@ -195,7 +195,7 @@ func (g *generator) checkOverload(t *testing.T, factor, share float64, recovery 
 func (g *generator) sustain(ctx context.Context, clients int) float64 {
 	from := time.Now().Add(warmUp)
 	to := from.Add(3 * time.Second)
-	bench.Workload{Clients: clients, Duration: time.Until(to), Do: func(_, _ int) { g.send() }}.Run(ctx)
+	loadgen.Workload{Clients: clients, Duration: time.Until(to), Do: func(_, _ int) { g.send() }}.Run(ctx)
 	return g.throughput(from, to)
 }
 

@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"klatch/internal/bench"
+	"klatch/bench/loadgen"
 )
 
 const (
@@ -64,7 +64,7 @@ func resourceCurves(c *clients) {
 	for _, m := range servers {
 		curves[m] = make([]curve, len(resources))
 	}
-	sampler := bench.Workload{Clients: len(servers), Period: sampleInterval, Do: func(server, _ int) {
+	sampler := loadgen.Workload{Clients: len(servers), Period: sampleInterval, Do: func(server, _ int) {
 		m := servers[server]
 		values, err := m.sample()
 		if err != nil { // normal during a fault; curve.level notices if too many samples are missing

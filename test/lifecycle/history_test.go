@@ -17,7 +17,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"klatch/internal/bench"
+	"klatch/bench/loadgen"
 	"klatch/internal/testkit/history"
 	"klatch/proto"
 )
@@ -41,7 +41,7 @@ func (s *site) checkHistoryOf(fault action) {
 	for range 2 {
 		steps = append(steps, r.newClient().browse, r.newClient().writeAndRead, r.newClient().writeLocked)
 	}
-	load := bench.Workload{Clients: len(steps), Pause: 100 * time.Millisecond, Do: func(i, _ int) { steps[i]() }}
+	load := loadgen.Workload{Clients: len(steps), Pause: 100 * time.Millisecond, Do: func(i, _ int) { steps[i]() }}
 	load.While(s.t.Context(), func() {
 		s.sleep(time.Second) // fills the caches
 		fault.run(s)

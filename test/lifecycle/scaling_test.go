@@ -13,7 +13,7 @@ import (
 	"strings"
 	"time"
 
-	"klatch/internal/bench"
+	"klatch/bench/loadgen"
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/netns"
 	"klatch/internal/testkit/testcluster"
@@ -102,7 +102,7 @@ func (s *site) addInRotation(count int) {
 }
 
 // visitors returns sticky and non-sticky visitors that each update a session ten times per second.
-func (s *site) visitors() bench.Workload {
+func (s *site) visitors() loadgen.Workload {
 	urls := []string{s.front(stickyPort), s.front(stickyPort), s.front(nonStickyPort), s.front(nonStickyPort)}
 	cookies := make([]string, len(urls))
 	for i, url := range urls {
@@ -115,7 +115,7 @@ func (s *site) visitors() bench.Workload {
 			return nil
 		})
 	}
-	return bench.Workload{Clients: len(urls), Pause: 100 * time.Millisecond, Do: func(i, _ int) {
+	return loadgen.Workload{Clients: len(urls), Pause: 100 * time.Millisecond, Do: func(i, _ int) {
 		got, err := request(requestTimeout, http.MethodPut, urls[i], "", "Cookie", cookies[i])
 		if err != nil || got.status != http.StatusOK {
 			s.violation("PUT %s = %s, %v; want 200", urls[i], got, err)

@@ -19,21 +19,23 @@ import (
 var layers = [][]string{
 	{"internal/testkit", "store/storetest"}, // at the top, so only tests can import them
 	{"cmd"},
-	{"internal/demo", "internal/bench"},
+	{"demo", "bench"},
 	{"module"},
 	{"internal/cli"},
 	{"server", "klatchtest"},
 	{"internal/module", "internal/api", "internal/admin"},
 	{"."},
 	{"internal/node", "internal/config"},
-	{"internal/http", "internal/admin/agent"},
+	{"internal/http", "internal/admin/agent"}, // a node without listeners needs them too
+	{"session", "internal/http/sessionhttp"},
 	{
-		"session", "internal/sessiondb", "internal/document", "internal/cache", "internal/tenant",
-		"internal/events", "internal/membership", "internal/storage/bulk", "internal/storage/keyregistry",
-		"internal/purge", "internal/http/sessionhttp", "internal/storage/identity",
+		"internal/sessiondb", "internal/document", "internal/cache", "internal/purge", "internal/tenant",
+		"internal/events", "internal/membership",
+		"internal/storage/bulk", "internal/storage/keyregistry", "internal/storage/identity", // built on the engine
 	},
 	{"internal/record"},
-	{"cluster", "store", "internal/storage"},
+	{"internal/storage"},
+	{"cluster", "store", "internal/storage/embedding", "internal/storage/outlier"}, // shared with the embedded store
 	{"proto"},
 	{
 		"internal/telemetry", "internal/secret", "internal/concurrency", "internal/platform", "internal/listener",

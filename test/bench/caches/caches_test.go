@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"klatch/internal/bench"
+	"klatch/bench/loadgen"
 )
 
 const keyCount = 1000
@@ -66,7 +66,7 @@ func (t trial) hits(b *testing.B) {
 
 // delay measures the time until an update is visible on the reader node.
 func (t trial) delay(b *testing.B) {
-	var delays bench.Recorder
+	var delays loadgen.Recorder
 	for i := 0; b.Loop(); i++ {
 		key := t.keys[i%keyCount]
 		start := time.Now()
