@@ -50,9 +50,6 @@ linters:
       - linters: [unused]
         path: internal/record/
         text: '\[V\]\)?\.(durability|pending|propagate|publish) is unused'
-      # Likewise for opaque.Holder.
-      - linters: [unused]
-        text: '(Ref\[T\]\)\.ref|(field|type) (nodeRef|binding)) is unused'
 
 formatters:
   enable: [gofmt]

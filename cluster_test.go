@@ -57,7 +57,7 @@ func simulatedNodesOn(t *testing.T, store string, count int) []*Node {
 }
 
 // members returns the names of the ready nodes.
-func members(n *Node) []string { return cluster.Ready(n.node().Peers()) }
+func members(n *Node) []string { return cluster.Ready(nodeOf(n).Peers()) }
 
 // openOn is like Open, but the node gossips on a simulated network.
 func openOn(transport *netsim.Transport, config Config) (*Node, error) {
@@ -70,19 +70,19 @@ func openOn(transport *netsim.Transport, config Config) (*Node, error) {
 }
 
 // gossipAddress returns the address that peers use to join n.
-func gossipAddress(n *Node) string { return n.node().Address("gossip") }
+func gossipAddress(n *Node) string { return nodeOf(n).Address("gossip") }
 
 // storeOperations returns the number of store operations that n has made.
 func storeOperations(n *Node) uint64 {
 	var sum operationSum
-	n.node().WriteMetrics(&sum)
+	nodeOf(n).WriteMetrics(&sum)
 	return uint64(sum)
 }
 
 // streams returns the number of peers to which n can send replicas.
 func streams(n *Node) int {
 	var gauge streamPeers
-	n.node().WriteMetrics(&gauge)
+	nodeOf(n).WriteMetrics(&gauge)
 	return gauge.peers
 }
 

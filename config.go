@@ -115,8 +115,11 @@ type Locking struct {
 	Wait time.Duration
 }
 
-// Servers is implemented by the Server type in package klatch/server.
+// Servers is a *server.Server, which this package cannot name without linking the servers into every program. No other
+// type can implement it.
 type Servers interface {
+	node.Sealed
+
 	// Address returns the host and port of a listener, such as "admin", or "" if the node has no such listener.
 	Address(listener string) string
 }

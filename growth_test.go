@@ -149,8 +149,8 @@ var uses = map[string]use{
 	"Documents.Transact Tx.Get Tx.Put Tx.Delete": func(f *fixture) error {
 		return f.documents.Transact(f.ctx, f.transact)
 	},
-	"Node.Once":   func(f *fixture) error { return f.node.Once(f.ctx, "key", f.transact) },
-	"Node.Events": func(f *fixture) error { return errorOf(f.node.Events(f.ctx, "tenant")) },
+	"Node.Once Tenant.Once":     func(f *fixture) error { return f.node.Once(f.ctx, "key", f.transact) },
+	"Node.Events Tenant.Events": func(f *fixture) error { return errorOf(f.node.Events(f.ctx, "tenant")) },
 
 	"Cache.Get":           func(f *fixture) error { return errorOf(f.cache.Get(f.ctx, strings.Join(f.keys, ""))) },
 	"Cache.GetMany":       func(f *fixture) error { return errorOf(f.cache.GetMany(f.ctx, f.keys)) },
@@ -162,13 +162,14 @@ var uses = map[string]use{
 
 // unmeasured lists the methods that access a field or end the node's life.
 const unmeasured = "Node.Sessions Node.Documents Node.Name Node.Ready Node.Drain Node.Close " +
+	"Node.Tenant Tenant.Sessions Tenant.Documents " +
 	"Current.User Current.ID Current.Version Current.Tenant " +
 	"Session.ID Session.User Session.Created Session.LastAccess Session.SetTimeouts Session.Format"
 
 func TestMethodGrowthCoversAllMethods(t *testing.T) {
 	covered := strings.Fields(unmeasured + " " + strings.Join(slices.Collect(maps.Keys(uses)), " "))
 	for _, value := range []any{
-		new(klatch.Node), new(klatch.Documents), new(klatch.Tx), new(klatch.Cache[string, int]),
+		new(klatch.Node), new(klatch.Tenant), new(klatch.Documents), new(klatch.Tx), new(klatch.Cache[string, int]),
 		new(session.Manager), new(session.Session), new(session.Current),
 	} {
 		pointer := reflect.TypeOf(value)
@@ -231,11 +232,6 @@ func TestInvalidateGrowth(t *testing.T) {
 }
 
 func newFixture(t *testing.T, size, records int) *fixture {
-	must := func(err error) {
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
 	node := open(t, klatch.Config{Store: growth.StoreURL, Logger: slog.New(slog.DiscardHandler)})
 	f := &fixture{
 		ctx: t.Context(), node: node, sessions: node.Sessions(), documents: node.Documents(),
@@ -245,13 +241,13 @@ func newFixture(t *testing.T, size, records int) *fixture {
 		klatch.CacheOptions[string, int]{})
 	for name := range strings.FieldsSeq(growth.Repeat("r#", " ", records)) {
 		_, _, err := f.sessions.Create(f.ctx, session.Draft{User: name})
-		must(errors.Join(err, f.documents.Put(f.ctx, name, &klatch.Document{}), errorOf(f.cache.Get(f.ctx, name))))
+		must(t, errors.Join(err, f.documents.Put(f.ctx, name, &klatch.Document{}), errorOf(f.cache.Get(f.ctx, name))))
 	}
 	for _, key := range f.keys {
 		f.values[key] = 1
 	}
 	created, cookie, err := f.sessions.Create(f.ctx, session.Draft{Values: f.values, User: "ann"})
-	must(errors.Join(err, f.documents.Put(f.ctx, "doc", f.document())))
+	must(t, errors.Join(err, f.documents.Put(f.ctx, "doc", f.document())))
 	f.id, f.cookie = created.ID(), cookie
 	return f
 }

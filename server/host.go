@@ -21,7 +21,6 @@ import (
 	"klatch/internal/http/pace"
 	"klatch/internal/module"
 	"klatch/internal/node"
-	"klatch/internal/opaque"
 	"klatch/internal/purge"
 	"klatch/internal/telemetry/metrics/prometheus"
 	"klatch/server/internal/testapp"
@@ -223,9 +222,7 @@ func (h *host) application() http.Handler {
 	stopping, h.stopSite = context.WithCancel(context.Background())
 	mux := http.NewServeMux()
 	mux.Handle("/app", test)
-	public := new(klatch.Node)
-	opaque.Set(public, h.Node)
-	mux.Handle("/", endStreams(stopping, h.site(public)))
+	mux.Handle("/", endStreams(stopping, h.site(klatch.FromInternal(h.Node))))
 	return mux
 }
 

@@ -23,12 +23,9 @@ import (
 	"klatch/internal/telemetry/metrics/prometheus"
 )
 
-// Module is an optional part of a server. Each package under klatch/module has a function New that returns one. Other
-// implementations are not supported. Any number of servers can use the same Module.
-type Module interface {
-	// Name returns the name of the module's package.
-	Name() string
-}
+// Module is an optional part of a server. Each package under klatch/module has a function New that returns one;
+// programs cannot define their own. Any number of servers can use the same Module.
+type Module = module.Factory
 
 // Options configures a [Server]. The zero value is valid.
 type Options struct {

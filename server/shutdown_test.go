@@ -6,21 +6,21 @@ import (
 	"testing"
 
 	"klatch"
-	"klatch/internal/opaque"
 	"klatch/server"
 )
 
 // openSite opens a node whose app listener serves site.
 func openSite(t *testing.T, site http.HandlerFunc, probePrefix string) (n *klatch.Node, url string) {
 	t.Helper()
+	servers := server.New(server.Options{Site: func(*klatch.Node) http.Handler { return site }})
 	n = open(t, klatch.Config{
 		Store:   "memory:",
-		Servers: server.New(server.Options{Site: func(*klatch.Node) http.Handler { return site }}),
+		Servers: servers,
 		Settings: map[string]string{
 			"app": "127.0.0.1:0", "probe-prefix": probePrefix,
 		},
 	})
-	return n, "http://" + opaque.Get(n).Address("app")
+	return n, "http://" + servers.Address("app")
 }
 
 func TestShutdownEndsEventStreams(t *testing.T) {

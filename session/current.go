@@ -73,7 +73,7 @@ func FromContext(ctx context.Context) *Current {
 	if c, ok := ctx.Value(contextKey{}).(*Current); ok {
 		return c
 	}
-	if r := ginRequest(ctx); r != nil {
+	if r := sessionhttp.GinRequest(ctx); r != nil {
 		if c, ok := r.Context().Value(contextKey{}).(*Current); ok {
 			return c
 		}

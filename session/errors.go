@@ -4,6 +4,7 @@ import (
 	"errors"
 	"net/http"
 
+	"klatch/internal/http/sessionhttp"
 	"klatch/internal/sessiondb"
 )
 
@@ -11,35 +12,35 @@ import (
 // except ErrOutcomeUnknown, has not been applied.
 var (
 	// ErrNotFound means that no session has the given ID, or that it has expired.
-	ErrNotFound = errNotFound()
+	ErrNotFound = sessiondb.ErrNotFound
 
 	// ErrGone means that the session expired or was deleted after the request began.
-	ErrGone = errGone()
+	ErrGone = sessiondb.ErrGone
 
 	// ErrReplaced means that a concurrent request, typically a login, gave the session a new secret. The client gets
 	// the new cookie with the response to that request. ErrReplaced wraps ErrGone.
-	ErrReplaced = errReplaced()
+	ErrReplaced = sessiondb.ErrReplaced
 
 	// ErrConflict means that a concurrent request changed the same key and the save could not be merged, as with the
 	// setting session.conflict=strict, or after a concurrent login.
-	ErrConflict = errConflict()
+	ErrConflict = sessiondb.ErrConflict
 
 	// ErrLocked means that another request held the session's lock for longer than the setting session.lock-wait, or
 	// that too many requests are already waiting for it.
-	ErrLocked = errLocked()
+	ErrLocked = sessiondb.ErrLocked
 
 	// ErrLockLost means that the caller's lock expired, for example during a network partition. Another request may
 	// have changed the session since.
-	ErrLockLost = errLockLost()
+	ErrLockLost = sessiondb.ErrLockLost
 
 	// ErrTooLarge means that the session would exceed the setting session.max-bytes.
-	ErrTooLarge = errTooLarge()
+	ErrTooLarge = sessiondb.ErrTooLarge
 
 	// ErrTooMany means that a login would exceed the setting session.per-user while session.over-limit is refuse.
-	ErrTooMany = errTooMany()
+	ErrTooMany = sessiondb.ErrTooMany
 
 	// ErrInvalid means that an argument is out of range, or that a value cannot be encoded or decoded.
-	ErrInvalid = errInvalid()
+	ErrInvalid = sessiondb.ErrInvalid
 
 	// ErrReadOnly means that a request matching the setting session.read-only tried to change or lock its session.
 	ErrReadOnly = errors.New("session modified in a read-only request")
@@ -57,27 +58,15 @@ var (
 
 	// ErrOutcomeUnknown means that the store's reply was lost, so the write may or may not have been applied. Load the
 	// session again to find out.
-	ErrOutcomeUnknown = errOutcomeUnknown()
+	ErrOutcomeUnknown = sessiondb.ErrOutcomeUnknown
 )
-
-// The storage layer returns these errors too, and cannot import this package. They are declared as in io/fs.
-
-func errNotFound() error       { return sessiondb.ErrNotFound }
-func errGone() error           { return sessiondb.ErrGone }
-func errReplaced() error       { return sessiondb.ErrReplaced }
-func errConflict() error       { return sessiondb.ErrConflict }
-func errLocked() error         { return sessiondb.ErrLocked }
-func errLockLost() error       { return sessiondb.ErrLockLost }
-func errTooLarge() error       { return sessiondb.ErrTooLarge }
-func errTooMany() error        { return sessiondb.ErrTooMany }
-func errInvalid() error        { return sessiondb.ErrInvalid }
-func errOutcomeUnknown() error { return sessiondb.ErrOutcomeUnknown }
 
 // Status returns the HTTP status code that suits an error from this package, such as 423 for [ErrLocked]. For any other
 // error, including a store failure, it returns 503.
 func Status(err error) int {
 	switch {
-	case errors.Is(err, sessiondb.ErrCorrupt), errors.Is(err, ErrNoMiddleware), errors.Is(err, ErrLate):
+	case errors.Is(err, sessiondb.ErrCorrupt), errors.Is(err, ErrNoMiddleware), errors.Is(err, ErrLate),
+		errors.Is(err, sessionhttp.ErrTenantRequired):
 		return http.StatusInternalServerError
 	case errors.Is(err, ErrReplaced) && !errors.Is(err, ErrNotFound):
 		return http.StatusConflict

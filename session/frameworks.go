@@ -1,10 +1,6 @@
 package session
 
-import (
-	"context"
-	"net/http"
-	"reflect"
-)
+import "net/http"
 
 // This file recognizes Gin and Echo without importing them. The module test/routers checks it against the real ones.
 
@@ -43,20 +39,4 @@ func (c *Current) changed() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.wrote || c.unsaved()
-}
-
-// ginRequest returns the request of the *gin.Context that ctx is or derives from, or nil. By default, a gin.Context
-// does not expose the values of its request's context.
-func ginRequest(ctx context.Context) *http.Request {
-	const key = "_gin-gonic/gin/contextkey" // gin.ContextKey
-	c := reflect.Indirect(reflect.ValueOf(ctx.Value(key)))
-	if c.Kind() != reflect.Struct {
-		return nil
-	}
-	field := c.FieldByName("Request")
-	if !field.IsValid() {
-		return nil
-	}
-	r, _ := reflect.TypeAssert[*http.Request](field)
-	return r
 }

@@ -6,18 +6,21 @@ import (
 
 	"klatch/cluster"
 	"klatch/internal/http/sessionhttp"
-	"klatch/internal/opaque"
 	"klatch/internal/sessiondb"
 	"klatch/proto"
 )
 
-// Manager gives access to sessions by ID or by user, outside of a request. Get one from klatch.Node.Sessions. A
-// Manager is safe for concurrent use.
-type Manager struct{ binding }
+// Manager gives access to sessions by ID or by user. The one from klatch.Node.Sessions acts on the tenant of the
+// request whose context it is given; klatch.Tenant has the rules. A Manager is safe for concurrent use.
+type Manager struct {
+	tenants any // a sessionhttp.Tenants; see "Keeping klatch cheap to import" in CONTRIBUTING.md
+}
 
-type binding = opaque.Ref[sessionhttp.Binding]
+// NewManager is for klatch's own packages. Programs get a Manager from klatch.Node.Sessions.
+func NewManager(tenants sessionhttp.Tenants) *Manager { return &Manager{tenants} }
 
-func (m *Manager) db() *sessiondb.Manager { return opaque.Get(m).DB }
+// TenantsOf returns the argument of [NewManager]. It is for klatch's own adapters.
+func TenantsOf(m *Manager) sessionhttp.Tenants { return m.tenants.(sessionhttp.Tenants) }
 
 // Options control how a [Manager] accesses a session. With the zero value, a read may be served from the node's cache,
 // and the access resets the idle timeout.
@@ -30,7 +33,7 @@ type Options struct {
 	Passive bool
 }
 
-func (o Options) load() sessiondb.LoadOptions {
+func loadOptions(o Options) sessiondb.LoadOptions {
 	load := sessiondb.LoadOptions{After: o.After, Passive: o.Passive}
 	if o.Latest {
 		load.Level = sessiondb.Latest
@@ -52,13 +55,17 @@ type Draft struct {
 // be retrieved later. Create fails with [ErrInvalid], [ErrTooLarge], [ErrTooMany], [ErrOutcomeUnknown] or a store
 // error.
 func (m *Manager) Create(ctx context.Context, draft Draft) (s *Session, cookie string, err error) {
+	db, err := TenantsOf(m).OfContext(ctx)
+	if err != nil {
+		return nil, "", err
+	}
 	values := make(map[string]sessiondb.Value, len(draft.Values))
 	for key, value := range draft.Values {
 		if values[key], err = encodeValue(key, value); err != nil {
 			return nil, "", err
 		}
 	}
-	created, err := m.db().Create(ctx, sessiondb.Draft{
+	created, err := db.Create(ctx, sessiondb.Draft{
 		Attributes: values, User: draft.User, Label: draft.Label,
 		Idle: draft.IdleTimeout, Absolute: draft.AbsoluteTimeout,
 	})
@@ -70,7 +77,11 @@ func (m *Manager) Create(ctx context.Context, draft Draft) (s *Session, cookie s
 
 // Load returns the session with the given ID. It fails with [ErrNotFound] or a store error.
 func (m *Manager) Load(ctx context.Context, id string, opts Options) (*Session, error) {
-	s, err := m.db().Load(ctx, id, opts.load())
+	db, err := TenantsOf(m).OfContext(ctx)
+	if err != nil {
+		return nil, err
+	}
+	s, err := db.Load(ctx, id, loadOptions(opts))
 	if err != nil {
 		return nil, err
 	}
@@ -81,7 +92,11 @@ func (m *Manager) Load(ctx context.Context, id string, opts Options) (*Session, 
 // in first, Update calls change again with the newer state, so change must have no side effects. If change returns an
 // error, nothing is written and Update returns that error, wrapped.
 func (m *Manager) Update(ctx context.Context, id string, opts Options, change func(*Session) error) (*Session, error) {
-	s, err := m.db().Update(ctx, id, opts.load(), sessiondb.CommitOptions{Passive: opts.Passive},
+	db, err := TenantsOf(m).OfContext(ctx)
+	if err != nil {
+		return nil, err
+	}
+	s, err := db.Update(ctx, id, loadOptions(opts), sessiondb.CommitOptions{Passive: opts.Passive},
 		func(s *sessiondb.Session) error { return change(&Session{s}) })
 	if err != nil {
 		return nil, err
@@ -97,7 +112,11 @@ func (m *Manager) Update(ctx context.Context, id string, opts Options, change fu
 func (m *Manager) UpdateLocked(
 	ctx context.Context, id string, opts Options, change func(context.Context, *Session) error,
 ) (*Session, error) {
-	lease, err := m.db().Locker().Acquire(ctx, id, sessiondb.LeaseOptions{After: opts.After, Passive: opts.Passive})
+	db, err := TenantsOf(m).OfContext(ctx)
+	if err != nil {
+		return nil, err
+	}
+	lease, err := db.Locker().Acquire(ctx, id, sessiondb.LeaseOptions{After: opts.After, Passive: opts.Passive})
 	if err != nil {
 		return nil, err
 	}
@@ -116,7 +135,7 @@ func (m *Manager) UpdateLocked(
 	if err := change(locked, &Session{s}); err != nil {
 		return nil, err
 	}
-	if err := m.db().Commit(ctx, s, sessiondb.CommitOptions{Passive: opts.Passive, Release: true}); err != nil {
+	if err := db.Commit(ctx, s, sessiondb.CommitOptions{Passive: opts.Passive, Release: true}); err != nil {
 		return nil, err
 	}
 	return &Session{s}, nil
@@ -128,7 +147,11 @@ func (m *Manager) UpdateLocked(
 // because it has just crashed, Delete waits up to four seconds, until that node can no longer use its cache. If ctx
 // ends during that wait, Delete returns its error although the session is deleted.
 func (m *Manager) Delete(ctx context.Context, id string) error {
-	unconfirmed, err := m.db().Delete(ctx, id)
+	db, err := TenantsOf(m).OfContext(ctx)
+	if err != nil {
+		return err
+	}
+	unconfirmed, err := db.Delete(ctx, id)
 	if err != nil {
 		return err
 	}
@@ -138,7 +161,11 @@ func (m *Manager) Delete(ctx context.Context, id string) error {
 // List calls visit for every live session, in no particular order, and stops at the first error. It scans the store,
 // so keep it off the request path. It returns [errors.ErrUnsupported] if the store cannot list its records.
 func (m *Manager) List(ctx context.Context, visit func(*Session) error) error {
-	return m.db().List(ctx, func(s *sessiondb.Session) error { return visit(&Session{s}) })
+	db, err := TenantsOf(m).OfContext(ctx)
+	if err != nil {
+		return err
+	}
+	return db.List(ctx, func(s *sessiondb.Session) error { return visit(&Session{s}) })
 }
 
 // Device describes one session of a user, as shown on a "Your devices" page.
@@ -152,7 +179,11 @@ type Device struct {
 
 // Devices returns the live sessions of user, oldest first.
 func (m *Manager) Devices(ctx context.Context, user string) ([]Device, error) {
-	listed, err := m.db().Users().Devices(ctx, user)
+	db, err := TenantsOf(m).OfContext(ctx)
+	if err != nil {
+		return nil, err
+	}
+	listed, err := db.Users().Devices(ctx, user)
 	devices := make([]Device, len(listed))
 	for i, device := range listed {
 		devices[i] = Device(device)
@@ -163,7 +194,11 @@ func (m *Manager) Devices(ctx context.Context, user string) ([]Device, error) {
 // RevokeAll atomically ends all sessions of user, for example after a password change. Later logins are not affected.
 // Like [Manager.Delete], it returns once no node can serve them.
 func (m *Manager) RevokeAll(ctx context.Context, user string) error {
-	unconfirmed, err := m.db().Users().RevokeAll(ctx, user)
+	db, err := TenantsOf(m).OfContext(ctx)
+	if err != nil {
+		return err
+	}
+	unconfirmed, err := db.Users().RevokeAll(ctx, user)
 	if err != nil {
 		return err
 	}

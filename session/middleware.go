@@ -5,7 +5,7 @@ import (
 	"net/http"
 	"slices"
 
-	"klatch/internal/opaque"
+	"klatch/internal/http/sessionhttp"
 	"klatch/internal/sessiondb"
 )
 
@@ -13,6 +13,7 @@ import (
 // pooled, because handlers may retain its fields after the request.
 type exchange struct {
 	context.Context
+	bound   *sessionhttp.Binding
 	request http.Request // with the exchange as its context
 	writer  responseWriter
 	current Current
@@ -24,6 +25,9 @@ func (e *exchange) Value(key any) any {
 	if key == (contextKey{}) {
 		return &e.current
 	}
+	if key, ok := key.(*sessionhttp.ContextKey); ok {
+		return e.bound.ContextValue(e.Context, key)
+	}
 	return e.Context.Value(key)
 }
 
@@ -34,7 +38,7 @@ func (e *exchange) String() string { return "context with a klatch session" }
 func (e *exchange) GoString() string { return e.String() }
 
 // Serve calls next with the session of the request's cookie available through [From]. Most programs should use
-// klatch.Node.Middleware, which validates the request, selects its tenant, applies the limits, and then calls Serve.
+// klatch.Node.Middleware, which also validates the request and applies its tenant's limits.
 //
 // The session is loaded on first use, and saved, if modified, before the first byte of the response is written. If
 // either fails, an error page replaces the handler's response. Nothing is saved if the handler panics.
@@ -42,12 +46,12 @@ func (e *exchange) GoString() string { return e.String() }
 // A handler may use its session and ResponseWriter from multiple goroutines. Only the map returned by
 // ResponseWriter.Header needs external synchronization.
 func (m *Manager) Serve(w http.ResponseWriter, r *http.Request, next http.Handler) {
-	bound := opaque.Get(m)
+	bound := TenantsOf(m).OfRequest(r)
 	if outer := enclosing(bound.DB, r); outer != nil && bound.TenantErr == nil {
 		outer.serveAgain(w, r, next)
 		return
 	}
-	e := &exchange{Context: r.Context()}
+	e := &exchange{Context: r.Context(), bound: bound}
 	e.current = Current{
 		db: bound.DB, readOnly: bound.Policy.ReadOnly(r), request: r, cookies: r.Header["Cookie"], policy: bound.Policy,
 		writer: &e.writer, spare: &e.session, tenantErr: bound.TenantErr,
@@ -68,7 +72,7 @@ func (m *Manager) Serve(w http.ResponseWriter, r *http.Request, next http.Handle
 // installed twice. A second session would wait for the first one's lock, or compete with its cookie.
 func enclosing(m *sessiondb.Manager, r *http.Request) *Current {
 	c, ok := r.Context().Value(contextKey{}).(*Current)
-	if !ok || c.db != m || !slices.Equal(c.cookies, r.Header["Cookie"]) {
+	if !ok || c.db != m || c.tenantErr != nil || !slices.Equal(c.cookies, r.Header["Cookie"]) {
 		return nil
 	}
 	c.mu.Lock()

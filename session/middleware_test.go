@@ -10,7 +10,6 @@ import (
 	"testing"
 
 	"klatch/internal/http/sessionhttp"
-	"klatch/internal/opaque"
 	"klatch/internal/sessiondb"
 	"klatch/internal/testkit/fake"
 	"klatch/store"
@@ -355,8 +354,7 @@ func TestMiddlewareExposesSentHeaders(t *testing.T) {
 
 // middleware binds a middleware with the given options to m.
 func middleware(db *sessiondb.Manager, opts sessionhttp.Policy) func(http.Handler) http.Handler {
-	m := new(Manager)
-	opaque.Set(m, sessionhttp.Binding{DB: db, Policy: sessionhttp.WithDefaults(opts)})
+	m := NewManager(&sessionhttp.Binding{DB: db, Policy: sessionhttp.WithDefaults(opts)})
 	return func(next http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { m.Serve(w, r, next) })
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"klatch/internal/clock"
+	"klatch/internal/http/sessionhttp"
 )
 
 const (
@@ -138,6 +139,7 @@ func (j *job[K, V]) supervise(ctx context.Context, keys []K) (_ []*entry[V], run
 
 // query runs the application's code for keys.
 func (j *job[K, V]) query(ctx context.Context, keys []K, began time.Time) (results []*entry[V], err error) {
+	ctx = sessionhttp.WithoutTenant(ctx) // the readers of all tenants get the result
 	values := map[K]V{}
 	if len(keys) == 1 {
 		values[keys[0]], err = j.load(ctx, keys[0])

@@ -16,6 +16,23 @@ type Draft struct {
 	Body        []byte // retained by Put; must not be modified afterwards
 	// TTL is the document's lifetime from the write, at least one second. Zero means no expiry.
 	TTL time.Duration
+	// Expires is the document's deadline if TTL is zero. If it has passed, the document expires at once.
+	Expires time.Time
+}
+
+// deadline returns when the document expires if it is written at now, or the zero time if it never does.
+func (d *Draft) deadline(now time.Time) time.Time {
+	end := d.Expires
+	switch {
+	case d.TTL > 0:
+		end = now.Add(d.TTL)
+	case end.IsZero():
+		return end
+	case !end.After(now): // a record cannot hold every past time
+		return now.Truncate(time.Millisecond)
+	}
+	// Round up to the record's precision, to avoid expiring early.
+	return end.Add(time.Millisecond - 1).Truncate(time.Millisecond)
 }
 
 // Condition is a precondition on the stored document. The zero value always holds.
@@ -172,9 +189,7 @@ func (m *Manager) next(id string, old *revision, cause proto.Cause, draft *Draft
 	next.Expires = time.Time{}
 	if draft != nil {
 		next.ContentType, next.Body = draft.ContentType, draft.Body
-		if draft.TTL > 0 { // round up to the record's millisecond precision, to avoid expiring early
-			next.Expires = m.records.Now().Add(draft.TTL + time.Millisecond - 1).Truncate(time.Millisecond)
-		}
+		next.Expires = draft.deadline(m.records.Now())
 	}
 	write := m.newWrite(next)
 	write.Notifications = events
@@ -202,6 +217,9 @@ func (m *Manager) check(id string, draft Draft) error {
 	case draft.TTL != 0 && (draft.TTL < minTTL || draft.TTL > maxTTL):
 		return fmt.Errorf("%w: time to live of %s: use %s to %s, or leave it out",
 			ErrInvalid, draft.TTL, minTTL, maxTTL)
+	case !draft.Expires.IsZero() && draft.Expires.Sub(m.records.Now()) > maxTTL:
+		return fmt.Errorf("%w: expiry at %s: use at most %s from now, or leave it out",
+			ErrInvalid, draft.Expires, maxTTL)
 	case len(draft.Body) > m.opts.MaxBytes:
 		return fmt.Errorf("%w: %d bytes, at most %d are allowed", ErrTooLarge, len(draft.Body), m.opts.MaxBytes)
 	}

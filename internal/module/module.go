@@ -27,10 +27,10 @@ type Module interface {
 	Start(*Host) error
 }
 
-// Factory creates a module for a node. It is the only implementation of server.Module.
+// Factory creates a module for a node. Users know it as server.Module.
 type Factory func() Module
 
-// Name implements server.Module.
+// Name returns the name of the module's package.
 func (f Factory) Name() string { return f().Name() }
 
 // Checker is a [Module] whose settings name files.
@@ -93,10 +93,9 @@ type Shutdowner interface {
 // Set holds the modules of one node.
 type Set []Module
 
-// NewSet creates a module with each factory. It panics if one is not a [Factory].
-func NewSet[F any](factories []F) (set Set) {
-	for _, factory := range factories {
-		create := any(factory).(Factory)
+// NewSet creates a module with each factory.
+func NewSet(factories []Factory) (set Set) {
+	for _, create := range factories {
 		set = append(set, create())
 	}
 	return set

@@ -11,7 +11,6 @@ import (
 	"klatch/cluster"
 	"klatch/internal/cache"
 	"klatch/internal/document"
-	"klatch/internal/events"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -51,18 +50,6 @@ func (n *Node) Close() error { return n.program.close() }
 
 // Documents returns the documents of the default tenant.
 func (n *Node) Documents() *document.Manager { return n.engine.documents }
-
-// Subscribe subscribes to topics of the default tenant. See events.ParseTopic for the syntax.
-func (n *Node) Subscribe(topics ...string) (*events.Subscriber, error) {
-	parsed := make([]events.Topic, len(topics))
-	for i, topic := range topics {
-		var err error
-		if parsed[i], err = events.ParseTopic(proto.DefaultTenant, topic); err != nil {
-			return nil, err
-		}
-	}
-	return n.engine.events.Subscribe(parsed, "")
-}
 
 // BeginDrain marks the node not ready and notifies its peers. The node keeps serving requests until Run stops it.
 // It ends session watches, whose streams would otherwise block the shutdown of a program's HTTP server.

@@ -44,21 +44,27 @@ type Servers interface {
 	Shutdown(ctx context.Context) error
 }
 
-// Handle lets a public type carry [Servers] without exporting them: the type embeds a Handle.
+// Sealed is implemented only by [Handle] and the types that embed it.
+type Sealed interface{ sealed() }
+
+// Handle carries [Servers] through klatch.Config: server.Server embeds it.
 type Handle struct{ servers Servers }
 
 // NewHandle returns a handle for servers.
 func NewHandle(servers Servers) Handle { return Handle{servers} }
 
+func (Handle) sealed() {}
+
+// unwrap is not part of Sealed, because its result would make the whole node reachable from klatch.Config. See
+// "Keeping klatch cheap to import" in CONTRIBUTING.md.
 func (h Handle) unwrap() Servers { return h.servers }
 
-// ServersOf returns the servers of a value that embeds a [Handle]. For any other value, including nil, it returns
-// servers that refuse the settings for listeners.
-func ServersOf(public any) Servers {
-	if handle, ok := public.(interface{ unwrap() Servers }); ok {
-		return handle.unwrap()
+// ServersOf returns the servers in a handle. For nil, it returns servers that refuse the settings for listeners.
+func ServersOf(handle Sealed) Servers {
+	if handle == nil {
+		return noServers{}
 	}
-	return noServers{}
+	return handle.(interface{ unwrap() Servers }).unwrap()
 }
 
 // Services are the parts of a node that servers build on.

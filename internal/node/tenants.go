@@ -17,7 +17,6 @@ import (
 	"klatch/internal/http/problem"
 	"klatch/internal/http/sessionhttp"
 	"klatch/internal/http/traffic"
-	"klatch/internal/opaque"
 	"klatch/internal/record"
 	"klatch/internal/sessiondb"
 	"klatch/internal/telemetry/health"
@@ -31,7 +30,7 @@ import (
 // Tenant holds one tenant's sessions and documents. The leading fields are read on every request and are grouped for
 // cache locality; see tenant.Site.
 type Tenant struct {
-	middleware  session.Manager     // bound to Sessions and Policy
+	binding     sessionhttp.Binding // for the session middleware
 	Policy      *sessionhttp.Policy // issues the cookies
 	Limiter     *tenant.Limiter     // nil if unlimited
 	Sessions    sessiondb.Manager   // held by value for cache locality
@@ -66,8 +65,9 @@ type Tenants struct {
 	traffic       *traffic.Meter
 	paused        func() bool // see engine
 
-	onPlainHTTP func(*http.Request) // warns about non-Secure cookies, once across all tenants
-	requestLog  *zap.Logger         // shared by all middleware; sampled to 10 identical messages a minute
+	contextKey  sessionhttp.ContextKey // finds the tenant of a request
+	onPlainHTTP func(*http.Request)    // warns about non-Secure cookies, once across all tenants
+	requestLog  *zap.Logger            // shared by all middleware; sampled to 10 identical messages a minute
 }
 
 // Has reports whether a tenant serves host. If the tenants cannot be read, it returns true so that a later stage
@@ -108,19 +108,27 @@ func (s *Tenants) find(look func(string) *tenant.Site[Tenant], what string) (*te
 			return known, nil
 		}
 	}
+	if err := s.await(certain); err != nil {
+		return nil, err
+	}
+	return look(what), nil
+}
+
+// await waits up to tenantsTimeout for certain to be closed.
+func (s *Tenants) await(certain <-chan struct{}) error {
 	select {
 	case <-certain:
-		return look(what), nil
+		return nil
 	default:
 	}
 	if s.paused != nil && s.paused() {
-		return nil, errTenantsUnknown
+		return errTenantsUnknown
 	}
 	select {
 	case <-certain:
-		return look(what), nil
+		return nil
 	case <-time.After(tenantsTimeout):
-		return nil, errTenantsUnknown
+		return errTenantsUnknown
 	}
 }
 
@@ -172,7 +180,7 @@ func (e *engine) startTenants(context.Context) (err error) {
 		Traffic: meter.Tenant(proto.DefaultTenant, proto.DefaultTenant),
 	}
 	made := e.tenants.defaultTenant
-	opaque.Set(&made.middleware, sessionhttp.Binding{DB: &made.Sessions, Policy: made.Policy})
+	e.tenants.bind(made, made)
 	e.offered.fillSlots(made, config, nil)
 	e.tenants.Registry = tenant.New(tenant.Options[Tenant]{
 		Records: e.records.Options, Logger: logger.Named("tenants"),
@@ -222,7 +230,7 @@ func (e *engine) newTenant(t *tenant.Site[Tenant]) Tenant {
 			logger.Warn("browsers will reject the tenant's cookie", zap.Error(err))
 		}
 	}
-	opaque.Set(&made.middleware, sessionhttp.Binding{DB: &t.ValueAddr().Sessions, Policy: made.Policy})
+	e.tenants.bind(&made, t.ValueAddr())
 	e.records.Quotas.SetLimits(space, t.Name, config.Quotas())
 	return made
 }
@@ -258,21 +266,15 @@ func (n *Node) SessionHandler(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch t, err := n.tenantOf(w, r); {
 		case errors.Is(err, errTenantsUnknown): // the node has started during an outage
-			t = n.engine.tenants.defaultTenant
-			failing := new(session.Manager)
-			opaque.Set(failing, sessionhttp.Binding{DB: &t.Sessions, Policy: t.Policy, TenantErr: err})
-			failing.Serve(w, r, next)
+			session.NewManager(n.engine.tenants.failing(err)).Serve(w, r, next)
 		case err != nil:
 			problem.OfTenant(err).WriteToVisitor(w, r)
 		case t.Admit(w, r):
 			defer t.Limiter.Release()
-			t.middleware.Serve(w, r, next)
+			session.NewManager(&t.binding).Serve(w, r, next)
 		}
 	})
 }
-
-// SessionManager returns the public API of the default tenant's sessions.
-func (n *Node) SessionManager() *session.Manager { return &n.engine.tenants.defaultTenant.middleware }
 
 // tenantOf returns the tenant of the request's host. While the store is unavailable, it also sets
 // "Klatch-Degraded: store" on the response.

@@ -13,6 +13,7 @@ import (
 type index[V any] struct {
 	seed  maphash.Seed
 	parts [indexParts][]slot[V]
+	count int // of the entries in all parts
 }
 
 const indexParts = 256
@@ -50,6 +51,7 @@ func (x *index[V]) get(key string) (value V) {
 func (x *index[V]) set(key string, value V) {
 	hash := x.hash(key)
 	*probe(x.rebuild(hash, key), hash, key) = slot[V]{hash, key, value}
+	x.count++
 }
 
 func (x *index[V]) remove(key string) { x.rebuild(x.hash(key), key) }
@@ -64,6 +66,7 @@ func (x *index[V]) rebuild(hash uint64, key string) []slot[V] {
 		}
 	}
 	x.parts[hash%indexParts] = part
+	x.count += used(part) - used(old)
 	return part
 }
 
@@ -77,12 +80,7 @@ func used[V any](part []slot[V]) (n int) {
 	return n
 }
 
-func (x *index[V]) len() (n int) {
-	for _, part := range &x.parts {
-		n += used(part)
-	}
-	return n
-}
+func (x *index[V]) len() int { return x.count }
 
 // all iterates over the entries in unspecified order.
 func (x *index[V]) all() iter.Seq2[string, V] {

@@ -23,7 +23,7 @@ import (
 
 // New returns the module, for [server.Options].
 func New() server.Module {
-	return module.Factory(func() module.Module { return new(backups) })
+	return func() module.Module { return new(backups) }
 }
 
 // backups writes the backups of one node.

@@ -16,7 +16,7 @@ import (
 
 // New returns the module for [server.Options].
 func New() server.Module {
-	return module.Factory(func() module.Module { return newConsole() })
+	return func() module.Module { return newConsole() }
 }
 
 // console is the module's state on one node.

@@ -30,7 +30,7 @@ func New() server.Module { return ForOrigin("") }
 // several separated by commas. Unlike the setting, it needs no listener: pass "proxy" to [server.Server.Handler]
 // instead. Every client of that handler can reach the origin. Without an origin, it responds with 502.
 func ForOrigin(urls string) server.Module {
-	return module.Factory(func() module.Module { return &service{defaultOrigin: urls} })
+	return func() module.Module { return &service{defaultOrigin: urls} }
 }
 
 // listener is the name of the module's listener.

@@ -32,7 +32,7 @@ import (
 
 // New returns the module, for server.Options.Modules.
 func New() server.Module {
-	return module.Factory(func() module.Module { return new(port) })
+	return func() module.Module { return new(port) }
 }
 
 // listener is the name of the module's listener.

@@ -100,7 +100,7 @@ type member struct {
 
 // only returns a module that always creates p.
 func only(p *port) server.Module {
-	return module.Factory(func() module.Module { return p })
+	return func() module.Module { return p }
 }
 
 // start starts a node with settings of the form key=value.

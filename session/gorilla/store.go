@@ -11,7 +11,6 @@ import (
 	"github.com/gorilla/sessions"
 
 	"klatch/internal/http/sessionhttp"
-	"klatch/internal/opaque"
 	"klatch/internal/sessiondb"
 	"klatch/session"
 )
@@ -27,8 +26,8 @@ type Store struct {
 	// MaxAge is also the session's idle timeout. If it is zero, the setting session.idle applies.
 	Options *sessions.Options
 
-	sessions *sessiondb.Manager
-	views    views
+	tenants sessionhttp.Tenants
+	views   views
 }
 
 var _ sessions.Store = (*Store)(nil)
@@ -43,9 +42,9 @@ const saveTimeout = 10 * time.Second
 // its cookies have expired.
 func New(m *session.Manager, keyPairs ...[]byte) *Store {
 	s := &Store{
-		Codecs:   securecookie.CodecsFromPairs(keyPairs...),
-		Options:  &sessions.Options{Path: "/", HttpOnly: true, SameSite: http.SameSiteLaxMode},
-		sessions: opaque.Get(m).DB,
+		Codecs:  securecookie.CodecsFromPairs(keyPairs...),
+		Options: &sessions.Options{Path: "/", HttpOnly: true, SameSite: http.SameSiteLaxMode},
+		tenants: session.TenantsOf(m),
 	}
 	s.MaxAge(30 * 24 * 60 * 60)
 	return s
@@ -81,7 +80,7 @@ func (s *Store) New(r *http.Request, name string) (*sessions.Session, error) {
 	made.IsNew = true
 	tokens, unreadable := s.tokens(r, name)
 	for _, token := range tokens {
-		loaded, err := s.sessions.Load(r.Context(), token.Secret.ID(), sessiondb.LoadOptions{After: token.Version})
+		known, err := s.load(r, token)
 		switch {
 		case errors.Is(err, session.ErrNotFound):
 			continue
@@ -90,12 +89,9 @@ func (s *Store) New(r *http.Request, name string) (*sessions.Session, error) {
 			s.views.put(made, &view{failed: err})
 			return made, err
 		}
-		loaded.Authenticate(token.Secret)
-		made.ID = loaded.ID()
+		made.ID = known.session.ID()
 		made.IsNew = false
-		known := newView(loaded)
 		s.views.put(made, known)
-		s.keepAlive(r.Context(), loaded.ID(), loaded.Idle())
 		return made, known.read(made.Values)
 	}
 	if len(tokens) > 0 {
@@ -104,19 +100,34 @@ func (s *Store) New(r *http.Request, name string) (*sessions.Session, error) {
 	return made, unreadable
 }
 
+// load loads the session of one cookie, and keeps it alive during the request.
+func (s *Store) load(r *http.Request, token sessiondb.Token) (*view, error) {
+	tenant := s.tenants.OfRequest(r)
+	if tenant.TenantErr != nil {
+		return nil, tenant.TenantErr
+	}
+	loaded, err := tenant.DB.Load(r.Context(), token.Secret.ID(), sessiondb.LoadOptions{After: token.Version})
+	if err != nil {
+		return nil, err
+	}
+	loaded.Authenticate(token.Secret)
+	keepAlive(r.Context(), tenant.DB, loaded.ID(), loaded.Idle())
+	return newView(tenant, loaded), nil
+}
+
 // maxRequest is assumed to exceed the duration of any request. Sessions with a longer idle timeout need no keepAlive.
 const maxRequest = 24 * time.Hour
 
 // keepAlive extends a session until the request is done, because a request may outlast the idle timeout. A context that
 // can never be done keeps nothing alive.
-func (s *Store) keepAlive(request context.Context, id string, idle time.Duration) {
+func keepAlive(request context.Context, db *sessiondb.Manager, id string, idle time.Duration) {
 	if request.Done() == nil || idle <= 0 || idle > maxRequest {
 		return
 	}
 	timer := time.AfterFunc(idle/2, func() {
 		// The read records an access. If it fails, the request's own save reports the error.
-		if _, err := s.sessions.Load(request, id, sessiondb.LoadOptions{}); err == nil {
-			s.keepAlive(request, id, idle)
+		if _, err := db.Load(request, id, sessiondb.LoadOptions{}); err == nil {
+			keepAlive(request, db, id, idle)
 		}
 	})
 	context.AfterFunc(request, func() { timer.Stop() })
@@ -149,16 +160,23 @@ func (s *Store) tokens(r *http.Request, name string) (tokens []sessiondb.Token, 
 // Save fails with [session.ErrGone] if the session expired or was deleted after it was loaded. It completes even if the
 // request is canceled.
 func (s *Store) Save(r *http.Request, w http.ResponseWriter, saved *sessions.Session) error {
+	tenant := s.tenants.OfRequest(r)
+	if tenant.TenantErr != nil {
+		return tenant.TenantErr
+	}
+	if known := s.views.get(saved); known != nil && known.failed == nil && known.space != tenant.Space {
+		return fmt.Errorf("%w: it belongs to another tenant than the request", session.ErrGone)
+	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), saveTimeout)
 	defer cancel()
 	if saved.Options.MaxAge < 0 {
-		if err := s.destroy(ctx, r, saved); err != nil {
+		if err := s.destroy(ctx, tenant.DB, r, saved); err != nil {
 			return fmt.Errorf("deleting the session: %w", err)
 		}
 		setCookie(w, r, saved, "")
 		return nil
 	}
-	known, err := s.open(ctx, saved)
+	known, err := s.open(ctx, tenant, saved)
 	if err != nil {
 		return err
 	}
@@ -172,16 +190,16 @@ func (s *Store) Save(r *http.Request, w http.ResponseWriter, saved *sessions.Ses
 		}
 	}
 	if saved.ID == "" {
-		_, err = s.sessions.Rotate(ctx, current, sessiondb.Login{Unnamed: true})
+		_, err = tenant.DB.Rotate(ctx, current, sessiondb.Login{Unnamed: true})
 	} else {
-		err = s.sessions.Commit(ctx, current, sessiondb.CommitOptions{})
+		err = tenant.DB.Commit(ctx, current, sessiondb.CommitOptions{})
 	}
 	if err != nil {
 		return err
 	}
 	saved.ID = current.ID()
 	s.views.put(saved, known)
-	value, err := s.cookie(ctx, saved.Name(), current)
+	value, err := s.cookie(ctx, tenant.DB, saved.Name(), current)
 	if value != "" {
 		setCookie(w, r, saved, value)
 	}
@@ -189,46 +207,46 @@ func (s *Store) Save(r *http.Request, w http.ResponseWriter, saved *sessions.Ses
 }
 
 // open returns the view to save: that of the loaded session, or a new one.
-func (s *Store) open(ctx context.Context, saved *sessions.Session) (*view, error) {
+func (s *Store) open(ctx context.Context, tenant *sessionhttp.Binding, saved *sessions.Session) (*view, error) {
 	switch known := s.views.get(saved); {
 	case known != nil && known.failed != nil:
 		return nil, known.failed
 	case known != nil:
 		return known, nil
 	case saved.ID == "":
-		begun, err := s.sessions.Start(sessiondb.Draft{})
-		return newView(begun), err
+		begun, err := tenant.DB.Start(sessiondb.Draft{})
+		return newView(tenant, begun), err
 	}
 	// The session was not loaded by New, so the handler has not seen the stored values. Replace them all.
-	current, err := s.sessions.Load(ctx, saved.ID, sessiondb.LoadOptions{})
+	current, err := tenant.DB.Load(ctx, saved.ID, sessiondb.LoadOptions{})
 	if errors.Is(err, session.ErrNotFound) {
 		err = session.ErrGone
 	}
 	if err != nil {
 		return nil, err
 	}
-	known := newView(current)
+	known := newView(tenant, current)
 	_ = known.read(map[any]any{}) // values that cannot be decoded stay as they are
 	return known, nil
 }
 
 // destroy deletes the session and those of all other cookies of its name. Otherwise another cookie would keep the user
 // logged in.
-func (s *Store) destroy(ctx context.Context, r *http.Request, saved *sessions.Session) (err error) {
+func (s *Store) destroy(ctx context.Context, db *sessiondb.Manager, r *http.Request, saved *sessions.Session) (err error) {
 	switch known := s.views.get(saved); {
 	case known != nil && known.failed != nil:
 		return known.failed
 	case known != nil:
 		if view := known.session; view.Saved() {
-			_, err = s.sessions.DeleteWith(ctx, view.ID(), sessiondb.DeleteOptions{Proof: view.Proof()})
+			_, err = db.DeleteWith(ctx, view.ID(), sessiondb.DeleteOptions{Proof: view.Proof()})
 		}
 	case saved.ID != "":
-		_, err = s.sessions.Delete(ctx, saved.ID)
+		_, err = db.Delete(ctx, saved.ID)
 	}
 	tokens, _ := s.tokens(r, saved.Name())
 	for _, token := range tokens {
 		if err == nil && token.Secret.ID() != saved.ID {
-			_, err = s.sessions.Delete(ctx, token.Secret.ID())
+			_, err = db.Delete(ctx, token.Secret.ID())
 		}
 	}
 	if err == nil {
@@ -240,9 +258,11 @@ func (s *Store) destroy(ctx context.Context, r *http.Request, saved *sessions.Se
 
 // cookie returns the encoded cookie value, or "" if the session has ended or has a new secret. A request that overlaps
 // a login must not overwrite the new cookie with the old one.
-func (s *Store) cookie(ctx context.Context, name string, current *sessiondb.Session) (string, error) {
+func (s *Store) cookie(
+	ctx context.Context, db *sessiondb.Manager, name string, current *sessiondb.Session,
+) (string, error) {
 	token := current.Token()
-	if token.Secret == "" || s.sessions.Rotated(ctx, current) {
+	if token.Secret == "" || db.Rotated(ctx, current) {
 		return "", nil
 	}
 	return securecookie.EncodeMulti(name, token.Cookie(), s.Codecs...)

@@ -7,17 +7,21 @@ import (
 
 	"github.com/gorilla/sessions"
 
+	"klatch/internal/http/sessionhttp"
 	"klatch/internal/sessiondb"
 )
 
 // view is the klatch session behind a gorilla session.
 type view struct {
 	session *sessiondb.Session
+	space   string            // of the session's tenant
 	seen    map[string][]byte // the encoded values that the handler has loaded or saved, by attribute name
 	failed  error             // the load error, if any
 }
 
-func newView(of *sessiondb.Session) *view { return &view{session: of, seen: map[string][]byte{}} }
+func newView(tenant *sessionhttp.Binding, of *sessiondb.Session) *view {
+	return &view{session: of, space: tenant.Space, seen: map[string][]byte{}}
+}
 
 // views maps each gorilla session to its view, because sessions.Session has no field for store data. An entry lives as
 // long as its session. The zero value is ready to use.

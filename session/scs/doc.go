@@ -11,6 +11,9 @@
 // The store identifies a request by its context, so always pass the request's context, as LoadAndSave does. A commit
 // with any other context overwrites the whole session.
 //
+// The context also selects the tenant. In a cluster with tenants, put klatch.Node.Middleware around LoadAndSave, or
+// requests fail with klatch.ErrTenantRequired.
+//
 // If a session expires or is destroyed while a request is in flight, that request's commit fails with [session.ErrGone]
 // instead of resurrecting it.
 package scs

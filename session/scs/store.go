@@ -12,7 +12,7 @@ import (
 
 	upstream "github.com/alexedwards/scs/v2"
 
-	"klatch/internal/opaque"
+	"klatch/internal/http/sessionhttp"
 	"klatch/internal/sessiondb"
 	"klatch/session"
 )
@@ -29,7 +29,7 @@ type Options struct {
 
 // Store implements scs.CtxStore and scs.IterableCtxStore. It is safe for concurrent use.
 type Store struct {
-	sessions *sessiondb.Manager
+	tenants  sessionhttp.Tenants
 	codec    upstream.Codec
 	level    sessiondb.Level
 	requests requests
@@ -58,7 +58,7 @@ func idOf(token string) string {
 
 // New returns a Store that keeps its sessions in m.
 func New(m *session.Manager, opts Options) *Store {
-	s := &Store{sessions: opaque.Get(m).DB, codec: opts.Codec}
+	s := &Store{tenants: session.TenantsOf(m), codec: opts.Codec}
 	if s.codec == nil {
 		s.codec = upstream.GobCodec{}
 	}
@@ -90,7 +90,11 @@ func (s *Store) Find(token string) (b []byte, found bool, err error) {
 // FindCtx returns the encoded session for token. If there is none, or it has expired, found is false and err is nil.
 // The session is kept alive until ctx is done.
 func (s *Store) FindCtx(ctx context.Context, token string) (b []byte, found bool, err error) {
-	loaded, err := s.sessions.Load(ctx, sessiondb.Secret(token).ID(), sessiondb.LoadOptions{Level: s.level})
+	db, err := s.tenants.OfContext(ctx)
+	if err != nil {
+		return nil, false, err
+	}
+	loaded, err := db.Load(ctx, sessiondb.Secret(token).ID(), sessiondb.LoadOptions{Level: s.level})
 	if errors.Is(err, session.ErrNotFound) {
 		return nil, false, nil
 	}
@@ -111,7 +115,11 @@ func (s *Store) Delete(token string) error { return s.DeleteCtx(context.Backgrou
 
 // DeleteCtx deletes the session for token on all nodes, like a logout. It is not an error if there is none.
 func (s *Store) DeleteCtx(ctx context.Context, token string) error {
-	if _, err := s.sessions.Delete(ctx, idOf(token)); err != nil {
+	db, err := s.tenants.OfContext(ctx)
+	if err != nil {
+		return err
+	}
+	if _, err := db.Delete(ctx, idOf(token)); err != nil {
 		return fmt.Errorf("deleting the session: %w", err)
 	}
 	return nil
@@ -154,7 +162,11 @@ func (s *Store) CommitCtx(ctx context.Context, token string, b []byte, expiry ti
 
 // create saves a new session. It fails with session.ErrConflict if one exists for token.
 func (s *Store) create(ctx context.Context, token string, b []byte, expiry, deadline time.Time) error {
-	made, err := s.sessions.Start(sessiondb.Draft{Secret: sessiondb.Secret(token), Idle: session.Never})
+	db, err := s.tenants.OfContext(ctx)
+	if err != nil {
+		return err
+	}
+	made, err := db.Start(sessiondb.Draft{Secret: sessiondb.Secret(token), Idle: session.Never})
 	if err != nil {
 		return err
 	}
@@ -163,12 +175,16 @@ func (s *Store) create(ctx context.Context, token string, b []byte, expiry, dead
 		return err
 	}
 	made.Set(contentName, sessiondb.Bytes(b))
-	return s.sessions.Commit(ctx, made, sessiondb.CommitOptions{Conflict: sessiondb.Strict})
+	return db.Commit(ctx, made, sessiondb.CommitOptions{Conflict: sessiondb.Strict})
 }
 
 // update performs a three-way merge: it applies the difference between loaded and ours to the latest state. If loaded
 // is nil, it overwrites the whole session.
 func (s *Store) update(ctx context.Context, token string, loaded []byte, ours content, expiry time.Time) error {
+	db, err := s.tenants.OfContext(ctx)
+	if err != nil {
+		return err
+	}
 	merge := func(current *sessiondb.Session) error {
 		stored, _ := current.Get(contentName)
 		newest, err := s.decode(stored.Data)
@@ -199,7 +215,7 @@ func (s *Store) update(ctx context.Context, token string, loaded []byte, ours co
 		return current.SetTimeouts(0, latest)
 	}
 	commit := sessiondb.CommitOptions{Conflict: sessiondb.Merge}
-	_, err := s.sessions.Update(ctx, idOf(token), sessiondb.LoadOptions{}, commit, merge)
+	_, err = db.Update(ctx, idOf(token), sessiondb.LoadOptions{}, commit, merge)
 	if errors.Is(err, session.ErrNotFound) {
 		return session.ErrGone
 	}
@@ -240,8 +256,12 @@ func (s *Store) All() (map[string][]byte, error) { return s.AllCtx(context.Backg
 // accept them, so SessionManager.Iterate works. AllCtx returns [errors.ErrUnsupported] if the node's store cannot list
 // its records.
 func (s *Store) AllCtx(ctx context.Context) (map[string][]byte, error) {
+	db, err := s.tenants.OfContext(ctx)
+	if err != nil {
+		return nil, err
+	}
 	all := map[string][]byte{}
-	err := s.sessions.List(ctx, func(found *sessiondb.Session) error {
+	err = db.List(ctx, func(found *sessiondb.Session) error {
 		if stored, ok := found.Get(contentName); ok {
 			all[idMark+found.ID()] = stored.Data
 		}

@@ -67,7 +67,7 @@ func TestAdaptersShareSessionsBehindHAProxy(t *testing.T) {
 				mux := http.NewServeMux()
 				mux.HandleFunc("/readyz", func(http.ResponseWriter, *http.Request) {})
 				mux.Handle("/app", http.NotFoundHandler()) // runHAProxy waits for a 404 from /app
-				mux.Handle("/", program(n.SessionManager()))
+				mux.Handle("/", program(session.NewManager(n.RequestScope())))
 				server := httptest.NewServer(mux)
 				t.Cleanup(server.Close)
 				servers = append(servers, fmt.Sprintf("NODE%d=%s", i+1, server.Listener.Addr()))

@@ -40,7 +40,6 @@ var layers = [][]string{
 	{
 		"internal/telemetry", "internal/secret", "internal/concurrency", "internal/platform", "internal/listener",
 		"internal/budget", "internal/clock", "internal/config/setting", "internal/http/authority",
-		"internal/opaque",
 	},
 }
 

@@ -55,12 +55,3 @@ func WithDefaults(p Policy) *Policy {
 	}
 	return &p
 }
-
-// Binding is what a session.Manager holds: one tenant's sessions and its policy.
-type Binding struct {
-	DB     *sessiondb.Manager
-	Policy *Policy // from WithDefaults; shared by the tenants that have no settings of their own
-	// TenantErr is set if the tenant could not be determined. A request's session then fails to load with it, so only a
-	// handler that does not use the session succeeds. DB supplies only the settings.
-	TenantErr error
-}

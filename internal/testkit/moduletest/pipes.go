@@ -20,7 +20,7 @@ func NewPipes() *Pipes {
 
 // Module returns the module that makes the replacement. List it before the one that uses the listener.
 func (p *Pipes) Module() server.Module {
-	return module.Factory(func() module.Module { return p.listener })
+	return func() module.Module { return p.listener }
 }
 
 // Dial connects to the node. If that has stopped, the connection is closed.

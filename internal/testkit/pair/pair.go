@@ -13,7 +13,6 @@ import (
 	"testing"
 
 	"klatch/internal/http/sessionhttp"
-	"klatch/internal/opaque"
 	"klatch/internal/record"
 	"klatch/internal/sessiondb"
 	"klatch/internal/testkit/fake"
@@ -27,7 +26,9 @@ import (
 type Nodes [2]*session.Manager
 
 // Internal returns the manager of node i with its internal API, which exposes raw attributes.
-func (n *Nodes) Internal(i int) *sessiondb.Manager { return opaque.Get(n[i]).DB }
+func (n *Nodes) Internal(i int) *sessiondb.Manager {
+	return session.TenantsOf(n[i]).(*sessionhttp.Binding).DB
+}
 
 // New returns two nodes that end with the test. If on is nil, they use a new store in memory.
 func New(t testing.TB, on store.Store) *Nodes {
@@ -54,8 +55,8 @@ func NewWith(t testing.TB, on store.Store, opts sessiondb.Options) *Nodes {
 			t.Fatal(err)
 		}
 		engines[i] = engine
-		nodes[i] = new(session.Manager)
-		opaque.Set(nodes[i], sessionhttp.Binding{DB: m, Policy: sessionhttp.WithDefaults(sessionhttp.Policy{})})
+		policy := sessionhttp.WithDefaults(sessionhttp.Policy{})
+		nodes[i] = session.NewManager(&sessionhttp.Binding{DB: m, Policy: policy})
 		t.Cleanup(engine.Close)
 		t.Cleanup(func() { m.Close() })
 	}

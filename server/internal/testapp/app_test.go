@@ -9,7 +9,6 @@ import (
 
 	"klatch/internal/http/problem"
 	"klatch/internal/http/sessionhttp"
-	"klatch/internal/opaque"
 	"klatch/internal/record"
 	"klatch/internal/sessiondb"
 	"klatch/internal/testkit/fake"
@@ -49,8 +48,7 @@ func newClient(t *testing.T) *client {
 	policy := sessionhttp.WithDefaults(sessionhttp.Policy{
 		OnError: func(w http.ResponseWriter, _ *http.Request, err error) { problem.Of(err).Write(w) },
 	})
-	sessions := new(session.Manager)
-	opaque.Set(sessions, sessionhttp.Binding{DB: m, Policy: policy})
+	sessions := session.NewManager(&sessionhttp.Binding{DB: m, Policy: policy})
 	middleware := func(next http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { sessions.Serve(w, r, next) })
 	}
