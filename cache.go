@@ -102,7 +102,7 @@ type Cache[K comparable, V any] struct{ cache *cache.Cache[K, V] }
 func NewCache[K comparable, V any](
 	node *Node, name string, load func(ctx context.Context, key K) (V, error), opts CacheOptions[K, V],
 ) *Cache[K, V] {
-	return &Cache[K, V]{cache.New(nodeOf(node).Caches(), name, load, cache.Options[K, V](opts))}
+	return &Cache[K, V]{cache.New(node.node.Caches(), name, load, cache.Options[K, V](opts))}
 }
 
 // Get returns the value for key. On a miss it loads the value and returns any error from load.

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"klatch/cluster"
+	"klatch/internal/node"
 	"klatch/internal/telemetry/metrics"
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/fake"
@@ -55,6 +56,8 @@ func simulatedNodesOn(t *testing.T, store string, count int) []*Node {
 	_, all := simulatedCluster(t, store, count)
 	return all
 }
+
+func nodeOf(n *Node) *node.Node { return n.node.(*node.Node) }
 
 // members returns the names of the ready nodes.
 func members(n *Node) []string { return cluster.Ready(nodeOf(n).Peers()) }

@@ -18,6 +18,7 @@ import (
 	"iter"
 	"net/http"
 
+	"klatch/internal/cache"
 	"klatch/internal/config"
 	"klatch/internal/node"
 	"klatch/session"
@@ -25,14 +26,29 @@ import (
 
 // Node is a cluster node embedded in this process. It is safe for concurrent use.
 type Node struct {
-	node    any     // a *node.Node; see "Keeping klatch cheap to import" in CONTRIBUTING.md
+	node    runningNode
 	current *Tenant // follows the request
+	named   func(tenant string) *Tenant
+}
+
+// runningNode is a *node.Node; see "Keeping klatch cheap to import" in CONTRIBUTING.md.
+type runningNode interface {
+	Middleware(next http.Handler) http.Handler
+	Name() string
+	Ready() (bool, string)
+	BeginDrain()
+	Close() error
+	Caches() *cache.Hub
 }
 
 // FromInternal is for klatch's own packages, which start nodes themselves. Programs call [Open].
-func FromInternal(n *node.Node) *Node { return &Node{node: n, current: newTenant(n.RequestScope())} }
-
-func nodeOf(n *Node) *node.Node { return n.node.(*node.Node) }
+func FromInternal(n *node.Node) *Node {
+	return &Node{
+		node:    n,
+		current: newTenant(n.RequestScope()),
+		named:   func(tenant string) *Tenant { return newTenant(n.NamedScope(tenant)) },
+	}
+}
 
 // Open starts a node. With the zero Config, the node runs standalone and stores its data in the klatch-data directory.
 // If the configuration is invalid, the error lists every offending field and how to fix it. The caller must call Close
@@ -61,7 +77,7 @@ func (c *Config) start(settings config.Config) (*Node, error) {
 //
 // Middleware can wrap any router. To install it with the Use method of Gin or Echo, see the modules session/gin,
 // session/echo and session/echov4.
-func (n *Node) Middleware(next http.Handler) http.Handler { return nodeOf(n).Middleware(next) }
+func (n *Node) Middleware(next http.Handler) http.Handler { return n.node.Middleware(next) }
 
 // Sessions returns the session manager. Load, Update and Delete operate on one session by ID; Devices and RevokeAll
 // operate on all of a user's sessions. The adapters for third-party session packages also take a manager. Each call
@@ -84,22 +100,22 @@ func (n *Node) Once(ctx context.Context, key string, change func(*Tx) error) err
 
 // Tenant returns the tenant with the given name, for code outside a request. The default tenant's name is "default".
 // While no tenant has the name, calls on the result fail with [ErrNoSuchTenant].
-func (n *Node) Tenant(name string) *Tenant { return newTenant(nodeOf(n).NamedScope(name)) }
+func (n *Node) Tenant(name string) *Tenant { return n.named(name) }
 
 // Name returns the node's name in the cluster.
-func (n *Node) Name() string { return nodeOf(n).Name() }
+func (n *Node) Name() string { return n.node.Name() }
 
 // Ready reports whether the node has joined its cluster and reached its store. Use it for load balancer health checks.
 // It stays true if the store later fails for all nodes, because they can still serve cached sessions.
 func (n *Node) Ready() bool {
-	ready, _ := nodeOf(n).Ready()
+	ready, _ := n.node.Ready()
 	return ready
 }
 
 // Drain makes Ready return false while the node keeps serving requests. It also ends the contexts from
 // [session.Current.Watch], so that streams reconnect elsewhere. For a graceful shutdown, call Drain, wait until the
 // load balancer stops sending traffic, shut down the http.Server, and then call Close.
-func (n *Node) Drain() { nodeOf(n).BeginDrain() }
+func (n *Node) Drain() { n.node.BeginDrain() }
 
 // Close ends the contexts from [session.Current.Watch], waits up to ten seconds for in-flight requests, flushes pending
 // writes and leaves the cluster. It takes at most 30 seconds in total. Shut down the http.Server first, because
@@ -107,4 +123,4 @@ func (n *Node) Drain() { nodeOf(n).BeginDrain() }
 //
 // With klatch/store/embedded, handing over the node's data takes up to 30 seconds more. If Close then returns an error,
 // keep the data directory and restart the program.
-func (n *Node) Close() error { return nodeOf(n).Close() }
+func (n *Node) Close() error { return n.node.Close() }

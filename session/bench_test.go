@@ -18,7 +18,7 @@ func BenchmarkRequest(b *testing.B) {
 	m := benchManager(b, memory.New(memory.Options{}))
 	cookie := "klatch=" + benchSession(b, m).Token().Cookie()
 	handler := middleware(m, sessionhttp.Policy{})(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		s := From(r).use()
+		s := stateOf(From(r)).use()
 		s.Get("y")
 		x, _ := s.Get("x")
 		s.Set("x", x)

@@ -138,7 +138,7 @@ func TestRememberSetsPersistentCookie(t *testing.T) {
 
 func TestSessionIDGrantsNoAccess(t *testing.T) {
 	s := serveSite(t, func(w http.ResponseWriter, r *http.Request) {
-		fmt.Fprint(w, From(r).use() != nil)
+		fmt.Fprint(w, stateOf(From(r)).use() != nil)
 	})
 	made := s.session(t)
 	for cookie, want := range map[string]string{

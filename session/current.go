@@ -25,6 +25,21 @@ import (
 // Changes are saved before the first byte of the response is sent. Later changes are logged and discarded, and methods
 // that return an error return [ErrLate]. To change a session while streaming a response, use [Manager.Update].
 type Current struct {
+	state any // a *requestState, or nil without the middleware; see "Keeping klatch cheap to import" in CONTRIBUTING.md
+}
+
+// stateOf returns the state behind cur.
+func stateOf(cur *Current) *requestState {
+	if cur.state == nil {
+		return new(requestState)
+	}
+	return cur.state.(*requestState)
+}
+
+// requestState is the state of one request's session.
+type requestState struct {
+	Current // what the handler gets; it points back to this state
+
 	db        *sessiondb.Manager // nil without the middleware
 	readOnly  bool               // the request must not modify the session
 	request   *http.Request
@@ -90,16 +105,16 @@ var warnNoMiddleware = sync.OnceFunc(func() {
 
 // ID returns the ID by which a [Manager] and the HTTP API address the session, or "" if it has never been saved. The ID
 // is not a secret. It changes at login.
-func (c *Current) ID() string {
-	if s := c.use(); s != nil && s.Saved() && !s.Hidden() {
+func (cur *Current) ID() string {
+	if s := stateOf(cur).use(); s != nil && s.Saved() && !s.Hidden() {
 		return s.ID()
 	}
 	return ""
 }
 
 // User returns the user passed to [Current.Login], or "" if the visitor is not logged in.
-func (c *Current) User() string {
-	if s := c.use(); s != nil {
+func (cur *Current) User() string {
+	if s := stateOf(cur).use(); s != nil {
 		return s.User()
 	}
 	return ""
@@ -107,8 +122,8 @@ func (c *Current) User() string {
 
 // Version returns the version of the session as last loaded or saved, or zero if it has never been saved. Pass it as
 // [Options.After], or to the HTTP API, to read your writes on any node.
-func (c *Current) Version() proto.Version {
-	if s := c.use(); s != nil {
+func (cur *Current) Version() proto.Version {
+	if s := stateOf(cur).use(); s != nil {
 		return s.Version()
 	}
 	return 0
@@ -116,15 +131,16 @@ func (c *Current) Version() proto.Version {
 
 // SetTimeouts sets the idle and absolute timeouts of this session. Zero leaves a timeout unchanged, and [Never]
 // disables it. Any other value must be between one second and 100 years, or SetTimeouts returns [ErrInvalid].
-func (c *Current) SetTimeouts(idle, absolute time.Duration) (err error) {
-	late := c.edit(func(s *sessiondb.Session) { err = s.SetTimeouts(idle, absolute) })
+func (cur *Current) SetTimeouts(idle, absolute time.Duration) (err error) {
+	late := stateOf(cur).edit(func(s *sessiondb.Session) { err = s.SetTimeouts(idle, absolute) })
 	return cmp.Or(err, late)
 }
 
 // Remember sets whether the cookie outlives the browser session, as for a "Remember me" checkbox. By default it does
 // not. A persistent cookie lasts until the absolute timeout, and at most 400 days. Remember does not extend the session
 // itself; use [Current.SetTimeouts] for that. Call both before [Current.Login].
-func (c *Current) Remember(persistent bool) error {
+func (cur *Current) Remember(persistent bool) error {
+	c := stateOf(cur)
 	return c.edit(func(s *sessiondb.Session) {
 		c.mu.Lock()
 		defer c.mu.Unlock()
@@ -142,7 +158,8 @@ func (c *Current) Remember(persistent bool) error {
 // as called, and Add and Append starting from nothing.
 //
 // Login returns [ErrInvalid] if user is empty or longer than 256 bytes, and otherwise fails like [Current.Save].
-func (c *Current) Login(ctx context.Context, user string) error {
+func (cur *Current) Login(ctx context.Context, user string) error {
+	c := stateOf(cur)
 	if user == "" {
 		return fmt.Errorf("%w: login requires a user name", ErrInvalid)
 	}
@@ -160,7 +177,8 @@ func (c *Current) Login(ctx context.Context, user string) error {
 
 // Logout deletes the session on all nodes and clears the cookie. If the request carries several session cookies, all of
 // their sessions are deleted. Setting a value afterwards starts a new session.
-func (c *Current) Logout(ctx context.Context) error {
+func (cur *Current) Logout(ctx context.Context) error {
+	c := stateOf(cur)
 	if err := c.Load(ctx); err != nil {
 		return err
 	}
@@ -181,7 +199,8 @@ func (c *Current) Logout(ctx context.Context) error {
 }
 
 // LogoutEverywhere is like [Current.Logout], but also deletes the user's sessions on all other devices.
-func (c *Current) LogoutEverywhere(ctx context.Context) error {
+func (cur *Current) LogoutEverywhere(ctx context.Context) error {
+	c := stateOf(cur)
 	if user := c.User(); user != "" && !c.readOnly {
 		if err := c.edit(func(*sessiondb.Session) {}); err != nil {
 			return err
@@ -197,7 +216,8 @@ func (c *Current) LogoutEverywhere(ctx context.Context) error {
 // LogoutOthers atomically ends the user's sessions on all other devices, for example after a password change. It also
 // replaces this session's secret, without a grace period, so a stolen copy of the cookie stops working. It does nothing
 // if no user is logged in, and otherwise saves the session and fails like [Current.Save].
-func (c *Current) LogoutOthers(ctx context.Context) error {
+func (cur *Current) LogoutOthers(ctx context.Context) error {
+	c := stateOf(cur)
 	if err := c.Load(ctx); err != nil {
 		return err
 	}
@@ -217,7 +237,8 @@ func (c *Current) LogoutOthers(ctx context.Context) error {
 // Lock does nothing if the request already holds the lock, or if the session has never been saved, because no other
 // request can know it yet. It fails with [ErrLocked], [ErrGone], [ErrConflict], [ErrReadOnly], [ErrLate],
 // [ErrNoMiddleware] or a store error.
-func (c *Current) Lock(ctx context.Context) (err error) {
+func (cur *Current) Lock(ctx context.Context) (err error) {
+	c := stateOf(cur)
 	if err := c.Load(ctx); err != nil {
 		return err
 	}
@@ -242,7 +263,8 @@ func (c *Current) Lock(ctx context.Context) (err error) {
 // status code. After an error, the unsaved changes are discarded.
 //
 // Canceling ctx does not abort the save, so a client that disconnects loses no change.
-func (c *Current) Save(ctx context.Context) error {
+func (cur *Current) Save(ctx context.Context) error {
+	c := stateOf(cur)
 	if c.db == nil {
 		return ErrNoMiddleware
 	}
@@ -258,19 +280,19 @@ func (c *Current) Save(ctx context.Context) error {
 	err := c.save(ctx)
 	c.unlock()
 	if !c.over {
-		c.db.Track(callbacks{c}, &c.tracking) // the save may have created a session
+		c.db.Track(c, &c.tracking) // the save may have created a session
 	}
 	return err
 }
 
 // use returns the session, or nil if the visitor has none, and marks the response as personalized.
-func (c *Current) use() *sessiondb.Session {
+func (c *requestState) use() *sessiondb.Session {
 	s, _ := c.loaded()
 	return s
 }
 
 // loaded is like use, but also returns the error if the session could not be loaded.
-func (c *Current) loaded() (*sessiondb.Session, error) {
+func (c *requestState) loaded() (*sessiondb.Session, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.access(c.context())
@@ -278,7 +300,7 @@ func (c *Current) loaded() (*sessiondb.Session, error) {
 }
 
 // edit applies change to the session, starting one if necessary.
-func (c *Current) edit(change func(*sessiondb.Session)) error {
+func (c *requestState) edit(change func(*sessiondb.Session)) error {
 	if c.db == nil {
 		return ErrNoMiddleware
 	}
@@ -304,7 +326,7 @@ func (c *Current) edit(change func(*sessiondb.Session)) error {
 }
 
 // rotate schedules a rotation of the secret for the next save.
-func (c *Current) rotate(login sessiondb.Login) error {
+func (c *requestState) rotate(login sessiondb.Login) error {
 	return c.beforeResponse(func() {
 		if c.session != nil {
 			c.login = &login
@@ -313,7 +335,7 @@ func (c *Current) rotate(login sessiondb.Login) error {
 }
 
 // end schedules the session for deletion by the next save. The caller must hold c.mu.
-func (c *Current) end() {
+func (c *requestState) end() {
 	if c.session != nil && c.session.Saved() {
 		c.ended = c.session
 	}
@@ -321,7 +343,7 @@ func (c *Current) end() {
 }
 
 // beforeResponse calls do with c.mu held, or returns ErrLate if the response has started.
-func (c *Current) beforeResponse(do func()) error {
+func (c *requestState) beforeResponse(do func()) error {
 	c.mu.Lock()
 	c.access(c.context())
 	over := c.over
@@ -336,7 +358,7 @@ func (c *Current) beforeResponse(do func()) error {
 	return nil
 }
 
-func (c *Current) reportLate() {
+func (c *requestState) reportLate() {
 	if !c.late.Swap(true) && c.policy.OnLate != nil {
 		c.policy.OnLate(c.request)
 	}

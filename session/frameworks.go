@@ -35,7 +35,7 @@ const bypassed = "klatch: session changes were lost, because Gin sent the respon
 	"ResponseWriter; use engine.Use(klatchgin.Middleware(node)) or node.Middleware(engine)"
 
 // changed reports whether the session needs a save or a new cookie.
-func (c *Current) changed() bool {
+func (c *requestState) changed() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.wrote || c.unsaved()

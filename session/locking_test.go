@@ -121,7 +121,7 @@ func TestMiddlewareSerializesExclusiveRequests(t *testing.T) {
 			}
 			defer inside.Add(-1)
 			time.Sleep(time.Millisecond) // without the lock, other requests would enter now
-			s := From(r).use()
+			s := stateOf(From(r)).use()
 			v, _ := s.Get("n")
 			count, _ := strconv.Atoi(string(v.Data))
 			s.Set("n", sessiondb.Bytes([]byte(strconv.Itoa(count+1))))
@@ -149,7 +149,7 @@ func TestMiddlewareReadOnlyRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, urls, client := lockedSite(t, func(_ http.ResponseWriter, r *http.Request) {
 			if r.URL.Path == "/read/change" {
-				From(r).use().Set("x", sessiondb.Bytes([]byte("1")))
+				stateOf(From(r)).use().Set("x", sessiondb.Bytes([]byte("1")))
 			}
 		})
 		id := n.create(0, map[string]string{"x": "0"}).ID()

@@ -12,7 +12,7 @@ import (
 
 func fillCart(s *Current) error { return s.Set("cart", 1) }
 
-func loginAnn(s *Current) error { return s.Login(s.context(), "ann") }
+func loginAnn(s *Current) error { return s.Login(stateOf(s).context(), "ann") }
 
 func TestLoginRestartsAbsoluteTimeout(t *testing.T) {
 	inEveryMode(t, func(t *testing.T, n *nodes) {
@@ -22,7 +22,7 @@ func TestLoginRestartsAbsoluteTimeout(t *testing.T) {
 			return errors.Join(s.SetTimeouts(0, 3*time.Second), loginAnn(s))
 		})
 		time.Sleep(2 * time.Second)
-		cookie = n.request(2, cookie, func(s *Current) error { return s.rotate(sessiondb.Login{}) })
+		cookie = n.request(2, cookie, func(s *Current) error { return stateOf(s).rotate(sessiondb.Login{}) })
 		n.expectContent(n.load(0, idOf(cookie)), map[string]string{"cart": "1"})
 		time.Sleep(time.Second)
 		n.expectGone(0, idOf(cookie))
@@ -31,14 +31,14 @@ func TestLoginRestartsAbsoluteTimeout(t *testing.T) {
 
 func TestPasswordChangeKeepsOnlyItsOwnSession(t *testing.T) {
 	revokeAndLogin := func(s *Current) error {
-		_, err := s.db.Users().RevokeAll(s.context(), "ann")
+		_, err := stateOf(s).db.Users().RevokeAll(stateOf(s).context(), "ann")
 		time.Sleep(time.Millisecond)
 		return errors.Join(err, loginAnn(s))
 	}
 	for _, change := range []func(*Current) error{
 		revokeAndLogin,
-		func(s *Current) error { return errors.Join(s.Load(s.context()), revokeAndLogin(s)) },
-		func(s *Current) error { return s.LogoutOthers(s.context()) },
+		func(s *Current) error { return errors.Join(s.Load(stateOf(s).context()), revokeAndLogin(s)) },
+		func(s *Current) error { return s.LogoutOthers(stateOf(s).context()) },
 	} {
 		inEveryMode(t, func(t *testing.T, n *nodes) {
 			anonymous := n.request(0, "", fillCart)
@@ -60,8 +60,8 @@ func TestSaveAcrossLoginDoesNotDependOnLoading(t *testing.T) {
 	type requests []func(*Current) error
 	deleteAddress := func(s *Current) error { s.Delete("shipto"); return nil }
 	clearAll := func(s *Current) error { s.Clear(); return nil }
-	logout := func(s *Current) error { return s.Logout(s.context()) }
-	loginBob := func(s *Current) error { return s.Login(s.context(), "bob") }
+	logout := func(s *Current) error { return s.Logout(stateOf(s).context()) }
+	loginBob := func(s *Current) error { return s.Login(stateOf(s).context(), "bob") }
 	for name, test := range map[string]struct {
 		meanwhile requests
 		pause     time.Duration

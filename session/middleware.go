@@ -16,14 +16,14 @@ type exchange struct {
 	bound   *sessionhttp.Binding
 	request http.Request // with the exchange as its context
 	writer  responseWriter
-	current Current
-	session sessiondb.Session // see Current.spare
+	current requestState
+	session sessiondb.Session // see requestState.spare
 }
 
 // Value implements context.Context.
 func (e *exchange) Value(key any) any {
 	if key == (contextKey{}) {
-		return &e.current
+		return &e.current.Current
 	}
 	if key, ok := key.(*sessionhttp.ContextKey); ok {
 		return e.bound.ContextValue(e.Context, key)
@@ -52,10 +52,11 @@ func (m *Manager) Serve(w http.ResponseWriter, r *http.Request, next http.Handle
 		return
 	}
 	e := &exchange{Context: r.Context(), bound: bound}
-	e.current = Current{
+	e.current = requestState{
 		db: bound.DB, readOnly: bound.Policy.ReadOnly(r), request: r, cookies: r.Header["Cookie"], policy: bound.Policy,
 		writer: &e.writer, spare: &e.session, tenantErr: bound.TenantErr,
 	}
+	e.current.state = &e.current
 	if err := e.current.arrive(); err != nil {
 		e.current.fail(w, err)
 		return
@@ -70,9 +71,13 @@ func (m *Manager) Serve(w http.ResponseWriter, r *http.Request, next http.Handle
 
 // enclosing returns the session that r already has, because a router dispatches it a second time or the middleware is
 // installed twice. A second session would wait for the first one's lock, or compete with its cookie.
-func enclosing(m *sessiondb.Manager, r *http.Request) *Current {
-	c, ok := r.Context().Value(contextKey{}).(*Current)
-	if !ok || c.db != m || c.tenantErr != nil || !slices.Equal(c.cookies, r.Header["Cookie"]) {
+func enclosing(m *sessiondb.Manager, r *http.Request) *requestState {
+	outer, ok := r.Context().Value(contextKey{}).(*Current)
+	if !ok {
+		return nil
+	}
+	c := stateOf(outer)
+	if c.db != m || c.tenantErr != nil || !slices.Equal(c.cookies, r.Header["Cookie"]) {
 		return nil
 	}
 	c.mu.Lock()
@@ -84,7 +89,7 @@ func enclosing(m *sessiondb.Manager, r *http.Request) *Current {
 }
 
 // serveAgain calls next with the session of the enclosing middleware, which also saves it.
-func (c *Current) serveAgain(w http.ResponseWriter, r *http.Request, next http.Handler) {
+func (c *requestState) serveAgain(w http.ResponseWriter, r *http.Request, next http.Handler) {
 	if _, gin := w.(ginWriter); gin && w == c.writer.to { // Engine.HandleContext has reset the context's writer
 		w = c.writer
 	}
@@ -120,7 +125,7 @@ func copyBack(r, inner *http.Request) {
 }
 
 // fail responds to a request whose session could not be loaded or saved, and keeps the response out of shared caches.
-func (c *Current) fail(w http.ResponseWriter, err error) {
+func (c *requestState) fail(w http.ResponseWriter, err error) {
 	limitCaches(w.Header(), true, new([2]string))
 	if c.policy.OnError != nil {
 		c.policy.OnError(w, c.request, err)

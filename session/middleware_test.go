@@ -67,12 +67,13 @@ func (s *site) session(t *testing.T) *sessiondb.Session {
 func readSession(_ http.ResponseWriter, r *http.Request) { From(r).User() }
 
 func setX(value string) func(r *http.Request) {
-	return func(r *http.Request) { From(r).use().Set("x", sessiondb.Bytes([]byte(value))) }
+	return func(r *http.Request) { stateOf(From(r)).use().Set("x", sessiondb.Bytes([]byte(value))) }
 }
 
 func TestMiddlewareCookieFormat(t *testing.T) {
 	s := serveSite(t, func(w http.ResponseWriter, r *http.Request) {
-		_, err := From(r).start(sessiondb.Draft{Attributes: map[string]sessiondb.Value{"x": sessiondb.Bytes(nil)}})
+		values := map[string]sessiondb.Value{"x": sessiondb.Bytes(nil)}
+		_, err := stateOf(From(r)).start(sessiondb.Draft{Attributes: values})
 		if err != nil {
 			t.Error(err)
 		}
@@ -202,7 +203,9 @@ func TestMiddlewareDoesNotSaveOnPanic(t *testing.T) {
 }
 
 func TestLogoutExpiresCookie(t *testing.T) {
-	s := serveSite(t, func(w http.ResponseWriter, r *http.Request) { _ = From(r).beforeResponse(From(r).end) })
+	s := serveSite(t, func(w http.ResponseWriter, r *http.Request) {
+		_ = stateOf(From(r)).beforeResponse(stateOf(From(r)).end)
+	})
 	before := s.session(t)
 	response, _ := s.get(t, before.Token().Cookie())
 	if cookies := response.Cookies(); len(cookies) != 1 || cookies[0].MaxAge >= 0 {
@@ -281,7 +284,7 @@ func TestSaveFailsAfterFirstByte(t *testing.T) {
 func TestMiddlewareIgnoresDeadCookies(t *testing.T) {
 	var has bool
 	s := serveSite(t, func(w http.ResponseWriter, r *http.Request) {
-		has = From(r).use() != nil
+		has = stateOf(From(r)).use() != nil
 	})
 	live := s.session(t)
 	ended := s.session(t)
@@ -305,7 +308,8 @@ func TestMiddlewareIgnoresDeadCookies(t *testing.T) {
 
 func TestFromWithoutMiddlewareStartsNoSession(t *testing.T) {
 	current := FromContext(t.Context())
-	if _, err := current.start(sessiondb.Draft{}); !errors.Is(err, ErrNoMiddleware) || current.use() != nil {
+	_, err := stateOf(current).start(sessiondb.Draft{})
+	if !errors.Is(err, ErrNoMiddleware) || stateOf(current).use() != nil {
 		t.Errorf("start() = %v, want ErrNoMiddleware and no session", err)
 	}
 }

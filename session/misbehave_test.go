@@ -49,10 +49,10 @@ var misuses = map[string]func(m *manager, w http.ResponseWriter, r *http.Request
 	},
 	"begins and ends sessions": func(_ *manager, _ http.ResponseWriter, r *http.Request, _ *view) {
 		c := From(r)
-		_, _ = c.start(sessiondb.Draft{})
-		_ = c.rotate(sessiondb.Login{User: "ann"})
+		_, _ = stateOf(c).start(sessiondb.Draft{})
+		_ = stateOf(c).rotate(sessiondb.Login{User: "ann"})
 		_ = c.Save(r.Context())
-		_ = c.beforeResponse(c.end)
+		_ = stateOf(c).beforeResponse(stateOf(c).end)
 		_ = c.Save(r.Context())
 	},
 	"goes past the middleware": func(m *manager, _ http.ResponseWriter, _ *http.Request, s *view) {
@@ -113,7 +113,7 @@ func misbehave(
 	var strays sync.WaitGroup
 	middleware := middleware(m, sessionhttp.Policy{OnLate: func(*http.Request) {}})
 	handler := middleware(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		s := From(r).use()
+		s := stateOf(From(r)).use()
 		if r.URL.Path == "/good" {
 			fmt.Fprint(w, s.ID())
 			return
@@ -186,7 +186,7 @@ func TestMiddlewareReportsChangesAfterTimeout(t *testing.T) {
 		middleware := middleware(n.all[0], sessionhttp.Policy{OnLate: func(*http.Request) { late.Add(1) }})
 		slow := middleware(http.TimeoutHandler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			current := From(r)
-			s := current.use()
+			s := stateOf(current).use()
 			s.Set("x", sessiondb.Bytes([]byte("1")))
 			time.Sleep(time.Second)
 			for range 3 {
@@ -195,7 +195,7 @@ func TestMiddlewareReportsChangesAfterTimeout(t *testing.T) {
 			if err := current.Save(r.Context()); Status(err) != http.StatusInternalServerError {
 				t.Errorf("late Save() = %v, want an error with status 500", err)
 			}
-			if _, err := current.start(sessiondb.Draft{}); err == nil {
+			if _, err := stateOf(current).start(sessiondb.Draft{}); err == nil {
 				t.Error("late start() = nil, want an error")
 			}
 		}), 200*time.Millisecond, "slow"))

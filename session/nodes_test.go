@@ -227,7 +227,7 @@ func (n *nodes) devices(node int, name string) (ids []string) {
 func withWriteBehind(o *sessiondb.Options) { o.WriteBehind = true }
 
 // start replaces the request's session with a new one created from draft.
-func (c *Current) start(draft sessiondb.Draft) (*sessiondb.Session, error) {
+func (c *requestState) start(draft sessiondb.Draft) (*sessiondb.Session, error) {
 	if c.db == nil {
 		return nil, ErrNoMiddleware
 	}

@@ -111,7 +111,7 @@ func TestPopWithoutWrite(t *testing.T) {
 			return nil, err
 		}, ErrInvalid},
 		"read-only": {func(_ http.ResponseWriter, s *Current) (any, error) {
-			s.readOnly = true
+			stateOf(s).readOnly = true
 			return Pop[any](s, "flash")
 		}, ErrReadOnly},
 		"late": {func(w http.ResponseWriter, s *Current) (any, error) {

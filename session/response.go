@@ -22,7 +22,7 @@ import (
 // balancer may belong to another user. See release for the cases in which the writer must stay open.
 type responseWriter struct {
 	to      http.ResponseWriter
-	current *Current
+	current *requestState
 	room    [2]string   // for limitCaches
 	outer   http.Header // if shared: the headers on arrival, which an error page keeps
 
@@ -41,7 +41,7 @@ type responseWriter struct {
 var errReturned = fmt.Errorf("%w: the handler has returned", ErrLate)
 
 // open prepares w to write to the client through to.
-func (w *responseWriter) open(to http.ResponseWriter, current *Current) {
+func (w *responseWriter) open(to http.ResponseWriter, current *requestState) {
 	w.to, w.current = to, current
 	header := to.Header()
 	if len(header) > 0 {

@@ -31,9 +31,9 @@ func TestRotateSetsCookieOnlyOnce(t *testing.T) {
 	middleware := middleware(n.all[0], sessionhttp.Policy{})
 	server := httptest.NewServer(middleware(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		current := From(r)
-		current.use().Set(r.URL.Path, sessiondb.Bytes([]byte("1")))
+		stateOf(current).use().Set(r.URL.Path, sessiondb.Bytes([]byte("1")))
 		if r.URL.Path == "/login" {
-			_ = current.rotate(sessiondb.Login{})
+			_ = stateOf(current).rotate(sessiondb.Login{})
 			return
 		}
 		close(arrived)
@@ -114,14 +114,14 @@ func TestMiddlewareSetsNoCookieAfterConcurrentLogin(t *testing.T) {
 			resp, want := httptest.NewRecorder(), "1"
 			middleware(n.all[0], sessionhttp.Policy{})(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 				current := From(r)
-				current.use().Set("x", sessiondb.Bytes([]byte("1")))
+				stateOf(current).use().Set("x", sessiondb.Bytes([]byte("1")))
 				if err := current.Save(r.Context()); err != nil {
 					t.Error(err)
 				}
 				n.rotate(test.node, s) // another request logs in
 				if test.again {
 					want = "2"
-					current.use().Set("x", sessiondb.Bytes([]byte(want)))
+					stateOf(current).use().Set("x", sessiondb.Bytes([]byte(want)))
 				}
 			})).ServeHTTP(resp, request)
 			if cookies := resp.Result().Cookies(); len(cookies) > 0 {

@@ -16,7 +16,7 @@ type outcome struct {
 }
 
 // saveLast performs the request's final save when the response starts.
-func (c *Current) saveLast(ctx context.Context) (outcome, error) {
+func (c *requestState) saveLast(ctx context.Context) (outcome, error) {
 	c.mu.Lock()
 	err := c.save(ctx)
 	if c.loadErr != nil && !c.loadReported { // the handler took the visitor for one without a session
@@ -31,7 +31,7 @@ func (c *Current) saveLast(ctx context.Context) (outcome, error) {
 }
 
 // abandon ends the request without a final save.
-func (c *Current) abandon() outcome {
+func (c *requestState) abandon() outcome {
 	c.mu.Lock()
 	if !c.over {
 		c.finish()
@@ -41,7 +41,7 @@ func (c *Current) abandon() outcome {
 }
 
 // outcome is valid once the request is over.
-func (c *Current) outcome(ctx context.Context) outcome {
+func (c *requestState) outcome(ctx context.Context) outcome {
 	c.mu.Lock()
 	o := outcome{setCookie: c.wrote}
 	if c.session != nil && c.session.Saved() {
@@ -54,17 +54,17 @@ func (c *Current) outcome(ctx context.Context) outcome {
 
 // finish disables further saves and releases the lock, since the response may stream indefinitely. It reports whether
 // another goroutine has modified the session since the last save.
-func (c *Current) finish() (missed bool) {
+func (c *requestState) finish() (missed bool) {
 	c.over = true
 	c.tracking.Stop()
 	c.unlock()
 	if c.active && c.session != nil && c.session == c.visited { // after the save, which may have recorded the access
 		c.db.Touch(c.session, c.lastUse)
 	}
-	return c.session != nil && c.session.Seal(callbacks{c})
+	return c.session != nil && c.session.Seal(c)
 }
 
-func (c *Current) save(ctx context.Context) error {
+func (c *requestState) save(ctx context.Context) error {
 	if !c.unsaved() {
 		return nil
 	}
@@ -100,7 +100,7 @@ func (c *Current) save(ctx context.Context) error {
 
 // deleteAll deletes the logged-out session and the sessions of any other cookies in the request, which would otherwise
 // log the next request back in. A browser sends several cookies if the site set them for different paths or domains.
-func (c *Current) deleteAll(ctx context.Context, ended *sessiondb.Session) error {
+func (c *requestState) deleteAll(ctx context.Context, ended *sessiondb.Session) error {
 	if ended.Saved() {
 		if _, err := c.db.DeleteWith(ctx, ended.ID(), sessiondb.DeleteOptions{Proof: ended.Proof()}); err != nil {
 			return err
@@ -110,7 +110,7 @@ func (c *Current) deleteAll(ctx context.Context, ended *sessiondb.Session) error
 }
 
 // deleteCookies deletes the sessions of all cookies in the request, except the one with the given ID.
-func (c *Current) deleteCookies(ctx context.Context, except string) error {
+func (c *requestState) deleteCookies(ctx context.Context, except string) error {
 	for _, token := range c.tokens(nil) {
 		if token.Secret.ID() == except {
 			continue
@@ -123,7 +123,7 @@ func (c *Current) deleteCookies(ctx context.Context, except string) error {
 }
 
 // discard drops the changes that could not be saved. The visitor keeps the stored session, unless err is ErrGone.
-func (c *Current) discard(err error) {
+func (c *requestState) discard(err error) {
 	if c.ended != nil {
 		c.session, c.ended = c.ended, nil
 	}
@@ -137,7 +137,7 @@ func (c *Current) discard(err error) {
 	}
 }
 
-func (c *Current) commit(ctx context.Context, s *sessiondb.Session) error {
+func (c *requestState) commit(ctx context.Context, s *sessiondb.Session) error {
 	if login := c.login; login != nil {
 		c.login = nil
 		login.Remember = c.persist
@@ -153,7 +153,7 @@ func (c *Current) commit(ctx context.Context, s *sessiondb.Session) error {
 }
 
 // unlock releases the lock unless the save already did.
-func (c *Current) unlock() {
+func (c *requestState) unlock() {
 	if c.lease == nil {
 		return
 	}
@@ -165,9 +165,9 @@ func (c *Current) unlock() {
 }
 
 // unsaved reports whether there is anything to save.
-func (c *Current) unsaved() bool { return c.ended != nil || c.sessionUnsaved() }
+func (c *requestState) unsaved() bool { return c.ended != nil || c.sessionUnsaved() }
 
-func (c *Current) sessionUnsaved() bool {
+func (c *requestState) sessionUnsaved() bool {
 	s := c.session
 	return s != nil && (s.Pending() || c.login != nil && (c.login.User != "" || s.Saved()))
 }

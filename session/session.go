@@ -13,7 +13,21 @@ const Never time.Duration = -1
 // Session is a snapshot of a session obtained from a [Manager]. Read its values with [Get]. Changes are saved only when
 // they are made by the function passed to [Manager.Update] or [Manager.UpdateLocked]. A Session is safe for concurrent
 // use.
-type Session struct{ view *sessiondb.Session }
+type Session struct{ view sessionView }
+
+// sessionView is a *sessiondb.Session; see "Keeping klatch cheap to import" in CONTRIBUTING.md.
+type sessionView interface {
+	fmt.Formatter
+	ID() string
+	User() string
+	Created() time.Time
+	LastAccess() time.Time
+	Keys() []string
+	Peek(key string) (sessiondb.Value, bool)
+	Set(key string, value sessiondb.Value)
+	Delete(key string)
+	SetTimeouts(idle, absolute time.Duration) error
+}
 
 // ID returns the session's ID, which is not a secret.
 func (s *Session) ID() string { return s.view.ID() }

@@ -57,7 +57,7 @@ func (n *nodes) admin() string {
 	return n.request(0, "", func(s *Current) error {
 		s.Add("visits", 7)
 		return errors.Join(s.Set("admin", true), s.Append("cart", "book"), s.SetTimeouts(month, month),
-			s.Remember(true), s.rotate(sessiondb.Login{User: "ann", Label: "laptop"}))
+			s.Remember(true), stateOf(s).rotate(sessiondb.Login{User: "ann", Label: "laptop"}))
 	})
 }
 

@@ -56,14 +56,14 @@ func (b *readBody) Read(p []byte) (int, error) {
 type lockedUpload struct {
 	io.ReadCloser
 	ctx     context.Context
-	current *Current
+	current *requestState
 
 	reading bool          // guarded by current.mu, like the next field
 	yielded proto.Version // the session version when the lock was released; zero while it is held
 }
 
 // watchUpload makes the request release its lock whenever the upload stalls. Small bodies are already buffered.
-func (c *Current) watchUpload(r *http.Request) {
+func (c *requestState) watchUpload(r *http.Request) {
 	if r.ContentLength < 0 || r.ContentLength > earlyBody {
 		r.Body = &lockedUpload{ReadCloser: r.Body, ctx: r.Context(), current: c}
 	}

@@ -23,24 +23,25 @@ func encodeValue(key string, value any) (sessiondb.Value, error) {
 // Get decodes the value for key into a T. If the key is absent, it returns the zero value and no error. If the value
 // is not a valid T, it returns the zero value and [ErrInvalid]. If the session cannot be loaded, it returns that error.
 func Get[T any, S *Current | *Session](s S, key string) (T, error) {
-	var value T
-	view, err := viewOf(s)
-	if view == nil {
-		return value, err
-	}
-	stored, ok := view.Peek(key)
+	stored, ok, err := lookup(s, key)
 	if !ok {
-		return value, nil
+		var zero T
+		return zero, err
 	}
 	return decodeValue[T](key, stored)
 }
 
-// viewOf returns the state behind s, which is nil if the visitor has no session or it could not be loaded.
-func viewOf[S *Current | *Session](s S) (*sessiondb.Session, error) {
-	if c, ok := any(s).(*Current); ok {
-		return c.loaded()
+// lookup returns the value for key in s, which is a *Current or a *Session.
+func lookup(s any, key string) (value sessiondb.Value, ok bool, err error) {
+	if snapshot, is := s.(*Session); is {
+		value, ok = snapshot.view.Peek(key)
+		return value, ok, nil
 	}
-	return any(s).(*Session).view, nil
+	view, err := stateOf(s.(*Current)).loaded()
+	if view != nil {
+		value, ok = view.Peek(key)
+	}
+	return value, ok, err
 }
 
 func decodeValue[T any](key string, stored sessiondb.Value) (T, error) {
@@ -63,33 +64,34 @@ func get[T any](c *Current, key string) T {
 }
 
 // String returns the string for key, or "" if the key is absent or holds another type.
-func (c *Current) String(key string) string { return get[string](c, key) }
+func (cur *Current) String(key string) string { return get[string](cur, key) }
 
 // Int returns the integer for key, or 0 if the key is absent or holds another type.
-func (c *Current) Int(key string) int { return get[int](c, key) }
+func (cur *Current) Int(key string) int { return get[int](cur, key) }
 
 // Bool returns the boolean for key, or false if the key is absent or holds another type.
-func (c *Current) Bool(key string) bool { return get[bool](c, key) }
+func (cur *Current) Bool(key string) bool { return get[bool](cur, key) }
 
 // Time returns the time for key, or the zero time if the key is absent or holds another type.
-func (c *Current) Time(key string) time.Time { return get[time.Time](c, key) }
+func (cur *Current) Time(key string) time.Time { return get[time.Time](cur, key) }
 
 // Has reports whether key is present.
-func (c *Current) Has(key string) bool {
-	_, ok := c.find(key)
+func (cur *Current) Has(key string) bool {
+	_, ok, _ := lookup(cur, key) // the middleware reports a load error
 	return ok
 }
 
 // Keys returns all keys in sorted order.
-func (c *Current) Keys() []string {
-	if s := c.use(); s != nil {
+func (cur *Current) Keys() []string {
+	if s := stateOf(cur).use(); s != nil {
 		return s.Keys()
 	}
 	return nil
 }
 
 // Set sets the value for key. It returns [ErrInvalid] if [encoding/json.Marshal] cannot encode value.
-func (c *Current) Set(key string, value any) error {
+func (cur *Current) Set(key string, value any) error {
+	c := stateOf(cur)
 	encoded, err := c.encode(key, value)
 	if err != nil {
 		return err
@@ -97,7 +99,7 @@ func (c *Current) Set(key string, value any) error {
 	return c.edit(func(s *sessiondb.Session) { s.Set(key, encoded) })
 }
 
-func (c *Current) encode(key string, value any) (sessiondb.Value, error) {
+func (c *requestState) encode(key string, value any) (sessiondb.Value, error) {
 	encoded, err := encodeValue(key, value)
 	if err != nil && c.policy != nil && c.policy.OnInvalid != nil {
 		c.policy.OnInvalid(c.request, err)
@@ -106,22 +108,24 @@ func (c *Current) encode(key string, value any) (sessiondb.Value, error) {
 }
 
 // Delete deletes key, if it is present.
-func (c *Current) Delete(key string) {
-	if s := c.use(); s != nil {
+func (cur *Current) Delete(key string) {
+	if s := stateOf(cur).use(); s != nil {
 		s.Delete(key)
 	}
 }
 
 // Add adds n to the integer for key and returns the sum as seen by this request. The save applies the increment to the
 // latest stored value, so concurrent increments are never lost. An absent or non-integer value counts as 0.
-func (c *Current) Add(key string, n int) int {
+func (cur *Current) Add(key string, n int) int {
+	c := stateOf(cur)
 	_ = c.edit(func(s *sessiondb.Session) { s.Add(key, int64(n)) }) // the next Save returns the same error
 	return c.Int(key)
 }
 
 // Append appends item to the list for key; read the list with [Get]. As with [Current.Add], concurrent appends are
 // never lost. An absent or non-list value counts as empty. Append returns [ErrInvalid] if item cannot be encoded.
-func (c *Current) Append(key string, item any) error {
+func (cur *Current) Append(key string, item any) error {
+	c := stateOf(cur)
 	encoded, err := c.encode(key, item)
 	if err != nil {
 		return err
@@ -132,17 +136,10 @@ func (c *Current) Append(key string, item any) error {
 // Clear deletes all keys that this request can see. It keeps the user and the timeouts; to end the session, use
 // [Current.Logout]. A key that a concurrent request adds is kept, unless you call [Current.Lock] first or
 // [Current.Login] next.
-func (c *Current) Clear() {
-	if s := c.use(); s != nil {
+func (cur *Current) Clear() {
+	if s := stateOf(cur).use(); s != nil {
 		s.Replace(nil)
 	}
-}
-
-func (c *Current) find(key string) (sessiondb.Value, bool) {
-	if s := c.use(); s != nil {
-		return s.Peek(key)
-	}
-	return sessiondb.Value{}, false
 }
 
 // Pop is like [Get], but also deletes the key. If several requests pop the same value, on any nodes, only one gets it,
@@ -167,7 +164,8 @@ func Pop[T any](c *Current, key string) (T, error) {
 
 // pop removes the key's value unless accept returns an error for it. accept may be called several times; the last call
 // is for the value that was removed.
-func (c *Current) pop(key string, accept func(sessiondb.Value) error) (found bool, err error) {
+func (cur *Current) pop(key string, accept func(sessiondb.Value) error) (found bool, err error) {
+	c := stateOf(cur)
 	if s, err := c.loaded(); s == nil || !c.Has(key) {
 		return false, err
 	}

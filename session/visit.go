@@ -25,7 +25,8 @@ const maxCookies = 4
 // Once Load, or any other method that takes a context, has returned a load error, the handler is responsible for the
 // response: it can serve a page for anonymous visitors, for example. The visitor's cookie is left unchanged. A
 // streaming handler should call Load before it writes, since an error page cannot replace a response that has started.
-func (c *Current) Load(ctx context.Context) error {
+func (cur *Current) Load(ctx context.Context) error {
+	c := stateOf(cur)
 	if c.db == nil {
 		return ErrNoMiddleware
 	}
@@ -38,7 +39,7 @@ func (c *Current) Load(ctx context.Context) error {
 
 // arrive is called before the handler runs. It loads and locks the session of an exclusive request, whose handler must
 // not run without the lock.
-func (c *Current) arrive() error {
+func (c *requestState) arrive() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.tenantErr != nil && c.exclusive(c.request, c.readOnly) {
@@ -59,12 +60,12 @@ func (c *Current) arrive() error {
 		c.active = true
 	}
 	c.keepAlive(c.lastUse)
-	c.db.Track(callbacks{c}, &c.tracking)
+	c.db.Track(c, &c.tracking)
 	return nil
 }
 
 // exclusive reports whether r locks its session.
-func (c *Current) exclusive(r *http.Request, readOnly bool) bool {
+func (c *requestState) exclusive(r *http.Request, readOnly bool) bool {
 	if readOnly || c.policy.Exclusive == nil {
 		return !readOnly && c.db.Locking() == sessiondb.Exclusive
 	}
@@ -73,7 +74,7 @@ func (c *Current) exclusive(r *http.Request, readOnly bool) bool {
 
 // access marks the response as personalized, and loads the session on first use. A failed load is final, so that the
 // request sees one state throughout. The caller must hold c.mu.
-func (c *Current) access(ctx context.Context) {
+func (c *requestState) access(ctx context.Context) {
 	if c.used {
 		return
 	}
@@ -100,7 +101,7 @@ func (c *Current) access(ctx context.Context) {
 	case c.visited == nil:
 	case c.over:
 		c.db.Touch(c.visited, c.db.Now())
-		c.visited.Seal(callbacks{c})
+		c.visited.Seal(c)
 	default:
 		c.keepAlive(c.lastUse)
 	}
@@ -108,7 +109,7 @@ func (c *Current) access(ctx context.Context) {
 
 // pin finds the session of a slow request that has not used it yet, so that Tick can keep it alive. The handler never
 // sees this view: its first use loads the session like any other. The caller must hold c.mu.
-func (c *Current) pin() {
+func (c *requestState) pin() {
 	c.pinning = c.db.Background(sessiondb.SaveTimeout, func(ctx context.Context) {
 		s, _, _ := c.load(ctx, new(sessiondb.Session), false) // the first use reports a lasting error
 		c.mu.Lock()
@@ -120,7 +121,7 @@ func (c *Current) pin() {
 }
 
 // attach makes s, which may be nil, the session of the request. The caller must hold c.mu.
-func (c *Current) attach(s *sessiondb.Session, outdated bool) {
+func (c *requestState) attach(s *sessiondb.Session, outdated bool) {
 	c.spare = nil
 	c.session = s
 	c.visited = s
@@ -132,7 +133,8 @@ func (c *Current) attach(s *sessiondb.Session, outdated bool) {
 }
 
 // Tenant returns the name of the tenant that the request belongs to.
-func (c *Current) Tenant() string {
+func (cur *Current) Tenant() string {
+	c := stateOf(cur)
 	if c.db == nil {
 		return ""
 	}
@@ -144,7 +146,7 @@ func (c *Current) Tenant() string {
 }
 
 // context returns the request's context.
-func (c *Current) context() context.Context {
+func (c *requestState) context() context.Context {
 	if c.request == nil { // no middleware
 		return context.Background()
 	}
@@ -152,7 +154,7 @@ func (c *Current) context() context.Context {
 }
 
 // wasUsed reports whether the response may depend on the session.
-func (c *Current) wasUsed() bool {
+func (c *requestState) wasUsed() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.used
@@ -160,7 +162,7 @@ func (c *Current) wasUsed() bool {
 
 // tokens appends up to maxCookies of the request's session cookies to found. Unlike Request.CookiesNamed, it does not
 // allocate.
-func (c *Current) tokens(found []sessiondb.Token) []sessiondb.Token {
+func (c *requestState) tokens(found []sessiondb.Token) []sessiondb.Token {
 	for _, line := range c.cookies {
 		for pair := range strings.SplitSeq(line, ";") {
 			name, value, _ := strings.Cut(textproto.TrimString(pair), "=")
@@ -176,7 +178,7 @@ func (c *Current) tokens(found []sessiondb.Token) []sessiondb.Token {
 }
 
 // cookieID returns the session ID of the request's first cookie, or "" if it has none.
-func (c *Current) cookieID() string {
+func (c *requestState) cookieID() string {
 	if tokens := c.tokens(nil); len(tokens) > 0 {
 		return tokens[0].Secret.ID()
 	}
@@ -186,7 +188,7 @@ func (c *Current) cookieID() string {
 // load returns the first live session among the request's cookies, or nil, and whether its cookie needs an update. A
 // rotated ID is used only as a last resort: the login may have set its cookie for another path, in which case the
 // browser sends both. spare is an empty Session that load may use. load does not need c.mu.
-func (c *Current) load(
+func (c *requestState) load(
 	ctx context.Context, spare *sessiondb.Session, exclusive bool,
 ) (_ *sessiondb.Session, outdated bool, _ error) {
 	var replaced *sessiondb.Session
@@ -210,7 +212,7 @@ func (c *Current) load(
 }
 
 // visit loads the session of one cookie, and locks it if the request is exclusive.
-func (c *Current) visit(
+func (c *requestState) visit(
 	ctx context.Context, spare *sessiondb.Session, token sessiondb.Token, exclusive bool,
 ) (*sessiondb.Session, error) {
 	if exclusive {
@@ -224,19 +226,15 @@ func (c *Current) visit(
 }
 
 // keepAlive touches the request's session if it is about to expire. The caller must hold c.mu.
-func (c *Current) keepAlive(now time.Time) {
+func (c *requestState) keepAlive(now time.Time) {
 	if s := cmp.Or(c.session, c.visited); s != nil && s.Saved() {
 		c.lastUse = now
 		c.db.KeepAlive(s, now)
 	}
 }
 
-// callbacks implements [sessiondb.Request], which keeps these methods out of the API of Current.
-type callbacks struct{ current *Current }
-
 // Tick keeps the session of a slow request alive, so that the request can outlast the idle timeout.
-func (b callbacks) Tick() {
-	c := b.current
+func (c *requestState) Tick() {
 	if !c.mu.TryLock() { // the request is saving or waiting for a lock
 		return
 	}
@@ -253,4 +251,4 @@ func (b callbacks) Tick() {
 }
 
 // LateChange reports a change that will not be saved.
-func (b callbacks) LateChange() { b.current.reportLate() }
+func (c *requestState) LateChange() { c.reportLate() }

@@ -31,7 +31,7 @@ func visit(m *sessiondb.Manager, cookie string, handler http.HandlerFunc) *http.
 }
 
 func begin(draft sessiondb.Draft) http.HandlerFunc {
-	return func(_ http.ResponseWriter, r *http.Request) { _, _ = From(r).start(draft) }
+	return func(_ http.ResponseWriter, r *http.Request) { _, _ = stateOf(From(r)).start(draft) }
 }
 
 func TestMiddlewareDoesNotStoreEmptySession(t *testing.T) {
@@ -59,7 +59,7 @@ func TestFirstIdleTimeout(t *testing.T) {
 	content := sessiondb.Draft{Attributes: map[string]sessiondb.Value{"x": sessiondb.Bytes([]byte("0"))}}
 	user := content
 	user.User = "ann"
-	look := func(_ http.ResponseWriter, r *http.Request) { From(r).use() }
+	look := func(_ http.ResponseWriter, r *http.Request) { stateOf(From(r)).use() }
 	none := func(*nodes, string) {}
 	for name, test := range map[string]struct {
 		first  http.HandlerFunc
@@ -83,7 +83,7 @@ func TestFirstIdleTimeout(t *testing.T) {
 		"logged in": {begin(user), none, true},
 		"logged in without a name": {func(w http.ResponseWriter, r *http.Request) {
 			begin(content)(w, r)
-			_ = From(r).rotate(sessiondb.Login{})
+			_ = stateOf(From(r)).rotate(sessiondb.Login{})
 		}, none, true},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -139,7 +139,7 @@ func TestFirstVisitsOfCrawlerLeaveRoomForLogins(t *testing.T) {
 }
 
 func TestMiddlewareCacheHeaders(t *testing.T) {
-	look := func(r *http.Request) { From(r).use() }
+	look := func(r *http.Request) { stateOf(From(r)).use() }
 	change := setX("1")
 	for name, test := range map[string]struct {
 		do            func(*http.Request)

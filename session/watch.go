@@ -24,7 +24,8 @@ import (
 // ctx must not be the request's context; use [context.WithoutCancel]. Watch does not authenticate: if the visitor has
 // no session when the response starts, the context ends only with ctx or the node. It does not refresh the session's
 // values either; use [Manager.Load] for that.
-func (c *Current) Watch(ctx context.Context) (context.Context, context.CancelFunc) {
+func (cur *Current) Watch(ctx context.Context) (context.Context, context.CancelFunc) {
+	c := stateOf(cur)
 	ctx, cancel := context.WithCancelCause(ctx)
 	stop := func() { cancel(nil) }
 	if c.db == nil {
@@ -53,7 +54,7 @@ func (c *Current) Watch(ctx context.Context) (context.Context, context.CancelFun
 }
 
 // awaitSession waits for the response to start, and returns the session that the request has created by then, if any.
-func (c *Current) awaitSession(ctx context.Context) (s *sessiondb.Session, id string) {
+func (c *requestState) awaitSession(ctx context.Context) (s *sessiondb.Session, id string) {
 	for {
 		c.mu.Lock()
 		s, over := c.session, c.over

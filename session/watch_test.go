@@ -46,7 +46,7 @@ func TestWatchEndsWithSession(t *testing.T) {
 		"shortened":  {func(s *Current) error { return s.SetTimeouts(0, time.Second) }, ErrGone},
 		"change":     {func(s *Current) error { return s.Set("x", 1) }, nil},
 		"revocation": {func(s *Current) error {
-			_, err := s.db.Users().RevokeAll(ctx, "ann")
+			_, err := stateOf(s).db.Users().RevokeAll(ctx, "ann")
 			return err
 		}, ErrGone},
 	} {
