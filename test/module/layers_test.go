@@ -27,10 +27,10 @@ var layers = [][]string{
 	{"."},
 	{"internal/node", "internal/config"},
 	{"internal/http", "internal/admin/agent"}, // a node without listeners needs them too
-	{"session", "internal/http/sessionhttp"},
+	{"session"},
 	{
 		"internal/sessiondb", "internal/document", "internal/cache", "internal/purge", "internal/tenant",
-		"internal/events", "internal/membership",
+		"internal/events", "internal/membership", "internal/http/sessionhttp",
 		"internal/storage/bulk", "internal/storage/keyregistry", "internal/storage/identity", // built on the engine
 	},
 	{"internal/record"},
