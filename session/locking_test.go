@@ -223,10 +223,9 @@ func TestMiddlewareReleasesLeaseWhenStreaming(t *testing.T) {
 // Each request does a slow read-modify-write. Without the lock, most updates would be lost.
 func TestLockLosesNoUpdates(t *testing.T) {
 	for name, configure := range map[string]func(*sessiondb.Options){
-		"optimistic":   nil,
-		"strict":       func(o *sessiondb.Options) { o.Conflict = sessiondb.Strict },
-		"write-behind": func(o *sessiondb.Options) { o.WriteBehind = true },
-		"sticky":       func(o *sessiondb.Options) { o.Sticky = true },
+		"optimistic": nil,
+		"strict":     func(o *sessiondb.Options) { o.Conflict = sessiondb.Strict },
+		"sticky":     func(o *sessiondb.Options) { o.Sticky = true },
 	} {
 		t.Run(name, func(t *testing.T) {
 			onVirtualTime(t, configure, func(t *testing.T, n *nodes) {

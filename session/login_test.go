@@ -76,27 +76,25 @@ func TestSaveAcrossLoginDoesNotDependOnLoading(t *testing.T) {
 		"alias gone":        {requests{loginAnn}, 5 * time.Minute, http.StatusNotFound},
 		"logout":            {requests{logout}, 0, http.StatusNotFound},
 	} {
-		for _, configure := range []func(*sessiondb.Options){nil, withWriteBehind} {
-			for _, eager := range []bool{false, true} {
-				onVirtualTime(t, configure, func(t *testing.T, n *nodes) {
-					cookie := n.request(0, "", fillCart)
-					resp := visit(n.all[0], cookie, func(_ http.ResponseWriter, r *http.Request) {
-						if eager {
-							From(r).User()
-						}
-						for _, do := range test.meanwhile {
-							time.Sleep(time.Millisecond)
-							cookie = n.request(1, cookie, do)
-						}
-						time.Sleep(test.pause)
-						_ = From(r).Set("shipto", 1)
-					})
-					if resp.StatusCode != test.want || len(resp.Cookies()) > 0 {
-						t.Errorf("%s, eager %t: got status %d and the cookies %v, want %d and none",
-							name, eager, resp.StatusCode, resp.Cookies(), test.want)
+		for _, eager := range []bool{false, true} {
+			onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
+				cookie := n.request(0, "", fillCart)
+				resp := visit(n.all[0], cookie, func(_ http.ResponseWriter, r *http.Request) {
+					if eager {
+						From(r).User()
 					}
+					for _, do := range test.meanwhile {
+						time.Sleep(time.Millisecond)
+						cookie = n.request(1, cookie, do)
+					}
+					time.Sleep(test.pause)
+					_ = From(r).Set("shipto", 1)
 				})
-			}
+				if resp.StatusCode != test.want || len(resp.Cookies()) > 0 {
+					t.Errorf("%s, eager %t: got status %d and the cookies %v, want %d and none",
+						name, eager, resp.StatusCode, resp.Cookies(), test.want)
+				}
+			})
 		}
 	}
 }

@@ -224,8 +224,6 @@ func (n *nodes) devices(node int, name string) (ids []string) {
 	return ids
 }
 
-func withWriteBehind(o *sessiondb.Options) { o.WriteBehind = true }
-
 // start replaces the request's session with a new one created from draft.
 func (c *requestState) start(draft sessiondb.Draft) (*sessiondb.Session, error) {
 	if c.db == nil {

@@ -18,11 +18,10 @@ import (
 // inEveryMode runs test under each way of saving a session.
 func inEveryMode(t *testing.T, test func(t *testing.T, n *nodes)) {
 	for name, configure := range map[string]func(*sessiondb.Options){
-		"optimistic":   nil,
-		"strict":       func(o *sessiondb.Options) { o.Conflict = sessiondb.Strict },
-		"exclusive":    func(o *sessiondb.Options) { o.Locking = sessiondb.Exclusive },
-		"sticky":       func(o *sessiondb.Options) { o.Locking, o.Sticky = sessiondb.Exclusive, true },
-		"write-behind": withWriteBehind,
+		"optimistic": nil,
+		"strict":     func(o *sessiondb.Options) { o.Conflict = sessiondb.Strict },
+		"exclusive":  func(o *sessiondb.Options) { o.Locking = sessiondb.Exclusive },
+		"sticky":     func(o *sessiondb.Options) { o.Locking, o.Sticky = sessiondb.Exclusive, true },
 	} {
 		t.Run(name, func(t *testing.T) { onVirtualTime(t, configure, test) })
 	}

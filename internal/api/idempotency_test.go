@@ -12,7 +12,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"klatch/internal/sessiondb"
 	"klatch/internal/testkit/fake"
 	"klatch/proto"
 	"klatch/session"
@@ -321,29 +320,6 @@ func TestIdempotencyRejectsRetryInFlight(t *testing.T) {
 			t.Errorf("replayed response = %s, want n = 1", again.text)
 		}
 	})
-}
-
-func TestIdempotencyWithWriteBehind(t *testing.T) {
-	r := newRig(t)
-	engine := r.manager.Tenant("async", sessiondb.Settings{WriteBehind: true, MaxBytes: 64 << 10})
-	r.api.Service.Tenants.(only).Sessions = *engine
-	path, created := r.create(`{"attributes":{"n":0}}`)
-	s, err := engine.Load(t.Context(), created.body["id"].(string), sessiondb.LoadOptions{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	s.Add("n", 1)
-	// Returns before the write reaches the store.
-	if err := engine.Commit(t.Context(), s, sessiondb.CommitOptions{}); err != nil {
-		t.Fatal(err)
-	}
-	first := r.expect(http.StatusOK, http.MethodPost, path+"/add", `{"n":1}`, opKey)
-	expectSame(t, first, r.expect(http.StatusOK, http.MethodPost, path+"/add", `{"n":1}`, opKey))
-	if !strings.Contains(first.text, `"n":2`) {
-		t.Errorf("POST add = %s, want n = 2", first.text)
-	}
-	r.expect(http.StatusNoContent, http.MethodDelete, path, "")
-	r.expectProblem(http.StatusNotFound, "session-gone", http.MethodPost, path+"/add", `{"n":1}`, opKey)
 }
 
 func TestIdempotencyRecordIsSmall(t *testing.T) {

@@ -106,10 +106,6 @@ func writeSessionMetrics(s sessiondb.Stats, out metrics.Writer) {
 	out.Counter("klatch_sessions_corrupt_total",
 		"Reads of session or user records that could not be decoded.",
 		s.Corrupt)
-	out.Gauge("klatch_sessions_unsaved", "Sessions with unflushed write-behind changes.", float64(s.Unsaved))
-	out.Counter("klatch_sessions_reverted_total",
-		"Write-behind changes that were lost because they could not be saved.",
-		s.Reverted)
 
 	out.Counters("klatch_locks_total",
 		"Session lock events: taken in the store, waited for (held by another node or a client), "+

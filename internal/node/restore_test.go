@@ -62,7 +62,7 @@ func TestNodesWaitForTheEndOfARestore(t *testing.T) {
 // The restore completes before the node notices it, as happens when the process is paused.
 func TestNodeThatMissesARestoreWritesNothingIntoIt(t *testing.T) {
 	config := valid()
-	config.Store, config.Session.WriteBehind = "sqlite:"+filepath.Join(t.TempDir(), "klatch.db"), true
+	config.Store = "sqlite:" + filepath.Join(t.TempDir(), "klatch.db")
 	config.SecretFile = filepath.Join(t.TempDir(), "secret")
 	n, err := Start(t.Context(), config, NewServers(), "test", zap.NewNop())
 	if err != nil {
@@ -88,14 +88,13 @@ func TestNodeThatMissesARestoreWritesNothingIntoIt(t *testing.T) {
 	if _, err := n.Sessions().Create(t.Context(), sessiondb.Draft{}); !errors.Is(err, store.ErrUnavailable) {
 		t.Errorf("Create() before the node has noticed = %v, want %v", err, store.ErrUnavailable)
 	}
-	request.Set("cart", sessiondb.Value{Data: []byte("write-behind")})
-	if err := n.Sessions().Commit(t.Context(), request, sessiondb.CommitOptions{}); err != nil {
-		t.Fatal(err)
+	request.Set("cart", sessiondb.Value{Data: []byte("earlier")})
+	if err := n.Sessions().Commit(t.Context(), request, sessiondb.CommitOptions{}); !errors.Is(err, store.ErrUnavailable) {
+		t.Errorf("Commit() before the node has noticed = %v, want %v", err, store.ErrUnavailable)
 	}
 	setID("restored-1")
 	awaitProblem(t, n, health.StoreRolledBack, true)
 	awaitState(t, n, "ready")
-	// A conditional commit waits for the write-behind queue to drain.
 	_, err = n.Sessions().Update(t.Context(), made.ID(), sessiondb.LoadOptions{},
 		sessiondb.CommitOptions{Conflict: sessiondb.Strict},
 		func(s *sessiondb.Session) error {
@@ -106,7 +105,7 @@ func TestNodeThatMissesARestoreWritesNothingIntoIt(t *testing.T) {
 		t.Error(err)
 	}
 	record, err := n.store.Get(t.Context(), proto.NewKey(proto.DefaultTenant, proto.KindSession, made.ID()))
-	if err != nil || bytes.Contains(record.Value, []byte("write-behind")) {
+	if err != nil || bytes.Contains(record.Value, []byte("earlier")) {
 		t.Errorf("restored session = %q, %v, want none of the earlier changes", record.Value, err)
 	}
 }

@@ -74,7 +74,6 @@ func (r *rollbacks) Reload(ctx context.Context, served bool) error {
 	if err := r.engine.tenants.Refresh(ctx); err != nil {
 		return err
 	}
-	r.engine.sessions.DiscardUnsaved()
 	if served {
 		r.monitor.Report() // drops all cached state before it returns; peers follow within two seconds
 	} else {

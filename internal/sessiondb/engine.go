@@ -1,7 +1,6 @@
 package sessiondb
 
 import (
-	"errors"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -41,7 +40,6 @@ type shared struct {
 	working chan struct{} // semaphore for background tasks
 	tasks   task.Group
 
-	writeBehind    writeBehind
 	pendingTouches pendingTouches
 	inFlight       inFlight
 	watches        watches
@@ -66,7 +64,7 @@ func New(opts Options) (*Manager, error) {
 		opts.NewSecret = newSecret
 	}
 	m := &Manager{&shared{
-		opts: opts, records: opts.Records, working: make(chan struct{}, maxWorking), writeBehind: newWriteBehind(),
+		opts: opts, records: opts.Records, working: make(chan struct{}, maxWorking),
 		locks: lockTable{queues: newLockQueues()}, watches: newWatches(),
 	}, proto.DefaultTenant, opts.Settings.withDefaults()}
 	m.deadlines.Limit = m.records.MaxTimers
@@ -88,18 +86,13 @@ func (m *Manager) replicates(key proto.Key) bool {
 	return m.records.ReplicateAlways || !m.of(key).settings.Sticky
 }
 
-// Close flushes pending changes and access times, and shuts down the managers of all tenants. The error reports how
-// many changes were lost, and how many sessions may expire early because their access time could not be written.
+// Close flushes pending access times, and shuts down the managers of all tenants. The error reports how many sessions
+// may expire early because their access time could not be written.
 func (m *Manager) Close() error {
 	m.StopWatches()
 	m.deadlines.Close()
-	m.writeBehind.close()
 	m.tasks.Close()
-	var err error
-	if lost := m.writeBehind.lost.Load(); lost > 0 {
-		err = fmt.Errorf("acknowledged changes were lost %d times, because the store writes failed", lost)
-	}
-	return errors.Join(err, m.flush())
+	return m.flush()
 }
 
 // MaxBytes returns the size limit of one stored session.

@@ -175,21 +175,3 @@ func TestSetUserBindsOnlyFreshSecrets(t *testing.T) {
 		n.expectContent(n.load(2, id), map[string]string{"x": "0"})
 	})
 }
-
-// An acknowledged change is still queued when another node logs in.
-func TestWriteBehindPrecedesLogin(t *testing.T) {
-	onVirtualTime(t, func(o *Options) { o.WriteBehind = true }, func(t *testing.T, n *nodes) {
-		queued := n.create(0, nil)
-		login := n.load(1, queued.ID())
-		n.store.Inject(fake.Put, fake.Delay(100*time.Millisecond))
-		set("queued")(queued)
-		queued.Add("n", 1)
-		if err := n.all[0].Commit(t.Context(), queued, CommitOptions{}); err != nil {
-			t.Fatal(err)
-		}
-		set("login")(login)
-		n.rotate(1, login)
-		time.Sleep(time.Second)
-		n.expectContent(n.load(2, login.ID()), map[string]string{"x": "login", "n": "1"})
-	})
-}

@@ -46,9 +46,6 @@ type LeaseOptions struct {
 	// Began and Proof are as in LoadOptions.
 	Began proto.Version
 	Proof string
-
-	saving bool // acquired for a save, which calls awaitWriteBehind or drains the queue itself
-	behind bool // acquired for a write-behind save, which StopWaiting must not abort
 }
 
 // Lease is an exclusive lock on one session: no other request can modify the session while it is held. It is safe for

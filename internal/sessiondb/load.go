@@ -60,10 +60,6 @@ func (m *Manager) loadInto(ctx context.Context, s *Session, id string, opts Load
 	defer span.End()
 	key := m.key(id)
 	now := m.records.Now()
-	var queued []*batch
-	if m.settings.WriteBehind {
-		queued = m.writeBehind.unsaved(key)
-	}
 	began := cmp.Or(opts.Began, m.Begin(now))
 	entry, err := m.fetch(ctx, key, record.Want{Level: opts.Level, After: opts.After, Arrived: now})
 	if err != nil {
@@ -88,8 +84,6 @@ func (m *Manager) loadInto(ctx context.Context, s *Session, id string, opts Load
 	s.access = access
 	if !live {
 		s.Hide()
-	} else if m.settings.WriteBehind {
-		m.writeBehind.overlay(s, queued)
 	}
 	return s, nil
 }

@@ -22,11 +22,6 @@ func (m *Manager) Pop(ctx context.Context, s *Session, name string, accept func(
 		}
 		return found, err
 	}
-	if fork.lease == nil {
-		if err := m.awaitWriteBehind(ctx, m.key(fork.id), 0); err != nil {
-			return false, err
-		}
-	}
 	saved, err := m.save(ctx, fork, CommitOptions{}, func(next *proto.Session) (edit, error) {
 		if next.End != nil {
 			return edit{}, ErrReplaced

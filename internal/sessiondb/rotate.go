@@ -148,14 +148,11 @@ func (t *transition) commitOrWait(ctx context.Context) (*storedRevision, error) 
 	if s.lease != nil || t.Lease != 0 {
 		return t.commit(ctx, s.lease)
 	}
-	if err := t.m.awaitWriteBehind(ctx, t.m.key(s.id), t.Wait); err != nil {
-		return nil, err
-	}
 	saved, err := t.commit(ctx, nil)
 	if !errors.Is(err, ErrLocked) {
 		return saved, err
 	}
-	lease, err := t.m.Locker().Acquire(ctx, s.id, LeaseOptions{Wait: t.Wait, saving: true})
+	lease, err := t.m.Locker().Acquire(ctx, s.id, LeaseOptions{Wait: t.Wait})
 	switch {
 	case err == nil:
 		defer lease.Release(ctx) //nolint:errcheck // on failure the lease expires

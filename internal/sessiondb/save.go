@@ -36,7 +36,6 @@ type CommitOptions struct {
 	// Request identifies the save. A retry with the same value fails with record.ErrApplied; see maxSaves.
 	Request string
 
-	behind bool // as in LeaseOptions
 	// once commits the idempotency record of the operation in the context, with a view as its result.
 	once bool
 }
@@ -55,14 +54,6 @@ func (m *Manager) Commit(ctx context.Context, s *Session, opts CommitOptions) er
 	defer s.join(fork, fork.state)
 	if !fork.hasChanges() && opts.IfMatch == 0 && !opts.Release {
 		return nil
-	}
-	if queued, err := m.enqueueCommit(ctx, fork, opts); queued || err != nil {
-		return err
-	}
-	if fork.lease == nil && opts.Lease == 0 {
-		if err := m.awaitWriteBehind(ctx, m.key(fork.id), opts.Wait); err != nil {
-			return err
-		}
 	}
 	saved, err := m.save(ctx, fork, opts, func(next *proto.Session) (edit, error) {
 		return fork.edit, m.checkConflict(fork, fork.record, next, opts)
@@ -84,11 +75,6 @@ func (m *Manager) Update(
 	ctx context.Context, id string, load LoadOptions, opts CommitOptions, change func(*Session) error,
 ) (*Session, error) {
 	load.Began = cmp.Or(load.Began, m.Begin(m.records.Now()))
-	if opts.Lease == 0 {
-		if err := m.awaitWriteBehind(ctx, m.key(id), opts.Wait); err != nil {
-			return nil, err
-		}
-	}
 	loaded, err := m.loadInto(ctx, new(Session), id, load)
 	if err != nil {
 		return nil, err
@@ -203,7 +189,7 @@ func (m *Manager) saveLocked(
 	ctx context.Context, s *Session, opts CommitOptions, mutate mutation,
 ) (*storedRevision, error) {
 	lease, err := m.Locker().Acquire(ctx, s.id, LeaseOptions{
-		saving: true, Proof: s.Proof(), Wait: opts.Wait, Passive: opts.Passive, behind: opts.behind,
+		Proof: s.Proof(), Wait: opts.Wait, Passive: opts.Passive,
 	})
 	if err != nil {
 		return nil, err

@@ -17,10 +17,6 @@ type Settings struct {
 	Locking   Locking   // whether the middleware locks each request's session. Default Optimistic
 	Conflict  Conflict  // how commits resolve conflicts. Default Merge
 	OverLimit OverLimit // what a login beyond MaxSessions does. Default DropOldest
-	// WriteBehind acknowledges a commit before the store has it. Until the node has written the change, only this node
-	// shows it, and a crash loses it. Commits that create, delete, rotate or lock a session, change its timeouts or
-	// have a precondition are always synchronous.
-	WriteBehind bool
 	// Sticky declares that the load balancer routes all of a session's requests to the same node. That node then keeps
 	// the lease between requests, until a peer requests it.
 	Sticky      bool
@@ -54,9 +50,6 @@ func (s *Settings) Table() []setting.Setting {
 			Value: setting.Choice(&s.OverLimit, map[string]OverLimit{
 				"drop-oldest": DropOldest, "refuse": Refuse}),
 			Help: "`policy` for a login above that limit: drop-oldest or refuse"},
-		{Key: "session.write-behind", Default: "false", PerTenant: true, MustAgree: true,
-			Value: setting.Bool(&s.WriteBehind),
-			Help:  "acknowledge session writes before the store has them; a crash may lose them"},
 		{Key: "session.conflict", Default: "merge", PerTenant: true, MustAgree: true,
 			Value: setting.Choice(&s.Conflict, map[string]Conflict{
 				"merge": Merge, "strict": Strict}),

@@ -20,16 +20,12 @@ type Stats struct {
 
 	Corrupt uint64 // reads of corrupt records
 
-	Unsaved  int    // sessions with pending write-behind changes
-	Reverted uint64 // write-behind saves that were abandoned, losing their changes
 }
 
 // Stats returns a snapshot of the statistics.
 func (m *Manager) Stats() Stats {
 	return Stats{
 		Corrupt:        m.corrupt.Load(),
-		Unsaved:        m.writeBehind.count(),
-		Reverted:       m.writeBehind.lost.Load(),
 		LeasesTaken:    m.locks.counts.taken.Load(),
 		LeaseWaits:     m.locks.counts.waits.Load(),
 		LeasesRefused:  m.locks.counts.refused.Load(),

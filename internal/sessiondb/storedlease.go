@@ -19,9 +19,8 @@ import (
 
 // waitLimit determines when a request stops waiting for a lock.
 type waitLimit struct {
-	until   time.Time
-	stopped <-chan struct{} // closed on shutdown; nil if the wait must continue
-	polls   bool            // the caller chose a short wait, so its end is no sign of contention
+	until time.Time
+	polls bool // the caller chose a short wait, so its end is no sign of contention
 }
 
 // acquire waits for the head of the local queue and then for the lease in the store. The caller must dequeue the waiter
@@ -39,14 +38,6 @@ func (k Locker) acquire(
 	opts.Began = cmp.Or(opts.Began, k.m.Begin(k.m.records.Now()))
 	limit := waitLimit{until: k.m.records.Now().Add(max(wait, 0))}
 	limit.polls = wait < min(k.m.settings.LeaseWait, defaultLeaseWait)
-	if !opts.behind {
-		limit.stopped = k.queues.stopped
-	}
-	if !opts.saving {
-		if err := k.m.awaitWriteBehind(ctx, k.m.key(id), wait); err != nil {
-			return nil, nil, err
-		}
-	}
 	w, err := k.awaitHead(ctx, id, k.m.key(id), opts, limit)
 	if err != nil {
 		return nil, nil, err
@@ -120,7 +111,7 @@ func (k Locker) awaitHead(
 		keys := []proto.Key{k.m.key(id), key}
 		k.m.watches.add(keys, w.changed)
 		defer k.m.watches.remove(keys, w.changed)
-		err = k.queues.await(ctx, w, limit.until.Sub(began), limit.stopped)
+		err = k.queues.await(ctx, w, limit.until.Sub(began), k.queues.stopped)
 	}
 	if err != nil {
 		if w == nil || !limit.polls {
@@ -230,7 +221,7 @@ func (k Locker) awaitRelease(
 		return true, nil
 	case <-timeout.C:
 		return false, nil
-	case <-limit.stopped:
+	case <-k.queues.stopped:
 		return false, errLeaving
 	case <-ctx.Done():
 		return false, context.Cause(ctx)

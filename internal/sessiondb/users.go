@@ -153,7 +153,7 @@ func (u UserIndex) clearLater(name string, ended []proto.UserSession) {
 	u.m.watches.wake(u.key(name))
 	u.m.Background(clearTimeout, func(ctx context.Context) {
 		for _, s := range ended {
-			if u.m.writeBehind.closing.Err() != nil {
+			if u.m.watches.closing.Err() != nil {
 				return
 			}
 			if _, err := u.m.read(ctx, u.m.key(s.ID), record.Session); errors.Is(err, store.ErrUnavailable) {
