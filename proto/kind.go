@@ -69,6 +69,7 @@ const (
 	CacheQuota // the kind's owner measures the records, and may evict them
 	IdempotencyQuota
 	NoticeQuota
+	UserQuota
 )
 
 // Partition is a part of a node's near cache. The entries of one partition cannot evict all entries of the other.
@@ -101,7 +102,10 @@ var kinds = [256]KindInfo{
 		Name: "document", Class: ClientData, Decode: decoding(DecodeDocument),
 		Quota: Quota{DocumentQuota, "documents", "quota.documents"},
 	},
-	KindUser:   {Name: "user", Class: TenantMetadata, Decode: decoding(DecodeUser)},
+	KindUser: {
+		Name: "user", Class: TenantMetadata, Decode: decoding(DecodeUser),
+		Quota: Quota{UserQuota, "users", "quota.sessions"},
+	},
 	KindPurges: {Name: "purge", Class: TenantMetadata, Decode: decoding(DecodePurgeRecord)},
 	KindOperation: {
 		Name: "operation", Class: TenantMetadata, Decode: decoding(DecodeOperation),

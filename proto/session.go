@@ -4,7 +4,7 @@ import "time"
 
 const (
 	sessionSchema = 1
-	sessionFields = 24
+	sessionFields = 25
 	leaseFields   = 5
 	endFields     = 4
 	graceFields   = 4
@@ -63,8 +63,11 @@ type Session struct {
 
 	User      string // the logged-in user, if any
 	UserEpoch uint64 // the user's epoch at login; see [User]
-	Route     string // the node that last served the session; exposed to load balancers in the cookie
-	Lease     *Lease // nil if the session is not locked
+	// ListedUntil is the [UserSession.Until] of this session in the record of its user.
+	ListedUntil Version
+
+	Route string // the node that last served the session; exposed to load balancers in the cookie
+	Lease *Lease // nil if the session is not locked
 
 	Attributes Attributes
 	Listener   string // the queue that receives the session when it ends, if any
@@ -154,6 +157,9 @@ func (s *Session) wire(c *Codec) {
 	c.String(&s.Listener)
 	if c.appended(1) {
 		c.Version(&s.Unbound)
+	}
+	if c.appended(1) {
+		c.Version(&s.ListedUntil)
 	}
 	c.Newer(&s.newer)
 }

@@ -8,14 +8,16 @@ import (
 const (
 	userSchema   = 1
 	userFields   = 4
-	memberFields = 4
+	memberFields = 5
+
+	oldMemberFields = 3 // the oldest entries end after Bound
 )
 
 // User is the record that indexes a user's sessions.
 type User struct {
 	Version Version
-	// Epoch is the [Version] at which all of the user's sessions were last revoked. A session that logged in under an
-	// earlier epoch is invalid.
+	// Epoch is the [Version] at which the record was created or all of its sessions were last revoked. A session that
+	// logged in under another epoch is invalid.
 	Epoch uint64
 	// Sessions lists the user's sessions, oldest first. Some may have expired or been destroyed.
 	Sessions []UserSession
@@ -29,6 +31,9 @@ type UserSession struct {
 	Label  string    // device name shown to the user
 	Bound  time.Time // when the user logged in
 	Parent uint64    // as in Session
+	// Until is a time by which the session ends, unless a write moves it. The record must be kept that long. Zero, as
+	// in older records, and [MaxVersion] mean forever.
+	Until Version
 }
 
 // Clone returns a mutable copy.
@@ -51,12 +56,15 @@ func (u *User) wire(c *Codec) {
 	c.Version(&u.Version)
 	c.Uint(&u.Epoch)
 	List(c, &u.Sessions, 1, func(c *Codec, s *UserSession) {
-		found := c.array(memberFields, memberFields-1) // the oldest records lack Parent
+		found := c.array(memberFields, oldMemberFields)
 		c.String(&s.ID)
 		c.String(&s.Label)
 		c.Time(&s.Bound)
-		if found >= memberFields {
+		if found > oldMemberFields {
 			c.Uint(&s.Parent)
+		}
+		if found >= memberFields {
+			c.Version(&s.Until)
 			c.trailing(found - memberFields)
 		}
 	})

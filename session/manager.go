@@ -96,7 +96,7 @@ func (m *Manager) Update(ctx context.Context, id string, opts Options, change fu
 	if err != nil {
 		return nil, err
 	}
-	s, err := db.Update(ctx, id, loadOptions(opts), sessiondb.CommitOptions{Passive: opts.Passive},
+	s, err := db.Update(ctx, id, loadOptions(opts), sessiondb.Request{Passive: opts.Passive},
 		func(s *sessiondb.Session) error { return change(&Session{s}) })
 	if err != nil {
 		return nil, err
@@ -135,7 +135,7 @@ func (m *Manager) UpdateLocked(
 	if err := change(locked, &Session{s}); err != nil {
 		return nil, err
 	}
-	if err := db.Commit(ctx, s, sessiondb.CommitOptions{Passive: opts.Passive, Release: true}); err != nil {
+	if err := db.Commit(ctx, s, sessiondb.Request{Passive: opts.Passive, Release: true}); err != nil {
 		return nil, err
 	}
 	return &Session{s}, nil

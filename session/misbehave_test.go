@@ -57,8 +57,8 @@ var misuses = map[string]func(m *manager, w http.ResponseWriter, r *http.Request
 	},
 	"goes past the middleware": func(m *manager, _ http.ResponseWriter, _ *http.Request, s *view) {
 		s.Set("z", sessiondb.Bytes([]byte("1")))
-		_ = m.Commit(context.Background(), s, sessiondb.CommitOptions{Wait: -1})
-		noWait := sessiondb.CommitOptions{Wait: -1}
+		_ = m.Commit(context.Background(), s, sessiondb.Request{Wait: -1})
+		noWait := sessiondb.Request{Wait: -1}
 		_, _ = m.Update(context.Background(), s.ID(), sessiondb.LoadOptions{}, noWait, func(other *view) error {
 			go other.Set("x", sessiondb.Bytes(nil))
 			go other.Len()
@@ -77,7 +77,7 @@ var misuses = map[string]func(m *manager, w http.ResponseWriter, r *http.Request
 		}
 		go lease.Session().Set("x", sessiondb.Bytes(nil))
 		go func() { _ = lease.Release(context.Background()) }()
-		_ = m.Commit(context.Background(), lease.Session(), sessiondb.CommitOptions{Release: true})
+		_ = m.Commit(context.Background(), lease.Session(), sessiondb.Request{Release: true})
 		_ = lease.Release(context.Background())
 	},
 	"writes its response": func(_ *manager, w http.ResponseWriter, _ *http.Request, _ *view) {

@@ -149,7 +149,7 @@ func (c *requestState) commit(ctx context.Context, s *sessiondb.Session) error {
 			return err
 		}
 	}
-	return c.db.Commit(ctx, s, sessiondb.CommitOptions{Release: true, Visited: s == c.visited})
+	return c.db.Commit(ctx, s, sessiondb.Request{Release: true, Visited: s == c.visited})
 }
 
 // unlock releases the lock unless the save already did.

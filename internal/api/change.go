@@ -13,7 +13,7 @@ import (
 	"klatch/proto"
 )
 
-// change is the request body of create, save and rotate: everything that a web request did to its session.
+// change is everything that a web request did to its session. Its JSON form is the body of create, save and rotate.
 type change struct {
 	Require    attributes   `json:"require"`
 	Clear      bool         `json:"clear"`
@@ -32,6 +32,13 @@ type change struct {
 	Remember     *bool            `json:"remember"`
 	Secret       sessiondb.Secret `json:"secret"`
 	LogoutOthers bool             `json:"logoutOthers"`
+
+	// The bodies of PATCH, add and append, which the JSON form cannot express.
+	patch  attributes
+	add    map[string]int64
+	append attributes
+
+	wantsPrevious bool // the response names the version to which the change was applied
 
 	binary  map[string][]byte // the values that Binary refers to
 	request string            // the same for a request and its retries; empty without a secret or an Idempotency-Key
@@ -131,6 +138,15 @@ func (c Call) apply(ch *change, s *sessiondb.Session) error {
 	}
 	if err := ch.Merge.mergeInto(s, setOnly, held); err != nil {
 		return err
+	}
+	if err := ch.patch.mergeInto(s, setAndDelete, held); err != nil {
+		return err
+	}
+	for name, n := range ch.add {
+		s.Add(name, n)
+	}
+	for name, item := range ch.append {
+		s.Append(name, item)
 	}
 	if ch.Listener != "" {
 		if err := s.SetListener(ch.Listener); err != nil {

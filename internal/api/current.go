@@ -64,23 +64,19 @@ func (c Call) login(ch *change, save loginFunc) error {
 		return problem.BadRequest(`Field "user" needs the session's cookie: use POST /v1/session/save.`)
 	}
 	c.annotate(nameField("user", ch.user()))
-	load, commit, err := c.writeOptions()
+	load, req, err := c.writeOptions(ch)
 	if err != nil {
 		return err
 	}
-	defer c.allowWait(commit.Wait)()
+	defer c.allowWait(req.Wait)()
 	s, err := c.tenant.Sessions.Open(c.Context(), c.cookie, load)
 	if err != nil {
 		return err
 	}
+	req.Change = func(next *sessiondb.Session) error { return c.apply(ch, next) }
 	login := sessiondb.Login{
-		User: ch.user(), Label: ch.Label, Unbind: ch.unbinds(), LogoutOthers: ch.LogoutOthers,
-		Secret: ch.Secret, Request: ch.request,
-		Lease: commit.Lease, IfMatch: commit.IfMatch, Wait: commit.Wait,
-		Change: func(next *sessiondb.Session) error { return c.apply(ch, next) },
-	}
-	if ch.Seen != nil && commit.Conflict != sessiondb.Merge {
-		login.Check = ch.checkSeen
+		Request: req, User: ch.user(), Label: ch.Label, Secret: ch.Secret,
+		Unbind: ch.unbinds(), LogoutOthers: ch.LogoutOthers,
 	}
 	unconfirmed, err := save(c.Context(), s, login)
 	if err != nil {
@@ -89,16 +85,16 @@ func (c Call) login(ch *change, save loginFunc) error {
 	if ch.Remember != nil {
 		s.Remember(*ch.Remember)
 	}
-	if commit.Release {
-		_ = c.tenant.Sessions.Locker().Release(c.Context(), s.ID(), commit.Lease) // best effort; the lock has a TTL
-	}
 	c.setUnconfirmed(unconfirmed)
 	c.SetHeader("Location", "/v1/sessions/"+s.ID())
 	c.setETag(s.Version())
 	c.setCookie(s)
 	if ch.Seen != nil {
 		// The session may have been cleared, or have started over.
-		maps.DeleteFunc(ch.Seen, func(name, _ string) bool { return digestOf(s, name) == "" })
+		maps.DeleteFunc(ch.Seen, func(name, _ string) bool {
+			_, exists := s.Peek(name)
+			return !exists
+		})
 		ch.Seen.update(s, ch.names())
 	}
 	return c.writeSession(http.StatusOK, sessionBody{Session: s, seen: ch.Seen})

@@ -12,7 +12,7 @@ type claimBody struct {
 }
 
 func (c Call) claimEnded() error {
-	claims, more, err := c.tenant.Sessions.Claim(c.Context(), c.Request.PathValue("name"))
+	claims, more, err := c.tenant.Sessions.Listeners().Claim(c.Context(), c.Request.PathValue("name"))
 	if err != nil {
 		return err
 	}
@@ -24,7 +24,7 @@ func (c Call) claimEnded() error {
 }
 
 func (c Call) acknowledgeClaim() error {
-	err := c.tenant.Sessions.Acknowledge(c.Context(), c.Request.PathValue("name"), c.Request.PathValue("receipt"))
+	err := c.tenant.Sessions.Listeners().Acknowledge(c.Context(), c.Request.PathValue("name"), c.Request.PathValue("receipt"))
 	if err != nil {
 		return err
 	}

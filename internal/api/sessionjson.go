@@ -51,8 +51,7 @@ func (c Call) writeSession(status int, body sessionBody) error {
 	}
 	// After a minimal response, the client has still not seen the changes of other requests.
 	if c.tenant.Sessions.Settings().Conflict == sessiondb.Strict && (body.seen == nil || !body.minimal) {
-		body.seen = digests{}
-		body.seen.update(body.Session, body.Keys())
+		body.seen = digests(sessiondb.DigestsOf(body.Attributes()))
 	}
 	contentType := "application/json"
 	if body.binary {

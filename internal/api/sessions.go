@@ -40,14 +40,6 @@ func (a *attributes) UnmarshalJSON(text []byte) error {
 	return nil
 }
 
-func (a attributes) values() map[string]sessiondb.Value {
-	values := make(map[string]sessiondb.Value, len(a))
-	for name, text := range a {
-		values[name] = sessiondb.JSON(text)
-	}
-	return values
-}
-
 // readAttributes reads a request body whose members are attributes.
 func (c Call) readAttributes() (attributes, error) {
 	var a attributes
@@ -89,7 +81,7 @@ func (c Call) createSession() error {
 	if err := c.apply(ch, s); err != nil {
 		return err
 	}
-	if err := c.tenant.Sessions.Commit(c.Context(), s, sessiondb.CommitOptions{}); err != nil {
+	if err := c.tenant.Sessions.Commit(c.Context(), s, sessiondb.Request{}); err != nil {
 		return err
 	}
 	c.annotate(sessionField(s.ID()), nameField("user", ch.user()))
@@ -133,24 +125,27 @@ func (c Call) saveSession() error {
 	if ch.User != nil {
 		return c.login(ch, c.tenant.Sessions.SetUser)
 	}
-	load, commit, err := c.writeOptions()
+	ch.wantsPrevious = true
+	return c.save(ch)
+}
+
+// save applies a change to the session's latest revision, provided that the request's preconditions hold. It serves
+// every route that keeps the session's secret and user.
+func (c Call) save(ch *change) error {
+	load, req, err := c.writeOptions(ch)
 	if err != nil {
 		return err
 	}
-	commit.Request = ch.request
-	defer c.allowWait(commit.Wait)()
+	defer c.allowWait(req.Wait)()
 	body := sessionBody{seen: ch.Seen}
-	body.Session, err = c.tenant.Sessions.Update(c.Context(), c.Request.PathValue("id"), load, commit,
-		func(s *sessiondb.Session) error {
+	apply := func(s *sessiondb.Session) error {
+		if ch.wantsPrevious {
 			body.previous = s.Version()
-			if ch.Seen != nil && commit.Conflict != sessiondb.Merge {
-				if err := ch.checkSeen(s); err != nil {
-					return err
-				}
-			}
-			return c.apply(ch, s)
-		})
-	if errors.Is(err, record.ErrApplied) {
+		}
+		return c.apply(ch, s)
+	}
+	body.Session, err = c.tenant.Sessions.Update(c.writeContext(), c.Request.PathValue("id"), load, req, apply)
+	if errors.Is(err, record.ErrApplied) && req.ID != "" { // otherwise applyOnce replays the response
 		body.previous = 0 // other writes may have followed
 		body.Session, err = c.loadApplied()
 	}
@@ -172,11 +167,7 @@ func (c Call) patchSession() error {
 	if err != nil {
 		return err
 	}
-	return c.updateSession(func(s *sessiondb.Session) error {
-		held := c.newReservation()
-		defer held.Release()
-		return patch.mergeInto(s, setAndDelete, held)
-	})
+	return c.save(&change{patch: patch})
 }
 
 func (c Call) putSession() error {
@@ -184,10 +175,7 @@ func (c Call) putSession() error {
 	if err != nil {
 		return err
 	}
-	return c.updateSession(func(s *sessiondb.Session) error {
-		s.Replace(content.values())
-		return nil
-	})
+	return c.save(&change{Clear: true, Attributes: content})
 }
 
 // addToSession atomically increments integer attributes. The increments apply to the latest revision, so concurrent
@@ -205,12 +193,7 @@ func (c Call) addToSession() error {
 		}
 		numbers[name] = n
 	}
-	return c.updateSession(func(s *sessiondb.Session) error {
-		for name, n := range numbers {
-			s.Add(name, n)
-		}
-		return nil
-	})
+	return c.save(&change{add: numbers})
 }
 
 // appendToSession atomically appends one item to each list named in the body, so concurrent appends are not lost.
@@ -219,27 +202,7 @@ func (c Call) appendToSession() error {
 	if err != nil {
 		return err
 	}
-	return c.updateSession(func(s *sessiondb.Session) error {
-		for name, item := range items {
-			s.Append(name, item)
-		}
-		return nil
-	})
-}
-
-// updateSession applies change to the session's latest revision, provided that the request's preconditions hold.
-func (c Call) updateSession(change func(*sessiondb.Session) error) error {
-	load, commit, err := c.writeOptions()
-	if err != nil {
-		return err
-	}
-	defer c.allowWait(commit.Wait)()
-	s, err := c.tenant.Sessions.Update(c.writeContext(), c.Request.PathValue("id"), load, commit, change)
-	if err != nil {
-		return err
-	}
-	c.setETag(s.Version())
-	return c.writeSaved(sessionBody{Session: s})
+	return c.save(&change{append: items})
 }
 
 func (c Call) deleteSession() error {
@@ -267,11 +230,13 @@ func (c Call) deleteSession() error {
 }
 
 // writeOptions parses the query parameters and headers of a session write.
-func (c Call) writeOptions() (sessiondb.LoadOptions, sessiondb.CommitOptions, error) {
+func (c Call) writeOptions(ch *change) (sessiondb.LoadOptions, sessiondb.Request, error) {
 	load, loadErr := c.loadOptions()
-	commit, commitErr := c.commitOptions()
-	commit.Passive = load.Passive
-	return load, commit, cmp.Or(loadErr, commitErr)
+	req, reqErr := c.commitOptions()
+	req.Passive = load.Passive
+	req.ID = ch.request
+	req.Seen = sessiondb.Digests(ch.Seen)
+	return load, req, cmp.Or(loadErr, reqErr)
 }
 
 // loadOptions parses the query parameters and headers of a session read.
@@ -299,7 +264,7 @@ func (c Call) loadOptions() (opts sessiondb.LoadOptions, err error) {
 }
 
 // commitOptions parses a write's preconditions, and what it does about the session's lock.
-func (c Call) commitOptions() (opts sessiondb.CommitOptions, err error) {
+func (c Call) commitOptions() (opts sessiondb.Request, err error) {
 	query := c.Request.URL.Query()
 	switch query.Get("conflict") {
 	case "":

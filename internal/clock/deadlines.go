@@ -17,14 +17,15 @@ type Deadlines[K comparable] struct {
 	Limit int
 
 	mu      sync.Mutex // guards the fields below
-	set     map[K]deadline
+	set     map[K]deadline[K]
 	yielded int // number of entries marked by Yield
 	closed  bool
 }
 
-type deadline struct {
+type deadline[K any] struct {
 	at      time.Time
 	timer   *time.Timer
+	expired func(K)
 	yielded bool
 }
 
@@ -33,6 +34,20 @@ type deadline struct {
 func (d *Deadlines[K]) Set(key K, now, at time.Time, expired func(K)) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	d.arm(key, now, at, expired)
+}
+
+// Advance moves the deadline of a key, if it has a later one, to the time at. Call it when the key may be gone.
+func (d *Deadlines[K]) Advance(key K, now, at time.Time) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if known, ok := d.set[key]; ok {
+		d.arm(key, now, at, known.expired)
+	}
+}
+
+// arm implements Set. The caller must hold d.mu.
+func (d *Deadlines[K]) arm(key K, now, at time.Time, expired func(K)) {
 	known, ok := d.set[key]
 	if known.yielded {
 		known.yielded = false
@@ -46,16 +61,16 @@ func (d *Deadlines[K]) Set(key K, now, at time.Time, expired func(K)) {
 		known.timer.Stop()
 	}
 	if d.set == nil {
-		d.set = map[K]deadline{}
+		d.set = map[K]deadline[K]{}
 	}
-	d.set[key] = deadline{at: at, timer: time.AfterFunc(at.Sub(now), func() {
+	d.set[key] = deadline[K]{at: at, expired: expired, timer: time.AfterFunc(at.Sub(now), func() {
 		d.remove(key, at)
 		expired(key)
 	})}
 }
 
-// Yield marks a key as gone or owned by another node, which excludes it from Len. The timer stays armed in case that
-// node fails.
+// Yield marks a key as owned by another node, which excludes it from Len. The timer stays armed in case that node
+// fails.
 func (d *Deadlines[K]) Yield(key K) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -73,16 +88,51 @@ func (d *Deadlines[K]) Len() int {
 	return len(d.set) - d.yielded
 }
 
+// Armed returns the number of keys that count against Limit.
+func (d *Deadlines[K]) Armed() int {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return len(d.set)
+}
+
 // remove deletes the deadline of a key, unless Set has changed it in the meantime.
 func (d *Deadlines[K]) remove(key K, at time.Time) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if known := d.set[key]; known.at.Equal(at) {
-		if known.yielded {
-			d.yielded--
-		}
-		delete(d.set, key)
+	if d.set[key].at.Equal(at) {
+		d.cancel(key)
 	}
+}
+
+// Cancel removes the deadline of a key, if it has one. Call it when the key is gone, to make room for another.
+func (d *Deadlines[K]) Cancel(key K) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.cancel(key)
+}
+
+// CancelFunc removes the deadlines of all keys for which gone returns true.
+func (d *Deadlines[K]) CancelFunc(gone func(K) bool) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for key := range d.set {
+		if gone(key) {
+			d.cancel(key)
+		}
+	}
+}
+
+// cancel implements Cancel. The caller must hold d.mu.
+func (d *Deadlines[K]) cancel(key K) {
+	known, ok := d.set[key]
+	if !ok {
+		return
+	}
+	known.timer.Stop()
+	if known.yielded {
+		d.yielded--
+	}
+	delete(d.set, key)
 }
 
 // Close stops all timers.

@@ -504,3 +504,20 @@ func TestDelayedCreateIsFencedByDelete(t *testing.T) {
 		}
 	})
 }
+
+func TestDeletedDocumentHoldsNoTimer(t *testing.T) {
+	for node := range 2 {
+		onVirtualTime(t, func(t *testing.T, n *nodes) {
+			writer := n.all[0]
+			_, _, err := writer.Put(t.Context(), "a", Draft{TTL: time.Hour}, Condition{})
+			if err != nil || writer.Timers() != 1 {
+				t.Fatalf("Put() = %v with %d timers, want nil with 1", err, writer.Timers())
+			}
+			_, _, err = n.all[node].Delete(t.Context(), "a", Condition{})
+			time.Sleep(time.Millisecond)
+			if err != nil || writer.Timers() != 0 {
+				t.Errorf("Delete() on node %d = %v with %d timers, want nil with 0", node, err, writer.Timers())
+			}
+		})
+	}
+}

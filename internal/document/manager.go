@@ -28,13 +28,10 @@ type shared struct {
 	records *record.Engine
 	table   *record.Table[*revision]
 
-	deadlines clock.Deadlines[name] // expiry timers for the documents written by this node
-	working   chan struct{}         // semaphore for tasks
-	tasks     task.Group            // background tasks that expire documents
+	deadlines clock.Deadlines[proto.Key] // expiry timers for the documents written by this node
+	working   chan struct{}              // semaphore for tasks
+	tasks     task.Group                 // background tasks that expire documents
 }
-
-// name identifies a document of any tenant.
-type name struct{ tenant, id string }
 
 // maxWorking limits concurrent background expirations. Any other expired document gets its tombstone on the next read.
 const maxWorking = 256
@@ -48,7 +45,7 @@ func New(opts Options) (*Manager, error) {
 	m := &Manager{opts, &shared{records: opts.Records, working: make(chan struct{}, maxWorking)}}
 	m.deadlines.Limit = m.records.MaxTimers
 	m.table = record.NewTable(m.records, record.Kind[*revision]{
-		ID: proto.KindDocument, Decode: decode, Corrupt: corrupt, Weigh: weigh,
+		ID: proto.KindDocument, Decode: decode, Corrupt: corrupt, Weigh: weigh, OnNotification: m.onNotification,
 		Replicable: func(proto.Key, *revision) bool { return true },
 	})
 	return m, nil
@@ -62,6 +59,14 @@ func (m *Manager) Tenant(name string, maxBytes int) *Manager {
 	other.opts.MaxBytes = cmp.Or(maxBytes, m.opts.MaxBytes)
 	return &other
 }
+
+// Unregister stops the timers of a removed tenant.
+func (m *Manager) Unregister() {
+	m.deadlines.CancelFunc(func(key proto.Key) bool { return key.Tenant == m.opts.Tenant })
+}
+
+// Timers returns the number of expiry timers of all tenants.
+func (m *Manager) Timers() int { return m.deadlines.Armed() }
 
 // Close stops the background tasks of all tenants' managers.
 func (m *Manager) Close() {

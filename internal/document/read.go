@@ -48,20 +48,31 @@ const (
 	expireWithin = 5 * time.Second
 )
 
-// watch sets the document's expiry timer, so that subscribers are notified promptly.
+// watch sets the document's expiry timer, so that subscribers are notified promptly, or cancels it if r needs none.
 func (m *Manager) watch(id string, r *revision) {
-	if expires := r.Expires; !expires.IsZero() {
-		m.deadlines.Set(name{m.opts.Tenant, id}, m.records.Now(), expires, m.expire)
+	if r.Expires.IsZero() {
+		m.deadlines.Cancel(m.key(id))
+		return
+	}
+	m.deadlines.Set(m.key(id), m.records.Now(), r.Expires, func(proto.Key) { m.expire(id) })
+}
+
+// onNotification frees the timer of a document that a peer has deleted. It lets the timer fire instead of canceling it,
+// because this node may have created the document again since.
+func (m *Manager) onNotification(_ proto.Sender, notification proto.Notification) {
+	if event, ok := notification.(proto.Event); ok && (event.Cause == proto.Destroyed || event.Cause == proto.Expired) {
+		now := m.records.Now()
+		m.deadlines.Advance(event.Key, now, now)
 	}
 }
 
 // expire runs when a document's timer fires. It replaces the document with a tombstone, or rearms the timer if this
 // node has since rewritten it.
-func (m *Manager) expire(ended name) {
+func (m *Manager) expire(id string) {
 	m.tasks.Try(m.working, expireWithin, func(ctx context.Context) {
-		r, err := m.find(ctx, ended.id, record.Want{Arrived: m.records.Now()})
+		r, err := m.find(ctx, id, record.Want{Arrived: m.records.Now()})
 		if err == nil && r.exists(m.records.Now()) && r.Writer == m.records.Writer {
-			m.watch(ended.id, r)
+			m.watch(id, r)
 		}
 	})
 }

@@ -212,7 +212,7 @@ func (c *chaosClient) writeSession(at *chaosNode, key, id string, conditional bo
 		o.Kind, o.Expect = history.CAS, c.tokens[key]
 	}
 	c.perform(at, o, func(ctx context.Context, m *sessiondb.Manager) (history.Response, error) {
-		return found(m.Update(ctx, id, sessiondb.LoadOptions{}, sessiondb.CommitOptions{IfMatch: o.Expect},
+		return found(m.Update(ctx, id, sessiondb.LoadOptions{}, sessiondb.Request{IfMatch: o.Expect},
 			func(s *sessiondb.Session) error {
 				s.Set("value", sessiondb.Bytes([]byte(o.Value)))
 				s.Set(o.Element, sessiondb.Bytes(nil))
@@ -235,7 +235,7 @@ func (c *chaosClient) create(at *chaosNode) {
 		return
 	}
 	c.perform(at, o, func(ctx context.Context, m *sessiondb.Manager) (history.Response, error) {
-		return found(s, m.Commit(ctx, s, sessiondb.CommitOptions{}))
+		return found(s, m.Commit(ctx, s, sessiondb.Request{}))
 	})
 	if c.tokens[o.Key] > 0 { // share the session only if the write was acknowledged
 		c.keys.add(o.Key, s.ID())

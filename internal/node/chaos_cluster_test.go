@@ -293,7 +293,7 @@ func (c *chaosNode) load(id string, opts sessiondb.LoadOptions) string {
 
 func (c *chaosNode) write(id, value string) (token proto.Version) {
 	c.rig.t.Helper()
-	s, err := c.running().sessions.Update(context.Background(), id, sessiondb.LoadOptions{}, sessiondb.CommitOptions{},
+	s, err := c.running().sessions.Update(context.Background(), id, sessiondb.LoadOptions{}, sessiondb.Request{},
 		func(s *sessiondb.Session) error {
 			s.Set("value", sessiondb.Bytes([]byte(value)))
 			return nil

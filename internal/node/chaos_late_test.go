@@ -33,7 +33,7 @@ type target struct {
 // targets has a constructor for each way to write. name is unique.
 var targets = []func(ctx context.Context, e *chaosEngine, name string) (target, error){
 	sessionTarget(func(ctx context.Context, m *sessiondb.Manager, id string) error {
-		return second(m.Update(ctx, id, sessiondb.LoadOptions{}, sessiondb.CommitOptions{},
+		return second(m.Update(ctx, id, sessiondb.LoadOptions{}, sessiondb.Request{},
 			func(s *sessiondb.Session) error {
 				s.Set("value", sessiondb.Bytes(nil))
 				return nil

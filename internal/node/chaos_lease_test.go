@@ -103,12 +103,12 @@ func (t *turn) save(release bool) (saved bool) {
 	save := func(ctx context.Context, m *sessiondb.Manager) (s *sessiondb.Session, err error) {
 		if t.lease == nil {
 			return m.Update(ctx, t.id, sessiondb.LoadOptions{},
-				sessiondb.CommitOptions{Lease: t.token, Release: release},
+				sessiondb.Request{Lease: t.token, Release: release},
 				change)
 		}
 		s = t.lease.Session()
 		_ = change(s)
-		return s, m.Commit(ctx, s, sessiondb.CommitOptions{Release: release})
+		return s, m.Commit(ctx, s, sessiondb.Request{Release: release})
 	}
 	t.perform(o, func(ctx context.Context, m *sessiondb.Manager) (history.Response, error) {
 		s, err := save(ctx, m)

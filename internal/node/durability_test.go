@@ -71,7 +71,7 @@ func startPair(t *testing.T, config Config) (nodes []*Node) {
 }
 
 func setCart(ctx context.Context, n *Node, id, value string) error {
-	_, err := n.Sessions().Update(ctx, id, sessiondb.LoadOptions{}, sessiondb.CommitOptions{},
+	_, err := n.Sessions().Update(ctx, id, sessiondb.LoadOptions{}, sessiondb.Request{},
 		func(s *sessiondb.Session) error {
 			s.Set("cart", sessiondb.Value{Data: []byte(value)})
 			return nil

@@ -109,7 +109,7 @@ func TestRollbackRevokesLocksWithoutRepeatingTheirTokens(t *testing.T) {
 		time.Sleep(time.Second)
 		r.rollBack(before)
 		s.Set("late", sessiondb.Bytes([]byte("1")))
-		if err := holder.Commit(ctx, s, sessiondb.CommitOptions{Lease: lost}); !errors.Is(err, sessiondb.ErrLockLost) {
+		if err := holder.Commit(ctx, s, sessiondb.Request{Lease: lost}); !errors.Is(err, sessiondb.ErrLockLost) {
 			r.t.Errorf("Commit() under the lost lock = %v, want ErrLockLost", err)
 		}
 		if token, _, err := next.Locker().AcquireForClient(ctx, id, sessiondb.LeaseOptions{Wait: -1}); err != nil ||

@@ -208,7 +208,7 @@ func (r *rig) visit(visitors int, think, warmUp, lasts time.Duration) (misses, r
 				if n := requests.Add(1); err == nil && random.IntN(5) == 0 {
 					time.Sleep(time.Duration(n % 2)) // the touch wins half of its races with a save
 					s.Set("value", sessiondb.Bytes(fmt.Append(nil, n)))
-					err = sessions.Commit(ctx, s, sessiondb.CommitOptions{})
+					err = sessions.Commit(ctx, s, sessiondb.Request{})
 				}
 			}
 			r.t.Error(err)

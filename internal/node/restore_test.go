@@ -89,14 +89,14 @@ func TestNodeThatMissesARestoreWritesNothingIntoIt(t *testing.T) {
 		t.Errorf("Create() before the node has noticed = %v, want %v", err, store.ErrUnavailable)
 	}
 	request.Set("cart", sessiondb.Value{Data: []byte("earlier")})
-	if err := n.Sessions().Commit(t.Context(), request, sessiondb.CommitOptions{}); !errors.Is(err, store.ErrUnavailable) {
+	if err := n.Sessions().Commit(t.Context(), request, sessiondb.Request{}); !errors.Is(err, store.ErrUnavailable) {
 		t.Errorf("Commit() before the node has noticed = %v, want %v", err, store.ErrUnavailable)
 	}
 	setID("restored-1")
 	awaitProblem(t, n, health.StoreRolledBack, true)
 	awaitState(t, n, "ready")
 	_, err = n.Sessions().Update(t.Context(), made.ID(), sessiondb.LoadOptions{},
-		sessiondb.CommitOptions{Conflict: sessiondb.Strict},
+		sessiondb.Request{Conflict: sessiondb.Strict},
 		func(s *sessiondb.Session) error {
 			s.Set("later", sessiondb.Value{Data: []byte("1")})
 			return nil

@@ -80,7 +80,7 @@ func (k *keyed) until(step func() error) {
 
 func (k *keyed) save(name string) {
 	k.t.Helper()
-	_, err := k.Sessions().Update(k.t.Context(), k.id, sessiondb.LoadOptions{}, sessiondb.CommitOptions{},
+	_, err := k.Sessions().Update(k.t.Context(), k.id, sessiondb.LoadOptions{}, sessiondb.Request{},
 		func(s *sessiondb.Session) error {
 			s.Set(name, sessiondb.Value{Data: []byte(privateText)})
 			return nil

@@ -246,6 +246,7 @@ func (e *engine) closeTenant(t *Tenant) {
 		}
 	}
 	t.Sessions.Unregister()
+	t.Documents.Unregister()
 	e.records.Quotas.Remove(t.Space)
 }
 

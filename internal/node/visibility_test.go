@@ -49,7 +49,7 @@ func (r *rig) writePaths() []writePath {
 			s.Set("value", sessiondb.Bytes([]byte(value)))
 			canceled, cancel := context.WithCancel(ctx)
 			defer time.AfterFunc(time.Nanosecond, cancel).Stop()
-			r.must(n.running().sessions.Commit(canceled, s, sessiondb.CommitOptions{}))
+			r.must(n.running().sessions.Commit(canceled, s, sessiondb.Request{}))
 		}, readSession},
 		{"untracked kind, such as users", func(n *chaosNode, value string) {
 			r.must(counters[n].increment(ctx, counter))

@@ -53,7 +53,7 @@ func BenchmarkDurableUpdate64Writers(b *testing.B) {
 		writers.Go(func() {
 			for n := done.Add(1); n <= int64(b.N); n = done.Add(1) {
 				s.Set("x", Bytes([]byte(strconv.FormatInt(n, 10))))
-				if err := m.Commit(b.Context(), s, CommitOptions{}); err != nil {
+				if err := m.Commit(b.Context(), s, Request{}); err != nil {
 					b.Error(err)
 					return
 				}

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"klatch/internal/record"
 	"klatch/internal/record/pager"
 	"klatch/proto"
 	"klatch/store"
@@ -62,7 +63,7 @@ func (m *Manager) Browse(ctx context.Context, filter Filter, paging pager.Paging
 	var page pager.Page[Summary]
 	var err error
 	if filter.User == "" {
-		page, err = pager.List(ctx, m.table, prefix, paging, pick)
+		page, err = pager.List(ctx, m.sessions.table, prefix, paging, pick)
 	} else {
 		var ids []string
 		err = m.Users().readEach(ctx, []string{filter.User}, func(_ string, user *userRecord) {
@@ -72,7 +73,7 @@ func (m *Manager) Browse(ctx context.Context, filter Filter, paging pager.Paging
 			}
 		})
 		if err == nil {
-			page, err = pager.ListIDs(ctx, m.table, prefix, ids, paging, pick)
+			page, err = pager.ListIDs(ctx, m.sessions.table, prefix, ids, paging, pick)
 		}
 	}
 	if err == nil {
@@ -98,21 +99,49 @@ func (u UserIndex) withoutRevoked(ctx context.Context, sessions []Summary) ([]Su
 	return sessions, err
 }
 
-// readEach calls visit for each of the distinct users that has a record. It bypasses the cache.
+// readEach calls visit for each of the distinct users. It bypasses the cache.
 func (u UserIndex) readEach(ctx context.Context, names []string, visit func(name string, user *userRecord)) error {
 	keys, nameOf := make([]proto.Key, len(names)), make(map[proto.Key]string, len(names))
 	for i, name := range names {
 		keys[i] = u.key(name)
 		nameOf[keys[i]] = name
 	}
-	return pager.ReadEach(ctx, u.m.records.Store, keys, func(key proto.Key, stored store.Record) error {
+	return pager.ReadEach(ctx, u.users.records.Store, keys, func(key proto.Key, stored store.Record) error {
 		if stored.CAS == store.Absent {
+			visit(nameOf[key], lostUser(key))
 			return nil
 		}
-		user, err := u.m.users.Decode(key, stored.Value)
+		user, err := u.users.table.Decode(key, stored.Value)
 		if err == nil {
 			visit(nameOf[key], user)
 		}
 		return err
 	})
+}
+
+// List calls visit for every live session in unspecified order, stopping at the first error, which it returns. It scans
+// the whole store and skips corrupt records. It returns errors.ErrUnsupported if the store does not support listing.
+func (m *Manager) List(ctx context.Context, visit func(*Session) error) error {
+	notRotated := func(found pager.Listed[*revision]) (*storedRevision, bool) {
+		return &storedRevision{Value: found.Value, CAS: found.CAS}, found.Value.End == nil
+	}
+	for paging := (pager.Paging{Limit: pager.MaxLimit}); ; {
+		page, err := pager.List(ctx, m.sessions.table, m.key(""), paging, notRotated)
+		if err != nil {
+			return err
+		}
+		for _, found := range page.Items {
+			revoker, err := m.sessions.users.revoker(ctx, found.Value, record.Want{Level: Latest})
+			if err == nil && revoker == nil {
+				err = visit(view(found))
+			}
+			if err != nil {
+				return err
+			}
+		}
+		if page.Next == "" {
+			return nil
+		}
+		paging.Cursor = page.Next
+	}
 }

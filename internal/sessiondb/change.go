@@ -2,7 +2,6 @@ package sessiondb
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -149,44 +148,6 @@ func (c changes) over(attributes proto.Attributes) proto.Attributes {
 		}
 	}
 	return attributes.With(set, remove)
-}
-
-// checkConflict returns a ConflictError if the latest revision violates the preconditions in opts. seen is the
-// revision on which the caller based the changes in s.
-func (m *Manager) checkConflict(s *Session, seen, newest *proto.Session, opts CommitOptions) error {
-	if err := checkVersion(newest, opts.IfMatch); err != nil {
-		return err
-	}
-	strict := cmp.Or(opts.Conflict, m.settings.Conflict) != Merge
-	if !strict || newest.Changed == seen.Changed {
-		return nil
-	}
-	for name, made := range s.changes {
-		if made.isDelta() {
-			continue // additions never conflict
-		}
-		before, had := seen.Attributes.Get(name)
-		now, has := newest.Attributes.Get(name)
-		if had != has || before.Kind != now.Kind || !bytes.Equal(before.Data, now.Data) {
-			return &ConflictError{Current: newest.Changed, Attribute: name}
-		}
-	}
-	if s.cleared {
-		for name := range newest.Attributes.All() {
-			if _, had := seen.Attributes.Get(name); !had {
-				return &ConflictError{Current: newest.Changed, Attribute: name}
-			}
-		}
-	}
-	return nil
-}
-
-// checkVersion returns a ConflictError unless the session is at version ifMatch, or ifMatch is zero.
-func checkVersion(newest *proto.Session, ifMatch proto.Version) error {
-	if ifMatch != 0 && newest.Changed != ifMatch {
-		return &ConflictError{Current: newest.Changed, Precondition: true}
-	}
-	return nil
 }
 
 func checkAttributes(attributes proto.Attributes) error {

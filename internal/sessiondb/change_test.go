@@ -10,7 +10,7 @@ func TestAddAndAppendMergeUnderStrict(t *testing.T) {
 	onVirtualTime(t, func(o *Options) { o.Conflict = Strict }, func(t *testing.T, n *nodes) {
 		id := n.create(0, nil).ID()
 		stale := n.load(1, id)
-		_, err := n.all[0].Update(t.Context(), id, LoadOptions{}, CommitOptions{}, func(s *Session) error {
+		_, err := n.all[0].Update(t.Context(), id, LoadOptions{}, Request{}, func(s *Session) error {
 			s.Add("visits", 2)
 			s.Append("cart", []byte(`"tea"`))
 			return nil
@@ -20,7 +20,7 @@ func TestAddAndAppendMergeUnderStrict(t *testing.T) {
 		}
 		stale.Add("visits", 3)
 		stale.Append("cart", []byte(`{"sku":7}`))
-		if err := n.all[1].Commit(t.Context(), stale, CommitOptions{}); err != nil {
+		if err := n.all[1].Commit(t.Context(), stale, Request{}); err != nil {
 			t.Fatal(err)
 		}
 		n.expectContent(stale, map[string]string{"visits": "5", "cart": `["tea",{"sku":7}]`})
@@ -42,9 +42,9 @@ func TestStrictCoversClearAndLogin(t *testing.T) {
 		theirs := n.create(0, nil)
 		mine := n.load(1, theirs.ID())
 		theirs.Set("a", Bytes([]byte("theirs")))
-		n.succeed(nil, n.all[0].Commit(t.Context(), theirs, CommitOptions{}))
+		n.succeed(nil, n.all[0].Commit(t.Context(), theirs, Request{}))
 		mine.Replace(nil)
-		if err := n.all[1].Commit(t.Context(), mine, CommitOptions{}); !errors.Is(err, ErrConflict) {
+		if err := n.all[1].Commit(t.Context(), mine, Request{}); !errors.Is(err, ErrConflict) {
 			t.Errorf("Commit() = %v, want a conflict", err)
 		}
 		if _, err := n.all[1].Rotate(t.Context(), mine, Login{User: "ann"}); !errors.Is(err, ErrConflict) {

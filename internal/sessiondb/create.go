@@ -32,7 +32,7 @@ func (m *Manager) Create(ctx context.Context, draft Draft) (*Session, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := m.Commit(ctx, s, CommitOptions{}); err != nil {
+	if err := m.Commit(ctx, s, Request{}); err != nil {
 		return nil, err
 	}
 	return s, nil
@@ -48,25 +48,19 @@ func (m *Manager) Start(draft Draft) (*Session, error) {
 	if secret == "" {
 		secret = m.opts.NewSecret()
 	}
-	record := m.blankRecord()
+	record := m.rules().blankRecord(newNonce())
 	timeouts{idle: draft.Idle, absolute: draft.Absolute}.applyTo(record)
 	record.User = draft.User
 	record.Attributes = proto.Attributes{}.With(draft.Attributes, nil)
 	return &Session{state: state{id: secret.ID(), secret: secret, access: mayBind, record: record, draft: &draft}}, nil
 }
 
-// blankRecord returns an empty session with the default timeouts.
-func (m *Manager) blankRecord() *proto.Session {
-	now := m.records.Now().Truncate(time.Millisecond) // records have millisecond precision
-	record := &proto.Session{Created: now, LastAccess: now, Nonce: newNonce()}
-	timeouts{idle: m.settings.Idle, absolute: m.settings.Absolute}.applyTo(record)
-	return record
-}
-
 // saveNew creates the session that was started from draft.
-func (m *Manager) saveNew(ctx context.Context, s *Session, draft *Draft) error {
-	login := Login{User: draft.User, Label: draft.Label, Secret: draft.Secret, Request: draft.Request}
-	_, err := (&transition{m: m, Login: login, creation: true}).run(ctx, s)
+func (m *Manager) saveNew(ctx context.Context, s *Session, draft *Draft, change func(*Session) error) error {
+	t := &transition{creation: true}
+	t.Login = Login{User: draft.User, Label: draft.Label, Secret: draft.Secret}
+	t.Request = Request{ID: draft.Request, Change: change}
+	_, err := m.transit(ctx, s, t)
 	return err
 }
 

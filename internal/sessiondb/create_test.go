@@ -29,7 +29,7 @@ func (n *nodes) losePut(which int64) (arrive func()) {
 func TestCreateLateWriteDoesNotResurrect(t *testing.T) {
 	for name, save := range map[string]func(*testing.T, *Manager, *Session) error{
 		"of a new session": func(t *testing.T, m *Manager, s *Session) error {
-			return m.Commit(t.Context(), s, CommitOptions{})
+			return m.Commit(t.Context(), s, Request{})
 		},
 		"at a login": func(t *testing.T, m *Manager, s *Session) error {
 			_, err := m.Rotate(t.Context(), s, Login{})
@@ -76,7 +76,7 @@ func TestSuppliedSecretMakesRetriesIdempotent(t *testing.T) {
 					return err
 				}
 				s.Add("n", 1)
-				login := Login{Secret: secret, Request: request}
+				login := Login{Secret: secret, Request: Request{ID: request}}
 				if kind == "login" {
 					login.User = "ann"
 				}

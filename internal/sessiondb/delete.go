@@ -40,62 +40,37 @@ type Deleted struct {
 
 // DeleteWith is like Delete, with options.
 func (m *Manager) DeleteWith(ctx context.Context, id string, opts DeleteOptions) (Deleted, error) {
-	d := &deletion{DeleteOptions: opts, began: m.Begin(m.records.Now())}
-	unconfirmed, err := m.delete(ctx, id, d)
+	deleted, err := m.delete(ctx, id, deletion{DeleteOptions: opts, began: m.Begin(m.Now())})
 	if opts.IfMatch == 0 && !opts.Handled && errors.Is(err, ErrNotFound) {
 		err = nil
 	}
-	return Deleted{Unconfirmed: unconfirmed, Receipt: d.receipt}, err
-}
-
-// deletion describes a request to end a session.
-type deletion struct {
-	DeleteOptions
-	began   proto.Version
-	receipt string // set by a handled deletion
+	return deleted, err
 }
 
 // delete ends a session and notifies all nodes.
-func (m *Manager) delete(ctx context.Context, id string, d *deletion) (unconfirmed []string, err error) {
+func (m *Manager) delete(ctx context.Context, id string, d deletion) (Deleted, error) {
 	if !ValidID(id) {
-		return nil, ErrNotFound
+		return Deleted{}, ErrNotFound
 	}
 	ctx, cancel := record.Detach(monitor.WithLane(ctx, monitor.ReleaseLane))
 	defer cancel()
 	barrier := store.NewBarrier(m.records.Store)
-	target := &storedRevision{Value: newRevision(m.key(id), &proto.Session{}), CAS: store.Any} // if it is unreadable
-	_, err = m.transact(ctx, func(tx *txn) error {
-		tx.CallerPropagates = true
-		entry, err := m.fetch(ctx, m.key(id), m.want(tx.Level))
-		records := chain{entry}
-		if err == nil && accessTo(entry.Value, d.began, d.Proof) != mayRead {
-			records, err = m.follow(ctx, entry, tx.Level)
-		}
-		if err != nil {
-			return err
-		}
-		if last := records.last().Value; last.isTombstone() {
-			target = records.last()
-			return ErrNotFound
-		}
-		if err := checkVersion(entry.Value.Session, d.IfMatch); err != nil {
-			return tx.refuse(err)
-		}
-		target = records.last()
-		if tx.starved() && d.IfMatch == 0 { // whoever has stolen the session must not be able to hold off its end
-			target = &storedRevision{Value: target.Value, CAS: store.Any}
-		}
-		if d.Handled && target.Value.listened() {
-			tx.claimedUntil = m.Now().Add(claimTimeout)
-			d.receipt = noticeName(tx.claimedUntil, target.Value.key.ID)
-		}
-		tx.stageEnd(target, m.tombstone(target.Value), proto.Destroyed)
-		return tx.ApplyOnce(ctx, nil)
-	})
+	p, _, err := m.sessions.run(ctx,
+		func(level Level) (snapshot, error) { return m.sessions.readChain(ctx, m.key(id), level) },
+		func(read snapshot) (plan, error) { return m.rules().delete(read, d) })
+
+	target := p.unchanged
+	if len(p.sessions) > 0 {
+		target = p.sessions[0].Base
+	} else if target == nil { // the record is missing or unreadable
+		target = &storedRevision{Value: newRevision(m.key(id), &proto.Session{}), CAS: store.Any}
+	}
 	switch {
+	case err == nil && p.repeated:
+		err = ErrNotFound
 	case errors.Is(err, store.ErrNoSpace), errors.Is(err, ErrCorrupt):
 		if d.IfMatch == 0 || target.CAS != store.Any {
-			err = m.erase(ctx, target, proto.Destroyed)
+			err = m.sessions.erase(ctx, target, proto.Destroyed)
 		}
 		if errors.Is(err, store.ErrConflict) && ctx.Err() == nil { // the cache entry was stale, and has been dropped
 			return m.delete(ctx, id, d)
@@ -105,12 +80,12 @@ func (m *Manager) delete(ctx context.Context, id string, d *deletion) (unconfirm
 		err = cmp.Or(record.AwaitDurable(ctx, barrier), ErrNotFound)
 	}
 	if err != nil && !errors.Is(err, ErrNotFound) {
-		return nil, err
+		return Deleted{}, err
 	}
 	if d.Handled && target.Value.End != nil { // only a grace period has ended
 		err = ErrNotFound
 	}
-	gone := proto.Invalidate{Key: target.Value.key, Version: m.Begin(m.records.Now()), Dead: true}
-	m.table.Invalidate(gone) // an unconditional write may have replaced a higher version
-	return m.records.Confirm(ctx, gone), err
+	gone := proto.Invalidate{Key: target.Value.key, Version: m.Begin(m.Now()), Dead: true}
+	m.sessions.table.Invalidate(gone) // an unconditional write may have replaced a higher version
+	return Deleted{Unconfirmed: m.records.Confirm(ctx, gone), Receipt: p.receipt}, err
 }

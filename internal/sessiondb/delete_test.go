@@ -33,7 +33,7 @@ func TestDeleteIsNotStarved(t *testing.T) {
 			n.store.Inject(fake.Put, nil)
 			defer n.store.Inject(fake.Put, overtake)
 			stolen.Add("n", 1)
-			if err := n.all[0].Commit(t.Context(), stolen, CommitOptions{}); err != nil {
+			if err := n.all[0].Commit(t.Context(), stolen, Request{}); err != nil {
 				t.Error(err)
 			}
 			return op.Apply()
@@ -60,7 +60,7 @@ func TestRepeatedLoginEvictsBeforeItUnlocks(t *testing.T) {
 			}
 			return op.Apply()
 		})
-		n.succeed(m.Rotate(t.Context(), second, Login{User: "ann", Lease: token}))
+		n.succeed(m.Rotate(t.Context(), second, Login{User: "ann", Request: Request{Lease: token}}))
 		n.expectGone(0, first.ID())
 	})
 }

@@ -5,6 +5,15 @@
 // an immutable revision plus the request's changes. A commit applies these changes to the latest revision with a
 // compare-and-swap, so concurrent requests merge instead of overwriting each other.
 //
-// The [Locker] serializes the requests of one session with leases, and the [UserIndex] tracks and revokes the sessions
-// of a user.
+// The [Locker] serializes the requests of one session with leases, the [UserIndex] tracks and revokes the sessions of a
+// user, and [Listeners] queue the sessions that have ended.
+//
+// # Where to read
+//
+// From the top down. No part refers to one above it.
+//
+//   - Entry points: load.go, save.go, login.go, delete.go and visit.go. They gather what a rule needs.
+//   - Locker, UserIndex and Listeners.
+//   - table.go reads records. write.go has the one loop that commits them.
+//   - rules*.go decide, without I/O. Start with rules_save.go, which explains why a save after a login gets 409.
 package sessiondb

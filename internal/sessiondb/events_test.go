@@ -50,7 +50,7 @@ func TestEventsOmitUncertainWrites(t *testing.T) {
 		defer cancel()
 		n.store.Inject(fake.Put, fake.Fail(store.ErrAmbiguous))
 		s.Set("x", Bytes(nil))
-		if err := n.all[0].Commit(short, s, CommitOptions{}); !errors.Is(err, ErrOutcomeUnknown) {
+		if err := n.all[0].Commit(short, s, Request{}); !errors.Is(err, ErrOutcomeUnknown) {
 			t.Error(err)
 		}
 		if got := events(); len(got) > 0 {
@@ -73,7 +73,7 @@ func TestEventsPublishedOnceAfterLostReply(t *testing.T) {
 			return err
 		})
 		s.Set("x", Bytes(nil))
-		if err := n.all[0].Commit(t.Context(), s, CommitOptions{}); err != nil {
+		if err := n.all[0].Commit(t.Context(), s, Request{}); err != nil {
 			t.Fatal(err)
 		}
 		n.loseDeletes(1, nil)

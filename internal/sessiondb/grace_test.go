@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"klatch/internal/testkit/fake"
 )
 
 // HTTP API clients waiting for a lease must survive a rotation too, without learning the new ID.
@@ -27,7 +26,7 @@ func TestRotateKeepsChangesOfWaitingClients(t *testing.T) {
 					return
 				}
 				v, _ := s.Get("n")
-				commit := CommitOptions{Lease: token, Release: true}
+				commit := Request{Lease: token, Release: true}
 				saved, err := m.Update(t.Context(), id, LoadOptions{}, commit, func(s *Session) error {
 					s.Set("n", JSON(fmt.Append(nil, intOf(v)+1)))
 					return nil
@@ -108,7 +107,7 @@ func TestLoginPreventsSessionFixation(t *testing.T) {
 				t.Fatal(err)
 			}
 			attacker.Set("x", Bytes([]byte("1")))
-			if err := n.all[1].Commit(t.Context(), attacker, CommitOptions{}); err != nil {
+			if err := n.all[1].Commit(t.Context(), attacker, Request{}); err != nil {
 				t.Fatal(err)
 			}
 			_, err := n.all[1].Rotate(t.Context(), attacker, login)
@@ -136,7 +135,7 @@ func TestProofCannotBeObtainedAfterLogin(t *testing.T) {
 			before: nil, n.load(1, old).Proof(): ErrReplaced, s.Proof(): ErrReplaced, "forged": ErrReplaced,
 		} {
 			load := LoadOptions{Proof: proof}
-			_, err := n.all[2].Update(t.Context(), old, load, CommitOptions{}, func(s *Session) error {
+			_, err := n.all[2].Update(t.Context(), old, load, Request{}, func(s *Session) error {
 				s.Add("n", 1)
 				return nil
 			})
@@ -168,7 +167,7 @@ func TestSetUserBindsOnlyFreshSecrets(t *testing.T) {
 			t.Errorf("unbinding = %v with %d listed sessions, want no user", err, n.listed("ann"))
 		}
 		set("1")(slow)
-		if err := n.all[1].Commit(t.Context(), slow, CommitOptions{}); !errors.Is(err, ErrGone) {
+		if err := n.all[1].Commit(t.Context(), slow, Request{}); !errors.Is(err, ErrGone) {
 			t.Errorf("Commit() across a logout = %v, want ErrGone", err)
 		}
 		n.expectGone(2, old)

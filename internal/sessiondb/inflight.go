@@ -27,13 +27,13 @@ type inFlightShard struct {
 
 // Tracking is a request's entry in the in-flight list. The request provides it, which saves an allocation.
 type Tracking struct {
-	request       Request
+	request       Callbacks
 	part          *inFlightShard // its lock guards before and after
 	before, after *Tracking
 }
 
 // Track calls r.Tick every [TickEvery] until t.Stop is called. It does nothing if t has been used before.
-func (m *Manager) Track(r Request, t *Tracking) {
+func (m *Manager) Track(r Callbacks, t *Tracking) {
 	if t.part != nil {
 		return
 	}

@@ -59,7 +59,7 @@ func TestApplyForgedMessagesOnlyCostReads(t *testing.T) {
 		}
 		s := n.load(1, created.ID())
 		s.Set("x", Bytes([]byte("2")))
-		if err := n.all[1].Commit(t.Context(), s, CommitOptions{}); err != nil {
+		if err := n.all[1].Commit(t.Context(), s, Request{}); err != nil {
 			t.Fatal(err)
 		}
 		if s.Version() > proto.VersionAt(time.Now().Add(2*time.Second)) {

@@ -74,7 +74,7 @@ func (l *Lease) Session() *Session { return l.session }
 func (l *Lease) Lost() <-chan struct{} { return l.lost }
 
 // Release unlocks the session without saving uncommitted changes. It is idempotent, and may follow a commit with
-// CommitOptions.Release.
+// Request.Release.
 //
 // If ctx is done first, Release returns its cause and the unlock completes in the background.
 func (l *Lease) Release(ctx context.Context) error {
@@ -85,13 +85,14 @@ func (l *Lease) Release(ctx context.Context) error {
 		return nil
 	}
 	released := make(chan error, 1)
-	release := func(ctx context.Context) { released <- l.release(ctx) }
-	// Release synchronously if ctx cannot be canceled, or if no background task can start because the manager is closed
-	// or the store is very slow.
-	if ctx.Done() == nil || !l.locker.m.Background(SaveTimeout, release) {
-		limited, cancel := context.WithTimeout(ctx, SaveTimeout)
+	release := func(ctx context.Context) {
+		ctx, cancel := context.WithTimeout(ctx, SaveTimeout)
 		defer cancel()
-		release(limited)
+		released <- l.release(ctx)
+	}
+	// Release synchronously if ctx cannot be canceled, or if the manager is closed.
+	if ctx.Done() == nil || !l.locker.holders.Go(func() { release(context.Background()) }) {
+		release(ctx)
 	}
 	select {
 	case err := <-released:
@@ -123,7 +124,7 @@ func (l *Lease) handOver() (keep bool, next proto.Sender) {
 	if l.next.Incarnation != 0 {
 		return false, l.next
 	}
-	keep, l.next = l.locker.queues.handOver(l.waiter, l.locker.m.settings.Sticky, l.locker.m.records.Now())
+	keep, l.next = l.locker.queues.handOver(l.waiter, l.locker.settings.Sticky, l.locker.records.Now())
 	return keep, l.next
 }
 
@@ -199,20 +200,18 @@ func (l *Lease) beginMove(key proto.Key) (finish func(moved bool)) {
 
 // renew renews the lease in the store and schedules the next renewal.
 func (l *Lease) renew() {
-	l.locker.m.Background(renewEvery, func(ctx context.Context) {
-		if !l.begin() {
-			return
-		}
-		defer l.finish(false)
-		err := l.locker.changeLease(ctx, l.waiter.key, l.token, l.locker.renewal(0, l.passive))
-		if errors.Is(err, ErrLockLost) || errors.Is(err, ErrNotFound) {
-			l.lose()
-		}
-	})
+	if !l.begin() {
+		return
+	}
+	defer l.finish(false)
 	l.mu.Lock()
-	defer l.mu.Unlock()
-	if !l.over {
-		l.renewal.Reset(renewEvery)
+	l.renewal.Reset(renewEvery)
+	l.mu.Unlock()
+	ctx, cancel := context.WithTimeout(context.Background(), renewEvery)
+	defer cancel()
+	err := l.locker.changeLease(ctx, l.waiter.key, l.token, l.locker.renewal(0, l.passive))
+	if errors.Is(err, ErrLockLost) || errors.Is(err, ErrNotFound) {
+		l.lose()
 	}
 }
 

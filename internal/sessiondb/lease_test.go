@@ -36,7 +36,7 @@ func (n *nodes) release(l *Lease) {
 // commit saves the session of a lease and releases the lease.
 func (n *nodes) commit(l *Lease, name, value string) error {
 	l.Session().Set(name, Bytes([]byte(value)))
-	return l.locker.m.Commit(n.t.Context(), l.Session(), CommitOptions{Release: true})
+	return n.all[l.locker.records.Writer-1].Commit(n.t.Context(), l.Session(), Request{Release: true})
 }
 
 func (n *nodes) value(id, name string) string {
@@ -102,7 +102,7 @@ func TestLeaseFencesLateHolder(t *testing.T) {
 		}
 		late := n.load(0, id)
 		late.Set("x", Bytes([]byte("1")))
-		err = n.all[0].Commit(t.Context(), late, CommitOptions{Lease: token, Release: true})
+		err = n.all[0].Commit(t.Context(), late, Request{Lease: token, Release: true})
 		if !errors.Is(err, ErrLockLost) {
 			t.Errorf("late Commit() = %v, want ErrLockLost", err)
 		}
@@ -125,12 +125,12 @@ func TestCommitClearsExpiredLease(t *testing.T) {
 		}
 		s := n.load(1, id)
 		s.Set("x", Bytes([]byte("2")))
-		if err := n.all[1].Commit(t.Context(), s, CommitOptions{}); err != nil { // blocks until the lease expires
+		if err := n.all[1].Commit(t.Context(), s, Request{}); err != nil { // blocks until the lease expires
 			t.Fatal(err)
 		}
 		late := n.load(0, id)
 		late.Set("x", Bytes([]byte("1")))
-		if err := n.all[0].Commit(t.Context(), late, CommitOptions{Lease: token}); !errors.Is(err, ErrLockLost) {
+		if err := n.all[0].Commit(t.Context(), late, Request{Lease: token}); !errors.Is(err, ErrLockLost) {
 			t.Errorf("late Commit() = %v, want ErrLockLost", err)
 		}
 	})
@@ -293,7 +293,7 @@ func TestCommitWaitsForLeaseHolder(t *testing.T) {
 			s := n.load(node, id)
 			s.Set("x", Bytes([]byte("no")))
 			begun := time.Now()
-			err := n.all[node].Commit(t.Context(), s, CommitOptions{Wait: 2 * time.Second})
+			err := n.all[node].Commit(t.Context(), s, Request{Wait: 2 * time.Second})
 			if !errors.Is(err, ErrLocked) {
 				t.Errorf("n%d: Commit() = %v, want ErrLocked", node+1, err)
 			}
@@ -305,7 +305,7 @@ func TestCommitWaitsForLeaseHolder(t *testing.T) {
 		go func() {
 			s := n.load(1, id)
 			s.Set("y", Bytes([]byte("after")))
-			done <- n.all[1].Commit(t.Context(), s, CommitOptions{})
+			done <- n.all[1].Commit(t.Context(), s, Request{})
 		}()
 		time.Sleep(time.Second)
 		if err := n.commit(holder, "x", "held"); err != nil {
@@ -447,7 +447,7 @@ func TestClientLeaseWorksOnAnyNode(t *testing.T) {
 		}
 		s := n.load(1, id)
 		s.Set("x", Bytes([]byte("1")))
-		if err := n.all[1].Commit(t.Context(), s, CommitOptions{Lease: token}); err != nil {
+		if err := n.all[1].Commit(t.Context(), s, Request{Lease: token}); err != nil {
 			t.Fatal(err)
 		}
 		if err := n.all[1].Locker().Release(t.Context(), id, token); err != nil {

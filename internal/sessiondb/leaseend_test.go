@@ -52,7 +52,7 @@ func TestLeaseLateWriteIsNotOverwritten(t *testing.T) {
 		short, cancel := context.WithTimeout(t.Context(), time.Millisecond)
 		defer cancel()
 		first.Session().Set("x", Bytes([]byte("1")))
-		if err := n.all[0].Commit(short, first.Session(), CommitOptions{}); !errors.Is(err, ErrOutcomeUnknown) {
+		if err := n.all[0].Commit(short, first.Session(), Request{}); !errors.Is(err, ErrOutcomeUnknown) {
 			t.Fatal(err)
 		}
 		n.release(first)
@@ -108,7 +108,7 @@ func TestLeaseReleasedOnPanic(t *testing.T) {
 					t.Error("Update() did not panic")
 				}
 			}()
-			_, _ = n.all[0].Update(t.Context(), id, LoadOptions{}, CommitOptions{}, func(s *Session) error {
+			_, _ = n.all[0].Update(t.Context(), id, LoadOptions{}, Request{}, func(s *Session) error {
 				if time.Since(begun) > 0 { // the call after the wait
 					panic("application panic")
 				}
@@ -145,5 +145,24 @@ func TestAcquireFailsPromptlyAfterDelete(t *testing.T) {
 			}
 		}
 		n.release(holder)
+	})
+}
+
+func TestLeaseIsRenewedWhileAllPoolsAreFull(t *testing.T) {
+	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
+		m, id := n.all[0], n.create(0, nil).ID()
+		lease := n.acquire(0, id)
+		for _, p := range []*pool{m.sessions.touches.writers, m.sessions.cleanups, m.locks.handOffs} {
+			for range poolSize {
+				p.try(time.Minute, func(ctx context.Context) { <-ctx.Done() })
+			}
+		}
+		_, err := n.all[1].Locker().Acquire(t.Context(), id, LeaseOptions{Wait: 5 * ownLease})
+		if !errors.Is(err, ErrLocked) {
+			t.Errorf("Acquire() on another node = %v, want ErrLocked", err)
+		}
+		if err := n.commit(lease, "a", "1"); err != nil {
+			t.Errorf("Commit() = %v, want nil", err)
+		}
 	})
 }

@@ -78,7 +78,7 @@ func TestTouchKeepsContentVersion(t *testing.T) {
 				touched.Version(), touched.LastAccess())
 		}
 		stale.Set("x", Bytes([]byte("1")))
-		if err := n.all[1].Commit(t.Context(), stale, CommitOptions{IfMatch: s.Version()}); err != nil {
+		if err := n.all[1].Commit(t.Context(), stale, Request{IfMatch: s.Version()}); err != nil {
 			t.Errorf("conditional Commit() after a touch = %v, want nil", err)
 		}
 	})
@@ -150,7 +150,7 @@ func TestExpiryDeletesRecord(t *testing.T) {
 		s := n.create(0, nil)
 		time.Sleep(2 * time.Second) // expired, but still in the store
 		n.expectGone(1, s.ID())
-		if entry, err := n.all[1].table.Get(t.Context(), n.all[0].key(s.ID()), n.all[1].want(Latest)); err != nil ||
+		if entry, err := n.all[1].sessions.table.Get(t.Context(), n.all[0].key(s.ID()), n.all[1].sessions.want(Latest)); err != nil ||
 			!entry.Value.isTombstone() {
 			t.Errorf("got the error %v, or the session, want a tombstone", err)
 		}
@@ -252,7 +252,7 @@ func TestSetTimeoutsMergesWithConcurrentChanges(t *testing.T) {
 			t.Fatal(err)
 		}
 		for node, s := range []*Session{a, b} {
-			if err := n.all[node].Commit(t.Context(), s, CommitOptions{}); err != nil {
+			if err := n.all[node].Commit(t.Context(), s, Request{}); err != nil {
 				t.Fatal(err)
 			}
 		}

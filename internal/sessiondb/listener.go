@@ -45,9 +45,16 @@ var (
 	errBatchComplete = errors.New("the batch is complete")
 )
 
+// Listeners are the listeners of one tenant. It is a small handle that is passed by value, and safe for concurrent use.
+type Listeners struct {
+	tenant   string
+	store    store.Store
+	sessions *sessionTable
+}
+
 // Claim is an ended session that is reserved for one consumer.
 type Claim struct {
-	Receipt string   // for [Manager.Acknowledge]
+	Receipt string   // for [Listeners.Acknowledge]
 	Session *Session // the last revision
 }
 
@@ -79,12 +86,12 @@ func (s *Session) SetListener(name string) error {
 // returned again, unless they were acknowledged. more is false if nothing else is due.
 //
 // It returns errors.ErrUnsupported if the store cannot list its records.
-func (m *Manager) Claim(ctx context.Context, listener string) (claims []Claim, more bool, err error) {
+func (l Listeners) Claim(ctx context.Context, listener string) (claims []Claim, more bool, err error) {
 	if err := checkListener(listener); err != nil {
 		return nil, false, err
 	}
 	for range maxRounds {
-		due, err := m.dueNotices(ctx, listener)
+		due, err := l.dueNotices(ctx, listener)
 		if err != nil || len(due) == 0 {
 			return nil, false, err
 		}
@@ -94,9 +101,9 @@ func (m *Manager) Claim(ctx context.Context, listener string) (claims []Claim, m
 		for i, n := range due {
 			handling.Go(func() {
 				if n.last == nil {
-					errs[i] = m.checkReminder(ctx, listener, n)
+					errs[i] = l.checkReminder(ctx, listener, n)
 				} else {
-					receipts[i], errs[i] = m.claimNotice(ctx, n)
+					receipts[i], errs[i] = l.claimNotice(ctx, n)
 				}
 			})
 		}
@@ -107,7 +114,7 @@ func (m *Manager) Claim(ctx context.Context, listener string) (claims []Claim, m
 			case errs[i] != nil:
 				err = errs[i]
 			case n.last != nil:
-				last := &storedRevision{Value: newRevision(m.key(n.session), n.last)}
+				last := &storedRevision{Value: newRevision(sessionKey(l.tenant, n.session), n.last)}
 				claims = append(claims, Claim{receipts[i], view(last)})
 			}
 		}
@@ -123,14 +130,14 @@ func (m *Manager) Claim(ctx context.Context, listener string) (claims []Claim, m
 
 // Acknowledge removes a claimed session from its listener. It does nothing if the session has since been acknowledged
 // or claimed again.
-func (m *Manager) Acknowledge(ctx context.Context, listener, receipt string) error {
+func (l Listeners) Acknowledge(ctx context.Context, listener, receipt string) error {
 	if err := checkListener(listener); err != nil {
 		return err
 	}
 	if !receiptPattern.MatchString(receipt) {
 		return fmt.Errorf("%w: %.80q is not the receipt of a claim", ErrInvalid, receipt)
 	}
-	err := m.records.Store.Delete(ctx, m.noticeKey(listener, receipt+endedSuffix), store.Any)
+	err := l.store.Delete(ctx, noticeKey(l.tenant, listener, receipt+endedSuffix), store.Any)
 	if errors.Is(err, store.ErrNotFound) {
 		return nil
 	}
@@ -138,11 +145,11 @@ func (m *Manager) Acknowledge(ctx context.Context, listener, receipt string) err
 }
 
 // dueNotices returns a batch of the oldest due notices. It skips corrupt ones, which expire by themselves.
-func (m *Manager) dueNotices(ctx context.Context, listener string) (due []notice, err error) {
-	queue := store.Range{Prefix: m.noticeKey(listener, ""), Expect: maxNotices}
-	end := m.noticeKey(listener, noticeName(m.Now().Add(time.Millisecond), ""))
+func (l Listeners) dueNotices(ctx context.Context, listener string) (due []notice, err error) {
+	queue := store.Range{Prefix: noticeKey(l.tenant, listener, ""), Expect: maxNotices}
+	end := noticeKey(l.tenant, listener, noticeName(l.sessions.records.Now().Add(time.Millisecond), ""))
 	bytes := 0
-	err = store.ListRange(ctx, m.records.Store, queue, func(key proto.Key, stored store.Record) error {
+	err = store.ListRange(ctx, l.store, queue, func(key proto.Key, stored store.Record) error {
 		if key.ID >= end.ID {
 			return errBatchComplete
 		}
@@ -171,79 +178,44 @@ func decodeNotice(key proto.Key, stored store.Record) (n notice, ok bool) {
 }
 
 // claimNotice postpones an ended session by claimTimeout. Its new name is the receipt.
-func (m *Manager) claimNotice(ctx context.Context, n notice) (receipt string, err error) {
-	now := m.Now()
+func (l Listeners) claimNotice(ctx context.Context, n notice) (receipt string, err error) {
+	now := l.sessions.records.Now()
 	receipt = noticeName(now.Add(claimTimeout), n.session)
 	ttl := max(noticeRetention-now.Sub(n.last.Version.Time()), time.Second)
-	return receipt, m.replaceNotice(ctx, n, m.putNotice(n.last.Listener, receipt+endedSuffix, n.Value, ttl))
+	key := noticeKey(l.tenant, n.last.Listener, receipt+endedSuffix)
+	return receipt, l.replaceNotice(ctx, n, putNotice(key, n.Value, ttl))
 }
 
 // checkReminder ends a session that has expired or was revoked, and otherwise postpones its reminder.
-func (m *Manager) checkReminder(ctx context.Context, listener string, n notice) error {
-	entry, err := m.read(ctx, m.key(n.session), Latest)
+func (l Listeners) checkReminder(ctx context.Context, listener string, n notice) error {
+	entry, err := l.sessions.read(ctx, sessionKey(l.tenant, n.session), Latest)
 	switch {
 	case err == nil && entry.Value.listened() && entry.Value.Listener == listener:
-		return m.replaceNotice(ctx, n, m.reminder(nil, entry.Value)...)
+		return l.replaceNotice(ctx, n, l.sessions.rules(nil).reminder(nil, entry.Value)...)
 	case err == nil || errors.Is(err, ErrNotFound) || errors.Is(err, ErrCorrupt):
-		return m.replaceNotice(ctx, n)
+		return l.replaceNotice(ctx, n)
 	}
 	return err
 }
 
 // replaceNotice atomically deletes n and applies changes. It returns store.ErrConflict if n is gone.
-func (m *Manager) replaceNotice(ctx context.Context, n notice, changes ...store.Change) error {
+func (l Listeners) replaceNotice(ctx context.Context, n notice, changes ...store.Change) error {
 	remove := store.Change{Verb: store.Delete, Key: n.key, PutOptions: store.PutOptions{CAS: n.CAS}}
-	_, err := m.records.Store.Transact(ctx, append(changes, remove))
+	_, err := l.store.Transact(ctx, append(changes, remove))
 	return err
 }
 
-// reminder returns the change, if any, that must be committed with the write of next over base, which may be nil.
-func (m *Manager) reminder(base *storedRevision, next *revision) []store.Change {
-	if !next.listened() {
-		return nil
-	}
-	if base != nil && base.Value.Listener == next.Listener &&
-		!shorter(next.idle(), base.Value.idle()) && !shorter(next.Absolute, base.Value.Absolute) {
-		return nil // the existing reminder is early enough
-	}
-	now := m.Now()
-	wait := noticeRetention // at most, so that a reminder does not long outlive its session
-	if deadline, ok := next.deadline(); ok {
-		wait = min(wait, max(deadline.Sub(now), time.Millisecond))
-	}
-	name := noticeName(now.Add(wait), next.key.ID) + checkSuffix
-	return []store.Change{m.of(next.key).putNotice(next.Listener, name, []byte{0}, wait+noticeRetention)}
-}
-
-// endNotice returns the change, if any, that must be committed with the end of a session.
-func (m *Manager) endNotice(last *storedRevision, due time.Time) []store.Change {
-	r := last.Value
-	if !r.listened() {
-		return nil
-	}
-	name := noticeName(due, r.key.ID) + endedSuffix
-	encoded := m.nextRecord(last).Encode() // its version records when the session ended
-	return []store.Change{m.of(r.key).putNotice(r.Listener, name, encoded, noticeRetention)}
-}
-
-func (m *Manager) putNotice(listener, name string, value []byte, ttl time.Duration) store.Change {
-	key := m.noticeKey(listener, name)
+func putNotice(key proto.Key, value []byte, ttl time.Duration) store.Change {
 	return store.Change{Verb: store.Put, Key: key, Value: value, PutOptions: store.PutOptions{TTL: ttl}}
 }
 
-func (m *Manager) noticeKey(listener, name string) proto.Key {
-	return proto.Key{Tenant: m.tenant, Kind: proto.KindNotice, ID: listener + "/" + name}
+func noticeKey(tenant, listener, name string) proto.Key {
+	return proto.Key{Tenant: tenant, Kind: proto.KindNotice, ID: listener + "/" + name}
 }
 
 func noticeName(due time.Time, session string) string {
 	return fmt.Sprintf("%0*d.%s", dueDigits, due.UnixMilli(), session)
 }
-
-// listened reports whether a listener awaits the end of this record. A rotation passes that on to the new ID.
-func (r *revision) listened() bool { return r.Listener != "" && r.End == nil }
-
-// shorter compares two stored timeouts, of which zero means none.
-func shorter(a, b time.Duration) bool { return cmp.Or(a, maxTimeout) < cmp.Or(b, maxTimeout) }
 
 func checkListener(name string) error {
 	if !listenerPattern.MatchString(name) {

@@ -32,14 +32,14 @@ func (n *nodes) createListened(draft Draft) *Session {
 	s, err := n.all[0].Start(draft)
 	n.succeed(s, err)
 	n.succeed(nil, s.SetListener("shop"))
-	n.succeed(nil, n.all[0].Commit(n.t.Context(), s, CommitOptions{}))
+	n.succeed(nil, n.all[0].Commit(n.t.Context(), s, Request{}))
 	return s
 }
 
 // claim returns all due sessions of the listener "shop".
 func (n *nodes) claim(node int) (all []Claim) {
 	for {
-		claims, more, err := n.all[node].Claim(n.t.Context(), "shop")
+		claims, more, err := n.all[node].Listeners().Claim(n.t.Context(), "shop")
 		if err != nil {
 			n.t.Error(err)
 		}
@@ -65,7 +65,7 @@ func (n *nodes) consume() map[string]string {
 		}
 		step, _ := c.Session.Get("step")
 		got[c.Session.ID()] = string(step.Data)
-		n.succeed(nil, n.all[1].Acknowledge(n.t.Context(), "shop", c.Receipt))
+		n.succeed(nil, n.all[1].Listeners().Acknowledge(n.t.Context(), "shop", c.Receipt))
 	}
 	return got
 }
@@ -90,7 +90,7 @@ func TestListenerReceivesEachEndOnce(t *testing.T) {
 				}
 			}
 			if seed%2 == 0 {
-				m.deadlines.Close() // as if the node crashed after each write
+				m.sessions.deadlines.Close() // as if the node crashed after each write
 			}
 			s := n.createListened(Draft{User: "ann", Idle: 5 * time.Minute, Absolute: Never})
 			var step string
@@ -103,7 +103,7 @@ func TestListenerReceivesEachEndOnce(t *testing.T) {
 				if random.IntN(3) == 0 {
 					n.succeed(m.Rotate(ctx, s, Login{User: "ann"}))
 				}
-				n.succeed(nil, m.Commit(ctx, s, CommitOptions{}))
+				n.succeed(nil, m.Commit(ctx, s, Request{}))
 				time.Sleep(s.Idle() * 9 / 10)
 				expect("while in use", nil)
 			}
@@ -132,7 +132,7 @@ func TestListenerReceivesEachEndOnce(t *testing.T) {
 func TestListenerRedeliversUntilAcknowledged(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		const sessions = 3 * maxNotices
-		n.all[0].deadlines.Close()
+		n.all[0].sessions.deadlines.Close()
 		for range sessions {
 			n.createListened(Draft{Idle: time.Minute})
 		}
@@ -158,7 +158,7 @@ func TestListenerCostsNothingUntilDue(t *testing.T) {
 		for i := range 5 {
 			time.Sleep(time.Minute)
 			s.Set("step", Bytes([]byte{byte(i)}))
-			n.succeed(nil, n.all[0].Commit(t.Context(), s, CommitOptions{}))
+			n.succeed(nil, n.all[0].Commit(t.Context(), s, Request{}))
 		}
 		if got := n.countNotices(); got != 1 {
 			t.Errorf("got %d notices, want one reminder", got)
@@ -178,13 +178,13 @@ func TestListenerQueueCountsAgainstQuota(t *testing.T) {
 		stolen := n.createListened(Draft{})
 		for _, s := range []*Session{n.createListened(Draft{}), n.createListened(Draft{})} {
 			s.Set("step", Bytes(make([]byte, 10_000)))
-			n.succeed(nil, m.Commit(ctx, s, CommitOptions{}))
+			n.succeed(nil, m.Commit(ctx, s, Request{}))
 			n.succeed(m.Delete(ctx, s.ID())) // even over the quota
 		}
 		time.Sleep(time.Minute)
 		s := n.create(0, nil)
 		n.succeed(nil, s.SetListener("shop"))
-		if err := m.Commit(ctx, s, CommitOptions{}); !errors.Is(err, store.ErrOverQuota) {
+		if err := m.Commit(ctx, s, Request{}); !errors.Is(err, store.ErrOverQuota) {
 			t.Errorf("setting a listener whose queue is full: %v, want ErrOverQuota", err)
 		}
 		n.store.Inject(fake.Transact, func(op *fake.Op) error {
@@ -201,6 +201,6 @@ func TestListenerQueueCountsAgainstQuota(t *testing.T) {
 			t.Errorf("received %d sessions, want 3", got)
 		}
 		time.Sleep(2 * time.Second)
-		n.succeed(nil, m.Commit(ctx, s, CommitOptions{}))
+		n.succeed(nil, m.Commit(ctx, s, Request{}))
 	})
 }

@@ -3,14 +3,11 @@ package sessiondb
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"sync"
 
 	"klatch/internal/record"
 	"klatch/internal/telemetry/tracing"
 	"klatch/proto"
-	"klatch/store"
 )
 
 // Level is the consistency level of a read. The default gives each client monotonic reads across all nodes.
@@ -61,7 +58,7 @@ func (m *Manager) loadInto(ctx context.Context, s *Session, id string, opts Load
 	key := m.key(id)
 	now := m.records.Now()
 	began := cmp.Or(opts.Began, m.Begin(now))
-	entry, err := m.fetch(ctx, key, record.Want{Level: opts.Level, After: opts.After, Arrived: now})
+	entry, err := m.sessions.fetch(ctx, key, record.Want{Level: opts.Level, After: opts.After, Arrived: now})
 	if err != nil {
 		return nil, err
 	}
@@ -71,14 +68,14 @@ func (m *Manager) loadInto(ctx context.Context, s *Session, id string, opts Load
 	}
 	live := true
 	if entry.Value.End != nil {
-		records, err := m.follow(ctx, entry, opts.Level)
+		records, err := m.sessions.follow(ctx, entry, opts.Level)
 		if err != nil {
 			return nil, err
 		}
 		live = records.live()
 	}
 	if !opts.Passive {
-		m.touch(entry, now)
+		m.sessions.touches.touch(entry, now)
 	}
 	s.state = view(entry).state
 	s.access = access
@@ -86,87 +83,4 @@ func (m *Manager) loadInto(ctx context.Context, s *Session, id string, opts Load
 		s.Hide()
 	}
 	return s, nil
-}
-
-// fetch returns a revision that satisfies want, which may be an alias or a tombstone, or ErrNotFound. It ends a session
-// that has expired or was revoked.
-func (m *Manager) fetch(ctx context.Context, key proto.Key, want record.Want) (entry *storedRevision, err error) {
-	err = record.Retry(ctx, func(level record.Level) (err error) {
-		if level == Latest {
-			want = m.want(Latest)
-		}
-		var revoked bool
-		entry, revoked, err = m.getWithUser(ctx, key, want)
-		if errors.Is(err, store.ErrNotFound) {
-			return ErrNotFound
-		}
-		if err == nil && entry.Value.End == nil && (revoked || entry.Value.Expired(want.Arrived)) {
-			entry, err = m.reap(ctx, entry, revoked)
-		}
-		return err
-	})
-	return entry, err
-}
-
-// getWithUser returns a session's record and whether its user has revoked it. Even a cache entry that may not be served
-// names the user, which rarely changes. Both records are then read concurrently, in one round trip.
-func (m *Manager) getWithUser(
-	ctx context.Context, key proto.Key, want record.Want,
-) (entry *storedRevision, revoked bool, err error) {
-	cached, hit := m.table.Lookup(key, want)
-	switch {
-	case hit:
-		entry = cached
-	case cached == nil || cached.Value.User == "":
-		entry, err = m.table.Get(ctx, key, want)
-	default:
-		entry, revoked, err = m.getConcurrently(ctx, cached.Value, want)
-		if err == nil && entry.Value.User == cached.Value.User && entry.Value.UserEpoch == cached.Value.UserEpoch {
-			return entry, revoked, nil
-		}
-	}
-	if err != nil {
-		return nil, false, err
-	}
-	revoked, err = m.Users().revoked(ctx, entry.Value, want)
-	return entry, revoked, err
-}
-
-// getConcurrently rereads a session while it checks whether its user has revoked the revision known.
-func (m *Manager) getConcurrently(
-	ctx context.Context, known *revision, want record.Want,
-) (entry *storedRevision, revoked bool, err error) {
-	var userErr error
-	var reading sync.WaitGroup
-	reading.Go(func() { revoked, userErr = m.Users().revoked(ctx, known, want) })
-	entry, err = m.table.Get(ctx, known.key, want)
-	reading.Wait()
-	return entry, revoked, cmp.Or(err, userErr)
-}
-
-// want describes a read without a version token.
-func (m *Manager) want(level Level) record.Want {
-	return record.Want{Level: level, Arrived: m.records.Now()}
-}
-
-// read is like fetch, but returns ErrNotFound for a tombstone.
-func (m *Manager) read(ctx context.Context, key proto.Key, level Level) (*storedRevision, error) {
-	entry, err := m.fetch(ctx, key, m.want(level))
-	if err == nil && entry.Value.isTombstone() {
-		return nil, ErrNotFound
-	}
-	return entry, err
-}
-
-// outdated reports whether a write must not rely on entry, by what this node knows without a read.
-func (m *Manager) outdated(entry *storedRevision) bool {
-	r := entry.Value
-	if r.superseded || r.End != nil || r.Expired(m.records.Now()) {
-		return true
-	}
-	if r.User == "" {
-		return false
-	}
-	user, cached := m.users.Peek(m.Users().key(r.User))
-	return cached && user.Value.revokes(r.UserEpoch)
 }

@@ -7,6 +7,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"klatch/internal/concurrency/task"
+	"klatch/internal/record"
 	"klatch/internal/telemetry/metrics"
 	"klatch/proto"
 )
@@ -18,22 +20,71 @@ import (
 // A Locker is a small handle that is passed by value. It is safe for concurrent use.
 type Locker struct {
 	*lockTable
-	m *Manager
+	tenant   string
+	settings *Settings
+	sessions *sessionTable
 }
-
-// Locker returns the locker for the sessions of m.
-func (m *Manager) Locker() Locker { return Locker{&m.locks, m} }
 
 // lockTable is the lock state of a node, shared by all tenants.
 type lockTable struct {
+	records *record.Engine
+	gone    func(proto.Sender) bool // see Options.Gone
+
 	queues    lockQueues
 	observed  observedLeases
 	ambiguous atomic.Uint64 // see noteAmbiguousWrite
+
+	holders  task.Group // renewals and releases, which are never skipped; the locks that are held bound them
+	handOffs *pool
 
 	// The remaining fields are reported by Manager.Stats.
 	counts     struct{ taken, waits, refused, lost atomic.Uint64 }
 	queueWaits metrics.Histogram
 	leaseWaits metrics.Histogram
+}
+
+func newLockTable(records *record.Engine, gone func(proto.Sender) bool) *lockTable {
+	return &lockTable{records: records, gone: gone, queues: newLockQueues(), handOffs: newPool()}
+}
+
+// close waits for the background work.
+func (t *lockTable) close() {
+	t.handOffs.Close()
+	t.holders.Close()
+}
+
+func (t *lockTable) wake(key proto.Key) { t.queues.wake(key) }
+
+func (t *lockTable) forget(key proto.Key) { t.observed.forget(key) }
+
+// noteAmbiguousWrite records a local write with an unknown outcome. The store may still apply it between another
+// request's read and save, so leases older than the write are no longer reused. Writing a new lease changes the
+// record's CAS, which fences off the delayed write.
+func (t *lockTable) noteAmbiguousWrite(version proto.Version) {
+	for {
+		known := t.ambiguous.Load()
+		if known >= uint64(version) || t.ambiguous.CompareAndSwap(known, uint64(version)) {
+			return
+		}
+	}
+}
+
+func (k Locker) key(id string) proto.Key { return sessionKey(k.tenant, id) }
+
+func (k Locker) rules() rules { return k.sessions.rules(k.settings) }
+
+// onFreed handles a peer's release of a lease.
+func (k Locker) onFreed(n proto.LeaseFreed) {
+	if !k.queues.wake(n.Key) && n.NextHolder == k.records.Writer {
+		k.handOff(n.Key, proto.Sender{}) // no local waiter is left
+	}
+}
+
+// onWaiting handles a peer's request for a lease.
+func (k Locker) onWaiting(from proto.Sender, n proto.Waiting) {
+	if n.Holder == k.records.Node {
+		k.handOff(n.Key, from)
+	}
 }
 
 // StopWaiting fails all current and future lock waits with ErrLocked, for all tenants. Lease holders are not affected.
@@ -49,7 +100,7 @@ func (k Locker) StopWaiting() { k.queues.stop() }
 // Acquire returns ErrLocked after LeaseOptions.Wait, ErrNotFound if the session does not exist, ErrGone if the request
 // could not save, or a store error.
 func (k Locker) Acquire(ctx context.Context, id string, opts LeaseOptions) (*Lease, error) {
-	own := proto.Lease{Holder: k.m.records.Node, Writer: k.m.records.Writer, TTL: ownLease}
+	own := proto.Lease{Holder: k.records.Node, Writer: k.records.Writer, TTL: ownLease}
 	w, locked, err := k.acquire(ctx, id, opts, own)
 	if err != nil {
 		return nil, err
@@ -62,7 +113,7 @@ func (k Locker) Acquire(ctx context.Context, id string, opts LeaseOptions) (*Lea
 		passive: opts.Passive, lost: make(chan struct{}), busy: make(chan struct{}, 1),
 	}
 	l.mu.Lock()
-	l.renewal = time.AfterFunc(renewEvery, l.renew)
+	l.renewal = time.AfterFunc(renewEvery, func() { k.holders.Go(l.renew) })
 	l.mu.Unlock()
 	if l.session, err = k.lockedView(ctx, id, locked, opts); err != nil {
 		_ = l.Release(ctx) // on failure the lease expires
@@ -72,12 +123,23 @@ func (k Locker) Acquire(ctx context.Context, id string, opts LeaseOptions) (*Lea
 	return l, nil
 }
 
+// AcquireCookie is like Acquire for the session of a cookie. [Session.Held] returns the lease.
+func (k Locker) AcquireCookie(ctx context.Context, token Token, began proto.Version) (*Session, error) {
+	lease, err := k.Acquire(ctx, token.Secret.ID(), LeaseOptions{After: token.Version, Began: began})
+	if err != nil {
+		return nil, err
+	}
+	s := lease.session
+	s.secret, s.remember = token.Secret, token.Remember
+	return s, nil
+}
+
 // lockedView returns what a request for id sees once it holds the lease in locked.
 func (k Locker) lockedView(
 	ctx context.Context, id string, locked *storedRevision, opts LeaseOptions,
 ) (_ *Session, err error) {
 	if locked.Value.key.ID != id {
-		if locked, err = k.m.read(ctx, k.m.key(id), Latest); err != nil {
+		if locked, err = k.sessions.read(ctx, k.key(id), Latest); err != nil {
 			return nil, err
 		}
 	}
@@ -97,7 +159,7 @@ func (k Locker) Lock(ctx context.Context, s *Session) (*Lease, error) {
 		return nil, goneIfNotFound(err)
 	}
 	locked := lease.session
-	if err := k.m.checkConflict(before, before.record, locked.record, CommitOptions{}); err != nil {
+	if err := k.rules().checkStrict(&request{view: before.state}, before.edit, locked.record); err != nil {
 		_ = lease.Release(ctx) // on failure the lease expires
 		return nil, err
 	}
@@ -110,7 +172,7 @@ func (k Locker) Lock(ctx context.Context, s *Session) (*Lease, error) {
 }
 
 // AcquireForClient locks a session on behalf of an HTTP API client and returns the lease token. The client sends the
-// token with each write, to any node (see CommitOptions.Lease), and extends the lease with Renew. The errors are those
+// token with each write, to any node (see Request.Lease), and extends the lease with Renew. The errors are those
 // of Acquire.
 func (k Locker) AcquireForClient(
 	ctx context.Context, id string, opts LeaseOptions,
@@ -119,7 +181,7 @@ func (k Locker) AcquireForClient(
 	if err != nil {
 		return 0, nil, err
 	}
-	w, locked, err := k.acquire(ctx, id, opts, proto.Lease{Holder: k.m.records.Node, TTL: ttl})
+	w, locked, err := k.acquire(ctx, id, opts, proto.Lease{Holder: k.records.Node, TTL: ttl})
 	if err != nil {
 		return 0, nil, err
 	}
@@ -142,7 +204,7 @@ func (k Locker) Renew(ctx context.Context, id string, token proto.Version, ttl t
 	if !ValidID(id) {
 		return ErrNotFound
 	}
-	return k.changeLease(ctx, k.m.key(id), token, k.renewal(ttl, false))
+	return k.changeLease(ctx, k.key(id), token, k.renewal(ttl, false))
 }
 
 // Release releases a client lease. It returns ErrLockLost if the lease is no longer held.
@@ -150,7 +212,7 @@ func (k Locker) Release(ctx context.Context, id string, token proto.Version) err
 	if !ValidID(id) {
 		return ErrNotFound
 	}
-	return k.changeLease(ctx, k.m.key(id), token, k.passTo(proto.Sender{}))
+	return k.changeLease(ctx, k.key(id), token, k.passTo(proto.Sender{}))
 }
 
 func clientTTL(requested time.Duration) (time.Duration, error) {

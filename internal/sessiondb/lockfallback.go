@@ -14,24 +14,24 @@ import (
 
 // inSync reports whether this node is receiving messages from all live peers.
 func (k Locker) inSync() bool {
-	return k.m.records.InSync(k.m.records.Now())
+	return k.records.InSync(k.records.Now())
 }
 
 // requestViaStore requests a lease from its holder through the store. After a CAS conflict, the caller retries later.
 func (k Locker) requestViaStore(ctx context.Context, key proto.Key) {
-	entry, err := k.m.read(ctx, key, Latest)
+	entry, err := k.sessions.read(ctx, key, Latest)
 	if err != nil {
 		return
 	}
 	lease := entry.Value.Lease
 	if lease == nil || lease.Writer == 0 || k.holds(lease) ||
 		slices.ContainsFunc(entry.Value.Session.Writes, func(w proto.Write) bool {
-			return w.Writer == k.m.records.Writer && w.Version > lease.Token
+			return w.Writer == k.records.Writer && w.Version > lease.Token
 		}) {
 		return
 	}
-	next := k.m.nextRecord(entry)
-	_, _ = k.m.rewrite(ctx, entry, next, proto.Touched{Key: key, Version: next.Version})
+	next := k.rules().nextRecord(entry)
+	_, _ = k.sessions.rewrite(ctx, entry, next, proto.Touched{Key: key, Version: next.Version})
 }
 
 // requesterInStore returns the node that has requested this node's lease through the store, or the zero value if there
@@ -44,7 +44,7 @@ func (k Locker) requesterInStore(record *proto.Session) (waiting proto.Sender) {
 		if w.Version <= record.Lease.Token {
 			break
 		}
-		if w.Writer != k.m.records.Writer {
+		if w.Writer != k.records.Writer {
 			waiting.Incarnation = w.Writer
 		}
 	}

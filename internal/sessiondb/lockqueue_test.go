@@ -182,7 +182,7 @@ func TestStopWaitingFailsWaiters(t *testing.T) {
 			},
 			"afterwards": func() error {
 				time.Sleep(4 * time.Second)
-				_, err := leaving.Update(t.Context(), id, LoadOptions{}, CommitOptions{}, func(s *Session) error {
+				_, err := leaving.Update(t.Context(), id, LoadOptions{}, Request{}, func(s *Session) error {
 					s.Set("x", Bytes(nil))
 					return nil
 				})

@@ -2,10 +2,29 @@ package sessiondb
 
 import (
 	"fmt"
+	"sync"
+	"sync/atomic"
 	"time"
 
+	"klatch/internal/record"
 	"klatch/proto"
 )
+
+// Options configure a [Manager]. Records is required, and must have Node and Writer set.
+type Options struct {
+	Records *record.Engine
+
+	Settings // the settings of the default tenant
+
+	// Serving reports whether a node is accepting requests. If it is not, another node may adopt its sessions. Default:
+	// always true.
+	Serving func(node string) bool
+	// Gone reports whether a node is known to have exited or left, in which case its leases can be taken over
+	// immediately. Default: always false, so leases expire only by TTL.
+	Gone func(proto.Sender) bool
+
+	NewSecret func() Secret // default: 160 bits from crypto/rand
+}
 
 // Manager manages one tenant's sessions on one node. It is safe for concurrent use.
 type Manager struct {
@@ -14,6 +33,91 @@ type Manager struct {
 	*shared
 	tenant   string
 	settings Settings
+}
+
+// shared is the state common to all tenants' managers on a node. Record keys include the tenant.
+type shared struct {
+	opts   Options
+	others sync.Map // managers created by Tenant, by tenant name
+
+	records  *record.Engine
+	sessions *sessionTable
+	locks    *lockTable
+	inFlight inFlight
+	created  atomic.Uint64
+}
+
+// New returns a node's Manager, or ErrInvalid if a required option is missing. The caller must close it.
+func New(opts Options) (*Manager, error) {
+	if opts.Records == nil || opts.Records.Node == "" || opts.Records.Writer == 0 {
+		return nil, fmt.Errorf("%w: Records, with Node and Writer, is required", ErrInvalid)
+	}
+	if opts.Serving == nil {
+		opts.Serving = func(string) bool { return true }
+	}
+	if opts.Gone == nil {
+		opts.Gone = func(proto.Sender) bool { return false }
+	}
+	if opts.NewSecret == nil {
+		opts.NewSecret = newSecret
+	}
+	m := &Manager{&shared{
+		opts: opts, records: opts.Records, locks: newLockTable(opts.Records, opts.Gone),
+	}, proto.DefaultTenant, opts.Settings.withDefaults()}
+	m.sessions = newSessionTable(m.records, tableOptions{
+		locks: m.locks, replicates: m.replicates, notified: m.onNotification,
+	})
+	return m, nil
+}
+
+// Close writes the pending access times, and shuts down the managers of all tenants. The error reports how many
+// sessions may expire early because their access time could not be written.
+func (m *Manager) Close() error {
+	m.locks.close()
+	return m.sessions.close()
+}
+
+// Tenant returns a manager for another tenant; call it again to change the tenant's settings. The manager shares its
+// cache and background tasks with m and is closed with it. It takes a few hundred bytes, so a node can host many
+// thousands of tenants.
+//
+// name is the tenant's key prefix in the store. Never reuse the name of a removed tenant: the new tenant would see the
+// old records.
+func (m *Manager) Tenant(name string, settings Settings) *Manager {
+	other := &Manager{m.shared, name, settings.withDefaults()}
+	m.others.Store(name, other)
+	return other
+}
+
+// Unregister unregisters the manager of a removed tenant, and stops its timers. In-flight requests can keep using it.
+func (m *Manager) Unregister() {
+	m.others.Delete(m.tenant)
+	m.sessions.deadlines.CancelFunc(func(key proto.Key) bool { return key.Tenant == m.tenant })
+}
+
+// Locker returns the locker for the tenant's sessions.
+func (m *Manager) Locker() Locker { return Locker{m.locks, m.tenant, &m.settings, m.sessions} }
+
+// Users returns the tenant's user index.
+func (m *Manager) Users() UserIndex { return UserIndex{m.tenant, m.sessions, m.sessions.users} }
+
+// Listeners returns the tenant's listeners.
+func (m *Manager) Listeners() Listeners { return Listeners{m.tenant, m.records.Store, m.sessions} }
+
+// replicates reports whether the records of key's tenant are of use to peers. With sticky routing, they are only after
+// a failover.
+func (m *Manager) replicates(key proto.Key) bool {
+	return m.records.ReplicateAlways || !m.of(key).settings.Sticky
+}
+
+// onNotification passes a peer's notification about a lease to the locker of its tenant.
+func (m *Manager) onNotification(from proto.Sender, notification proto.Notification) {
+	switch n := notification.(type) {
+	case proto.LeaseFreed:
+		m.of(n.Key).Locker().onFreed(n)
+	case proto.Waiting:
+		m.of(n.Key).Locker().onWaiting(from, n)
+	}
 }
 
 // of returns the manager for key's tenant. An unknown tenant gets the settings of m.
@@ -27,22 +131,9 @@ func (m *Manager) of(key proto.Key) *Manager {
 	return &Manager{m.shared, key.Tenant, m.settings}
 }
 
-func (m *Manager) key(id string) proto.Key {
-	return proto.Key{Tenant: m.tenant, Kind: proto.KindSession, ID: id}
-}
+func (m *Manager) key(id string) proto.Key { return sessionKey(m.tenant, id) }
 
-func decode(key proto.Key, data []byte) (*revision, error) {
-	s, err := proto.DecodeSession(data)
-	if err != nil {
-		return nil, err
-	}
-	return newRevision(key, s), nil
-}
-
-func (m *Manager) corruptSession(err error) (*revision, error) {
-	m.corrupt.Add(1)
-	return nil, fmt.Errorf("%w: %w", ErrCorrupt, err)
-}
+func (m *Manager) rules() rules { return m.sessions.rules(&m.settings) }
 
 // TenantName returns the name of the manager's tenant.
 func (m *Manager) TenantName() string { return proto.TenantName(m.tenant) }
@@ -55,3 +146,13 @@ func (m *Manager) Locking() Locking { return m.settings.Locking }
 
 // Now returns the node's time.
 func (m *Manager) Now() time.Time { return m.records.Now() }
+
+// MaxBytes returns the size limit of one stored session.
+func (m *Manager) MaxBytes() int { return m.settings.MaxBytes }
+
+// LeaseWait returns the default timeout for acquiring a lease.
+func (m *Manager) LeaseWait() time.Duration { return m.settings.LeaseWait }
+
+// Begin returns the present as a value for [LoadOptions.Began]. It comes from the hybrid clock, which orders it after
+// the logins that this node has confirmed.
+func (m *Manager) Begin(now time.Time) proto.Version { return m.records.Clock.Read(now) }

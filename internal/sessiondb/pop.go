@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-
-	"klatch/proto"
 )
 
 // Pop removes the named value and commits the removal, unless accept returns an error for it. accept is called once per
@@ -22,20 +20,22 @@ func (m *Manager) Pop(ctx context.Context, s *Session, name string, accept func(
 		}
 		return found, err
 	}
-	saved, err := m.save(ctx, fork, CommitOptions{}, func(next *proto.Session) (edit, error) {
-		if next.End != nil {
-			return edit{}, ErrReplaced
+	remove := func(latest *Session) error {
+		if latest.UnderOldID() {
+			return ErrReplaced
 		}
-		v, stored := next.Attributes.Get(name)
+		v, stored := latest.Peek(name)
 		if changed {
 			v, _ = own.apply(v)
 		}
 		found = stored || changed
 		if !found {
-			return edit{}, nil
+			return nil
 		}
-		return edit{changes: changes{name: {kind: deleteValue}}}, accept(v)
-	})
+		latest.Delete(name)
+		return accept(v)
+	}
+	saved, err := m.save(ctx, fork, Request{Change: rememberFailure(remove), Conflict: Merge})
 	switch {
 	case errors.Is(err, ErrGone): // after a rotation, the value is left for a request with the new cookie
 		return false, nil

@@ -1,132 +1,81 @@
 package sessiondb
 
 import (
-	"context"
-	"errors"
 	"time"
 
 	"klatch/proto"
 )
 
-// This file holds the operations on behalf of a visitor's request, which package session builds on.
+// Request describes how a request saves its session. The middleware and the HTTP API both use it. The zero value saves
+// the changes in the request's view, with the tenant's settings.
+type Request struct {
+	// Change, if set, takes the place of the view's unsaved changes. It edits the latest state, and is called again if
+	// another request saves first. If it fails, nothing is written.
+	Change func(*Session) error
 
-// Request receives the callbacks for an HTTP request that has a session.
-type Request interface {
-	// Tick is called periodically while the request is tracked; see [Manager.Track]. It must not block.
-	Tick()
-	// LateChange is called for each change to a sealed view; see [Session.Seal].
-	LateChange()
+	// IfMatch is the required session version. Zero matches any version.
+	IfMatch proto.Version
+	// Conflict overrides the tenant's setting.
+	Conflict Conflict
+	// Seen is what the request has read, if that is not the view. It makes Strict the default.
+	Seen Digests
+
+	// Wait is how long to wait if another request holds the lock; see LeaseOptions.
+	Wait time.Duration
+	// Lease is a client lease token from [Locker.AcquireForClient]. Leave it zero for a session obtained from a
+	// [Lease].
+	Lease proto.Version
+	// Release releases the lease.
+	Release bool
+
+	// Passive saves do not reset the idle timeout. A login always does.
+	Passive bool
+	// Visited means that the request's cookie identifies this session.
+	Visited bool
+	// ID is the same for a request and its retries, which write nothing; see maxSaves. A repeated login succeeds, and a
+	// repeated save returns record.ErrApplied.
+	ID string
 }
 
-// StartVisit is like Start, but caps the idle timeout until the visitor returns with the cookie.
-func (m *Manager) StartVisit(draft Draft) (*Session, error) {
-	s, err := m.Start(draft)
-	if err == nil {
-		s.record.FirstIdle = m.firstIdle()
-	}
-	return s, err
+// Login is a Request that also changes the session's secret or user. The zero value is a mere rotation, which keeps the
+// user and the absolute deadline.
+type Login struct {
+	Request
+
+	User   string // at most 256 bytes
+	Label  string // as in Draft
+	Secret Secret // as in Draft
+	// Unnamed marks a login with an empty User, for applications that name the user later or never.
+	Unnamed bool
+	// Remember makes the new cookie persistent. Otherwise it is like the old one, unless the session starts over.
+	Remember bool
+	// LogoutOthers also revokes the user's other sessions, and grants the old secret no grace period.
+	LogoutOthers bool
+	// Unbind logs the user out and keeps the values. Requests that began earlier can then no longer save.
+	// It excludes User and LogoutOthers.
+	Unbind bool
 }
 
-// Open returns the session of a cookie for [Manager.Rotate]. If there is none, it returns a view on which only a login
-// succeeds.
-func (m *Manager) Open(ctx context.Context, token Token, opts LoadOptions) (*Session, error) {
-	s, err := m.LoadCookie(ctx, new(Session), token, opts)
-	if errors.Is(err, ErrNotFound) {
-		return m.Start(Draft{Replaces: token.Secret.ID()})
-	}
-	return s, err
+// authenticates reports whether l is a login rather than a mere rotation.
+func (l *Login) authenticates() bool { return l.User != "" || l.Unnamed }
+
+// request is all that the rules know about a request.
+type request struct {
+	Login           // for a save, only its Request
+	view  state     // what the request has loaded and changed
+	lock  heldLease // under which it writes
 }
 
-// LoadCookie loads the session of a cookie into spare, which must be empty, and returns it. The view may be hidden; see
-// [Session.Hide]. LoadCookie does not record the access; see [Manager.Touch].
-func (m *Manager) LoadCookie(ctx context.Context, spare *Session, token Token, opts LoadOptions) (*Session, error) {
-	opts.After = max(opts.After, token.Version)
-	opts.Passive = true
-	s, err := m.loadInto(ctx, spare, token.Secret.ID(), opts)
-	if err != nil {
-		return nil, err
+// editOf returns the request's changes to latest.
+func (req *request) editOf(latest *proto.Session) (edit, error) {
+	if req.Change == nil {
+		return req.view.edit, nil
 	}
-	if opts.Began != 0 && max(opts.Began, token.Version) < s.base.Value.Unbound {
-		s.access = mayRead // as if the request had loaded the session before that logout
+	attempt := &Session{state: req.view}
+	attempt.edit = edit{}
+	attempt.record = latest.Clone() // Change may retain the session
+	if err := req.Change(attempt); err != nil {
+		return edit{}, err
 	}
-	s.secret, s.remember = token.Secret, token.Remember
-	return s, nil
-}
-
-// AcquireCookie is like Acquire for the session of a cookie. [Session.Held] returns the lease.
-func (k Locker) AcquireCookie(ctx context.Context, token Token, began proto.Version) (*Session, error) {
-	lease, err := k.Acquire(ctx, token.Secret.ID(), LeaseOptions{After: token.Version, Began: began})
-	if err != nil {
-		return nil, err
-	}
-	s := lease.session
-	s.secret, s.remember = token.Secret, token.Remember
-	return s, nil
-}
-
-// Held returns the lease under which the view was loaded, or nil. Call it before the view is shared.
-func (s *Session) Held() *Lease { return s.lease }
-
-// UnderOldID reports whether the ID of the view was no longer current at its last load or save.
-func (s *Session) UnderOldID() bool { return s.baseRecord().End != nil }
-
-// Saved reports whether the session has ever been saved.
-func (s *Session) Saved() bool { return s.stored() != nil }
-
-// Touch records an access to a saved session at now.
-func (m *Manager) Touch(s *Session, now time.Time) { m.touch(s.stored(), now) }
-
-// KeepAlive is like Touch, but only if the session is about to expire.
-func (m *Manager) KeepAlive(s *Session, now time.Time) { m.keepAlive(s.stored(), now) }
-
-// KeepLatestAlive is like KeepAlive for the latest revision, whose idle timeout another request may have shortened. If
-// that is not cached, it is read in the background.
-func (m *Manager) KeepLatestAlive(s *Session, now time.Time) {
-	base := s.stored()
-	if entry, ok := m.table.Peek(base.Value.key); ok {
-		m.keepAlive(entry, now)
-		return
-	}
-	if s.ended.Load() == base {
-		return
-	}
-	m.Background(TickEvery, func(ctx context.Context) {
-		entry, err := m.read(ctx, base.Value.key, Local)
-		switch {
-		case errors.Is(err, ErrNotFound), err == nil && entry.Value.End != nil:
-			s.ended.Store(base)
-		case err == nil:
-			m.keepAlive(entry, now)
-		}
-	})
-}
-
-func (m *Manager) keepAlive(entry *storedRevision, now time.Time) {
-	if end, ok := entry.Value.deadline(); ok && end.Sub(now) < entry.Value.idle()/4+2*TickEvery {
-		m.touch(entry, now)
-	}
-}
-
-// Adopt takes over a sticky session whose owner has stopped serving, so that the load balancer routes the session's
-// further requests to this node. On failure, the next request tries again.
-func (m *Manager) Adopt(ctx context.Context, s *Session) {
-	if !m.settings.Sticky || s.lease != nil || s.record.End != nil ||
-		s.Route() == m.records.Node || m.opts.Serving(s.Route()) {
-		return
-	}
-	next := m.nextRecord(s.base)
-	next.Route = m.records.Node
-	next.FirstIdle = 0
-	next.LastAccess = later(next.LastAccess, m.records.Now())
-	touched := proto.Touched{Key: s.base.Value.key, Version: next.Version}
-	if adopted, err := m.rewrite(ctx, s.base, next, touched); err == nil {
-		s.base, s.record = adopted, adopted.Value.Session
-	}
-}
-
-// Outdated reports whether the client needs a new cookie: either the cookie names another node as the session's owner,
-// or its version is ahead of the store's and would force a store read on every request.
-func (m *Manager) Outdated(s *Session, token Token, level Level) bool {
-	moved := m.settings.Sticky && s.Route() == m.records.Node && token.Route != m.records.Node
-	return moved || level != Local && token.Version > s.Version()
+	return attempt.fork().edit, nil
 }

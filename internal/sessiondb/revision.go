@@ -158,3 +158,12 @@ func later(a, b time.Time) time.Time {
 	}
 	return b
 }
+
+// userKey returns the key of the record of the session's user.
+func (r *revision) userKey() proto.Key { return userKey(r.key.Tenant, r.User) }
+
+// successorKey returns the key of the ID that has replaced this one.
+func (r *revision) successorKey() proto.Key { return sessionKey(r.key.Tenant, r.End.Successor) }
+
+// listened reports whether a listener awaits the end of this record. A rotation passes that on to the new ID.
+func (r *revision) listened() bool { return r.Listener != "" && r.End == nil }

@@ -39,7 +39,7 @@ func TestRotateLetsInFlightRequestsFinish(t *testing.T) {
 			name := fmt.Sprint("a", i)
 			want[name] = "1"
 			s.Set(name, Bytes([]byte("1")))
-			if err := n.all[(i+1)%3].Commit(t.Context(), s, CommitOptions{}); err != nil {
+			if err := n.all[(i+1)%3].Commit(t.Context(), s, Request{}); err != nil {
 				t.Fatal(err)
 			}
 			if s.ID() != old || s.Token().Secret.ID() != old {
@@ -53,7 +53,7 @@ func TestRotateLetsInFlightRequestsFinish(t *testing.T) {
 			before := n.load(node, old)
 			n.expectContent(before, wantBefore)
 			before.Set("x", Bytes([]byte("fixated")))
-			if err := n.all[node].Commit(t.Context(), before, CommitOptions{}); !errors.Is(err, ErrGone) {
+			if err := n.all[node].Commit(t.Context(), before, Request{}); !errors.Is(err, ErrGone) {
 				t.Errorf("change under the old id: error %v, want ErrGone", err)
 			}
 		}
@@ -103,7 +103,7 @@ func TestRotateKeepsConcurrentChanges(t *testing.T) {
 		old := n.create(0, map[string]string{"x": "0"}).ID()
 		login, other := n.load(0, old), n.load(1, old)
 		other.Set("x", Bytes([]byte("1")))
-		if err := n.all[1].Commit(t.Context(), other, CommitOptions{}); err != nil {
+		if err := n.all[1].Commit(t.Context(), other, Request{}); err != nil {
 			t.Fatal(err)
 		}
 		n.rotate(0, login)
@@ -242,7 +242,7 @@ func TestCommitFollowsHolderRotation(t *testing.T) {
 		var saving sync.WaitGroup
 		saving.Go(func() {
 			other.Set("x", Bytes([]byte("1")))
-			if err := n.all[1].Commit(t.Context(), other, CommitOptions{}); err != nil || other.ID() != id {
+			if err := n.all[1].Commit(t.Context(), other, Request{}); err != nil || other.ID() != id {
 				t.Errorf("Commit() = %v, want nil and the old ID", err)
 			}
 		})
@@ -275,7 +275,7 @@ func TestRotateIsNotStarved(t *testing.T) {
 						return
 					}
 					s.Set(fmt.Sprint(node), Bytes(fmt.Append(nil, i)))
-					if err := m.Commit(t.Context(), s, CommitOptions{}); err != nil && !errors.Is(err, ErrGone) {
+					if err := m.Commit(t.Context(), s, Request{}); err != nil && !errors.Is(err, ErrGone) {
 						t.Error(err)
 					}
 					time.Sleep(time.Millisecond)
@@ -303,11 +303,11 @@ func TestClientLeaseCommitsAfterRotate(t *testing.T) {
 		if _, err := n.all[0].Rotate(t.Context(), s, Login{}); !errors.Is(err, ErrLocked) {
 			t.Errorf("Rotate() without the token = %v, want ErrLocked", err)
 		}
-		if _, err := n.all[0].Rotate(t.Context(), s, Login{Lease: token}); err != nil {
+		if _, err := n.all[0].Rotate(t.Context(), s, Login{Request: Request{Lease: token}}); err != nil {
 			t.Fatal(err)
 		}
 		save := func(lease proto.Version) error {
-			commit := CommitOptions{Lease: lease, Release: true}
+			commit := Request{Lease: lease, Release: true}
 			saved, err := n.all[2].Update(t.Context(), old, LoadOptions{}, commit, func(s *Session) error {
 				s.Set("x", Bytes([]byte("1")))
 				return nil
@@ -340,7 +340,7 @@ func TestClientLeaseOutlivesOldID(t *testing.T) {
 			t.Fatal(err)
 		}
 		for node := range 2 {
-			if _, err := n.all[node].Rotate(t.Context(), s, Login{Lease: token}); err != nil {
+			if _, err := n.all[node].Rotate(t.Context(), s, Login{Request: Request{Lease: token}}); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -349,7 +349,7 @@ func TestClientLeaseOutlivesOldID(t *testing.T) {
 		}
 		time.Sleep(3 * rotateGrace)
 		n.expectGone(1, old)
-		commit := CommitOptions{Lease: token}
+		commit := Request{Lease: token}
 		if _, err := n.all[1].Update(t.Context(), old, LoadOptions{}, commit, func(s *Session) error {
 			set("1")(s)
 			return nil

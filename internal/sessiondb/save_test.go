@@ -22,7 +22,7 @@ func behind(t *testing.T, n *nodes, change func(s *Session)) (id string, current
 	n.load(1, s.ID())
 	n.cut.Store(true)
 	change(s)
-	if err := n.all[0].Commit(t.Context(), s, CommitOptions{}); err != nil {
+	if err := n.all[0].Commit(t.Context(), s, Request{}); err != nil {
 		t.Fatal(err)
 	}
 	return s.ID(), s
@@ -37,7 +37,7 @@ func TestCommitDoesNotTrustStaleNoOp(t *testing.T) {
 		id, _ := behind(t, n, set("2"))
 		late := n.load(1, id)
 		late.Set("x", Bytes([]byte("1"))) // matches node 1's stale entry
-		if err := n.all[1].Commit(t.Context(), late, CommitOptions{}); err != nil {
+		if err := n.all[1].Commit(t.Context(), late, Request{}); err != nil {
 			t.Fatal(err)
 		}
 		got, err := n.all[2].Load(t.Context(), id, LoadOptions{Level: record.Latest})
@@ -62,11 +62,11 @@ func TestCommitNoOpDetectsLostLease(t *testing.T) {
 			n.cut.Store(true)
 			other := n.load(1, id)
 			set("2")(other)
-			if err := n.all[1].Commit(t.Context(), other, CommitOptions{}); err != nil {
+			if err := n.all[1].Commit(t.Context(), other, Request{}); err != nil {
 				t.Fatal(err)
 			}
 			set("1")(lease.Session())
-			err = n.all[0].Commit(t.Context(), lease.Session(), CommitOptions{Release: sticky})
+			err = n.all[0].Commit(t.Context(), lease.Session(), Request{Release: sticky})
 			if !errors.Is(err, ErrLockLost) {
 				t.Errorf("Commit() with sticky = %v: got %v, want ErrLockLost", sticky, err)
 			}
@@ -94,7 +94,7 @@ func TestUpdateIgnoresStaleEntry(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 				id, missed := behind(t, n, func(s *Session) { set("2")(s); s.Set("y", Bytes([]byte("3"))) })
-				got, err := n.all[1].Update(t.Context(), id, LoadOptions{}, CommitOptions{}, change)
+				got, err := n.all[1].Update(t.Context(), id, LoadOptions{}, Request{}, change)
 				if err != nil || got.Version() <= missed.Version() {
 					t.Errorf("Update() = %v, want a version after %d", err, missed.Version())
 				}
@@ -112,7 +112,7 @@ func TestCommitStaleNoOpFailsAfterDelete(t *testing.T) {
 			t.Fatal(err)
 		}
 		late.Set("x", Bytes([]byte("1")))
-		if err := n.all[1].Commit(t.Context(), late, CommitOptions{}); !errors.Is(err, ErrGone) {
+		if err := n.all[1].Commit(t.Context(), late, Request{}); !errors.Is(err, ErrGone) {
 			t.Errorf("error %v, want ErrGone", err)
 		}
 	})
@@ -121,7 +121,7 @@ func TestCommitStaleNoOpFailsAfterDelete(t *testing.T) {
 func TestCommitPreconditionIgnoresStaleEntry(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		id, current := behind(t, n, set("2"))
-		load, commit := LoadOptions{Level: record.Local}, CommitOptions{IfMatch: current.Version()}
+		load, commit := LoadOptions{Level: record.Local}, Request{IfMatch: current.Version()}
 		updated, err := n.all[1].Update(t.Context(), id, load, commit, func(s *Session) error {
 			s.Set("y", Bytes([]byte("3")))
 			return nil
@@ -142,7 +142,7 @@ func TestCommitStrictDetectsNoOpConflict(t *testing.T) {
 		}
 		late.Set("x", Bytes([]byte("1")))
 		var conflict *ConflictError
-		if err := n.all[1].Commit(t.Context(), late, CommitOptions{}); !errors.As(err, &conflict) ||
+		if err := n.all[1].Commit(t.Context(), late, Request{}); !errors.As(err, &conflict) ||
 			conflict.Current != current.Version() {
 			t.Errorf("error %v, want a conflict at version %d", err, current.Version())
 		}
@@ -179,7 +179,7 @@ func TestCommitLateWriteAppliesOnce(t *testing.T) {
 			onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 				s := n.create(0, map[string]string{"n": "0"})
 				lateFirst(n, second)
-				got, err := n.all[0].Update(t.Context(), s.ID(), LoadOptions{}, CommitOptions{IfMatch: s.Version()},
+				got, err := n.all[0].Update(t.Context(), s.ID(), LoadOptions{}, Request{IfMatch: s.Version()},
 					increment)
 				if err != nil {
 					t.Fatal(err)
@@ -210,7 +210,7 @@ func TestCommitOutcomeUnknownAfterDelete(t *testing.T) {
 					return store.ErrAmbiguous
 				})
 				s.Set("x", Bytes([]byte("1")))
-				if err := n.all[0].Commit(t.Context(), s, CommitOptions{}); !errors.Is(err, ErrOutcomeUnknown) ||
+				if err := n.all[0].Commit(t.Context(), s, Request{}); !errors.Is(err, ErrOutcomeUnknown) ||
 					errors.Is(err, ErrGone) {
 					t.Errorf("error %v, want ErrOutcomeUnknown and not ErrGone", err)
 				}
@@ -235,13 +235,13 @@ func TestCommitOvertakenReturnsOwnVersion(t *testing.T) {
 			}
 			other := n.load(1, s.ID())
 			other.Set("x", Bytes([]byte("theirs")))
-			if err := n.all[1].Commit(t.Context(), other, CommitOptions{}); err != nil {
+			if err := n.all[1].Commit(t.Context(), other, Request{}); err != nil {
 				return err
 			}
 			return store.ErrAmbiguous
 		})
 		s.Set("x", Bytes([]byte("mine")))
-		if err := n.all[0].Commit(t.Context(), s, CommitOptions{}); err != nil {
+		if err := n.all[0].Commit(t.Context(), s, Request{}); err != nil {
 			t.Fatal(err)
 		}
 		n.expectContent(s, map[string]string{"x": "mine"})
@@ -249,11 +249,11 @@ func TestCommitOvertakenReturnsOwnVersion(t *testing.T) {
 		current := n.load(1, s.ID())
 		s.Set("y", Bytes([]byte("1")))
 		var conflict *ConflictError
-		if err := n.all[0].Commit(t.Context(), s, CommitOptions{IfMatch: s.Version()}); !errors.As(err, &conflict) ||
+		if err := n.all[0].Commit(t.Context(), s, Request{IfMatch: s.Version()}); !errors.As(err, &conflict) ||
 			conflict.Current != current.Version() {
 			t.Errorf("conditional Commit() = %v, want a conflict at version %d", err, current.Version())
 		}
-		if err := n.all[0].Commit(t.Context(), s, CommitOptions{}); err != nil {
+		if err := n.all[0].Commit(t.Context(), s, Request{}); err != nil {
 			t.Fatal(err)
 		}
 		n.expectContent(s, map[string]string{"x": "theirs", "y": "1"})
@@ -277,7 +277,7 @@ func TestCommitKeepsLastAccessMonotonic(t *testing.T) {
 	}, func(t *testing.T, n *nodes) {
 		s := n.create(0, map[string]string{"x": "0"})
 		passive := LoadOptions{Passive: true}
-		got, err := n.all[1].Update(t.Context(), s.ID(), passive, CommitOptions{}, func(s *Session) error {
+		got, err := n.all[1].Update(t.Context(), s.ID(), passive, Request{}, func(s *Session) error {
 			s.Set("x", Bytes([]byte("1")))
 			return nil
 		})
@@ -295,7 +295,7 @@ func TestDeleteIfMatch(t *testing.T) {
 		first := n.create(0, map[string]string{"x": "0"})
 		old := first.Version()
 		set("1")(first)
-		if err := n.all[0].Commit(t.Context(), first, CommitOptions{}); err != nil {
+		if err := n.all[0].Commit(t.Context(), first, Request{}); err != nil {
 			t.Fatal(err)
 		}
 		var conflict *ConflictError
@@ -327,7 +327,7 @@ func TestCommitPublishesAfterCancellation(t *testing.T) {
 		go func() {
 			mine := n.load(0, s.ID())
 			set("2")(mine)
-			saved <- n.all[0].Commit(ctx, mine, CommitOptions{})
+			saved <- n.all[0].Commit(ctx, mine, Request{})
 		}()
 		synctest.Wait()
 		leave()

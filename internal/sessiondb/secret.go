@@ -4,6 +4,7 @@ import (
 	"crypto/rand"
 	"crypto/sha256"
 	"encoding/base64"
+	"encoding/binary"
 	"strconv"
 )
 
@@ -71,3 +72,9 @@ var idLetter = func() (table [256]bool) {
 	}
 	return table
 }()
+
+func newNonce() uint64 {
+	var raw [8]byte
+	rand.Read(raw[:]) // never fails
+	return binary.BigEndian.Uint64(raw[:])
+}

@@ -29,7 +29,7 @@ type Session struct {
 	ended atomic.Pointer[storedRevision] // the base whose ID KeepLatestAlive has found to have ended
 
 	mu   sync.Mutex // guards the fields below; not held during a save, which works on a fork
-	late Request    // set after the request's final save, to report late changes
+	late Callbacks  // set after the request's final save, to report late changes
 	// remember marks the cookie as persistent. It is stored only in the cookie, not in the session.
 	remember bool
 	state
@@ -110,7 +110,7 @@ func (s *Session) join(fork *Session, before state) {
 
 // Seal is called after the request's final save. Subsequent changes are reported to late, since they will not be saved.
 // Seal reports whether the view already has unsaved changes.
-func (s *Session) Seal(late Request) (unsaved bool) {
+func (s *Session) Seal(late Callbacks) (unsaved bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.late = late
@@ -418,4 +418,15 @@ func (s *Session) Keys() []string {
 		names = append(names, name)
 	}
 	return names
+}
+
+// Proof returns a value with which a later call for the same request gets this view's access; see [LoadOptions.Proof].
+// It is empty if the view is read-only. It cannot be derived from the cookie.
+func (s *Session) Proof() string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.access == mayRead {
+		return ""
+	}
+	return s.access.proof(s.record.Nonce)
 }

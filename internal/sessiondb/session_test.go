@@ -175,10 +175,10 @@ func TestCommitMergesDifferentAttributes(t *testing.T) {
 		a, b := n.load(0, id), n.load(1, id)
 		a.Set("a", Bytes([]byte("1")))
 		b.Set("b", Bytes([]byte("2")))
-		if err := n.all[0].Commit(t.Context(), a, CommitOptions{}); err != nil {
+		if err := n.all[0].Commit(t.Context(), a, Request{}); err != nil {
 			t.Fatal(err)
 		}
-		if err := n.all[1].Commit(t.Context(), b, CommitOptions{}); err != nil {
+		if err := n.all[1].Commit(t.Context(), b, Request{}); err != nil {
 			t.Fatal(err)
 		}
 		for node := range n.all {
@@ -195,7 +195,7 @@ func TestCommitLastWriteWins(t *testing.T) {
 		a.Set("y", Bytes([]byte("a")))
 		b.Delete("x")
 		for node, s := range []*Session{a, b} {
-			if err := n.all[node].Commit(t.Context(), s, CommitOptions{}); err != nil {
+			if err := n.all[node].Commit(t.Context(), s, Request{}); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -210,10 +210,10 @@ func TestCommitStrictRejectsConflict(t *testing.T) {
 		a.Set("x", Bytes([]byte("a")))
 		b.Set("x", Bytes([]byte("b")))
 		b.Set("z", Bytes([]byte("b")))
-		if err := n.all[0].Commit(t.Context(), a, CommitOptions{}); err != nil {
+		if err := n.all[0].Commit(t.Context(), a, Request{}); err != nil {
 			t.Fatal(err)
 		}
-		err := n.all[1].Commit(t.Context(), b, CommitOptions{})
+		err := n.all[1].Commit(t.Context(), b, Request{})
 		var conflict *ConflictError
 		if !errors.As(err, &conflict) || conflict.Current != a.Version() || conflict.Attribute != "x" {
 			t.Fatalf("error %v, want a conflict on x at version %d", err, a.Version())
@@ -228,7 +228,7 @@ func TestCommitIfMatch(t *testing.T) {
 		a, b := n.load(0, created.ID()), n.load(1, created.ID())
 		a.Set("a", Bytes([]byte("1")))
 		b.Set("b", Bytes([]byte("2")))
-		condition := CommitOptions{IfMatch: created.Version()}
+		condition := Request{IfMatch: created.Version()}
 		if err := n.all[0].Commit(t.Context(), a, condition); err != nil {
 			t.Fatal(err)
 		}
@@ -247,7 +247,7 @@ func TestCommitWithoutChangesWritesNothing(t *testing.T) {
 		version, puts := s.Version(), n.store.Succeeded(fake.Put)
 		s.Set("x", Bytes([]byte("0")))
 		s.Delete("y")
-		if err := n.all[0].Commit(t.Context(), s, CommitOptions{}); err != nil {
+		if err := n.all[0].Commit(t.Context(), s, Request{}); err != nil {
 			t.Fatal(err)
 		}
 		if n.store.Succeeded(fake.Put) != puts || s.Version() != version {
@@ -264,7 +264,7 @@ func TestCommitDoesNotResurrectSession(t *testing.T) {
 			t.Fatal(err)
 		}
 		slow.Set("x", Bytes([]byte("1")))
-		if err := n.all[0].Commit(t.Context(), slow, CommitOptions{}); !errors.Is(err, ErrGone) {
+		if err := n.all[0].Commit(t.Context(), slow, Request{}); !errors.Is(err, ErrGone) {
 			t.Errorf("late Commit() = %v, want ErrGone", err)
 		}
 		for node := range n.all {
@@ -282,7 +282,7 @@ func TestLoadIsMonotonicWithoutInvalidations(t *testing.T) {
 		n.load(1, s.ID())
 		n.cut.Store(true)
 		s.Set("x", Bytes([]byte("1")))
-		if err := n.all[0].Commit(t.Context(), s, CommitOptions{}); err != nil {
+		if err := n.all[0].Commit(t.Context(), s, Request{}); err != nil {
 			t.Fatal(err)
 		}
 		got, err := n.all[1].Load(t.Context(), s.ID(), LoadOptions{After: s.Version()})
@@ -316,7 +316,7 @@ func TestUpdateCountsConcurrentIncrements(t *testing.T) {
 				for i := range 12 {
 					writers.Go(func() {
 						for range 25 {
-							_, err := n.all[i%3].Update(t.Context(), id, LoadOptions{}, CommitOptions{}, increment)
+							_, err := n.all[i%3].Update(t.Context(), id, LoadOptions{}, Request{}, increment)
 							switch {
 							case err == nil:
 								acknowledged.Add(1)
@@ -376,14 +376,14 @@ func TestCommitResolvesLostReplyAfterManyWrites(t *testing.T) {
 					}
 					for range others {
 						_, err := n.all[test.busy].Update(t.Context(), s.ID(), LoadOptions{Level: Latest},
-							CommitOptions{}, increment)
+							Request{}, increment)
 						if err != nil {
 							t.Error(err)
 						}
 					}
 					return store.ErrAmbiguous
 				})
-				_, err := n.all[0].Update(t.Context(), s.ID(), LoadOptions{}, CommitOptions{}, increment)
+				_, err := n.all[0].Update(t.Context(), s.ID(), LoadOptions{}, Request{}, increment)
 				if err != nil {
 					t.Error(err)
 				}
@@ -397,7 +397,7 @@ func TestCommitTooLargeKeepsOldContent(t *testing.T) {
 	onVirtualTime(t, func(o *Options) { o.MaxBytes = 2000 }, func(t *testing.T, n *nodes) {
 		s := n.create(0, map[string]string{"x": "0"})
 		s.Set("big", Bytes([]byte(strings.Repeat("b", 2000))))
-		if err := n.all[0].Commit(t.Context(), s, CommitOptions{}); !errors.Is(err, ErrTooLarge) {
+		if err := n.all[0].Commit(t.Context(), s, Request{}); !errors.Is(err, ErrTooLarge) {
 			t.Errorf("error %v, want ErrTooLarge", err)
 		}
 		n.expectContent(n.load(1, s.ID()), map[string]string{"x": "0"})

@@ -114,7 +114,7 @@ func (m *Manager) firstIdle() time.Duration {
 }
 
 // Conflict is the policy for a save when another request has modified the same attribute since the session was loaded.
-// In CommitOptions, the zero value selects the manager's setting.
+// In Request, the zero value selects the manager's setting.
 type Conflict uint8
 
 const (

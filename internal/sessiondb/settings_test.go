@@ -44,7 +44,7 @@ func TestTenantIsolation(t *testing.T) {
 			}
 		}
 		lease.Session().Set("k", JSON([]byte("2")))
-		if err := owners[0].Commit(t.Context(), lease.Session(), CommitOptions{Release: true}); err != nil {
+		if err := owners[0].Commit(t.Context(), lease.Session(), Request{Release: true}); err != nil {
 			t.Errorf("Commit() by the owning tenant = %v, want nil", err)
 		}
 		if _, err := owners[1].Load(t.Context(), s.ID(), LoadOptions{}); err != nil {

@@ -1,8 +1,6 @@
 package sessiondb
 
-import (
-	"klatch/internal/telemetry/metrics"
-)
+import "klatch/internal/telemetry/metrics"
 
 // Stats holds a manager's counters and gauges.
 type Stats struct {
@@ -17,6 +15,7 @@ type Stats struct {
 
 	Created uint64 // sessions created
 	Alive   int    // live sessions last written by this node, capped at record.Options.MaxTimers
+	Timers  int    // expiry timers: those of Alive, and those that stand by in case a peer fails
 
 	Corrupt uint64 // reads of corrupt records
 
@@ -25,7 +24,7 @@ type Stats struct {
 // Stats returns a snapshot of the statistics.
 func (m *Manager) Stats() Stats {
 	return Stats{
-		Corrupt:        m.corrupt.Load(),
+		Corrupt:        m.sessions.corrupt.Load() + m.sessions.users.corrupt.Load(),
 		LeasesTaken:    m.locks.counts.taken.Load(),
 		LeaseWaits:     m.locks.counts.waits.Load(),
 		LeasesRefused:  m.locks.counts.refused.Load(),
@@ -34,6 +33,7 @@ func (m *Manager) Stats() Stats {
 		WaitedForTurn:  m.locks.queueWaits.Read(),
 		WaitedForLease: m.locks.leaseWaits.Read(),
 		Created:        m.created.Load(),
-		Alive:          m.deadlines.Len(),
+		Alive:          m.sessions.deadlines.Len(),
+		Timers:         m.sessions.deadlines.Armed(),
 	}
 }

@@ -45,7 +45,7 @@ func TestStatsCountLiveSessionsOnce(t *testing.T) {
 			proto.Invalidate{Key: m.key(made[1].ID()), Version: made[1].Version() + 1})
 		expect("after a write of another node", 2)
 		made[2].Set("x", Bytes([]byte("y")))
-		if err := m.Commit(t.Context(), made[2], CommitOptions{}); err != nil {
+		if err := m.Commit(t.Context(), made[2], Request{}); err != nil {
 			t.Fatal(err)
 		}
 		expect("after a write of this node", 2)

@@ -31,14 +31,14 @@ func (k Locker) acquire(
 	if !ValidID(id) {
 		return nil, nil, ErrNotFound
 	}
-	wait := cmp.Or(opts.Wait, k.m.settings.LeaseWait)
+	wait := cmp.Or(opts.Wait, k.settings.LeaseWait)
 	if wait > MaxLeaseWait {
 		return nil, nil, fmt.Errorf("%w: lock wait of %s: use at most %s", ErrInvalid, wait, MaxLeaseWait)
 	}
-	opts.Began = cmp.Or(opts.Began, k.m.Begin(k.m.records.Now()))
-	limit := waitLimit{until: k.m.records.Now().Add(max(wait, 0))}
-	limit.polls = wait < min(k.m.settings.LeaseWait, defaultLeaseWait)
-	w, err := k.awaitHead(ctx, id, k.m.key(id), opts, limit)
+	opts.Began = cmp.Or(opts.Began, k.records.Clock.Read(k.records.Now()))
+	limit := waitLimit{until: k.records.Now().Add(max(wait, 0))}
+	limit.polls = wait < min(k.settings.LeaseWait, defaultLeaseWait)
+	w, err := k.awaitHead(ctx, id, k.key(id), opts, limit)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -46,7 +46,7 @@ func (k Locker) acquire(
 	var span tracing.Span
 	defer func() {
 		if !waits.IsZero() {
-			k.leaseWaits.Observe(k.m.records.Now().Sub(waits))
+			k.leaseWaits.Observe(k.records.Now().Sub(waits))
 			span.End()
 		}
 		if err != nil && w != nil {
@@ -76,7 +76,7 @@ func (k Locker) acquire(
 			return w, locked, err
 		}
 		if waits.IsZero() {
-			waits = k.m.records.Now()
+			waits = k.records.Now()
 			_, span = tracing.Start(ctx, "wait for a lock")
 		}
 		if woken, err = k.awaitRelease(ctx, w, held, woken, limit); err != nil {
@@ -94,9 +94,9 @@ func (k Locker) awaitHead(
 		err = ErrLocked
 	} else if !w.isHead() {
 		_, span := tracing.Start(ctx, "wait for a lock")
-		began := k.m.records.Now()
+		began := k.records.Now()
 		defer func() {
-			k.queueWaits.Observe(k.m.records.Now().Sub(began))
+			k.queueWaits.Observe(k.records.Now().Sub(began))
 			span.End()
 		}()
 		w.check = func() error {
@@ -108,9 +108,9 @@ func (k Locker) awaitHead(
 		}
 		w.changed = make(chan struct{}, 1)
 		w.changed <- struct{}{}
-		keys := []proto.Key{k.m.key(id), key}
-		k.m.watches.add(keys, w.changed)
-		defer k.m.watches.remove(keys, w.changed)
+		keys := []proto.Key{k.key(id), key}
+		k.sessions.watches.add(keys, w.changed)
+		defer k.sessions.watches.remove(keys, w.changed)
 		err = k.queues.await(ctx, w, limit.until.Sub(began), k.queues.stopped)
 	}
 	if err != nil {
@@ -124,8 +124,8 @@ func (k Locker) awaitHead(
 
 // lockable returns the record that holds the lease for a request with the given ID.
 func (k Locker) lockable(ctx context.Context, id string, level Level, opts LeaseOptions) (*storedRevision, error) {
-	now := k.m.records.Now()
-	entry, err := k.m.fetch(ctx, k.m.key(id), record.Want{Level: level, After: opts.After, Arrived: now})
+	now := k.records.Now()
+	entry, err := k.sessions.fetch(ctx, k.key(id), record.Want{Level: level, After: opts.After, Arrived: now})
 	if err != nil {
 		return nil, err
 	}
@@ -133,11 +133,11 @@ func (k Locker) lockable(ctx context.Context, id string, level Level, opts Lease
 	if forgotten(entry.Value, access, opts.Began) {
 		return nil, ErrNotFound
 	}
-	records, err := k.m.writable(ctx, entry, access)
+	records, err := k.sessions.follow(ctx, entry, Latest)
 	if err != nil {
 		return nil, err
 	}
-	return records.last(), nil
+	return records.last(), records.writable(access, k.records.Now())
 }
 
 // tryAcquire acquires the lease if it is free and returns the locked session; otherwise it returns the current lease.
@@ -155,7 +155,7 @@ func (k Locker) tryAcquire(
 	switch {
 	case own && held.Holder != "" && lease.Writer != 0 && uint64(held.Renewed) > k.ambiguous.Load():
 		if !passive {
-			k.m.touch(entry, k.m.records.Now())
+			k.sessions.touches.touch(entry, k.records.Now())
 		}
 		return entry, nil, nil
 	case !own && held != nil && !k.expired(key, held):
@@ -172,21 +172,21 @@ func (k Locker) tryAcquire(
 func (k Locker) writeLease(
 	ctx context.Context, key proto.Key, entry *storedRevision, passive bool, lease proto.Lease,
 ) (*storedRevision, error) {
-	next := k.m.nextRecord(entry)
+	next := k.rules().nextRecord(entry)
 	if !passive {
-		next.LastAccess = later(next.LastAccess, k.m.records.Now())
+		next.LastAccess = later(next.LastAccess, k.records.Now())
 		next.FirstIdle = 0
 	}
 	lease.Token, lease.Renewed = next.Version, next.Version
 	next.Lease = &lease
-	if lease.Writer != 0 && k.m.settings.Sticky {
-		next.Route = k.m.records.Node
+	if lease.Writer != 0 && k.settings.Sticky {
+		next.Route = k.records.Node
 	}
 	var notification proto.Notification = proto.Touched{Key: key, Version: next.Version}
 	if entry.Value.Lease != nil {
 		notification = proto.Invalidate{Key: key, Version: next.Version} // invalidate the previous holder's cache entry
 	}
-	locked, err := k.m.rewrite(ctx, entry, next, notification)
+	locked, err := k.sessions.rewrite(ctx, entry, next, notification)
 	if err == nil {
 		k.observed.forget(key)
 		k.counts.taken.Add(1)
@@ -202,8 +202,8 @@ func (k Locker) awaitRelease(
 ) (woken bool, err error) {
 	// Publish even if this request is about to give up. The holder may be serving from its cache without renewing, and
 	// must learn of the waiter before the expired lease is taken over.
-	k.m.records.Publish(proto.Waiting{Key: w.key, Holder: held.Holder})
-	if !k.m.records.Now().Before(limit.until) {
+	k.records.Publish(proto.Waiting{Key: w.key, Holder: held.Holder})
+	if !k.records.Now().Before(limit.until) {
 		if !limit.polls {
 			k.counts.refused.Add(1)
 		}
@@ -213,7 +213,7 @@ func (k Locker) awaitRelease(
 	if !wokenBefore && !k.inSync() {
 		k.requestViaStore(ctx, w.key)
 	}
-	now := k.m.records.Now()
+	now := k.records.Now()
 	timeout := time.NewTimer(min(held.TTL-k.observed.age(w.key, held, now), k.pollInterval(), limit.until.Sub(now)))
 	defer timeout.Stop()
 	select {
@@ -230,43 +230,29 @@ func (k Locker) awaitRelease(
 
 // holds reports whether this node holds the lease for its own requests.
 func (k Locker) holds(lease *proto.Lease) bool {
-	return lease != nil && lease.Writer == k.m.records.Writer
+	return lease != nil && lease.Writer == k.records.Writer
 }
 
 // expired reports whether the lease can be taken over, because its holder has left, restarted or failed to renew it in
 // time.
 func (k Locker) expired(key proto.Key, lease *proto.Lease) bool {
-	if lease.Writer != 0 && k.m.opts.Gone(proto.Sender{Node: lease.Holder, Incarnation: lease.Writer}) {
+	if lease.Writer != 0 && k.gone(proto.Sender{Node: lease.Holder, Incarnation: lease.Writer}) {
 		return true
 	}
-	return k.observed.age(key, lease, k.m.records.Now()) >= lease.TTL
+	return k.observed.age(key, lease, k.records.Now()) >= lease.TTL
 }
 
-// noteAmbiguousWrite records a local write with an unknown outcome. The store may still apply it between another
-// request's read and save, so leases older than the write are no longer reused. Writing a new lease changes the
-// record's CAS, which fences off the delayed write.
-func (k Locker) noteAmbiguousWrite(version proto.Version) {
-	for {
-		known := k.ambiguous.Load()
-		if known >= uint64(version) || k.ambiguous.CompareAndSwap(known, uint64(version)) {
-			return
-		}
+// inspect adds to a snapshot what this node knows about the lease on its session. under is the request's own lease.
+func (k Locker) inspect(read *snapshot, under heldLease) {
+	if len(read.chain) == 0 {
+		return
 	}
-}
-
-// checkLease returns an error if the lease in next forbids the change. It clears an expired lease from next, so that
-// its former holder can no longer save.
-func (k Locker) checkLease(key proto.Key, next *proto.Session, under heldLease) error {
-	switch lease := next.Lease; {
-	case under.token != 0 && (lease == nil || lease.Token != under.token):
-		return ErrLockLost
-	case under.token != 0, lease == nil:
-	case !k.holds(lease) && k.expired(key, lease):
-		next.Lease = nil
-	default:
-		return ErrLocked
+	switch last := read.chain.last().Value; {
+	case under.release:
+		read.nextHolder = cmp.Or(k.requesterInStore(last.Session), under.nextHolder)
+	case under.token == 0 && last.Lease != nil:
+		read.leaseLapsed = !k.holds(last.Lease) && k.expired(last.key, last.Lease)
 	}
-	return nil
 }
 
 // changeLease applies change to the record's lease without modifying its content. It returns ErrLockLost if the record
@@ -276,20 +262,20 @@ func (k Locker) changeLease(
 ) error {
 	ctx = monitor.WithLane(ctx, monitor.ReleaseLane)
 	return record.Retry(ctx, func(level record.Level) error {
-		entry, err := k.m.fetch(ctx, key, k.m.want(level))
+		entry, err := k.sessions.fetch(ctx, key, k.sessions.want(level))
 		if err != nil {
 			return err
 		}
 		lease := entry.Value.Lease
 		switch {
 		case entry.Value.replaced(): // the lease has moved
-			return k.changeLease(ctx, k.m.key(entry.Value.End.Successor), token, change)
+			return k.changeLease(ctx, entry.Value.successorKey(), token, change)
 		case entry.Value.isTombstone():
 			return ErrNotFound
 		case lease != nil && lease.Token == token:
-			next := k.m.nextRecord(entry)
+			next := k.rules().nextRecord(entry)
 			change(next)
-			_, err := k.m.rewrite(ctx, entry, next, leaseNotification(key, lease, next))
+			_, err := k.sessions.rewrite(ctx, entry, next, leaseNotification(key, lease, next))
 			return err
 		case level == Latest:
 			return ErrLockLost
@@ -303,7 +289,7 @@ func (k Locker) changeLease(
 func (k Locker) renewal(ttl time.Duration, passive bool) func(*proto.Session) {
 	return func(next *proto.Session) {
 		if !passive {
-			next.LastAccess = later(next.LastAccess, k.m.records.Now())
+			next.LastAccess = later(next.LastAccess, k.records.Now())
 		}
 		lease := *next.Lease
 		lease.TTL = cmp.Or(ttl, lease.TTL)
@@ -312,39 +298,9 @@ func (k Locker) renewal(ttl time.Duration, passive bool) func(*proto.Session) {
 	}
 }
 
-// passTo returns a change that hands the lease to node, or releases it if node is zero. A direct handoff saves the
-// write that the peer would need to acquire it.
+// passTo returns a change that hands the lease to node, or releases it if node is zero.
 func (k Locker) passTo(node proto.Sender) func(*proto.Session) {
-	return func(next *proto.Session) {
-		if waiting := k.requesterInStore(next); waiting.Incarnation != 0 {
-			node = waiting
-		}
-		next.Lease = nil
-		if node.Incarnation == 0 {
-			return
-		}
-		next.Lease = &proto.Lease{
-			Token: next.Version, Holder: node.Node, Writer: node.Incarnation, TTL: ownLease, Renewed: next.Version,
-		}
-		if k.m.settings.Sticky && node.Node != "" {
-			next.Route = node.Node
-		}
-	}
-}
-
-// leaseNotification returns the notification for a write that changed only the lease. had is the previous lease, or
-// nil.
-func leaseNotification(key proto.Key, had *proto.Lease, written *proto.Session) proto.Notification {
-	notification := proto.LeaseFreed{Key: key, Version: written.Changed}
-	switch lease := written.Lease; {
-	case lease == nil:
-		notification.Awaited = had == nil || had.Writer == 0 // waiters for a client lease are not tracked
-	case lease.Token != had.Token:
-		notification.NextHolder, notification.Awaited = lease.Writer, true
-	default:
-		return proto.Touched{Key: key, Version: written.Version}
-	}
-	return notification
+	return func(next *proto.Session) { k.rules().passLease(next, cmp.Or(k.requesterInStore(next), node)) }
 }
 
 // handOff passes this node's lease to a waiting peer as soon as no local request needs it.
@@ -355,19 +311,19 @@ func (k Locker) handOff(key proto.Key, node proto.Sender) {
 	if node.Incarnation != 0 && k.queues.addRemote(key, node) {
 		return
 	}
-	k.m.Background(ownLease, func(ctx context.Context) {
+	k.handOffs.try(ownLease, func(ctx context.Context) {
 		w := k.queues.enqueue(key)
 		if w == nil || k.queues.await(ctx, w, pollEvery, nil) != nil {
 			return
 		}
 		defer k.queues.remove(w)
-		entry, err := k.m.read(ctx, key, record.Session)
+		entry, err := k.sessions.read(ctx, key, record.Session)
 		if err != nil {
 			return
 		}
 		switch lease := entry.Value.Lease; {
 		case lease == nil: // already free, but the peer missed the notification
-			k.m.records.Publish(leaseNotification(key, nil, entry.Value.Session))
+			k.records.Publish(leaseNotification(key, nil, entry.Value.Session))
 		case k.holds(lease):
 			_ = k.changeLease(ctx, key, lease.Token, k.passTo(node)) // on failure the peer repeats its request
 		}

@@ -3,6 +3,9 @@ package sessiondb
 import (
 	"context"
 	"errors"
+	"fmt"
+	"maps"
+	"sync"
 	"time"
 
 	"klatch/internal/record"
@@ -12,56 +15,55 @@ import (
 const (
 	// touchTimeout bounds the write of an access time.
 	touchTimeout = time.Second
-	// maxWorking limits concurrent background tasks, and is reached only when the store is very slow. Excess tasks are
-	// skipped; a skipped touch, for example, is retried by the session's next read.
-	maxWorking = 1024
+	// maxPendingTouches limits the access times buffered for a retry. Further ones are dropped, so their sessions may
+	// expire early unless they are read again.
+	maxPendingTouches = 1 << 16
+	// flushTimeout bounds the final flush of pending access times on Close.
+	flushTimeout = 2 * time.Second
 )
 
+// touches writes the access times of sessions in the background. It is best effort: a touch that fails or finds no
+// writer is retried by the session's next read.
+type touches struct {
+	sessions *sessionTable
+	writers  *pool
+	pending  pendingTouches
+}
+
 // touch records an access at now. It writes asynchronously, and only if the stored access time is not recent.
-func (m *Manager) touch(entry *storedRevision, now time.Time) {
+func (t *touches) touch(entry *storedRevision, now time.Time) {
 	unclaim, due := entry.Value.claimTouch(now)
 	if !due {
 		return
 	}
 	key := entry.Value.key
-	if !m.Background(touchTimeout, func(ctx context.Context) {
-		_ = m.writeTouch(ctx, key, entry, unclaim, now) // on failure, the next read or Close retries
+	if !t.writers.try(touchTimeout, func(ctx context.Context) {
+		_ = t.write(ctx, key, entry, unclaim, now) // on failure, the next read or Close retries
 	}) {
 		unclaim()
-		m.pendingTouches.add(key, now)
+		t.pending.add(key, now)
 	}
 }
 
-// touchedSince returns the cached revision if only touches separate it from base, and otherwise nil. A request's save
-// often races with its own touch.
-func (m *Manager) touchedSince(key proto.Key, base *storedRevision) *storedRevision {
-	newer := m.table.Newer(key, base)
-	if newer == nil || newer.Value.Changed != base.Value.Changed {
-		return nil
+// keepAlive is like touch, but only if the session is about to expire.
+func (t *touches) keepAlive(entry *storedRevision, now time.Time) {
+	if end, ok := entry.Value.deadline(); ok && end.Sub(now) < entry.Value.idle()/4+2*TickEvery {
+		t.touch(entry, now)
 	}
-	if base.Value.Lease != nil || newer.Value.Lease != nil || newer.Value.End != nil {
-		return nil
-	}
-	return newer
 }
 
-// Background runs do asynchronously. It returns false if too many tasks are running or the manager is closed.
-func (m *Manager) Background(within time.Duration, do func(context.Context)) bool {
-	return m.tasks.Try(m.working, within, do)
-}
-
-// writeTouch stores now as the session's access time. It retries on conflict, unless the other writer also recorded an
+// write stores now as the session's access time. It retries on conflict, unless the other writer also recorded an
 // access. On a store error it calls unclaim, obtained from claimTouch, so that the next read retries. If entry and
 // unclaim are nil, it first reads the session and claims the touch.
-func (m *Manager) writeTouch(
+func (t *touches) write(
 	ctx context.Context, key proto.Key, entry *storedRevision, unclaim func(), now time.Time,
 ) error {
 	err := record.Retry(ctx, func(level record.Level) (err error) {
-		if newer := m.table.Newer(key, entry); newer != nil && newer.Value.covers(now) {
+		if newer := t.sessions.table.Newer(key, entry); newer != nil && newer.Value.covers(now) {
 			return nil // a save has recorded the access
 		}
 		if level == Latest || entry == nil {
-			if entry, err = m.read(ctx, key, Latest); err != nil {
+			if entry, err = t.sessions.read(ctx, key, Latest); err != nil {
 				return err
 			}
 			var due bool
@@ -72,20 +74,63 @@ func (m *Manager) writeTouch(
 		} else if entry.Value.recorded.Load() {
 			return record.ErrStale
 		}
-		next := m.nextRecord(entry)
+		next := t.sessions.rules(nil).nextRecord(entry)
 		next.LastAccess = later(next.LastAccess, now)
 		next.FirstIdle = 0
 		touched := proto.Touched{Key: key, Version: next.Version}
-		_, err = m.rewrite(ctx, entry, next, touched)
+		_, err = t.sessions.rewrite(ctx, entry, next, touched)
 		return err
 	})
 	if err == nil || errors.Is(err, ErrGone) || errors.Is(err, ErrNotFound) {
-		m.pendingTouches.remove(key)
+		t.pending.remove(key)
 		return nil
 	}
 	if unclaim != nil {
 		unclaim()
 	}
-	m.pendingTouches.add(key, now)
+	t.pending.add(key, now)
 	return err
+}
+
+// close makes a final attempt to write the pending access times, stopping at the first error.
+func (t *touches) close() error {
+	t.writers.Close()
+	ctx, cancel := context.WithTimeout(context.Background(), flushTimeout)
+	defer cancel()
+	for key, at := range t.pending.all() {
+		if err := t.write(ctx, key, nil, nil, at); err != nil {
+			return fmt.Errorf("%d sessions may expire early, because their last access could not be written: %w",
+				len(t.pending.all()), err)
+		}
+	}
+	return nil
+}
+
+// pendingTouches buffers access times that could not be written yet. The zero value is ready to use.
+type pendingTouches struct {
+	mu sync.Mutex // guards at
+	at map[proto.Key]time.Time
+}
+
+func (p *pendingTouches) add(key proto.Key, at time.Time) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.at == nil {
+		p.at = map[proto.Key]time.Time{}
+	}
+	if known, ok := p.at[key]; ok || len(p.at) < maxPendingTouches {
+		p.at[key] = later(known, at)
+	}
+}
+
+func (p *pendingTouches) remove(key proto.Key) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	delete(p.at, key)
+}
+
+func (p *pendingTouches) all() map[proto.Key]time.Time {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return maps.Clone(p.at)
 }

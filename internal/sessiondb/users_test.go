@@ -41,11 +41,11 @@ func (n *nodes) devices(node int, name string) (ids []string) {
 // listed returns the number of sessions in a user's record, including expired ones.
 func (n *nodes) listed(name string) int {
 	n.t.Helper()
-	p, err := n.all[0].Users().get(n.t.Context(), name, record.Want{Level: Latest})
+	p, err := n.all[0].Users().get(n.t.Context(), name, Latest)
 	if err != nil {
 		n.t.Fatal(err)
 	}
-	return len(p.Sessions)
+	return len(p.Value.Sessions)
 }
 
 func (n *nodes) revokeAll(node int, name string) {
@@ -73,14 +73,14 @@ func TestRevokeAllEndsEverySession(t *testing.T) {
 			inFlight[i] = n.load(i%3, sessions[i].ID())
 			inFlight[i].Set("x", Bytes([]byte("late")))
 		}
-		n.all[1].tasks.Close() // which would write the tombstones
+		n.all[1].sessions.cleanups.Close() // which would write the tombstones
 		writes := n.store.Succeeded(fake.Put)
 		n.revokeAll(1, "ann")
 		if writes := n.store.Succeeded(fake.Put) - writes; writes != 1 {
 			t.Errorf("RevokeAll() made %d writes, want 1", writes)
 		}
 		for i, s := range inFlight { // the store may accept a save, but the session stays revoked
-			if err := n.all[i%3].Commit(t.Context(), s, CommitOptions{}); err != nil && !errors.Is(err, ErrGone) {
+			if err := n.all[i%3].Commit(t.Context(), s, Request{}); err != nil && !errors.Is(err, ErrGone) {
 				t.Error(err)
 			}
 		}

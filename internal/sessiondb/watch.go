@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"klatch/internal/concurrency/task"
 	"klatch/internal/record"
 	"klatch/proto"
 )
@@ -23,8 +24,8 @@ const (
 // GoWatch runs watch in a goroutine that Close waits for. [Manager.StopWatches] calls stop, which must make watch
 // return. If the watches have already been stopped, GoWatch only calls stop.
 func (m *Manager) GoWatch(stop, watch func()) {
-	detach := context.AfterFunc(m.watches.closing, stop)
-	started := m.watches.closing.Err() == nil && m.tasks.Go(func() {
+	detach := context.AfterFunc(m.sessions.watches.closing, stop)
+	started := m.sessions.watches.closing.Err() == nil && m.sessions.watches.running.Go(func() {
 		defer detach()
 		watch()
 	})
@@ -41,11 +42,11 @@ func (m *Manager) Watch(ctx context.Context, id string, s *Session) error {
 		keys = append(keys, m.Users().key(known.User)) // for RevokeAll
 	}
 	woken := make(chan struct{}, 1)
-	m.watches.add(keys, woken)
-	defer m.watches.remove(keys, woken)
+	m.sessions.watches.add(keys, woken)
+	defer m.sessions.watches.remove(keys, woken)
 	var failing time.Time // since when; zero if the last check succeeded
 	for {
-		entry, err := m.read(ctx, keys[0], record.Session)
+		entry, err := m.sessions.read(ctx, keys[0], record.Session)
 		now := m.records.Now()
 		switch {
 		case errors.Is(err, ErrNotFound), err == nil && entry.Value.Nonce != known.Nonce:
@@ -55,7 +56,7 @@ func (m *Manager) Watch(ctx context.Context, id string, s *Session) error {
 		case err == nil:
 			known = entry.Value.Session
 			failing = time.Time{}
-			m.touch(entry, now)
+			m.sessions.touches.touch(entry, now)
 		case failing.IsZero():
 			failing = now
 		case now.Sub(failing) >= watchGrace:
@@ -90,22 +91,29 @@ func watchPause(s *proto.Session, now time.Time) time.Duration {
 
 // StopWatches ends all current and future watches of all tenants, so that streaming handlers return. The
 // node calls it before it waits for requests in flight.
-func (m *Manager) StopWatches() { m.watches.close() }
+func (m *Manager) StopWatches() { m.sessions.watches.stop() }
 
 // watches routes invalidations to the watches of a node. A wakeup only makes a watch check its session early.
 //
 // The event log would serve too, but it buffers events for each subscriber, and offers each event to all of them.
 type watches struct {
 	closing context.Context
-	close   context.CancelFunc
+	stop    context.CancelFunc
+	running task.Group
 
 	mu    sync.Mutex // guards byKey
 	byKey map[proto.Key]map[chan<- struct{}]bool
 }
 
-func newWatches() watches {
+func newWatches() *watches {
 	closing, cancel := context.WithCancel(context.Background())
-	return watches{closing: closing, close: cancel, byKey: map[proto.Key]map[chan<- struct{}]bool{}}
+	return &watches{closing: closing, stop: cancel, byKey: map[proto.Key]map[chan<- struct{}]bool{}}
+}
+
+// close ends the watches and waits for them.
+func (w *watches) close() {
+	w.stop()
+	w.running.Close()
 }
 
 func (w *watches) add(keys []proto.Key, woken chan<- struct{}) {
@@ -139,12 +147,5 @@ func (w *watches) wake(key proto.Key) {
 		case woken <- struct{}{}:
 		default:
 		}
-	}
-}
-
-// onUserNotification handles a peer's notification about a user record, which may have revoked the user's sessions.
-func (w *watches) onUserNotification(_ proto.Sender, notification proto.Notification) {
-	if n, ok := notification.(proto.Invalidate); ok {
-		w.wake(n.Key)
 	}
 }

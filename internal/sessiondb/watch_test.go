@@ -15,7 +15,7 @@ func TestWatchUnregistersWhenItEnds(t *testing.T) {
 		if err := n.all[0].Watch(ctx, s.ID(), s); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("Watch() = %v, want DeadlineExceeded", err)
 		}
-		if left := len(n.all[0].watches.byKey); left != 0 {
+		if left := len(n.all[0].sessions.watches.byKey); left != 0 {
 			t.Errorf("%d keys are still watched, want 0", left)
 		}
 	})

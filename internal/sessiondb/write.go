@@ -1,69 +1,122 @@
 package sessiondb
 
 import (
+	"cmp"
 	"context"
 	"errors"
-	"fmt"
-	"time"
 
 	"klatch/internal/record"
 	"klatch/proto"
 	"klatch/store"
 )
 
-// txn is one attempt to write session records atomically. A single write costs no more than a put.
-type txn struct {
-	*record.Txn
-	m       *Manager
-	attempt int // counted from 1
-	writes  []*record.Staged[*revision]
+// This file commits what the rules decide.
 
-	claimedUntil time.Time // until when the sessions that end are hidden from their listener
+// rules returns the rules of the present moment.
+func (t *sessionTable) rules(settings *Settings) rules {
+	self := proto.Sender{Node: t.records.Node, Incarnation: t.records.Writer}
+	return rules{settings: settings, self: self, now: t.records.Now(), clock: t.records.Clock}
 }
 
-// transact is [record.Engine.Txn] for sessions. It returns the result of the first write, or nil if there is none.
-func (m *Manager) transact(ctx context.Context, prepare func(*txn) error) (*storedRevision, error) {
-	tx := &txn{m: m}
-	err := m.records.Txn(ctx, func(attempt *record.Txn) error {
-		tx.Txn = attempt
-		tx.attempt++
-		tx.writes = nil
-		return prepare(tx)
+// starvedAfter is the number of attempts after which a request counts as starved.
+const starvedAfter = 3
+
+// run is the loop around the rules. It reads, decides, and commits the plan by compare-and-swap, together with the
+// idempotency record of the operation in ctx, if any. The first attempt may read the cache. Later ones read at Latest.
+//
+// run returns the last plan, even if its commit has failed, and the resulting revision.
+func (t *sessionTable) run(
+	ctx context.Context, read func(Level) (snapshot, error), decide func(snapshot) (plan, error),
+) (p plan, result *storedRevision, err error) {
+	var refusal error // may be the application's, so the engine must not interpret it
+	var staged []*record.Staged[*revision]
+	attempts := 0
+	barrier := store.NewBarrier(t.records.Store)
+	err = t.records.Txn(ctx, func(tx *record.Txn) error {
+		staged = nil
+		attempts++
+		records, err := read(tx.Level)
+		if err != nil {
+			return err
+		}
+		records.starved = attempts > starvedAfter
+		p, refusal = decide(records)
+		switch {
+		case len(p.sessions) > 0:
+			staged, err = t.stage(ctx, tx, p)
+			return err
+		case !records.current:
+			return record.ErrStale
+		case refusal == nil: // an earlier attempt with an unknown outcome may have done the work
+			return record.AwaitDurable(ctx, barrier)
+		}
+		return nil
 	})
-	for _, w := range tx.writes {
-		m.afterWrite(w.Write, err)
+	for _, w := range staged {
+		t.afterWrite(w.Write, err)
 	}
-	if err != nil || len(tx.writes) == 0 {
-		return nil, err
+	switch {
+	case err != nil || refusal != nil:
+		return p, nil, cmp.Or(err, refusal)
+	case len(staged) == 0:
+		return p, p.unchanged, nil
+	case staged[0].Entry == nil:
+		return p, superseded(staged[0].Value), nil
 	}
-	if first := tx.writes[0]; first.Entry == nil {
-		return superseded(first.Value), nil
-	}
-	return tx.writes[0].Entry, nil
+	return p, staged[0].Entry, nil
 }
 
-func (tx *txn) stage(w revisionWrite) {
-	tx.writes = append(tx.writes, record.Stage(tx.Txn, tx.m.table, w))
-	tx.Require(tx.m.reminder(w.Base, w.Value)...)
-}
-
-// applyOnce adds the idempotency record of the operation in ctx, if any. Its result is a view of the first write.
-func (tx *txn) applyOnce(ctx context.Context, a access) error {
-	result := view(&storedRevision{Value: tx.writes[0].Value})
-	result.access = a
-	return tx.ApplyOnce(ctx, result)
-}
-
-// refuse returns err, which may be nil, or asks for another attempt if err may be due to a stale cache entry.
-func (tx *txn) refuse(err error) error {
-	if err == nil || tx.Level == Latest || errors.Is(err, store.ErrUnavailable) {
-		return err
+// stage adds the writes of a plan to a transaction. A single write costs no more than a put.
+func (t *sessionTable) stage(ctx context.Context, tx *record.Txn, p plan) ([]*record.Staged[*revision], error) {
+	tx.CallerPropagates = p.quiet
+	for _, w := range p.users { // first, so that admission control can tell a login from a save
+		t.users.stage(tx, w)
 	}
-	return record.ErrStale
+	staged := make([]*record.Staged[*revision], len(p.sessions))
+	for i, w := range p.sessions {
+		if !needsRelisting(w.Value) {
+			staged[i] = record.Stage(tx, t.table, w)
+			continue
+		}
+		user, err := t.users.get(ctx, w.Value.userKey(), t.want(Latest))
+		if err != nil {
+			return nil, err
+		}
+		relisted, listing, err := t.rules(nil).relist(w, user)
+		if err != nil {
+			return nil, err
+		}
+		staged[i] = record.Stage(tx, t.table, relisted)
+		t.users.stage(tx, listing)
+	}
+	tx.Require(p.notices...)
+	if record.OperationFrom(ctx) == nil {
+		return staged, nil
+	}
+	var result any // none for a deletion
+	if first := staged[0].Value; !first.isTombstone() {
+		result = view(&storedRevision{Value: first})
+	}
+	return staged, tx.ApplyOnce(ctx, result)
 }
 
-// starved reports whether other writers keep winning.
-func (tx *txn) starved() bool { return tx.attempt > 3 }
+// errOvertaken ends a run after its first attempt.
+var errOvertaken = errors.New("another write came first")
+
+// commitOnce commits a plan that is no request's own. It returns record.ErrStale if its records are not current.
+func (t *sessionTable) commitOnce(ctx context.Context, p plan) (*storedRevision, error) {
+	read := func(level Level) (snapshot, error) {
+		if level == Latest {
+			return snapshot{}, errOvertaken
+		}
+		return snapshot{}, nil
+	}
+	_, result, err := t.run(record.WithoutOperation(ctx), read, func(snapshot) (plan, error) { return p, nil })
+	if errors.Is(err, errOvertaken) {
+		return nil, record.ErrStale
+	}
+	return result, err
+}
 
 // superseded returns the entry for a write that was applied, but may not be the latest one.
 func superseded(written *revision) *storedRevision {
@@ -72,96 +125,44 @@ func superseded(written *revision) *storedRevision {
 	return &storedRevision{Value: r}
 }
 
-// rewrite replaces base with rec, which has the same content. It returns store.ErrConflict if base is not current.
-func (m *Manager) rewrite(
-	ctx context.Context, base *storedRevision, rec *proto.Session, notifications ...proto.Notification,
+// rewrite replaces base with next, which has the same content: only its access time, route or lease may differ. It
+// returns store.ErrConflict if base is not current.
+func (t *sessionTable) rewrite(
+	ctx context.Context, base *storedRevision, next *proto.Session, notification proto.Notification,
 ) (*storedRevision, error) {
 	if base.Value.superseded {
 		return nil, record.ErrStale
 	}
-	write := m.newWrite(base.Value.key, base, rec, notifications...)
-	saved, newest, err := m.table.Commit(ctx, write)
-	m.afterWrite(write, err)
-	switch {
-	case errors.Is(err, store.ErrNotFound):
-		return nil, fmt.Errorf("%w: %w", ErrGone, err)
-	case err == nil && !newest:
-		return superseded(write.Value), nil
-	}
-	return saved, err
-}
-
-// newWrite returns the write that replaces base, which may be nil, with rec.
-func (m *Manager) newWrite(
-	key proto.Key, base *storedRevision, rec *proto.Session, notifications ...proto.Notification,
-) revisionWrite {
-	next := newRevision(key, rec)
-	return revisionWrite{
-		Key: key, Base: base, Value: next, Encoded: rec.Encode(), Notifications: notifications,
-		TTL: m.ttl(next), Durability: durability(base, rec),
-	}
-}
-
-// durability returns the durability of the write that replaces base, which may be nil, with next. Only the attributes
-// and the access time of an unlocked session may be lost.
-func durability(base *storedRevision, next *proto.Session) store.Durability {
-	if base == nil || next.End != nil || next.Lease != nil || base.Value.Lease != nil || changesTerms(base, next) {
-		return store.Durable
-	}
-	return store.Relaxed
-}
-
-// changesTerms reports whether next has another user or other timeouts than base.
-func changesTerms(base *storedRevision, next *proto.Session) bool {
-	old := base.Value
-	return next.User != old.User || next.Idle != old.Idle || next.Absolute != old.Absolute
+	_, invalidates := notification.(proto.Invalidate)
+	write := t.rules(nil).newWrite(base.Value.key, base, next, notification)
+	return t.commitOnce(ctx, plan{sessions: []revisionWrite{write}, quiet: !invalidates})
 }
 
 // afterWrite updates the lock queues, watches, expiry timers and the user's list after a write that returned err.
-func (m *Manager) afterWrite(w revisionWrite, err error) {
+func (t *sessionTable) afterWrite(w revisionWrite, err error) {
 	next := w.Value
-	if errors.Is(err, ErrOutcomeUnknown) {
-		m.Locker().noteAmbiguousWrite(next.Version)
-	}
-	if err != nil {
+	switch {
+	case errors.Is(err, ErrOutcomeUnknown):
+		t.locks.noteAmbiguousWrite(next.Version)
+		if next.End != nil {
+			t.mayHaveEnded(w.Key)
+		}
+		return
+	case err != nil:
+		return
+	case next.End != nil:
+		t.ended(w.Key)
+		if next.isTombstone() && next.User == "" { // a revocation has already emptied the list
+			t.unlistLater(w.Base.Value)
+		}
 		return
 	}
-	m.scheduleExpiry(next)
-	if w.Base == nil {
-		return
+	t.scheduleExpiry(next)
+	switch {
+	case w.Base == nil:
+	case changesTerms(w.Base, next.Session):
+		t.wake(w.Key)
+	case w.Base.Value.Lease != nil && next.Lease == nil:
+		t.locks.wake(w.Key)
 	}
-	old := w.Base.Value
-	if next.End != nil || changesTerms(w.Base, next.Session) {
-		m.wake(w.Key)
-	} else if old.Lease != nil && next.Lease == nil {
-		m.locks.queues.wake(w.Key)
-	}
-	if old.End == nil && next.isTombstone() && next.User == "" { // a revocation has already emptied the list
-		m.Users().unlistLater(old)
-	}
-}
-
-// wake makes the watches and the lock waiters of a session check it again.
-func (m *Manager) wake(key proto.Key) {
-	m.watches.wake(key)
-	m.locks.queues.wake(key)
-}
-
-// ttlSlack is how long the store retains an expired session, giving a node time to publish the expiry event. Aliases
-// and tombstones stay as long, which exceeds the duration of any write.
-const ttlSlack = time.Minute
-
-// ttl returns the record's store TTL. For a session, it is only a backstop: that expires by the timeouts in its record.
-func (m *Manager) ttl(r *revision) time.Duration {
-	deadline, ok := r.deadline()
-	if !ok {
-		return store.Forever
-	}
-	if r.End != nil && r.Request != 0 {
-		deadline = later(deadline, r.LoggedIn().Add(retryWindow))
-	}
-	if r.listened() {
-		deadline = deadline.Add(noticeRetention)
-	}
-	return max(deadline.Sub(m.records.Now()), 0) + ttlSlack
 }

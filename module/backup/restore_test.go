@@ -54,7 +54,7 @@ func TestRestoreOverridesCachedEntriesAndTokens(t *testing.T) {
 	}
 	set := func(n *node.Node, value string) *sessiondb.Session {
 		t.Helper()
-		changed, err := n.Sessions().Update(t.Context(), made.ID(), sessiondb.LoadOptions{}, sessiondb.CommitOptions{},
+		changed, err := n.Sessions().Update(t.Context(), made.ID(), sessiondb.LoadOptions{}, sessiondb.Request{},
 			func(s *sessiondb.Session) error {
 				s.Set("cart", sessiondb.Value{Data: []byte(value)})
 				return nil

@@ -192,7 +192,7 @@ func (s *Store) Save(r *http.Request, w http.ResponseWriter, saved *sessions.Ses
 	if saved.ID == "" {
 		_, err = tenant.DB.Rotate(ctx, current, sessiondb.Login{Unnamed: true})
 	} else {
-		err = tenant.DB.Commit(ctx, current, sessiondb.CommitOptions{})
+		err = tenant.DB.Commit(ctx, current, sessiondb.Request{})
 	}
 	if err != nil {
 		return err

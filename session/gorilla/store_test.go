@@ -370,7 +370,7 @@ func TestStoreKeepsUndecodableValues(t *testing.T) {
 		s.Set("cart", sessiondb.JSON([]byte("[]")))
 		return nil
 	}
-	_, err = nodes.Internal(0).Update(t.Context(), s.ID, sessiondb.LoadOptions{}, sessiondb.CommitOptions{}, foreign)
+	_, err = nodes.Internal(0).Update(t.Context(), s.ID, sessiondb.LoadOptions{}, sessiondb.Request{}, foreign)
 	if err != nil {
 		t.Fatal(err)
 	}

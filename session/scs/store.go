@@ -175,7 +175,7 @@ func (s *Store) create(ctx context.Context, token string, b []byte, expiry, dead
 		return err
 	}
 	made.Set(contentName, sessiondb.Bytes(b))
-	return db.Commit(ctx, made, sessiondb.CommitOptions{Conflict: sessiondb.Strict})
+	return db.Commit(ctx, made, sessiondb.Request{Conflict: sessiondb.Strict})
 }
 
 // update performs a three-way merge: it applies the difference between loaded and ours to the latest state. If loaded
@@ -214,7 +214,7 @@ func (s *Store) update(ctx context.Context, token string, loaded []byte, ours co
 		}
 		return current.SetTimeouts(0, latest)
 	}
-	commit := sessiondb.CommitOptions{Conflict: sessiondb.Merge}
+	commit := sessiondb.Request{Conflict: sessiondb.Merge}
 	_, err = db.Update(ctx, idOf(token), sessiondb.LoadOptions{}, commit, merge)
 	if errors.Is(err, session.ErrNotFound) {
 		return session.ErrGone

@@ -184,7 +184,7 @@ func (r *race) count(deadline context.Context, m *sessiondb.Manager) {
 	for mine := 0; mine < increments; {
 		<-next.C
 		ctx, cancel := context.WithTimeout(deadline, 5*kvTimeout)
-		_, err := m.Update(ctx, r.id, sessiondb.LoadOptions{}, sessiondb.CommitOptions{}, increment)
+		_, err := m.Update(ctx, r.id, sessiondb.LoadOptions{}, sessiondb.Request{}, increment)
 		cancel()
 		switch {
 		case deadline.Err() != nil:

@@ -154,7 +154,7 @@ func (w *world) changeSession() {
 	s.Set("a", sessiondb.Bytes(w.unique()))
 	switch choice := w.random.IntN(10); {
 	case s.Lease() != nil:
-		err = w.sessions.Commit(ctx, s, sessiondb.CommitOptions{Lease: s.Lease().Token, Release: true})
+		err = w.sessions.Commit(ctx, s, sessiondb.Request{Lease: s.Lease().Token, Release: true})
 	case choice == 0:
 		_, _, err = w.sessions.Locker().AcquireForClient(ctx, s.ID(), sessiondb.LeaseOptions{TTL: 5 * time.Minute})
 	case choice == 1:
@@ -166,10 +166,10 @@ func (w *world) changeSession() {
 		_, err = w.sessions.Users().RevokeAll(ctx, user)
 	case choice == 4:
 		w.check(s.SetTimeouts(time.Second, 0))
-		err = w.sessions.Commit(ctx, s, sessiondb.CommitOptions{})
+		err = w.sessions.Commit(ctx, s, sessiondb.Request{})
 		time.Sleep(2 * time.Second)
 	default:
-		w.check(w.sessions.Commit(ctx, s, sessiondb.CommitOptions{}))
+		w.check(w.sessions.Commit(ctx, s, sessiondb.Request{}))
 		w.Updated(current)
 		return
 	}

@@ -148,7 +148,7 @@ func TestNoKindCanStopSessions(t *testing.T) {
 	const capacity = 1000 << 10
 	// The kinds that are never refused, and what bounds them instead.
 	bounded := map[proto.Kind]string{
-		proto.KindUser: "one per user who has logged in", proto.KindPurges: "a few per tenant",
+		proto.KindPurges:     "a few per tenant",
 		proto.KindQuarantine: "one per corrupt record", proto.KindNotice: "a few per session that was admitted",
 	}
 	for kind := range proto.TenantKinds {
@@ -164,7 +164,8 @@ func TestNoKindCanStopSessions(t *testing.T) {
 		for _, class := range floods {
 			synctest.Test(t, func(t *testing.T) {
 				s, all := meters(t, 1, Limits{})
-				sessions, used := class == Sessions || class == CacheSessions, int64(0)
+				// The record of a user comes only with a session.
+				sessions, used := class == Sessions || class == CacheSessions || class == Users, int64(0)
 				writes := []Charge{change(class, 0, 5000), change(class, 0, 1000), change(class, 100, 1000)}
 				if sessions {
 					writes = writes[:2]
@@ -248,7 +249,7 @@ func TestMeterReportsUsageAndAlerts(t *testing.T) {
 		s, all := meters(t, 2, Limits{Sessions: 1000 * 1000})
 		for _, step := range []struct{ from, to int }{{0, 790}, {790, 800}} {
 			for i := step.from; i < step.to; i++ {
-				err := errors.Join(create(t, all[1], proto.KindSession, i), create(t, all[1], proto.KindUser, i))
+				err := errors.Join(create(t, all[1], proto.KindSession, i), create(t, all[1], proto.KindPurges, i))
 				if err != nil {
 					t.Fatal(err)
 				}

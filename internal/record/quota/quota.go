@@ -19,6 +19,7 @@ const (
 	CacheSessions       // those of its records that are declared as sessions or locks
 	Idempotency         // idempotency records
 	Notices             // the listeners' queues of ended sessions
+	Users               // the lists of each user's sessions
 	Internal            // metadata, tombstones and expired values; never refused
 	classes
 )
@@ -35,6 +36,7 @@ var classInfo = [classes]struct {
 	CacheSessions: {proto.CacheQuota, 0.95},
 	Idempotency:   {proto.IdempotencyQuota, 0.9},
 	Notices:       {proto.NoticeQuota, 0.9},
+	Users:         {proto.UserQuota, 0.95},
 }
 
 // Kind returns the kind whose records are measured for the class. It is zero for Internal, and if no linked package
@@ -106,7 +108,7 @@ const (
 
 // Limits are one tenant's limits, in bytes. Zero means unlimited.
 type Limits struct {
-	Sessions    int64 // applies to Sessions, CacheSessions and Notices, separately
+	Sessions    int64 // applies to Sessions, CacheSessions, Notices and Users, separately
 	Documents   int64
 	Idempotency int64
 	Cache       int64
@@ -117,7 +119,7 @@ type Limits struct {
 func (l *Limits) Of(c Class) int64 {
 	return Usage{
 		Sessions: l.Sessions, CacheSessions: l.Sessions, Documents: l.Documents, Cache: l.Cache,
-		Idempotency: l.Idempotency, Notices: l.Sessions,
+		Idempotency: l.Idempotency, Notices: l.Sessions, Users: l.Sessions,
 	}[c]
 }
 
@@ -135,8 +137,9 @@ type Charge struct {
 }
 
 // refusable reports whether the write needs room in its quota and in the store. Existing sessions may always grow.
+// So may existing users, on whose records saves and revocations depend.
 func (c Charge) refusable() bool {
-	saved := c.Old > 0 && (c.Class == Sessions || c.Class == CacheSessions)
+	saved := c.Old > 0 && (c.Class == Sessions || c.Class == CacheSessions || c.Class == Users)
 	return c.New > c.Old && c.Class != Internal && !saved && !c.Exempt
 }
 

@@ -183,6 +183,8 @@ func (u *Txn) publishExpiries() {
 		}
 		if v.now != nil && !v.now.Expires.IsZero() {
 			u.manager.expireAt(v.key, v.now.Expires)
+		} else {
+			u.manager.expiries.deadlines.Cancel(v.key)
 		}
 	}
 }

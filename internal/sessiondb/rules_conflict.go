@@ -1,0 +1,124 @@
+package sessiondb
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"encoding/base64"
+	"maps"
+	"slices"
+
+	"klatch/proto"
+)
+
+// This file holds the rules by which concurrent requests exclude each other: versions, strict saves and locks.
+
+// checkVersion returns a ConflictError unless the session is at version ifMatch, or ifMatch is zero.
+func checkVersion(newest *proto.Session, ifMatch proto.Version) error {
+	if ifMatch != 0 && newest.Changed != ifMatch {
+		return &ConflictError{Current: newest.Changed, Precondition: true}
+	}
+	return nil
+}
+
+// Digests maps the names of the attributes that a request has read to hashes of their values. A client carries them
+// from a read to a save, so that any node can apply [Strict].
+type Digests map[string]string
+
+// DigestsOf returns the digests of all attributes.
+func DigestsOf(attributes proto.Attributes) Digests {
+	all := make(Digests, attributes.Len())
+	for name, v := range attributes.All() {
+		all[name] = DigestOf(v, true)
+	}
+	return all
+}
+
+// DigestOf returns the digest of an attribute, or "" if it does not exist.
+func DigestOf(v Value, exists bool) string {
+	if !exists {
+		return ""
+	}
+	hash := sha256.New()
+	hash.Write([]byte{byte(v.Kind)})
+	hash.Write(v.Data)
+	return base64.RawURLEncoding.EncodeToString(hash.Sum(nil)[:9])
+}
+
+// checkStrict returns a ConflictError if the request is [Strict], and made overwrites an attribute of latest that has
+// changed since the request read it.
+func (r rules) checkStrict(req *request, made edit, latest *proto.Session) error {
+	seen := req.Seen
+	switch {
+	case req.Conflict == Merge:
+		return nil
+	case seen != nil:
+	case cmp.Or(req.Conflict, r.settings.Conflict) == Merge, latest.Changed == req.view.record.Changed:
+		return nil
+	default:
+		seen = DigestsOf(req.view.record.Attributes)
+	}
+	var overwritten []string
+	for name, change := range made.changes {
+		if !change.isDelta() { // additions never conflict
+			overwritten = append(overwritten, name)
+		}
+	}
+	if made.cleared {
+		overwritten = slices.AppendSeq(overwritten, maps.Keys(seen))
+		for name := range latest.Attributes.All() {
+			overwritten = append(overwritten, name)
+		}
+	}
+	slices.Sort(overwritten)
+	for _, name := range slices.Compact(overwritten) {
+		if seen[name] != DigestOf(latest.Attributes.Get(name)) {
+			return &ConflictError{Current: latest.Changed, Attribute: name}
+		}
+	}
+	return nil
+}
+
+// checkLease returns an error if the lease in next forbids the change. It clears a lapsed lease from next, so that its
+// former holder can no longer save.
+func checkLease(next *proto.Session, under heldLease, read snapshot) error {
+	switch lease := next.Lease; {
+	case under.token != 0 && (lease == nil || lease.Token != under.token):
+		return ErrLockLost
+	case under.token != 0, lease == nil:
+	case read.leaseLapsed:
+		next.Lease = nil
+	default:
+		return ErrLocked
+	}
+	return nil
+}
+
+// passLease hands the lease in next to node, or releases it if node is zero. A direct handoff saves the write that the
+// peer would need to acquire it.
+func (r rules) passLease(next *proto.Session, node proto.Sender) {
+	next.Lease = nil
+	if node.Incarnation == 0 {
+		return
+	}
+	next.Lease = &proto.Lease{
+		Token: next.Version, Holder: node.Node, Writer: node.Incarnation, TTL: ownLease, Renewed: next.Version,
+	}
+	if r.settings.Sticky && node.Node != "" {
+		next.Route = node.Node
+	}
+}
+
+// leaseNotification returns the notification for a write that changed only the lease. had is the previous lease, or
+// nil.
+func leaseNotification(key proto.Key, had *proto.Lease, written *proto.Session) proto.Notification {
+	notification := proto.LeaseFreed{Key: key, Version: written.Changed}
+	switch lease := written.Lease; {
+	case lease == nil:
+		notification.Awaited = had == nil || had.Writer == 0 // waiters for a client lease are not tracked
+	case lease.Token != had.Token:
+		notification.NextHolder, notification.Awaited = lease.Writer, true
+	default:
+		return proto.Touched{Key: key, Version: written.Version}
+	}
+	return notification
+}

@@ -1,0 +1,247 @@
+package sessiondb
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"crypto/subtle"
+	"encoding/base64"
+	"encoding/binary"
+	"slices"
+	"time"
+
+	"klatch/proto"
+)
+
+// This file holds the rules for a save, and for any request that overlaps the end of a session ID.
+//
+// # Why a save after a login gets 409
+//
+// A login gives the session a new secret and ID, because an attacker may have planted the old one (session fixation).
+// The record of the old ID becomes an alias: it keeps the state from before the login, and names its successor.
+//
+// Ann logs in on one tab while another tab sends a request with her old cookie. What that request may do depends on
+// when it began; see accessTo.
+//
+//   - Before the login. The request can save for ten more seconds, and its save counts as if it had preceded the login:
+//     one transaction applies it to the alias and to all successors. That is impossible if the login, or a request
+//     since, has written the same attribute. The save then gets a ConflictError (409); see checkPrecedes.
+//   - Within ten seconds after the login. The request could be the attacker's, so it sees only the alias and must not
+//     change Ann's session. Nor may it start a new session, whose cookie would overwrite her login in the browser. Its
+//     save gets ErrReplaced (409); see writable.
+//   - Later. The browser has the new cookie by now, so the old one is like any unknown cookie; see forgotten.
+
+// save applies a request's changes to the latest revision of its session.
+func (r rules) save(read snapshot, req *request) (plan, error) {
+	records := read.chain
+	own := records[0]
+	if hasSaved(own.Value.Session, req.ID) {
+		return plan{unchanged: own, repeated: true}, nil
+	}
+	if err := records.writable(req.view.accessTo(own.Value), r.now); err != nil {
+		return plan{}, err
+	}
+	made, err := req.editOf(own.Value.Session)
+	if err != nil {
+		return plan{}, err
+	}
+	err = cmp.Or(
+		checkVersion(own.Value.Session, req.IfMatch),
+		r.checkStrict(req, made, own.Value.Session),
+		made.checkPrecedes(records),
+	)
+	if err != nil {
+		return plan{}, err
+	}
+
+	next, changed := made.applyToChain(records, r.now)
+	current := next[len(next)-1]
+	if changed || req.lock.token != 0 {
+		if err := cmp.Or(checkAttributes(current.Attributes), checkLease(current, req.lock, read)); err != nil {
+			return plan{}, err
+		}
+	}
+	if !changed && !req.lock.release {
+		return plan{unchanged: own}, nil
+	}
+	rememberSave(next[0], req.ID)
+	if req.Visited {
+		current.FirstIdle = 0
+	}
+	if !req.Passive {
+		current.LastAccess = later(current.LastAccess, r.now)
+	}
+
+	p := plan{quiet: !changed}
+	for i, base := range records {
+		key := base.Value.key
+		notifications := r.stampSave(key, next[i], changed)
+		if next[i] == current && req.lock.release {
+			r.passLease(current, read.nextHolder)
+			notifications = append(notifications, leaseNotification(key, base.Value.Lease, current))
+		}
+		write := r.newWrite(key, base, next[i], notifications...)
+		// A mere release succeeds even if MaxBytes has been lowered.
+		if err := r.checkSize(len(write.Encoded)); err != nil && changed {
+			return plan{}, err
+		}
+		r.put(&p, write)
+	}
+	return p, nil
+}
+
+// applyToChain returns clones of the records with e applied, and whether any of them has changed.
+func (e edit) applyToChain(records chain, now time.Time) (next []*proto.Session, changed bool) {
+	if len(records) > 1 {
+		e.timeouts = timeouts{} // they only repeat the old ones, which the login may have changed
+	}
+	next = make([]*proto.Session, len(records))
+	for i, entry := range records {
+		next[i] = entry.Value.Clone()
+		changed = e.applyTo(next[i]) || changed
+	}
+	return next, e.protect(next[0], now) || changed
+}
+
+// stampSave gives next its version, and returns the event to publish, if any.
+func (r rules) stampSave(key proto.Key, next *proto.Session, changed bool) []proto.Notification {
+	if !changed {
+		r.stamp(next)
+		return nil
+	}
+	event := r.stampChange(key, next, false)
+	if next.End != nil { // an alias has no subscribers
+		return nil
+	}
+	return []proto.Notification{event}
+}
+
+const (
+	// rotateGrace is how long the old ID can be used after a rotation.
+	rotateGrace = 10 * time.Second
+	// maxGraceNames limits the names in a proto.Grace. Beyond it, all attributes count as written.
+	maxGraceNames = 1000
+)
+
+// access is what a request may do with a session ID.
+type access uint8
+
+const (
+	mayRead access = iota // the request began after the ID had ended
+	maySave               // it began before
+	mayBind               // it issued the secret, so no attacker can have planted that
+)
+
+// accessTo returns the access of a request that began at the given time, or that presents the proof of an earlier read.
+func accessTo(r *revision, began proto.Version, proof string) access {
+	if proof == "" && (r.End == nil || began < r.End.At) {
+		return maySave
+	}
+	for _, a := range []access{maySave, mayBind} {
+		if subtle.ConstantTimeCompare([]byte(proof), []byte(a.proof(r.Nonce))) == 1 {
+			return a
+		}
+	}
+	return mayRead
+}
+
+// forgotten reports whether a request overlaps neither the life of the ID nor the login that has replaced it. Only such
+// a request may start a new session.
+func forgotten(r *revision, a access, began proto.Version) bool {
+	return r.End != nil && a == mayRead && !began.Time().Before(r.End.Until)
+}
+
+// accessTo returns the view's access to a later revision of its record.
+func (s *state) accessTo(r *revision) access {
+	if s.record.Nonce != r.Nonce {
+		return mayRead
+	}
+	return s.access
+}
+
+func (a access) proof(nonce uint64) string {
+	sum := sha256.Sum256(binary.BigEndian.AppendUint64([]byte{byte(a)}, nonce))
+	return base64.RawURLEncoding.EncodeToString(sum[:16])
+}
+
+// chain is the record of an ID, followed by its successors.
+type chain []*storedRevision
+
+func (c chain) last() *storedRevision { return c[len(c)-1] }
+
+// live reports whether the session goes on under the last ID, and nobody has logged out with an earlier one.
+func (c chain) live() bool {
+	return c.last().Value.End == nil && !slices.ContainsFunc(c, func(r *storedRevision) bool {
+		return r.Value.isTombstone()
+	})
+}
+
+// writable returns ErrGone or ErrReplaced if a request with the given access to the first record can no longer save or
+// lock. Otherwise a save must change all records, and the last one holds the lock.
+func (c chain) writable(a access, now time.Time) error {
+	own := c[0].Value
+	graceOver := own.End != nil && own.Expired(now)
+	if a == mayRead || graceOver || !c.live() {
+		return own.gone()
+	}
+	return nil
+}
+
+// checkPrecedes returns an error unless e can count as made before the rotations in records.
+func (e edit) checkPrecedes(records chain) error {
+	for _, successor := range records[1:] {
+		if e.timeouts.applyTo(records[0].Value.Clone()) {
+			return ErrReplaced
+		}
+		grace := successor.Value.Grace
+		for name, made := range e.changes {
+			added := slices.Contains(grace.Added, name) && made.kind != addNumber // additions commute
+			if grace.Cleared || added || slices.Contains(grace.Written, name) {
+				return &ConflictError{Current: records[0].Value.Changed, Attribute: name}
+			}
+		}
+	}
+	return nil
+}
+
+// protect keeps requests with the previous ID from changing the attributes in e. It reports whether that needs a write.
+func (e edit) protect(record *proto.Session, now time.Time) (changed bool) {
+	old := record.Grace
+	if old == nil || old.Cleared {
+		return false
+	}
+	open := now.Before(old.Until)
+	grace := *old
+	for name, made := range e.changes {
+		names := &grace.Written
+		if made.kind == addNumber {
+			names = &grace.Added
+		}
+		if len(name) <= maxAttributeName && len(*names) <= maxGraceNames && !slices.Contains(*names, name) {
+			*names = append(slices.Clip(*names), name)
+			changed = true
+		}
+	}
+	if !open || e.cleared || len(grace.Written)+len(grace.Added) > maxGraceNames {
+		grace = proto.Grace{Cleared: true}
+		changed = open
+	}
+	record.Grace = &grace
+	return changed
+}
+
+// maxSaves is the number of saves whose retries a session recognizes. Keeping them in its record spares each save the
+// read and the transaction of an idempotency record.
+const maxSaves = 32
+
+// hasSaved reports whether request is among the latest saves of the record.
+func hasSaved(record *proto.Session, request string) bool {
+	return request != "" && slices.Contains(record.Saves, digest(request))
+}
+
+// rememberSave adds request, unless it is empty, to the latest saves of the record.
+func rememberSave(record *proto.Session, request string) {
+	if request != "" {
+		kept := record.Saves[max(len(record.Saves)+1-maxSaves, 0):]
+		record.Saves = slices.Concat(kept, []uint64{digest(request)})
+	}
+}

@@ -1,0 +1,132 @@
+package sessiondb
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"klatch/proto"
+)
+
+// This file holds the rules for user records.
+//
+// A user's record lists the user's sessions and has an epoch. A session is valid only while that record has the epoch
+// under which it logged in, so one write revokes them all.
+//
+// A record that is missing revokes all sessions too, and a new one gets a new epoch. So no session comes back when the
+// store expires the record, and the record has to last only as long as the sessions that it lists. Reads keep those
+// alive, so a fixed TTL would not do. Instead, each session is listed until some time after its deadline, and the write
+// that moves the deadline beyond that time extends the listing in the same transaction.
+
+const (
+	// A listing outlasts its session by the idle timeout, within these bounds. So about every tenth touch extends it.
+	minListingSlack = time.Hour
+	maxListingSlack = 30 * 24 * time.Hour
+	// listedForever is the end of the listing of a session without a deadline.
+	listedForever = proto.MaxVersion
+)
+
+// userWrite replaces the record of a user.
+type userWrite struct {
+	base *storedUser
+	next *proto.User
+}
+
+// revokes reports whether a session that logged in under epoch is revoked.
+func (u *userRecord) revokes(epoch uint64) bool { return u.lost || u.Epoch != epoch }
+
+// revoke returns the record that revokes all sessions of a user.
+func (r rules) revoke(old *userRecord) *proto.User {
+	next := old.Clone()
+	next.Epoch = uint64(r.clock.Next(proto.Version(old.Epoch)))
+	next.Sessions = nil
+	return next
+}
+
+// unlist returns a user's record without the given sessions, or nil if it lists none of them.
+func unlist(old *userRecord, ids ...string) *proto.User {
+	next := old.Clone()
+	next.Sessions = without(next.Sessions, ids...)
+	if len(next.Sessions) == len(old.Sessions) {
+		return nil
+	}
+	return next
+}
+
+// without removes the sessions with the given IDs from listed, in place.
+func without(listed []proto.UserSession, ids ...string) []proto.UserSession {
+	return slices.DeleteFunc(listed, func(s proto.UserSession) bool { return slices.Contains(ids, s.ID) })
+}
+
+// overLimit returns the listed sessions that must be deleted to keep the limit. Sessions whose login has been repeated
+// go first, because their cookies have probably been lost or overwritten.
+func (r rules) overLimit(listed []proto.UserSession) (evicted []string, err error) {
+	over := len(listed) - r.settings.MaxSessions
+	if over <= 0 {
+		return nil, nil
+	}
+	latest := map[uint64]string{}
+	for _, s := range listed {
+		latest[s.Parent] = s.ID
+	}
+	var repeated, rest []string
+	for _, s := range listed {
+		if s.Parent != 0 && latest[s.Parent] != s.ID {
+			repeated = append(repeated, s.ID)
+		} else {
+			rest = append(rest, s.ID)
+		}
+	}
+	if len(repeated) < over && r.settings.OverLimit == Refuse {
+		return nil, fmt.Errorf("%w: %d are allowed", ErrTooMany, r.settings.MaxSessions)
+	}
+	return slices.Concat(repeated, rest)[:over], nil
+}
+
+// listingEnd returns until when to list a session.
+func listingEnd(session *revision) proto.Version {
+	deadline, ok := session.deadline()
+	if !ok {
+		return listedForever
+	}
+	return proto.VersionAt(deadline.Add(min(max(session.Idle, minListingSlack), maxListingSlack)))
+}
+
+// needsRelisting reports whether a session would outlive its listing, or is listed forever although it expires.
+func needsRelisting(session *revision) bool {
+	if session.User == "" || session.End != nil {
+		return false
+	}
+	deadline, expires := session.deadline()
+	if session.ListedUntil == listedForever {
+		return expires
+	}
+	return !expires || proto.VersionAt(deadline) > session.ListedUntil
+}
+
+// relist returns the writes that take the place of w if its session needs relisting, or ErrGone if it was revoked.
+func (r rules) relist(w revisionWrite, known *storedUser) (revisionWrite, userWrite, error) {
+	if known.Value.revokes(w.Value.UserEpoch) {
+		return revisionWrite{}, userWrite{}, ErrGone
+	}
+	next := w.Value.Clone()
+	next.ListedUntil = listingEnd(w.Value)
+	user := known.Value.Clone()
+	i := slices.IndexFunc(user.Sessions, func(s proto.UserSession) bool { return s.ID == w.Key.ID })
+	if i < 0 { // as after a restore from a backup that was not a snapshot
+		i = len(user.Sessions)
+		user.Sessions = append(user.Sessions, proto.UserSession{ID: w.Key.ID, Bound: next.LoggedIn()})
+	}
+	user.Sessions[i].Until = next.ListedUntil
+	return r.newWrite(w.Key, w.Base, next, w.Notifications...), userWrite{known, user}, nil
+}
+
+// userDeadline returns when the last listing in a user's record ends, or false if one never does.
+func userDeadline(user *proto.User) (time.Time, bool) {
+	var last proto.Version
+	for _, s := range user.Sessions {
+		last = max(last, cmp.Or(s.Until, listedForever))
+	}
+	return last.Time(), last != listedForever
+}

@@ -1,0 +1,262 @@
+package sessiondb
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+
+	"klatch/internal/clock"
+	"klatch/internal/record"
+	"klatch/proto"
+	"klatch/store"
+)
+
+// sessionTable reads and writes the session records of all tenants on one node. It is safe for concurrent use.
+type sessionTable struct {
+	records *record.Engine
+	table   *record.Table[*revision]
+	users   *userTable
+
+	// What follows the fate of each record.
+	locks     lockObserver
+	watches   *watches
+	touches   *touches
+	deadlines clock.Deadlines[proto.Key] // expiry timers for the sessions written by this node
+
+	cleanups *pool         // expiries, and the upkeep of the users' lists
+	corrupt  atomic.Uint64 // reads of undecodable records
+}
+
+// lockObserver is told of the writes that concern the locks.
+type lockObserver interface {
+	// wake makes the waiters for a session's lock check it again.
+	wake(proto.Key)
+	// forget discards what is known about the lease of an ID that has ended.
+	forget(proto.Key)
+	// noteAmbiguousWrite records the version of a write whose outcome is unknown.
+	noteAmbiguousWrite(proto.Version)
+}
+
+// tableOptions connect a sessionTable to its users. All fields are required.
+type tableOptions struct {
+	locks      lockObserver
+	replicates func(proto.Key) bool                   // whether peers could use a replica of the record
+	notified   func(proto.Sender, proto.Notification) // called last for each notification about a session
+}
+
+func newSessionTable(records *record.Engine, opts tableOptions) *sessionTable {
+	t := &sessionTable{records: records, locks: opts.locks, watches: newWatches(), cleanups: newPool()}
+	t.deadlines.Limit = records.MaxTimers
+	t.touches = &touches{sessions: t, writers: newPool()}
+	t.users = newUserTable(records, opts.replicates, t.watches.wake)
+	t.table = record.NewTable(records, record.Kind[*revision]{
+		ID: proto.KindSession, Decode: decode, Corrupt: t.corruptSession, Weigh: (*revision).weight,
+		Replicable: func(key proto.Key, r *revision) bool { return !r.isTombstone() && opts.replicates(key) },
+		OnNotification: func(from proto.Sender, notification proto.Notification) {
+			t.onNotification(notification)
+			opts.notified(from, notification)
+		},
+	})
+	return t
+}
+
+// close stops the background work, and writes the pending access times.
+func (t *sessionTable) close() error {
+	t.watches.close()
+	t.deadlines.Close()
+	t.cleanups.Close()
+	return t.touches.close()
+}
+
+func sessionKey(tenant, id string) proto.Key {
+	return proto.Key{Tenant: tenant, Kind: proto.KindSession, ID: id}
+}
+
+func decode(key proto.Key, data []byte) (*revision, error) {
+	s, err := proto.DecodeSession(data)
+	if err != nil {
+		return nil, err
+	}
+	return newRevision(key, s), nil
+}
+
+func (t *sessionTable) corruptSession(err error) (*revision, error) {
+	t.corrupt.Add(1)
+	return nil, fmt.Errorf("%w: %w", ErrCorrupt, err)
+}
+
+// onNotification updates the expiry timers, lock queues and watches after a peer's write.
+func (t *sessionTable) onNotification(notification proto.Notification) {
+	switch n := notification.(type) {
+	case proto.Invalidate:
+		if n.Dead {
+			t.mayHaveEnded(n.Key)
+			t.locks.wake(n.Key)
+		}
+		t.deadlines.Yield(n.Key)
+		t.watches.wake(n.Key)
+	case proto.Event:
+		if n.Dead() || n.Cause == proto.Rotated {
+			t.ended(n.Key)
+		} else {
+			t.onNotification(n.Invalidate())
+		}
+	case proto.Touched:
+		t.deadlines.Yield(n.Key)
+		if entry, ok := t.table.Inspect(n.Key); ok && entry.Value.Version < n.Version {
+			entry.Value.recorded.Store(true)
+		}
+	}
+}
+
+// ended frees all that this node holds for a session ID, and wakes the requests that wait for it.
+func (t *sessionTable) ended(key proto.Key) {
+	t.deadlines.Cancel(key)
+	t.touches.pending.remove(key)
+	t.locks.forget(key)
+	t.wake(key)
+}
+
+// wake makes the watches and the lock waiters of a session check it again.
+func (t *sessionTable) wake(key proto.Key) {
+	t.watches.wake(key)
+	t.locks.wake(key)
+}
+
+// fetch returns a revision that satisfies want, which may be an alias or a tombstone, or ErrNotFound. It ends a session
+// that has expired or was revoked.
+func (t *sessionTable) fetch(ctx context.Context, key proto.Key, want record.Want) (entry *storedRevision, err error) {
+	err = record.Retry(ctx, func(level record.Level) (err error) {
+		if level == Latest {
+			want = t.want(Latest)
+		}
+		var revoker *userRecord
+		entry, revoker, err = t.getWithUser(ctx, key, want)
+		if errors.Is(err, store.ErrNotFound) {
+			return ErrNotFound
+		}
+		if err == nil && entry.Value.End == nil && (revoker != nil || entry.Value.Expired(want.Arrived)) {
+			entry, err = t.reap(ctx, entry, revoker)
+		}
+		return err
+	})
+	return entry, err
+}
+
+// getWithUser returns a session's record and, if it is revoked, its user's. Even a cache entry that may not be served
+// names the user, which rarely changes. Both records are then read concurrently, in one round trip.
+func (t *sessionTable) getWithUser(
+	ctx context.Context, key proto.Key, want record.Want,
+) (entry *storedRevision, revoker *userRecord, err error) {
+	cached, hit := t.table.Lookup(key, want)
+	switch {
+	case hit:
+		entry = cached
+	case cached == nil || cached.Value.User == "":
+		entry, err = t.table.Get(ctx, key, want)
+	default:
+		entry, revoker, err = t.getConcurrently(ctx, cached.Value, want)
+		if err == nil && entry.Value.User == cached.Value.User && entry.Value.UserEpoch == cached.Value.UserEpoch {
+			return entry, revoker, nil
+		}
+	}
+	if err != nil {
+		return nil, nil, err
+	}
+	revoker, err = t.users.revoker(ctx, entry.Value, want)
+	return entry, revoker, err
+}
+
+// getConcurrently rereads a session while it checks whether its user has revoked the revision known.
+func (t *sessionTable) getConcurrently(
+	ctx context.Context, known *revision, want record.Want,
+) (entry *storedRevision, revoker *userRecord, err error) {
+	var userErr error
+	var reading sync.WaitGroup
+	reading.Go(func() { revoker, userErr = t.users.revoker(ctx, known, want) })
+	entry, err = t.table.Get(ctx, known.key, want)
+	reading.Wait()
+	return entry, revoker, cmp.Or(err, userErr)
+}
+
+// want describes a read without a version token.
+func (t *sessionTable) want(level Level) record.Want {
+	return record.Want{Level: level, Arrived: t.records.Now()}
+}
+
+// read is like fetch, but returns ErrNotFound for a tombstone.
+func (t *sessionTable) read(ctx context.Context, key proto.Key, level Level) (*storedRevision, error) {
+	entry, err := t.fetch(ctx, key, t.want(level))
+	if err == nil && entry.Value.isTombstone() {
+		return nil, ErrNotFound
+	}
+	return entry, err
+}
+
+// follow returns the chain that starts at entry. It stops before a successor that grants no grace period.
+func (t *sessionTable) follow(ctx context.Context, entry *storedRevision, level Level) (chain, error) {
+	records := chain{entry}
+	for records.last().Value.replaced() {
+		next, err := t.fetch(ctx, records.last().Value.successorKey(), t.want(level))
+		if errors.Is(err, ErrNotFound) || err == nil && next.Value.Grace == nil {
+			break
+		}
+		if err != nil {
+			return nil, err
+		}
+		records = append(records, next)
+	}
+	return records, nil
+}
+
+// readChain returns the chain of the ID in key, or ErrNotFound.
+func (t *sessionTable) readChain(ctx context.Context, key proto.Key, level Level) (snapshot, error) {
+	entry, err := t.fetch(ctx, key, t.want(level))
+	if err != nil {
+		return snapshot{}, err
+	}
+	records, err := t.follow(ctx, entry, level)
+	return snapshot{chain: records, current: level == Latest || entry.Value.isTombstone()}, err
+}
+
+// reread is like readChain for a session that the request has read as base. It spares the read if it can.
+func (t *sessionTable) reread(ctx context.Context, base *storedRevision, level Level) (snapshot, error) {
+	if !t.outdated(base) {
+		if touched := t.touchedSince(base); touched != nil {
+			return snapshot{chain: chain{touched}}, nil
+		}
+		if level != Latest {
+			return snapshot{chain: chain{base}}, nil
+		}
+	}
+	return t.readChain(ctx, base.Value.key, Latest)
+}
+
+// outdated reports whether a write must not rely on entry, by what this node knows without a read.
+func (t *sessionTable) outdated(entry *storedRevision) bool {
+	r := entry.Value
+	if r.superseded || r.End != nil || r.Expired(t.records.Now()) {
+		return true
+	}
+	if r.User == "" {
+		return false
+	}
+	user, cached := t.users.table.Peek(r.userKey())
+	return cached && user.Value.revokes(r.UserEpoch)
+}
+
+// touchedSince returns the cached revision if only touches separate it from base, and otherwise nil. A request's save
+// often races with its own touch.
+func (t *sessionTable) touchedSince(base *storedRevision) *storedRevision {
+	newer := t.table.Newer(base.Value.key, base)
+	if newer == nil || newer.Value.Changed != base.Value.Changed {
+		return nil
+	}
+	if base.Value.Lease != nil || newer.Value.Lease != nil || newer.Value.End != nil {
+		return nil
+	}
+	return newer
+}

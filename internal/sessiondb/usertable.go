@@ -1,0 +1,143 @@
+package sessiondb
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+	"time"
+
+	"klatch/internal/record"
+	"klatch/proto"
+	"klatch/store"
+)
+
+// userTable reads and writes the user records of all tenants on one node. It is safe for concurrent use.
+type userTable struct {
+	records *record.Engine
+	table   *record.Table[*userRecord]
+	corrupt atomic.Uint64 // reads of undecodable records
+}
+
+// newUserTable returns a table that calls changed when a peer has written a record, which may have revoked sessions.
+func newUserTable(records *record.Engine, replicates func(proto.Key) bool, changed func(proto.Key)) *userTable {
+	t := &userTable{records: records}
+	t.table = record.NewTable(records, record.Kind[*userRecord]{
+		ID: proto.KindUser, Decode: decodeUser,
+		Corrupt: func(error) (*userRecord, error) {
+			t.corrupt.Add(1)
+			return lostUser(proto.Key{}), nil
+		},
+		Weigh:      func(u *userRecord) int { return len(u.key.Tenant) + len(u.key.ID) + max(u.size, 1) },
+		Replicable: func(key proto.Key, _ *userRecord) bool { return replicates(key) },
+		OnNotification: func(_ proto.Sender, notification proto.Notification) {
+			if n, ok := notification.(proto.Invalidate); ok {
+				changed(n.Key)
+			}
+		},
+	})
+	return t
+}
+
+func userKey(tenant, name string) proto.Key { return proto.NewKey(tenant, proto.KindUser, name) }
+
+// userRecord is a decoded user record. It is shared between requests and immutable.
+type userRecord struct {
+	*proto.User
+	key  proto.Key
+	size int  // as stored
+	lost bool // the record is missing or corrupt, until a login replaces it
+}
+
+// storedUser is a user record together with its CAS in the store.
+type storedUser = record.Entry[*userRecord]
+
+func lostUser(key proto.Key) *userRecord {
+	return &userRecord{User: &proto.User{}, key: key, lost: true}
+}
+
+func decodeUser(key proto.Key, data []byte) (*userRecord, error) {
+	user, err := proto.DecodeUser(data)
+	return &userRecord{User: user, key: key, size: len(data)}, err
+}
+
+// Versions implements record.Value.
+func (u *userRecord) Versions() (version, changed proto.Version) { return u.Version, u.Version }
+
+// Size implements record.Value.
+func (u *userRecord) Size() int { return 2*u.size + 140 }
+
+// Expired implements record.Value. A record needs no exact deadline, because its sessions have their own.
+func (u *userRecord) Expired(time.Time) bool { return false }
+
+// get returns a user's record, which may be lost.
+func (t *userTable) get(ctx context.Context, key proto.Key, want record.Want) (*storedUser, error) {
+	entry, err := t.table.Get(ctx, key, want)
+	switch {
+	case err == nil && entry.Value.lost:
+		return &storedUser{Value: lostUser(key), CAS: entry.CAS}, nil
+	case errors.Is(err, store.ErrNotFound):
+		return &storedUser{Value: lostUser(key), CAS: store.Absent}, nil
+	}
+	return entry, err
+}
+
+// revoker returns the record of a session's user if that has revoked the session, and otherwise nil.
+func (t *userTable) revoker(ctx context.Context, r *revision, want record.Want) (*userRecord, error) {
+	if r.User == "" || r.End != nil { // an alias ends with its successor
+		return nil, nil
+	}
+	user, err := t.get(ctx, r.userKey(), record.Want{Level: want.Level, Arrived: want.Arrived})
+	switch {
+	case err != nil || !user.Value.revokes(r.UserEpoch):
+		return nil, err
+	case want.Level != Latest: // the record may predate the session's login
+		return t.revoker(ctx, r, record.Want{Level: Latest})
+	}
+	return user.Value, nil
+}
+
+// stage adds a write to a transaction.
+func (t *userTable) stage(tx *record.Txn, w userWrite) {
+	write := t.newWrite(w.base.Value.key, w.next)
+	write.Base = w.base
+	record.Stage(tx, t.table, *write)
+}
+
+// update replaces a user's record, if there is one, with the result of change, unless that is nil. change must be
+// idempotent, because it may be called again after its result was applied. update returns the record's version.
+func (t *userTable) update(
+	ctx context.Context, key proto.Key, change func(*userRecord) *proto.User,
+) (proto.Version, error) {
+	saved, err := t.table.Update(ctx, key, func(old *userRecord) (*record.Write[*userRecord], error) {
+		if old == nil {
+			return nil, nil
+		}
+		if next := change(old); next != nil {
+			return t.newWrite(key, next), nil
+		}
+		return nil, nil
+	})
+	if saved == nil {
+		return 0, err
+	}
+	return saved.Version, err
+}
+
+// unlist removes sessions from a user's list.
+func (t *userTable) unlist(ctx context.Context, key proto.Key, ids ...string) error {
+	_, err := t.update(ctx, key, func(old *userRecord) *proto.User { return unlist(old, ids...) })
+	return err
+}
+
+// newWrite gives next its version and returns its write, without Base.
+func (t *userTable) newWrite(key proto.Key, next *proto.User) *record.Write[*userRecord] {
+	next.Version = t.records.Clock.Next(next.Version)
+	ttl := store.Forever
+	if deadline, ok := userDeadline(next); ok {
+		ttl = t.records.Retention(deadline, next.Version)
+	}
+	encoded := next.Encode()
+	return &record.Write[*userRecord]{
+		Key: key, Value: &userRecord{User: next, key: key, size: len(encoded)}, Encoded: encoded, TTL: ttl,
+	}
+}
