@@ -38,6 +38,8 @@ type runningNode interface {
 	Ready() (bool, string)
 	BeginDrain()
 	Close() error
+	Done() <-chan struct{}
+	Err() error
 	Caches() *cache.Hub
 }
 
@@ -68,7 +70,6 @@ func (c *Config) start(settings config.Config) (*Node, error) {
 	if err != nil {
 		return nil, openError{err, c.Servers}
 	}
-	started.RunInBackground()
 	return FromInternal(started), nil
 }
 
@@ -106,7 +107,8 @@ func (n *Node) Tenant(name string) *Tenant { return n.named(name) }
 func (n *Node) Name() string { return n.node.Name() }
 
 // Ready reports whether the node has joined its cluster and reached its store. Use it for load balancer health checks.
-// It stays true if the store later fails for all nodes, because they can still serve cached sessions.
+// It stays true if the store later fails for all nodes, because they can still serve cached sessions. It is false
+// as soon as the node begins to stop, for whatever reason.
 func (n *Node) Ready() bool {
 	ready, _ := n.node.Ready()
 	return ready
@@ -124,3 +126,18 @@ func (n *Node) Drain() { n.node.BeginDrain() }
 // With klatch/store/embedded, handing over the node's data takes up to 30 seconds more. If Close then returns an error,
 // keep the data directory and restart the program.
 func (n *Node) Close() error { return n.node.Close() }
+
+// Done returns a channel that is closed when the node has stopped. Besides Close, the causes are that another node has
+// its name, that the cluster rejects its secret, and that an operator has told it to leave. A stopped node does not
+// start again, so a program should exit or open a new one:
+//
+//	go func() {
+//		<-node.Done()
+//		if err := node.Err(); err != nil {
+//			log.Fatal(err)
+//		}
+//	}()
+func (n *Node) Done() <-chan struct{} { return n.node.Done() }
+
+// Err returns why the node has stopped by itself. It returns nil until Done is closed, and if Close stopped the node.
+func (n *Node) Err() error { return n.node.Err() }

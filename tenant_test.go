@@ -31,10 +31,10 @@ func must(t *testing.T, err error) {
 type tenantSpy struct {
 	node.Servers
 	node.Handle
-	services *node.Services
+	services *node.Parts
 }
 
-func (s *tenantSpy) Init(services *node.Services) error {
+func (s *tenantSpy) Init(services *node.Parts) error {
 	s.services = services
 	return nil
 }

@@ -27,13 +27,13 @@ func (a arrivals) RaiseBarrier(string) {}
 func benchCluster(b *testing.B, peers int) (publisher *testNode, applied arrivals) {
 	b.Helper()
 	applied = make(arrivals, 1<<16)
-	options := func(o *Options) {
+	options := func(o *setup) {
 		o.probeInterval, o.syncInterval = time.Second, 5*time.Second // the defaults
 	}
 	publisher = startNode(b, "n0", options)
 	all := []*testNode{publisher}
 	for i := range peers {
-		all = append(all, startNode(b, fmt.Sprint("n", i+1), func(o *Options) {
+		all = append(all, startNode(b, fmt.Sprint("n", i+1), func(o *setup) {
 			options(o)
 			seeds(publisher)(o)
 			o.Handler = applied
@@ -150,7 +150,7 @@ func BenchmarkPublishAlone(b *testing.B) {
 func BenchmarkCall(b *testing.B) {
 	client, mux := startNode(b, "a", nil), new(Mux)
 	Handle(mux, echoMethod, echo)
-	introduced(b, client, startNode(b, "b", func(o *Options) { seeds(client)(o); o.Mux = mux }))
+	introduced(b, client, startNode(b, "b", func(o *setup) { seeds(client)(o); o.Mux = mux }))
 	text := string(make([]byte, 100))
 	b.ReportAllocs()
 	for b.Loop() {

@@ -63,10 +63,12 @@ func TestQueueOverflowRaisesPeerBarrier(t *testing.T) {
 
 // quietReceiver returns a receiver with no goroutine, for tests to drive directly.
 func quietReceiver(handler Handler) *receiver {
-	return newCluster(Options{
-		Name: self.Node, Incarnation: self.Incarnation, Handler: handler, Mux: new(Mux), Logger: zap.NewNop(),
+	c := newCluster(Options{
+		Name: self.Node, Incarnation: self.Incarnation, Logger: zap.NewNop(),
 		Now: func() time.Time { return start },
-	}, testKeyring()).receiver
+	}, testKeyring())
+	c.attach(Services{Handler: handler, Mux: new(Mux)})
+	return c.receiver
 }
 
 func TestInboxOverflowRaisesBarrier(t *testing.T) {
@@ -215,7 +217,7 @@ func TestConfirmReportsSilentPeers(t *testing.T) {
 
 func TestPushPullCarriesRecentNotifications(t *testing.T) {
 	t.Parallel()
-	a := startNode(t, "a", func(o *Options) {
+	a := startNode(t, "a", func(o *setup) {
 		o.Recent = func() []proto.Notification { return []proto.Notification{invalidate("long ago")} }
 	})
 	b := startNode(t, "b", seeds(a))

@@ -73,10 +73,10 @@ type call struct {
 	replies chan proto.Reply
 }
 
-func newCalls(parts *shared, mux *Mux) *calls {
+func newCalls(parts *shared) *calls {
 	ctx, cancel := context.WithCancel(context.Background())
 	return &calls{
-		shared: parts, mux: mux, ctx: ctx, cancel: cancel,
+		shared: parts, ctx: ctx, cancel: cancel,
 		pending: map[uint64]chan proto.Reply{}, detached: map[uint64]bool{}, lanes: map[laneKey]*lane{},
 	}
 }
@@ -86,7 +86,7 @@ func (c *Cluster) Invoke(ctx context.Context, member string, method MethodSpec, 
 	if len(request) > maxRequestBytes {
 		return nil, fmt.Errorf("the request has %d bytes, at most %d are allowed", len(request), maxRequestBytes)
 	}
-	if member == c.self.Node {
+	if member == c.self.Node && c.attached.Load() {
 		reply, err := c.calls.mux.Serve(context.WithValue(ctx, detachKey{}, nil), method.Name, request)
 		if err != nil {
 			return nil, fmt.Errorf("%w: %w", ErrRefused, err)

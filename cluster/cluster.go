@@ -33,9 +33,11 @@ type Cluster struct {
 	calls       *calls
 	guard       *guard
 	memberLog   *logWriter
+	recent      func() []proto.Notification // see Services
 
 	meta atomic.Pointer[proto.NodeMeta] // what this node gossips about itself; replaced under update
 
+	attached     atomic.Bool  // Start has provided the services
 	accepted     atomic.Int32 // inbound bus connections and streams
 	catchUpUntil atomic.Int64 // see CatchUp; in Unix nanoseconds
 
@@ -77,9 +79,9 @@ const (
 	confirmWithin = time.Second
 )
 
-// New creates a single-node cluster. Other nodes can join it at once, but their messages wait in a queue until
-// [Cluster.Start], so the caller can first create the services that need the cluster and register their RPC handlers.
-// Call Leave or Close to stop the node.
+// New creates a cluster without members, which does not use the network until [Cluster.Start]. In between, the caller
+// builds the services that need the cluster. They may already publish: the peers later detect a gap, and raise their
+// staleness barriers. Call Close to release the cluster, or Leave once it has started.
 func New(opts Options) (*Cluster, error) {
 	opts, err := opts.complete()
 	if err != nil {
@@ -93,28 +95,48 @@ func New(opts Options) (*Cluster, error) {
 	if c.peerStreams.certificate, err = newCertificate(); err != nil {
 		return nil, err
 	}
-	Handle(opts.Mux, removeMethod, func(_ context.Context, name string) (bool, error) {
-		return c.members.removeFailed(name)
-	})
-	conf := c.configure(opts)
-	if c.memberlist, err = memberlist.Create(conf); err != nil {
-		return nil, errors.Join(fmt.Errorf("start membership: %w", err), conf.Transport.Shutdown())
-	}
-	c.address = c.memberlist.LocalNode().Address()
 	c.working.Go(func() { c.broadcaster.run(c.stopWorkers) })
 	return c, nil
 }
 
-// Start begins to process messages and to join the seeds, in the background. Call it once, after all RPC handlers have
-// been registered.
-func (c *Cluster) Start() {
-	c.opts.Mux.serving = true
+// Start makes this node a member, begins to process messages, and joins the seeds in the background. Call it once,
+// after all RPC handlers have been registered, and before Address, Join, Leave and the methods that announce metadata.
+func (c *Cluster) Start(services Services) error {
+	services, err := services.complete()
+	if err != nil {
+		return err
+	}
+	c.attach(services)
+	conf := c.configure(c.opts)
+	if c.memberlist, err = memberlist.Create(conf); err != nil {
+		return errors.Join(fmt.Errorf("start membership: %w", err), conf.Transport.Shutdown())
+	}
+	c.address = c.memberlist.LocalNode().Address()
 	c.working.Go(func() { c.receiver.run(c.stopWorkers) })
 	c.working.Go(c.sendProbes)
 	c.working.Go(c.announceStalls)
 	c.joins.Go(c.keepJoining)
 	c.log.Info("cluster started", zap.String("name", c.self.Node), zap.String("label", c.opts.Label),
 		zap.String("address", c.address))
+	return nil
+}
+
+// attach hands the services to the components. They use them only on behalf of members, of which there are none yet.
+func (c *Cluster) attach(s Services) {
+	Handle(s.Mux, removeMethod, func(_ context.Context, name string) (bool, error) {
+		return c.members.removeFailed(name)
+	})
+	s.Mux.serving = true
+	c.calls.mux = s.Mux
+	c.gate = s.Gate
+	c.recent = s.Recent
+	c.receiver.handler = s.Handler
+	c.peerStreams.handlers = s.Channels
+	c.peerStreams.peerKey = s.PeerKey
+	c.peerStreams.lost = s.MessagesLost
+	s.Meta.Started = uint64(c.now().UnixMilli())
+	c.meta.Store(&s.Meta)
+	c.attached.Store(true)
 }
 
 // newCluster creates the components and wires them together.
@@ -125,7 +147,6 @@ func newCluster(opts Options, keyring *memberlist.Keyring) *Cluster {
 		self:    self,
 		now:     opts.Now,
 		log:     opts.Logger,
-		gate:    opts.Gate,
 		health:  health,
 		senders: newSenders(),
 		members: newMembers(self, health, opts.Now),
@@ -149,10 +170,9 @@ func newCluster(opts Options, keyring *memberlist.Keyring) *Cluster {
 		shared: parts, silent: silent, wake: make(chan struct{}, 1),
 		heartbeats: map[proto.Sender]bool{}, acks: map[proto.Sender]bool{},
 	}
-	c.calls = newCalls(parts, opts.Mux)
+	c.calls = newCalls(parts)
 	c.receiver = &receiver{
 		shared:      parts,
-		handler:     opts.Handler,
 		broadcaster: c.broadcaster,
 		calls:       c.calls,
 		inbox:       make(chan arrival, maxInbox),
@@ -162,8 +182,6 @@ func newCluster(opts Options, keyring *memberlist.Keyring) *Cluster {
 	}
 	c.conns.ctx, c.conns.cancel = context.WithCancel(context.Background())
 	c.peerStreams = c.newPeerStreams()
-	opts.Meta.Started = uint64(opts.Now().UnixMilli())
-	c.meta.Store(new(opts.Meta))
 	return c
 }
 

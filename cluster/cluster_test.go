@@ -102,11 +102,11 @@ func TestFirstContactRaisesBarrierOnce(t *testing.T) {
 
 func TestFirstContactWithoutPushPull(t *testing.T) {
 	simulate(t, func(t *testing.T, network *testNetwork) {
-		rarely := func(o *Options) { o.syncInterval = time.Hour }
+		rarely := func(o *setup) { o.syncInterval = time.Hour }
 		a := network.start(t, "a", rarely)
-		b := network.start(t, "b", func(o *Options) { rarely(o); seeds(a)(o) })
+		b := network.start(t, "b", func(o *setup) { rarely(o); seeds(a)(o) })
 		introduced(t, a, b)
-		c := network.start(t, "c", func(o *Options) { rarely(o); seeds(b)(o) })
+		c := network.start(t, "c", func(o *setup) { rarely(o); seeds(b)(o) })
 		c.say("before c has peers")
 		introduced(t, a, b, c)
 		if got := a.barrierCount(BarrierFirstContact); got != 2 {
@@ -256,11 +256,11 @@ func TestLaterNodeYieldsAContestedName(t *testing.T) {
 
 func TestJoinRejectsWrongLabelOrKey(t *testing.T) {
 	t.Parallel()
-	key := func(k string) func(*Options) { return func(o *Options) { o.Keys = [][]byte{[]byte(k)} } }
-	label := func(l string) func(*Options) { return func(o *Options) { o.Label = l } }
+	key := func(k string) func(*setup) { return func(o *setup) { o.Keys = [][]byte{[]byte(k)} } }
+	label := func(l string) func(*setup) { return func(o *setup) { o.Label = l } }
 	tests := []struct {
 		name       string
-		a, b       func(*Options)
+		a, b       func(*setup)
 		want       error
 		byStream   string // the Stats.Rejected reason that the seed counts for a TCP message
 		byDatagram string
@@ -272,7 +272,7 @@ func TestJoinRejectsWrongLabelOrKey(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
 			a := startNode(t, "a", tt.a)
-			b := startNode(t, "b", func(o *Options) { tt.b(o); seeds(a)(o) })
+			b := startNode(t, "b", func(o *setup) { tt.b(o); seeds(a)(o) })
 
 			refusals := func() int { return b.logs.FilterMessageSnippet("cannot join the seed").Len() }
 			testkit.WaitFor(t, maxWait, "b says that its seed was not joined", func() bool { return refusals() > 0 })
@@ -359,27 +359,28 @@ func TestClusterRejectsUnencryptedNode(t *testing.T) {
 func TestNewRejectsInvalidOptions(t *testing.T) {
 	tests := []struct {
 		name   string
-		change func(*Options)
+		change func(*setup)
 		want   error
 	}{
-		{"no name", func(o *Options) { o.Name = "" }, ErrInvalid},
-		{"bad name", func(o *Options) { o.Name = "Node_1" }, ErrInvalid},
-		{"long name", func(o *Options) { o.Name = strings.Repeat("a", 33) }, ErrInvalid},
-		{"no incarnation", func(o *Options) { o.Incarnation = 0 }, ErrInvalid},
-		{"no handler", func(o *Options) { o.Handler = nil }, ErrInvalid},
-		{"long label", func(o *Options) { o.Label = strings.Repeat("a", 65) }, ErrInvalid},
-		{"no key", func(o *Options) { o.Keys = nil }, ErrInvalid},
-		{"short key", func(o *Options) { o.Keys = [][]byte{[]byte("short")} }, ErrInvalid},
-		{"seed with a wrong port", func(o *Options) { o.Seeds = []string{"node-1:x"} }, ErrInvalid},
-		{"too much meta", func(o *Options) { o.Meta.HTTP = strings.Repeat("a", 600) }, ErrInvalid},
+		{"no name", func(o *setup) { o.Name = "" }, ErrInvalid},
+		{"bad name", func(o *setup) { o.Name = "Node_1" }, ErrInvalid},
+		{"long name", func(o *setup) { o.Name = strings.Repeat("a", 33) }, ErrInvalid},
+		{"no incarnation", func(o *setup) { o.Incarnation = 0 }, ErrInvalid},
+		{"no handler", func(o *setup) { o.Handler = nil }, ErrInvalid},
+		{"long label", func(o *setup) { o.Label = strings.Repeat("a", 65) }, ErrInvalid},
+		{"no key", func(o *setup) { o.Keys = nil }, ErrInvalid},
+		{"short key", func(o *setup) { o.Keys = [][]byte{[]byte("short")} }, ErrInvalid},
+		{"seed with a wrong port", func(o *setup) { o.Seeds = []string{"node-1:x"} }, ErrInvalid},
+		{"too much meta", func(o *setup) { o.Meta.HTTP = strings.Repeat("a", 600) }, ErrInvalid},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			opts := Options{
-				Name: "a", Incarnation: 1, Handler: &recorder{}, Keys: [][]byte{testKey},
-			}
+			opts := setup{Options{Name: "a", Incarnation: 1, Keys: [][]byte{testKey}}, Services{Handler: &recorder{}}}
 			tt.change(&opts)
-			c, err := New(opts)
+			c, err := New(opts.Options)
+			if err == nil {
+				err = c.Start(opts.Services)
+			}
 			if !errors.Is(err, tt.want) {
 				t.Errorf("got %v, want %v", err, tt.want)
 			}

@@ -44,10 +44,10 @@ func TestBlockedUDPIsReportedAndSlowsNothing(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, func(t *testing.T, network *testNetwork) {
 				network.Lose(tt.lose)
-				withoutPushPull := func(o *Options) { o.syncInterval = time.Hour }
+				withoutPushPull := func(o *setup) { o.syncInterval = time.Hour }
 				a := network.start(t, "a", withoutPushPull)
-				b := network.start(t, "b", func(o *Options) { withoutPushPull(o); seeds(a)(o) })
-				c := network.start(t, "c", func(o *Options) { withoutPushPull(o); seeds(a)(o) })
+				b := network.start(t, "b", func(o *setup) { withoutPushPull(o); seeds(a)(o) })
+				c := network.start(t, "c", func(o *setup) { withoutPushPull(o); seeds(a)(o) })
 				time.Sleep(time.Second)
 				for range maxLostProbes + 1 {
 					time.Sleep(probeEvery)
@@ -83,8 +83,8 @@ func TestBlockedUDPIsReportedAndSlowsNothing(t *testing.T) {
 func TestStalledPeerLosesBatchesAndDelaysNoOther(t *testing.T) {
 	simulate(t, func(t *testing.T, network *testNetwork) {
 		a := network.start(t, "a", withoutProbes)
-		b := network.start(t, "b", func(o *Options) { withoutProbes(o); seeds(a)(o) })
-		c := network.start(t, "c", func(o *Options) { withoutProbes(o); seeds(a)(o) })
+		b := network.start(t, "b", func(o *setup) { withoutProbes(o); seeds(a)(o) })
+		c := network.start(t, "c", func(o *setup) { withoutProbes(o); seeds(a)(o) })
 		introduced(t, a, b, c)
 		network.Cut(netsim.Addr(1), netsim.Addr(2))
 		const idBytes = 200
@@ -109,7 +109,7 @@ func TestLargeRepliesYieldToNotifications(t *testing.T) {
 	simulate(t, func(t *testing.T, network *testNetwork) {
 		zeros, mux := Method[int, []byte]{Name: "test.zeros"}, new(Mux)
 		Handle(mux, zeros, func(_ context.Context, n int) ([]byte, error) { return make([]byte, n), nil })
-		a := network.start(t, "a", func(o *Options) { o.Mux = mux })
+		a := network.start(t, "a", func(o *setup) { o.Mux = mux })
 		b := network.start(t, "b", seeds(a))
 		time.Sleep(time.Second)
 		const size = 2 * maxUnsentBytes / maxHandlers // a millisecond's worth

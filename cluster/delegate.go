@@ -29,11 +29,11 @@ func (d delegate) NotifyMsg(p []byte) { d.receiver.enqueueMessage(p) }
 func (d delegate) GetBroadcasts(int, int) [][]byte { return nil }
 
 // LocalState implements memberlist.Delegate. The state for a push/pull sync consists of the notifications from
-// Options.Recent.
+// Services.Recent.
 func (d delegate) LocalState(bool) []byte {
 	var items []proto.Notification
-	if d.opts.Recent != nil {
-		items = d.opts.Recent()
+	if d.recent != nil {
+		items = d.recent()
 		items = items[:min(len(items), maxStateItems)]
 	}
 	return proto.EncodeMessage(proto.State{Sender: d.self, Items: items})

@@ -10,18 +10,17 @@
 //	socket, err := cluster.Listen("10.0.0.1:7946", "", seeds, logger)
 //	...
 //	defer socket.Close()
-//	mux := new(cluster.Mux)
 //	c, err := cluster.New(cluster.Options{
 //		Name: "n1", Incarnation: rand.Uint64() | 1, Socket: socket, Keys: keys, Seeds: seeds,
-//		Handler: handler, Mux: mux,
 //	})
-//	... // register the RPC handlers with mux
-//	c.Start()
+//	... // build the services on c, and register their RPC handlers with mux
+//	err = c.Start(cluster.Services{Handler: handler, Mux: mux})
+//	...
 //	defer c.Leave(ctx)
 //
 // The caller has four duties:
 //
-//  1. Call [Cluster.Publish] only after the store has committed the write, also for writes that preceded [New].
+//  1. Call [Cluster.Publish] only after the store has committed the write.
 //  2. Implement [Handler]: apply notifications idempotently, and when the staleness barrier is raised, revalidate all
 //     older cache entries before their next use.
 //  3. Keep a record of this node in the store, and pass those of all nodes to [Cluster.Present] every second.
@@ -123,14 +122,14 @@
 // # Streams
 //
 // [Cluster.Send] is for payloads that are too large for the bus, and whose loss does no harm. Each node keeps a second
-// connection, a stream, to every peer, if both have [Options.Channels]. Streams share nothing with the bus, so they
+// connection, a stream, to every peer, if both have [Services.Channels]. Streams share nothing with the bus, so they
 // cannot delay it or raise a staleness barrier. All of a node's streams read from one queue of at most 4 MiB, and each
 // writes whatever has queued up as one frame, and then pauses for 10 ms unless more is waiting. A peer that falls
 // behind loses the oldest payloads. Nothing is sent twice.
 //
 // [Cluster.Broadcast] shares the connections, but has a second queue of the same size, which takes turns with the
 // first. It does not pause between frames, and it slows down the caller before it drops anything. The receiver
-// learns of a possible loss through [Options.MessagesLost].
+// learns of a possible loss through [Services.MessagesLost].
 //
 // A payload can carry a time, such as the start of a store write. The receiver needs it on its own clock, and must
 // never get a later one. So it sends ticks, and the sender names the last tick that it had received before that time:
@@ -150,7 +149,7 @@
 // with a key is a full member. There is no plaintext mode.
 //
 // Streams do not rely on these keys. They use mutual TLS 1.3 with a key pair that each incarnation generates and keeps
-// in memory. The caller publishes [Cluster.PublicKey], and looks up those of the peers in [Options.PeerKey]. Both ends
+// in memory. The caller publishes [Cluster.PublicKey], and looks up those of the peers in [Services.PeerKey]. Both ends
 // must also have the same store ID; see [Cluster.SetStore]. With a gossip key and all public keys, one can break or
 // delay a stream, but cannot read, forge or replay a payload or a tick.
 package cluster

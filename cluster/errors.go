@@ -3,7 +3,7 @@ package cluster
 import "errors"
 
 var (
-	// ErrInvalid is returned by [New] and [Listen] for invalid options.
+	// ErrInvalid is returned by [New], [Cluster.Start] and [Listen] for invalid options.
 	ErrInvalid = errors.New("invalid cluster options")
 
 	// ErrAdvertise is returned by [Listen] if it cannot determine an address to advertise. The message names the

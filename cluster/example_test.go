@@ -22,14 +22,17 @@ func ExampleNew() {
 	node, err := cluster.New(cluster.Options{
 		Name:        "node-1",
 		Incarnation: 1 + rand.Uint64N(1<<63),
-		Handler:     printer{},
 		Keys:        [][]byte{make([]byte, 32)}, // random bytes, the same on every node
 	})
 	if err != nil {
 		fmt.Println(err)
 		return
 	}
-	node.Start()
+	err = node.Start(cluster.Services{Handler: printer{}})
+	if err != nil {
+		fmt.Println(err)
+		return
+	}
 	// Publish after the store has committed the change:
 	node.Publish(proto.Invalidate{Key: proto.NewKey("shop", proto.KindSession, "basket"), Version: 17})
 

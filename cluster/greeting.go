@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"bufio"
-	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -83,18 +82,13 @@ func openBus(
 	return nil, err
 }
 
-// Lives reports whether the given incarnation is still running at address (IP:port). label and keys are those of its
-// cluster.
-func Lives(ctx context.Context, label string, keys [][]byte, address string, incarnation uint64) bool {
+// Lives reports whether the given incarnation is still running at address (IP:port). It works before Start.
+func (c *Cluster) Lives(ctx context.Context, address string, incarnation uint64) bool {
 	addr, err := netip.ParseAddrPort(address)
 	if err != nil || addr.Port() == 0 {
 		return false
 	}
-	ring, err := newKeyring(keys)
-	if err != nil {
-		return false
-	}
-	conn, err := openBus(ctx, dialTCP, newGuard(cmp.Or(label, defaultLabel), ring), addr, incarnation, livesWithin)
+	conn, err := openBus(ctx, c.opts.dial, c.guard, addr, incarnation, livesWithin)
 	if err == nil {
 		conn.Close()
 	}

@@ -56,7 +56,7 @@ func sealed(t testing.TB, key, message, authenticated []byte) []byte {
 // decompress them.
 func TestGuardRejectsCompressedMessages(t *testing.T) {
 	key := bytes.Repeat([]byte{7}, 32)
-	n := startNode(t, "a", func(o *Options) { o.Keys = [][]byte{key} })
+	n := startNode(t, "a", func(o *setup) { o.Keys = [][]byte{key} })
 	label := append([]byte{kindLabelled, byte(len(defaultLabel))}, defaultLabel...)
 	user := func(id string) []byte {
 		message, _ := proto.PackBatch(proto.Sender{Node: "b", Incarnation: 2}, 1,
@@ -113,7 +113,7 @@ func TestGuardRejectsCompressedMessages(t *testing.T) {
 
 // The header alone must be enough to reject an oversized message.
 func TestGuardRejectsOversizedStream(t *testing.T) {
-	n := startNode(t, "a", func(o *Options) { o.Keys = [][]byte{bytes.Repeat([]byte{7}, 32)} })
+	n := startNode(t, "a", func(o *setup) { o.Keys = [][]byte{bytes.Repeat([]byte{7}, 32)} })
 	tcp, err := net.Dial("tcp", n.address())
 	if err != nil {
 		t.Fatal(err)

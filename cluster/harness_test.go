@@ -99,6 +99,14 @@ type testNode struct {
 	logs   *observer.ObservedLogs
 	faults *faultyTransport    // nil on the real network
 	record *noderecords.Record // nil before Start
+
+	services Services
+}
+
+// setup holds the arguments of New and Start.
+type setup struct {
+	Options
+	Services
 }
 
 func (n *testNode) address() string {
@@ -117,7 +125,7 @@ func invalidate(id string) proto.Invalidate {
 }
 
 // startNode starts a node on loopback. Short intervals make the tests fast, but no test depends on them.
-func startNode(t testing.TB, name string, change func(*Options)) *testNode {
+func startNode(t testing.TB, name string, change func(*setup)) *testNode {
 	t.Helper()
 	n := newNode(t, name, change)
 	n.Start()
@@ -125,17 +133,17 @@ func startNode(t testing.TB, name string, change func(*Options)) *testNode {
 }
 
 // newNode is like startNode, but leaves the call of Start to the test.
-func newNode(t testing.TB, name string, change func(*Options)) *testNode {
+func newNode(t testing.TB, name string, change func(*setup)) *testNode {
 	t.Helper()
 	core, logs := observer.New(zap.InfoLevel)
 	n := &testNode{recorder: &recorder{applied: map[string]int{}}, t: t, name: name, logs: logs}
-	opts := Options{
+	var opts setup
+	opts.Services = Services{Handler: n.recorder, Meta: proto.NodeMeta{Release: "test", HTTP: "127.0.0.1:7070"}}
+	opts.Options = Options{
 		Name:           name,
 		Incarnation:    uint64(time.Now().UnixNano()),
-		Handler:        n.recorder,
 		Keys:           [][]byte{testKey},
 		Logger:         zap.New(core),
-		Meta:           proto.NodeMeta{Release: "test", HTTP: "127.0.0.1:7070"},
 		rejoinInterval: 200 * time.Millisecond,
 		syncInterval:   500 * time.Millisecond,
 		probeInterval:  200 * time.Millisecond,
@@ -146,17 +154,18 @@ func newNode(t testing.TB, name string, change func(*Options)) *testNode {
 	if opts.Socket == nil && opts.Transport == nil {
 		listenOn(t, testkit.ReserveAddress(t), "")(&opts) // peers still dial the address after Close
 	}
-	c, err := New(opts)
+	c, err := New(opts.Options)
 	if err != nil {
 		t.Fatal(err)
 	}
 	n.Cluster = c
+	n.services = opts.Services
 	t.Cleanup(func() { c.Close() })
 	return n
 }
 
 // listenOn gives a node a socket without TLS.
-func listenOn(t testing.TB, bind, advertise string) func(*Options) {
+func listenOn(t testing.TB, bind, advertise string) func(*setup) {
 	t.Helper()
 	socket, err := Listen(bind, advertise, nil, zap.NewNop())
 	if err != nil {
@@ -164,12 +173,14 @@ func listenOn(t testing.TB, bind, advertise string) func(*Options) {
 	}
 	socket.TLS().Close()
 	t.Cleanup(func() { socket.Close() })
-	return func(o *Options) { o.Socket = socket }
+	return func(o *setup) { o.Socket = socket }
 }
 
 // Start starts the cluster and registers the node.
 func (n *testNode) Start() {
-	n.Cluster.Start()
+	if err := n.Cluster.Start(n.services); err != nil {
+		n.t.Fatal(err)
+	}
 	n.record = noderecords.Start(n.t, proto.Sender{Node: n.name, Incarnation: n.opts.Incarnation}, n.Present)
 }
 
@@ -192,8 +203,8 @@ func (n *testNode) Close() {
 	}
 }
 
-func seeds(of ...*testNode) func(*Options) {
-	return func(o *Options) {
+func seeds(of ...*testNode) func(*setup) {
+	return func(o *setup) {
 		for _, n := range of {
 			o.Seeds = append(o.Seeds, n.address())
 		}
@@ -256,7 +267,7 @@ type testNetwork struct {
 }
 
 // start is like startNode, but on the simulated network.
-func (s *testNetwork) start(t *testing.T, name string, change func(*Options)) *testNode {
+func (s *testNetwork) start(t *testing.T, name string, change func(*setup)) *testNode {
 	t.Helper()
 	n := s.create(t, name, change)
 	n.Start()
@@ -264,7 +275,7 @@ func (s *testNetwork) start(t *testing.T, name string, change func(*Options)) *t
 }
 
 // create is like newNode, but on the simulated network.
-func (s *testNetwork) create(t *testing.T, name string, change func(*Options)) *testNode {
+func (s *testNetwork) create(t *testing.T, name string, change func(*setup)) *testNode {
 	t.Helper()
 	time.Sleep(time.Millisecond) // give each node a distinct incarnation and start time
 	s.nodes++
@@ -273,7 +284,7 @@ func (s *testNetwork) create(t *testing.T, name string, change func(*Options)) *
 		t.Fatal(err)
 	}
 	faults := &faultyTransport{Transport: transport}
-	n := newNode(t, name, func(o *Options) {
+	n := newNode(t, name, func(o *setup) {
 		o.Transport = faults
 		if change != nil {
 			change(o)

@@ -104,7 +104,10 @@ func (c *Cluster) stop() error {
 	c.calls.close()
 	c.conns.cancel()
 	c.peerStreams.close()
-	c.conns.tasks.Close() // includes the inbound streams
+	c.conns.tasks.Close()    // includes the inbound streams
+	if c.memberlist == nil { // never started
+		return nil
+	}
 	err := c.memberlist.Shutdown()
 	c.memberLog.closed.Store(true)
 	return err

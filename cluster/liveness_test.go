@@ -10,14 +10,14 @@ import (
 )
 
 // withoutProbes disables memberlist's failure detector.
-func withoutProbes(o *Options) { o.probeInterval = time.Hour }
+func withoutProbes(o *setup) { o.probeInterval = time.Hour }
 
 func TestLivenessDetectsProcessExit(t *testing.T) {
 	t.Parallel()
 	// Freeze a's clock, so that no heartbeat is ever overdue and only the bus connection can detect the exit.
 	now := time.Now()
-	a := startNode(t, "a", func(o *Options) { withoutProbes(o); o.Now = func() time.Time { return now } })
-	b := startNode(t, "b", func(o *Options) { seeds(a)(o); withoutProbes(o) })
+	a := startNode(t, "a", func(o *setup) { withoutProbes(o); o.Now = func() time.Time { return now } })
+	b := startNode(t, "b", func(o *setup) { seeds(a)(o); withoutProbes(o) })
 	introduced(t, a, b)
 
 	b.Close()
@@ -33,7 +33,7 @@ func TestLivenessDetectsProcessExit(t *testing.T) {
 func TestLivenessDetectsAddressReuse(t *testing.T) {
 	t.Parallel()
 	a := startNode(t, "a", withoutProbes)
-	b := startNode(t, "b", func(o *Options) { seeds(a)(o); withoutProbes(o) })
+	b := startNode(t, "b", func(o *setup) { seeds(a)(o); withoutProbes(o) })
 	introduced(t, a, b)
 	old := a.members.named("b")
 	b.Close()
@@ -48,7 +48,7 @@ func TestLivenessDetectsAddressReuse(t *testing.T) {
 func TestUnreachedReportsWrongAdvertiseAddress(t *testing.T) {
 	t.Parallel()
 	a := startNode(t, "a", nil)
-	b := startNode(t, "b", func(o *Options) { seeds(a)(o); listenOn(t, testkit.ReserveAddress(t), "127.0.0.1:1")(o) })
+	b := startNode(t, "b", func(o *setup) { seeds(a)(o); listenOn(t, testkit.ReserveAddress(t), "127.0.0.1:1")(o) })
 	testkit.WaitFor(t, maxWait, "b knows that a cannot reach it", func() bool {
 		return slices.Equal(b.Unreached(), []string{"a"})
 	})

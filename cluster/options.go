@@ -36,14 +36,12 @@ type resolver interface {
 // Transport carries gossip packets and streams.
 type Transport = memberlist.Transport
 
-// Options configure a [Cluster]. Name, Incarnation, Handler and Keys are required.
+// Options configure a [Cluster]. Name, Incarnation and Keys are required.
 type Options struct {
 	// Name identifies this node and must be unique in the cluster: 1 to 32 characters from a-z, 0-9 and '-'.
 	Name string
 	// Incarnation is a random nonzero number that must be chosen anew on every start.
 	Incarnation uint64
-	// Handler receives notifications from peers.
-	Handler Handler
 
 	// Label is the cluster name, at most 64 bytes. Nodes with different labels ignore each other, which keeps clusters
 	// separate even when IP addresses are reused. Default "klatch".
@@ -57,26 +55,6 @@ type Options struct {
 	// Keys are one to eight AES-GCM keys of 16, 24 or 32 bytes that encrypt and authenticate all traffic. The first is
 	// used for encryption, and all are tried for decryption. There is no plaintext mode.
 	Keys [][]byte
-	// Meta describes this node to other members. A zero State means [proto.Joining]. New sets Started and
-	// Channels.
-	Meta proto.NodeMeta
-	// Recent optionally returns notifications that every node must receive, however old. Up to 1024 of them are
-	// included in each push/pull sync. It must not block.
-	Recent func() []proto.Notification
-	// Mux serves the RPCs of the members. New adds the handlers of this package, so a Mux can serve only one Cluster.
-	// Default: an empty one.
-	Mux *Mux
-	// Gate restricts RPCs to the members that share this node's store. Default: no restriction.
-	Gate Gate
-	// Channels optionally holds the handlers for what the peers pass to [Cluster.Send]. A node without any has no
-	// streams, and so sends nothing either.
-	Channels map[proto.Channel]ChannelHandler
-	// MessagesLost is called when this node may have missed a peer's [Cluster.Broadcast], before it receives a later
-	// one from that peer. It is optional, and must not block.
-	MessagesLost func()
-	// PeerKey returns a member's [Cluster.PublicKey], from a source that the gossip keys cannot alter. It is required
-	// with Channels. It is called for each new member until it succeeds, one call at a time and at most 50 per second.
-	PeerKey func(context.Context, proto.Sender) (ed25519.PublicKey, error)
 
 	// rejoinInterval is the interval between attempts to join seeds and failed members, with ±20% jitter. Default 15 s.
 	rejoinInterval time.Duration
@@ -96,6 +74,33 @@ type Options struct {
 	Transport Transport
 }
 
+// Services are what a node offers to its peers. They are built on the cluster, and then passed to [Cluster.Start]. Only
+// Handler is required.
+type Services struct {
+	// Handler receives notifications from peers.
+	Handler Handler
+	// Meta describes this node to other members. A zero State means [proto.Joining]. Start sets Started and
+	// Channels.
+	Meta proto.NodeMeta
+	// Recent optionally returns notifications that every node must receive, however old. Up to 1024 of them are
+	// included in each push/pull sync. It must not block.
+	Recent func() []proto.Notification
+	// Mux serves the RPCs of the members. Start adds the handlers of this package, so a Mux can serve only one Cluster.
+	// Default: an empty one.
+	Mux *Mux
+	// Gate restricts RPCs to the members that share this node's store. Default: no restriction.
+	Gate Gate
+	// Channels optionally holds the handlers for what the peers pass to [Cluster.Send]. A node without any has no
+	// streams, and so sends nothing either.
+	Channels map[proto.Channel]ChannelHandler
+	// MessagesLost is called when this node may have missed a peer's [Cluster.Broadcast], before it receives a later
+	// one from that peer. It is optional, and must not block.
+	MessagesLost func()
+	// PeerKey returns a member's [Cluster.PublicKey], from a source that the gossip keys cannot alter. It is required
+	// with Channels. It is called for each new member until it succeeds, one call at a time and at most 50 per second.
+	PeerKey func(context.Context, proto.Sender) (ed25519.PublicKey, error)
+}
+
 const (
 	defaultLabel = "klatch"
 	defaultPort  = 7946
@@ -112,19 +117,7 @@ func (o Options) complete() (Options, error) {
 	o.rejoinInterval = cmp.Or(o.rejoinInterval, 15*time.Second)
 	o.syncInterval = cmp.Or(o.syncInterval, 5*time.Second)
 	o.probeInterval = cmp.Or(o.probeInterval, time.Second)
-	o.Meta.State = cmp.Or(o.Meta.State, proto.Joining)
-	if o.MessagesLost == nil {
-		o.MessagesLost = func() {}
-	}
-	o.Meta.Channels = 0
-	for channel := range o.Channels {
-		o.Meta.Channels = o.Meta.Channels.With(channel)
-	}
 	o.Logger = cmp.Or(o.Logger, zap.NewNop())
-	o.Mux = cmp.Or(o.Mux, new(Mux))
-	if o.Gate == nil {
-		o.Gate = openGate{}
-	}
 	if o.Now == nil {
 		o.Now = time.Now
 	}
@@ -137,16 +130,9 @@ func (o Options) complete() (Options, error) {
 		return o, fmt.Errorf("%w: node name %q must be 1 to 32 of a-z, 0-9 and '-'", ErrInvalid, o.Name)
 	case o.Incarnation == 0:
 		return o, fmt.Errorf("%w: Incarnation must be a random number, new at each start", ErrInvalid)
-	case o.Handler == nil:
-		return o, fmt.Errorf("%w: Handler is required", ErrInvalid)
-	case len(o.Channels) > 0 && o.PeerKey == nil:
-		return o, fmt.Errorf("%w: Channels require PeerKey", ErrInvalid)
 	case len(o.Label) > maxLabelBytes:
 		return o, fmt.Errorf("%w: the cluster label is %d bytes long, at most %d are allowed",
 			ErrInvalid, len(o.Label), maxLabelBytes)
-	case len(o.Meta.Encode()) > proto.MaxNodeMetaBytes:
-		return o, fmt.Errorf("%w: release and addresses of the node need %d bytes together, at most %d fit",
-			ErrInvalid, len(o.Meta.Encode()), proto.MaxNodeMetaBytes)
 	}
 	for _, seed := range o.Seeds {
 		if _, _, err := splitSeed(seed); err != nil {
@@ -154,6 +140,33 @@ func (o Options) complete() (Options, error) {
 		}
 	}
 	return o, nil
+}
+
+// complete applies defaults and validates the services, returning ErrInvalid on failure.
+func (s Services) complete() (Services, error) {
+	s.Meta.State = cmp.Or(s.Meta.State, proto.Joining)
+	s.Meta.Channels = 0
+	for channel := range s.Channels {
+		s.Meta.Channels = s.Meta.Channels.With(channel)
+	}
+	s.Mux = cmp.Or(s.Mux, new(Mux))
+	if s.Gate == nil {
+		s.Gate = openGate{}
+	}
+	if s.MessagesLost == nil {
+		s.MessagesLost = func() {}
+	}
+
+	switch {
+	case s.Handler == nil:
+		return s, fmt.Errorf("%w: Handler is required", ErrInvalid)
+	case len(s.Channels) > 0 && s.PeerKey == nil:
+		return s, fmt.Errorf("%w: Channels require PeerKey", ErrInvalid)
+	case len(s.Meta.Encode()) > proto.MaxNodeMetaBytes:
+		return s, fmt.Errorf("%w: release and addresses of the node need %d bytes together, at most %d fit",
+			ErrInvalid, len(s.Meta.Encode()), proto.MaxNodeMetaBytes)
+	}
+	return s, nil
 }
 
 // SeedAddress normalizes a seed to host:port. The port defaults to 7946.

@@ -25,7 +25,7 @@ type MethodSpec struct {
 	// replies or calls [Detach] within this time, and further calls from the same service to that member fail fast for
 	// a second. Such calls also wait for a busy member instead of failing with [ErrBusy].
 	AckTimeout time.Duration
-	// AnyMember exempts the method from [Options.Gate]. Set it only for invalidations, and for what an operator needs
+	// AnyMember exempts the method from [Services.Gate]. Set it only for invalidations, and for what an operator needs
 	// to diagnose and stop a node that cannot use the store.
 	AnyMember bool
 }

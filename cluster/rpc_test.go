@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"klatch/internal/clock"
+	"klatch/internal/testkit/netsim"
 )
 
 var (
@@ -41,7 +42,7 @@ func rpcPair(t *testing.T, network *testNetwork) (a, b *testNode, runs *atomic.I
 		return struct{}{}, clock.Sleep(ctx, d)
 	})
 	a = network.start(t, "a", nil)
-	b = network.start(t, "b", func(o *Options) { seeds(a)(o); o.Mux = mux })
+	b = network.start(t, "b", func(o *setup) { seeds(a)(o); o.Mux = mux })
 	introduced(t, a, b)
 	return a, b, runs
 }
@@ -78,29 +79,28 @@ func TestCallErrors(t *testing.T) {
 	})
 }
 
-// Peers can reach a node as soon as New returns, before its services have registered their handlers.
-func TestCallWaitsForStart(t *testing.T) {
+// A peer that dials a node before its services have registered their handlers joins once they have.
+func TestJoinWaitsForStart(t *testing.T) {
 	simulate(t, func(t *testing.T, network *testNetwork) {
 		mux := new(Mux)
-		b := network.create(t, "b", func(o *Options) { o.Mux = mux })
-		a := network.start(t, "a", seeds(b))
-		<-a.Searched()
-		var calls sync.WaitGroup
-		calls.Go(func() {
-			if got, err := Call(t.Context(), a, "b", echoMethod, "hello"); got != "hello" || err != nil {
-				t.Errorf("Call before Start = %q, %v, want hello", got, err)
-			}
-		})
+		b := network.create(t, "b", func(o *setup) { o.Mux = mux })
+		a := network.start(t, "a", func(o *setup) { o.Seeds = []string{netsim.Addr(1).String()} })
 		time.Sleep(100 * time.Millisecond)
+		if _, err := Call(t.Context(), b, "b", echoMethod, "hello"); !errors.Is(err, ErrUnreachable) {
+			t.Errorf("Call before Start = %v, want ErrUnreachable", err)
+		}
 		Handle(mux, echoMethod, echo)
 		b.Start()
-		calls.Wait()
+		<-a.Searched()
+		if got, err := Call(t.Context(), a, "b", echoMethod, "hello"); got != "hello" || err != nil {
+			t.Errorf("Call = %q, %v, want hello", got, err)
+		}
 	})
 }
 
 func TestHandlePanicsAfterStart(t *testing.T) {
 	mux := new(Mux)
-	startNode(t, "a", func(o *Options) { o.Mux = mux })
+	startNode(t, "a", func(o *setup) { o.Mux = mux })
 	defer func() {
 		if recover() == nil {
 			t.Error("Handle after Start returned, want a panic")

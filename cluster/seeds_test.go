@@ -17,7 +17,7 @@ import (
 func TestDeadSeedIsJoinedWhenItAppears(t *testing.T) {
 	t.Parallel()
 	address := testkit.ReserveAddress(t)
-	a := startNode(t, "a", func(o *Options) { o.Seeds = []string{address} })
+	a := startNode(t, "a", func(o *setup) { o.Seeds = []string{address} })
 	testkit.WaitFor(t, maxWait, "a says that its seed is dead", func() bool {
 		return a.logs.FilterMessageSnippet("cannot join the seed").Len() == 1
 	})
@@ -85,7 +85,7 @@ func TestJoinerReresolvesDNSSeed(t *testing.T) {
 	dns := &fakeDNS{hosts: map[string][]netip.Addr{}}
 	b := startNode(t, "b", nil)
 	at := netip.MustParseAddrPort(b.address())
-	a := startNode(t, "a", func(o *Options) {
+	a := startNode(t, "a", func(o *setup) {
 		o.resolver = dns
 		o.Seeds = []string{fmt.Sprintf("klatch.internal:%d", at.Port())}
 	})

@@ -61,7 +61,7 @@ func TestSocketAcceptsTLSWithoutCluster(t *testing.T) {
 		t.Errorf("ReadFull() = %v, %v, want the three bytes sent", got, err)
 	}
 
-	a := startNode(t, "a", func(o *Options) { o.Socket = s })
+	a := startNode(t, "a", func(o *setup) { o.Socket = s })
 	b := startNode(t, "b", nil)
 	if joined, err := b.Join(t.Context(), a.address()); joined != 1 || err != nil {
 		t.Errorf("Join() = %d, %v, want 1, nil", joined, err)

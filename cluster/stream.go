@@ -48,7 +48,7 @@ type peerStreams struct {
 	self     proto.Sender
 	now      func() time.Time
 	handlers map[proto.Channel]ChannelHandler
-	lost     func() // Options.MessagesLost
+	lost     func() // Services.MessagesLost
 	guard    *guard
 	dial     dialFunc
 
@@ -84,11 +84,11 @@ type streamPeer struct {
 
 func (c *Cluster) newPeerStreams() *peerStreams {
 	s := &peerStreams{
-		self: c.self, now: c.now, handlers: c.opts.Channels, guard: c.guard, dial: c.conns.dial,
-		storeID: func() string { return c.meta.Load().StoreID },
-		peerKey: c.opts.PeerKey, lookingUp: make(chan struct{}, 1),
-		peers: map[proto.Sender]streamPeer{}, inbound: map[proto.Sender]*inboundStream{},
-		lost: c.opts.MessagesLost, broken: map[proto.Sender]bool{},
+		self: c.self, now: c.now, guard: c.guard, dial: c.conns.dial,
+		storeID:   func() string { return c.meta.Load().StoreID },
+		lookingUp: make(chan struct{}, 1),
+		peers:     map[proto.Sender]streamPeer{}, inbound: map[proto.Sender]*inboundStream{},
+		broken: map[proto.Sender]bool{},
 	}
 	s.outbox.init(framePause, MaxPayloadBytes)
 	s.messages.init(0, MaxMessageBytes)

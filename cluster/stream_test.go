@@ -56,7 +56,7 @@ type inbox struct {
 	all []delivery
 }
 
-func (i *inbox) option(o *Options) {
+func (i *inbox) option(o *setup) {
 	o.Channels = map[proto.Channel]ChannelHandler{testChannel: func(_ proto.Sender, payload []byte, before time.Time) {
 		if gate := i.gate.Load(); gate != nil {
 			<-*gate
@@ -98,10 +98,10 @@ func (i *inbox) wantAscending(t *testing.T) (numbers []int) {
 }
 
 // subscriber starts a node that joins from and receives testChannel. change may be nil.
-func (s *testNetwork) subscriber(t *testing.T, name string, from *testNode, change func(*Options)) (*testNode, *inbox) {
+func (s *testNetwork) subscriber(t *testing.T, name string, from *testNode, change func(*setup)) (*testNode, *inbox) {
 	t.Helper()
 	box := new(inbox)
-	return s.keys.publish(s.start(t, name, func(o *Options) {
+	return s.keys.publish(s.start(t, name, func(o *setup) {
 		seeds(from)(o)
 		o.PeerKey = s.keys.lookUp
 		if box.option(o); change != nil {
@@ -111,9 +111,9 @@ func (s *testNetwork) subscriber(t *testing.T, name string, from *testNode, chan
 }
 
 // publisher starts the first node. change may be nil.
-func (s *testNetwork) publisher(t *testing.T, change func(*Options)) *testNode {
+func (s *testNetwork) publisher(t *testing.T, change func(*setup)) *testNode {
 	t.Helper()
-	return s.keys.publish(s.start(t, "a", func(o *Options) {
+	return s.keys.publish(s.start(t, "a", func(o *setup) {
 		o.PeerKey = s.keys.lookUp
 		if new(inbox).option(o); change != nil {
 			change(o)
@@ -137,9 +137,9 @@ func (n *testNode) stream(text string) {
 func TestStreamDeliversOverSockets(t *testing.T) {
 	var box inbox
 	var keys publishedKeys
-	options := func(o *Options) { box.option(o); o.PeerKey = keys.lookUp }
+	options := func(o *setup) { box.option(o); o.PeerKey = keys.lookUp }
 	a := keys.publish(startNode(t, "a", options))
-	keys.publish(startNode(t, "b", func(o *Options) { seeds(a)(o); options(o) }))
+	keys.publish(startNode(t, "b", func(o *setup) { seeds(a)(o); options(o) }))
 	a.awaitStreams(t, 1)
 	largest := string(bytes.Repeat([]byte("x"), MaxPayloadBytes))
 	for _, payload := range []string{"", largest, largest + "x", "last"} {
@@ -158,14 +158,14 @@ func TestStreamReachesOnlyPeersWithTheChannelAndKey(t *testing.T) {
 	simulate(t, func(t *testing.T, network *testNetwork) {
 		a := network.publisher(t, nil)
 		b, box := network.subscriber(t, "b", a, nil)
-		_, unasked := network.subscriber(t, "c", a, func(o *Options) {
+		_, unasked := network.subscriber(t, "c", a, func(o *setup) {
 			o.Channels = map[proto.Channel]ChannelHandler{testChannel + 1: o.Channels[testChannel]}
 		})
 		d, otherKey := network.subscriber(t, "d", a, nil)
 		network.keys.Store(d.self, b.PublicKey())
 		e, noKey := network.subscriber(t, "e", a, nil)
 		network.keys.Delete(e.self)
-		_, otherStore := network.subscriber(t, "f", a, func(o *Options) { o.Meta.StoreID = "other" })
+		_, otherStore := network.subscriber(t, "f", a, func(o *setup) { o.Meta.StoreID = "other" })
 		network.start(t, "older", seeds(a))
 		time.Sleep(5 * time.Second)
 		a.stream("hello")
@@ -259,8 +259,8 @@ func TestStreamTimeIsNeverLate(t *testing.T) {
 	for seed := range uint64(4) {
 		simulate(t, func(t *testing.T, network *testNetwork) {
 			random, start := rand.New(rand.NewPCG(seed, 0)), time.Now()
-			skewed := func(offset time.Duration, rate float64, stop time.Duration) func(*Options) {
-				return func(o *Options) {
+			skewed := func(offset time.Duration, rate float64, stop time.Duration) func(*setup) {
+				return func(o *setup) {
 					o.probeInterval, o.syncInterval = time.Second, time.Minute
 					o.Now = func() time.Time {
 						passed := time.Since(start)
@@ -416,7 +416,7 @@ func (t *tappedTransport) stream(g *guard) (conn net.Conn, writes [][]byte) {
 func TestStreamResistsAStolenGossipKey(t *testing.T) {
 	simulate(t, func(t *testing.T, network *testNetwork) {
 		var tap tappedTransport
-		a := network.publisher(t, func(o *Options) { tap.Transport, o.Transport = o.Transport, &tap })
+		a := network.publisher(t, func(o *setup) { tap.Transport, o.Transport = o.Transport, &tap })
 		b, box := network.subscriber(t, "b", a, nil)
 		a.awaitStreams(t, 1)
 		a.stream("a session")
@@ -502,7 +502,7 @@ func FuzzStreamFrame(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, frame []byte) {
 		var box inbox
-		var opts Options
+		var opts setup
 		box.option(&opts)
 		_ = (&peerStreams{handlers: opts.Channels}).deliver(proto.Sender{}, frame, new(ticks))
 		for _, d := range box.deliveries() {

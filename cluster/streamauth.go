@@ -14,12 +14,12 @@ import (
 	"klatch/internal/clock"
 )
 
-// lookupPause precedes each call of Options.PeerKey. It bounds the store reads that invented members can cause.
+// lookupPause precedes each call of Services.PeerKey. It bounds the store reads that invented members can cause.
 const lookupPause = 20 * time.Millisecond
 
 var errOtherPublicKey = errors.New("the peer does not have the published key")
 
-// PublicKey returns the key that authenticates this incarnation's streams. The peers' [Options.PeerKey] must return it.
+// PublicKey returns the key that authenticates this incarnation's streams. Peers get it from [Services.PeerKey].
 // The private key never leaves this process's memory.
 func (c *Cluster) PublicKey() ed25519.PublicKey {
 	return c.peerStreams.certificate.PrivateKey.(ed25519.PrivateKey).Public().(ed25519.PublicKey)

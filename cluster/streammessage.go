@@ -28,7 +28,7 @@ const (
 )
 
 // Broadcast sends payload to the handlers of [proto.ChannelMessages], and returns the number of connected peers that
-// have one. Delivery is at most once and in the order of the calls, and [Options.MessagesLost] tells a peer about a
+// have one. Delivery is at most once and in the order of the calls, and [Services.MessagesLost] tells a peer about a
 // loss. The calling node must have such a handler too, and must not modify payload afterwards.
 //
 // Unlike [Cluster.Send], it applies backpressure: it waits for up to 250 ms while the queue is half full. After such a

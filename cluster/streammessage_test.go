@@ -11,8 +11,8 @@ import (
 )
 
 // messages makes the inbox receive proto.ChannelMessages, in addition to the node's other channels.
-func (i *inbox) messages(o *Options) {
-	var own Options
+func (i *inbox) messages(o *setup) {
+	var own setup
 	i.option(&own)
 	o.Channels[proto.ChannelMessages] = own.Channels[testChannel]
 }
@@ -87,7 +87,7 @@ func TestBroadcastReportsAnOverflowBeforeTheNextMessage(t *testing.T) {
 		var slow inbox
 		var reportedAfter atomic.Int64
 		a := network.publisher(t, new(inbox).messages)
-		network.subscriber(t, "b", a, func(o *Options) {
+		network.subscriber(t, "b", a, func(o *setup) {
 			slow.messages(o)
 			o.MessagesLost = func() { reportedAfter.CompareAndSwap(0, int64(len(slow.deliveries()))) }
 		})

@@ -1039,7 +1039,7 @@ paths:
             can be read.
           content: { application/json: { schema: { $ref: "#/components/schemas/Readiness" } } }
         "503":
-          description: "The node is not ready. `state` is `joining`, `draining` or the name of a problem."
+          description: "The node is not ready. `state` is `joining`, `draining`, `stopped` or the name of a problem."
           content: { application/json: { schema: { $ref: "#/components/schemas/Readiness" } } }
 components:
   securitySchemes:

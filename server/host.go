@@ -96,8 +96,8 @@ func (h *host) Address(setting string) string {
 }
 
 // Init implements node.Servers.
-func (h *host) Init(services *node.Services) error {
-	h.Services = services
+func (h *host) Init(parts *node.Parts) error {
+	h.Parts = parts
 	for m := range module.Each[module.Initializer](h.modules) {
 		if err := m.Init(&h.Host); err != nil {
 			return err

@@ -83,7 +83,7 @@ type Config struct {
 	// Transport replaces the gossip socket, so that tests can run whole nodes in virtual time. It cannot be combined
 	// with the embedded store.
 	Transport cluster.Transport
-	// Now replaces the clock of the node's services, so that tests can skew it.
+	// Now replaces the node's clock, so that tests can skew it.
 	Now func() time.Time
 
 	Near        NearConfig

@@ -16,7 +16,7 @@ import (
 
 // Host is what a node offers to its modules. A module may keep the pointer.
 type Host struct {
-	*node.Services
+	*node.Parts
 	Node   *node.Node
 	Config *config.Config
 	Logger *zap.Logger

@@ -1,4 +1,4 @@
-package node
+package node_test
 
 import (
 	"context"
@@ -117,14 +117,14 @@ func (c *chaosClient) next() string {
 // perform runs an operation on a node and records the result. The operation fails if the node is down, and stays
 // pending if the node crashes while it is in flight.
 func (c *chaosClient) perform(
-	at *chaosNode, o history.Operation, do func(context.Context, *sessiondb.Manager) (history.Response, error),
+	at *machine, o history.Operation, do func(context.Context, *sessiondb.Manager) (history.Response, error),
 ) {
 	c.performOn(at, at.running(), o, do)
 }
 
 // performOn is like perform but targets a specific incarnation.
 func (c *chaosClient) performOn(
-	at *chaosNode, engine *chaosEngine, o history.Operation,
+	at *machine, engine *process, o history.Operation,
 	do func(context.Context, *sessiondb.Manager) (history.Response, error),
 ) {
 	o.Client, o.Node = c.name, at.name
@@ -180,13 +180,13 @@ func found(s *sessiondb.Session, err error) (history.Response, error) {
 	return history.Response{Outcome: history.OK, Version: s.Version(), Value: string(value.Data)}, nil
 }
 
-func (c *chaosClient) read(at *chaosNode, level string) {
+func (c *chaosClient) read(at *machine, level string) {
 	if key, id, ok := c.keys.pick(c.rand, true); ok {
 		c.readSession(at, key, id, level)
 	}
 }
 
-func (c *chaosClient) readSession(at *chaosNode, key, id, level string) {
+func (c *chaosClient) readSession(at *machine, key, id, level string) {
 	o := history.Operation{Key: key, Kind: history.Read, Level: level}
 	if level == history.Session {
 		o.Token = c.tokens[key]
@@ -200,13 +200,13 @@ func (c *chaosClient) readSession(at *chaosNode, key, id, level string) {
 	})
 }
 
-func (c *chaosClient) write(at *chaosNode, conditional bool) {
+func (c *chaosClient) write(at *machine, conditional bool) {
 	if key, id, ok := c.keys.pick(c.rand, true); ok {
 		c.writeSession(at, key, id, conditional)
 	}
 }
 
-func (c *chaosClient) writeSession(at *chaosNode, key, id string, conditional bool) {
+func (c *chaosClient) writeSession(at *machine, key, id string, conditional bool) {
 	o := history.Operation{Key: key, Kind: history.Write, Value: c.next(), Element: c.next()}
 	if conditional && c.tokens[key] > 0 {
 		o.Kind, o.Expect = history.CAS, c.tokens[key]
@@ -221,7 +221,7 @@ func (c *chaosClient) writeSession(at *chaosNode, key, id string, conditional bo
 	})
 }
 
-func (c *chaosClient) create(at *chaosNode) {
+func (c *chaosClient) create(at *machine) {
 	o := history.Operation{Key: c.next(), Kind: history.Create, Value: c.next(), Element: c.next()}
 	engine := at.running()
 	if engine == nil {
@@ -245,7 +245,7 @@ func (c *chaosClient) create(at *chaosNode) {
 	}
 }
 
-func (c *chaosClient) delete(at *chaosNode) {
+func (c *chaosClient) delete(at *machine) {
 	key, id, ok := c.keys.pick(c.rand, false)
 	switch {
 	case !ok:
@@ -258,7 +258,7 @@ func (c *chaosClient) delete(at *chaosNode) {
 
 // endDuringWrite deletes a session while another client's write of it is delayed between its commit and its
 // publication, and then looks for the session on every node.
-func (c *chaosClient) endDuringWrite(at *chaosNode, key, id string) {
+func (c *chaosClient) endDuringWrite(at *machine, key, id string) {
 	writer := &chaosClient{
 		rig: c.rig, name: c.next(), rand: rand.New(rand.NewPCG(c.rand.Uint64(), 0)), recorder: c.recorder,
 		tokens: map[string]proto.Version{}, stall: time.Duration(c.rand.Int64N(int64(time.Second))),
@@ -274,7 +274,7 @@ func (c *chaosClient) endDuringWrite(at *chaosNode, key, id string) {
 	}
 }
 
-func (c *chaosClient) end(at *chaosNode, key, id string) {
+func (c *chaosClient) end(at *machine, key, id string) {
 	c.keys.markDead(key)
 	c.perform(at, history.Operation{Key: key, Kind: history.Delete},
 		func(ctx context.Context, m *sessiondb.Manager) (history.Response, error) {
@@ -284,7 +284,7 @@ func (c *chaosClient) end(at *chaosNode, key, id string) {
 }
 
 // final reads the final state of every session from the store.
-func (k *keys) final(at *chaosNode) (map[string]history.Final, error) {
+func (k *keys) final(at *machine) (map[string]history.Final, error) {
 	all := map[string]history.Final{}
 	for key, id := range k.ids {
 		s, err := at.running().sessions.Load(context.Background(), id,

@@ -1,4 +1,4 @@
-package node
+package node_test
 
 import (
 	"context"
@@ -36,7 +36,7 @@ func (c *documentClient) run(until time.Time) {
 	}
 }
 
-func (c *documentClient) step(at *chaosNode, id string) {
+func (c *documentClient) step(at *machine, id string) {
 	known, kind := document.Condition{Version: c.tokens[id]}, history.CAS
 	if c.tokens[id] <= c.ended[id] { // the client believes that the document does not exist
 		known, kind = document.Condition{Absent: true}, history.Write
@@ -57,7 +57,7 @@ func (c *documentClient) step(at *chaosNode, id string) {
 
 // performOnDocuments is like perform for document operations.
 func (c *documentClient) performOnDocuments(
-	at *chaosNode, o history.Operation, do func(context.Context, *document.Manager) (history.Response, error),
+	at *machine, o history.Operation, do func(context.Context, *document.Manager) (history.Response, error),
 ) {
 	engine := at.running()
 	c.performOn(at, engine, o, func(ctx context.Context, _ *sessiondb.Manager) (history.Response, error) {
@@ -87,7 +87,7 @@ func foundDocument(d *document.Document, err error) (history.Response, error) {
 	return history.Response{}, err
 }
 
-func (c *documentClient) read(at *chaosNode, id, level string) {
+func (c *documentClient) read(at *machine, id, level string) {
 	o := history.Operation{Key: id, Kind: history.Read, Level: level}
 	if level == history.Session {
 		o.Token = c.tokens[id]
@@ -101,7 +101,7 @@ func (c *documentClient) read(at *chaosNode, id, level string) {
 	})
 }
 
-func (c *documentClient) put(at *chaosNode, id string, kind history.Kind, condition document.Condition) {
+func (c *documentClient) put(at *machine, id string, kind history.Kind, condition document.Condition) {
 	o := history.Operation{Key: id, Kind: kind, Expect: condition.Version, Value: c.next()}
 	c.performOnDocuments(at, o, func(ctx context.Context, m *document.Manager) (history.Response, error) {
 		written, _, err := m.Put(ctx, id, document.Draft{Body: []byte(o.Value)}, condition)
@@ -109,7 +109,7 @@ func (c *documentClient) put(at *chaosNode, id string, kind history.Kind, condit
 	})
 }
 
-func (c *documentClient) end(at *chaosNode, id string, kind history.Kind, condition document.Condition) {
+func (c *documentClient) end(at *machine, id string, kind history.Kind, condition document.Condition) {
 	o := history.Operation{Key: id, Kind: kind, Expect: condition.Version, Ends: true}
 	c.performOnDocuments(at, o, func(ctx context.Context, m *document.Manager) (history.Response, error) {
 		version, unconfirmed, err := m.Delete(ctx, id, condition)

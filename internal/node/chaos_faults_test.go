@@ -1,23 +1,27 @@
-package node
+package node_test
 
-import "time"
+import (
+	"time"
+
+	"klatch/internal/node"
+)
 
 // fault disturbs the first of the shuffled nodes, or the first few, for about the duration d.
-type fault func(s *simulation, nodes []*chaosNode, d time.Duration)
+type fault func(s *simulation, nodes []*machine, d time.Duration)
 
 // commonFaults are the faults under which all guarantees hold. A change to the list changes the run of every seed.
 var commonFaults = []fault{
 	cutLink, partitionNodes, unplugNode, killNode, restartNode, delayStore, loseStoreReplies, cutStore, changeNetwork,
 }
 
-func cutLink(s *simulation, nodes []*chaosNode, d time.Duration) {
+func cutLink(s *simulation, nodes []*machine, d time.Duration) {
 	s.logf("cut %s -> %s for %s", nodes[0].name, nodes[1].name, d)
 	s.network.Cut(nodes[0].addr, nodes[1].addr)
 	time.Sleep(d)
 	s.network.Heal()
 }
 
-func partitionNodes(s *simulation, nodes []*chaosNode, d time.Duration) {
+func partitionNodes(s *simulation, nodes []*machine, d time.Duration) {
 	half := 1 + s.random.IntN(len(nodes)-1)
 	s.logf("partition of %d from %d for %s", half, len(nodes)-half, d)
 	s.network.Partition(addrs(nodes[:half]...), addrs(nodes[half:]...))
@@ -25,16 +29,16 @@ func partitionNodes(s *simulation, nodes []*chaosNode, d time.Duration) {
 	s.network.Heal()
 }
 
-func unplugNode(s *simulation, nodes []*chaosNode, d time.Duration) {
+func unplugNode(s *simulation, nodes []*machine, d time.Duration) {
 	s.logf("%s is unreachable for %s", nodes[0].name, d)
 	s.network.Freeze(nodes[0].addr)
 	time.Sleep(d)
 	s.network.Thaw(nodes[0].addr)
 }
 
-func killNode(s *simulation, nodes []*chaosNode, _ time.Duration) {
+func killNode(s *simulation, nodes []*machine, _ time.Duration) {
 	downtime := upTo(s.random, 3*time.Second)
-	skew := upTo(s.random, 2*maxClockError) - maxClockError
+	skew := upTo(s.random, 2*node.MaxClockError) - node.MaxClockError
 	s.logf("%s is killed, back after %s with its clock %s off", nodes[0].name, downtime, skew)
 	nodes[0].crash()
 	time.Sleep(downtime)
@@ -42,13 +46,13 @@ func killNode(s *simulation, nodes []*chaosNode, _ time.Duration) {
 	nodes[0].start()
 }
 
-func restartNode(s *simulation, nodes []*chaosNode, _ time.Duration) {
+func restartNode(s *simulation, nodes []*machine, _ time.Duration) {
 	s.logf("%s leaves and comes back", nodes[0].name)
 	nodes[0].leave()
 	nodes[0].start()
 }
 
-func delayStore(s *simulation, nodes []*chaosNode, d time.Duration) {
+func delayStore(s *simulation, nodes []*machine, d time.Duration) {
 	latency := upTo(s.random, 500*time.Millisecond)
 	s.logf("the store is up to %s away from %s and %s, for %s", latency, nodes[0].name, nodes[1].name, d)
 	for _, n := range nodes[:2] {
@@ -58,21 +62,21 @@ func delayStore(s *simulation, nodes []*chaosNode, d time.Duration) {
 	time.Sleep(d)
 }
 
-func loseStoreReplies(s *simulation, nodes []*chaosNode, d time.Duration) {
+func loseStoreReplies(s *simulation, nodes []*machine, d time.Duration) {
 	s.logf("replies to writes of %s are lost for %s", nodes[0].name, d)
 	nodes[0].faults.set(5*time.Millisecond, 0.3, false)
 	time.Sleep(d)
 	nodes[0].faults.set(0, 0, false)
 }
 
-func cutStore(s *simulation, nodes []*chaosNode, d time.Duration) {
+func cutStore(s *simulation, nodes []*machine, d time.Duration) {
 	s.logf("%s does not reach the store for %s", nodes[0].name, d)
 	nodes[0].faults.set(0, 0, true)
 	time.Sleep(d)
 	nodes[0].faults.set(0, 0, false)
 }
 
-func changeNetwork(s *simulation, _ []*chaosNode, d time.Duration) {
+func changeNetwork(s *simulation, _ []*machine, d time.Duration) {
 	conditions := someConditions(s.random)
 	s.logf("the network becomes %+v", conditions)
 	s.network.SetConditions(conditions)
@@ -80,14 +84,14 @@ func changeNetwork(s *simulation, _ []*chaosNode, d time.Duration) {
 }
 
 // pauseNode approximates SIGSTOP: the node is unreachable, and receives the store's replies only afterwards.
-func pauseNode(s *simulation, nodes []*chaosNode, d time.Duration) {
+func pauseNode(s *simulation, nodes []*machine, d time.Duration) {
 	s.logf("%s is paused", nodes[0].name)
 	nodes[0].faults.pause(d)
 	unplugNode(s, nodes, d)
 }
 
 // replaceNode starts a new incarnation while the old one, which its peers no longer reach, still serves its clients.
-func replaceNode(s *simulation, nodes []*chaosNode, d time.Duration) {
+func replaceNode(s *simulation, nodes []*machine, d time.Duration) {
 	s.logf("%s is replaced, but keeps running for %s", nodes[0].name, d)
 	old := nodes[0].take()
 	s.network.Crash(nodes[0].addr)

@@ -1,4 +1,4 @@
-package node
+package node_test
 
 import (
 	"context"
@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"klatch/internal/config"
 	"klatch/internal/document"
 	"klatch/internal/sessiondb"
 	"klatch/proto"
@@ -27,11 +28,11 @@ const (
 // A target is a set of new records, and a write that changes them all.
 type target struct {
 	keys   []proto.Key
-	change func(context.Context, *chaosEngine) error
+	change func(context.Context, *process) error
 }
 
 // targets has a constructor for each way to write. name is unique.
-var targets = []func(ctx context.Context, e *chaosEngine, name string) (target, error){
+var targets = []func(ctx context.Context, e *process, name string) (target, error){
 	sessionTarget(func(ctx context.Context, m *sessiondb.Manager, id string) error {
 		return second(m.Update(ctx, id, sessiondb.LoadOptions{}, sessiondb.Request{},
 			func(s *sessiondb.Session) error {
@@ -42,14 +43,14 @@ var targets = []func(ctx context.Context, e *chaosEngine, name string) (target, 
 	sessionTarget(func(ctx context.Context, m *sessiondb.Manager, id string) error {
 		return second(m.Delete(ctx, id))
 	}),
-	func(ctx context.Context, e *chaosEngine, name string) (target, error) {
-		revoke := func(ctx context.Context, e *chaosEngine) error {
+	func(ctx context.Context, e *process, name string) (target, error) {
+		revoke := func(ctx context.Context, e *process) error {
 			return second(e.sessions.Users().RevokeAll(ctx, name))
 		}
 		return target{keysOf(proto.KindUser, name), revoke}, revoke(ctx, e)
 	},
-	func(ctx context.Context, e *chaosEngine, name string) (target, error) {
-		transact := func(ctx context.Context, e *chaosEngine) error {
+	func(ctx context.Context, e *process, name string) (target, error) {
+		transact := func(ctx context.Context, e *process) error {
 			draft := &document.Draft{Body: []byte(time.Now().String())}
 			changes := []document.Change{{ID: name, Draft: draft}, {ID: name + "b", Draft: draft}}
 			_, _, err := e.documents.Transact(ctx, changes)
@@ -57,21 +58,21 @@ var targets = []func(ctx context.Context, e *chaosEngine, name string) (target, 
 		}
 		return target{keysOf(proto.KindDocument, name, name+"b"), transact}, transact(ctx, e)
 	},
-	func(_ context.Context, _ *chaosEngine, name string) (target, error) { // cached as missing
-		create := func(ctx context.Context, e *chaosEngine) error { return e.registers.set(ctx, name, "v") }
+	func(_ context.Context, _ *process, name string) (target, error) { // cached as missing
+		create := func(ctx context.Context, e *process) error { return e.registers.set(ctx, name, "v") }
 		return target{keysOf(kindRegister, name), create}, nil
 	},
 }
 
 func sessionTarget(
 	change func(context.Context, *sessiondb.Manager, string) error,
-) func(context.Context, *chaosEngine, string) (target, error) {
-	return func(ctx context.Context, e *chaosEngine, _ string) (target, error) {
+) func(context.Context, *process, string) (target, error) {
+	return func(ctx context.Context, e *process, _ string) (target, error) {
 		s, err := e.sessions.Create(ctx, sessiondb.Draft{})
 		if err != nil {
 			return target{}, err
 		}
-		return target{keysOf(proto.KindSession, s.ID()), func(ctx context.Context, e *chaosEngine) error {
+		return target{keysOf(proto.KindSession, s.ID()), func(ctx context.Context, e *process) error {
 			return change(ctx, e.sessions, s.ID())
 		}}, nil
 	}
@@ -95,7 +96,7 @@ type audit struct {
 
 // lateWriteWorkload makes writes land after their node has given up or died, and compares the caches with the store.
 func lateWriteWorkload(s *simulation) {
-	s.configure = func(c *Config) { c.Near.MaxAge = noMaxAge }
+	s.configure = func(c *config.Config) { c.Near.MaxAge = noMaxAge }
 	s.begin()
 	a := &audit{simulation: s, watched: map[proto.Key]bool{}}
 	ctx, stop := context.WithCancel(context.Background())
@@ -119,7 +120,7 @@ func lateWriteWorkload(s *simulation) {
 }
 
 // killWriter kills a node whose writes are committed or still in flight, and not published.
-func (a *audit) killWriter(s *simulation, nodes []*chaosNode, d time.Duration) {
+func (a *audit) killWriter(s *simulation, nodes []*machine, d time.Duration) {
 	for range 2 * len(targets) {
 		a.goWrite(nodes[0], true)
 	}
@@ -128,12 +129,12 @@ func (a *audit) killWriter(s *simulation, nodes []*chaosNode, d time.Duration) {
 }
 
 // restartReader restarts the node that does not write. Only its peers can warn it of their ambiguous writes.
-func (a *audit) restartReader(s *simulation, _ []*chaosNode, d time.Duration) {
+func (a *audit) restartReader(s *simulation, _ []*machine, d time.Duration) {
 	restartNode(s, s.nodes[:1], d)
 }
 
 // keepCached reads the watched records whenever the node would not serve them from memory.
-func (a *audit) keepCached(ctx context.Context, n *chaosNode) {
+func (a *audit) keepCached(ctx context.Context, n *machine) {
 	for ; ctx.Err() == nil; time.Sleep(auditInterval) {
 		a.mu.Lock()
 		keys := slices.Collect(maps.Keys(a.watched))
@@ -158,7 +159,7 @@ func (a *audit) setWatched(keys []proto.Key, watched bool) {
 
 // goWrite creates a target, changes it with a late write, and checks the caches. If silent is set, the store does not
 // reply to that write.
-func (a *audit) goWrite(at *chaosNode, silent bool) {
+func (a *audit) goWrite(at *machine, silent bool) {
 	e := at.running()
 	if e == nil {
 		return

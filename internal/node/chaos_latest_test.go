@@ -1,4 +1,4 @@
-package node
+package node_test
 
 import (
 	"context"
@@ -30,7 +30,7 @@ func latestWorkload(s *simulation) {
 	if err := h.put(s.nodes[0].running().documents, firstBody); err != nil {
 		s.t.Fatal(err)
 	}
-	s.onStart = func(e *chaosEngine) {
+	s.onStart = func(e *process) {
 		h.startClient(e, 200*time.Millisecond, h.read)
 		h.startClient(e, 2*time.Second, h.write)
 	}
@@ -71,7 +71,7 @@ type hotDocument struct {
 
 // startClient repeats an operation on one incarnation for as long as that runs.
 func (h *hotDocument) startClient(
-	e *chaosEngine, maxPause time.Duration, do func(*document.Manager, *porcupine.Operation) error,
+	e *process, maxPause time.Duration, do func(*document.Manager, *porcupine.Operation) error,
 ) {
 	s := h.simulation
 	random := rand.New(rand.NewPCG(s.seed, s.random.Uint64()))

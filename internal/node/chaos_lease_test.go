@@ -1,4 +1,4 @@
-package node
+package node_test
 
 import (
 	"context"
@@ -17,8 +17,8 @@ type turn struct {
 	name    string
 	key, id string
 
-	at     *chaosNode
-	engine *chaosEngine     // the incarnation that runs the request
+	at     *machine
+	engine *process         // the incarnation that runs the request
 	lease  *sessiondb.Lease // nil if the client holds the lease
 	token  proto.Version
 
@@ -28,7 +28,7 @@ type turn struct {
 
 // locked performs one or two read-modify-writes on a session under a lease. Some clients stall until the lease expires,
 // some never release it, and some write after releasing it.
-func (c *chaosClient) locked(at *chaosNode) {
+func (c *chaosClient) locked(at *machine) {
 	key, id, home, ok := c.keys.contended(c.rand)
 	if c.rig.sticky && c.rand.IntN(4) > 0 {
 		at = c.rig.nodes[home]
@@ -152,7 +152,7 @@ func (t *turn) saw(s *sessiondb.Session, err error) (history.Response, error) {
 }
 
 // leased returns the token of this incarnation's lease on a session, or zero if the lease was lost.
-func (e *chaosEngine) leased(id string) proto.Version {
+func (e *process) leased(id string) proto.Version {
 	key := proto.Key{Tenant: proto.DefaultTenant, Kind: proto.KindSession, ID: id}
 	record, err := e.store.store.Get(context.Background(), key)
 	if err != nil {

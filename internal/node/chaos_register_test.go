@@ -1,4 +1,4 @@
-package node
+package node_test
 
 import (
 	"context"
@@ -40,7 +40,7 @@ func foundValue(v register, err error) (history.Response, error) {
 	return history.Response{Outcome: history.OK, Version: v.Version, Value: string(v.Body)}, err
 }
 
-func (c *registerClient) get(at *chaosNode, key string) {
+func (c *registerClient) get(at *machine, key string) {
 	engine, o := at.running(), history.Operation{Key: key, Kind: history.Read, Level: history.Local}
 	c.performOn(at, engine, o, func(ctx context.Context, _ *sessiondb.Manager) (history.Response, error) {
 		return foundValue(engine.registers.get(ctx, key, record.Local))
@@ -48,7 +48,7 @@ func (c *registerClient) get(at *chaosNode, key string) {
 }
 
 // set writes a key if it has the version expect. If expect is zero, the write is blind.
-func (c *registerClient) set(at *chaosNode, key string, expect proto.Version) {
+func (c *registerClient) set(at *machine, key string, expect proto.Version) {
 	engine, o := at.running(), history.Operation{Key: key, Kind: history.Write, Expect: expect, Value: c.next()}
 	if expect != 0 {
 		o.Kind = history.CAS

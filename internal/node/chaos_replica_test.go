@@ -1,4 +1,4 @@
-package node
+package node_test
 
 import (
 	"math/rand/v2"
@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"klatch/internal/config"
-	"klatch/proto"
 )
 
 // replicaFaults delays, duplicates and reorders the replicas that the streams have delivered.
@@ -29,7 +28,7 @@ func (f *replicaFaults) delays() (all []time.Duration) {
 // disturbReplicas configures replication for a chaos run. One seed in eight runs without it, and only one in three
 // has a maximum age, which makes nodes share what they read.
 func (r *rig) disturbReplicas(seed uint64) {
-	r.configure = func(c *Config) {
+	r.configure = func(c *config.Config) {
 		if c.Replication = config.ReplicateAlways; seed%8 == 0 {
 			c.Replication = config.ReplicateOff
 		}
@@ -39,11 +38,11 @@ func (r *rig) disturbReplicas(seed uint64) {
 		}
 	}
 	faults := &replicaFaults{random: rand.New(rand.NewPCG(seed, 1<<32))}
-	r.onReplica = func(e *chaosEngine, from proto.Sender, replica proto.Replica, began time.Time) {
+	r.onReplica = func(deliver func()) {
 		for _, delay := range faults.delays() {
 			r.ending.Go(func() {
 				time.Sleep(delay)
-				e.records.ApplyReplica(from, replica, began)
+				deliver()
 			})
 		}
 	}
@@ -58,7 +57,8 @@ func (r *rig) wantReplicasUsed() {
 		used += stats.ReplicasUsed
 		dropped += stats.ReplicasDropped
 	}
-	if on := r.started[0].replicates(); (used > 0) != on || (dropped > 0) != on {
+	on := r.started[0].config.Replication != config.ReplicateOff
+	if (used > 0) != on || (dropped > 0) != on {
 		r.t.Errorf("%d replicas were used and %d dropped, with replication on = %t", used, dropped, on)
 	}
 }

@@ -31,7 +31,6 @@ func (s *site) clone() *site {
 		clone.put(key, value, ttl)
 		return nil
 	}))
-	currentSite.Store(&clone)
 	return &clone
 }
 
@@ -39,7 +38,7 @@ func (s *site) clone() *site {
 func follow(t *testing.T, n *Node) (received func() []string) {
 	topic, err := events.ParseTopic(proto.DefaultTenant, "tenant")
 	noError(t, err)
-	subscriber, err := n.engine.events.Subscribe([]events.Topic{topic}, "")
+	subscriber, err := n.events.Subscribe([]events.Topic{topic}, "")
 	noError(t, err)
 	t.Cleanup(subscriber.Close)
 	return func() (ids []string) {
@@ -75,7 +74,7 @@ func TestCloneExchangesNoDataAndIsReported(t *testing.T) {
 				load := func(context.Context, int) (string, error) { return n.Name(), nil }
 				caches = append(caches, cache.New(n.Caches(), "names", load, cache.Options[int, string]{}))
 				received = append(received, follow(t, n))
-				noError(t, second(n.engine.purges.Current(ctx, "t")))
+				noError(t, second(n.purges.Current(ctx, "t")))
 			}
 			for i, n := range nodes {
 				for key := range 10 {
@@ -84,7 +83,7 @@ func TestCloneExchangesNoDataAndIsReported(t *testing.T) {
 					}
 				}
 				putEmptyDocument(t, n, n.Name())
-				noError(t, second(n.engine.purges.Purge(ctx, "t", n.Name())))
+				noError(t, second(n.purges.Purge(ctx, "t", n.Name())))
 			}
 			time.Sleep(10 * time.Second)
 			for i, n := range nodes {
@@ -92,26 +91,26 @@ func TestCloneExchangesNoDataAndIsReported(t *testing.T) {
 				if got := received[i](); !slices.Equal(got, own) {
 					t.Errorf("after %v, %s received the events of %q, want only its own", age, own, got)
 				}
-				if !n.engine.purges.Alive("t", 0, other) {
+				if !n.purges.Alive("t", 0, other) {
 					t.Errorf("after %v, %s has applied the purge of %s", age, own, other)
 				}
-				if got := cluster.Ready(n.engine.cluster); !slices.Equal(got, own) {
+				if got := cluster.Ready(n.cluster); !slices.Equal(got, own) {
 					t.Errorf("%s shares work with %s, want no peer", own, got)
 				}
 				if ready, _ := n.Ready(); !ready || !n.problems.Has(health.PeerUnregistered) {
 					t.Errorf("%s has the problems %v, want it ready with peer-unregistered", own, n.problems.Now())
 				}
-				if !n.engine.cluster.InSync(time.Now()) {
+				if !n.cluster.InSync(time.Now()) {
 					t.Errorf("%s bypasses its cache, want heartbeats to continue", own)
 				}
-				noError(t, second(cluster.Call(ctx, n.engine.cluster, other, storeReportMethod, struct{}{})))
+				noError(t, second(cluster.Call(ctx, n.cluster, other, storeReportMethod, struct{}{})))
 				unchecked := hotKeysMethod
 				unchecked.AnyMember = true // only the callee checks
-				if _, err := cluster.Call(ctx, n.engine.cluster, other, unchecked, struct{}{}); err == nil {
+				if _, err := cluster.Call(ctx, n.cluster, other, unchecked, struct{}{}); err == nil {
 					t.Errorf("%s has served a call of %s, want a refusal", other, own)
 				}
 			}
-			noError(t, nodes[1].stop(ctx))
+			noError(t, nodes[1].Close())
 			s.wantWhole(10*time.Second, production)
 		})
 	}
@@ -150,9 +149,9 @@ func TestJoiningNodeLosesNothingWhileItIsVerified(t *testing.T) {
 				putEmptyDocument(t, joining, want[i])
 			}
 			if leaves {
-				noError(t, joining.stop(t.Context()))
+				noError(t, joining.Close())
 			} else {
-				noError(t, second(cluster.Call(t.Context(), joining.engine.cluster, "n1", hotKeysMethod, struct{}{})))
+				noError(t, second(cluster.Call(t.Context(), joining.cluster, "n1", hotKeysMethod, struct{}{})))
 			}
 			got := received()
 			if leaves { // a node that leaves between two reads of the index also causes a reset

@@ -27,7 +27,7 @@ func startAt(t *testing.T, name, dir string, logger *zap.Logger, change func(*Co
 	}
 	n, err := Start(t.Context(), config, NewServers(), "test", logger)
 	if err == nil {
-		t.Cleanup(func() { _ = n.stop(context.Background()) })
+		t.Cleanup(func() { _ = n.Close() })
 	}
 	return n, err
 }
@@ -50,12 +50,12 @@ func TestSecretIsGeneratedByFirstNode(t *testing.T) {
 	}
 	// A second node on the same host finds the secret file without configuration.
 	if _, err := startAt(t, "n2", dir, zap.New(core), func(c *Config) {
-		c.Join = []string{first.engine.cluster.Address()}
+		c.Join = []string{first.cluster.Address()}
 	}); err != nil {
 		t.Fatal(err)
 	}
 	deadline := time.Now().Add(30 * time.Second)
-	for ; len(first.engine.cluster.Members()) != 2; time.Sleep(time.Millisecond) {
+	for ; len(first.cluster.Members()) != 2; time.Sleep(time.Millisecond) {
 		if time.Now().After(deadline) {
 			t.Fatal("timed out waiting for the second node to join")
 		}
@@ -136,7 +136,7 @@ func TestSecretMismatchIsRejectedPromptly(t *testing.T) {
 		t.Fatal(err)
 	}
 	outsider, err := startAt(t, "n2", dir, zap.NewNop(), func(c *Config) {
-		c.Join = []string{member.engine.cluster.Address()}
+		c.Join = []string{member.cluster.Address()}
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -147,6 +147,10 @@ func TestSecretMismatchIsRejectedPromptly(t *testing.T) {
 	if !errors.Is(err, cluster.ErrOtherKey) ||
 		!strings.Contains(err.Error(), "copy the secret file from there to "+file) {
 		t.Errorf("Run() = %v, want ErrOtherKey with advice", err)
+	}
+	ready, state := outsider.Ready()
+	if ready || state != "stopped" || !errors.Is(outsider.Err(), cluster.ErrOtherKey) {
+		t.Errorf("Ready() = %t, %s and Err() = %v, want false, stopped and ErrOtherKey", ready, state, outsider.Err())
 	}
 	knocked := logs.FilterMessageSnippet("refused a message from a node that is not a member").All()
 	if len(knocked) == 0 || knocked[0].ContextMap()["from"] != "127.0.0.1" {

@@ -1,4 +1,4 @@
-package node
+package node_test
 
 import (
 	"context"
@@ -21,7 +21,7 @@ type coherence struct{ served, stale int }
 
 // checkCoherence reads the record of each of the nodes' cache entries from the store, waits, and then inspects the
 // entries. One that is older than the record has been stale for the entire wait.
-func (r *rig) checkCoherence(wait time.Duration, nodes ...*chaosNode) coherence {
+func (r *rig) checkCoherence(wait time.Duration, nodes ...*machine) coherence {
 	r.t.Helper()
 	baseline := map[proto.Key]proto.Version{}
 	for _, n := range nodes {

@@ -25,10 +25,10 @@ func TestStartToleratesCorruptRecords(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := first.engine.purges.Purge(t.Context(), proto.DefaultTenant, "page"); err != nil {
+	if _, err := first.purges.Purge(t.Context(), proto.DefaultTenant, "page"); err != nil {
 		t.Fatal(err)
 	}
-	if err := first.stop(t.Context()); err != nil {
+	if err := first.Close(); err != nil {
 		t.Fatal(err)
 	}
 	file, err := sqlite3.Open(filepath.Join(dir, "klatch.db"))
@@ -55,11 +55,11 @@ func TestStartToleratesCorruptRecords(t *testing.T) {
 	if devices, err := second.Sessions().Users().Devices(t.Context(), "ann"); err != nil || len(devices) != 1 {
 		t.Errorf("%d devices, %v, want the new one", len(devices), err)
 	}
-	before, err := second.engine.purges.Latest(t.Context(), proto.DefaultTenant)
-	if err != nil || second.engine.purges.Alive(proto.DefaultTenant, 1, "other") {
+	before, err := second.purges.Latest(t.Context(), proto.DefaultTenant)
+	if err != nil || second.purges.Alive(proto.DefaultTenant, 1, "other") {
 		t.Errorf("Latest() = %d, %v, want no error and older pages purged", before, err)
 	}
-	if _, err := second.engine.purges.Purge(t.Context(), proto.DefaultTenant, "page"); err != nil {
+	if _, err := second.purges.Purge(t.Context(), proto.DefaultTenant, "page"); err != nil {
 		t.Errorf("Purge() = %v, want nil", err)
 	}
 	if !second.problems.Has(health.StoreCorrupt) {

@@ -2,7 +2,6 @@ package node
 
 import (
 	"bytes"
-	"context"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -11,7 +10,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -32,6 +30,7 @@ import (
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/fake"
 	"klatch/internal/testkit/netsim"
+	"klatch/internal/testkit/simstore"
 	"klatch/proto"
 	"klatch/store"
 	"klatch/store/memory"
@@ -39,26 +38,14 @@ import (
 
 var secretsKey = proto.SecretsKey(proto.DefaultTenant)
 
-// site is a simulated network with a database server. It is the driver of "site:" URLs.
+// site is a simulated network with a database server.
 type site struct {
 	t       *testing.T
 	network *netsim.Network
 	db      *fake.Store
 	logger  *zap.Logger
 	logs    *observer.ObservedLogs
-}
-
-var currentSite atomic.Pointer[site]
-
-func init() {
-	store.Register("site", func(string) (store.Connector, error) { return currentSite.Load(), nil })
-}
-
-func (*site) String() string    { return "site:" }
-func (*site) Servers() []string { return []string{"db"} }
-
-func (s *site) Open(context.Context, store.OpenOptions) (store.Conn, error) {
-	return siteConn{s.db}, nil
+	servers Servers // of the nodes that start next; may be nil
 }
 
 type siteConn struct{ *fake.Store }
@@ -74,7 +61,6 @@ func onSite(t *testing.T, test func(t *testing.T, s *site)) {
 			t: t, db: fake.NewStore(memory.New(memory.Options{})), logger: zap.New(core), logs: logs,
 			network: netsim.New(netsim.Options{Conditions: netsim.Conditions{Delay: time.Millisecond}}),
 		}
-		currentSite.Store(s)
 		t.Cleanup(func() {
 			s.network.Close()
 			time.Sleep(time.Minute) // memberlist does not wait for its goroutines
@@ -90,7 +76,8 @@ func (s *site) start(change func(*Config), numbers ...int) []*Node {
 	var starting sync.WaitGroup
 	for i, number := range numbers {
 		cfg, err := config.Parse(map[string]string{
-			"store.url": "site:", "name": fmt.Sprint("n", number), "http": "", "admin": "", "memory": "256MiB",
+			"store.url":   simstore.URL(s.t, siteConn{s.db}),
+			"drain-grace": "0s", "name": fmt.Sprint("n", number), "http": "", "admin": "", "memory": "256MiB",
 		})
 		noError(s.t, err)
 		cfg.Transport, err = s.network.Transport(netsim.Addr(number))
@@ -99,12 +86,12 @@ func (s *site) start(change func(*Config), numbers ...int) []*Node {
 			change(&cfg)
 		}
 		starting.Go(func() {
-			n, err := Start(s.t.Context(), cfg, nil, "test", s.logger)
+			n, err := Start(s.t.Context(), cfg, s.servers, "test", s.logger)
 			if nodes[i] = n; err != nil {
 				s.t.Error(err)
 				return
 			}
-			s.t.Cleanup(func() { _ = n.stop(context.Background()) })
+			s.t.Cleanup(func() { _ = n.Close() })
 		})
 	}
 	if starting.Wait(); s.t.Failed() {
@@ -119,23 +106,23 @@ func (s *site) wantWhole(limit time.Duration, nodes ...*Node) {
 	for deadline := time.Now().Add(limit); ; time.Sleep(50 * time.Millisecond) {
 		i := slices.IndexFunc(nodes, func(n *Node) bool {
 			ready, _ := n.Ready()
-			alive := slices.DeleteFunc(n.engine.cluster.Members(), func(m cluster.Member) bool { return !m.Alive })
-			return !ready || len(alive) != len(nodes) || !n.engine.cluster.InSync(time.Now()) ||
+			alive := slices.DeleteFunc(n.cluster.Members(), func(m cluster.Member) bool { return !m.Alive })
+			return !ready || len(alive) != len(nodes) || !n.cluster.InSync(time.Now()) ||
 				len(n.problems.Now()) > 0 && !n.problems.Has(health.StoreRolledBack) ||
-				!slices.Equal(n.engine.keys.Secrets(), nodes[0].engine.keys.Secrets())
+				!slices.Equal(n.keys.Secrets(), nodes[0].keys.Secrets())
 		})
 		if i < 0 {
 			break
 		}
 		if n := nodes[i]; time.Now().After(deadline) {
 			s.t.Fatalf("after %s, %s has members %v, secrets %v and problems %v, want a whole cluster of %d",
-				limit, n.Name(), n.engine.cluster.Members(), n.engine.keys.Secrets(), n.problems.Now(), len(nodes))
+				limit, n.Name(), n.cluster.Members(), n.keys.Secrets(), n.problems.Now(), len(nodes))
 		}
 	}
 	// Gossip is probabilistic: a peer that misses a change of state learns it only from a later push/pull sync.
 	testkit.WaitFor(s.t, time.Minute, "all nodes to know that all are ready", func() bool {
 		return !slices.ContainsFunc(nodes, func(n *Node) bool {
-			return len(cluster.Ready(n.engine.cluster)) != len(nodes)
+			return len(cluster.Ready(n.cluster)) != len(nodes)
 		})
 	})
 }
@@ -174,13 +161,13 @@ func (s *site) wantProblem(n *Node, parts ...string) {
 func (s *site) wantLogoutSeen(on, by *Node) {
 	s.t.Helper()
 	ctx := s.t.Context()
-	created, err := by.engine.sessions.Create(ctx, sessiondb.Draft{User: "ann"})
+	created, err := by.sessions.Create(ctx, sessiondb.Draft{User: "ann"})
 	noError(s.t, err)
-	_, err = by.engine.sessions.Load(ctx, created.ID(), sessiondb.LoadOptions{})
+	_, err = by.sessions.Load(ctx, created.ID(), sessiondb.LoadOptions{})
 	noError(s.t, err)
-	_, err = on.engine.sessions.Delete(ctx, created.ID())
+	_, err = on.sessions.Delete(ctx, created.ID())
 	noError(s.t, err)
-	_, err = by.engine.sessions.Load(ctx, created.ID(), sessiondb.LoadOptions{})
+	_, err = by.sessions.Load(ctx, created.ID(), sessiondb.LoadOptions{})
 	if !errors.Is(err, sessiondb.ErrNotFound) {
 		s.t.Errorf("Load() on %s after a logout on %s = %v, want ErrNotFound", by.Name(), on.Name(), err)
 	}
@@ -198,7 +185,7 @@ func TestDiscoveryUnitesNodesThatStartAtOnce(t *testing.T) {
 			if files, _ := os.ReadDir("."); len(files) > 0 {
 				t.Errorf("the working directory has %v, want no files", files)
 			}
-			noError(t, nodes[0].stop(t.Context()))
+			noError(t, nodes[0].Close())
 			if strings.Contains(s.dump(), netsim.Addr(1).String()) {
 				t.Error("the store lists the address of a node that has left")
 			}
@@ -227,7 +214,7 @@ func TestDiscoveryPrecedesReadinessDespiteDeadEntries(t *testing.T) {
 		s.put(proto.NodeIndexKey(proto.DefaultTenant), index.Encode(), store.Forever)
 		began := time.Now()
 		second := s.start(nil, 2)[0]
-		if _, met := second.engine.cluster.Incarnation("n1"); !met {
+		if _, met := second.cluster.Incarnation("n1"); !met {
 			t.Error("Start returned before the node had joined its live peer")
 		}
 		awaitState(t, second, "ready")
@@ -304,13 +291,13 @@ func TestStoredSecretRotates(t *testing.T) {
 	onSite(t, func(t *testing.T, s *site) {
 		nodes := s.start(nil, 1, 2)
 		s.wantWhole(2*time.Second, nodes...)
-		old, fresh := nodes[0].engine.keys.Secrets()[0], secret.New()
+		old, fresh := nodes[0].keys.Secrets()[0], secret.New()
 		for i, change := range []keyring.Change{
 			{Step: keyring.Install, Secret: fresh.Encode()},
 			{Step: keyring.Use, Fingerprint: fresh.Fingerprint()},
 			{Step: keyring.Remove, Fingerprint: old.Fingerprint()},
 		} {
-			reports, err := nodes[1].engine.keys.Change(t.Context(), change)
+			reports, err := nodes[1].keys.Change(t.Context(), change)
 			if err != nil || slices.ContainsFunc(reports, func(n keyring.Node) bool { return n.Problem != "" }) {
 				t.Fatalf("%s = %v, %v, want no problems", change.Step, reports, err)
 			}
@@ -318,7 +305,7 @@ func TestStoredSecretRotates(t *testing.T) {
 			time.Sleep(identity.CheckInterval)
 			s.wantWhole(time.Second, nodes...)
 		}
-		if got := nodes[4].engine.keys.Secrets(); !slices.Equal(got, []secret.Secret{fresh}) {
+		if got := nodes[4].keys.Secrets(); !slices.Equal(got, []secret.Secret{fresh}) {
 			t.Errorf("secrets = %v, want only %v", got, fresh)
 		}
 	})
@@ -358,7 +345,7 @@ func TestStoredSecretAndAddressesAreEncrypted(t *testing.T) {
 		previous := "none"
 		setKeys(previous)
 		nodes := s.start(withKeys, 1, 2)
-		shared := nodes[0].engine.keys.Secrets()[0]
+		shared := nodes[0].keys.Secrets()[0]
 		readable := func() (secret, address bool) {
 			return strings.Contains(s.dump(), shared.Encode()), strings.Contains(s.dump(), netsim.Addr(1).String())
 		}
@@ -382,7 +369,7 @@ func TestStoredSecretAndAddressesAreEncrypted(t *testing.T) {
 		}
 		s.put(secretsKey, []byte(secret.New().Encode()), store.Forever) // forged without the key
 		time.Sleep(2 * identity.CheckInterval)
-		if s.wantWhole(0, nodes...); nodes[0].engine.keys.Secrets()[0] != shared {
+		if s.wantWhole(0, nodes...); nodes[0].keys.Secrets()[0] != shared {
 			t.Error("the nodes adopted a forged secret")
 		}
 	})
@@ -395,7 +382,7 @@ func TestStoredSecretAndAddressesAreOnlyInNodeRecords(t *testing.T) {
 		s.wantWhole(2*time.Second, nodes...)
 		s.wantLogoutSeen(nodes[0], nodes[1])
 		s.wantStreams(nodes...)
-		shared, publicKey := nodes[0].engine.keys.Secrets()[0], string(nodes[0].engine.cluster.PublicKey())
+		shared, publicKey := nodes[0].keys.Secrets()[0], string(nodes[0].cluster.PublicKey())
 		var data strings.Builder
 		noError(t, s.db.Snapshot(ctx, func(key proto.Key, value []byte, _ time.Time) error {
 			if key.Kind != proto.KindNode {
@@ -418,7 +405,7 @@ func TestStoredSecretAndAddressesAreOnlyInNodeRecords(t *testing.T) {
 		mark(identity.Restored)
 		nodes = append(nodes, s.start(nil, 3)...)
 		s.wantWhole(5*time.Second, nodes...)
-		if got := nodes[0].engine.keys.Secrets()[0]; got != shared {
+		if got := nodes[0].keys.Secrets()[0]; got != shared {
 			t.Errorf("secret after a restore = %v, want %v", got, shared)
 		}
 		time.Sleep(2 * identity.CheckInterval)
@@ -479,14 +466,14 @@ func TestNewStoreIsNotServedWhileASeedRefuses(t *testing.T) {
 		seed := s.start(func(c *Config) { c.SecretFile = "my-secret" }, 1)[0]
 		second := s.start(func(c *Config) { c.Join = []string{netsim.Addr(1).String()} }, 2)[0]
 		s.wantNeverReady(second, 2*identity.NewStoreAge)
-		noError(t, seed.stop(t.Context()))
+		noError(t, seed.Close())
 		awaitState(t, second, "ready")
 	})
 }
 
 func TestCrashedNodesDoNotDelayReadiness(t *testing.T) {
 	onSite(t, func(t *testing.T, s *site) {
-		noError(t, s.start(nil, 1)[0].stop(t.Context()))
+		noError(t, s.start(nil, 1)[0].Close())
 		time.Sleep(identity.NewStoreAge + time.Second)
 		s.put(proto.NodeIndexKey(proto.DefaultTenant), proto.NodeIndex{Names: []string{"dead"}}.Encode(), store.Forever)
 		s.wantWhole(time.Second, s.start(nil, 2)...)
@@ -497,10 +484,10 @@ func TestRemovedSecretStaysRemovedAfterARollback(t *testing.T) {
 	onSite(t, func(t *testing.T, s *site) {
 		nodes := s.start(nil, 1, 2)
 		s.wantWhole(2*time.Second, nodes...)
-		old, fresh := nodes[0].engine.keys.Secrets()[0], secret.New()
+		old, fresh := nodes[0].keys.Secrets()[0], secret.New()
 		change := func(changes ...keyring.Change) {
 			for _, c := range changes {
-				_, err := nodes[0].engine.keys.Change(t.Context(), c)
+				_, err := nodes[0].keys.Change(t.Context(), c)
 				noError(t, err)
 			}
 		}
@@ -508,8 +495,8 @@ func TestRemovedSecretStaysRemovedAfterARollback(t *testing.T) {
 			t.Helper()
 			time.Sleep(2 * identity.CheckInterval)
 			s.wantWhole(time.Second, nodes...)
-			saved, err := nodes[0].engine.keeper.Load()
-			if got := nodes[0].engine.keys.Secrets(); !slices.Equal(got, want) || !slices.Equal(saved, want) {
+			saved, err := nodes[0].keeper.Load()
+			if got := nodes[0].keys.Secrets(); !slices.Equal(got, want) || !slices.Equal(saved, want) {
 				t.Fatalf("secrets = %v, and in the store %v, %v, want %v", got, saved, err, want)
 			}
 		}
@@ -531,8 +518,8 @@ func TestRemovedSecretStaysRemovedAfterARollback(t *testing.T) {
 func TestDiscoveryAdvisesAdvertiseForEqualAddresses(t *testing.T) {
 	onSite(t, func(t *testing.T, s *site) {
 		n := s.start(nil, 1)[0]
-		twin := liveness.Node{Name: "n2", Address: n.engine.cluster.Address()}
-		got := reachability{cluster: n.engine.cluster}.diagnose(twin)
+		twin := liveness.Node{Name: "n2", Address: n.cluster.Address()}
+		got := reachability{cluster: n.cluster}.diagnose(twin)
 		if !strings.Contains(got, "--advertise") {
 			t.Errorf("diagnose() = %q, want --advertise in it", got)
 		}
@@ -547,7 +534,6 @@ func TestNodeThatCanOnlyDialOutStaysReady(t *testing.T) {
 		network: netsim.New(netsim.Options{}),
 	}
 	t.Cleanup(s.network.Close)
-	currentSite.Store(s)
 	start := func(number int, advertise string) *Node {
 		n := s.start(func(c *Config) { c.Transport, c.Gossip, c.Advertise = nil, "127.0.0.1:0", advertise }, number)[0]
 		awaitState(t, n, "ready")

@@ -63,9 +63,9 @@ func startPair(t *testing.T, config Config) (nodes []*Node) {
 	for _, config.Name = range []string{"n1", "n2"} {
 		n, err := Start(t.Context(), config, NewServers(), "test", zap.NewNop())
 		noError(t, err)
-		t.Cleanup(func() { _ = n.stop(t.Context()) })
+		t.Cleanup(func() { _ = n.Close() })
 		awaitState(t, n, "ready")
-		nodes, config.Join = append(nodes, n), []string{n.engine.cluster.Address()}
+		nodes, config.Join = append(nodes, n), []string{n.cluster.Address()}
 	}
 	return nodes
 }
@@ -106,11 +106,11 @@ func TestNodeAcknowledgesNothingWithoutStandby(t *testing.T) {
 			return err
 		},
 		"tenant": func(ctx context.Context, n *Node) error {
-			_, err := n.engine.tenants.Put(ctx, tenant.Condition{}, tenant.Draft{Name: "shop"})
+			_, err := n.tenants.Put(ctx, tenant.Condition{}, tenant.Draft{Name: "shop"})
 			return err
 		},
 		"purge": func(ctx context.Context, n *Node) error {
-			_, err := n.engine.purges.Purge(ctx, proto.DefaultTenant, "tag")
+			_, err := n.purges.Purge(ctx, proto.DefaultTenant, "tag")
 			return err
 		},
 		"Idempotency-Key": func(ctx context.Context, n *Node) error {

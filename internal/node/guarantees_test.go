@@ -1,22 +1,18 @@
-package node
+package node_test
 
 import (
 	"errors"
 	"maps"
 	"math/rand/v2"
-	"net/http"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"go.uber.org/zap"
-
 	"klatch/cluster"
+	"klatch/internal/config"
 	"klatch/internal/sessiondb"
-	"klatch/internal/storage/rollback"
 	"klatch/internal/telemetry/health"
 	"klatch/internal/testkit/netsim"
 	"klatch/proto"
@@ -54,13 +50,8 @@ func (r *rig) rollBack(to map[proto.Key]string) {
 	}
 	for _, c := range r.nodes {
 		e := c.running()
-		handler := &rollbacks{engine: &engine{
-			logger: zap.NewNop(), problems: health.New(zap.NewNop()),
-			records: e.records, sessions: e.sessions, documents: e.documents,
-			tenants: e.tenants, purges: e.purges, events: e.events,
-		}}
-		handler.handle(rollback.Event{Lost: time.Now()})
-		count, warns := handler.count.Load(), handler.engine.problems.Has(health.StoreRolledBack)
+		count := e.HandleRollback()
+		warns := e.problems.Has(health.StoreRolledBack)
 		if count != 1 || !warns {
 			r.t.Errorf("%s: got %d rollbacks and warning = %v, want 1 and true", c.name, count, warns)
 		}
@@ -138,7 +129,7 @@ func TestGossipOnlyInvalidates(t *testing.T) {
 				want := r.records()
 				for range 200 {
 					for range 10 {
-						victim.running().receiver().Apply(proto.Sender{Node: forged, Incarnation: 666}, l.item())
+						victim.running().Receive(proto.Sender{Node: forged, Incarnation: 666}, l.item())
 					}
 					time.Sleep(10 * time.Millisecond)
 					victim.wantServed(exceptResponses(kinds), exists)
@@ -158,7 +149,7 @@ func TestGossipOnlyInvalidates(t *testing.T) {
 func TestOutageFailsClosedDespiteLeases(t *testing.T) {
 	inOutageRigs(t, "partition", false, false, func(r *outageRig) {
 		configure := r.configure
-		r.configure = func(c *Config) { configure(c); c.Session.Sticky = true }
+		r.configure = func(c *config.Config) { configure(c); c.Session.Sticky = true }
 		r.n4.start()
 		time.Sleep(5 * time.Second)
 		ctx, e, id := r.t.Context(), r.n4.running(), r.n4.create("v")
@@ -193,38 +184,4 @@ func TestOutageKeepsResolvingTenants(t *testing.T) {
 			r.t.Error("Named(shop) = nil, want the tenant from memory")
 		}
 	})
-}
-
-func TestListenersLimitTheRequestHeader(t *testing.T) {
-	t.Parallel()
-	n := startListeners(t).plain
-	var clients sync.WaitGroup
-	for _, listener := range []string{"http", "admin", "app"} {
-		clients.Go(func() {
-			// net/http allows 4 KiB more than the limit.
-			statuses := map[int]int{63 << 10: http.StatusOK, 73 << 10: http.StatusRequestHeaderFieldsTooLarge}
-			for size, want := range statuses {
-				padding := "Padding: " + strings.Repeat("x", size)
-				got := n.send(t, listener, "localhost", http.MethodGet, "/healthz", "", padding)
-				if got.status != want {
-					t.Errorf("%s: status for a header of %d bytes = %d, want %d", listener, size, got.status, want)
-				}
-			}
-		})
-	}
-	clients.Wait()
-}
-
-func TestVisitorListenersDoNotServeTheAPI(t *testing.T) {
-	t.Parallel()
-	n := startListeners(t).plain
-	for _, path := range []string{"/v1/users/ann/sessions", "/v1/cluster", "/metrics"} {
-		get := func(listener string) reply { return n.send(t, listener, "shop.example", http.MethodGet, path, "") }
-		if got := get("admin"); got.status != http.StatusOK {
-			t.Errorf("admin: GET %s = %d, want 200", path, got.status)
-		}
-		if got := get("app"); got.status != http.StatusNotFound {
-			t.Errorf("app: GET %s = %d, want 404", path, got.status)
-		}
-	}
 }

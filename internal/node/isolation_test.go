@@ -25,12 +25,12 @@ func startWithTenants(t *testing.T, change func(*Config)) *Node {
 	}
 	t.Cleanup(func() {
 		http.DefaultClient.CloseIdleConnections()
-		if err := n.stop(context.Background()); err != nil {
+		if err := n.Close(); err != nil {
 			t.Error(err)
 		}
 	})
-	<-n.engine.tenants.Loaded()
-	_, err = n.engine.tenants.Put(t.Context(), tenant.Condition{},
+	<-n.tenants.Loaded()
+	_, err = n.tenants.Put(t.Context(), tenant.Condition{},
 		tenant.Draft{Name: "a", Hosts: []string{"a.example"}}, tenant.Draft{Name: "b", Hosts: []string{"b.example"}})
 	if err != nil {
 		t.Fatal(err)
@@ -205,10 +205,10 @@ func TestTenantRecreatedStartsEmpty(t *testing.T) {
 	made := n.send(t, "http", "a.example", http.MethodPost, "/v1/sessions", `{}`)
 	n.send(t, "http", "a.example", http.MethodPut, "/v1/documents/doc", `old`)
 	paths := []string{made.header.Get("Location"), "/v1/documents/doc"}
-	if _, err := n.engine.tenants.Remove(t.Context(), "a", tenant.Condition{}); err != nil {
+	if _, err := n.tenants.Remove(t.Context(), "a", tenant.Condition{}); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := n.engine.tenants.Put(t.Context(), tenant.Condition{},
+	if _, err := n.tenants.Put(t.Context(), tenant.Condition{},
 		tenant.Draft{Name: "a", Hosts: []string{"a.example"}}); err != nil {
 		t.Fatal(err)
 	}
@@ -235,11 +235,11 @@ func TestTenantRemovalDisconnectsSubscribers(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer stream.Body.Close()
-	if _, err := n.engine.tenants.Put(t.Context(), tenant.Condition{},
+	if _, err := n.tenants.Put(t.Context(), tenant.Condition{},
 		tenant.Draft{Name: "a", Hosts: []string{"a.example"}}); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := n.engine.tenants.Remove(t.Context(), "a", tenant.Condition{}); err != nil {
+	if _, err := n.tenants.Remove(t.Context(), "a", tenant.Condition{}); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := io.ReadAll(stream.Body); err != nil {
@@ -283,7 +283,7 @@ func TestTenantHasItsOwnSettings(t *testing.T) {
 	put := func() {
 		t.Helper()
 		draft := tenant.Draft{Name: "a", Hosts: []string{"a.example"}, Settings: settings}
-		if _, err := n.engine.tenants.Put(t.Context(), tenant.Condition{}, draft); err != nil {
+		if _, err := n.tenants.Put(t.Context(), tenant.Condition{}, draft); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -316,7 +316,7 @@ func TestTenantCookieIsValidForBrowsers(t *testing.T) {
 	n := startWithTenants(t, func(c *Config) { c.Cookie.Domain = "shop.example" })
 	for domain, good := range map[string]bool{"shop.example": false, "": true} {
 		settings := map[string]string{"cookie.name": "__Host-id", "cookie.domain": domain}
-		_, err := n.engine.tenants.Put(t.Context(), tenant.Condition{}, tenant.Draft{
+		_, err := n.tenants.Put(t.Context(), tenant.Condition{}, tenant.Draft{
 			Name: "a", Hosts: []string{"a.example"}, Settings: settings,
 		})
 		if (err == nil) != good {

@@ -1,4 +1,4 @@
-package node
+package node_test
 
 import (
 	"bytes"
@@ -48,7 +48,7 @@ func inRigWithFiles(t *testing.T, shared secret.Secret, test func(r *rig)) {
 }
 
 // rotate runs one rotation step from this node. It fails the test unless all nodes apply and persist the change.
-func (c *chaosNode) rotate(change keyring.Change) {
+func (c *machine) rotate(change keyring.Change) {
 	c.rig.t.Helper()
 	nodes, err := c.running().keys.Change(context.Background(), change)
 	if err != nil {
@@ -61,7 +61,7 @@ func (c *chaosNode) rotate(change keyring.Change) {
 	}
 }
 
-func (c *chaosNode) refuses(change keyring.Change, why string) {
+func (c *machine) refuses(change keyring.Change, why string) {
 	c.rig.t.Helper()
 	before := c.rig.nodes[0].running().keys.List(context.Background())
 	_, err := c.running().keys.Change(context.Background(), change)
@@ -139,7 +139,7 @@ func TestSecretRotationRefusesToLockOutANode(t *testing.T) {
 	remove := keyring.Change{Step: keyring.Remove, Fingerprint: old.Fingerprint()}
 	inRigWithFiles(t, old, func(r *rig) {
 		a, b, c := r.nodes[0], r.nodes[1], r.nodes[2]
-		save := func(n *chaosNode, secrets ...secret.Secret) {
+		save := func(n *machine, secrets ...secret.Secret) {
 			t.Helper()
 			if err := n.file.Save(secrets); err != nil {
 				t.Fatal(err)

@@ -1,4 +1,4 @@
-package node
+package node_test
 
 import (
 	"context"
@@ -15,6 +15,7 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"klatch/internal/document"
+	"klatch/internal/node"
 	"klatch/internal/record"
 	"klatch/internal/sessiondb"
 	"klatch/internal/tenant"
@@ -121,9 +122,8 @@ func lieToNodes(r *rig, seed uint64) {
 		incarnations: []uint64{victim.incarnation, other.incarnation},
 	}
 	mad := proto.Sender{Node: forged, Incarnation: 666}
-	handler := victim.receiver()
 	for range 20_000 {
-		handler.Apply(mad, l.item())
+		victim.Receive(mad, l.item())
 		if l.IntN(1000) == 0 {
 			time.Sleep(time.Duration(l.Int64N(int64(100 * time.Millisecond))))
 		}
@@ -209,14 +209,15 @@ func TestForgedLeaveReleasesNoLock(t *testing.T) {
 
 // joinMad adds a rogue member that has the cluster's keys but is not a klatch node. It returns a function that sends
 // raw messages to the given node.
-func (r *rig) joinMad(to *chaosNode) (send func(message []byte) error) {
+func (r *rig) joinMad(to *machine) (send func(message []byte) error) {
 	r.t.Helper()
 	transport, err := r.network.Transport(netsim.Addr(99))
 	if err != nil {
 		r.t.Fatal(err)
 	}
 	conf := memberlist.DefaultLANConfig()
-	conf.Name, conf.Label, conf.SecretKey, conf.Transport = "mad.1", valid().Cluster, simSecret.GossipKey(), transport
+	conf.Name, conf.Label = "mad.1", node.ValidConfig().Cluster
+	conf.SecretKey, conf.Transport = simSecret.GossipKey(), transport
 	conf.DelegateProtocolMin, conf.DelegateProtocolMax, conf.DelegateProtocolVersion = 4, 4, 4
 	conf.LogOutput, conf.EnableCompression = io.Discard, false
 	mad, err := memberlist.Create(conf)

@@ -24,16 +24,16 @@ func (n *Node) WriteMetrics(out metrics.Writer) {
 			oneIf(refused), "setting", setting)
 	}
 	out.Gauge("klatch_tenants", "Tenants known to this node, excluding the default tenant.",
-		float64(n.engine.tenants.Len()))
+		float64(n.tenants.Len()))
 	writeStoreMetrics(n, out)
-	writeUsage(n.engine.records.Quotas.Tenants(), out)
-	near := n.engine.records.Stats()
-	near.ReplicasDropped += n.engine.unusableReplicas.Load()
-	writeCacheMetrics(near, n.engine.purges.Stats(), out)
-	n.engine.caches.WriteMetrics(out)
-	writeSessionMetrics(n.engine.sessions.Stats(), out)
-	writeClusterMetrics(n.engine.cluster, out)
-	writeTraffic(n.engine.tenants.traffic, out)
+	writeUsage(n.records.Quotas.Tenants(), out)
+	near := n.records.Stats()
+	near.ReplicasDropped += n.unusableReplicas.Load()
+	writeCacheMetrics(near, n.purges.Stats(), out)
+	n.caches.WriteMetrics(out)
+	writeSessionMetrics(n.sessions.Stats(), out)
+	writeClusterMetrics(n.cluster, out)
+	writeTraffic(n.tenants.traffic, out)
 }
 
 func writeStoreMetrics(n *Node, out metrics.Writer) {
@@ -59,7 +59,7 @@ func writeStoreMetrics(n *Node, out metrics.Writer) {
 	if space := n.storeDisk.space.Load(); space != nil {
 		out.Gauge("klatch_store_disk_free_bytes", "Free space on the store's disk.", float64(space.Free))
 	}
-	if own, ok := n.store.(store.Peered); ok {
+	if own, ok := n.storage.driver.(store.Peered); ok {
 		if now, here := own.Measure(); here {
 			const name = "klatch_store_bytes"
 			const help = "Size of this node's embedded store: the whole file, and the part in use."

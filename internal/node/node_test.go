@@ -2,6 +2,8 @@ package node
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"net"
 	"net/http"
 	"os"
@@ -14,6 +16,7 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/internal/config"
+	"klatch/internal/sessiondb"
 	"klatch/internal/testkit"
 )
 
@@ -93,4 +96,58 @@ func TestStartFailureReleasesResources(t *testing.T) {
 		}
 		again.Close()
 	}
+}
+
+// This test takes lockTimeout, which is how long the stopping node lets the request wait.
+func TestLeaseWaitersAreReleasedOnLeave(t *testing.T) {
+	t.Parallel()
+	n, err := Start(t.Context(), valid(), NewServers(), "test", zap.NewNop())
+	if err != nil {
+		t.Fatal(err)
+	}
+	s, err := n.Sessions().Create(t.Context(), sessiondb.Draft{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, _, err := n.sessions.Locker().AcquireForClient(t.Context(), s.ID(),
+		sessiondb.LeaseOptions{TTL: time.Minute}); err != nil {
+		t.Fatal(err)
+	}
+	answered := make(chan error, 1)
+	go func() {
+		response, err := http.Post("http://"+n.Address("http")+"/v1/sessions/"+s.ID()+"/lock", "application/json",
+			strings.NewReader(`{"wait":"1m"}`))
+		if err == nil {
+			response.Body.Close()
+			if response.StatusCode != http.StatusLocked || response.Header.Get("Retry-After") == "" {
+				err = fmt.Errorf("%s, Retry-After %q", response.Status, response.Header.Get("Retry-After"))
+			}
+		}
+		answered <- err
+	}()
+	for n.sessions.Stats().LeaseWaits == 0 {
+		time.Sleep(time.Millisecond)
+	}
+	n.Drain(false)
+	if err := n.Run(t.Context()); err != nil {
+		t.Errorf("Run() = %v, want nil", err)
+	}
+	if err := <-answered; err != nil {
+		t.Errorf("waiting request got %v, want 423 with Retry-After", err)
+	}
+	http.DefaultClient.CloseIdleConnections()
+}
+
+func second[T any](_ T, err error) error { return err }
+
+func TestNodeThatIsToldToLeaveSaysSo(t *testing.T) {
+	onSite(t, func(t *testing.T, s *site) {
+		n := s.start(nil, 1)[0]
+		awaitState(t, n, "ready")
+		n.Drain(true)
+		<-n.Done()
+		if ready, _ := n.Ready(); ready || !errors.Is(n.Err(), errToldToLeave) || n.Close() != nil {
+			t.Errorf("Ready() = %t, Err() = %v, Close() = %v, want false, the reason, nil", ready, n.Err(), n.Close())
+		}
+	})
 }

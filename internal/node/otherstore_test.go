@@ -24,7 +24,7 @@ func startWithStore(t *testing.T, secretFile, name, file string, join ...string)
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = n.stop(t.Context()) })
+	t.Cleanup(func() { _ = n.Close() })
 	return n
 }
 
@@ -34,7 +34,7 @@ func TestStoreMismatchKeepsNodeUnready(t *testing.T) {
 		"copy.db")
 	old := startWithStore(t, secretFile, "n0", shared)
 	awaitState(t, old, "ready")
-	if err := old.stop(t.Context()); err != nil {
+	if err := old.Close(); err != nil {
 		t.Fatal(err)
 	}
 	content, err := os.ReadFile(shared)
@@ -47,17 +47,17 @@ func TestStoreMismatchKeepsNodeUnready(t *testing.T) {
 
 	first := startWithStore(t, secretFile, "n1", shared)
 	awaitState(t, first, "ready")
-	second := startWithStore(t, secretFile, "n2", shared, first.engine.cluster.Address())
+	second := startWithStore(t, secretFile, "n2", shared, first.cluster.Address())
 	awaitState(t, second, "ready")
 	for name, file := range map[string]string{"n3": own, "n4": copied} {
-		n := startWithStore(t, secretFile, name, file, first.engine.cluster.Address())
+		n := startWithStore(t, secretFile, name, file, first.cluster.Address())
 		awaitState(t, n, "other-store")
 		if proto.NodeState(n.state.Load()) != proto.Joining {
 			t.Errorf("%s left the joining state, want it to stay there", name)
 		}
 		text := n.problems.Now()[0].Text
 		for _, part := range []string{
-			name, file, "n1", first.engine.cluster.Address(), shared, "--store=cluster:", "--store=sqlite:" + shared,
+			name, file, "n1", first.cluster.Address(), shared, "--store=cluster:", "--store=sqlite:" + shared,
 			"without --join",
 		} {
 			if !strings.Contains(text, part) {

@@ -1,4 +1,4 @@
-package node
+package node_test
 
 import (
 	"context"
@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"klatch/cluster"
+	"klatch/internal/config"
 	"klatch/internal/document"
 	"klatch/internal/record"
 	"klatch/internal/sessiondb"
@@ -21,8 +22,8 @@ import (
 // cachedKind is one record of a kind that nodes serve from memory.
 type cachedKind struct {
 	name   string
-	read   func(*chaosEngine) error // returns nil if the node serves the record
-	remove func(*chaosEngine) error
+	read   func(*process) error // returns nil if the node serves the record
+	remove func(*process) error
 }
 
 var errRemoved = errors.New("removed")
@@ -33,8 +34,8 @@ func (r *rig) cacheEachKind() []cachedKind {
 	ctx, first := context.Background(), r.nodes[0].running()
 	login, err := first.sessions.Create(ctx, sessiondb.Draft{User: "alice"})
 	id := r.nodes[0].create("v")
-	load := func(id string) func(*chaosEngine) error {
-		return func(e *chaosEngine) error {
+	load := func(id string) func(*process) error {
+		return func(e *process) error {
 			return second(e.sessions.Load(ctx, id, sessiondb.LoadOptions{Passive: true}))
 		}
 	}
@@ -44,31 +45,31 @@ func (r *rig) cacheEachKind() []cachedKind {
 		r.t.Fatal(err)
 	}
 	kinds := []cachedKind{
-		{"session", load(id), func(e *chaosEngine) error { return second(e.sessions.Delete(ctx, id)) }},
-		{"user", load(login.ID()), func(e *chaosEngine) error {
+		{"session", load(id), func(e *process) error { return second(e.sessions.Delete(ctx, id)) }},
+		{"user", load(login.ID()), func(e *process) error {
 			return second(e.sessions.Users().RevokeAll(ctx, "alice"))
 		}},
-		{"document", func(e *chaosEngine) error {
+		{"document", func(e *process) error {
 			return second(e.documents.Get(ctx, "doc", document.ReadOptions{}))
-		}, func(e *chaosEngine) error {
+		}, func(e *process) error {
 			_, _, err := e.documents.Delete(ctx, "doc", document.Condition{})
 			return err
 		}},
-		{"register", func(e *chaosEngine) error {
+		{"register", func(e *process) error {
 			if v, err := e.registers.get(ctx, "key", record.Local); len(v.Body) > 0 || err != nil {
 				return err
 			}
 			return errRemoved
-		}, func(e *chaosEngine) error { return e.registers.set(ctx, "key", "") }},
-		{"cached response", func(e *chaosEngine) error {
+		}, func(e *process) error { return e.registers.set(ctx, "key", "") }},
+		{"cached response", func(e *process) error {
 			if _, err := e.purges.Latest(ctx, "t"); err != nil || e.purges.Alive("t", 0, "tag") {
 				return err
 			}
 			return errRemoved
-		}, func(e *chaosEngine) error { return second(e.purges.Purge(ctx, "t", "tag")) }},
-		{"tenant", func(e *chaosEngine) error {
+		}, func(e *process) error { return second(e.purges.Purge(ctx, "t", "tag")) }},
+		{"tenant", func(e *process) error {
 			return second(e.tenants.Get(ctx, "shop"))
-		}, func(e *chaosEngine) error { return second(e.tenants.Remove(ctx, "shop", tenant.Condition{})) }},
+		}, func(e *process) error { return second(e.tenants.Remove(ctx, "shop", tenant.Condition{})) }},
 	}
 	time.Sleep(time.Second)
 	for _, n := range r.nodes {
@@ -90,7 +91,7 @@ func forEachKind(kinds []cachedKind, do func(cachedKind)) {
 	running.Wait()
 }
 
-func (c *chaosNode) wantServed(kinds []cachedKind, want bool) {
+func (c *machine) wantServed(kinds []cachedKind, want bool) {
 	forEachKind(kinds, func(kind cachedKind) {
 		if err := kind.read(c.running()); (err == nil) != want {
 			c.rig.t.Errorf("reading the %s on %s: got error %v, want served = %v", kind.name, c.name, err, want)
@@ -99,13 +100,13 @@ func (c *chaosNode) wantServed(kinds []cachedKind, want bool) {
 }
 
 // removeAll removes the records and waits out the staleness bound.
-func (c *chaosNode) removeAll(kinds []cachedKind) {
+func (c *machine) removeAll(kinds []cachedKind) {
 	bound := time.Now().Add(cluster.MaxLag)
 	c.remove(kinds)
 	time.Sleep(time.Until(bound))
 }
 
-func (c *chaosNode) remove(kinds []cachedKind) {
+func (c *machine) remove(kinds []cachedKind) {
 	forEachKind(kinds, func(kind cachedKind) {
 		if err := kind.remove(c.running()); err != nil {
 			c.rig.t.Errorf("removing the %s on %s: %v", kind.name, c.name, err)
@@ -113,10 +114,11 @@ func (c *chaosNode) remove(kinds []cachedKind) {
 	})
 }
 
-func (c *chaosNode) wantIsolated(want bool) {
+func (c *machine) wantIsolated(want bool) {
 	c.rig.t.Helper()
 	e := c.running()
-	if e.checkIsolation(); e.problems.Has(health.Isolated) != want {
+	e.CheckCluster()
+	if e.problems.Has(health.Isolated) != want {
 		c.rig.t.Errorf("problems of %s: got %v, want isolated = %v", c.name, e.problems.Now(), want)
 	}
 }
@@ -124,13 +126,13 @@ func (c *chaosNode) wantIsolated(want bool) {
 // outageRig has three running nodes with warm caches, and a fourth node that has not started.
 type outageRig struct {
 	*rig
-	n1, n2, n3, n4 *chaosNode
+	n1, n2, n3, n4 *machine
 	kinds          []cachedKind
 	hang           bool
 }
 
 // disconnect makes the store unavailable to the nodes.
-func (r *outageRig) disconnect(nodes ...*chaosNode) {
+func (r *outageRig) disconnect(nodes ...*machine) {
 	for _, n := range nodes {
 		n.faults.disconnect(r.hang)
 	}
@@ -150,14 +152,11 @@ func inOutageRigs(t *testing.T, name string, embedded, available bool, test func
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
 				r := makeRig(t, 4, netsim.Options{Seed: anySeed})
-				r.configure = func(c *Config) { c.Near.PreferAvailability = available }
+				r.configure = func(c *config.Config) { c.Near.PreferAvailability = available }
 				if embedded {
-					r.voters = func() []string { return []string{"n1", "n2", "n3"} }
+					r.voters = []string{"n1", "n2", "n3"}
 				}
 				nodes := r.nodes
-				for _, n := range nodes {
-					n.down = n.faults.isDown
-				}
 				r.nodes = nodes[:3]
 				r.start()
 				r.nodes = nodes
@@ -278,6 +277,7 @@ func TestOutagePrefersAvailabilityIfConfigured(t *testing.T) {
 	inOutageRigs(t, "a node dies and returns", false, true, func(r *outageRig) {
 		r.disconnect(r.nodes...)
 		r.wantServing(func() {
+			r.await(cluster.MaxLag, "n3 has detected the outage", r.n3.running().records.Down)
 			r.n1.crash()
 			time.Sleep(5 * time.Second)
 			r.n1.start()
@@ -301,9 +301,8 @@ func TestOutageOfZeroServesNothingBeyondMaxAge(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		r := makeRig(t, 1, netsim.Options{Seed: anySeed})
-		r.configure = func(c *Config) { c.Near.MaxAge, c.Near.StaleIfError = 20*time.Second, 0 }
+		r.configure = func(c *config.Config) { c.Near.MaxAge, c.Near.StaleIfError = 20*time.Second, 0 }
 		n := r.nodes[0]
-		n.down = n.faults.isDown
 		r.start()
 		time.Sleep(time.Second)
 		kinds := r.cacheEachKind()

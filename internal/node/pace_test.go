@@ -21,7 +21,7 @@ func TestSlowRequestBodyClosesConnection(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = n.stop(t.Context()) })
+	t.Cleanup(func() { _ = n.Close() })
 
 	var clients sync.WaitGroup
 	for listener, path := range map[string]string{

@@ -23,9 +23,9 @@ func (n *Node) openSocket() (err error) {
 	cfg := n.config
 	logger := n.logger.Named("cluster")
 	if cfg.Gossip == config.AutoGossip {
-		n.engine.socket, err = cluster.ListenNear(config.StoreServers(cfg.Store), cfg.Advertise, logger)
+		n.socket, err = cluster.ListenNear(config.StoreServers(cfg.Store), cfg.Advertise, logger)
 	} else {
-		n.engine.socket, err = cluster.Listen(cfg.Gossip, cfg.Advertise, cfg.Join, logger)
+		n.socket, err = cluster.Listen(cfg.Gossip, cfg.Advertise, cfg.Join, logger)
 	}
 	switch {
 	case errors.Is(err, cluster.ErrInvalid) || errors.Is(err, cluster.ErrAdvertise):
@@ -35,9 +35,9 @@ func (n *Node) openSocket() (err error) {
 	case err != nil:
 		return err
 	}
-	n.resources.pushCloser(n.engine.socket.Close)
+	n.onStop.resources.pushCloser(n.socket.Close)
 	if !n.config.Peered() {
-		return n.engine.socket.TLS().Close() // only the embedded store uses TLS on this address
+		return n.socket.TLS().Close() // only the embedded store uses TLS on this address
 	}
 	return nil
 }
@@ -52,11 +52,11 @@ const replaceVoterAfter = 10 * time.Minute
 
 // handOver blocks until the store no longer depends on this node. It must be called after the node's last write.
 func (n *Node) handOver(ctx context.Context) error {
-	leaver, ok := n.store.(store.Leaver)
+	leaver, ok := n.storage.driver.(store.Leaver)
 	if !ok || !n.Draining() { // a failed start is not a planned departure
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), handoverTimeout)
+	ctx, cancel := context.WithTimeout(ctx, handoverTimeout)
 	defer cancel()
 	return leaver.Leave(ctx)
 }
@@ -89,15 +89,15 @@ func (n *Node) peering() *embedding.Peering {
 	}
 	return &embedding.Peering{
 		Node:     n.config.Name,
-		Listener: n.engine.socket.TLS(),
-		Address:  n.engine.socket.Address(),
+		Listener: n.socket.TLS(),
+		Address:  n.socket.Address(),
 		Seeds:    n.config.Join,
 		Gossiped: n.gossiped,
 		Secrets: func() []secret.Secret {
-			if n.engine.joined.Load() {
-				return n.engine.keys.Secrets()
+			if n.created.Load() {
+				return n.keys.Secrets()
 			}
-			return n.engine.secrets // the node is still starting
+			return n.secrets // the node is still starting
 		},
 		Voters:       n.config.StoreVoters,
 		ReplaceAfter: replaceVoterAfter,
@@ -107,10 +107,10 @@ func (n *Node) peering() *embedding.Peering {
 
 // gossiped returns the gossip addresses of the other live nodes.
 func (n *Node) gossiped() (addresses []string) {
-	if !n.engine.joined.Load() { // the store opens before the engine, which has no cluster yet
+	if !n.created.Load() { // the store opens before the cluster
 		return nil
 	}
-	for _, member := range n.engine.cluster.Members() {
+	for _, member := range n.cluster.Members() {
 		if member.Alive && !member.Self {
 			addresses = append(addresses, member.Address)
 		}

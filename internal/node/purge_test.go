@@ -1,4 +1,4 @@
-package node
+package node_test
 
 import (
 	"context"
@@ -20,7 +20,7 @@ type edge struct {
 	origin *origin
 
 	mu      sync.Mutex // guards the fields below
-	objects map[*chaosEngine]map[string]object
+	objects map[*process]map[string]object
 }
 
 type object struct {
@@ -55,14 +55,14 @@ func (o *origin) change(scope string) int {
 	return o.content[scope]
 }
 
-func (e *edge) kept(at *chaosEngine, scope string) (object, bool) {
+func (e *edge) kept(at *process, scope string) (object, bool) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	o, ok := e.objects[at][scope]
 	return o, ok
 }
 
-func (e *edge) keep(at *chaosEngine, scope string, o object) {
+func (e *edge) keep(at *process, scope string, o object) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.objects[at] == nil {
@@ -73,7 +73,7 @@ func (e *edge) keep(at *chaosEngine, scope string, o object) {
 
 // get fetches an object as a caching proxy would. way is the origin's response latency, during which its content may
 // change.
-func (e *edge) get(ctx context.Context, at *chaosEngine, scope string, way time.Duration) (content int, err error) {
+func (e *edge) get(ctx context.Context, at *process, scope string, way time.Duration) (content int, err error) {
 	if _, err := at.purges.Latest(ctx, "shop"); err != nil {
 		return 0, err
 	}
@@ -111,7 +111,7 @@ func (o *origin) check(t *testing.T, node, scope string, content int, requested 
 func purgeWorkload(s *simulation) {
 	s.begin()
 	o := &origin{content: map[string]int{}}
-	e := &edge{origin: o, objects: map[*chaosEngine]map[string]object{}}
+	e := &edge{origin: o, objects: map[*process]map[string]object{}}
 	var responses atomic.Int64
 	for i := range 8 {
 		random := rand.New(rand.NewPCG(s.seed, uint64(i+1)))
@@ -137,7 +137,7 @@ func purgeWorkload(s *simulation) {
 	}
 }
 
-func (o *origin) purge(at *chaosNode, scope string) {
+func (o *origin) purge(at *machine, scope string) {
 	engine := at.running()
 	if engine == nil {
 		return
@@ -153,7 +153,7 @@ func (o *origin) purge(at *chaosNode, scope string) {
 }
 
 // fetchAndVerify fetches an object from a node and verifies it. It reports whether the node responded.
-func (e *edge) fetchAndVerify(t *testing.T, at *chaosNode, scope string, way time.Duration) bool {
+func (e *edge) fetchAndVerify(t *testing.T, at *machine, scope string, way time.Duration) bool {
 	engine := at.running()
 	if engine == nil {
 		return false
@@ -172,7 +172,7 @@ func TestPurgeBurstsOnAllNodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, 3, netsim.Options{Seed: anySeed, Conditions: netsim.Conditions{Delay: 200 * time.Microsecond}})
 		o := &origin{content: map[string]int{}}
-		e := &edge{origin: o, objects: map[*chaosEngine]map[string]object{}}
+		e := &edge{origin: o, objects: map[*process]map[string]object{}}
 		const clients, each = 12, 20
 		var purgers sync.WaitGroup
 		for c := range clients {

@@ -21,6 +21,9 @@ func (n *Node) Ready() (ready bool, state string) {
 	if s == proto.Draining {
 		return false, s.String()
 	}
+	if n.stopping.Load() {
+		return false, "stopped"
+	}
 	for _, problem := range n.problems.Now() {
 		if problem.Kind.NotReady {
 			return false, problem.Kind.Name
@@ -41,10 +44,10 @@ func (n *Node) watchCluster(ctx context.Context) {
 
 // checkCluster updates the peer-related problems.
 func (n *Node) checkCluster() {
-	n.problems.SetIf(n.engine.cluster.NameTaken(), health.NameTaken, // by an older node
+	n.problems.SetIf(n.cluster.NameTaken(), health.NameTaken, // by an older node
 		"another live node is also named %s: start this node with another --name", n.config.Name)
 
-	ahead, clocks := n.engine.cluster.Clock()
+	ahead, clocks := n.cluster.Clock()
 	skew := ahead.Abs().Round(time.Millisecond)
 	n.problems.SetIf(skew > maxClockError && clocks > 2, health.ClockOff,
 		"the clock of this node differs by %s from the clocks of the other nodes: synchronize it with NTP", skew)
@@ -53,20 +56,20 @@ func (n *Node) checkCluster() {
 
 	// A node that its peers cannot reach sees their changes only through the store. Without seeds, that is a valid
 	// deployment, so reachability reports it and the node stays ready.
-	triedBy := n.engine.cluster.Unreached()
+	triedBy := n.cluster.Unreached()
 	n.problems.SetIf(len(triedBy) > 0 && !n.config.SeedsInStore(), health.Unreachable,
 		"no other node can connect to this node at %s (tried by %s): start it with --advertise=IP:PORT, "+
 			"the address at which they reach it, and let them connect by TCP and UDP",
-		n.engine.cluster.Address(), strings.Join(triedBy, ", "))
+		n.cluster.Address(), strings.Join(triedBy, ", "))
 
-	blocked := n.engine.cluster.UDPBlocked()
+	blocked := n.cluster.UDPBlocked()
 	n.problems.SetIf(len(blocked) > 0, health.UDPBlocked,
 		"UDP datagrams from %s do not reach this node at %s, so membership relies on TCP alone: "+
 			"open that port for UDP, and check that datagrams of 1400 bytes pass",
-		strings.Join(blocked, ", "), n.engine.cluster.Address())
+		strings.Join(blocked, ", "), n.cluster.Address())
 
 	// An isolated node stays so until its writes recover, or it would be ready and refuse them all.
 	if !n.problems.Has(health.Isolated) || !n.storage.observed.Recovering() {
-		n.engine.checkIsolation()
+		n.checkIsolation()
 	}
 }

@@ -23,16 +23,16 @@ func TestNameConflictKeepsNodeUnreadyUntilResolved(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		t.Cleanup(func() { _ = n.stop(t.Context()) })
+		t.Cleanup(func() { _ = n.Close() })
 		return n
 	}
 	first := start()
 	awaitState(t, first, "ready")
 	time.Sleep(2 * time.Millisecond) // start times are compared in milliseconds
-	second := start(first.engine.cluster.Address())
+	second := start(first.cluster.Address())
 	awaitState(t, second, "name-taken")
 	awaitState(t, first, "ready")
-	if err := first.stop(t.Context()); err != nil {
+	if err := first.Close(); err != nil {
 		t.Error(err)
 	}
 	awaitState(t, second, "ready")
@@ -45,7 +45,7 @@ func TestNameIsRefusedIfLiveAndReusedAfterCrash(t *testing.T) {
 		config.Store, config.SecretFile = "sqlite:"+filepath.Join(dir, "klatch.db"), filepath.Join(dir, "secret")
 		n, err := Start(t.Context(), config, NewServers(), "test", zap.NewNop())
 		if err == nil {
-			t.Cleanup(func() { _ = n.stop(t.Context()) })
+			t.Cleanup(func() { _ = n.Close() })
 		}
 		return n, err
 	}
@@ -57,14 +57,14 @@ func TestNameIsRefusedIfLiveAndReusedAfterCrash(t *testing.T) {
 	t.Run("live", func(t *testing.T) {
 		testkit.Integration(t) // the first node counts as live only if it replies within 500 ms, over a real socket
 		if _, err := start(); err == nil || !strings.Contains(err.Error(), "name-taken") ||
-			!strings.Contains(err.Error(), first.engine.cluster.Address()) {
+			!strings.Contains(err.Error(), first.cluster.Address()) {
 			t.Fatalf("got %v, want an error that says where the other node is", err)
 		}
 		awaitState(t, first, "ready")
 	})
 
-	first.engine.liveness.Close() // simulate a crash: the record stays, but the node stops responding
-	if err := first.engine.cluster.Close(); err != nil {
+	first.liveness.Close() // simulate a crash: the record stays, but the node stops responding
+	if err := first.cluster.Close(); err != nil {
 		t.Fatal(err)
 	}
 	second, err := start()
@@ -102,7 +102,7 @@ func TestDifferingSettingsAreReported(t *testing.T) {
 				t.Errorf("%s: ready = %t with problems %v, want true and %q", n.Name(), ready, got, want)
 			}
 		}
-		noError(t, odd.stop(t.Context()))
+		noError(t, odd.Close())
 		s.wantWhole(time.Minute, nodes...)
 	})
 }

@@ -1,4 +1,4 @@
-package node
+package node_test
 
 import (
 	"encoding/json"
@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"klatch/internal/config"
 	"klatch/internal/document"
 	"klatch/internal/record"
 	"klatch/internal/testkit/netsim"
@@ -52,13 +53,13 @@ func TestNewKindNeedsNoWiring(t *testing.T) {
 		_, err = r.store.Put(ctx, key, unannounced, store.PutOptions{TTL: store.Forever})
 		r.must(err)
 		r.wantCoherence(2, 2)
-		node.receiver().RaiseBarrier("test")
+		node.RaiseBarrier("test")
 		expect("after a staleness barrier", 3)
 	})
 }
 
 // setRegisters sets the registers "0" to "n-1" to 10 KiB each.
-func (r *rig) setRegisters(e *chaosEngine, n int) {
+func (r *rig) setRegisters(e *process, n int) {
 	r.t.Helper()
 	for i := range n {
 		r.must(e.registers.set(r.t.Context(), fmt.Sprint(i), strings.Repeat("x", 10<<10)))
@@ -71,7 +72,7 @@ func TestBulkKindsMayUseTheWholeNearCache(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const budget = 1 << 20
 		r := makeRig(t, 1, netsim.Options{})
-		r.configure = func(c *Config) { c.Near.MaxBytes = budget }
+		r.configure = func(c *config.Config) { c.Near.MaxBytes = budget }
 		r.start()
 		node := r.nodes[0].running()
 		r.setRegisters(node, 200)
@@ -86,7 +87,7 @@ func TestBulkKindsCannotEvictAllOtherKinds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const budget, documents = 1 << 20, 40 // the documents need just under half
 		r := makeRig(t, 1, netsim.Options{})
-		r.configure = func(c *Config) { c.Near.MaxBytes = budget }
+		r.configure = func(c *config.Config) { c.Near.MaxBytes = budget }
 		r.start()
 		node := r.nodes[0].running()
 		draft := document.Draft{ContentType: "text/plain", Body: make([]byte, 10<<10)}
@@ -134,7 +135,7 @@ func TestTombstonesOutliveStaleIfError(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const outage = 24 * time.Hour
 		r := makeRig(t, 1, netsim.Options{})
-		r.configure = func(c *Config) { c.Near.StaleIfError = outage }
+		r.configure = func(c *config.Config) { c.Near.StaleIfError = outage }
 		r.start()
 		node, ctx := r.nodes[0].running(), t.Context()
 		_, _, err := node.documents.Delete(ctx, "a", document.Condition{})

@@ -105,10 +105,10 @@ func (n *Node) Reload() {
 	case n.reload <- struct{}{}:
 	default: // a reload is already pending
 	}
-	if _, stored := n.engine.keeper.(keyring.Stored); stored { // followSecrets rereads it
+	if _, stored := n.keeper.(keyring.Stored); stored { // followSecrets rereads it
 		return
 	}
-	if err := n.engine.keys.Reload(); err != nil {
+	if err := n.keys.Reload(); err != nil {
 		n.logger.Error("cannot reload the cluster secret file; keeping the previous secrets", zap.Error(err))
 	}
 }

@@ -29,7 +29,7 @@ func (s *site) wantStreams(nodes ...*Node) {
 	s.t.Helper()
 	testkit.WaitFor(s.t, 10*time.Second, "the nodes have streams to each other only", func() bool {
 		return !slices.ContainsFunc(nodes, func(n *Node) bool {
-			return n.engine.cluster.Stats().Streams.Peers != len(nodes)-1
+			return n.cluster.Stats().Streams.Peers != len(nodes)-1
 		})
 	})
 }
@@ -57,19 +57,21 @@ func (s *site) intrude(dump store.Store, as proto.Sender, number int) *intruder 
 	noError(s.t, err)
 	i := new(intruder)
 	i.Cluster, err = cluster.New(cluster.Options{
-		Name: as.Node, Incarnation: as.Incarnation, Handler: i, Transport: transport,
+		Name: as.Node, Incarnation: as.Incarnation, Transport: transport,
 		Seeds: []string{netsim.Addr(1).String()}, Keys: [][]byte{stolen.GossipKey()},
-		Meta: proto.NodeMeta{StoreID: read(identity.Key())},
+	})
+	noError(s.t, err)
+	s.t.Cleanup(func() { i.Close() })
+	noError(s.t, i.Start(cluster.Services{
+		Handler: i,
+		Meta:    proto.NodeMeta{StoreID: read(identity.Key())},
 		Channels: map[proto.Channel]cluster.ChannelHandler{
 			proto.ChannelReplicas: func(proto.Sender, []byte, time.Time) { i.received.Add(1) },
 		},
 		PeerKey: func(ctx context.Context, peer proto.Sender) (ed25519.PublicKey, error) {
 			return liveness.PublicKey(ctx, dump, nil, peer)
 		},
-	})
-	noError(s.t, err)
-	s.t.Cleanup(func() { i.Close() })
-	i.Start()
+	}))
 	return i
 }
 
@@ -85,9 +87,8 @@ func TestReplicaStreamsNeedWriteAccessToTheStore(t *testing.T) {
 			onSite(t, func(t *testing.T, s *site) {
 				ctx, nodes := t.Context(), s.start(nil, 1)
 				elsewhere := &site{t: t, db: fake.NewStore(memory.New(memory.Options{})), network: s.network}
-				currentSite.Store(elsewhere)
 				elsewhere.logger = s.logger
-				created, err := elsewhere.start(nil, 9)[0].engine.sessions.Create(ctx, sessiondb.Draft{})
+				created, err := elsewhere.start(nil, 9)[0].sessions.Create(ctx, sessiondb.Draft{})
 				noError(t, err)
 				key := proto.NewKey(proto.DefaultTenant, proto.KindSession, created.ID())
 				forged, err := elsewhere.db.Get(ctx, key)
@@ -101,7 +102,7 @@ func TestReplicaStreamsNeedWriteAccessToTheStore(t *testing.T) {
 					s.put(proto.NodeKey(proto.DefaultTenant, as.Node), record.Encode(), store.Forever)
 				}
 				if tt.impersonates {
-					register(nodes[0].engine.cluster.PublicKey()) // any key whose private half the intruder lacks
+					register(nodes[0].cluster.PublicKey()) // any key whose private half the intruder lacks
 				}
 				dump := &site{t: t, db: fake.NewStore(memory.New(memory.Options{}))}
 				noError(t, s.db.Snapshot(ctx, func(key proto.Key, value []byte, _ time.Time) error {
@@ -113,15 +114,15 @@ func TestReplicaStreamsNeedWriteAccessToTheStore(t *testing.T) {
 					register(i.PublicKey())
 				}
 				time.Sleep(5 * time.Second)
-				if _, member := nodes[0].engine.cluster.Incarnation(as.Node); !member {
+				if _, member := nodes[0].cluster.Incarnation(as.Node); !member {
 					t.Fatal("the intruder is not a member")
 				}
 
 				replica := proto.Replica{Key: key, CAS: 7, Version: decoded.Version, Value: forged.Value}
 				i.Send(proto.ChannelReplicas, replica.Encode(), time.Now())
-				noError(t, second(nodes[0].engine.sessions.Create(ctx, sessiondb.Draft{})))
+				noError(t, second(nodes[0].sessions.Create(ctx, sessiondb.Draft{})))
 				time.Sleep(100 * time.Millisecond)
-				_, err = nodes[0].engine.sessions.Load(ctx, created.ID(), sessiondb.LoadOptions{Passive: true})
+				_, err = nodes[0].sessions.Load(ctx, created.ID(), sessiondb.LoadOptions{Passive: true})
 				if served, read := err == nil, i.received.Load() > 0; served != tt.writes || read != tt.writes {
 					t.Errorf("forged session served: %t, replica read: %t, want %t", served, read, tt.writes)
 				}
@@ -158,15 +159,15 @@ func TestPublicKeysAreAuthenticatedByTheStoreKey(t *testing.T) {
 		s.wantStreams(nodes...)
 		genuine, err := s.db.Get(t.Context(), proto.NodeKey(proto.DefaultTenant, "n2"))
 		noError(t, err)
-		as := proto.Sender{Node: "n3", Incarnation: nodes[1].engine.incarnation}
-		plain := proto.NodeRecord{Incarnation: as.Incarnation, PublicKey: string(nodes[1].engine.cluster.PublicKey())}
+		as := proto.Sender{Node: "n3", Incarnation: nodes[1].self.Incarnation}
+		plain := proto.NodeRecord{Incarnation: as.Incarnation, PublicKey: string(nodes[1].cluster.PublicKey())}
 		for name, forged := range map[string][]byte{"unencrypted": plain.Encode(), "copied": genuine.Value} {
 			s.put(proto.NodeKey(proto.DefaultTenant, as.Node), forged, store.Forever)
-			if key, err := nodes[0].engine.peerKey(t.Context(), as); err == nil {
+			if key, err := nodes[0].storage.peerKey(t.Context(), as); err == nil {
 				t.Errorf("peerKey(%s record) = %x, want an error", name, key)
 			}
 		}
-		if key, err := nodes[0].engine.peerKey(t.Context(), proto.Sender{Node: "n2", Incarnation: 2}); err == nil {
+		if key, err := nodes[0].storage.peerKey(t.Context(), proto.Sender{Node: "n2", Incarnation: 2}); err == nil {
 			t.Errorf("peerKey(another incarnation) = %x, want an error", key)
 		}
 	})
@@ -192,8 +193,8 @@ func (r *replicaCounts) Counters(name, _, _ string, counts metrics.Counts, _ ...
 func TestReplicaStatesAreCounted(t *testing.T) {
 	onSite(t, func(t *testing.T, s *site) {
 		nodes, ids := s.startInUse(3)
-		noError(t, second(nodes[1].engine.sessions.Load(t.Context(), ids[0], sessiondb.LoadOptions{Passive: true})))
-		nodes[0].engine.cluster.Send(proto.ChannelReplicas, []byte("malformed"), time.Now())
+		noError(t, second(nodes[1].sessions.Load(t.Context(), ids[0], sessiondb.LoadOptions{Passive: true})))
+		nodes[0].cluster.Send(proto.ChannelReplicas, []byte("malformed"), time.Now())
 		time.Sleep(100 * time.Millisecond)
 		var got replicaCounts
 		nodes[1].WriteMetrics(&got)

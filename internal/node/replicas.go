@@ -3,7 +3,6 @@ package node
 import (
 	"context"
 	"crypto/ed25519"
-	"maps"
 	"time"
 
 	"klatch/cluster"
@@ -15,43 +14,40 @@ import (
 // The record engine decides what to replicate and what to accept. This file connects it to the cluster's streams. See
 // docs/design/decisions.md#replica-streams.
 
-func (e *engine) replicates() bool { return e.config.Replication != config.ReplicateOff }
+func (s *services) replicates() bool { return s.config.Replication != config.ReplicateOff }
 
 // replicator returns the value of record.Options.Replicate.
-func (e *engine) replicator() func(proto.Replica, time.Time) {
-	if !e.replicates() {
+func (s *services) replicator() func(proto.Replica, time.Time) {
+	if !s.replicates() {
 		return nil
 	}
 	return func(r proto.Replica, began time.Time) {
 		// A node that has found another store in place of its own still has its streams, until it adopts the new ID.
-		if c := e.publisher.cluster.Load(); c != nil && c.Streaming() && (e.sameStore == nil || e.sameStore(began)) {
-			c.Send(proto.ChannelReplicas, r.Encode(), began)
+		if s.publisher.Streaming() && s.storage.identity.Holds(began) {
+			s.publisher.Send(proto.ChannelReplicas, r.Encode(), began)
 		}
 	}
 }
 
-// channels returns the value of cluster.Options.Channels.
-func (e *engine) channels() map[proto.Channel]cluster.ChannelHandler {
+// channels returns the core's part of cluster.Services.Channels.
+func (s *services) channels() map[proto.Channel]cluster.ChannelHandler {
 	channels := map[proto.Channel]cluster.ChannelHandler{}
-	if e.replicates() {
-		channels[proto.ChannelReplicas] = e.receiveReplica
+	if s.replicates() {
+		channels[proto.ChannelReplicas] = s.receiveReplica
 	}
-	maps.Copy(channels, e.offered.Channels)
 	return channels
 }
 
-func (e *engine) receiveReplica(from proto.Sender, payload []byte, began time.Time) {
-	switch r, err := proto.DecodeReplica(payload); {
-	case err != nil || began.IsZero():
-		e.unusableReplicas.Add(1)
-	case e.interceptReplica != nil:
-		e.interceptReplica(from, r, began)
-	default:
-		e.records.ApplyReplica(from, r, began)
+func (s *services) receiveReplica(from proto.Sender, payload []byte, began time.Time) {
+	r, err := proto.DecodeReplica(payload)
+	if err != nil || began.IsZero() {
+		s.unusableReplicas.Add(1)
+		return
 	}
+	s.records.ApplyReplica(from, r, began)
 }
 
-// peerKey implements cluster.Options.PeerKey. Only a node that can write to this node's store can publish a key there.
-func (e *engine) peerKey(ctx context.Context, peer proto.Sender) (ed25519.PublicKey, error) {
-	return liveness.PublicKey(ctx, e.nodeStore, e.nodeRecordKeys(), peer)
+// peerKey implements cluster.Services.PeerKey. Only a node that can write to this store can publish a key there.
+func (s *storage) peerKey(ctx context.Context, peer proto.Sender) (ed25519.PublicKey, error) {
+	return liveness.PublicKey(ctx, s.driver, s.keys.get, peer)
 }

@@ -1,4 +1,4 @@
-package node
+package node_test
 
 import (
 	"flag"
@@ -20,7 +20,7 @@ var visitorsTable = flag.Bool("visitors.table", false,
 	"make TestVisitorsRarelyCauseStoreReads log its figures for several think times, with and without replication")
 
 // inReplicatingRig is like inConfiguredRig, but waits until the streams are open and the first barriers are past.
-func inReplicatingRig(t *testing.T, nodes int, configure func(*Config), test func(r *rig)) {
+func inReplicatingRig(t *testing.T, nodes int, configure func(*config.Config), test func(r *rig)) {
 	t.Helper()
 	inConfiguredRig(t, nodes, configure, func(r *rig) {
 		time.Sleep(3 * time.Second)
@@ -54,7 +54,7 @@ func TestReplicasServeEveryKind(t *testing.T) {
 
 func TestReplicasCarryTheCASOfTouchesAndLocks(t *testing.T) {
 	t.Parallel()
-	inReplicatingRig(t, 2, func(c *Config) { c.Session.Idle = time.Minute }, func(r *rig) {
+	inReplicatingRig(t, 2, func(c *config.Config) { c.Session.Idle = time.Minute }, func(r *rig) {
 		first, other := r.nodes[0], r.nodes[1]
 		id, sessions := first.create("created"), first.running().sessions
 		for _, write := range []func(){
@@ -82,7 +82,7 @@ func TestReplicasCarryTheCASOfTouchesAndLocks(t *testing.T) {
 func TestStickySessionsAreReplicatedOnlyOnRequest(t *testing.T) {
 	t.Parallel()
 	for policy, want := range map[config.Replication]uint64{config.ReplicateAuto: 0, config.ReplicateAlways: 1} {
-		inReplicatingRig(t, 2, func(c *Config) { c.Session.Sticky, c.Replication = true, policy }, func(r *rig) {
+		inReplicatingRig(t, 2, func(c *config.Config) { c.Session.Sticky, c.Replication = true, policy }, func(r *rig) {
 			r.nodes[0].create("v")
 			time.Sleep(time.Second)
 			if got := r.nodes[1].near().ReplicasAccepted; got != want {
@@ -95,7 +95,7 @@ func TestStickySessionsAreReplicatedOnlyOnRequest(t *testing.T) {
 func TestReplicationFollowsTheUseByPeers(t *testing.T) {
 	testkit.Integration(t)
 	t.Parallel()
-	inReplicatingRig(t, 3, func(c *Config) { c.Near.MaxBytes = 16 << 20 }, func(r *rig) {
+	inReplicatingRig(t, 3, func(c *config.Config) { c.Near.MaxBytes = 16 << 20 }, func(r *rig) {
 		const keys = 250 // written once per second
 		writer, readers := r.nodes[0], r.nodes[1:]
 		value := strings.Repeat("x", 12<<10)
@@ -172,7 +172,7 @@ func TestVisitorsRarelyCauseStoreReads(t *testing.T) {
 func readsPerRequest(t *testing.T, nodes int, policy config.Replication, think, speed time.Duration) (reads float64) {
 	defaults := config.Default()
 	maxAge := defaults.Near.MaxAge / speed
-	configure := func(c *Config) {
+	configure := func(c *config.Config) {
 		c.Replication = policy
 		c.Near.MaxAge = maxAge
 		c.Near.MaxBytes = 16 << 20

@@ -1,10 +1,12 @@
-package node
+package node_test
 
 import (
+	"strings"
 	"sync"
 	"testing"
 	"time"
 
+	"klatch/internal/telemetry/health"
 	"klatch/internal/testkit/netsim"
 )
 
@@ -37,14 +39,20 @@ func TestRestartRejoinsDespiteClockSkew(t *testing.T) {
 	}
 }
 
-func TestNameConflictMakesLaterNodeUnready(t *testing.T) {
+func TestNameConflictStopsTheLaterNode(t *testing.T) {
 	t.Parallel()
 	inRig(t, 3, func(r *rig) {
 		first := r.nodes[1]
 		time.Sleep(time.Second)
-		second := &chaosNode{rig: r, name: first.name, addr: netsim.Addr(9), faults: storeFaults{seed: anySeed}}
+		second := &machine{rig: r, name: first.name, addr: netsim.Addr(9), faults: storeFaults{seed: anySeed}}
+		if err := second.tryStart(); !isNameTaken(err) {
+			r.t.Fatalf("starting a namesake of a reachable node: got %v, want name-taken", err)
+		}
+		r.network.Partition(addrs(second))
 		second.start()
-		r.nodes = append(r.nodes, second)
+		r.network.Heal()
+		loser := second.running()
+		defer loser.Close()
 		r.await(3*time.Second, "the second finds its name taken", func() bool {
 			return second.running().cluster.NameTaken()
 		})
@@ -56,12 +64,10 @@ func TestNameConflictMakesLaterNodeUnready(t *testing.T) {
 		if first.running().cluster.NameTaken() {
 			t.Error("NameTaken() on the older node = true, want false")
 		}
-		if !first.trusts() || !second.trusts() {
-			t.Error("the nodes are connected but not in sync")
+		if ready, state := loser.Ready(); ready || state != "stopped" || !isNameTaken(loser.Err()) {
+			t.Errorf("the later node has Ready() = %t, %s and Err() = %v, want false, stopped and name-taken",
+				ready, state, loser.Err())
 		}
-
-		second.leave()
-		r.nodes = r.nodes[:3]
 		r.awaitWhole(time.Second)
 		for _, n := range r.nodes {
 			if incarnation, _ := n.running().cluster.Incarnation(first.name); n != first &&
@@ -70,4 +76,8 @@ func TestNameConflictMakesLaterNodeUnready(t *testing.T) {
 			}
 		}
 	})
+}
+
+func isNameTaken(err error) bool {
+	return err != nil && strings.Contains(err.Error(), health.NameTaken.Name)
 }

@@ -68,7 +68,7 @@ func TestNodeThatMissesARestoreWritesNothingIntoIt(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = n.stop(t.Context()) })
+	t.Cleanup(func() { _ = n.Close() })
 	awaitState(t, n, "ready")
 	made, err := n.Sessions().Create(t.Context(), sessiondb.Draft{})
 	if err != nil {
@@ -80,7 +80,8 @@ func TestNodeThatMissesARestoreWritesNothingIntoIt(t *testing.T) {
 	}
 	setID := func(id string) {
 		opts := store.PutOptions{TTL: store.Forever}
-		if _, err := n.store.Put(t.Context(), proto.StoreIDKey(proto.DefaultTenant), []byte(id), opts); err != nil {
+		_, err := n.storage.driver.Put(t.Context(), proto.StoreIDKey(proto.DefaultTenant), []byte(id), opts)
+		if err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -104,7 +105,7 @@ func TestNodeThatMissesARestoreWritesNothingIntoIt(t *testing.T) {
 	if err != nil {
 		t.Error(err)
 	}
-	record, err := n.store.Get(t.Context(), proto.NewKey(proto.DefaultTenant, proto.KindSession, made.ID()))
+	record, err := n.storage.driver.Get(t.Context(), proto.NewKey(proto.DefaultTenant, proto.KindSession, made.ID()))
 	if err != nil || bytes.Contains(record.Value, []byte("earlier")) {
 		t.Errorf("restored session = %q, %v, want none of the earlier changes", record.Value, err)
 	}

@@ -33,7 +33,7 @@ func TestNodesDropCachedStateAfterFailoverToLaggingStandby(t *testing.T) {
 	noError(t, setCart(ctx, writer, kept.ID(), "lost"))
 	_, _, err = writer.Documents().Put(ctx, "lost", document.Draft{}, document.Condition{})
 	noError(t, err)
-	_, err = writer.engine.tenants.Put(ctx, tenant.Condition{}, tenant.Draft{Name: "lost"})
+	_, err = writer.tenants.Put(ctx, tenant.Condition{}, tenant.Draft{Name: "lost"})
 	noError(t, err)
 	var epoch uint64
 	for _, n := range p.nodes {
@@ -41,9 +41,9 @@ func TestNodesDropCachedStateAfterFailoverToLaggingStandby(t *testing.T) {
 		noError(t, err)
 		_, err = n.Documents().Get(ctx, "lost", document.ReadOptions{})
 		noError(t, err)
-		_, err = n.engine.tenants.Get(ctx, "lost")
+		_, err = n.tenants.Get(ctx, "lost")
 		noError(t, err)
-		epoch, err = n.engine.purges.Current(ctx, proto.DefaultTenant)
+		epoch, err = n.purges.Current(ctx, proto.DefaultTenant)
 		noError(t, err)
 	}
 	p.primary.Stop()
@@ -67,13 +67,13 @@ func TestNodesDropCachedStateAfterFailoverToLaggingStandby(t *testing.T) {
 			t.Errorf("%s: Get(lost document) = %v, want ErrNotFound", n.Name(), err)
 		}
 		testkit.Eventually(t, 30*time.Second, func() error {
-			if n.engine.tenants.Named("lost") != nil {
+			if n.tenants.Named("lost") != nil {
 				return errors.New("the lost tenant is still served")
 			}
-			_, err := n.engine.purges.Latest(ctx, proto.DefaultTenant)
+			_, err := n.purges.Latest(ctx, proto.DefaultTenant)
 			return err
 		})
-		if n.engine.purges.Alive(proto.DefaultTenant, epoch) {
+		if n.purges.Alive(proto.DefaultTenant, epoch) {
 			t.Errorf("%s: an object from before the rollback is valid, want it purged", n.Name())
 		}
 	}
@@ -91,14 +91,14 @@ func TestNodesDoNotWarnAfterSynchronousFailover(t *testing.T) {
 	var barriers []uint64
 	for _, n := range p.nodes {
 		noError(t, write(n))
-		barriers = append(barriers, n.engine.records.Stats().Barriers)
+		barriers = append(barriers, n.records.Stats().Barriers)
 	}
 	p.primary.Stop()
 	_, err := p.standby.Exec("postgres", "SELECT pg_promote()")
 	noError(t, err)
 	for i, n := range p.nodes {
 		testkit.Eventually(t, 30*time.Second, func() error {
-			if stats := n.engine.records.Stats(); stats.Barriers == barriers[i] || stats.Entries > 0 {
+			if stats := n.records.Stats(); stats.Barriers == barriers[i] || stats.Entries > 0 {
 				return fmt.Errorf("%s: cache = %+v, want it reset", n.Name(), stats)
 			}
 			return nil

@@ -29,7 +29,7 @@ func (n *Node) NamedScope(name string) *Scope { return &Scope{node: n, named: tr
 
 // Tenant returns the tenant for a call with the context ctx.
 func (s *Scope) Tenant(ctx context.Context) (*Tenant, error) {
-	tenants := s.node.engine.tenants
+	tenants := s.node.tenants
 	if s.named {
 		return tenants.named(s.name)
 	}
@@ -58,14 +58,14 @@ func (s *Scope) OfContext(ctx context.Context) (*sessiondb.Manager, error) {
 func (s *Scope) OfRequest(r *http.Request) *sessionhttp.Binding {
 	t, err := s.tenantOf(r)
 	if err != nil {
-		return s.node.engine.tenants.failing(err)
+		return s.node.tenants.failing(err)
 	}
 	return &t.binding
 }
 
 // tenantOf is like Tenant, but uses the host of a request that has not passed through the middleware.
 func (s *Scope) tenantOf(r *http.Request) (*Tenant, error) {
-	tenants := s.node.engine.tenants
+	tenants := s.node.tenants
 	if bound, _ := tenants.contextKey.Lookup(r.Context()); s.named || bound != nil {
 		return s.Tenant(r.Context())
 	}
@@ -78,7 +78,7 @@ func (s *Scope) tenantOf(r *http.Request) (*Tenant, error) {
 
 // Subscribe subscribes to topics of t, unless t has been removed. See events.ParseTopic for the syntax.
 func (s *Scope) Subscribe(t *Tenant, topics []string) (*events.Subscriber, error) {
-	if _, err := s.node.engine.tenants.inSpace(t.Space); err != nil {
+	if _, err := s.node.tenants.inSpace(t.Space); err != nil {
 		return nil, err
 	}
 	parsed := make([]events.Topic, len(topics))
@@ -88,7 +88,7 @@ func (s *Scope) Subscribe(t *Tenant, topics []string) (*events.Subscriber, error
 			return nil, err
 		}
 	}
-	return s.node.engine.events.Subscribe(parsed, "")
+	return s.node.events.Subscribe(parsed, "")
 }
 
 // named is like ByName, but refuses the empty name, which is what a program has when it does not know the tenant.

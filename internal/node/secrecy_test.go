@@ -2,7 +2,6 @@ package node
 
 import (
 	"bytes"
-	"context"
 	"encoding/base64"
 	"encoding/hex"
 	"encoding/json"
@@ -179,12 +178,12 @@ func TestOnlyTheCookieAuthenticates(t *testing.T) {
 	s.expect(404, a, "http", "GET", "/v1/session", "")
 	s.send(a, "http", "POST", "/v1/sessions", `{}`)
 	corrupt, _ := sessiondb.ParseToken(s.cookie)
-	if _, err := a.store.Put(t.Context(), proto.NewKey("default", proto.KindSession, corrupt.Secret.ID()),
+	if _, err := a.storage.driver.Put(t.Context(), proto.NewKey("default", proto.KindSession, corrupt.Secret.ID()),
 		[]byte("corrupt"), store.PutOptions{TTL: time.Hour}); err != nil {
 		t.Fatal(err)
 	}
 	s.expect(500, a, "http", "GET", "/v1/session?consistency=latest", "")
-	b.engine.records.RaiseBarrier()                             // b may have a replica of the intact record
+	b.records.RaiseBarrier()                                    // b may have a replica of the intact record
 	s.expect(404, b, "app", "GET", "/app", "")                  // the visitor can start a new session
 	s.send(b, "http", "POST", "/v1/sessions", `{"user":"ann"}`) // this session lives until the test ends
 	alive, _ := sessiondb.ParseToken(s.cookie)
@@ -197,7 +196,7 @@ func TestOnlyTheCookieAuthenticates(t *testing.T) {
 	if unread := listener.unread.Load(); unread > 0 {
 		t.Errorf("%d messages of the gossip could not be decrypted", unread)
 	}
-	if _, err := a.engine.sessions.Load(t.Context(), alive.Secret.ID(), sessiondb.LoadOptions{}); err != nil {
+	if _, err := a.sessions.Load(t.Context(), alive.Secret.ID(), sessiondb.LoadOptions{}); err != nil {
 		t.Fatalf("Load(live session) = %v, want nil", err)
 	}
 	files, err := filepath.Glob(filepath.Join(dir, "klatch.db*"))
@@ -263,7 +262,7 @@ func (e *evidence) search(t *testing.T, n *Node, secrets map[sessiondb.Secret]bo
 			}
 		}
 		for text := range tried {
-			if _, err := n.engine.sessions.Load(t.Context(), sessiondb.Secret(text).ID(),
+			if _, err := n.sessions.Load(t.Context(), sessiondb.Secret(text).ID(),
 				sessiondb.LoadOptions{Passive: true}); err == nil {
 				t.Errorf("the %s show %s, which logs in", where, text)
 			}
@@ -290,48 +289,22 @@ func startTapped(t *testing.T, dir string, found *evidence) (a, b *Node, listene
 		}
 		t.Cleanup(func() {
 			http.DefaultClient.CloseIdleConnections()
-			if err := n.stop(context.Background()); err != nil {
+			if err := n.Close(); err != nil {
 				t.Error(err)
 			}
 		})
 		return n
 	}
 	a = start(configure("a"))
-	b = start(configure("b", a.engine.cluster.Address()))
-	config := configure("c", a.engine.cluster.Address(), b.engine.cluster.Address())
-	opened, err := openStore(t.Context(), &config, nil, store.OpenOptions{Now: time.Now, Logger: logger})
-	if err != nil {
-		t.Fatal(err)
-	}
-	secrets, keeper, err := loadSecrets(t.Context(), &config, logger)
-	if err != nil {
-		t.Fatal(err)
-	}
-	listener = tap(t, secret.GossipKeys(secrets)[0], found)
+	b = start(configure("b", a.cluster.Address()))
+	config := configure("c", a.cluster.Address(), b.cluster.Address())
+	listener = tap(t, secret.GossipKeys(a.secrets)[0], found)
 	config.Transport = listener
-	c := &engine{
-		config: &config, incarnation: 3, secrets: secrets, keeper: keeper,
-		meta:      proto.NodeMeta{Release: "test", State: proto.Ready},
-		dataStore: opened, nodeStore: opened, now: time.Now, logger: logger,
-	}
-	if err := c.start(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := c.leave(logger); err != nil {
-			t.Error(err)
-		}
-		if err := c.close(); err != nil {
-			t.Error(err)
-		}
-		if err := opened.Close(); err != nil {
-			t.Error(err)
-		}
-	})
+	c := start(config)
 	<-c.cluster.Searched()
 	for _, n := range []*Node{a, b} { // nodes only notify members that they know
 		for deadline := time.Now().Add(10 * time.Second); ; time.Sleep(time.Millisecond) {
-			if _, ok := n.engine.cluster.Incarnation("c"); ok {
+			if _, ok := n.cluster.Incarnation("c"); ok {
 				break
 			}
 			if time.Now().After(deadline) {

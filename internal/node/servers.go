@@ -30,7 +30,7 @@ type Servers interface {
 	// register their reloadable files with files.
 	Bind(n *Node, cfg *config.Config, files *Reloader, logger *zap.Logger) error
 	// Init is called once the record engine runs, before the tenants are loaded.
-	Init(*Services) error
+	Init(*Parts) error
 	// Start is called before the node joins the cluster.
 	Start() error
 	// Serve starts accepting requests. The node has joined the cluster, but may not be ready yet.
@@ -67,8 +67,8 @@ func ServersOf(handle Sealed) Servers {
 	return handle.(interface{ unwrap() Servers }).unwrap()
 }
 
-// Services are the parts of a node that servers build on.
-type Services struct {
+// Parts are the components of a node that servers build on.
+type Parts struct {
 	Self     proto.Sender
 	Store    store.Store
 	Driver   store.Store // without monitoring and encryption, and with the optional interfaces
@@ -86,16 +86,16 @@ type Services struct {
 	// run in reverse order of registration.
 	OnStop func(func())
 
-	ScanStore    store.Store             // for background scans: it decrypts, but is not monitored
-	Cluster      func() *cluster.Cluster // returns nil until the node joins
-	Paused       func() bool             // reports whether store access is suspended
-	ClockTrusted func() bool             // reports whether the node's clock agrees with those of its peers
+	ScanStore    store.Store      // for background scans: it decrypts, but is not monitored
+	Cluster      *cluster.Cluster // has no members before Serve
+	Paused       func() bool      // reports whether store access is suspended
+	ClockTrusted func() bool      // reports whether the node's clock agrees with those of its peers
 
 	// Servers may modify these until Start returns.
 	Mux      *cluster.Mux
 	Meta     *proto.NodeMeta
 	Channels map[proto.Channel]cluster.ChannelHandler
-	// MessagesLost becomes [cluster.Options.MessagesLost].
+	// MessagesLost becomes [cluster.Services.MessagesLost].
 	MessagesLost func()
 
 	slots           []func(*Tenant, *config.Config, *proto.Tenant) any
@@ -104,17 +104,17 @@ type Services struct {
 }
 
 // OnTenantRemoved registers a function that frees the memory of a removed tenant. Call it before Start returns.
-func (s *Services) OnTenantRemoved(f func(space string)) {
+func (s *Parts) OnTenantRemoved(f func(space string)) {
 	s.onTenantRemoved = append(s.onTenantRemoved, f)
 }
 
 // OnRaiseEpochs registers a function that advances the epoch of a tenant's valid cache entries before old purges are
 // compacted. Call it before Start returns.
-func (s *Services) OnRaiseEpochs(f func(space string, epoch uint64)) {
+func (s *Parts) OnRaiseEpochs(f func(space string, epoch uint64)) {
 	s.onRaiseEpochs = append(s.onRaiseEpochs, f)
 }
 
-// Bus connects a node to its peers. Notifications are buffered until the node has joined the cluster.
+// Bus connects a node to its peers.
 type Bus interface {
 	cluster.Peers
 	Publish(...proto.Notification)
@@ -123,30 +123,17 @@ type Bus interface {
 	Gone(proto.Sender) bool
 }
 
-func (e *engine) initServers(context.Context) error {
-	if e.servers == nil {
-		return nil
-	}
-	e.offered = Services{
-		Self: e.self(), Store: e.dataStore, Driver: e.nodeStore, Records: e.records, Events: e.events, Purges: e.purges,
-		Versions: e.versions, ScanStore: e.scanStore, Cluster: e.publisher.cluster.Load, Agent: &e.sources,
-		Bus: e.publisher, Problems: e.problems, Now: e.now, OnStop: e.services.pushFunc,
+func (s *services) newParts(meta *proto.NodeMeta, onStop *closers) *Parts {
+	return &Parts{
+		Self: s.self, Problems: s.problems, Now: s.now, ClockTrusted: s.clockTrusted, OnStop: onStop.pushFunc,
+		Store: s.storage.data, Driver: s.storage.driver, ScanStore: s.storage.scans, Paused: s.storage.observed.Refuses,
 		StoreID: func(ctx context.Context) (string, error) {
-			id, err := identity.Ensure(ctx, e.dataStore, "")
+			id, err := identity.Ensure(ctx, s.storage.data, "")
 			return string(id), err
 		},
-		Paused: e.paused, ClockTrusted: e.clockTrusted,
-		Mux: &e.mux, Meta: &e.meta, Channels: map[proto.Channel]cluster.ChannelHandler{},
+		Cluster: s.publisher.Cluster, Bus: s.publisher, Mux: new(cluster.Mux), Meta: meta, Channels: s.channels(),
+		Records: s.records, Versions: s.records.Clock, Events: s.events, Purges: s.purges, Agent: new(agent.Sources),
 	}
-	return e.servers.Init(&e.offered)
-}
-
-func (e *engine) startServers(context.Context) error {
-	if e.servers == nil {
-		return nil
-	}
-	e.offered.Tenants = e.tenants
-	return e.servers.Start()
 }
 
 // noServers is the Servers implementation for programs that do not import package server.
@@ -162,7 +149,7 @@ func (noServers) Check(c *config.Config) (problems []error) {
 
 func (noServers) Schema() config.Schema                                    { return nil }
 func (noServers) Bind(*Node, *config.Config, *Reloader, *zap.Logger) error { return nil }
-func (noServers) Init(*Services) error                                     { return nil }
+func (noServers) Init(*Parts) error                                        { return nil }
 func (noServers) Start() error                                             { return nil }
 func (noServers) Serve(Membership) error                                   { return nil }
 func (noServers) Address(string) string                                    { return "" }

@@ -12,7 +12,7 @@ type Slot[T any] struct{ index int }
 //
 // The node calls create for each version of a tenant, with the tenant's configuration and its stored definition. The
 // default tenant has no stored definition. create must not retain t, which is copied.
-func NewSlot[T any](s *Services, create func(t *Tenant, cfg *config.Config, stored *proto.Tenant) *T) Slot[T] {
+func NewSlot[T any](s *Parts, create func(t *Tenant, cfg *config.Config, stored *proto.Tenant) *T) Slot[T] {
 	s.slots = append(s.slots, func(t *Tenant, cfg *config.Config, stored *proto.Tenant) any {
 		return create(t, cfg, stored)
 	})
@@ -23,7 +23,7 @@ func NewSlot[T any](s *Services, create func(t *Tenant, cfg *config.Config, stor
 func (s Slot[T]) Of(t *Tenant) *T { return t.slots[s.index].(*T) }
 
 // fillSlots creates the modules' state for t.
-func (s *Services) fillSlots(t *Tenant, cfg *config.Config, stored *proto.Tenant) {
+func (s *Parts) fillSlots(t *Tenant, cfg *config.Config, stored *proto.Tenant) {
 	t.slots = make([]any, len(s.slots))
 	for i, create := range s.slots {
 		t.slots[i] = create(t, cfg, stored)

@@ -1,4 +1,4 @@
-package node
+package node_test
 
 import (
 	"fmt"
@@ -27,10 +27,10 @@ func inRig(t *testing.T, n int, test func(r *rig)) {
 // inRigWithoutReplicas is like inRig, for tests of invalidations and fills. A replica would hide their failure.
 func inRigWithoutReplicas(t *testing.T, n int, test func(r *rig)) {
 	t.Helper()
-	inConfiguredRig(t, n, func(c *Config) { c.Replication = config.ReplicateOff }, test)
+	inConfiguredRig(t, n, func(c *config.Config) { c.Replication = config.ReplicateOff }, test)
 }
 
-func inConfiguredRig(t *testing.T, n int, configure func(*Config), test func(r *rig)) {
+func inConfiguredRig(t *testing.T, n int, configure func(*config.Config), test func(r *rig)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		r := makeRig(t, n, netsim.Options{Seed: anySeed, Conditions: netsim.Conditions{Delay: 200 * time.Microsecond}})
@@ -52,14 +52,14 @@ func (r *rig) cacheEverywhere(value string) (id string) {
 }
 
 // barriers returns the number of staleness barriers that the node's bus has raised.
-func (c *chaosNode) barriers() (n uint64) {
+func (c *machine) barriers() (n uint64) {
 	for _, times := range c.bus().Barriers {
 		n += times
 	}
 	return n
 }
 
-func (c *chaosNode) bus() cluster.Stats { return c.running().cluster.Stats() }
+func (c *machine) bus() cluster.Stats { return c.running().cluster.Stats() }
 
 func TestLostFrameIsRepairedWithoutEvictingOtherEntries(t *testing.T) {
 	t.Parallel()
@@ -238,14 +238,14 @@ func TestColdKeyCostsOneStoreReadPerNode(t *testing.T) {
 type series struct {
 	rig    *rig
 	id     string
-	writer *chaosNode
+	writer *machine
 
 	mu     sync.Mutex  // guards the fields below
 	stored []time.Time // by value, a time by which it had been committed
 	oldest time.Duration
 }
 
-func (r *rig) newSeries(writer *chaosNode) *series {
+func (r *rig) newSeries(writer *machine) *series {
 	return &series{rig: r, id: r.cacheEverywhere("0"), writer: writer, stored: []time.Time{time.Now()}}
 }
 
@@ -271,7 +271,7 @@ func (s *series) run(until time.Time, clients *sync.WaitGroup) {
 	}
 }
 
-func (s *series) look(n *chaosNode) {
+func (s *series) look(n *machine) {
 	requested := time.Now()
 	number, err := strconv.Atoi(n.read(s.id, record.Local))
 	if err != nil {
@@ -362,7 +362,7 @@ func TestClockSkewLosesNothingAndServesNothingStale(t *testing.T) {
 				off.run(until, &clients)
 				both := r.cacheEverywhere("0")
 				for n := range 20 {
-					for _, writer := range []*chaosNode{r.nodes[0], odd} {
+					for _, writer := range []*machine{r.nodes[0], odd} {
 						value := fmt.Sprint(writer.name, " ", n)
 						token := writer.write(both, value)
 						for _, reader := range r.nodes {

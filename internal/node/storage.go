@@ -9,6 +9,7 @@ import (
 
 	"klatch/internal/clock"
 	"klatch/internal/config"
+	"klatch/internal/membership/liveness"
 	"klatch/internal/record/corruption"
 	"klatch/internal/storage/encryption"
 	"klatch/internal/storage/identity"
@@ -21,10 +22,32 @@ import (
 
 // storage is the stack of wrappers between a node's services and its store driver.
 type storage struct {
+	driver   store.Conn
+	keys     *storeKeys
 	identity *identity.Watcher
 	observed *monitor.Store    // adds metrics, the circuit breaker and pins to the driver
 	data     *corruption.Store // adds encryption and corruption tracking to observed
 	scans    *encryption.Store // adds only encryption to the driver
+}
+
+// openStorage opens the store, wraps it, and names it in meta.
+func (n *Node) openStorage(ctx context.Context, keys *storeKeys, meta *proto.NodeMeta) error {
+	opts := store.OpenOptions{Now: n.now, Logger: n.logger}
+	conn, placeholder, err := openKnownStore(ctx, n.config, n.peering(), opts)
+	if err != nil {
+		return err
+	}
+	n.onStop.resources.pushCloser(conn.Close)
+	if !n.config.Peered() { // see start
+		if err := n.loadSecrets(ctx); err != nil {
+			return err
+		}
+	}
+	keys.store = conn
+	n.storage = newStorage(n.config, conn, placeholder, keys, n.problems, n.logger)
+	n.onStop.handover.push(n.handOver)
+	n.onStop.resources.pushFunc(n.storage.close)
+	return n.storage.identify(ctx, meta)
 }
 
 // newStorage wraps the result of openKnownStore. The caller must call close, which does not close conn.
@@ -32,7 +55,7 @@ func newStorage(
 	cfg *config.Config, conn store.Conn, placeholder bool, keys *storeKeys, problems *health.Problems,
 	logger *zap.Logger,
 ) *storage {
-	s := &storage{scans: &encryption.Store{Store: conn, Keys: keys.get}}
+	s := &storage{driver: conn, keys: keys, scans: &encryption.Store{Store: conn, Keys: keys.get}}
 	url, flags := storeFlags(cfg)
 	_, local := cfg.StoreDir()
 	s.identity = identity.NewWatcher(identity.Options{
@@ -42,13 +65,13 @@ func newStorage(
 		Refuse:    func(refusal *store.RefusedError) { s.observed.Refuse(refusal) },
 		CheckKeys: keys.check,
 		Prefetch:  append(keyregistry.Records(cfg.Name), proto.SecretsKey(proto.DefaultTenant)),
-		Now:       now, Problems: problems, Logger: logger,
+		Now:       cfg.Now, Problems: problems, Logger: logger,
 	})
 	s.observed = monitor.New(monitor.Options{
 		Store:    conn,
 		Probe:    proto.NewKey(proto.DefaultTenant, proto.KindNode, "#probe-"+cfg.Name),
 		Pin:      s.identity.Pin,
-		Now:      now,
+		Now:      cfg.Now,
 		Problems: problems,
 	})
 	encrypted := encryption.Store{Store: s.identity.ConfirmMisses(s.observed), Keys: keys.get}
@@ -69,6 +92,25 @@ func (s *storage) identify(ctx context.Context, meta *proto.NodeMeta) error {
 			return config.Invalid(err)
 		}
 	}
+}
+
+// isRegistered implements trust.Options.Registered.
+func (s *storage) isRegistered(ctx context.Context, peer proto.Sender) (bool, error) {
+	return liveness.Registered(ctx, s.driver, peer)
+}
+
+// voters returns the voting members of an embedded store. Other stores have none.
+func (s *storage) voters() []string {
+	if embedded, ok := s.driver.(store.Peered); ok {
+		return embedded.Voters()
+	}
+	return nil
+}
+
+// restarting implements keyring.Options.Restarting.
+func (s *storage) restarting() bool {
+	embedded, ok := s.driver.(store.Peered)
+	return ok && embedded.Restarting()
 }
 
 func (s *storage) close() {

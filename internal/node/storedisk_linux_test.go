@@ -70,7 +70,7 @@ func TestFullDiskIsReportedAndFailsWritesFast(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer func() { _ = n.stop(context.Background()) }()
+		defer func() { _ = n.Close() }()
 		awaitState(t, n, "ready")
 		created := n.request(t, http.MethodPost, "/v1/sessions", `{"attributes":{"cart":"book"}}`)
 		var session struct{ ID string }
@@ -117,7 +117,7 @@ func TestLockedStoreFileFailsWritesFastAndServesReads(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer func() { _ = n.stop(context.Background()) }()
+	defer func() { _ = n.Close() }()
 	awaitState(t, n, "ready")
 	other, err := sqlite3.Open(file)
 	if err != nil {

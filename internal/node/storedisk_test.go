@@ -22,7 +22,7 @@ func TestNearlyFullDiskIsReported(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = n.stop(t.Context()) })
+	t.Cleanup(func() { _ = n.Close() })
 	deadline := time.Now().Add(30 * time.Second)
 	for logs.FilterMessageSnippet("nearly full").Len() == 0 {
 		if time.Now().After(deadline) {

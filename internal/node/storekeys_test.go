@@ -41,7 +41,7 @@ func startKeyed(t *testing.T, dir string, lines ...string) *keyed {
 	k.Node, err = startAt(t, "n1", dir, zap.NewNop(), func(c *Config) { c.StoreKeyFile = path })
 	k.must(err)
 	awaitState(t, k.Node, "ready")
-	k.until(func() error { return keyregistry.CheckNodes(t.Context(), k.store, k.storeKeys.get()) })
+	k.until(func() error { return keyregistry.CheckNodes(t.Context(), k.storage.driver, k.storage.keys.get()) })
 	made, err := k.Sessions().Create(t.Context(), sessiondb.Draft{})
 	k.must(err)
 	k.id = made.ID()
@@ -68,7 +68,7 @@ func (k *keyed) use(lines ...string) error {
 }
 
 func (k *keyed) encrypt(keys encryption.Keys) error {
-	_, err := bulk.Encrypt(k.t.Context(), k.store, keys, func() {})
+	_, err := bulk.Encrypt(k.t.Context(), k.storage.driver, keys, func() {})
 	return err
 }
 
@@ -89,7 +89,7 @@ func (k *keyed) save(name string) {
 }
 
 func (k *keyed) readable() (found bool) {
-	k.must(store.Snapshot(k.t.Context(), k.store, func(_ proto.Key, value []byte, _ time.Time) error {
+	k.must(store.Snapshot(k.t.Context(), k.storage.driver, func(_ proto.Key, value []byte, _ time.Time) error {
 		found = found || bytes.Contains(value, []byte(privateText))
 		return nil
 	}))
@@ -104,7 +104,7 @@ func TestStoreKeyRotatesWithoutDowntime(t *testing.T) {
 		if err := k.use(next); !errors.Is(err, encryption.ErrNoKey) {
 			t.Fatalf("reload without a key in use = %v, want ErrNoKey", err)
 		}
-		k.until(func() error { return k.encrypt(k.storeKeys.get()) })
+		k.until(func() error { return k.encrypt(k.storage.keys.get()) })
 		k.must(k.use(next))
 		if k.readable() != (next == "none") {
 			t.Errorf("with the key %s, the session is readable in the store: %v", next, k.readable())
@@ -119,7 +119,7 @@ func TestStoreKeyRotationRejectsStepsOutOfOrder(t *testing.T) {
 	k := startKeyed(t, t.TempDir(), old)
 	ahead, err := encryption.Parse([]byte(secret.New().Encode() + "\n" + old))
 	k.must(err)
-	if err := keyregistry.Register(t.Context(), k.store, ahead, "n2"); !errors.Is(err, encryption.ErrNoKey) {
+	if err := keyregistry.Register(t.Context(), k.storage.driver, ahead, "n2"); !errors.Is(err, encryption.ErrNoKey) {
 		t.Errorf("Register() with a key that n1 lacks = %v, want ErrNoKey", err)
 	}
 	if err := k.encrypt(ahead); err == nil {
@@ -130,7 +130,8 @@ func TestStoreKeyRotationRejectsStepsOutOfOrder(t *testing.T) {
 	} else if !errors.Is(err, encryption.ErrNoKey) {
 		t.Errorf("Start() without the key = %v, want ErrNoKey", err)
 	}
-	k.must(keyregistry.RetireOthers(t.Context(), k.store, ahead)) // as if n1 had been paused during a key rotation
+	// As if n1 had been paused during a key rotation.
+	k.must(keyregistry.RetireOthers(t.Context(), k.storage.driver, ahead))
 	awaitState(t, k.Node, "store-key")
 }
 
@@ -144,14 +145,15 @@ func TestStartWaitsForAPeerToAnnounceItsKeys(t *testing.T) {
 		n1 := s.start(withKeys("none", key), 1)[0]
 		awaitState(t, n1, "ready")
 		synctest.Wait()
-		noError(t, keyregistry.Announce(t.Context(), n1.store, encryption.Off(), "n1")) // the keys of its previous run
+		// The keys of its previous run.
+		noError(t, keyregistry.Announce(t.Context(), n1.storage.driver, encryption.Off(), "n1"))
 		const delay = identity.CheckInterval / 4
 		began := time.Now()
 		var announcing sync.WaitGroup
 		defer announcing.Wait()
 		announcing.Go(func() {
 			time.Sleep(delay)
-			if err := keyregistry.Announce(t.Context(), n1.store, n1.storeKeys.get(), "n1"); err != nil {
+			if err := keyregistry.Announce(t.Context(), n1.storage.driver, n1.storage.keys.get(), "n1"); err != nil {
 				t.Error(err)
 			}
 		})
@@ -168,26 +170,27 @@ func TestNodesWithTheSameNewKeyDoNotWaitForEachOther(t *testing.T) {
 	n2, err := startAt(t, "n2", k.dir, zap.NewNop(), nil)
 	k.must(err)
 	awaitState(t, n2, "ready")
-	k.until(func() error { return keyregistry.CheckNodes(t.Context(), k.store, encryption.Off()) })
+	k.until(func() error { return keyregistry.CheckNodes(t.Context(), k.storage.driver, encryption.Off()) })
 	keys, err := encryption.Parse([]byte(secret.New().Encode() + "\nnone"))
 	k.must(err)
 
-	k.storeKeys.current.Store(&keys)
+	k.storage.keys.current.Store(&keys)
 	canceled, cancel := context.WithCancel(t.Context())
 	cancel()
 	for _, ctx := range []context.Context{t.Context(), canceled} { // a store failure must not lift the refusal
-		if err := k.storeKeys.check(ctx, k.storeKeys.store); !errors.Is(err, keyregistry.ErrPeerKey) {
+		if err := k.storage.keys.check(ctx, k.storage.keys.store); !errors.Is(err, keyregistry.ErrPeerKey) {
 			t.Fatalf("storeKeys.check() while n2 lacks the key = %v, want ErrPeerKey", err)
 		}
 	}
 	k.until(func() error {
-		if keyregistry.CheckNodes(t.Context(), k.store, encryption.Off()) == nil {
+		if keyregistry.CheckNodes(t.Context(), k.storage.driver, encryption.Off()) == nil {
 			return errors.New("n1 has not announced its new key")
 		}
 		return nil
 	})
-	n2.storeKeys.current.Store(&keys)
+	n2.storage.keys.current.Store(&keys)
 	k.until(func() error {
-		return errors.Join(n2.storeKeys.check(t.Context(), n2.store), k.storeKeys.check(t.Context(), k.storeKeys.store))
+		return errors.Join(n2.storage.keys.check(t.Context(), n2.storage.driver),
+			k.storage.keys.check(t.Context(), k.storage.keys.store))
 	})
 }

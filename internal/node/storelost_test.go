@@ -5,7 +5,6 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"go.uber.org/zap"
@@ -13,7 +12,7 @@ import (
 	"klatch/internal/sessiondb"
 	"klatch/internal/storage/identity"
 	"klatch/internal/testkit"
-	"klatch/internal/testkit/netsim"
+	"klatch/internal/testkit/fake"
 	"klatch/store"
 )
 
@@ -27,7 +26,7 @@ func readyAt(t *testing.T, dir string) *Node {
 
 func TestNodeStartsEmptyAfterItsDirectoryWasDeleted(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "klatch-data")
-	noError(t, readyAt(t, dir).stop(t.Context()))
+	noError(t, readyAt(t, dir).Close())
 	noError(t, os.RemoveAll(dir))
 	readyAt(t, dir)
 }
@@ -39,13 +38,13 @@ func TestNodeFollowsAFileWithSessionsButNotAnEmptyOne(t *testing.T) {
 	n := readyAt(t, dir)
 	other := readyAt(t, full)
 	made, err := other.Sessions().Create(t.Context(), sessiondb.Draft{})
-	noError(t, errors.Join(err, other.stop(t.Context()), readyAt(t, empty).stop(t.Context())))
+	noError(t, errors.Join(err, other.Close(), readyAt(t, empty).Close()))
 
 	noError(t, os.Rename(filepath.Join(empty, "klatch.db"), filepath.Join(dir, "klatch.db")))
 	awaitState(t, n, "store-lost")
 	noError(t, os.Rename(filepath.Join(full, "klatch.db"), filepath.Join(dir, "klatch.db")))
 	<-n.StoreReplaced()
-	_ = n.stop(t.Context()) // cannot deregister from the old file
+	_ = n.Close() // cannot deregister from the old file
 	if _, err := readyAt(t, dir).Sessions().Load(t.Context(), made.ID(), sessiondb.LoadOptions{}); err != nil {
 		t.Errorf("Load(session of the new file) = %v, want nil", err)
 	}
@@ -53,7 +52,7 @@ func TestNodeFollowsAFileWithSessionsButNotAnEmptyOne(t *testing.T) {
 
 func TestMissInEmptiedStoreIsNotReportedAsNotFound(t *testing.T) {
 	n := readyAt(t, t.TempDir())
-	noError(t, n.store.Delete(t.Context(), identity.Key(), store.Any))
+	noError(t, n.storage.driver.Delete(t.Context(), identity.Key(), store.Any))
 	misses := n.storage.identity.ConfirmMisses(n.storage.observed)
 	key := identity.Key()
 	key.Kind = 's'
@@ -63,15 +62,12 @@ func TestMissInEmptiedStoreIsNotReportedAsNotFound(t *testing.T) {
 }
 
 func TestTenantLookupDoesNotWaitForALostStore(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		r := makeRig(t, 1, netsim.Options{Seed: anySeed})
-		n := r.nodes[0]
-		n.faults.disconnect(false)
-		n.start()
-		tenants := n.running().tenants
-		tenants.paused = func() bool { return true }
+	onSite(t, func(t *testing.T, s *site) {
+		s.db.Inject(^fake.Method(0), fake.Fail(store.ErrUnavailable))
+		n := s.start(nil, 1)[0]
+		n.storage.observed.Refuse(identity.ErrLost)
 		began := time.Now()
-		_, err := tenants.ByHost("localhost")
+		_, err := n.tenants.ByHost("localhost")
 		if waited := time.Since(began); !errors.Is(err, store.ErrUnavailable) || waited > 0 {
 			t.Errorf("ByHost() = %v after %v, want ErrUnavailable at once", err, waited)
 		}

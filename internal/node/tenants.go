@@ -1,7 +1,6 @@
 package node
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"net/http"
@@ -63,7 +62,7 @@ type Tenants struct {
 	defaultTenant *Tenant
 	hosts         tenant.Hosts // if not empty, restricts the default tenant to these hosts
 	traffic       *traffic.Meter
-	paused        func() bool // see engine
+	paused        func() bool // reports whether store access is suspended
 
 	contextKey  sessionhttp.ContextKey // finds the tenant of a request
 	onPlainHTTP func(*http.Request)    // warns about non-Secure cookies, once across all tenants
@@ -121,7 +120,7 @@ func (s *Tenants) await(certain <-chan struct{}) error {
 		return nil
 	default:
 	}
-	if s.paused != nil && s.paused() {
+	if s.paused() {
 		return errTenantsUnknown
 	}
 	select {
@@ -155,8 +154,8 @@ func (s *Tenants) Default() *Tenant { return s.defaultTenant }
 func (s *Tenants) Traffic() *traffic.Meter { return s.traffic }
 
 // startTenants loads the tenants and watches them for changes.
-func (e *engine) startTenants(context.Context) (err error) {
-	config, logger := e.config, e.logger
+func (s *services) startTenants() {
+	config, logger := s.config, s.logger
 	limiter := &tenant.Limiter{}
 	limiter.SetLimits(config.Limits)
 	requestLog := logger.WithOptions(zap.WrapCore(func(core zapcore.Core) zapcore.Core {
@@ -169,31 +168,28 @@ func (e *engine) startTenants(context.Context) (err error) {
 			Out: config.Access, JSON: config.AccessLog == "json", Trusted: config.TrustedProxies,
 		})
 	}
-	e.tenants = &Tenants{
-		hosts: config.Hosts, traffic: meter, paused: e.paused,
+	s.tenants = &Tenants{
+		hosts: config.Hosts, traffic: meter, paused: s.storage.observed.Refuses,
 		onPlainHTTP: warnOnce(logger), requestLog: requestLog,
 	}
-	e.tenants.defaultTenant = &Tenant{
-		Policy: e.tenants.sessionPolicy(config),
-		Name:   proto.DefaultTenant, Space: proto.DefaultTenant, Sessions: *e.sessions, Documents: e.documents,
+	s.tenants.defaultTenant = &Tenant{
+		Policy: s.tenants.sessionPolicy(config),
+		Name:   proto.DefaultTenant, Space: proto.DefaultTenant, Sessions: *s.sessions, Documents: s.documents,
 		Limiter: limiter, Consistency: config.Session.Consistency,
 		Traffic: meter.Tenant(proto.DefaultTenant, proto.DefaultTenant),
 	}
-	made := e.tenants.defaultTenant
-	e.tenants.bind(made, made)
-	e.offered.fillSlots(made, config, nil)
-	e.tenants.Registry = tenant.New(tenant.Options[Tenant]{
-		Records: e.records.Options, Logger: logger.Named("tenants"),
-		Make: e.newTenant, OnRemove: e.closeTenant, Check: config.CheckTenant,
+	made := s.tenants.defaultTenant
+	s.tenants.bind(made, made)
+	s.parts.fillSlots(made, config, nil)
+	s.tenants.Registry = tenant.New(tenant.Options[Tenant]{
+		Records: s.records.Options, Logger: logger.Named("tenants"),
+		Make: s.newTenant, OnRemove: s.closeTenant, Check: config.CheckTenant,
 	})
-	e.services.pushFunc(e.tenants.Close)
-	e.services.pushFunc(e.caches.Close)
-	return nil
 }
 
 // Spaces yields the storage space of each tenant, as long as the store may be accessed.
 func (s *Tenants) Spaces(yield func(string) bool) {
-	next := func(space string) bool { return (s.paused == nil || !s.paused()) && yield(space) }
+	next := func(space string) bool { return !s.paused() && yield(space) }
 	if !next(proto.DefaultTenant) {
 		return
 	}
@@ -204,9 +200,9 @@ func (s *Tenants) Spaces(yield func(string) bool) {
 	}
 }
 
-func (e *engine) newTenant(t *tenant.Site[Tenant]) Tenant {
-	logger := e.logger.With(zap.String("tenant", t.Name))
-	config, unknown, err := e.config.ForTenant(t.Settings)
+func (s *services) newTenant(t *tenant.Site[Tenant]) Tenant {
+	logger := s.logger.With(zap.String("tenant", t.Name))
+	config, unknown, err := s.config.ForTenant(t.Settings)
 	if err != nil || len(unknown) > 0 {
 		logger.Warn("ignoring tenant settings that are invalid, unknown, or of a module that this node lacks",
 			zap.Strings("unknown", unknown), zap.Error(err))
@@ -214,40 +210,40 @@ func (e *engine) newTenant(t *tenant.Site[Tenant]) Tenant {
 	t.Limiter.SetLimits(config.Limits)
 	space := t.Space()
 	made := Tenant{
-		Policy:    e.tenants.defaultTenant.Policy, // shared by all tenants without settings
+		Policy:    s.tenants.defaultTenant.Policy, // shared by all tenants without settings
 		Name:      t.Name,
 		Space:     space,
-		Sessions:  *e.sessions.Tenant(space, config.Session.Settings),
-		Documents: e.documents.Tenant(space, config.Session.MaxBytes),
+		Sessions:  *s.sessions.Tenant(space, config.Session.Settings),
+		Documents: s.documents.Tenant(space, config.Session.MaxBytes),
 		Limiter:   t.Limiter, Consistency: config.Session.Consistency,
-		Traffic: e.tenants.traffic.Tenant(space, t.Name),
+		Traffic: s.tenants.traffic.Tenant(space, t.Name),
 	}
-	e.offered.fillSlots(&made, &config, t.Tenant)
+	s.parts.fillSlots(&made, &config, t.Tenant)
 	if len(t.Settings) > 0 {
-		made.Policy = e.tenants.sessionPolicy(&config)
+		made.Policy = s.tenants.sessionPolicy(&config)
 		// The node's settings may have changed since the tenant was created.
 		if err := config.Cookie.CheckCookie(); err != nil {
 			logger.Warn("browsers will reject the tenant's cookie", zap.Error(err))
 		}
 	}
-	e.tenants.bind(&made, t.ValueAddr())
-	e.records.Quotas.SetLimits(space, t.Name, config.Quotas())
+	s.tenants.bind(&made, t.ValueAddr())
+	s.records.Quotas.SetLimits(space, t.Name, config.Quotas())
 	return made
 }
 
 // closeTenant closes a removed tenant's event streams and frees its memory on this node.
-func (e *engine) closeTenant(t *Tenant) {
-	e.events.CloseTenant(t.Space)
-	e.purges.RemoveTenant(t.Space)
-	e.tenants.traffic.RemoveTenant(t.Space)
-	if e.joined.Load() {
-		for _, remove := range e.offered.onTenantRemoved {
+func (s *services) closeTenant(t *Tenant) {
+	s.events.CloseTenant(t.Space)
+	s.purges.RemoveTenant(t.Space)
+	s.tenants.traffic.RemoveTenant(t.Space)
+	if s.modulesStarted.Load() {
+		for _, remove := range s.parts.onTenantRemoved {
 			remove(t.Space)
 		}
 	}
 	t.Sessions.Unregister()
 	t.Documents.Unregister()
-	e.records.Quotas.Remove(t.Space)
+	s.records.Quotas.Remove(t.Space)
 }
 
 // Middleware attaches a session to each request, applying its tenant's settings and limits. It is for Go programs that
@@ -256,8 +252,8 @@ func (e *engine) closeTenant(t *Tenant) {
 func (n *Node) Middleware(next http.Handler) http.Handler {
 	handler := inbound.CheckHost(inbound.DropKlatchHeaders(n.SessionHandler(next)))
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		n.program.requests.Add(1)
-		defer n.program.requests.Add(-1)
+		n.requests.Add(1)
+		defer n.requests.Add(-1)
 		handler.ServeHTTP(w, r)
 	})
 }
@@ -267,7 +263,7 @@ func (n *Node) SessionHandler(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch t, err := n.tenantOf(w, r); {
 		case errors.Is(err, errTenantsUnknown): // the node has started during an outage
-			session.NewManager(n.engine.tenants.failing(err)).Serve(w, r, next)
+			session.NewManager(n.tenants.failing(err)).Serve(w, r, next)
 		case err != nil:
 			problem.OfTenant(err).WriteToVisitor(w, r)
 		case t.Admit(w, r):
@@ -283,7 +279,7 @@ func (n *Node) tenantOf(w http.ResponseWriter, r *http.Request) (*Tenant, error)
 	if n.problems.Has(health.StoreDown) {
 		w.Header().Set("Klatch-Degraded", "store")
 	}
-	return n.engine.tenants.ByHost(r.Host)
+	return n.tenants.ByHost(r.Host)
 }
 
 // ByTenant returns a handler that resolves each request's tenant by host, enforces its limits and calls serve.

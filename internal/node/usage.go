@@ -8,20 +8,17 @@ import (
 	"klatch/proto"
 )
 
-// newMeter returns the meter for the tenants' quotas, or nil without e.scanStore.
-func (e *engine) newMeter() *quota.Meter {
-	if e.scanStore == nil {
-		return nil
-	}
+// newMeter returns the meter for the tenants' quotas.
+func (s *services) newMeter() *quota.Meter {
 	return quota.New(quota.Options{
-		Store: e.scanStore.Store, Paused: e.paused, Problems: e.problems,
+		Store: s.storage.driver, Paused: s.storage.observed.Refuses, Problems: s.problems,
 		Dead: func(key proto.Key, stored []byte) bool {
-			data, err := e.scanStore.Keys().Decrypt(key, stored)
-			return err == nil && e.records.Dead(key, data)
+			data, err := s.storage.keys.get().Decrypt(key, stored)
+			return err == nil && s.records.Dead(key, data)
 		},
 		Nodes: func() (int, bool) {
-			ready := cluster.Ready(e.publisher)
-			return len(ready), surveyor(e.publisher.Members(), ready) == e.config.Name
+			ready := cluster.Ready(s.publisher)
+			return len(ready), surveyor(s.publisher.Members(), ready) == s.config.Name
 		},
 	})
 }
@@ -42,8 +39,8 @@ func surveyor(members []cluster.Member, ready []string) (first string) {
 }
 
 // clockTrusted reports whether this node's clock agrees with its peers', as far as it knows.
-func (e *engine) clockTrusted() bool {
-	return !e.problems.Has(health.ClockOff) && !e.problems.Has(health.ClocksDiffer)
+func (s *services) clockTrusted() bool {
+	return !s.problems.Has(health.ClockOff) && !s.problems.Has(health.ClocksDiffer)
 }
 
 // labeledTenants limits the cardinality of the usage metrics.

@@ -33,7 +33,7 @@ func startWithQuota(t *testing.T, limits quota.Limits) *Node {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = n.stop(t.Context()) })
+	t.Cleanup(func() { _ = n.Close() })
 	return n
 }
 
@@ -70,7 +70,7 @@ func TestExpiredRecordsLeaveQuota(t *testing.T) {
 			proto.KindSession:  expiredSession.Encode(),
 		} {
 			key := proto.NewKey(proto.DefaultTenant, kind, strconv.Itoa(i))
-			if _, err := n.engine.scanStore.Put(t.Context(), key, value, store.PutOptions{TTL: time.Hour}); err != nil {
+			if _, err := n.storage.scans.Put(t.Context(), key, value, store.PutOptions{TTL: time.Hour}); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -79,12 +79,12 @@ func TestExpiredRecordsLeaveQuota(t *testing.T) {
 		// The second charge does not fit the node's estimate, so it waits for a measurement.
 		for _, bytes := range []int64{4000, 4000} {
 			c := quota.Charge{Tenant: proto.DefaultTenant, Class: class, New: bytes}
-			if err := n.engine.records.Quotas.Admit(t.Context(), c); err != nil {
+			if err := n.records.Quotas.Admit(t.Context(), c); err != nil {
 				t.Errorf("Admit(%v) = %v, want nil", c, err)
 			}
-			n.engine.records.Quotas.Settle(true, c)
-			n.engine.records.Quotas.Invalidate(c.Tenant, proto.KindSession)
-			n.engine.records.Quotas.Invalidate(c.Tenant, proto.KindDocument)
+			n.records.Quotas.Settle(true, c)
+			n.records.Quotas.Invalidate(c.Tenant, proto.KindSession)
+			n.records.Quotas.Invalidate(c.Tenant, proto.KindDocument)
 		}
 	}
 }

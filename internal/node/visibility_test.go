@@ -1,4 +1,4 @@
-package node
+package node_test
 
 import (
 	"context"
@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"klatch/internal/config"
 	"klatch/internal/document"
 	"klatch/internal/record"
 	"klatch/internal/sessiondb"
@@ -21,27 +22,27 @@ const oneWay = time.Millisecond
 // writePath is one way to change a record. read returns the value that a node serves to a client without a token.
 type writePath struct {
 	name  string
-	write func(n *chaosNode, value string)
-	read  func(n *chaosNode) string
+	write func(n *machine, value string)
+	read  func(n *machine) string
 }
 
 // writePaths covers each kind of record, and each entry point of the record engine.
 func (r *rig) writePaths() []writePath {
 	ctx, id := context.Background(), r.nodes[0].create("")
-	readSession := func(n *chaosNode) string { return n.read(id, record.Session) }
-	readDocument := func(n *chaosNode) string {
+	readSession := func(n *machine) string { return n.read(id, record.Session) }
+	readDocument := func(n *machine) string {
 		d, err := n.running().documents.Get(ctx, "doc", document.ReadOptions{})
 		r.must(err)
 		return string(d.Body)
 	}
-	counter, counters := proto.NewKey("t", kindTally, "k"), map[*chaosNode]tallies{}
+	counter, counters := proto.NewKey("t", kindTally, "k"), map[*machine]tallies{}
 	for _, n := range r.nodes {
 		counters[n] = newTallies(n.running().records)
 	}
 	var counted []string // the value for each count
 	return []writePath{
-		{"session", func(n *chaosNode, value string) { n.write(id, value) }, readSession},
-		{"session, canceled in flight", func(n *chaosNode, value string) {
+		{"session", func(n *machine, value string) { n.write(id, value) }, readSession},
+		{"session, canceled in flight", func(n *machine, value string) {
 			n.faults.set(time.Microsecond, 0, false)
 			defer n.faults.set(0, 0, false)
 			s, err := n.running().sessions.Load(ctx, id, sessiondb.LoadOptions{Level: record.Latest})
@@ -51,20 +52,20 @@ func (r *rig) writePaths() []writePath {
 			defer time.AfterFunc(time.Nanosecond, cancel).Stop()
 			r.must(n.running().sessions.Commit(canceled, s, sessiondb.Request{}))
 		}, readSession},
-		{"untracked kind, such as users", func(n *chaosNode, value string) {
+		{"untracked kind, such as users", func(n *machine, value string) {
 			r.must(counters[n].increment(ctx, counter))
 			counted = append(counted, value)
-		}, func(n *chaosNode) string {
+		}, func(n *machine) string {
 			entry, err := counters[n].Get(ctx, counter, record.Want{})
 			r.must(err)
 			return counted[entry.Value.N-1]
 		}},
-		{"document", func(n *chaosNode, value string) {
+		{"document", func(n *machine, value string) {
 			draft := document.Draft{Body: []byte(value)}
 			_, _, err := n.running().documents.Put(ctx, "doc", draft, document.Condition{})
 			r.must(err)
 		}, readDocument},
-		{"transaction", func(n *chaosNode, value string) {
+		{"transaction", func(n *machine, value string) {
 			draft := &document.Draft{Body: []byte(value)}
 			_, _, err := n.running().documents.Transact(ctx,
 				[]document.Change{{ID: "other", Draft: draft}, {ID: "doc", Draft: draft}})
@@ -77,7 +78,7 @@ func inVisibilityRig(t *testing.T, confirm bool, test func(r *rig)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		r := makeRig(t, 3, netsim.Options{Seed: anySeed, Conditions: netsim.Conditions{Delay: oneWay}})
-		r.configure = func(c *Config) { c.Near.ConfirmWrites = confirm }
+		r.configure = func(c *config.Config) { c.Near.ConfirmWrites = confirm }
 		r.start()
 		test(r)
 	})

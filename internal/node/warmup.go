@@ -39,6 +39,13 @@ type warmer struct {
 	logger  *zap.Logger
 }
 
+func (s *services) warmer() warmer {
+	return warmer{
+		records: s.records, cluster: s.publisher.Cluster, logger: s.logger,
+		inSync: func() bool { return s.publisher.InSync(s.now()) },
+	}
+}
+
 func (w warmer) serveHotKeys(context.Context, struct{}) (keys []string, _ error) {
 	const overhead = 2 // of a string in msgpack
 	room := maxHotKeyBytes

@@ -26,9 +26,9 @@ func (s *site) startInUse(sessions int) (nodes []*Node, ids []string) {
 	s.wantWhole(2*time.Second, nodes...)
 	time.Sleep(5 * time.Second)
 	for range sessions {
-		created, err := nodes[0].engine.sessions.Create(s.t.Context(), sessiondb.Draft{})
+		created, err := nodes[0].sessions.Create(s.t.Context(), sessiondb.Draft{})
 		noError(s.t, err)
-		_, err = nodes[0].engine.sessions.Load(s.t.Context(), created.ID(), sessiondb.LoadOptions{Passive: true})
+		_, err = nodes[0].sessions.Load(s.t.Context(), created.ID(), sessiondb.LoadOptions{Passive: true})
 		noError(s.t, err)
 		ids = append(ids, created.ID())
 	}
@@ -56,11 +56,11 @@ func TestWarmUpSparesRequestsTheStore(t *testing.T) {
 			_, ids := s.startInUse(*warmSessions)
 			s.db.Inject(fake.Get, fake.Delay(time.Millisecond))
 			n, took := s.add(tt.change, 3)
-			before := n.engine.records.Stats()
+			before := n.records.Stats()
 			for _, id := range ids {
-				noError(t, second(n.engine.sessions.Load(t.Context(), id, sessiondb.LoadOptions{Passive: true})))
+				noError(t, second(n.sessions.Load(t.Context(), id, sessiondb.LoadOptions{Passive: true})))
 			}
-			misses := int(n.engine.records.Stats().Misses - before.Misses)
+			misses := int(n.records.Stats().Misses - before.Misses)
 			t.Logf("ready after %s with %d records prefetched, then %d misses", took, before.Revalidated, misses)
 			if misses != tt.misses {
 				t.Errorf("%d of %d requests read the store, want %d", misses, len(ids), tt.misses)
@@ -72,14 +72,14 @@ func TestWarmUpSparesRequestsTheStore(t *testing.T) {
 func TestJoinLeavesThePeersWarm(t *testing.T) {
 	onSite(t, func(t *testing.T, s *site) {
 		nodes, ids := s.startInUse(*warmSessions)
-		before := []record.Stats{nodes[0].engine.records.Stats(), nodes[1].engine.records.Stats()}
+		before := []record.Stats{nodes[0].records.Stats(), nodes[1].records.Stats()}
 		s.add(nil, 3)
 		time.Sleep(2 * time.Second)
 		for i, n := range nodes {
 			for _, id := range ids {
-				noError(t, second(n.engine.sessions.Load(t.Context(), id, sessiondb.LoadOptions{Passive: true})))
+				noError(t, second(n.sessions.Load(t.Context(), id, sessiondb.LoadOptions{Passive: true})))
 			}
-			got := n.engine.records.Stats()
+			got := n.records.Stats()
 			barriers, reread := got.Barriers-before[i].Barriers, got.Revalidated-before[i].Revalidated
 			if barriers > 0 || reread > 0 {
 				t.Errorf("n%d raised %d barriers and reread %d records, want none", i+1, barriers, reread)
@@ -88,22 +88,33 @@ func TestJoinLeavesThePeersWarm(t *testing.T) {
 	})
 }
 
-// A write during startup precedes the node's cluster. Its peers must still learn that they have missed something.
-func TestPublisherAccountsForWritesBeforeTheCluster(t *testing.T) {
+// earlyWriter is a server that writes before its node has joined the cluster.
+type earlyWriter struct {
+	noServers
+	write func(Bus)
+}
+
+func (w earlyWriter) Init(parts *Parts) error {
+	w.write(parts.Bus)
+	return nil
+}
+
+// A write during startup reaches no peer. They must still learn that they have missed something.
+func TestWriteBeforeJoiningRaisesTheBarrierOfPeers(t *testing.T) {
 	item := proto.Invalidate{Key: proto.NewKey("t", proto.KindDocument, "k"), Version: 1}
-	for name, publish := range map[string]func(*publisher){
-		"Publish": func(p *publisher) { p.Publish(item) },
-		"Confirm": func(p *publisher) { p.Confirm(t.Context(), item) },
+	for name, write := range map[string]func(Bus){
+		"no write": func(Bus) {},
+		"Publish":  func(b Bus) { b.Publish(item) },
+		"Confirm":  func(b Bus) { b.Confirm(context.Background(), item) },
 	} {
 		onSite(t, func(t *testing.T, s *site) {
 			nodes, _ := s.startInUse(1)
-			var p publisher
-			publish(&p)
-			received := nodes[1].engine.cluster.Stats().ItemsReceived
-			p.attach(nodes[0].engine.cluster)
+			before := nodes[1].records.Stats().Barriers
+			s.servers = earlyWriter{write: write}
+			s.start(nil, 3)
 			time.Sleep(time.Second)
-			if got := nodes[1].engine.cluster.Stats().ItemsReceived - received; got != 1 {
-				t.Errorf("%s: the peer received %d notifications, want 1", name, got)
+			if got, want := nodes[1].records.Stats().Barriers > before, name != "no write"; got != want {
+				t.Errorf("%s: the peer has raised its barrier = %t, want %t", name, got, want)
 			}
 		})
 	}
@@ -117,7 +128,7 @@ func TestWarmUpToleratesAFrozenPeer(t *testing.T) {
 		s.network.Thaw(netsim.Addr(2))
 		time.Sleep(20 * time.Second)
 		for i, id := range ids {
-			if _, ok := n.engine.records.Served(proto.NewKey(proto.DefaultTenant, proto.KindSession, id)); !ok {
+			if _, ok := n.records.Served(proto.NewKey(proto.DefaultTenant, proto.KindSession, id)); !ok {
 				t.Errorf("session %d is not served from memory", i)
 			}
 		}
@@ -132,7 +143,7 @@ func TestWarmUpTrustsOnlyTheStore(t *testing.T) {
 		n, _ := s.add(nil, 3)
 		for i, want := range []bool{false, true} {
 			key := proto.NewKey(proto.DefaultTenant, proto.KindSession, ids[i])
-			if _, got := n.engine.records.Served(key); got != want {
+			if _, got := n.records.Served(key); got != want {
 				t.Errorf("session %d is served: %t, want %t", i, got, want)
 			}
 		}
@@ -164,7 +175,7 @@ func TestWarmUpDelaysReadinessLittle(t *testing.T) {
 			n := s.start(nil, 3)[0]
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
-			if !await(ctx, n.engine.cluster.Searched()) || !await(ctx, n.discovery.tried) {
+			if !await(ctx, n.cluster.Searched()) || !await(ctx, n.discovery.tried) {
 				t.Fatalf("%s: the node has not joined", name)
 			}
 			began := time.Now()
@@ -185,10 +196,10 @@ func TestWarmUpSurvivesMoreKeysThanFitInAMessage(t *testing.T) {
 			id := fmt.Sprintf("%0230d", i)
 			_, _, err := first.Documents().Put(t.Context(), id, document.Draft{Body: []byte("1")}, document.Condition{})
 			noError(t, err)
-			noError(t, second(first.engine.documents.Get(t.Context(), id, document.ReadOptions{})))
+			noError(t, second(first.documents.Get(t.Context(), id, document.ReadOptions{})))
 		}
-		if n, _ := s.add(nil, 2); n.engine.records.Stats().Entries < documents*3/4 {
-			t.Errorf("the new node has %+v, want most of the %d documents", n.engine.records.Stats(), documents)
+		if n, _ := s.add(nil, 2); n.records.Stats().Entries < documents*3/4 {
+			t.Errorf("the new node has %+v, want most of the %d documents", n.records.Stats(), documents)
 		}
 	})
 }

@@ -140,8 +140,16 @@ func startBenchCluster(b *testing.B, nodes int) *benchCluster {
 		}).engine}
 		b.Cleanup(p.Close)
 		node, err := cluster.New(cluster.Options{
-			Name: fmt.Sprint("n", i), Incarnation: uint64(i + 1), Socket: socket, Seeds: seeds, Handler: p,
-			Keys:     [][]byte{make([]byte, 32)},
+			Name: fmt.Sprint("n", i), Incarnation: uint64(i + 1), Socket: socket, Seeds: seeds,
+			Keys: [][]byte{make([]byte, 32)},
+		})
+		if err != nil {
+			b.Fatal(err)
+		}
+		b.Cleanup(func() { node.Close() })
+		publicKeys.Store(fmt.Sprint("n", i), node.PublicKey())
+		err = node.Start(cluster.Services{
+			Handler:  p,
 			Channels: map[proto.Channel]cluster.ChannelHandler{proto.ChannelReplicas: p.receive},
 			PeerKey: func(_ context.Context, peer proto.Sender) (ed25519.PublicKey, error) {
 				// Streams between the peers would only use up file descriptors.
@@ -154,9 +162,6 @@ func startBenchCluster(b *testing.B, nodes int) *benchCluster {
 		if err != nil {
 			b.Fatal(err)
 		}
-		b.Cleanup(func() { node.Close() })
-		publicKeys.Store(fmt.Sprint("n", i), node.PublicKey())
-		node.Start()
 		c.nodes = append(c.nodes, node)
 		seeds = append(seeds, node.Address())
 		// One at a time, because dozens of nodes that join at once would overload the process.

@@ -30,7 +30,6 @@ func startBare(t *testing.T, cfg config.Config) *node.Node {
 	t.Helper()
 	n, err := node.Start(t.Context(), cfg, nil, "test", zap.NewNop())
 	noError(t, err)
-	n.RunInBackground()
 	t.Cleanup(func() { _ = n.Close() })
 	testkit.WaitFor(t, maxWait, "a ready node", func() bool {
 		ready, _ := n.Ready()

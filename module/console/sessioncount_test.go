@@ -53,7 +53,7 @@ func TestSessionCountOmitsEndedSessions(t *testing.T) {
 	defer s.Close()
 	records := record.New(record.Options{Store: s})
 	defer records.Close()
-	counter := sessionCounter{host: &module.Host{Services: &node.Services{
+	counter := sessionCounter{host: &module.Host{Parts: &node.Parts{
 		Driver: s, ScanStore: s, Records: records, Paused: func() bool { return false },
 	}}}
 	ends := []*proto.End{nil, {Deleted: true}, nil, {Successor: "next"}}

@@ -68,7 +68,7 @@ func (*service) Check(c *config.Config) []error {
 func (s *service) Init(h *module.Host) error {
 	s.host = h
 	s.settings = config.Of[settings](h.Config)
-	s.sites = node.NewSlot(h.Services, s.newSite)
+	s.sites = node.NewSlot(h.Parts, s.newSite)
 	if h.Config.StoreReplaced && s.settings.Cache.Disk != "" {
 		h.Purges.PurgeBefore(h.Now()) // an older copy of the store has the same ID but lacks recent purges
 	}

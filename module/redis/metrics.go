@@ -56,7 +56,7 @@ func (p *port) WriteMetrics(out metrics.Writer) {
 		"command", p.counters.unsupported.Counts())
 	out.Counter("klatch_pubsub_dropped_total",
 		"Pub/sub messages dropped from a congested or broken stream, counted once per peer.",
-		p.host.Cluster().Stats().Streams.MessagesDropped)
+		p.host.Cluster.Stats().Streams.MessagesDropped)
 	for tenant, counts := range p.counters.all() {
 		latency := counts.Latency.Read()
 		if latency.Count == 0 {

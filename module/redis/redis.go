@@ -66,7 +66,7 @@ func (*port) Settings() config.Section { return new(settings) }
 func (p *port) Init(h *module.Host) (err error) {
 	p.host = h
 	p.settings = config.Of[settings](h.Config)
-	p.hub.Peers = p.peers
+	p.hub.Peers = h.Cluster
 	p.values, err = keyspace.New(keyspace.Options{
 		Records: h.Records, Tenant: proto.DefaultTenant, Peers: h.Bus, ClockTrusted: h.ClockTrusted,
 		Protected: p.settings.protected,
@@ -77,7 +77,7 @@ func (p *port) Init(h *module.Host) (err error) {
 	}
 	h.OnStop(p.values.Close)
 	h.Records.Quotas.SetReclaimer(p.reclaim)
-	p.tenants = node.NewSlot(h.Services, p.newTenant)
+	p.tenants = node.NewSlot(h.Parts, p.newTenant)
 	return nil
 }
 
@@ -118,14 +118,6 @@ func (p *port) reclaim(ctx context.Context, r quota.Reclaim) (quota.Usage, error
 		r.Policy = quota.NoEviction
 	}
 	return p.values.Reclaim(ctx, p.host.ScanStore, r)
-}
-
-// peers implements pubsub.Hub.Peers.
-func (p *port) peers() pubsub.Peers {
-	if c := p.host.Cluster(); c != nil {
-		return c
-	}
-	return nil
 }
 
 // publishEvent implements keyspace.Options.Publish.

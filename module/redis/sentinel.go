@@ -35,9 +35,7 @@ func (p *port) watchNodes(ctx context.Context) {
 			p.server.Disconnect()
 			since = time.Now()
 		}
-		if c := p.host.Cluster(); c != nil {
-			c.SetEndpoint(endpoint)
-		}
+		p.host.Cluster.SetEndpoint(endpoint)
 	}
 }
 

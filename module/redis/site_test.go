@@ -1,12 +1,10 @@
 package redis
 
 import (
-	"context"
 	"fmt"
 	"net/http/httptest"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -22,8 +20,8 @@ import (
 	"klatch/internal/testkit/fake"
 	"klatch/internal/testkit/moduletest"
 	"klatch/internal/testkit/netsim"
+	"klatch/internal/testkit/simstore"
 	"klatch/server"
-	"klatch/store"
 	"klatch/store/memory"
 )
 
@@ -63,21 +61,10 @@ func onSite(t *testing.T, seed uint64, test func(*testing.T, *site)) {
 	})
 }
 
-// link is one node's connection to the site's store, and the driver of "site:" URLs.
+// link is one node's connection to the site's store.
 type link struct{ *fake.Store }
 
-// nextLink belongs to the node that is starting.
-var nextLink atomic.Pointer[link]
-
-func init() {
-	store.Register("site", func(string) (store.Connector, error) { return nextLink.Load(), nil })
-}
-
-func (*link) String() string    { return "site:" }
-func (*link) Servers() []string { return []string{"db"} }
-func (*link) Close() error      { return nil }
-
-func (l *link) Open(context.Context, store.OpenOptions) (store.Conn, error) { return l, nil }
+func (*link) Close() error { return nil }
 
 // role says how much of the module a node has.
 type role int
@@ -107,10 +94,9 @@ func only(p *port) server.Module {
 func (s *site) start(number int, r role, assignments ...string) *member {
 	s.t.Helper()
 	m := &member{t: s.t, link: &link{fake.NewStore(s.store)}, port: new(port), pipes: moduletest.NewPipes()}
-	nextLink.Store(m.link)
 	texts := map[string]string{
-		"store.url": "site:", "name": fmt.Sprint("n", number), "http": "", "admin": "", "memory": "256MiB",
-		"drain-grace": "0s",
+		"store.url": simstore.URL(s.t, m.link), "name": fmt.Sprint("n", number), "http": "", "admin": "",
+		"memory": "256MiB", "drain-grace": "0s",
 	}
 	for _, assignment := range assignments {
 		key, value, _ := strings.Cut(assignment, "=")
@@ -137,7 +123,6 @@ func (s *site) start(number int, r role, assignments ...string) *member {
 	must(s.t, err)
 	m.Node, err = node.Start(s.t.Context(), cfg, servers, "test", s.logger)
 	must(s.t, err)
-	m.RunInBackground()
 	s.t.Cleanup(m.stop)
 	return m
 }

@@ -60,16 +60,17 @@ func start(t testing.TB, network *netsim.Network, i int) *member {
 	m.Cluster, err = cluster.New(cluster.Options{
 		Name:        m.name,
 		Incarnation: uint64(i),
-		Handler:     m.listener,
 		Keys:        [][]byte{testKey},
 		Transport:   transport,
 		Seeds:       []string{netsim.Addr(1).String()},
-		Meta:        proto.NodeMeta{Release: "test"},
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	m.Start()
+	err = m.Start(cluster.Services{Handler: m.listener, Meta: proto.NodeMeta{Release: "test"}})
+	if err != nil {
+		t.Fatal(err)
+	}
 	m.record = noderecords.Start(t, proto.Sender{Node: m.name, Incarnation: uint64(i)}, m.Present)
 	return m
 }

@@ -183,17 +183,18 @@ func newScaled(t *testing.T, network *netsim.Network, nodes int) *scaled {
 		c, err := cluster.New(cluster.Options{
 			Name:        fmt.Sprint("n", i+1),
 			Incarnation: uint64(i + 1),
-			Handler:     w,
 			Keys:        [][]byte{testKey},
 			Transport:   transport,
 			Seeds:       []string{netsim.Addr(1).String()},
-			Meta:        proto.NodeMeta{Release: "test"},
 		})
 		if err != nil {
 			t.Fatal(err)
 		}
 		w.cluster = c
-		c.Start()
+		err = c.Start(cluster.Services{Handler: w, Meta: proto.NodeMeta{Release: "test"}})
+		if err != nil {
+			t.Fatal(err)
+		}
 		noderecords.Start(t, proto.Sender{Node: fmt.Sprint("n", i+1), Incarnation: uint64(i + 1)}, c.Present)
 		s.clusters = append(s.clusters, c)
 		time.Sleep(10 * time.Millisecond)

@@ -31,7 +31,7 @@ func (l hubLink) AwaitStreams(context.Context)    {}
 func linkedHubs() *[2]pubsub.Hub {
 	hubs := new([2]pubsub.Hub)
 	for i := range hubs {
-		hubs[i].Peers = func() pubsub.Peers { return hubLink{&hubs[1-i]} }
+		hubs[i].Peers = hubLink{&hubs[1-i]}
 	}
 	return hubs
 }

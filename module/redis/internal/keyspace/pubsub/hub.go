@@ -57,8 +57,8 @@ type Peers interface {
 
 // Hub holds a node's subscriptions. The zero value is a hub without peers. It is safe for concurrent use.
 type Hub struct {
-	// Peers returns nil while the node is not in a cluster. It must be set before the first use, if at all.
-	Peers func() Peers
+	// Peers must be set before the first use, if at all.
+	Peers Peers
 
 	mu        sync.RWMutex // guards the fields below
 	tenants   map[string]*tenant
@@ -73,13 +73,6 @@ type tenant struct {
 	mu           sync.RWMutex // guards the fields below
 	subscribers  [Kinds]map[string]map[Subscriber]bool
 	patternBytes int // the combined length of the patterns
-}
-
-func (h *Hub) peers() Peers {
-	if h.Peers == nil {
-		return nil
-	}
-	return h.Peers()
 }
 
 // tenant returns the subscriptions in a space, or nil if there have never been any.
@@ -117,8 +110,8 @@ func (h *Hub) Subscribe(space string, kind Kind, name string, s Subscriber) {
 
 // AwaitPeers waits for up to two seconds for the streams of nodes that have just joined.
 func (h *Hub) AwaitPeers(ctx context.Context) {
-	if peers := h.peers(); peers != nil {
-		peers.AwaitStreams(ctx)
+	if h.Peers != nil {
+		h.Peers.AwaitStreams(ctx)
 	}
 }
 
@@ -146,23 +139,23 @@ func (h *Hub) Publish(space string, m Message) int {
 		h.PublishGap(space)
 		return 0
 	}
-	if peers := h.peers(); peers != nil {
-		peers.Broadcast(encode(opMessage, m.Kind, []byte(space), []byte(m.Channel), m.Payload))
+	if h.Peers != nil {
+		h.Peers.Broadcast(encode(opMessage, m.Kind, []byte(space), []byte(m.Channel), m.Payload))
 	}
 	return h.tenant(space).match(m, Subscriber.Deliver)
 }
 
 // PublishGap tells a tenant's subscribers on all nodes that they may have missed a message.
 func (h *Hub) PublishGap(space string) {
-	if peers := h.peers(); peers != nil {
-		peers.Broadcast(encode(opGap, Channel, []byte(space)))
+	if h.Peers != nil {
+		h.Peers.Broadcast(encode(opGap, Channel, []byte(space)))
 	}
 	if t := h.tenant(space); t != nil {
 		t.reportGap()
 	}
 }
 
-// Lost is [cluster.Options.MessagesLost]. It tells all of this node's subscribers.
+// Lost is [cluster.Services.MessagesLost]. It tells all of this node's subscribers.
 func (h *Hub) Lost() {
 	h.mu.RLock()
 	defer h.mu.RUnlock()

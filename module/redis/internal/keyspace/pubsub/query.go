@@ -39,7 +39,7 @@ func (h *Hub) List(ctx context.Context, space string, kind Kind, pattern []byte)
 
 func (h *Hub) query(ctx context.Context, op op, space string, kind Kind, args [][]byte) (map[string]int, error) {
 	q := &query{counts: h.tenant(space).count(op, kind, args), replied: make(chan struct{}, 1)}
-	peers := h.peers()
+	peers := h.Peers
 	if peers == nil {
 		return q.counts, nil
 	}
@@ -116,7 +116,7 @@ func (h *Hub) serve(t *tenant, from proto.Sender, op op, kind Kind, fields [][]b
 	if len(reply) > MaxBytes {
 		reply = encode(opOverflow, kind, fields[0])
 	}
-	if peers := h.peers(); peers != nil {
+	if peers := h.Peers; peers != nil {
 		peers.SendTo(from, reply)
 	}
 }

@@ -1,4 +1,4 @@
-package node
+package node_test
 
 import (
 	"context"
@@ -80,17 +80,12 @@ func (f *storeFaults) disconnect(hang bool) {
 	f.down, f.hang = true, hang
 }
 
-func (f *storeFaults) isDown() bool {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return f.down
-}
-
 // faultyStore is one incarnation's view of the store, with faults injected.
 type faultyStore struct {
-	store store.Store
-	node  *chaosNode
-	dead  atomic.Bool // the node has crashed and issues no more operations
+	store  store.Store
+	node   *machine
+	dead   atomic.Bool // the node has crashed and issues no more operations
+	closed atomic.Bool
 }
 
 // refused returns an error if the simulated network drops the operation.
@@ -98,7 +93,7 @@ func (s *faultyStore) refused(ctx context.Context, is fate) error {
 	if is.down && is.hang {
 		_ = clock.Sleep(ctx, 10*time.Second)
 	}
-	if is.down || s.dead.Load() {
+	if is.down || s.dead.Load() || s.closed.Load() {
 		return fmt.Errorf("%w: the way to it is cut", store.ErrUnavailable)
 	}
 	return nil
@@ -155,6 +150,43 @@ func (s *faultyStore) Transact(ctx context.Context, changes []store.Change) ([]s
 		return s.store.Transact(ctx, changes)
 	})
 }
+
+// List implements store.Lister.
+func (s *faultyStore) List(ctx context.Context, r store.Range, visit func(proto.Key, store.Record) error) error {
+	is := s.node.faults.fate(r.Prefix, s.node.name)
+	if err := s.refused(ctx, is); err != nil {
+		return err
+	}
+	if err := clock.Sleep(ctx, is.there+is.back); err != nil {
+		return fmt.Errorf("%w: %w", store.ErrUnavailable, err)
+	}
+	return store.ListRange(ctx, s.store, r, visit)
+}
+
+// Count implements store.Counter.
+func (s *faultyStore) Count(ctx context.Context, prefix proto.Key) (int, error) {
+	if err := s.refused(ctx, s.node.faults.fate(prefix, s.node.name)); err != nil {
+		return 0, err
+	}
+	return store.Count(ctx, s.store, prefix)
+}
+
+// Close implements store.Conn.
+func (s *faultyStore) Close() error {
+	s.closed.Store(true)
+	return nil
+}
+
+// votingStore looks like an embedded store.
+type votingStore struct {
+	*faultyStore
+	voters []string
+}
+
+func (s votingStore) Voters() []string                                 { return s.voters }
+func (votingStore) Restarting() bool                                   { return false }
+func (votingStore) Measure() (store.Measures, bool)                    { return store.Measures{}, false }
+func (votingStore) RemoveMember(context.Context, string) (bool, error) { return false, nil }
 
 // stallKey is the context key for a time.Duration by which a writer is delayed after the store has applied its write.
 type stallKey struct{}

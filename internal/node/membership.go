@@ -1,0 +1,228 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"go.uber.org/zap"
+
+	"klatch/cluster"
+	"klatch/internal/admin/agent"
+	"klatch/internal/config"
+	"klatch/internal/membership/drift"
+	"klatch/internal/membership/keyring"
+	"klatch/internal/membership/liveness"
+	"klatch/internal/membership/trust"
+	"klatch/internal/secret"
+	"klatch/internal/storage/identity"
+	"klatch/internal/storage/keyregistry"
+	"klatch/internal/telemetry/health"
+	"klatch/proto"
+)
+
+// membership makes a node part of its cluster.
+type membership struct {
+	socket  *cluster.Socket // nil without a gossip address, or if config.Transport replaces it
+	secrets []secret.Secret // those at the start; keys has the current ones
+	keeper  keyring.Keeper  // persists the secrets; nil if they are ephemeral
+
+	// Set by createCluster.
+	cluster *cluster.Cluster
+	keys    *keyring.Rotation
+	created atomic.Bool // for the embedded store, which runs earlier
+
+	// Set by join.
+	gate     *trust.Gate
+	roster   *identity.Roster
+	liveness *liveness.Monitor
+}
+
+func (n *Node) loadSecrets(ctx context.Context) (err error) {
+	n.secrets, n.keeper, err = loadSecrets(ctx, n.config, n.logger)
+	return err
+}
+
+// createCluster obtains the cluster secret and creates the cluster, unless another node has this node's name.
+func (n *Node) createCluster(ctx context.Context) (err error) {
+	n.discovery = newDiscovery(n.config, n.storage, n.logger)
+	if n.config.SecretInStore() {
+		n.keeper = n.discovery.stored
+		n.secrets = n.discovery.firstSecrets(ctx, n.secrets)
+	}
+	n.cluster, err = cluster.New(cluster.Options{
+		Name:        n.self.Node,
+		Incarnation: n.self.Incarnation,
+		Label:       n.config.Cluster,
+		Socket:      n.socket,
+		Transport:   n.config.Transport,
+		Seeds:       n.config.Join,
+		Keys:        secret.GossipKeys(n.secrets),
+		Now:         n.now,
+		Logger:      n.logger.Named("cluster"),
+	})
+	if err != nil {
+		return blameSettings(err)
+	}
+	n.onStop.resources.pushCloser(n.cluster.Close)
+	n.keys = keyring.New(keyring.Options{
+		Secrets: n.secrets, Ring: n.cluster, Peers: n.cluster, Keeper: n.keeper, Restarting: n.storage.restarting,
+	})
+	n.created.Store(true)
+	return n.claimName(ctx)
+}
+
+// blameSettings marks an error of package cluster as config.ErrInvalid, if a setting is its cause.
+func blameSettings(err error) error {
+	if errors.Is(err, cluster.ErrInvalid) {
+		return config.Invalid(err)
+	}
+	return err
+}
+
+// claimName returns an error if another live node has this node's name. It probes the address in that node's record. A
+// crashed process does not respond, so it can be restarted immediately.
+func (n *Node) claimName(ctx context.Context) error {
+	if n.config.Gossip == "" {
+		return nil
+	}
+	other, err := liveness.Find(ctx, n.storage.driver, n.storage.keys.get, n.config.Name)
+	if err == nil && n.cluster.Lives(ctx, other.Address, other.Incarnation) {
+		return n.nameTaken(other)
+	}
+	return nil
+}
+
+func (n *Node) nameTaken(other proto.NodeRecord) error {
+	return fmt.Errorf("%s: the live node at %s is also named %s: start this node with another --name, "+
+		"or stop the other one first",
+		health.NameTaken.Name, other.Address, n.config.Name)
+}
+
+// join connects the services to the peers, and registers the node in the store.
+func (n *Node) join(ctx context.Context) error {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	n.gate = trust.New(trust.Options{
+		Self: n.self, Peers: n.cluster, Registered: n.storage.isRegistered, Problems: n.problems,
+		Apply: n.services.apply, RereadPurges: n.purges.RaiseBarrier, EventsLost: n.events.RaiseBarrier,
+	})
+	n.onStop.resources.pushFunc(n.gate.Close)
+	n.agent = agent.New(agent.Options{
+		Node: n, Cluster: n.cluster, Store: n.storage.observed, Records: n.records,
+		Traffic: n.tenants.traffic, Problems: n.problems, Sources: *n.parts.Agent, Now: n.now,
+	})
+	n.registerHandlers(n.parts.Mux)
+	err := n.cluster.Start(cluster.Services{
+		Handler:      receiver{n.gate, n.services},
+		Meta:         *n.parts.Meta,
+		Recent:       n.events.Cursors,
+		Mux:          n.parts.Mux,
+		Gate:         n.gate,
+		Channels:     n.parts.Channels,
+		MessagesLost: n.parts.MessagesLost,
+		PeerKey:      n.storage.peerKey,
+	})
+	if err != nil {
+		return blameSettings(err)
+	}
+	n.records.Start(n.cluster)
+	n.startLiveness()
+	n.onStop.membership.push(n.leave)
+	n.discovery.awaitRegistration(ctx, n.liveness.Ready())
+	return nil
+}
+
+// registerHandlers lets each component register its RPC handlers.
+func (n *Node) registerHandlers(mux *cluster.Mux) {
+	n.gate.Register(mux)
+	n.keys.Register(mux)
+	n.records.Register(mux)
+	n.purges.Register(mux)
+	n.caches.Register(mux)
+	n.agent.Register(mux)
+	n.sharedSettings().Register(mux)
+	cluster.Handle(mux, hotKeysMethod, n.warmer().serveHotKeys)
+	cluster.Handle(mux, storeReportMethod, n.storeReport)
+}
+
+// sharedSettings returns the settings that must be the same on all nodes.
+func (n *Node) sharedSettings() drift.Settings { return drift.Settings(n.config.ClusterWide()) }
+
+// startLiveness registers this node in the store and starts polling the other nodes' records.
+func (n *Node) startLiveness() {
+	n.roster = &identity.Roster{Name: n.config.Name, Seeds: n.config.Join, Cluster: n.cluster, Logger: n.logger}
+	others := reachability{config: n.config, cluster: n.cluster, keeper: n.keeper, problems: n.problems}
+	n.liveness = liveness.Start(liveness.Options{
+		Store:       n.storage.driver,
+		Self:        n.self,
+		Address:     n.cluster.Address(),
+		PublicKey:   n.cluster.PublicKey(),
+		Keys:        n.storage.keys.get,
+		Incarnation: n.cluster.Incarnation,
+		Report:      n.cluster.Present,
+		Missed:      n.cluster.Missed,
+		Down:        func(at time.Time) { n.cluster.StoreDown(at, n.storage.voters()) },
+		Unreachable: others.seek,
+		Listed:      n.reviewMembers,
+		Paused:      n.storage.observed.Refuses,
+		Unsettled:   n.records.HasUnsettled,
+		Taken:       func(by proto.NodeRecord) { n.fail(n.nameTaken(by)) },
+		Now:         n.now,
+		Logger:      n.logger.Named("liveness"),
+	})
+	n.onStop.resources.pushFunc(n.liveness.Close)
+}
+
+// reviewMembers compares the members with the store, after each read of its index of nodes.
+func (n *Node) reviewMembers(names []string, unreachable []liveness.Node) {
+	n.roster.Update(names, unreachable)
+	n.gate.Review()
+}
+
+// leaveTimeout bounds the leave announcement. It starts after the listeners have closed, so slow requests cannot
+// consume it. Peers that miss the announcement treat the node as failed.
+const leaveTimeout = 5 * time.Second
+
+// leaveTogether is how long a node waits for peers that are leaving concurrently, which may need its share of the
+// embedded store to flush their last writes.
+const leaveTogether = 2 * time.Second
+
+func (n *Node) isLeaving(node string) bool {
+	return slices.ContainsFunc(n.cluster.Members(), func(m cluster.Member) bool {
+		return m.Name == node && !m.Self && m.Alive && m.Meta.State == proto.Draining
+	})
+}
+
+// leave announces the node's departure. It updates the store first, while the node is still reachable by gossip.
+func (n *Node) leave(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, leaveTimeout)
+	defer cancel()
+	err := n.deregister(ctx)
+	if err := n.cluster.Leave(ctx); err != nil {
+		n.logger.Info("left the cluster without acknowledgement from all members", zap.Error(err))
+	}
+	return err
+}
+
+// deregister removes the node's records from the store.
+func (n *Node) deregister(ctx context.Context) error {
+	err := n.liveness.Leave(ctx)
+	if !n.config.Peered() {
+		if err == nil { // or each run of a program with a random name would leave a record
+			_ = keyregistry.Withdraw(ctx, n.storage.driver, n.config.Name) // a leftover is harmless
+		}
+		return err
+	}
+	if err != nil { // the peers exited first and took the store with them
+		n.logger.Warn("could not deregister the node from the store", zap.Error(err))
+	}
+	ctx, cancel := context.WithTimeout(ctx, leaveTogether)
+	defer cancel()
+	n.liveness.AwaitLeaving(ctx, n.isLeaving)
+	return nil
+}
