@@ -24,7 +24,8 @@ func (c Call) claimEnded() error {
 }
 
 func (c Call) acknowledgeClaim() error {
-	err := c.tenant.Sessions.Listeners().Acknowledge(c.Context(), c.Request.PathValue("name"), c.Request.PathValue("receipt"))
+	listeners := c.tenant.Sessions.Listeners()
+	err := listeners.Acknowledge(c.Context(), c.Request.PathValue("name"), c.Request.PathValue("receipt"))
 	if err != nil {
 		return err
 	}

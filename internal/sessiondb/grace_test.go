@@ -7,7 +7,6 @@ import (
 	"sync"
 	"testing"
 	"time"
-
 )
 
 // HTTP API clients waiting for a lease must survive a rotation too, without learning the new ID.

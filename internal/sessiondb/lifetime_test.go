@@ -150,7 +150,8 @@ func TestExpiryDeletesRecord(t *testing.T) {
 		s := n.create(0, nil)
 		time.Sleep(2 * time.Second) // expired, but still in the store
 		n.expectGone(1, s.ID())
-		if entry, err := n.all[1].sessions.table.Get(t.Context(), n.all[0].key(s.ID()), n.all[1].sessions.want(Latest)); err != nil ||
+		sessions := n.all[1].sessions
+		if entry, err := sessions.table.Get(t.Context(), n.all[0].key(s.ID()), sessions.want(Latest)); err != nil ||
 			!entry.Value.isTombstone() {
 			t.Errorf("got the error %v, or the session, want a tombstone", err)
 		}

@@ -66,15 +66,15 @@ func TestUserRecordLastsAsLongAsItsSessions(t *testing.T) {
 					}
 					s := n.login(0, "ann", "")
 					setIdle := func(idle time.Duration) {
-						if err := cmp.Or(s.SetTimeouts(idle, 0), n.all[0].Commit(t.Context(), s, Request{})); err != nil {
-							t.Fatal(err)
-						}
+						n.succeed(nil, s.SetTimeouts(idle, 0))
+						n.succeed(nil, n.all[0].Commit(t.Context(), s, Request{}))
 					}
 					for step := range 30 {
 						time.Sleep(cmp.Or(s.Idle(), 8*time.Hour) * 9 / 10)
 						node := random.IntN(len(n.all))
 						var err error
-						s, err = n.all[node].Load(t.Context(), s.ID(), LoadOptions{Level: Latest, Passive: name != "read"})
+						load := LoadOptions{Level: Latest, Passive: name != "read"}
+						s, err = n.all[node].Load(t.Context(), s.ID(), load)
 						if err != nil {
 							t.Fatalf("step %d: Load() = %v, want the session", step, err)
 						}

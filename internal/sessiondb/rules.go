@@ -14,7 +14,7 @@ import (
 //
 //	(rules, snapshot, request) → (plan, refusal)
 //
-// They do no I/O, never wait, and modify neither the snapshot nor the request. sessionTable.run is the loop around them.
+// They do no I/O, never wait, and modify neither the snapshot nor the request. The loop around them is in write.go.
 
 // rules are the session rules of one tenant, on one node, at one moment.
 type rules struct {

@@ -15,8 +15,8 @@ import (
 )
 
 func TestRulesDoNoIO(t *testing.T) {
-	impure := regexp.MustCompile(`"(context|sync.*|.*rand.*|klatch/internal/.*)"|time\.(Now|Since|Until|Sleep|After)\b|` +
-		`newNonce|\*(Manager|sessionTable|userTable)\b`)
+	impure := regexp.MustCompile(`"(context|sync.*|.*rand.*|klatch/internal/.*)"|` +
+		`time\.(Now|Since|Until|Sleep|After)\b|newNonce|\*(Manager|sessionTable|userTable)\b`)
 	files, _ := filepath.Glob("rules*.go")
 	files = slices.DeleteFunc(files, func(name string) bool { return strings.HasSuffix(name, "_test.go") })
 	if len(files) == 0 {
