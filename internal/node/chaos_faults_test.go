@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"klatch/internal/node"
+	"klatch/internal/testkit/netsim"
 )
 
 // fault disturbs the first of the shuffled nodes, or the first few, for about the duration d.
@@ -98,4 +99,25 @@ func replaceNode(s *simulation, nodes []*machine, d time.Duration) {
 	nodes[0].start()
 	time.Sleep(d)
 	s.discard(old)
+}
+
+// startNamesake starts another node with the name of a running one. If they are partitioned at that moment, the start
+// succeeds, and one of the two must stop later.
+func startNamesake(s *simulation, nodes []*machine, d time.Duration) {
+	namesake := &machine{rig: s.rig, name: nodes[0].name, addr: netsim.Addr(len(nodes) + 1)}
+	if s.random.IntN(4) > 0 {
+		s.network.Partition(addrs(namesake))
+	}
+	err := namesake.tryStart()
+	s.logf("a second %s starts, with the error %v; any partition lasts %s", namesake.name, err, d)
+	if isNameTaken(err) {
+		return
+	}
+	noError(s.t, err)
+	defer namesake.leave()
+	time.Sleep(d)
+	s.network.Heal()
+	s.await(30*time.Second, "one of the namesakes stops", func() bool {
+		return namesake.running().public.Err() != nil || nodes[0].running().public.Err() != nil
+	})
 }

@@ -11,9 +11,8 @@ import (
 	"time"
 
 	"klatch/internal/config"
-	"klatch/internal/document"
-	"klatch/internal/sessiondb"
 	"klatch/proto"
+	"klatch/session"
 )
 
 const (
@@ -33,28 +32,23 @@ type target struct {
 
 // targets has a constructor for each way to write. name is unique.
 var targets = []func(ctx context.Context, e *process, name string) (target, error){
-	sessionTarget(func(ctx context.Context, m *sessiondb.Manager, id string) error {
-		return second(m.Update(ctx, id, sessiondb.LoadOptions{}, sessiondb.Request{},
-			func(s *sessiondb.Session) error {
-				s.Set("value", sessiondb.Bytes(nil))
-				return nil
-			}))
+	sessionTarget(func(ctx context.Context, m *session.Manager, id string) error {
+		change := func(s *session.Session) error { return s.Set("value", 1) }
+		return second(m.Update(ctx, id, session.Options{}, change))
 	}),
-	sessionTarget(func(ctx context.Context, m *sessiondb.Manager, id string) error {
-		return second(m.Delete(ctx, id))
+	sessionTarget(func(ctx context.Context, m *session.Manager, id string) error {
+		return m.Delete(ctx, id)
 	}),
 	func(ctx context.Context, e *process, name string) (target, error) {
 		revoke := func(ctx context.Context, e *process) error {
-			return second(e.sessions.Users().RevokeAll(ctx, name))
+			return e.public.Sessions().RevokeAll(ctx, name)
 		}
-		return target{keysOf(proto.KindUser, name), revoke}, revoke(ctx, e)
+		_, _, err := e.public.Sessions().Create(ctx, session.Draft{User: name})
+		return target{keysOf(proto.KindUser, name), revoke}, err
 	},
 	func(ctx context.Context, e *process, name string) (target, error) {
 		transact := func(ctx context.Context, e *process) error {
-			draft := &document.Draft{Body: []byte(time.Now().String())}
-			changes := []document.Change{{ID: name, Draft: draft}, {ID: name + "b", Draft: draft}}
-			_, _, err := e.documents.Transact(ctx, changes)
-			return err
+			return putAll(ctx, e.public.Documents(), time.Now().String(), name, name+"b")
 		}
 		return target{keysOf(proto.KindDocument, name, name+"b"), transact}, transact(ctx, e)
 	},
@@ -65,15 +59,15 @@ var targets = []func(ctx context.Context, e *process, name string) (target, erro
 }
 
 func sessionTarget(
-	change func(context.Context, *sessiondb.Manager, string) error,
+	change func(context.Context, *session.Manager, string) error,
 ) func(context.Context, *process, string) (target, error) {
 	return func(ctx context.Context, e *process, _ string) (target, error) {
-		s, err := e.sessions.Create(ctx, sessiondb.Draft{})
+		s, _, err := e.public.Sessions().Create(ctx, session.Draft{})
 		if err != nil {
 			return target{}, err
 		}
 		return target{keysOf(proto.KindSession, s.ID()), func(ctx context.Context, e *process) error {
-			return change(ctx, e.sessions, s.ID())
+			return change(ctx, e.public.Sessions(), s.ID())
 		}}, nil
 	}
 }

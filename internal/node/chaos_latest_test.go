@@ -13,8 +13,9 @@ import (
 
 	"github.com/anishathalye/porcupine"
 
-	"klatch/internal/document"
-	"klatch/internal/record"
+	"klatch"
+	"klatch/internal/testkit/history"
+	"klatch/session"
 )
 
 // latestWorkload checks that reads of one document at level Latest are linearizable. Besides the common faults, clocks
@@ -27,7 +28,7 @@ func latestWorkload(s *simulation) {
 	s.disturbReplicas(s.seed)
 	s.begin()
 	h := &hotDocument{simulation: s}
-	if err := h.put(s.nodes[0].running().documents, firstBody); err != nil {
+	if err := h.put(s.nodes[0].running(), firstBody); err != nil {
 		s.t.Fatal(err)
 	}
 	s.onStart = func(e *process) {
@@ -60,7 +61,7 @@ var registerModel = porcupine.Model{
 	},
 }
 
-// hotDocument records the operations on the document "hot".
+// hotDocument records the operations on the document "hot" of the shop.
 type hotDocument struct {
 	simulation *simulation
 	ticks      atomic.Int64 // a logical clock, which orders the events of one instant
@@ -71,7 +72,7 @@ type hotDocument struct {
 
 // startClient repeats an operation on one incarnation for as long as that runs.
 func (h *hotDocument) startClient(
-	e *process, maxPause time.Duration, do func(*document.Manager, *porcupine.Operation) error,
+	e *process, maxPause time.Duration, do func(*process, *porcupine.Operation) error,
 ) {
 	s := h.simulation
 	random := rand.New(rand.NewPCG(s.seed, s.random.Uint64()))
@@ -83,10 +84,10 @@ func (h *hotDocument) startClient(
 			}
 			op := porcupine.Operation{Call: h.ticks.Add(1)}
 			e.requests.Add(1)
-			err := do(e.documents, &op)
+			err := do(e, &op)
 			e.requests.Add(-1)
 			op.Return = h.ticks.Add(1)
-			if errors.Is(err, document.ErrOutcomeUnknown) {
+			if isAmbiguous(err) {
 				op.Return = math.MaxInt64
 			} else if err != nil {
 				continue
@@ -102,30 +103,48 @@ func (h *hotDocument) add(op porcupine.Operation) {
 	h.history = append(h.history, op)
 }
 
-func (*hotDocument) read(m *document.Manager, op *porcupine.Operation) error {
-	response, err := foundDocument(m.Get(context.Background(), "hot", document.ReadOptions{Level: record.Latest}))
-	op.Output = response.Value
-	return err
+func isAmbiguous(err error) bool {
+	refused, overHTTP := errors.AsType[*apiError](err)
+	return overHTTP && outcomes[refused.name()] == history.Unknown || errors.Is(err, session.ErrOutcomeUnknown)
 }
 
-func (h *hotDocument) write(m *document.Manager, op *porcupine.Operation) (err error) {
+func (*hotDocument) read(p *process, op *porcupine.Operation) error {
+	found, err := p.public.Tenant(shopSite.tenant).Documents().GetLatest(context.Background(), "hot")
+	switch {
+	case errors.Is(err, klatch.ErrNotFound):
+		op.Output = ""
+	case err != nil:
+		return err
+	default:
+		op.Output = string(found.Body)
+	}
+	return nil
+}
+
+func (h *hotDocument) write(p *process, op *porcupine.Operation) error {
 	ctx := context.Background()
 	body := strconv.FormatInt(op.Call, 10)
 	op.Input = body
 	switch op.Call % 7 {
 	case 0:
 		op.Input = ""
-		_, _, err = m.Delete(ctx, "hot", document.Condition{})
+		return second(p.call(ctx, shopSite, "DELETE /v1/documents/hot", ""))
 	case 1, 2:
-		draft := &document.Draft{Body: []byte(body)}
-		_, _, err = m.Transact(ctx, []document.Change{{ID: "other", Draft: draft}, {ID: "hot", Draft: draft}})
-	default:
-		err = h.put(m, body)
+		return putAll(ctx, p.public.Tenant(shopSite.tenant).Documents(), body, "other", "hot")
 	}
-	return err
+	return h.put(p, body)
 }
 
-func (*hotDocument) put(m *document.Manager, body string) error {
-	_, _, err := m.Put(context.Background(), "hot", document.Draft{Body: []byte(body)}, document.Condition{})
-	return err
+func (*hotDocument) put(p *process, body string) error {
+	return second(p.call(context.Background(), shopSite, "PUT /v1/documents/hot", body))
+}
+
+// putAll writes several documents in one transaction.
+func putAll(ctx context.Context, documents *klatch.Documents, body string, ids ...string) error {
+	return documents.Transact(ctx, func(tx *klatch.Tx) error {
+		for _, id := range ids {
+			tx.Put(id, &klatch.Document{Body: []byte(body)})
+		}
+		return nil
+	})
 }

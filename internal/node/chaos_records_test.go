@@ -1,74 +1,99 @@
 package node_test
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"slices"
 	"testing"
 	"time"
 
-	"klatch/internal/record"
-	"klatch/internal/sessiondb"
 	"klatch/internal/testkit/history"
 	"klatch/proto"
 )
 
 // recordWorkload uses sessions, locks, documents and registers, and checks the history against every guarantee.
+// Meanwhile, visitors log in and out, and editors update documents that expire.
 func recordWorkload(s *simulation) {
 	s.sticky = s.random.IntN(2) == 0
 	s.disturbReplicas(s.seed)
 	s.begin()
 
 	recorder := history.NewRecorder(time.Now)
-	keys := &keys{ids: map[string]string{}}
-	client := func(name string, number int) *chaosClient {
+	var clients uint64
+	client := func(prefix string) *chaosClient {
+		clients++
 		return &chaosClient{
-			rig: s.rig, name: fmt.Sprint(name, number), rand: rand.New(rand.NewPCG(s.seed, uint64(number+1))),
-			recorder: recorder, keys: keys, tokens: map[string]proto.Version{},
+			rig: s.rig, name: fmt.Sprint(prefix, clients), rand: rand.New(rand.NewPCG(s.seed, clients)),
+			recorder: recorder, tokens: map[string]proto.Version{},
 		}
 	}
-	for i := range 6 {
-		c := client("c", i)
+	const busy, calm = 60 * time.Millisecond, 400 * time.Millisecond // the longest pauses between requests
+	pool := new(sessionPool)
+	for range 6 {
+		c := &sessionClient{client("c"), pool}
 		c.create(s.nodes[0])
-		s.clients.Go(func() { c.run(s.until) })
+		s.clients.Go(func() { c.repeat(s.until, busy, c.step) })
 	}
 	for i := range 3 {
-		c := &documentClient{client("d", 6+i), map[string]proto.Version{}}
+		c := &documentClient{client("d"), map[string]proto.Version{}}
 		if i == 0 {
 			c.create()
 		}
-		s.clients.Go(func() { c.run(s.until) })
+		s.clients.Go(func() { c.repeat(s.until, busy, c.step) })
 	}
-	for i := range 2 {
-		c := &registerClient{client("r", 9+i)}
-		s.clients.Go(func() { c.run(s.until) })
+	for range 2 {
+		c := &registerClient{client("r")}
+		s.clients.Go(func() { c.repeat(s.until, busy, c.step) })
 	}
-	s.inject(commonFaults...)
-	s.awaitWhole(time.Minute)
+	var visitors []*visitor
+	for _, at := range sites {
+		for _, user := range []string{"ann", "bob"} {
+			v := &visitor{owner: owner{client("v"), s, at}, user: user}
+			visitors = append(visitors, v)
+			s.clients.Go(func() { v.repeat(s.until, calm, v.step) })
+		}
+		e := &editor{owner: owner{client("e"), s, at}}
+		s.clients.Go(func() { e.repeat(s.until, calm, e.step) })
+	}
+	s.inject(slices.Concat(commonFaults, []fault{startNamesake})...)
 	time.Sleep(2 * time.Second)
 
+	logins := 0
+	for _, v := range visitors {
+		logins += len(v.browsers)
+		for _, b := range v.browsers {
+			v.look(b)
+		}
+	}
+	if logins == 0 {
+		s.t.Error("no login has succeeded, want some")
+	}
 	h := recorder.History()
 	s.wantReplicasUsed()
-	s.check(h, keys)
+	s.check(h, pool)
 	if s.t.Failed() {
 		dump(s.t, h)
 	}
 }
 
 // check compares the caches with the store, and the history with the guarantees.
-func (r *rig) check(h history.History, keys *keys) {
-	t := r.t
-	r.agree(keys)
-	final, err := keys.final(r.nodes[0])
-	if err := errors.Join(err, r.finalDocuments(final), r.finalRegisters(final)); err != nil {
-		t.Fatal(err)
+func (r *rig) check(h history.History, pool *sessionPool) {
+	final := map[string]history.Final{}
+	for _, s := range slices.Concat(pool.living, pool.dead) {
+		final[s.key] = r.agreeOn(s.key, s.final)
+	}
+	for _, d := range sharedDocuments {
+		final[d.key()] = r.agreeOn(d.key(), d.final)
+	}
+	for _, key := range chaosRegisters {
+		final[key] = r.agreeOn(key, finalRegister(key))
 	}
 	var broken history.Violations
 	if err := history.Check(h, chaosCheckers(final)...); errors.As(err, &broken) {
 		for _, v := range broken {
-			t.Errorf("found by %s", v)
+			r.t.Errorf("found by %s", v)
 		}
 	}
 }
@@ -84,33 +109,29 @@ func chaosCheckers(final map[string]history.Final) []history.Checker {
 	}
 }
 
-// agree fails the test if a node would serve a session version that differs from the store's.
-func (r *rig) agree(keys *keys) {
-	r.t.Helper()
-	for key, id := range keys.ids {
-		for _, n := range r.nodes {
-			load := func(level record.Level) (proto.Version, error) {
-				s, err := n.running().sessions.Load(context.Background(), id,
-					sessiondb.LoadOptions{Level: level, Passive: true})
-				if errors.Is(err, sessiondb.ErrNotFound) {
-					return 0, nil
-				}
-				if err != nil {
-					return 0, err
-				}
-				return s.Version(), nil
-			}
-			copy, err := load(record.Local)
-			truth, err2 := load(record.Latest)
-			if err := errors.Join(err, err2); err != nil {
-				r.t.Fatal(err)
-			}
-			if copy != truth {
-				r.t.Errorf("found by comparison: at the end %s serves version %s of %s, the store has %s",
-					n.name, copy, key, truth)
-			}
+// A finalReader reads one record after the run, at a level of package history.
+type finalReader func(p *process, level string) (history.Final, error)
+
+func finalOf(read history.Response, err error) (history.Final, error) {
+	return history.Final{Found: read.Outcome == history.OK, Version: read.Version, Value: read.Value}, err
+}
+
+// agreeOn returns the state of a record in the store, and fails the test if a node would serve another version.
+func (r *rig) agreeOn(key string, read finalReader) (stored history.Final) {
+	for _, n := range r.nodes {
+		served, err := read(n.running(), history.Local)
+		if err == nil {
+			stored, err = read(n.running(), history.Latest)
+		}
+		if err != nil {
+			r.t.Fatalf("found by comparison: at the end %s cannot read %s: %v", n.name, key, err)
+		}
+		if served.Version != stored.Version {
+			r.t.Errorf("found by comparison: at the end %s serves version %s of %s, the store has %s",
+				n.name, served.Version, key, stored.Version)
 		}
 	}
+	return stored
 }
 
 func dump(t *testing.T, h history.History) {

@@ -11,6 +11,10 @@ import (
 	"testing/synctest"
 	"time"
 
+	"klatch/internal/config"
+	"klatch/internal/record/quota"
+	"klatch/internal/storage/encryption"
+	"klatch/internal/tenant"
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/netsim"
 )
@@ -28,8 +32,9 @@ const (
 	chaosTime = 20 * time.Second
 )
 
-// TestChaos is the simulated fault driver. It runs each workload against a cluster under random faults, and the
-// workload checks its guarantees. It reports a violation as "found by" a check, which test/mutants.sh looks for.
+// TestChaos is the simulated fault driver. It runs each workload against whole nodes under random faults, and the
+// workload checks its guarantees. Afterwards the cluster must serve, and keep nothing of the run. A violation is
+// reported as "found by" a check, which test/mutants.sh looks for.
 //
 // To replay a failure, use -chaos.seed N -chaos.runs 1. The seed determines the faults, the fate of each packet and the
 // client operations, but not the order of goroutines that wake at the same instant.
@@ -43,9 +48,19 @@ func TestChaos(t *testing.T) {
 		"latest":      latestWorkload,
 	} {
 		t.Run(name, func(t *testing.T) {
-			for seed := *chaosSeed; seed < *chaosSeed+uint64(*chaosRuns) && !t.Failed(); seed++ {
+			failed := t.Failed
+			for seed := *chaosSeed; seed < *chaosSeed+uint64(*chaosRuns); seed++ {
 				t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
-					synctest.Test(t, func(t *testing.T) { workload(newSimulation(t, seed)) })
+					t.Parallel()
+					if failed() {
+						return // one failure is enough to read
+					}
+					synctest.Test(t, func(t *testing.T) {
+						s := newSimulation(t, seed)
+						workload(s)
+						s.wantReadyNodesToServe()
+						s.wantNothingLeft()
+					})
 				})
 			}
 		})
@@ -61,6 +76,7 @@ type simulation struct {
 	conditions netsim.Conditions
 	began      time.Time
 	until      time.Time // when the clients stop
+	initial    inventory
 	clients    sync.WaitGroup
 	log        strings.Builder // printed on failure
 }
@@ -88,16 +104,37 @@ func someConditions(random *rand.Rand) netsim.Conditions {
 	}
 }
 
-// begin forms the cluster on a healthy network, and then degrades the network.
+// begin forms a cluster with encryption, quotas and two tenants on a healthy network, and then degrades the network.
 func (s *simulation) begin() {
+	key := aSecret(9).Encode()
+	keyFile := tempFile(s.t, key)
+	var err error
+	s.storeKeys, err = encryption.Parse([]byte(key))
+	noError(s.t, err)
+	ofWorkload := s.configure
+	s.configure = func(c *config.Config) {
+		c.StoreKeyFile = keyFile
+		c.Quota = quota.Limits{Sessions: 1 << 20, Documents: 1 << 20, Idempotency: 1 << 20}
+		if ofWorkload != nil {
+			ofWorkload(c)
+		}
+	}
 	s.start()
+	shop := tenant.Draft{Name: shopSite.tenant, Hosts: []string{shopSite.host}, Settings: map[string]string{
+		"session.idle":   "336h",
+		"quota.sessions": pick(s.random, "4KiB", "1MiB", "1MiB"), // the small one refuses some sessions
+	}}
+	noError(s.t, second(s.nodes[0].running().tenants.Put(s.t.Context(), tenant.Condition{}, shop)))
+	time.Sleep(time.Second) // until the nodes have loaded the tenant and connected their streams
+	s.initial = s.takeInventory()
+
 	s.network.SetConditions(s.conditions)
 	s.began = time.Now()
 	s.until = s.began.Add(chaosTime)
 	s.logf("%d nodes, sticky %t, %+v", len(s.nodes), s.sticky, s.conditions)
 }
 
-// inject injects random faults, one at a time, until the clients have stopped. It leaves the network healthy.
+// inject injects random faults, one at a time, until the clients have stopped. It leaves the cluster whole.
 func (s *simulation) inject(faults ...fault) {
 	for time.Now().Before(s.until) {
 		nodes := slices.Clone(s.nodes)
@@ -105,9 +142,25 @@ func (s *simulation) inject(faults ...fault) {
 		duration := upTo(s.random, 6*time.Second)
 		faults[s.random.IntN(len(faults))](s, nodes, duration)
 		time.Sleep(upTo(s.random, time.Second))
+		s.restartStopped()
 	}
 	s.clients.Wait()
 	s.network.SetConditions(healthyNetwork)
+	s.await(time.Minute, "the cluster heals", func() bool {
+		s.restartStopped()
+		return s.isWhole()
+	})
+}
+
+// restartStopped restarts the nodes that have yielded to a namesake, as a service manager would.
+func (s *simulation) restartStopped() {
+	for _, n := range s.nodes {
+		if err := n.running().public.Err(); isNameTaken(err) {
+			s.logf("%s has stopped, and is restarted: %v", n.name, err)
+			n.leave()
+			n.start()
+		}
+	}
 }
 
 func (s *simulation) logf(format string, args ...any) {

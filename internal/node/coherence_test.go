@@ -52,7 +52,7 @@ func (r *rig) checkCoherence(wait time.Duration, nodes ...*machine) coherence {
 // storedVersion returns the content version of a record in the store, or zero if there is none.
 func (r *rig) storedVersion(key proto.Key) proto.Version {
 	r.t.Helper()
-	stored, err := r.store.Get(r.t.Context(), key)
+	stored, err := r.stored(key)
 	if errors.Is(err, store.ErrNotFound) {
 		return 0
 	}

@@ -82,7 +82,7 @@ func (r registers) swap(ctx context.Context, name, value string, expect proto.Ve
 		version = r.engine.Clock.Next(version)
 		next.Body = []byte(value)
 		next.Stamp(version, r.engine.Writer)
-		return &record.Write[register]{Value: next, Encoded: next.Encode(), TTL: store.Forever}, nil
+		return &record.Write[register]{Value: next, Encoded: next.Encode(), TTL: 24 * time.Hour}, nil
 	})
 	return version, err
 }

@@ -46,6 +46,9 @@ func (f *storeFaults) fate(key proto.Key, node string) fate {
 		f.count = map[proto.Key]int{}
 	}
 	f.count[key]++
+	if f.lose == 0 && f.slow == 0 && f.distance == 0 { // spares the hash
+		return fate{back: max(time.Until(f.resume), 0), down: f.down, hang: f.hang}
+	}
 	h := fnv.New64a()
 	fmt.Fprint(h, node, key.Kind, f.count[key])
 	random := rand.New(rand.NewPCG(f.seed, h.Sum64()))
@@ -131,6 +134,7 @@ func (s *faultyStore) GetMany(ctx context.Context, keys []proto.Key) ([]store.Re
 
 // Put implements store.Store.
 func (s *faultyStore) Put(ctx context.Context, key proto.Key, value []byte, opts store.PutOptions) (store.CAS, error) {
+	s.note(key)
 	return change(ctx, s, key, func(ctx context.Context) (store.CAS, error) {
 		return s.store.Put(ctx, key, value, opts)
 	})
@@ -146,9 +150,18 @@ func (s *faultyStore) Delete(ctx context.Context, key proto.Key, cas store.CAS) 
 
 // Transact implements store.Store.
 func (s *faultyStore) Transact(ctx context.Context, changes []store.Change) ([]store.CAS, error) {
+	for _, c := range changes {
+		s.note(c.Key)
+	}
 	return change(ctx, s, changes[0].Key, func(ctx context.Context) ([]store.CAS, error) {
 		return s.store.Transact(ctx, changes)
 	})
+}
+
+func (s *faultyStore) note(written proto.Key) {
+	if written.Kind == proto.KindSession {
+		s.node.rig.sessionKeys.Store(written, nil)
+	}
 }
 
 // List implements store.Lister.

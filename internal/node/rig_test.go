@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -16,6 +17,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"klatch"
 	"klatch/cluster"
 	"klatch/internal/config"
 	"klatch/internal/document"
@@ -27,6 +29,7 @@ import (
 	"klatch/internal/record"
 	"klatch/internal/secret"
 	"klatch/internal/sessiondb"
+	"klatch/internal/storage/encryption"
 	"klatch/internal/telemetry/health"
 	"klatch/internal/testkit/netsim"
 	"klatch/internal/testkit/simstore"
@@ -39,13 +42,16 @@ import (
 // rig is a cluster of whole nodes, built like those of a program with package server. It replaces only the network, the
 // store driver and the clocks, and runs in virtual time in a synctest bubble.
 type rig struct {
-	t          *testing.T
-	network    *netsim.Network
-	store      *memory.Store
-	nodes      []*machine
-	secretFile secret.File    // holds simSecret
-	ending     sync.WaitGroup // crashed processes and delayed writes
-	sticky     bool           // nodes keep session leases between requests
+	t           *testing.T
+	network     *netsim.Network
+	store       *memory.Store
+	nodes       []*machine
+	storeKeys   encryption.Keys // must match the configuration
+	sessionKeys sync.Map        // the proto.Key of each session that a node has tried to write
+	skipped     atomic.Int64    // nanoseconds by which all clocks have jumped
+	secretFile  secret.File     // holds simSecret
+	ending      sync.WaitGroup  // crashed processes and delayed writes
+	sticky      bool            // nodes keep session leases between requests
 
 	configure func(*config.Config) // adjusts each node's configuration; may be nil
 	voters    []string             // if set, the store counts as embedded in these nodes
@@ -78,7 +84,8 @@ var simSecret = aSecret(0)
 // process is one incarnation of a node, from a start to the next crash or shutdown.
 type process struct {
 	*node.Node
-	server   *server.Server
+	public   *klatch.Node
+	api      http.Handler
 	store    *faultyStore
 	requests atomic.Int32 // of chaos clients, in flight
 	drained  atomic.Bool  // the node accepts no more of them
@@ -99,9 +106,10 @@ type process struct {
 	documents   *document.Manager
 }
 
+// isReady reports whether the node is ready, or would be if the test had not skewed its clock.
 func (p *process) isReady() bool {
-	ready, _ := p.Ready()
-	return ready
+	ready, state := p.Ready()
+	return ready || state == health.ClockOff.Name
 }
 
 // rigModule adds the registers to a node, and gives tests the access that any module has.
@@ -154,7 +162,8 @@ func newRig(t *testing.T, n int, opts netsim.Options) *rig {
 // makeRig creates n nodes without starting them.
 func makeRig(t *testing.T, n int, opts netsim.Options) *rig {
 	t.Helper()
-	r := &rig{t: t, network: netsim.New(opts), store: memory.New(memory.Options{})}
+	r := &rig{t: t, network: netsim.New(opts), storeKeys: encryption.Off()}
+	r.store = memory.New(memory.Options{Now: r.now})
 	r.secretFile = secret.File(tempFile(t, simSecret.Encode()))
 	for i := range n {
 		r.nodes = append(r.nodes, &machine{
@@ -204,19 +213,21 @@ func (c *machine) configure(link *faultyStore) config.Config {
 	noError(r.t, err)
 	cfg.Store = simstore.URL(r.t, conn)
 	cfg.Transport = transport
-	cfg.Now = skewedClock(c.clock, c.drift)
+	cfg.Now = r.skewedClock(c.clock, c.drift)
 	return cfg
 }
 
 func (c *machine) tryStart() (err error) {
 	e := &process{store: &faultyStore{store: c.rig.store, node: c}}
 	probe := module.Factory(func() module.Module { return &rigModule{rig: c.rig, process: e} })
-	e.server = server.New(server.Options{Modules: []server.Module{probe}})
+	servers := server.New(server.Options{Modules: []server.Module{probe}})
 	cfg := c.configure(e.store)
-	e.Node, err = node.Start(context.Background(), cfg, node.ServersOf(e.server), "test", zap.NewNop())
+	e.Node, err = node.Start(context.Background(), cfg, node.ServersOf(servers), "test", zap.NewNop())
 	if err != nil {
 		return errors.Join(err, cfg.Transport.Shutdown())
 	}
+	e.public = klatch.FromInternal(e.Node)
+	e.api = servers.API(func(*http.Request) bool { return true })
 	c.rig.startedMu.Lock()
 	c.rig.started = append(c.rig.started, e)
 	c.rig.startedMu.Unlock()
@@ -229,10 +240,31 @@ func (c *machine) tryStart() (err error) {
 	return nil
 }
 
+// now is the true time, which the store uses.
+func (r *rig) now() time.Time { return time.Now().Add(time.Duration(r.skipped.Load())) }
+
+// stored reads a record from the store, without faults, and decrypts it.
+func (r *rig) stored(key proto.Key) (store.Record, error) {
+	keys := func() encryption.Keys { return r.storeKeys }
+	return encryption.Store{Store: r.store, Keys: keys}.Get(context.Background(), key)
+}
+
+// storedSession is like stored, but returns nil if there is no record.
+func (r *rig) storedSession(key proto.Key) *proto.Session {
+	found, err := r.stored(key)
+	if errors.Is(err, store.ErrNotFound) {
+		return nil
+	}
+	noError(r.t, err)
+	s, err := proto.DecodeSession(found.Value)
+	noError(r.t, err)
+	return s
+}
+
 // skewedClock returns a clock that is skew ahead now, and gains drift seconds per second.
-func skewedClock(skew time.Duration, drift float64) func() time.Time {
+func (r *rig) skewedClock(skew time.Duration, drift float64) func() time.Time {
 	start := time.Now()
-	return func() time.Time { return time.Now().Add(skew + time.Duration(drift*float64(time.Since(start)))) }
+	return func() time.Time { return r.now().Add(skew + time.Duration(drift*float64(time.Since(start)))) }
 }
 
 // running returns the current incarnation, or nil while the node is down.
@@ -303,14 +335,16 @@ func (r *rig) awaitWhole(within time.Duration) time.Duration {
 	r.t.Helper()
 	// Entries filled at the same instant as a staleness barrier count as stale, so advance the clock past the last one.
 	defer time.Sleep(time.Microsecond)
-	return r.await(within, "all are members and serve from their caches", func() bool {
-		for _, n := range r.nodes {
-			if e := n.running(); e == nil || !e.isReady() || n.alive() != len(r.nodes) || !n.trusts() {
-				return false
-			}
+	return r.await(within, "all are members and serve from their caches", r.isWhole)
+}
+
+func (r *rig) isWhole() bool {
+	for _, n := range r.nodes {
+		if e := n.running(); e == nil || !e.isReady() || n.alive() != len(r.nodes) || !n.trusts() {
+			return false
 		}
-		return true
-	})
+	}
+	return true
 }
 
 func (c *machine) trusts() bool { return c.running().cluster.InSync(c.running().now()) }
