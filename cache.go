@@ -81,7 +81,7 @@ type CacheStats struct {
 //
 // A Cache belongs to the program, and all tenants share it. If a value depends on the tenant, put the tenant's name
 // from [klatch/session.Current.Tenant] in the key, and use [Node.Tenant] in the load function.
-type Cache[K comparable, V any] struct{ cache *cache.Cache[K, V] }
+type Cache[K comparable, V any] struct{ cache cache.Cache[K, V] }
 
 // NewCache returns a read-through cache in front of load, which typically queries a database. Caches with the same name
 // on different nodes are shared. load should return [ErrNotFound] if the key has no value. It may be called on behalf
@@ -102,7 +102,7 @@ type Cache[K comparable, V any] struct{ cache *cache.Cache[K, V] }
 func NewCache[K comparable, V any](
 	node *Node, name string, load func(ctx context.Context, key K) (V, error), opts CacheOptions[K, V],
 ) *Cache[K, V] {
-	return &Cache[K, V]{cache.New(node.node.Caches(), name, load, cache.Options[K, V](opts))}
+	return &Cache[K, V]{*cache.New(node.caches, name, load, cache.Options[K, V](opts))}
 }
 
 // Get returns the value for key. On a miss it loads the value and returns any error from load.

@@ -27,6 +27,7 @@ import (
 // Node is a cluster node embedded in this process. It is safe for concurrent use.
 type Node struct {
 	node    runningNode
+	caches  cache.Host
 	current *Tenant // follows the request
 	named   func(tenant string) *Tenant
 }
@@ -40,13 +41,13 @@ type runningNode interface {
 	Close() error
 	Done() <-chan struct{}
 	Err() error
-	Caches() *cache.Hub
 }
 
 // FromInternal is for klatch's own packages, which start nodes themselves. Programs call [Open].
 func FromInternal(n *node.Node) *Node {
 	return &Node{
 		node:    n,
+		caches:  n.Caches(),
 		current: newTenant(n.RequestScope()),
 		named:   func(tenant string) *Tenant { return newTenant(n.NamedScope(tenant)) },
 	}

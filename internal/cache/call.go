@@ -26,7 +26,7 @@ var (
 
 // loadLocal starts the calls for keys as slots become free. It gives up on the remaining keys when none of its calls
 // has succeeded for LoadTimeout.
-func (j *job[K, V]) loadLocal(ctx context.Context, keys []K) {
+func (j *job) loadLocal(ctx context.Context, keys []any) {
 	if len(keys) == 0 {
 		return
 	}
@@ -58,7 +58,7 @@ func (j *job[K, V]) loadLocal(ctx context.Context, keys []K) {
 
 // call loads keys and finishes their flights within LoadTimeout. It takes over a slot, and holds it until the load
 // function returns or is abandoned.
-func (j *job[K, V]) call(ctx context.Context, keys []K, succeeded func()) {
+func (j *job) call(ctx context.Context, keys []any, succeeded func()) {
 	held := j.slots
 	defer func() { <-held }()
 	keys = j.claim(keys)
@@ -87,7 +87,7 @@ func (j *job[K, V]) call(ctx context.Context, keys []K, succeeded func()) {
 }
 
 // claim returns the keys whose flights still need a result, and marks them as calling.
-func (j *job[K, V]) claim(keys []K) (wanted []K) {
+func (j *job) claim(keys []any) (wanted []any) {
 	for _, key := range keys {
 		load := j.own[key]
 		j.mu.Lock()
@@ -104,7 +104,7 @@ func (j *job[K, V]) claim(keys []K) (wanted []K) {
 
 // supervise calls the load function, and returns an entry for each key. If the function outlives LoadTimeout, running
 // receives a value when it returns.
-func (j *job[K, V]) supervise(ctx context.Context, keys []K) (_ []*entry[V], running <-chan error) {
+func (j *job) supervise(ctx context.Context, keys []any) (_ []*entry, running <-chan error) {
 	ctx, span := j.startSpan(ctx, "load cache entries")
 	defer span.End()
 	ctx, cancel := j.withTimeout(ctx, j.opts.LoadTimeout, errTimeout)
@@ -113,7 +113,7 @@ func (j *job[K, V]) supervise(ctx context.Context, keys []K) (_ []*entry[V], run
 	defer func() { j.stats.loadTimes.Observe(time.Since(began)) }()
 	j.stats.loads.Add(1)
 
-	var results []*entry[V]
+	var results []*entry
 	var err error
 	running = isolate(func() (err error) {
 		results, err = j.query(j.whileWanted(ctx, keys), keys, began)
@@ -138,13 +138,13 @@ func (j *job[K, V]) supervise(ctx context.Context, keys []K) (_ []*entry[V], run
 }
 
 // query runs the application's code for keys.
-func (j *job[K, V]) query(ctx context.Context, keys []K, began time.Time) (results []*entry[V], err error) {
+func (j *job) query(ctx context.Context, keys []any, began time.Time) (results []*entry, err error) {
 	ctx = sessionhttp.WithoutTenant(ctx) // the readers of all tenants get the result
-	values := map[K]V{}
+	values := map[any]any{}
 	if len(keys) == 1 {
 		values[keys[0]], err = j.load(ctx, keys[0])
 	} else {
-		values, err = j.opts.LoadMany(ctx, slices.Clone(keys))
+		values, err = j.opts.LoadMany(ctx, keys)
 	}
 	if err != nil {
 		return nil, err
@@ -152,28 +152,26 @@ func (j *job[K, V]) query(ctx context.Context, keys []K, began time.Time) (resul
 	refreshAt := refreshPoint()
 	for _, key := range keys {
 		value, found := values[key]
-		e := &entry[V]{result: result[V]{value: value, epoch: j.epoch, asOf: clock.At(began)}}
+		r := result{epoch: j.epoch, asOf: clock.At(began)}
 		if !found {
-			e.err = ErrNotFound
+			r.err = ErrNotFound
 		}
-		j.complete(key, e, refreshAt)
-		results = append(results, e)
+		results = append(results, j.complete(key, value, r, refreshAt))
 	}
 	return results, nil
 }
 
 // failures returns an entry with err for each key.
-func (j *job[K, V]) failures(keys []K, began time.Time, err error) (results []*entry[V]) {
+func (j *job) failures(keys []any, began time.Time, err error) (results []*entry) {
 	for _, key := range keys {
-		e := &entry[V]{result: result[V]{epoch: j.epoch, asOf: clock.At(began), err: err}}
-		j.complete(key, e, 0)
-		results = append(results, e)
+		r := result{epoch: j.epoch, asOf: clock.At(began), err: err}
+		results = append(results, j.complete(key, nil, r, 0))
 	}
 	return results
 }
 
 // conclude finishes the flights of one call and reports its failures. Of canceled work, it reports only crashes.
-func (j *job[K, V]) conclude(keys []K, results []*entry[V]) {
+func (j *job) conclude(keys []any, results []*entry) {
 	var errs []error
 	for i, e := range results {
 		if j.noEpoch || errors.Is(e.err, errNoSlot) { // the latter says nothing about the key

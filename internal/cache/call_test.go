@@ -179,8 +179,9 @@ func TestAbandonedCallsAreBounded(t *testing.T) {
 		if got, err := cache.Get(t.Context(), 0); got != 1 {
 			t.Errorf("Get() after the calls have returned = %d, %v, want 1", got, err)
 		}
-		if synctest.Wait(); len(cache.slots)+len(cache.abandoned) > 0 {
-			t.Errorf("%d slots and %d abandoned calls remain, want none", len(cache.slots), len(cache.abandoned))
+		synctest.Wait()
+		if c := cache.core(); len(c.slots)+len(c.abandoned) > 0 {
+			t.Errorf("%d slots and %d abandoned calls remain, want none", len(c.slots), len(c.abandoned))
 		}
 	})
 }

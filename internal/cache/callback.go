@@ -19,7 +19,7 @@ func crashed(err error) bool { return errors.Is(err, errPanic) || errors.Is(err,
 
 // report counts and logs the failures of a callback, one for each key. The hub limits the rate of each message, so a
 // panic has its own. Keys are not logged, because they may be secrets.
-func (c *Cache[K, V]) report(callback string, errs []error) {
+func (c *core) report(callback string, errs []error) {
 	if len(errs) == 0 {
 		return
 	}

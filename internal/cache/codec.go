@@ -86,6 +86,15 @@ func unmarshalValue(packed []byte, into any) error {
 	})
 }
 
+// unmarshalAs decodes a value of type t.
+func unmarshalAs(t reflect.Type, packed []byte, unmarshal func([]byte, any) error) (any, error) {
+	into := reflect.New(t)
+	if err := unmarshal(packed, into.Interface()); err != nil {
+		return nil, err
+	}
+	return into.Elem().Interface(), nil
+}
+
 func encodeValue(e *msgpack.Encoder, v reflect.Value) error {
 	encode := func(part reflect.Value) error { return encodeValue(e, part) }
 	switch t, kind := v.Type(), v.Kind(); {

@@ -2,6 +2,7 @@ package cache
 
 import (
 	"errors"
+	"fmt"
 	"math"
 	"math/rand/v2"
 	"sync/atomic"
@@ -23,20 +24,26 @@ const (
 )
 
 // entry is a cached value or error.
-type entry[V any] struct {
+type entry struct {
+	pair       anyPair
 	checked    atomic.Pointer[purge.View] // the latest purge view in which the entry was valid
 	refreshing atomic.Bool                // a refresh is scheduled or in flight
-	result[V]
+	result
+}
+
+// anyPair is a [*pair] of any type.
+type anyPair interface {
+	key() any
+	value() any
 }
 
 // result is the part of an entry that never changes once other goroutines can see it.
-type result[V any] struct {
+type result struct {
 	asOf    clock.Instant // when the load began
 	refresh time.Duration // age at which a read triggers a background refresh
 	ttl     time.Duration // age up to which the entry is fresh
 	expires time.Duration // age up to which it is served; exceeds ttl after a failed reload
 	err     error
-	value   V
 
 	epoch  uint64 // purge epoch before the load began
 	serial uint64 // of the flight that produced the entry
@@ -45,16 +52,19 @@ type result[V any] struct {
 }
 
 // failed reports whether the load failed. A missing key is not a failure.
-func (e *entry[V]) failed() bool { return e.err != nil && !errors.Is(e.err, ErrNotFound) }
+func (e *entry) failed() bool { return e.err != nil && !errors.Is(e.err, ErrNotFound) }
 
-func (e *entry[V]) age() time.Duration { return clock.At(time.Now()).Since(e.asOf) }
+// keyError returns the error of a failed load, together with the key.
+func (e *entry) keyError() error { return fmt.Errorf("%v: %w", printable(e.pair.key()), e.err) }
+
+func (e *entry) age() time.Duration { return clock.At(time.Now()).Since(e.asOf) }
 
 // weights returns the limit for the total weight of the entries, and the weight of one. otter has a single limit, so
 // together with MaxBytes, MaxEntries becomes a minimum weight.
-func (c *Cache[K, V]) weights() (limit uint64, weigh func(K, *entry[V]) uint32) {
+func (c *core) weights() (limit uint64, weigh func(uint64, *entry) uint32) {
 	entries := uint64(c.opts.MaxEntries)
 	if c.opts.MaxBytes == 0 {
-		return entries, func(K, *entry[V]) uint32 { return 1 }
+		return entries, func(uint64, *entry) uint32 { return 1 }
 	}
 	unit := c.opts.MaxBytes>>31 + 1 // bytes per unit of weight, which has 32 bits
 	limit, least := c.opts.MaxBytes/unit, uint64(1)
@@ -62,18 +72,18 @@ func (c *Cache[K, V]) weights() (limit uint64, weigh func(K, *entry[V]) uint32) 
 		least = limit / entries
 		limit = least * entries
 	}
-	return limit, func(_ K, e *entry[V]) uint32 {
+	return limit, func(_ uint64, e *entry) uint32 {
 		return uint32(min(max((uint64(e.size)+unit-1)/unit, least), math.MaxUint32))
 	}
 }
 
 // newValues returns the table of entries.
-func (c *Cache[K, V]) newValues() *otter.Cache[K, *entry[V]] {
+func (c *core) newValues() *otter.Cache[uint64, *entry] {
 	limit, weigh := c.weights()
-	return otter.Must(&otter.Options[K, *entry[V]]{
+	return otter.Must(&otter.Options[uint64, *entry]{
 		MaximumWeight: limit,
 		Weigher:       weigh,
-		OnAtomicDeletion: func(event otter.DeletionEvent[K, *entry[V]]) {
+		OnAtomicDeletion: func(event otter.DeletionEvent[uint64, *entry]) {
 			c.stats.bytes.Add(-int64(event.Value.size))
 			if event.WasEvicted() {
 				c.stats.evictions.Add(1)
@@ -83,71 +93,83 @@ func (c *Cache[K, V]) newValues() *otter.Cache[K, *entry[V]] {
 }
 
 // peek returns the entry for key, valid or not, or nil. It does not count as a use.
-func (c *Cache[K, V]) peek(key K) *entry[V] {
-	found, _ := c.values.GetEntryQuietly(key)
+func (c *core) peek(key any) *entry {
+	found, ok := c.values.GetEntryQuietly(c.hash(key))
+	if !ok || found.Value.pair.key() != key {
+		return nil
+	}
 	return found.Value
 }
 
+// clone returns a copy of e that no other goroutine can see yet.
+func (c *core) clone(e *entry) *entry {
+	clone := c.newEntry(e.pair.key(), e.pair.value())
+	clone.result = e.result
+	return clone
+}
+
 // put caches an entry. The caller holds c.mu.
-func (c *Cache[K, V]) put(key K, e *entry[V]) {
+func (c *core) put(key any, e *entry) {
 	c.stats.bytes.Add(int64(e.size))
-	c.values.Set(key, e)
+	c.values.Set(c.hash(key), e)
 }
 
 // refreshPoint returns a random fraction of the TTL at which to refresh. Values that were loaded together share one, so
 // that they stay a batch.
 func refreshPoint() float64 { return 0.8 + 0.1*rand.Float64() }
 
-// complete fills in the scopes, size and lifetimes of a new entry. If a callback panics, the entry becomes an error.
-func (c *Cache[K, V]) complete(key K, e *entry[V], refreshAt float64) {
-	e.scopes = []string{"", keyScope(key)}
-	if e.err == nil {
-		e.err = guard(func() error {
-			c.describe(key, e)
+// complete returns a new entry for r, with its scopes, size and lifetimes. If a callback panics, it holds an error.
+func (c *core) complete(key, value any, r result, refreshAt float64) *entry {
+	r.scopes = []string{"", keyScope(key)}
+	if r.err == nil {
+		r.err = guard(func() error {
+			c.describe(key, value, &r)
 			return nil
 		})
 	}
-	if e.err == nil {
-		e.refresh = time.Duration(float64(e.ttl) * refreshAt)
+	if r.err == nil {
+		r.refresh = time.Duration(float64(r.ttl) * refreshAt)
 	} else {
-		var none V
-		e.value = none
-		e.scopes = append(e.scopes, errorScope)
+		value = nil
+		r.scopes = append(r.scopes, errorScope)
 		// Older purge generations are not retained.
-		e.ttl = min(max(c.opts.ErrorTTL, 0), purge.DefaultLifetime-maxLoadTimeout)
-		e.refresh = e.ttl
-		e.size = len(e.err.Error()) + sizeOf(&key) // Weigher needs a value
+		r.ttl = min(max(c.opts.ErrorTTL, 0), purge.DefaultLifetime-maxLoadTimeout)
+		r.refresh = r.ttl
+		r.size = len(r.err.Error()) + sizeOf(c.keyType, key) // Weigher needs a value
 	}
-	e.expires = e.ttl
-	e.size += int(unsafe.Sizeof(key)+unsafe.Sizeof(*e)) + entryOverhead + len(e.scopes)*scopeBytes
+	r.expires = r.ttl
+	r.size += int(c.keyType.Size()+c.valueType.Size()+unsafe.Sizeof(entry{})) + entryOverhead + len(r.scopes)*scopeBytes
+	e := c.newEntry(key, value)
+	e.result = r
+	return e
 }
 
 // describe sets the tags, size and TTL of a value.
-func (c *Cache[K, V]) describe(key K, e *entry[V]) {
+func (c *core) describe(key, value any, r *result) {
 	if c.opts.Tags != nil {
-		for _, tag := range c.opts.Tags(key, e.value) {
-			e.scopes = append(e.scopes, tagScope(tag))
+		for _, tag := range c.opts.Tags(key, value) {
+			r.scopes = append(r.scopes, tagScope(tag))
 		}
 	}
 	if c.opts.Weigher != nil {
-		e.size = min(max(c.opts.Weigher(key, e.value), 0), math.MaxInt/2)
+		r.size = min(max(c.opts.Weigher(key, value), 0), math.MaxInt/2)
 	} else {
-		e.size = sizeOf(&key) + sizeOf(&e.value)
+		r.size = sizeOf(c.keyType, key) + sizeOf(c.valueType, value)
 	}
-	e.ttl = c.maxTTL()
+	r.ttl = c.maxTTL()
 	if c.opts.TTLFor != nil {
-		e.ttl = min(e.ttl, max(c.opts.TTLFor(key, e.value), 0))
+		r.ttl = min(r.ttl, max(c.opts.TTLFor(key, value), 0))
 	} else if c.opts.TTL > 0 {
-		e.ttl = min(e.ttl, c.opts.TTL)
+		r.ttl = min(r.ttl, c.opts.TTL)
 	}
 }
 
 // maxTTL returns the longest possible TTL. Older purge generations are not retained.
-func (c *Cache[K, V]) maxTTL() time.Duration { return purge.DefaultLifetime - c.opts.StaleIfError }
+func (c *core) maxTTL() time.Duration { return purge.DefaultLifetime - c.opts.StaleIfError }
 
 // fallback returns a copy of the cached value to serve while its reload fails or is slow. It returns nil if there is no
 // value, or if it is too old or known to be invalidated.
-func (c *Cache[K, V]) fallback(key K) *entry[V] {
+func (c *core) fallback(key any) *entry {
 	old := c.peek(key)
 	if old == nil || old.err != nil {
 		return nil
@@ -156,33 +178,33 @@ func (c *Cache[K, V]) fallback(key K) *entry[V] {
 	if age >= end || !c.alive(old) {
 		return nil
 	}
-	extended := &entry[V]{result: old.result}
+	extended := c.clone(old)
 	extended.refresh = max(old.refresh, age+staleRetry)
 	extended.expires = end
 	return extended
 }
 
 // keep caches e, unless the cached entry is valid and e is older or invalid. The caller holds c.mu.
-func (c *Cache[K, V]) keep(key K, e *entry[V]) {
+func (c *core) keep(key any, e *entry) {
 	switch old := c.peek(key); {
 	case old != nil && c.alive(old) && (old.serial > e.serial || !c.alive(e)):
 		old.refreshing.Store(false)
 	case e.expires == 0:
-		c.values.Invalidate(key)
+		c.values.Invalidate(c.hash(key))
 	default:
 		c.put(key, e)
 	}
 }
 
 // renew advances all valid entries to epoch, before the purge generations up to it are compacted.
-func (c *Cache[K, V]) renew(epoch uint64) {
+func (c *core) renew(epoch uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for key, found := range c.values.All() {
+	for _, found := range c.values.All() {
 		if found.epoch < epoch && c.alive(found) {
-			renewed := &entry[V]{result: found.result}
+			renewed := c.clone(found)
 			renewed.epoch = epoch
-			c.put(key, renewed)
+			c.put(found.pair.key(), renewed)
 		}
 	}
 }

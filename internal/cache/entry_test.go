@@ -48,7 +48,7 @@ func TestMaxBytesBoundsTheHeap(t *testing.T) {
 					_, _ = cache.Get(t.Context(), key) // fails in one of the cases
 				}
 				synctest.Wait()
-				cache.values.CleanUp()
+				cache.core().values.CleanUp()
 				grown := liveHeap() - before
 				if t.Logf("%d KiB", grown>>10); grown < limit/2 || grown > limit*3/2 {
 					t.Errorf("the heap has grown by %d bytes, want about %d", grown, limit)
@@ -81,7 +81,7 @@ func TestWeigherAndMaxEntriesLimitEntries(t *testing.T) {
 				}
 				synctest.Wait()
 				got := cache.Stats()
-				if got.Entries != c.want || got.Evictions != 50-c.want || got.Bytes > cache.opts.MaxBytes {
+				if got.Entries != c.want || got.Evictions != 50-c.want || got.Bytes > cache.core().opts.MaxBytes {
 					t.Errorf("Stats() = %+v, want %d entries and the rest evicted", got, c.want)
 				}
 			})
@@ -113,8 +113,8 @@ func TestTTLForSetsTheTTLOnAllNodes(t *testing.T) {
 				t.Fatalf("%+v: Get() = %v, %v after %d loads", step, expires, err, total)
 			}
 		}
-		if _, err := all[0].Get(t.Context(), -1); err != nil || all[0].peek(-1) != nil {
-			t.Errorf("Get() = %v, and the entry is %v, want no error and no entry", err, all[0].peek(-1))
+		if _, err := all[0].Get(t.Context(), -1); err != nil || all[0].core().peek(-1) != nil {
+			t.Errorf("Get() = %v, and the entry is %v, want no error and no entry", err, all[0].core().peek(-1))
 		}
 	})
 }

@@ -17,20 +17,20 @@ const maxFlights = 4
 //
 // A new reader does not join a flight that has been invalidated, or whose readers have all left, since it may hang. A
 // key can therefore have several flights. The result of one can finish the others, which cancels their work.
-type flight[V any] struct {
+type flight struct {
 	singleflight.Call
 	serial uint64
 	remote bool // the key's owner is a peer
 
-	// Cache.mu guards these fields.
-	result  *entry[V] // set before Finish; nil if the flight was dropped for lack of readers
+	// core.mu guards these fields.
+	result  *entry // set before Finish; nil if the flight was dropped for lack of readers
 	readers int
 	calling bool     // the load function has been called
 	epoch   uint64   // purge epoch before the load began
 	scopes  []string // those whose purge may invalidate the result; nil while the epoch is unknown
 }
 
-func (f *flight[V]) finished() bool {
+func (f *flight) finished() bool {
 	select {
 	case <-f.Done():
 		return true
@@ -39,8 +39,8 @@ func (f *flight[V]) finished() bool {
 	}
 }
 
-// finish wakes the readers, unless the flight has finished already. The caller holds Cache.mu.
-func (f *flight[V]) finish(result *entry[V]) {
+// finish wakes the readers, unless the flight has finished already. The caller holds core.mu.
+func (f *flight) finish(result *entry) {
 	if !f.finished() {
 		f.result = result
 		f.Finish(nil) // a load error is part of the result
@@ -58,11 +58,11 @@ type want struct {
 var errNaN = errors.New("a key of a cache must not contain NaN")
 
 // isNaN reports whether key is not equal to itself, which makes it unusable as a map key.
-func isNaN[K comparable](key K) bool { return !slices.Contains([]K{key}, key) }
+func isNaN(key any) bool { return !slices.Contains([]any{key}, key) }
 
 // await loads values and returns them in key order. The result of a load that began before the call is used only if it
 // has not been invalidated since. If ctx ends first, await returns its error, and nil for the unfinished loads.
-func (c *Cache[K, V]) await(ctx context.Context, keys []K, need want) (results []*entry[V], err error) {
+func (c *core) await(ctx context.Context, keys []any, need want) (results []*entry, err error) {
 	if slices.ContainsFunc(keys, isNaN) {
 		return nil, errNaN
 	}
@@ -70,8 +70,8 @@ func (c *Cache[K, V]) await(ctx context.Context, keys []K, need want) (results [
 	if c.inFlight(keys) {
 		_, _ = c.purges.View(ctx, c.space) // learn whether those flights are invalidated; valid covers a failure
 	}
-	results = make([]*entry[V], len(keys))
-	var outdated []K
+	results = make([]*entry, len(keys))
+	var outdated []any
 	var places []int
 	for i, load := range c.begin(ctx, keys, need) {
 		switch found := c.wait(ctx, keys[i], load, need); {
@@ -101,14 +101,14 @@ func (c *Cache[K, V]) await(ctx context.Context, keys []K, need want) (results [
 }
 
 // inFlight reports whether any of the keys is being loaded.
-func (c *Cache[K, V]) inFlight(keys []K) bool {
+func (c *core) inFlight(keys []any) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return slices.ContainsFunc(keys, func(key K) bool { return len(c.flights[key]) > 0 })
+	return slices.ContainsFunc(keys, func(key any) bool { return len(c.flights[key]) > 0 })
 }
 
 // wait returns the result of a load, or the stale value after SoftTimeout. It returns nil if ctx is done first.
-func (c *Cache[K, V]) wait(ctx context.Context, key K, load *flight[V], need want) *entry[V] {
+func (c *core) wait(ctx context.Context, key any, load *flight, need want) *entry {
 	var slow <-chan time.Time
 	if !need.forPeer && !load.finished() { // peers have no use for stale values
 		slow = time.After(time.Until(load.Began().Add(c.opts.SoftTimeout)))
@@ -130,13 +130,13 @@ func (c *Cache[K, V]) wait(ctx context.Context, key K, load *flight[V], need wan
 // leave removes a reader that has given up, and drops the flight if that was the last one. There are two exceptions. If
 // there is a stale value, the flight continues as a refresh, and so reaches SoftTimeout. And a key's oldest call is not
 // canceled, or a load that is slower than its readers' deadlines would never be cached.
-func (c *Cache[K, V]) leave(key K, load *flight[V]) {
+func (c *core) leave(key any, load *flight) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.fallback(key) != nil {
 		return
 	}
-	earlier := func(f *flight[V]) bool { return f.serial < load.serial && f.calling && !f.finished() }
+	earlier := func(f *flight) bool { return f.serial < load.serial && f.calling && !f.finished() }
 	load.readers--
 	if load.readers == 0 && (!load.calling || slices.ContainsFunc(c.flights[key], earlier)) {
 		load.finish(nil)
@@ -144,14 +144,14 @@ func (c *Cache[K, V]) leave(key K, load *flight[V]) {
 }
 
 // begin adds a reader to a flight for each key, and starts a job for the flights that are new.
-func (c *Cache[K, V]) begin(ctx context.Context, keys []K, need want) []*flight[V] {
+func (c *core) begin(ctx context.Context, keys []any, need want) []*flight {
 	nodes := []string{c.hub.self}
 	if c.shares && !need.forPeer {
 		nodes = c.hub.nodes()
 	}
-	j := &job[K, V]{Cache: c, own: map[K]*flight[V]{}, refresh: need.refresh}
-	loads := make([]*flight[V], len(keys))
-	var started []K
+	j := &job{core: c, own: map[any]*flight{}, refresh: need.refresh}
+	loads := make([]*flight, len(keys))
+	var started []any
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for i, key := range keys {
@@ -160,11 +160,11 @@ func (c *Cache[K, V]) begin(ctx context.Context, keys []K, need want) []*flight[
 			load = c.joinable(key, need)
 		}
 		if load == nil {
-			load = &flight[V]{
+			load = &flight{
 				Call: singleflight.Begin(time.Now()), serial: c.serial.Add(1),
 				remote: c.owner(nodes, key) != c.hub.self,
 			}
-			j.again = j.again || slices.ContainsFunc(c.flights[key], (*flight[V]).finished)
+			j.again = j.again || slices.ContainsFunc(c.flights[key], (*flight).finished)
 			j.own[key] = load
 			c.flights[key] = append(c.flights[key], load)
 			started = append(started, key)
@@ -180,10 +180,10 @@ func (c *Cache[K, V]) begin(ctx context.Context, keys []K, need want) []*flight[
 
 // joinable returns a flight that satisfies need, or nil. If a load has completed since the reader's cache miss, it
 // returns a finished flight. The caller holds c.mu.
-func (c *Cache[K, V]) joinable(key K, need want) *flight[V] {
+func (c *core) joinable(key any, need want) *flight {
 	if found := c.peek(key); found != nil && found.serial > need.after && c.alive(found) {
 		if age := found.age(); age < found.expires && (!need.refresh || age < found.refresh) {
-			load := &flight[V]{Call: singleflight.Begin(time.Now()), serial: found.serial}
+			load := &flight{Call: singleflight.Begin(time.Now()), serial: found.serial}
 			load.finish(found)
 			return load
 		}
@@ -204,7 +204,7 @@ func (c *Cache[K, V]) joinable(key K, need want) *flight[V] {
 
 // overtake finishes the flights of key that the new entry e makes needless: the older ones, and if e is fresh, those
 // that have already checked for invalidations. The caller holds c.mu.
-func (c *Cache[K, V]) overtake(key K, e *entry[V]) {
+func (c *core) overtake(key any, e *entry) {
 	for _, load := range c.flights[key] {
 		if load.serial < e.serial || load.scopes != nil && e.age() < min(e.refresh, e.expires) && c.alive(e) {
 			load.finish(e)

@@ -152,7 +152,7 @@ func forEachPair(t *testing.T, test func(t *testing.T, first, second *Cache[int,
 func TestHungLoadEndsAtLoadTimeout(t *testing.T) {
 	forEachPair(t, func(t *testing.T, first, second *Cache[int, int64], key int) {
 		want, wantErr, next := int64(0), context.DeadlineExceeded, int64(2)
-		if first.hub.self != "0" { // it takes over from the owner
+		if first.core().hub.self != "0" { // it takes over from the owner
 			if want, wantErr = 2, nil; second != first {
 				next = 3
 			}

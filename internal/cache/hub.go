@@ -29,20 +29,13 @@ type Hub struct {
 	serving sync.Map // *context.CancelFunc by ID, for the requests of peers that wait for a load
 
 	mu     sync.RWMutex // guards the fields below
-	caches map[string]anyCache
+	caches map[string]*core
 	names  []string // in order of creation
-}
-
-// anyCache is a [Cache] of any type.
-type anyCache interface {
-	serve(context.Context, loadRequest) (loadReply, error)
-	renew(epoch uint64)
-	measure() measurement
 }
 
 // NewHub returns a hub for the node named self.
 func NewHub(self string, peers cluster.Peers, purges *purge.Register, logger *zap.Logger) *Hub {
-	h := &Hub{self: self, peers: peers, purges: purges, caches: map[string]anyCache{}}
+	h := &Hub{self: self, peers: peers, purges: purges, caches: map[string]*core{}}
 	h.life, h.end = context.WithCancel(context.Background())
 	h.logger = logger.WithOptions(zap.WrapCore(func(core zapcore.Core) zapcore.Core {
 		return zapcore.NewSamplerWithOptions(core, time.Minute, maxLogged, 0)
@@ -51,7 +44,7 @@ func NewHub(self string, peers cluster.Peers, purges *purge.Register, logger *za
 }
 
 // add adds a cache. It returns false if the name is taken.
-func (h *Hub) add(name string, c anyCache) bool {
+func (h *Hub) add(name string, c *core) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.caches[name] != nil {
@@ -62,7 +55,7 @@ func (h *Hub) add(name string, c anyCache) bool {
 	return true
 }
 
-func (h *Hub) find(name string) (anyCache, error) {
+func (h *Hub) find(name string) (*core, error) {
 	h.mu.RLock()
 	defer h.mu.RUnlock()
 	if c := h.caches[name]; c != nil {

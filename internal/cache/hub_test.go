@@ -58,9 +58,11 @@ func newCaches[V any](hubs []*Hub, load func(context.Context, int) (V, error), o
 	return all
 }
 
+func (c *Cache[K, V]) core() *core { return c.untyped.(*core) }
+
 // ownedBy returns a key that the given node owns.
 func ownedBy[V any](c *Cache[int, V], node int) (key int) {
-	for c.owner(c.hub.nodes(), key) != strconv.Itoa(node) {
+	for c.core().owner(c.core().hub.nodes(), key) != strconv.Itoa(node) {
 		key++
 	}
 	return key

@@ -10,8 +10,8 @@ import (
 	"klatch/internal/purge"
 )
 
-// Invalidate drops the values for the keys on all nodes. It returns once no node can serve them.
-func (c *Cache[K, V]) Invalidate(ctx context.Context, keys []K) error {
+// invalidateKeys implements [Cache.Invalidate].
+func (c *core) invalidateKeys(ctx context.Context, keys []any) error {
 	scopes := make([]string, len(keys))
 	for i, key := range keys {
 		scopes[i] = keyScope(key)
@@ -20,7 +20,7 @@ func (c *Cache[K, V]) Invalidate(ctx context.Context, keys []K) error {
 }
 
 // InvalidateTag is like [Cache.Invalidate] for all values with one of the tags, and for all cached errors.
-func (c *Cache[K, V]) InvalidateTag(ctx context.Context, tags []string) error {
+func (c *core) InvalidateTag(ctx context.Context, tags []string) error {
 	var scopes []string
 	for _, tag := range tags {
 		scopes = append(scopes, tagScope(tag))
@@ -30,12 +30,12 @@ func (c *Cache[K, V]) InvalidateTag(ctx context.Context, tags []string) error {
 }
 
 // InvalidateAll is like [Cache.Invalidate] for all values.
-func (c *Cache[K, V]) InvalidateAll(ctx context.Context) error {
+func (c *core) InvalidateAll(ctx context.Context) error {
 	return c.invalidate(ctx, []string{""})
 }
 
 // invalidate purges scopes, and waits out the nodes that have not confirmed it.
-func (c *Cache[K, V]) invalidate(ctx context.Context, scopes []string) error {
+func (c *core) invalidate(ctx context.Context, scopes []string) error {
 	ctx, span := c.startSpan(ctx, "invalidate cache entries")
 	defer span.End()
 	unconfirmed, err := c.purge(ctx, scopes)
@@ -50,7 +50,7 @@ func (c *Cache[K, V]) invalidate(ctx context.Context, scopes []string) error {
 }
 
 // purge purges any number of scopes. It returns the sorted names of the nodes that have not confirmed in time.
-func (c *Cache[K, V]) purge(ctx context.Context, scopes []string) (unconfirmed []string, err error) {
+func (c *core) purge(ctx context.Context, scopes []string) (unconfirmed []string, err error) {
 	for chunk := range slices.Chunk(scopes, purge.MaxScopes) {
 		receipt, err := c.purges.PurgeWait(ctx, c.space, chunk...)
 		if err != nil {

@@ -60,7 +60,7 @@ func TestReadsNeverPrecedeAnAcknowledgedChange(t *testing.T) {
 				repeat(30*time.Millisecond, func(c *Cache[int, int64]) {
 					oldest := acknowledged[key].Load()
 					if got, _, err := getWithin(t, c, key, rand.N(100*time.Millisecond)); err == nil && got < oldest {
-						t.Errorf("Get(%d) on node %s = %d, want at least %d", key, c.hub.self, got, oldest)
+						t.Errorf("Get(%d) on node %s = %d, want at least %d", key, c.core().hub.self, got, oldest)
 					} else if err == nil {
 						checked.Add(1)
 					}
@@ -69,8 +69,8 @@ func TestReadsNeverPrecedeAnAcknowledgedChange(t *testing.T) {
 		}
 		working.Wait()
 		time.Sleep(time.Minute)
-		for _, c := range all {
-			if c.inFlight(sequence(keys)) || len(c.slots) > 0 || checked.Load() < 1000 {
+		for _, cache := range all {
+			if c := cache.core(); c.inFlight(box(sequence(keys))) || len(c.slots) > 0 || checked.Load() < 1000 {
 				t.Errorf("%d reads succeeded; flights %v and %d slots remain", checked.Load(), c.flights, len(c.slots))
 			}
 		}

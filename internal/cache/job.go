@@ -13,9 +13,9 @@ import (
 const maxBatch = 500
 
 // job loads a set of values, locally or from peers. It passes each of its keys to finish exactly once.
-type job[K comparable, V any] struct {
-	*Cache[K, V]
-	own            map[K]*flight[V]
+type job struct {
+	*core
+	own            map[any]*flight
 	refresh, again bool // see want
 
 	epoch   uint64 // purge epoch before the job began
@@ -24,7 +24,7 @@ type job[K comparable, V any] struct {
 }
 
 // run reads the purge epoch and starts the loads.
-func (j *job[K, V]) run(ctx context.Context, nodes []string, keys []K) {
+func (j *job) run(ctx context.Context, nodes []string, keys []any) {
 	scopes := make([]string, len(keys))
 	for i, key := range keys {
 		scopes[i] = keyScope(key)
@@ -52,24 +52,27 @@ func (j *job[K, V]) run(ctx context.Context, nodes []string, keys []K) {
 }
 
 // owner returns the node that loads the value for a key.
-func (c *Cache[K, V]) owner(nodes []string, key K) string {
+func (c *core) owner(nodes []string, key any) string {
 	switch len(nodes) {
 	case 0:
 		return c.hub.self
 	case 1:
 		return nodes[0]
 	}
-	var arrives K
 	packed, err := marshalValue(key)
-	if err != nil || unmarshalValue(packed, &arrives) != nil || arrives != key { // e.g. a time with a monotonic clock
+	if err != nil {
+		return c.hub.self
+	}
+	arrives, err := unmarshalAs(c.keyType, packed, unmarshalValue)
+	if err != nil || arrives != key { // e.g. a time with a monotonic clock
 		return c.hub.self
 	}
 	return cluster.Owner(nodes, c.space+string(packed))
 }
 
 // dispatch sends each key to its owner. If an owner fails, its keys go to their next owners.
-func (j *job[K, V]) dispatch(ctx context.Context, nodes []string, keys []K) {
-	byOwner := map[string][]K{}
+func (j *job) dispatch(ctx context.Context, nodes []string, keys []any) {
+	byOwner := map[string][]any{}
 	for _, key := range keys {
 		if j.own[key].finished() {
 			j.finish(key, nil)
@@ -90,7 +93,7 @@ func (j *job[K, V]) dispatch(ctx context.Context, nodes []string, keys []K) {
 
 // loadRemote gets values from their owner. So that a slow key does not hold up the others, the owner replies with what
 // it has after a wait, which doubles with each request for the rest.
-func (j *job[K, V]) loadRemote(ctx context.Context, nodes []string, owner string, keys []K) {
+func (j *job) loadRemote(ctx context.Context, nodes []string, owner string, keys []any) {
 	again := j.again
 	for wait := firstWait; len(keys) > 0; wait = min(2*wait, j.opts.LoadTimeout) {
 		req := j.request(keys...)
@@ -112,7 +115,7 @@ func (j *job[K, V]) loadRemote(ctx context.Context, nodes []string, owner string
 }
 
 // withTimeout returns a context that ends after the timeout with the given cause, or when the hub closes.
-func (j *job[K, V]) withTimeout(ctx context.Context, timeout time.Duration, cause error) (context.Context, func()) {
+func (j *job) withTimeout(ctx context.Context, timeout time.Duration, cause error) (context.Context, func()) {
 	ctx, cancel := context.WithTimeoutCause(ctx, timeout, cause)
 	stop := context.AfterFunc(j.hub.life, cancel)
 	return ctx, func() {
@@ -122,7 +125,7 @@ func (j *job[K, V]) withTimeout(ctx context.Context, timeout time.Duration, caus
 }
 
 // whileWanted returns a context that also ends when the flights of all keys have finished. ctx must end eventually.
-func (j *job[K, V]) whileWanted(ctx context.Context, keys []K) context.Context {
+func (j *job) whileWanted(ctx context.Context, keys []any) context.Context {
 	wanted, cancel := context.WithCancel(ctx)
 	go func() {
 		defer cancel()
@@ -137,11 +140,11 @@ func (j *job[K, V]) whileWanted(ctx context.Context, keys []K) context.Context {
 
 // finish ends the job's work on key. Unless the flight has finished already, it caches the result and wakes the
 // readers.
-func (j *job[K, V]) finish(key K, result *entry[V]) {
+func (j *job) finish(key any, result *entry) {
 	load := j.own[key]
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.flights[key] = slices.DeleteFunc(j.flights[key], func(f *flight[V]) bool { return f == load })
+	j.flights[key] = slices.DeleteFunc(j.flights[key], func(f *flight) bool { return f == load })
 	if len(j.flights[key]) == 0 {
 		delete(j.flights, key)
 	}

@@ -35,7 +35,7 @@ var errPending = errors.New("the reply is due")
 
 type loadRequest struct {
 	Name           string // cache name
-	Format         string // see Cache.format
+	Format         string // see core.format
 	Keys           [][]byte
 	ID             uint64 // random
 	Refresh, Again bool   // see want
@@ -67,7 +67,7 @@ const (
 )
 
 // request returns a request for keys, which owner has assigned to a peer.
-func (c *Cache[K, V]) request(keys ...K) loadRequest {
+func (c *core) request(keys ...any) loadRequest {
 	req := loadRequest{Name: c.name, Format: c.format, ID: rand.Uint64()}
 	for _, key := range keys {
 		packed, _ := marshalValue(key) // already validated by owner
@@ -77,13 +77,14 @@ func (c *Cache[K, V]) request(keys ...K) loadRequest {
 }
 
 // keysOf returns the keys of a request, or nil if the caller runs a different release.
-func (c *Cache[K, V]) keysOf(req loadRequest) []K {
+func (c *core) keysOf(req loadRequest) []any {
 	if req.Format != c.format {
 		return nil
 	}
-	keys := make([]K, len(req.Keys))
+	keys := make([]any, len(req.Keys))
 	for i, packed := range req.Keys {
-		if unmarshalValue(packed, &keys[i]) != nil {
+		var err error
+		if keys[i], err = unmarshalAs(c.keyType, packed, unmarshalValue); err != nil {
 			return nil
 		}
 	}
@@ -92,9 +93,9 @@ func (c *Cache[K, V]) keysOf(req loadRequest) []K {
 
 // fetch sends the request for keys to a peer. It returns the keys that this node must load itself, because the peer
 // could not load them or they were invalidated meanwhile, and those that the peer is still loading.
-func (j *job[K, V]) fetch(
-	ctx context.Context, node string, req loadRequest, keys []K,
-) (missing, pending []K, _ error) {
+func (j *job) fetch(
+	ctx context.Context, node string, req loadRequest, keys []any,
+) (missing, pending []any, _ error) {
 	ctx, span := j.startSpan(ctx, "fetch cache entries from a peer")
 	defer span.End()
 	// The peer may wait for a slot and then for the load function.
@@ -116,7 +117,7 @@ func (j *job[K, V]) fetch(
 	if slices.ContainsFunc(reply.Values, func(v peerValue) bool { return v.Epoch > epoch }) {
 		epoch, _ = j.purges.Current(ctx, j.space) // on failure, zero makes the values older than they are
 	}
-	results := make([]*entry[V], len(keys))
+	results := make([]*entry, len(keys))
 	j.runCodec("Unmarshal", keys[:min(len(keys), len(reply.Values))], func(i int) (err error) {
 		results[i], err = j.decode(keys[i], reply.Values[i], measured, epoch)
 		return err
@@ -135,7 +136,7 @@ func (j *job[K, V]) fetch(
 }
 
 // runCodec calls code with the index of each key, and reports its failures.
-func (c *Cache[K, V]) runCodec(callback string, keys []K, code func(i int) error) {
+func (c *core) runCodec(callback string, keys []any, code func(i int) error) {
 	var errs []error
 	for i := 0; i < len(keys); i++ {
 		err := <-isolate(func() error { // one goroutine for all keys up to the next failure
@@ -155,19 +156,21 @@ func (c *Cache[K, V]) runCodec(callback string, keys []K, code func(i int) error
 
 // decode returns the entry for a value from a peer, or nil if it is unusable. It trusts the peer's epoch only up to
 // the given one, which this node has seen in the store.
-func (j *job[K, V]) decode(key K, remote peerValue, measured time.Time, epoch uint64) (*entry[V], error) {
-	e := &entry[V]{result: result[V]{epoch: min(epoch, remote.Epoch), asOf: clock.At(measured.Add(-remote.Age))}}
+func (j *job) decode(key any, remote peerValue, measured time.Time, epoch uint64) (*entry, error) {
+	r := result{epoch: min(epoch, remote.Epoch), asOf: clock.At(measured.Add(-remote.Age))}
+	var value any
 	switch remote.Kind {
 	case kindAbsent:
-		e.err = ErrNotFound
+		r.err = ErrNotFound
 	case kindPresent:
-		if err := j.opts.Unmarshal(remote.Data, &e.value); err != nil {
+		var err error
+		if value, err = unmarshalAs(j.valueType, remote.Data, j.opts.Unmarshal); err != nil {
 			return nil, err
 		}
 	default:
 		return nil, nil
 	}
-	j.complete(key, e, refreshPoint())
+	e := j.complete(key, value, r, refreshPoint())
 	if remote.Kind == kindPresent {
 		if e.err != nil {
 			return nil, nil // a callback has panicked, which the local load will report
@@ -191,16 +194,17 @@ func (j *job[K, V]) decode(key K, remote peerValue, measured time.Time, epoch ui
 
 // serve handles loadMethod. A stalled node leaves slow keys to the caller, whose database connection may be healthy. It
 // still loads them too, and so notices when it has recovered.
-func (c *Cache[K, V]) serve(ctx context.Context, req loadRequest) (loadReply, error) {
+func (c *core) serve(ctx context.Context, req loadRequest) (loadReply, error) {
 	keys, arrived := c.keysOf(req), time.Now()
-	found := make([]*entry[V], len(keys))
+	found := make([]*entry, len(keys))
 	wait, unfinished := req.Wait, kindPending
 	if c.stalled.Load() {
 		wait, unfinished = firstWait, kindUnknown
 	}
-	var missing []K
+	var missing []any
 	for i, key := range keys {
-		if e := c.inMemory(ctx, key, clock.At(arrived)); e == nil || req.Refresh && e.age() >= e.refresh {
+		e := c.inMemory(ctx, c.hash(key), clock.At(arrived))
+		if e == nil || e.pair.key() != key || req.Refresh && e.age() >= e.refresh {
 			missing = append(missing, key)
 		} else {
 			found[i] = e
@@ -233,7 +237,7 @@ func (c *Cache[K, V]) serve(ctx context.Context, req loadRequest) (loadReply, er
 }
 
 // reply encodes entries for a peer request received at arrived. Those that are nil get the kind unfinished.
-func (c *Cache[K, V]) reply(keys []K, entries []*entry[V], unfinished valueKind, arrived time.Time) loadReply {
+func (c *core) reply(keys []any, entries []*entry, unfinished valueKind, arrived time.Time) loadReply {
 	reply := loadReply{Values: make([]peerValue, len(entries)), Took: time.Since(arrived)}
 	size := 0
 	c.runCodec("Marshal", keys, func(i int) error {
@@ -247,7 +251,7 @@ func (c *Cache[K, V]) reply(keys []K, entries []*entry[V], unfinished valueKind,
 		case errors.Is(e.err, ErrNotFound):
 			v.Kind = kindAbsent
 		case e.err == nil && c.shares && size <= maxReplyBytes:
-			packed, err := c.opts.Marshal(e.value)
+			packed, err := c.opts.Marshal(e.pair.value())
 			if err != nil {
 				return err
 			}

@@ -14,7 +14,7 @@ import (
 
 // remoteKeys returns count keys that node 1 owns.
 func remoteKeys(c *Cache[int, int], count int) []int {
-	local := func(key int) bool { return c.owner(c.hub.nodes(), key) != "1" }
+	local := func(key int) bool { return c.core().owner(c.core().hub.nodes(), key) != "1" }
 	return slices.DeleteFunc(sequence(10*count), local)[:count]
 }
 
@@ -40,7 +40,7 @@ func TestHungKeyDoesNotHoldUpItsBatch(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		got, _ := all[0].GetMany(ctx, keys)
-		if _, _, total := loads.read(); len(got) != 18 || total != 20 || all[0].inFlight(keys) {
+		if _, _, total := loads.read(); len(got) != 18 || total != 20 || all[0].core().inFlight(box(keys)) {
 			t.Errorf("GetMany() = %d values after %d loads, want 18 after 20, and no flight left", len(got), total)
 		}
 	})

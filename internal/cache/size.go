@@ -44,5 +44,10 @@ func contentSize(v reflect.Value) (bytes int) {
 	return bytes
 }
 
-// sizeOf returns the contentSize of a variable.
-func sizeOf[T any](variable *T) int { return contentSize(reflect.ValueOf(variable).Elem()) }
+// sizeOf returns the contentSize of a variable of type t that holds value.
+func sizeOf(t reflect.Type, value any) int {
+	if t.Kind() == reflect.Interface { // the variable only refers to value
+		return 0
+	}
+	return contentSize(reflect.ValueOf(value))
+}

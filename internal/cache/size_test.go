@@ -71,9 +71,10 @@ func TestValuesOfUnknownSizeAreLimitedByCount(t *testing.T) {
 }
 
 func TestMaxBytesNeedsWeigherForUnknownSize(t *testing.T) {
-	for _, err := range []error{
-		Options[int, *shop]{MaxBytes: 1 << 20}.validate(), Options[*shop, int]{MaxBytes: 1 << 20}.validate(),
-	} {
+	known, unknown := reflect.TypeFor[int](), reflect.TypeFor[*shop]()
+	for _, d := range []definition{{keyType: known, valueType: unknown}, {keyType: unknown, valueType: known}} {
+		d.opts.MaxBytes = 1 << 20
+		err := d.validate()
 		if !strings.Contains(fmt.Sprint(err), "Weigher") {
 			t.Errorf("validate() = %v, want an error that names Weigher", err)
 		}

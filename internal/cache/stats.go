@@ -45,14 +45,14 @@ func (s *stripedCounter) sum() (n uint64) {
 }
 
 // countStale counts a read of e if it is served past its TTL.
-func (c *Cache[K, V]) countStale(e *entry[V]) {
+func (c *core) countStale(e *entry) {
 	if e.expires > e.ttl && e.age() >= e.ttl {
 		c.stats.stale.Add(1)
 	}
 }
 
 // Stats returns the counters of this node's part of the cache.
-func (c *Cache[K, V]) Stats() Stats {
+func (c *core) Stats() Stats {
 	c.values.CleanUp() // apply pending evictions
 	s := c.stats
 	return Stats{
@@ -68,7 +68,7 @@ type measurement struct {
 	loadTimes metrics.Distribution
 }
 
-func (c *Cache[K, V]) measure() measurement { return measurement{c.Stats(), c.stats.loadTimes.Read()} }
+func (c *core) measure() measurement { return measurement{c.Stats(), c.stats.loadTimes.Read()} }
 
 func (m measurement) plus(o measurement) measurement {
 	return measurement{Stats{

@@ -1,0 +1,61 @@
+package klatch
+
+import (
+	"context"
+	"net/http"
+	"net/http/httptest"
+	"strconv"
+	"testing"
+
+	"klatch/session"
+)
+
+func BenchmarkSessionRead(b *testing.B) {
+	benchmarkSession(b, func(s *session.Current) int { return s.Int("visits") })
+}
+
+func BenchmarkSessionSave(b *testing.B) {
+	benchmarkSession(b, func(s *session.Current) int { return s.Add("visits", 1) })
+}
+
+func benchmarkSession(b *testing.B, visits func(*session.Current) int) {
+	node := open(b, Config{Store: "memory:", Cookie: Cookie{Secure: SecureNever}})
+	_, cookie, err := node.Sessions().Create(b.Context(), session.Draft{Values: map[string]any{"visits": 2}})
+	if err != nil {
+		b.Fatal(err)
+	}
+	handler := node.Middleware(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		if visits(session.From(r)) < 2 {
+			b.Fatal("the session is missing")
+		}
+	}))
+	r := httptest.NewRequest(http.MethodGet, "/", nil)
+	r.Header.Set("Cookie", "klatch="+cookie)
+	b.ReportAllocs()
+	for b.Loop() {
+		w := httptest.NewRecorder()
+		handler.ServeHTTP(w, r)
+		if w.Code != http.StatusOK {
+			b.Fatalf("status = %d, want 200", w.Code)
+		}
+	}
+}
+
+// Unlike in BenchmarkCacheHit, the entries do not fit in the CPU cache.
+func BenchmarkCacheHitManyKeys(b *testing.B) {
+	load := func(_ context.Context, key string) (int, error) { return strconv.Atoi(key) }
+	cache := NewCache(open(b, Config{Store: "memory:"}), "numbers", load, CacheOptions[string, int]{})
+	keys := make([]string, 1<<16)
+	for i := range keys {
+		keys[i] = strconv.Itoa(i)
+	}
+	if _, err := cache.GetMany(b.Context(), keys); err != nil {
+		b.Fatal(err)
+	}
+	b.ReportAllocs()
+	for i := 0; b.Loop(); i = (i + 7919) % len(keys) {
+		if got, err := cache.Get(b.Context(), keys[i]); got != i {
+			b.Fatalf("Get(%d) = %d, %v", i, got, err)
+		}
+	}
+}
