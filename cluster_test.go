@@ -64,12 +64,12 @@ func members(n *Node) []string { return cluster.Ready(nodeOf(n).Peers()) }
 
 // openOn is like Open, but the node gossips on a simulated network.
 func openOn(transport *netsim.Transport, config Config) (*Node, error) {
-	settings, err := config.node()
+	settings, err := nodeConfig(&config)
 	if err != nil {
 		return nil, err
 	}
 	settings.Transport = transport
-	return config.start(settings)
+	return startNode(&config, settings)
 }
 
 // gossipAddress returns the address that peers use to join n.

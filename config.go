@@ -9,7 +9,6 @@ import (
 	"maps"
 	"net/http"
 	"net/url"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -17,7 +16,9 @@ import (
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
 
+	"klatch/cluster"
 	"klatch/internal/config"
+	"klatch/internal/http/sessionhttp"
 	"klatch/internal/node"
 	"klatch/internal/sessiondb"
 )
@@ -70,7 +71,8 @@ type Config struct {
 	OnError func(w http.ResponseWriter, r *http.Request, err error)
 
 	// Settings holds any other settings by name, such as "session.max-bytes": "4MiB". They take precedence over the
-	// fields above. See docs/reference/settings.md.
+	// fields above. See docs/reference/settings.md. Logs and the errors of stores call a setting by its flag, such as
+	// --store.key-file.
 	Settings map[string]string
 
 	// Logger receives the node's logs. By default, warnings and errors go to [slog.Default].
@@ -103,7 +105,7 @@ const (
 // Locking selects the requests that lock their session, and so run one at a time across all nodes. By default, none
 // does: requests run concurrently, and their changes are merged.
 //
-// Patterns have the syntax of [http.ServeMux], such as "/cart/" or "POST /order/{id}", and contain no commas.
+// Patterns have the syntax of [http.ServeMux], such as "/cart/" or "POST /order/{id}".
 type Locking struct {
 	// All makes every request lock its session, except for those that match ReadOnly.
 	All bool
@@ -124,68 +126,98 @@ type Servers interface {
 	Address(listener string) string
 }
 
-// node converts c to a node configuration. The error lists every invalid setting.
-func (c *Config) node() (config.Config, error) {
-	store, user, password := splitUser(c.Store)
-	// The host program has its own HTTP listeners, so the node opens none.
-	texts := map[string]string{
-		"name": "go-" + strings.ToLower(rand.Text()[:10]), "http": "", "admin": "", "gossip": "", "drain-grace": "0s",
-		"memory": "256MiB",
-	}
-	if config.StoreServers(cmp.Or(c.Settings["store.url"], store)) != nil {
-		texts["gossip"] = config.AutoGossip
-	}
-	if len(c.Join) > 0 {
-		texts["gossip"] = "0.0.0.0:7946"
-		if !slices.ContainsFunc(c.Join, config.IsRemote) {
-			texts["gossip"] = "127.0.0.1:0"
-		}
-	}
-	for key, text := range map[string]string{
-		"store.url":          store,
-		"store.user":         user,
-		"name":               c.Name,
-		"gossip":             c.Gossip,
-		"join":               strings.Join(c.Join, ","),
-		"session.idle":       durationText(c.Idle),
-		"session.first-idle": durationText(c.FirstIdle),
-		"session.absolute":   durationText(c.Absolute),
-		"session.exclusive":  strings.Join(c.Locking.Exclusive, ","),
-		"session.read-only":  strings.Join(c.Locking.ReadOnly, ","),
-		"session.lock-wait":  durationText(c.Locking.Wait),
-		"cookie.name":        c.Cookie.Name,
-		"cookie.path":        c.Cookie.Path,
-		"cookie.domain":      c.Cookie.Domain,
-		"cookie.secure":      string(c.Cookie.Secure),
-		"cookie.same-site":   sameSiteNames[c.Cookie.SameSite],
-	} {
-		if text != "" {
-			texts[key] = text
-		}
-	}
-	if c.Cookie.Partitioned {
-		texts["cookie.partitioned"] = "true"
-	}
-	if c.Locking.All {
-		texts["session.locking"] = "exclusive"
-	}
-	maps.Copy(texts, c.Settings)
-	cfg, err := node.ServersOf(c.Servers).Schema().Parse(texts)
-	cfg.StorePassword = password
-	cfg.Cookie.OnError = c.OnError
-	return cfg, err
+// nodeConfig converts c to a node configuration. The error lists every invalid field.
+func nodeConfig(c *Config) (config.Config, error) {
+	return node.ServersOf(c.Servers).Schema().Build(func(cfg *config.Config) []error {
+		cfg.Application = true
+		cfg.FieldOf = fieldNamer(maps.Clone(c.Settings))
+		cfg.Memory = 256 << 20
+		// The program has its own HTTP listeners, and drains them itself.
+		cfg.HTTP = ""
+		cfg.Admin = ""
+		cfg.DrainGrace = 0
+		return slices.Concat(assignCluster(cfg, c), assignSessions(&cfg.Session, c), assignCookie(&cfg.Cookie, c))
+	}, c.Settings)
 }
 
-var sameSiteNames = map[http.SameSite]string{
-	http.SameSiteLaxMode: "lax", http.SameSiteStrictMode: "strict", http.SameSiteNoneMode: "none",
+func assignCluster(cfg *config.Config, c *Config) (problems []error) {
+	cfg.Name = cmp.Or(c.Name, "go-"+strings.ToLower(rand.Text()[:10]))
+	cfg.Store, cfg.StoreUser, cfg.StorePassword = splitUser(cmp.Or(c.Store, cfg.Store))
+	// An element may be a list or empty, as the value of an environment variable often is.
+	for seed := range strings.SplitSeq(strings.Join(c.Join, ","), ",") {
+		if seed == "" {
+			continue
+		}
+		address, err := cluster.SeedAddress(strings.TrimSpace(seed))
+		if err != nil {
+			problems = append(problems,
+				fmt.Errorf("%s %q: use a host, such as web2, or a gossip address as host:port", fields["join"], seed))
+			continue
+		}
+		cfg.Join = append(cfg.Join, address)
+	}
+	cfg.Gossip = c.gossip(cmp.Or(c.Settings["store.url"], cfg.Store))
+	return problems
 }
 
-// durationText returns d as the value of a setting, or "" if d is zero.
-func durationText(d time.Duration) string {
-	if d == 0 {
+// gossip returns the listen address for peer traffic, or "" for none.
+func (c *Config) gossip(store string) string {
+	switch {
+	case c.Gossip == "off":
 		return ""
+	case c.Gossip != "":
+		return c.Gossip
+	case slices.ContainsFunc(c.Join, config.IsRemote):
+		return "0.0.0.0:7946"
+	case len(c.Join) > 0:
+		return "127.0.0.1:0"
+	case config.StoreServers(store) != nil:
+		return config.AutoGossip
 	}
-	return sessiondb.FormatLifetime(d)
+	return ""
+}
+
+func assignSessions(s *config.SessionConfig, c *Config) (problems []error) {
+	s.Idle = cmp.Or(c.Idle, s.Idle)
+	s.FirstIdle = cmp.Or(c.FirstIdle, s.FirstIdle)
+	s.Absolute = cmp.Or(c.Absolute, s.Absolute)
+	s.LeaseWait = cmp.Or(c.Locking.Wait, s.LeaseWait)
+	if c.Locking.All {
+		s.Locking = sessiondb.Exclusive
+	}
+	var err error
+	if s.Exclusive, err = sessionhttp.ParsePatterns(c.Locking.Exclusive...); err != nil {
+		problems = append(problems, fmt.Errorf("Locking.Exclusive: %w", err))
+	}
+	if s.ReadOnly, err = sessionhttp.ParsePatterns(c.Locking.ReadOnly...); err != nil {
+		problems = append(problems, fmt.Errorf("Locking.ReadOnly: %w", err))
+	}
+	return problems
+}
+
+func assignCookie(p *sessionhttp.Policy, c *Config) (problems []error) {
+	p.OnError = c.OnError
+	p.CookieName = cmp.Or(c.Cookie.Name, p.CookieName)
+	p.Path = cmp.Or(c.Cookie.Path, p.Path)
+	p.Domain = c.Cookie.Domain
+	p.Partitioned = c.Cookie.Partitioned
+	switch mode := c.Cookie.SameSite; mode {
+	case 0, http.SameSiteDefaultMode:
+	case http.SameSiteLaxMode, http.SameSiteStrictMode, http.SameSiteNoneMode:
+		p.SameSite = mode
+	default:
+		problems = append(problems, fmt.Errorf("Cookie.SameSite %d: use a constant of package net/http", mode))
+	}
+	switch mode := c.Cookie.Secure; mode {
+	case "", SecureAuto:
+	case SecureAlways:
+		p.Secure = sessionhttp.SecureAlways
+	case SecureNever:
+		p.Secure = sessionhttp.SecureNever
+	default:
+		problems = append(problems, fmt.Errorf("Cookie.Secure %q: use SecureAuto, SecureAlways or SecureNever", mode))
+	}
+	return problems
 }
 
 // splitUser extracts the credentials from a store URL, since the node takes them separately. A malformed URL is
@@ -201,41 +233,25 @@ func splitUser(store string) (rest, user string, password config.Secret) {
 	return scheme + "://" + host, parsed.User.Username(), config.Secret(text)
 }
 
-// openError wraps an error from [Open], replacing the flags of klatch serve in its message with [Config] fields.
-type openError struct {
-	cause   error
-	servers Servers // declare further settings
-}
-
-// fields maps the flags of klatch serve to the fields of Config.
+// fields maps the settings that the node's errors can mention to the fields of Config.
 var fields = map[string]string{
-	"--store": "Store", "--join": "Join", "--gossip": "Gossip", "--name": "Name", "--session.idle": "Idle",
-	"--session.first-idle": "FirstIdle", "--session.absolute": "Absolute", "--session.lock-wait": "Locking.Wait",
-	"--session.exclusive": "Locking.Exclusive", "--session.read-only": "Locking.ReadOnly",
-	"--cookie": "Cookie", "--cookie.path": "Cookie.Path", "--cookie.secure": "Cookie.Secure",
+	"store.url": "Store", "join": "Join", "gossip": "Gossip", "name": "Name",
+	"session.idle": "Idle", "session.first-idle": "FirstIdle", "session.absolute": "Absolute",
+	"session.lock-wait": "Locking.Wait", "cookie.*": "Cookie", "cookie.path": "Cookie.Path",
 }
 
-var flag = regexp.MustCompile(`--[a-z][a-z.-]*[a-z]`)
-
-func (e openError) Error() string {
-	return "klatch: " + flag.ReplaceAllStringFunc(e.cause.Error(), func(name string) string {
-		if field := fields[name]; field != "" {
-			return field
+// fieldNamer returns a function that says where a setting is in a Config with the given Settings.
+func fieldNamer(settings map[string]string) func(key string) string {
+	return func(key string) string {
+		if _, overridden := settings[key]; overridden || fields[key] == "" {
+			return fmt.Sprintf("Settings[%q]", key)
 		}
-		key := name[2:]
-		for _, s := range node.ServersOf(e.servers).Schema().Settings() {
-			if s.Short == key {
-				key = s.Key
-			}
-		}
-		return fmt.Sprintf("Settings[%q]", key)
-	})
+		return fields[key]
+	}
 }
 
-func (e openError) Unwrap() error { return e.cause }
-
-// logger returns the logger that c selects.
-func (c *Config) logger() *zap.Logger {
+// newLogger returns the logger that c selects.
+func newLogger(c *Config) *zap.Logger {
 	if c.Logger != nil {
 		return zap.New(slogCore{handler: c.Logger.Handler()})
 	}

@@ -3,6 +3,7 @@ package klatch
 import (
 	"maps"
 	"net/http"
+	"strings"
 	"testing"
 	"time"
 
@@ -26,7 +27,7 @@ func TestConfigFieldsEqualSettings(t *testing.T) {
 		"session.lock-wait": "1s",
 	}}
 	effective := func(c Config) map[string]string {
-		cfg, err := c.node()
+		cfg, err := nodeConfig(&c)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -34,9 +35,38 @@ func TestConfigFieldsEqualSettings(t *testing.T) {
 		for _, setting := range cfg.Explain(nil) {
 			values[setting.Key] = setting.Value
 		}
+		for key, value := range cfg.ClusterWide() {
+			values["cluster-wide "+key] = value
+		}
 		return values
 	}
 	if got, want := effective(typed), effective(named); !maps.Equal(got, want) {
 		t.Errorf("settings = %v, want %v", got, want)
+	}
+}
+
+func TestOpenNamesTheInvalidField(t *testing.T) {
+	t.Chdir(t.TempDir())
+	for want, config := range map[string]Config{
+		"Store: ":                          {Store: "nowhere"},
+		`Name "--store!"`:                  {Name: "--store!"}, // a value is not mistaken for a flag
+		`Gossip "x"`:                       {Gossip: "x"},
+		"Join does nothing without Gossip": {Gossip: "off", Join: []string{"localhost"}},
+		"start the first one without Join": {Join: []string{"192.0.2.1"}},
+		`FirstIdle "1ns"`:                  {FirstIdle: 1},
+		`Absolute "-1h`:                    {Absolute: -time.Hour},
+		`Locking.Wait "-1s"`:               {Locking: Locking{Wait: -time.Second}},
+		"Locking.Exclusive: ":              {Locking: Locking{Exclusive: []string{"{"}}},
+		"Locking.ReadOnly: ":               {Locking: Locking{ReadOnly: []string{"{"}}},
+		"Cookie: ":                         {Cookie: Cookie{Name: "a b"}},
+		`Cookie.Path "x"`:                  {Cookie: Cookie{Path: "x"}},
+		`Cookie.Secure "yes"`:              {Cookie: Cookie{Secure: "yes"}},
+		"Cookie.SameSite 9":                {Cookie: Cookie{SameSite: 9}},
+		`Settings["session.idle"] "x"`:     {Idle: time.Hour, Settings: map[string]string{"session.idle": "x"}},
+		`Settings["http"] needs a server`:  {Settings: map[string]string{"http": "127.0.0.1:0"}},
+	} {
+		if _, err := Open(config); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("Open() = %v, want an error with %q", err, want)
+		}
 	}
 }

@@ -15,6 +15,7 @@ package klatch
 
 import (
 	"context"
+	"fmt"
 	"iter"
 	"net/http"
 
@@ -57,19 +58,18 @@ func FromInternal(n *node.Node) *Node {
 // If the configuration is invalid, the error lists every offending field and how to fix it. The caller must call Close
 // before exiting. If a network store is unreachable, Open succeeds, and the node is not ready until it has connected.
 func Open(config Config) (*Node, error) {
-	settings, err := config.node()
+	settings, err := nodeConfig(&config)
 	if err != nil {
-		return nil, openError{err, config.Servers}
+		return nil, fmt.Errorf("klatch: %w", err)
 	}
-	return config.start(settings)
+	return startNode(&config, settings)
 }
 
-func (c *Config) start(settings config.Config) (*Node, error) {
-	settings.Application = true
+func startNode(c *Config, settings config.Config) (*Node, error) {
 	servers := node.ServersOf(c.Servers)
-	started, err := node.Start(context.Background(), settings, servers, "", c.logger())
+	started, err := node.Start(context.Background(), settings, servers, "", newLogger(c))
 	if err != nil {
-		return nil, openError{err, c.Servers}
+		return nil, fmt.Errorf("klatch: %w", err)
 	}
 	return FromInternal(started), nil
 }

@@ -69,6 +69,7 @@ func (h interfaces) private() (netip.Addr, error) {
 			candidates = append(candidates, addr)
 		}
 	}
+	const inGo = ` (in Go, Settings["advertise"])`
 	switch {
 	case slices.Contains(candidates, h.route):
 		return h.route, nil
@@ -76,11 +77,11 @@ func (h interfaces) private() (netip.Addr, error) {
 		return candidates[0], nil
 	case len(candidates) == 0:
 		return netip.Addr{}, fmt.Errorf("%w: bound to all interfaces, and none has a private address; "+
-			"set --advertise to the IP:port at which other nodes reach this node", ErrAdvertise)
+			"set --advertise to the IP:port at which other nodes reach this node"+inGo, ErrAdvertise)
 	default:
 		return netip.Addr{}, fmt.Errorf(
 			"%w: bound to all interfaces, and none of the private addresses %v is on the default route; "+
-				"set --advertise to the address at which other nodes reach this node", ErrAdvertise, candidates)
+				"set --advertise to the address at which other nodes reach this node"+inGo, ErrAdvertise, candidates)
 	}
 }
 

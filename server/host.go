@@ -78,7 +78,7 @@ func (h *host) Bind(n *node.Node, cfg *config.Config, files *node.Reloader, logg
 		return err
 	}
 	for _, l := range cfg.ClientListeners() {
-		socket, err := listen(l.Key, l.Address)
+		socket, err := listen(cfg.Ref(l.Key), l.Address)
 		if err != nil {
 			return err
 		}

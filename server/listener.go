@@ -27,14 +27,14 @@ import (
 	"klatch/internal/platform"
 )
 
-// listen binds the address configured by the setting key.
-func listen(key, address string) (net.Listener, error) {
+// listen binds the address of a setting, which is named as by config.Config.Ref.
+func listen(setting, address string) (net.Listener, error) {
 	socket, err := net.Listen("tcp", address)
 	if errors.Is(err, platform.ErrAddrInUse) {
-		return nil, node.AddressInUse(key, address)
+		return nil, node.AddressInUse(setting, address)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("--%s %s: %w", key, address, err)
+		return nil, fmt.Errorf("%s %s: %w", setting, address, err)
 	}
 	return socket, nil
 }
@@ -116,7 +116,7 @@ func (h *host) reopener(key string) func() (net.Listener, error) {
 	address := h.sockets[key].Addr().String()
 	logger := sampled(h.Logger)
 	return func() (net.Listener, error) {
-		socket, err := listen(key, address)
+		socket, err := listen(h.Config.Ref(key), address)
 		if err != nil {
 			logger.Error("cannot listen again after an overload", zap.Error(err))
 		}

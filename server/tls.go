@@ -41,7 +41,7 @@ func (t *transport) watch(c *config.Config, files *node.Reloader) error {
 	if c.TLSClientCA != "" {
 		all = append(all, node.File{Path: c.TLSClientCA, Read: os.ReadFile})
 	}
-	return files.Add("tls.cert", func(texts [][]byte) error {
+	return files.Add(c, "tls.cert", func(texts [][]byte) error {
 		read, err := readTransport(c, texts)
 		if err == nil {
 			t.current.Store(read)

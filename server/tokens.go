@@ -14,7 +14,7 @@ func (h *host) watchTokens(files *node.Reloader) error {
 	if h.Config.APITokens == "" {
 		return nil
 	}
-	return files.Add("api-tokens", h.useTokens, node.File{Path: h.Config.APITokens, Read: secret.ReadFile})
+	return files.Add(h.Config, "api-tokens", h.useTokens, node.File{Path: h.Config.APITokens, Read: secret.ReadFile})
 }
 
 // useTokens replaces the tokens that the API accepts.

@@ -76,6 +76,8 @@ type Config struct {
 	ProbePrefix    string
 
 	Application bool // the node is embedded in a Go program; see proto.NodeMeta
+	// FieldOf returns the Go expression by which such a program gives the setting with this key; see Ref.
+	FieldOf func(key string) string
 
 	Access io.Writer            // access log destination; required unless AccessLog is none
 	Traces trace.TracerProvider // nil disables tracing
@@ -140,11 +142,11 @@ func (c *Config) Problems() []error {
 	var all problemList
 	for _, s := range c.settings() {
 		if err := s.Check(); err != nil {
-			all.addf("--%s %w", s.Flag(), err)
+			all.addf("%s %w", c.Ref(s.Flag()), err)
 		}
 	}
 	if _, err := store.Parse(c.Store); err != nil {
-		all.addf("--store: %w", err)
+		all.addf("%s: %w", c.Ref("store"), err)
 	}
 	for _, section := range sectionsWith[Checker](c) {
 		all = append(all, section.Problems(c)...)
@@ -152,20 +154,20 @@ func (c *Config) Problems() []error {
 	taken := map[string]string{}
 	for _, l := range bound(append(c.ClientListeners(), Listener{Key: "gossip", Address: c.Gossip})) {
 		if other := taken[l.Address]; other != "" && !strings.HasSuffix(l.Address, ":0") {
-			all.addf("--%s and --%s are both %s: give each its own", other, l.Key, l.Address)
+			all.addf("%s and %s are both %s: give each its own", c.Ref(other), c.Ref(l.Key), l.Address)
 		}
 		taken[l.Address] = l.Key
 	}
 	if len(c.TLSCert) != len(c.TLSKey) {
-		all.addf("--tls.cert has %d files and --tls.key has %d: give a key for each certificate, "+
-			"in the same order", len(c.TLSCert), len(c.TLSKey))
+		all.addf("%s has %d files and %s has %d: give a key for each certificate, "+
+			"in the same order", c.Ref("tls.cert"), len(c.TLSCert), c.Ref("tls.key"), len(c.TLSKey))
 	}
 	if c.TLSClientCA != "" && (len(c.TLSCert) == 0 || c.APITokens == "") {
-		all.addf("--tls.client-ca needs --tls.cert, and --api-tokens with a line for the common " +
-			"name of each client, such as: ops - admin")
+		all.addf("%s needs %s, and %s with a line for the common name of each client, such as: ops - admin",
+			c.Ref("tls.client-ca"), c.Ref("tls.cert"), c.Ref("api-tokens"))
 	}
 	if err := c.Cookie.CheckCookie(); err != nil {
-		all.addf("--cookie.*: %w", err)
+		all.addf("%s: %w", c.Ref("cookie.*"), err)
 	}
 	return slices.Concat(all, c.conflicts(), c.exposed())
 }
@@ -224,15 +226,15 @@ func (c *Config) exposed() (all problemList) {
 	for _, l := range c.ClientListeners() {
 		var missing, waivers []string // the settings that the listener lacks, and the --insecure values that waive them
 		if len(c.TLSCert) == 0 && !slices.Contains(c.Insecure, "http") {
-			missing, waivers = append(missing, "--tls.cert", "--tls.key"), append(waivers, "http")
+			missing, waivers = append(missing, c.Ref("tls.cert"), c.Ref("tls.key")), append(waivers, "http")
 		}
 		if c.APITokens == "" && l.API && !slices.Contains(c.Insecure, "api") {
-			missing, waivers = append(missing, "--api-tokens"), append(waivers, "api")
+			missing, waivers = append(missing, c.Ref("api-tokens")), append(waivers, "api")
 		}
 		if len(missing) > 0 && !IsLoopback(l.Address) {
-			all.addf("--%s %s is reachable from other machines: set %s; "+
-				"or listen on 127.0.0.1; or accept the risk with --insecure=%s",
-				l.Key, l.Address, strings.Join(missing, ", "), strings.Join(waivers, ","))
+			all.addf("%s %s is reachable from other machines: set %s; "+
+				"or listen on 127.0.0.1; or accept the risk with %s=%s",
+				c.Ref(l.Key), l.Address, strings.Join(missing, ", "), c.Ref("insecure"), strings.Join(waivers, ","))
 		}
 	}
 	return all
@@ -271,17 +273,18 @@ func (c *Config) Others() []string {
 // conflicts returns an error for each incompatible combination of individually valid settings.
 func (c *Config) conflicts() (all problemList) {
 	if c.Peered() && c.Gossip == "" {
-		all.addf("--store=cluster:DIR needs --gossip, because the nodes replicate the data: " +
-			"list the nodes that hold it in --join")
+		all.addf("%s=cluster:DIR needs %s, because the nodes replicate the data: "+
+			"list the nodes that hold it in %s", c.Ref("store"), c.Ref("gossip"), c.Ref("join"))
 	}
 	if c.Gossip == AutoGossip && StoreServers(c.Store) == nil {
-		all.addf("--gossip auto needs a PostgreSQL, etcd or Couchbase store: give an address, such as %s", everywhere)
+		all.addf("%s auto needs a PostgreSQL, etcd or Couchbase store: give an address, such as %s",
+			c.Ref("gossip"), everywhere)
 	}
 	if IsLoopback(c.Gossip) && c.Advertise == "" {
 		for _, seed := range c.Join {
 			if address, err := netip.ParseAddrPort(seed); err == nil && !address.Addr().IsLoopback() {
-				all.addf("--gossip %s cannot be reached by %s, which --join names: use --gossip %s",
-					c.Gossip, seed, everywhere)
+				all.addf("%s %s cannot be reached by %s, which %s names: use %s %s",
+					c.Ref("gossip"), c.Gossip, seed, c.Ref("join"), c.Ref("gossip"), everywhere)
 				break
 			}
 		}

@@ -2,7 +2,6 @@ package config
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"path/filepath"
 	"strconv"
@@ -33,15 +32,15 @@ func (c *Config) ReadStorePassword() (string, error) {
 	case c.StorePasswordFile == "":
 		return strings.TrimRight(string(c.StorePassword), "\r\n"), nil
 	case c.StorePassword != "":
-		return "", errors.New("KLATCH_STORE_PASSWORD and --store.password-file are both set: keep one")
+		return "", fmt.Errorf("KLATCH_STORE_PASSWORD and %s are both set: keep one", c.Ref("store.password-file"))
 	}
 	text, err := secret.ReadFile(c.StorePasswordFile)
 	if err != nil {
-		return "", fmt.Errorf("--store.password-file: %w", err)
+		return "", fmt.Errorf("%s: %w", c.Ref("store.password-file"), err)
 	}
 	password := strings.TrimRight(string(text), "\r\n") // not ReadLines, because a password may begin with #
 	if password == "" {
-		return "", fmt.Errorf("--store.password-file: %s is empty", c.StorePasswordFile)
+		return "", fmt.Errorf("%s: %s is empty", c.Ref("store.password-file"), c.StorePasswordFile)
 	}
 	return password, nil
 }
@@ -83,7 +82,7 @@ func (c *Config) StoreKeys() (keys encryption.Keys, err error) {
 		keys, err = encryption.Parse(text)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("--store.key-file: %w", err)
+		return nil, fmt.Errorf("%s: %w", c.Ref("store.key-file"), err)
 	}
 	return keys, nil
 }

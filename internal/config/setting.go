@@ -34,38 +34,55 @@ func (s Schema) Default() Config {
 // Parse builds a configuration from raw values by key, using defaults for missing keys. The error lists every invalid
 // setting, along with any problems that the caller passes as found.
 func (s Schema) Parse(texts map[string]string, found ...error) (Config, error) {
-	problems := problemList(found)
+	return s.Build(func(*Config) []error { return found }, texts)
+}
+
+// Build starts from the defaults, lets assign change fields, and then applies texts. The error lists the problems that
+// assign returns, and every invalid setting.
+func (s Schema) Build(assign func(*Config) []error, texts map[string]string) (Config, error) {
 	config := Config{sections: cloneSections(s), given: map[string]string{}}
-	settings, on := config.settings(), map[string]bool{}
+	settings := config.settings()
+	defaults, invalid := make([]string, len(settings)), make([]error, len(settings))
+	for i, s := range settings {
+		invalid[i] = s.Set(s.Default) // a program can choose the default of a module
+		defaults[i] = s.Format()
+	}
+	problems := problemList(assign(&config))
 	for _, key := range slices.Sorted(maps.Keys(texts)) {
 		if !slices.ContainsFunc(settings, func(s setting.Setting) bool { return s.Key == key }) {
-			problems = append(problems, unknownSetting(settings, key))
+			problems = append(problems, config.unknownSetting(key))
 		}
 	}
-	for _, s := range settings {
-		text := s.Text(texts)
-		on[s.Key] = text != "" && text != "0"
-		if _, given := texts[s.Key]; given && (s.PerTenant || s.MustAgree) {
-			config.given[s.Key] = text
+	given, on := map[string]string{}, map[string]bool{}
+	for i, s := range settings {
+		if _, ok := texts[s.Key]; ok {
+			given[s.Key] = s.Text(texts)
+			invalid[i] = s.Set(given[s.Key])
+		} else if assigned := s.Format(); assigned != defaults[i] {
+			given[s.Key] = assigned
 		}
-		if err := s.Set(text); err != nil {
-			problems.addf("--%s %w", s.Flag(), err)
-			_ = s.Set(s.Default) // the checks below need a value
+		if invalid[i] != nil {
+			problems.addf("%s %w", config.Ref(s.Flag()), invalid[i])
+		}
+		text := s.Text(given)
+		on[s.Key] = text != "" && text != "0"
+		if _, ok := given[s.Key]; ok && (s.PerTenant || s.MustAgree) {
+			config.given[s.Key] = text
 		}
 	}
 	config.divideMemory()
 	for _, section := range sectionsWith[Deriver](&config) {
 		section.Derive(&config)
 	}
-	switch _, given := texts["gossip"]; { // the cluster secret protects the gossip port
-	case given:
+	switch _, chosen := texts["gossip"]; { // the cluster secret protects the gossip port
+	case chosen || config.Application: // a program has its own defaults
 		on["gossip"] = config.Gossip != ""
 	case slices.ContainsFunc(config.Join, IsRemote):
 		config.Gossip = everywhere
 	case len(config.Join) == 0 && StoreServers(config.Store) != nil:
 		config.Gossip = AutoGossip
 	}
-	if config.Gossip == AutoGossip && strings.TrimSpace(texts["name"]) == "" {
+	if config.Gossip == AutoGossip && given["name"] == "" && !config.Application {
 		config.Name = config.instanceName()
 	}
 	for _, s := range settings {
@@ -73,32 +90,47 @@ func (s Schema) Parse(texts map[string]string, found ...error) (Config, error) {
 			continue
 		}
 		config.inactive = append(config.inactive, s.Key)
-		if on[s.Key] && s.Text(texts) != s.Default {
-			problems.addf("--%s does nothing without %s: set that too, or leave out --%[1]s",
-				s.Flag(), flagsOf(settings, s.Needs))
+		if on[s.Key] && s.Text(given) != s.Default {
+			problems.addf("%s does nothing without %s: set that too, or leave out %[1]s",
+				config.Ref(s.Flag()), config.anyOf(s.Needs))
 		}
 	}
 	return config, Invalid(append(problems, config.Problems()...)...)
 }
 
-// unknownSetting returns the error for a key that is not among settings.
-func unknownSetting(settings []setting.Setting, key string) error {
+// Ref returns how an error refers to the setting with the given flag: as --flag, or as in the user's Go program.
+func (c *Config) Ref(flag string) string {
+	if c.FieldOf == nil {
+		return "--" + flag
+	}
+	for _, s := range c.settings() {
+		if s.Short == flag {
+			return c.FieldOf(s.Key)
+		}
+	}
+	return c.FieldOf(flag)
+}
+
+// unknownSetting returns the error for a key that no setting has.
+func (c *Config) unknownSetting(key string) error {
+	settings := c.settings()
 	if i := slices.IndexFunc(settings, func(s setting.Setting) bool { return s.Flag() == key }); i >= 0 {
 		return fmt.Errorf("%q is a group of settings: use %q", key, settings[i].Key)
 	}
 	if isForeign(settings, key) {
-		return fmt.Errorf(`--%s is unknown. If it belongs to a module, import "klatch/server", and add the module to `+
-			"server.Options.Modules; docs/reference/settings.md lists all settings", key)
+		return fmt.Errorf(`%s is unknown. If it belongs to a module, import "klatch/server", and add the module to `+
+			"server.Options.Modules; docs/reference/settings.md lists all settings", c.Ref(key))
 	}
-	return fmt.Errorf("--%s is unknown; docs/reference/settings.md lists all settings", key)
+	return fmt.Errorf("%s is unknown; docs/reference/settings.md lists all settings", c.Ref(key))
 }
 
-// flagsOf lists the flags of the settings with the given keys as alternatives.
-func flagsOf(settings []setting.Setting, keys []string) string {
+// anyOf lists the settings with the given keys as alternatives.
+func (c *Config) anyOf(keys []string) string {
+	settings := c.settings()
 	var flags []string
 	for _, key := range keys {
 		i := slices.IndexFunc(settings, func(s setting.Setting) bool { return s.Key == key })
-		flags = append(flags, "--"+settings[i].Flag())
+		flags = append(flags, c.Ref(settings[i].Flag()))
 	}
 	return strings.Join(flags, " or ")
 }

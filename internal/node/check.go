@@ -28,7 +28,7 @@ func checkSecretFile(c *config.Config) error {
 	_, err := file.Load()
 	if others := c.Others(); errors.Is(err, fs.ErrNotExist) && len(others) > 0 && !c.Peered() &&
 		!slices.ContainsFunc(others, config.IsLoopback) {
-		err = missingSecret(file, others, "start the first one without --join")
+		err = missingSecret(file, others, "start the first one without "+c.Ref("join"))
 	}
 	// A missing file is fine: the first node creates it, and nodes on the same host or with the embedded store wait for
 	// it. For ENOTDIR, the store reports a clearer error.

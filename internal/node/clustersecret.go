@@ -35,10 +35,10 @@ func loadSecrets(ctx context.Context, cfg *config.Config, logger *zap.Logger) ([
 		case len(others) > 0 && cfg.Peered():
 			secrets, err = awaitSecretFile(ctx, file, others, logger)
 		case len(others) > 0:
-			secrets, err = awaitSecrets(ctx, file, others)
+			secrets, err = awaitSecrets(ctx, file, cfg)
 		case cfg.Peered():
-			err = fmt.Errorf("%s does not exist: bootstrap a cluster with klatch init %s, or join one with --join",
-				file, dir)
+			err = fmt.Errorf("%s does not exist: bootstrap a cluster with klatch init %s, or join one with %s",
+				file, dir, cfg.Ref("join"))
 		default:
 			secrets, err = makeSecret(file, path, logger)
 		}
@@ -71,7 +71,8 @@ func makeSecret(file secret.File, path string, logger *zap.Logger) ([]secret.Sec
 // writing it.
 const secretWait = 2 * time.Second
 
-func awaitSecrets(ctx context.Context, file secret.File, others []string) ([]secret.Secret, error) {
+func awaitSecrets(ctx context.Context, file secret.File, cfg *config.Config) ([]secret.Secret, error) {
+	others := cfg.Others()
 	if slices.ContainsFunc(others, config.IsLoopback) {
 		for begun := time.Now(); time.Since(begun) < secretWait; {
 			if secrets, err := file.Load(); !errors.Is(err, fs.ErrNotExist) {
@@ -82,7 +83,7 @@ func awaitSecrets(ctx context.Context, file secret.File, others []string) ([]sec
 			}
 		}
 	}
-	return nil, missingSecret(file, others, "start the first one without --join")
+	return nil, missingSecret(file, others, "start the first one without "+cfg.Ref("join"))
 }
 
 // copyPoll is the polling interval for a missing secret file. An unusable file is retried once, in case it is still

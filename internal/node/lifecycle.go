@@ -109,7 +109,7 @@ func Start(ctx context.Context, cfg config.Config, servers Servers, release stri
 
 func (n *Node) start(ctx context.Context, release string) error {
 	keys := &storeKeys{node: n.config.Name}
-	if err := keys.load(n.config.StoreKeyFile, &n.files); err != nil {
+	if err := keys.load(n.config, &n.files); err != nil {
 		return err
 	}
 	// The embedded store needs the secret, and waiting for it after binding would leave clients hanging. Other stores
@@ -216,7 +216,7 @@ func (n *Node) becomeReady(ctx context.Context) {
 		// A stored secret may differ for a moment: the seed may not have read it yet, or still use the previous store.
 		if file, err := n.config.SecretPath(), n.cluster.Refused(); err != nil && file != "" {
 			n.fail(fmt.Errorf("%w: copy the secret file from there to %s, or do not join that cluster. "+
-				"If that node has no secret file, omit --secret-file", err, file))
+				"If that node has no secret file, omit %s", err, file, n.config.Ref("secret-file")))
 			return
 		}
 	}

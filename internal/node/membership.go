@@ -97,9 +97,9 @@ func (n *Node) claimName(ctx context.Context) error {
 }
 
 func (n *Node) nameTaken(other proto.NodeRecord) error {
-	return fmt.Errorf("%s: the live node at %s is also named %s: start this node with another --name, "+
+	return fmt.Errorf("%s: the live node at %s is also named %s: start this node with another %s, "+
 		"or stop the other one first",
-		health.NameTaken.Name, other.Address, n.config.Name)
+		health.NameTaken.Name, other.Address, n.config.Name, n.config.Ref("name"))
 }
 
 // join connects the services to the peers, and registers the node in the store.

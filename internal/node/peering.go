@@ -31,7 +31,7 @@ func (n *Node) openSocket() (err error) {
 	case errors.Is(err, cluster.ErrInvalid) || errors.Is(err, cluster.ErrAdvertise):
 		return config.Invalid(err)
 	case errors.Is(err, platform.ErrAddrInUse) && n.config.Gossip != config.AutoGossip:
-		return AddressInUse("gossip", n.config.Gossip)
+		return AddressInUse(n.config.Ref("gossip"), n.config.Gossip)
 	case err != nil:
 		return err
 	}
@@ -119,6 +119,6 @@ func (n *Node) gossiped() (addresses []string) {
 }
 
 // AddressInUse returns the error for a setting whose address is bound by another process.
-func AddressInUse(key, address string) error {
-	return fmt.Errorf("--%s %s is in use by another process: stop it or choose another address", key, address)
+func AddressInUse(setting, address string) error {
+	return fmt.Errorf("%s %s is in use by another process: stop it or choose another address", setting, address)
 }

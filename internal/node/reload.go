@@ -9,6 +9,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"klatch/internal/config"
 	"klatch/internal/membership/keyring"
 )
 
@@ -68,14 +69,14 @@ func (f *reloaded) check() (changed bool, err error) {
 type Reloader []*reloaded
 
 // Add loads and applies a setting's files, and watches them for changes.
-func (l *Reloader) Add(key string, use func(texts [][]byte) error, files ...File) error {
+func (l *Reloader) Add(c *config.Config, key string, use func(texts [][]byte) error, files ...File) error {
 	f := &reloaded{key: key, files: files, use: use}
 	texts, sum, err := f.read()
 	if err == nil {
 		err = use(texts)
 	}
 	if err != nil {
-		return fmt.Errorf("--%s: %w", key, err)
+		return fmt.Errorf("%s: %w", c.Ref(key), err)
 	}
 	f.seen, f.used = sum, sum
 	*l = append(*l, f)

@@ -37,7 +37,7 @@ func TestReloadAppliesFileOnceComplete(t *testing.T) {
 			inForce.Store(string(texts[0]))
 			return nil
 		}
-		if err := files.Add("thing", use, File{path, os.ReadFile}); err != nil {
+		if err := files.Add(new(config.Config), "thing", use, File{path, os.ReadFile}); err != nil {
 			t.Fatal(err)
 		}
 		ctx, cancel := context.WithCancel(t.Context())

@@ -11,6 +11,7 @@ import (
 	"klatch/internal/sessiondb"
 	"klatch/internal/tenant"
 	"klatch/proto"
+	"klatch/session"
 )
 
 // Scope selects the tenant for a call of the Go API; klatch.Tenant documents the rules. It looks the tenant up on every
@@ -126,6 +127,7 @@ func (s *Tenants) only() (*Tenant, error) {
 // bind connects the session middleware to t. at is where t will be stored.
 func (s *Tenants) bind(t, at *Tenant) {
 	t.binding = sessionhttp.Binding{DB: &at.Sessions, Policy: t.Policy, Key: &s.contextKey, Space: t.Space}
+	t.middleware = *session.NewManager(&at.binding)
 }
 
 // failing returns the binding for a request whose tenant is unknown because of err.

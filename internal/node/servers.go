@@ -141,8 +141,8 @@ type noServers struct{}
 
 func (noServers) Check(c *config.Config) (problems []error) {
 	for _, l := range c.ClientListeners() {
-		problems = append(problems, fmt.Errorf(`--%s needs a server: import "klatch/server", `+
-			"and set Servers to server.New(server.Options{})", l.Key))
+		problems = append(problems, fmt.Errorf(`%s needs a server: import "klatch/server", `+
+			"and set Servers to server.New(server.Options{})", c.Ref(l.Key)))
 	}
 	return problems
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"sync/atomic"
 
+	"klatch/internal/config"
 	"klatch/internal/record"
 	"klatch/internal/secret"
 	"klatch/internal/storage/encryption"
@@ -24,12 +25,13 @@ type storeKeys struct {
 func (k *storeKeys) get() encryption.Keys { return *k.current.Load() }
 
 // load loads the key file and registers it for hot reloading.
-func (k *storeKeys) load(path string, files *Reloader) error {
+func (k *storeKeys) load(c *config.Config, files *Reloader) error {
+	path := c.StoreKeyFile
 	if path == "" {
 		k.current.Store(new(encryption.Off()))
 		return nil
 	}
-	return files.Add("store.key-file", func(texts [][]byte) error {
+	return files.Add(c, "store.key-file", func(texts [][]byte) error {
 		keys, err := encryption.Parse(texts[0])
 		if err == nil && k.current.Load() != nil { // check registers the initial keys once the store is up
 			ctx, cancel := context.WithTimeout(context.Background(), record.WriteTimeout)

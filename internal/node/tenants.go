@@ -29,6 +29,7 @@ import (
 // Tenant holds one tenant's sessions and documents. The leading fields are read on every request and are grouped for
 // cache locality; see tenant.Site.
 type Tenant struct {
+	middleware  session.Manager     // always selects binding
 	binding     sessionhttp.Binding // for the session middleware
 	Policy      *sessionhttp.Policy // issues the cookies
 	Limiter     *tenant.Limiter     // nil if unlimited
@@ -268,7 +269,7 @@ func (n *Node) SessionHandler(next http.Handler) http.Handler {
 			problem.OfTenant(err).WriteToVisitor(w, r)
 		case t.Admit(w, r):
 			defer t.Limiter.Release()
-			session.NewManager(&t.binding).Serve(w, r, next)
+			t.middleware.Serve(w, r, next)
 		}
 	})
 }

@@ -76,12 +76,12 @@ func lifetime(field *time.Duration) setting.Value {
 		}
 		return clock.ParseDuration(text)
 	}, func(d time.Duration) bool { return CheckTimeout("", d) == nil })
-	v.Format = func() string { return FormatLifetime(*field) }
+	v.Format = func() string { return formatLifetime(*field) }
 	return v
 }
 
-// FormatLifetime formats a session timeout as the value of a setting.
-func FormatLifetime(d time.Duration) string {
+// formatLifetime formats a session timeout as the value of a setting.
+func formatLifetime(d time.Duration) string {
 	if d == Never {
 		return "never"
 	}

@@ -60,8 +60,8 @@ func (b *backups) Start(h *module.Host) error {
 		return nil
 	}
 	if _, ok := h.Driver.(store.Snapshotter); !ok {
-		return fmt.Errorf("%w: --backup.dir: %s has no snapshots: leave out --backup.dir, "+
-			"and use the backup tools of the database", config.ErrInvalid, store.Redact(h.Config.Store))
+		return fmt.Errorf("%w: %s: %s has no snapshots: leave out %[2]s, and use the backup tools of the database",
+			config.ErrInvalid, h.Config.Ref("backup.dir"), store.Redact(h.Config.Store))
 	}
 	b.schedule = &archive.Schedule{
 		Dir: s.dir, Cluster: h.Config.Cluster, Every: s.every, Keep: s.keep,

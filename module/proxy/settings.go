@@ -134,13 +134,13 @@ func (s *settings) Derive(c *config.Config) {
 func (s *settings) Problems(c *config.Config) (all []error) {
 	for _, origin := range s.Origin.URLs() {
 		if l := ownListener(c, origin); l != nil {
-			all = append(all, fmt.Errorf("--origin %s is the address of --%s of this node: "+
-				"name the server behind the proxy", origin, l.Key))
+			all = append(all, fmt.Errorf("%s %s is the address of %s of this node: "+
+				"name the server behind the proxy", c.Ref("origin"), origin, c.Ref(l.Key)))
 		}
 	}
 	if s.Cache.MaxBytes < 1<<20 || s.Cache.MaxBytes > c.Memory/2 {
-		all = append(all, fmt.Errorf("--cache.max-bytes %d: use from 1MiB to half of --memory, which is %dMiB",
-			s.Cache.MaxBytes, c.Memory>>20))
+		all = append(all, fmt.Errorf("%s %d: use from 1MiB to half of %s, which is %dMiB",
+			c.Ref("cache.max-bytes"), s.Cache.MaxBytes, c.Ref("memory"), c.Memory>>20))
 	}
 	if _, err := s.Changes.Mapping(); err != nil {
 		all = append(all, err)

@@ -87,11 +87,11 @@ func open(ctx context.Context, dir string, p *embedding.Peering, opts store.Open
 	used := exists(filepath.Join(dir, remote.MembersFile))
 	if !hasMember(dir) && !isMarked(dir) && len(p.Seeds) == 0 && !noWAL && !knowsOthers(dir, p.Address) {
 		if used {
-			return nil, fmt.Errorf("%w: %s has lost its data: put it back, or join the other nodes with --join; %s",
-				store.ErrInvalid, dir, adviseEmpty(dir))
+			return nil, fmt.Errorf("%w: %s has lost its data: put it back, or join the other nodes with --join "+
+				"(in Go, Config.Join); %s", store.ErrInvalid, dir, adviseEmpty(dir))
 		}
-		return nil, fmt.Errorf("%w: %s has no cluster: bootstrap one with klatch init %[2]s, or join one with --join",
-			store.ErrInvalid, dir)
+		return nil, fmt.Errorf("%w: %s has no cluster: bootstrap one with klatch init %[2]s, "+
+			"or join one with --join (in Go, Config.Join)", store.ErrInvalid, dir)
 	}
 	if p.Voters == 0 && (hasCurrentMember(dir) || isMarked(dir)) { // as the leader, it would remove all other voters
 		return nil, fmt.Errorf("%w: store.voters is 0, but %s belongs to a node that holds data: use 1, 3 or 5, "+

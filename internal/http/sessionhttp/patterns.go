@@ -3,6 +3,7 @@ package sessionhttp
 import (
 	"fmt"
 	"net/http"
+	"strings"
 
 	"klatch/internal/sessiondb"
 )
@@ -11,19 +12,33 @@ import (
 //
 // A path has several encodings, and some applications treat /order%2F7 as /order/7. Both the raw and the decoded path
 // are therefore matched, so that a client cannot bypass a lock by escaping the path.
-type Patterns []*http.ServeMux
+type Patterns []pattern
+
+// pattern has its own mux, because a single mux rejects overlapping patterns.
+type pattern struct {
+	text string
+	mux  *http.ServeMux
+}
 
 // ParsePatterns parses patterns. It returns ErrInvalid if one is malformed.
-func ParsePatterns(patterns ...string) (Patterns, error) {
-	// Use one mux per pattern, because a single mux rejects overlapping patterns.
-	muxes := make(Patterns, len(patterns))
-	for i, pattern := range patterns {
-		muxes[i] = http.NewServeMux()
-		if err := handle(muxes[i], pattern); err != nil {
+func ParsePatterns(texts ...string) (Patterns, error) {
+	patterns := make(Patterns, len(texts))
+	for i, text := range texts {
+		patterns[i] = pattern{text, http.NewServeMux()}
+		if err := handle(patterns[i].mux, text); err != nil {
 			return nil, err
 		}
 	}
-	return muxes, nil
+	return patterns, nil
+}
+
+// String returns the patterns as the value of a setting.
+func (p Patterns) String() string {
+	texts := make([]string, len(p))
+	for i, pattern := range p {
+		texts[i] = pattern.text
+	}
+	return strings.Join(texts, ",")
 }
 
 // MayMatch reports whether the raw or the decoded path matches. Use it for [Policy.Exclusive].
@@ -37,8 +52,8 @@ func (p Patterns) MustMatch(r *http.Request) bool {
 }
 
 func (p Patterns) match(r *http.Request) bool {
-	for _, mux := range p {
-		if _, pattern := mux.Handler(r); pattern != "" {
+	for _, pattern := range p {
+		if _, matched := pattern.mux.Handler(r); matched != "" {
 			return true
 		}
 	}

@@ -48,7 +48,7 @@ func OpenClient(ctx context.Context, dir string, p *embedding.Peering, opts stor
 	}
 	if p == nil || len(p.Seeds) == 0 {
 		return nil, fmt.Errorf("%w: this program is a client of the store: "+
-			"name the nodes that hold the data in --join; %s", store.ErrInvalid, optIn)
+			"name the nodes that hold the data in --join (in Go, Config.Join); %s", store.ErrInvalid, optIn)
 	}
 	c := &conn{Client: NewClient(dir, p, opts)}
 	c.listener = Listen(c.peering.Listener, c.peering.Secrets, func() State {
