@@ -6,7 +6,9 @@ import (
 	"net/http/httptest"
 	"strconv"
 	"testing"
+	"time"
 
+	"klatch/internal/testkit"
 	"klatch/session"
 )
 
@@ -20,10 +22,15 @@ func BenchmarkSessionSave(b *testing.B) {
 
 func benchmarkSession(b *testing.B, visits func(*session.Current) int) {
 	node := open(b, Config{Store: "memory:", Cookie: Cookie{Secure: SecureNever}})
-	_, cookie, err := node.Sessions().Create(b.Context(), session.Draft{Values: map[string]any{"visits": 2}})
+	created, cookie, err := node.Sessions().Create(b.Context(), session.Draft{Values: map[string]any{"visits": 2}})
 	if err != nil {
 		b.Fatal(err)
 	}
+	testkit.WaitFor(b, 30*time.Second, "a read from memory", func() bool {
+		before := storeOperations(node)
+		_, err := node.Sessions().Load(b.Context(), created.ID(), session.Options{})
+		return err == nil && node.Ready() && storeOperations(node) == before
+	})
 	handler := node.Middleware(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		if visits(session.From(r)) < 2 {
 			b.Fatal("the session is missing")

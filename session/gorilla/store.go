@@ -232,7 +232,9 @@ func (s *Store) open(ctx context.Context, tenant *sessionhttp.Binding, saved *se
 
 // destroy deletes the session and those of all other cookies of its name. Otherwise another cookie would keep the user
 // logged in.
-func (s *Store) destroy(ctx context.Context, db *sessiondb.Manager, r *http.Request, saved *sessions.Session) (err error) {
+func (s *Store) destroy(
+	ctx context.Context, db *sessiondb.Manager, r *http.Request, saved *sessions.Session,
+) (err error) {
 	switch known := s.views.get(saved); {
 	case known != nil && known.failed != nil:
 		return known.failed
