@@ -63,7 +63,7 @@ type Session struct {
 
 	User      string // the logged-in user, if any
 	UserEpoch uint64 // the user's epoch at login; see [User]
-	// ListedUntil is the [UserSession.Until] of this session in the record of its user.
+	// ListedUntil is how long the record of the user is known to last: its [User.Until], or [MaxVersion] for ever.
 	ListedUntil Version
 
 	Route string // the node that last served the session; exposed to load balancers in the cookie

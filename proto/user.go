@@ -21,6 +21,8 @@ type User struct {
 	Epoch uint64
 	// Sessions lists the user's sessions, oldest first. Some may have expired or been destroyed.
 	Sessions []UserSession
+	// Until is a time by which all listed sessions that have a timeout end, unless a write moves it.
+	Until Version
 
 	newer *NewerElements
 }
@@ -31,9 +33,8 @@ type UserSession struct {
 	Label  string    // device name shown to the user
 	Bound  time.Time // when the user logged in
 	Parent uint64    // as in Session
-	// Until is a time by which the session ends, unless a write moves it. The record must be kept that long. Zero, as
-	// in older records, and [MaxVersion] mean forever.
-	Until Version
+	// Expires is set if the session has a timeout. Otherwise the record must be kept while it lists the session.
+	Expires bool
 }
 
 // Clone returns a mutable copy.
@@ -52,7 +53,7 @@ func DecodeUser(p []byte) (*User, error) {
 }
 
 func (u *User) wire(c *Codec) {
-	c.Record(userSchema, userFields, u.newer.Len())
+	c.Record(userSchema, userFields, 1+u.newer.Len())
 	c.Version(&u.Version)
 	c.Uint(&u.Epoch)
 	List(c, &u.Sessions, 1, func(c *Codec, s *UserSession) {
@@ -64,9 +65,12 @@ func (u *User) wire(c *Codec) {
 			c.Uint(&s.Parent)
 		}
 		if found >= memberFields {
-			c.Version(&s.Until)
+			c.Bool(&s.Expires)
 			c.trailing(found - memberFields)
 		}
 	})
+	if c.appended(1) {
+		c.Version(&u.Until)
+	}
 	c.Newer(&u.newer)
 }

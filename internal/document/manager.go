@@ -33,7 +33,7 @@ type shared struct {
 	tasks     task.Group                 // background tasks that expire documents
 }
 
-// maxWorking limits concurrent background expirations. Any other expired document gets its tombstone on the next read.
+// maxWorking limits concurrent background expirations. Further ones are postponed.
 const maxWorking = 256
 
 // New returns a Manager. The caller must close it.

@@ -3,6 +3,7 @@ package document
 import (
 	"context"
 	"errors"
+	"math/rand/v2"
 	"time"
 
 	"klatch/internal/record"
@@ -69,12 +70,22 @@ func (m *Manager) onNotification(_ proto.Sender, notification proto.Notification
 // expire runs when a document's timer fires. It replaces the document with a tombstone, or rearms the timer if this
 // node has since rewritten it.
 func (m *Manager) expire(id string) {
-	m.tasks.Try(m.working, expireWithin, func(ctx context.Context) {
+	retry := func() {
+		now := m.records.Now()
+		m.deadlines.Set(m.key(id), now, now.Add(expireWithin+rand.N(expireWithin)), func(proto.Key) { m.expire(id) })
+	}
+	started := m.tasks.Try(m.working, expireWithin, func(ctx context.Context) {
 		r, err := m.find(ctx, id, record.Want{Arrived: m.records.Now()})
-		if err == nil && r.exists(m.records.Now()) && r.Writer == m.records.Writer {
+		switch {
+		case errors.Is(err, store.ErrUnavailable):
+			retry()
+		case err == nil && r.exists(m.records.Now()) && r.Writer == m.records.Writer:
 			m.watch(id, r)
 		}
 	})
+	if !started {
+		retry()
+	}
 }
 
 // find returns a revision that satisfies want, which may be a tombstone, or nil if there is no record. It replaces an

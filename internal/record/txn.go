@@ -29,31 +29,33 @@ type Txn struct {
 //
 // Txn returns ErrOutcomeUnknown if the writes may have been applied. After any other error, nothing was written.
 func (e *Engine) Txn(ctx context.Context, prepare func(*Txn) error) error {
-	tx := new(Txn)
-	return Retry(ctx, func(level Level) error {
-		*tx = Txn{Level: level, engine: e}
-		if err := prepare(tx); err != nil {
-			return err
-		}
-		var err error
-		switch {
-		case len(tx.writes) == 1 && len(tx.others) == 0:
-			err = tx.writes[0].commitAlone(ctx)
-		case len(tx.writes)+len(tx.others) > 0:
-			err = tx.commit(ctx)
-		}
-		if err == nil {
-			tx.operation.Applied()
-			if len(tx.writes) > 0 && !tx.CallerPropagates {
-				e.Propagate(e.ConfirmWrites)
-			}
-		} else if errors.Is(err, store.ErrNotFound) {
-			return store.ErrConflict
-		} else if level != Latest && quota.Refused(err) {
-			return ErrStale // the stored records may be larger than this attempt assumed
-		}
+	return Retry(ctx, func(level Level) error { return e.TryTxn(ctx, level, prepare) })
+}
+
+// TryTxn is one attempt of Txn, for callers with their own [Retry]. It returns store.ErrConflict if another is needed.
+func (e *Engine) TryTxn(ctx context.Context, level Level, prepare func(*Txn) error) error {
+	tx := &Txn{Level: level, engine: e}
+	err := prepare(tx)
+	switch {
+	case err != nil:
 		return err
-	})
+	case len(tx.writes) == 1 && len(tx.others) == 0:
+		err = tx.writes[0].commitAlone(ctx)
+	case len(tx.writes)+len(tx.others) > 0:
+		err = tx.commit(ctx)
+	}
+	switch {
+	case err == nil:
+		tx.operation.Applied()
+		if len(tx.writes) > 0 && !tx.CallerPropagates {
+			e.Propagate(e.ConfirmWrites)
+		}
+	case errors.Is(err, store.ErrNotFound):
+		return store.ErrConflict
+	case level != Latest && quota.Refused(err):
+		return ErrStale // the stored records may be larger than this attempt assumed
+	}
+	return err
 }
 
 // Stage adds a write to a transaction. At least one of its values must be [Tracked].

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"time"
 
 	"klatch/internal/clock"
@@ -15,14 +16,21 @@ import (
 
 // This file ends the sessions that no request deletes.
 
-// expireWithin is the timeout for expiring one session.
-const expireWithin = 5 * time.Second
+const (
+	// cleanupTimeout bounds one attempt to expire or unlist a session.
+	cleanupTimeout = 5 * time.Second
+	// A failed attempt is repeated after one to two times cleanupPause.
+	cleanupPause = 5 * time.Second
+	// recheckAfter bounds how long a node keeps the timer of a session whose end it has missed.
+	recheckAfter = 24 * time.Hour
+)
 
 // scheduleExpiry sets a timer for a live session written by this node, so that subscribers get the expiry event even if
 // the session is never read again.
 func (t *sessionTable) scheduleExpiry(r *revision) {
 	if deadline, ok := r.deadline(); ok {
-		t.deadlines.Set(r.key, t.records.Now(), deadline, t.expire)
+		now := t.records.Now()
+		t.deadlines.Set(r.key, now, now.Add(min(deadline.Sub(now), recheckAfter)), t.expire)
 	} else {
 		t.deadlines.Cancel(r.key)
 	}
@@ -36,19 +44,38 @@ func (t *sessionTable) mayHaveEnded(key proto.Key) {
 
 // expire deletes the session if its deadline has passed, and otherwise rearms the timer.
 func (t *sessionTable) expire(key proto.Key) {
-	t.cleanups.try(expireWithin, func(ctx context.Context) {
+	t.cleanUp(key, func(ctx context.Context) error {
 		entry, err := t.read(ctx, key, record.Session)
 		if err == nil && entry.Value.End == nil && entry.Value.Writer == t.records.Writer {
 			t.scheduleExpiry(entry.Value) // the last writer owns the timer
 		}
+		return err
 	})
 }
 
+// cleanUp runs do in the background. While the store is unavailable or all workers are busy, it tries again with the
+// timer of key, so the limit on timers bounds the backlog.
+func (t *sessionTable) cleanUp(key proto.Key, do func(context.Context) error) {
+	retry := func() {
+		now := t.records.Now()
+		t.deadlines.Set(key, now, now.Add(cleanupPause+rand.N(cleanupPause)), func(proto.Key) { t.cleanUp(key, do) })
+		t.deadlines.Yield(key)
+	}
+	started := t.cleanups.try(cleanupTimeout, func(ctx context.Context) {
+		if err := do(ctx); errors.Is(err, store.ErrUnavailable) || errors.Is(err, ErrOutcomeUnknown) {
+			retry()
+		}
+	})
+	if !started {
+		retry()
+	}
+}
+
 // reap ends a session that has expired or was revoked, and returns its tombstone. Of several nodes, only one succeeds
-// and publishes the event. The others get record.ErrStale, as does a node that has missed a recent use of the session.
+// and publishes the event. The others get store.ErrConflict, as does a node that has missed a recent use of it.
 func (t *sessionTable) reap(ctx context.Context, entry *storedRevision, revoker *userRecord) (*storedRevision, error) {
-	p, cause := t.rules(nil).reap(entry, revoker)
-	ended, err := t.commitOnce(ctx, p)
+	p, cause := t.rules().reap(entry, revoker)
+	ended, err := t.commit(ctx, Latest, p, false)
 	switch {
 	case errors.Is(err, store.ErrNoSpace):
 		err = cmp.Or(t.erase(ctx, entry, cause), ErrNotFound)
@@ -82,15 +109,15 @@ func (t *sessionTable) unlistLater(last *revision) {
 	if last.User == "" || last.End != nil {
 		return
 	}
-	t.cleanups.try(record.WriteTimeout, func(ctx context.Context) {
-		_ = t.users.unlist(ctx, last.userKey(), last.key.ID) // on failure, a later login prunes it
-	})
+	user, id := last.userKey(), last.key.ID
+	timer := proto.Key{Tenant: user.Tenant, Kind: user.Kind, ID: id} // not the session's, which its end cancels
+	t.cleanUp(timer, func(ctx context.Context) error { return t.users.unlist(ctx, user, id) })
 }
 
 // abandon puts a tombstone on the new ID of a login whose outcome is unknown, so that the login cannot be applied
 // later. With store.Any, it also ends the session if the login has been applied.
 func (t *sessionTable) abandon(key proto.Key, cas store.CAS) {
-	r := t.rules(nil)
+	r := t.rules()
 	tombstone := r.tombstone(newRevision(key, &proto.Session{Created: r.now, LastAccess: r.now, Nonce: newNonce()}))
 	r.stamp(tombstone)
 	write := r.newWrite(key, &storedRevision{CAS: cas}, tombstone)

@@ -191,7 +191,7 @@ func (l Listeners) checkReminder(ctx context.Context, listener string, n notice)
 	entry, err := l.sessions.read(ctx, sessionKey(l.tenant, n.session), Latest)
 	switch {
 	case err == nil && entry.Value.listened() && entry.Value.Listener == listener:
-		return l.replaceNotice(ctx, n, l.sessions.rules(nil).reminder(nil, entry.Value)...)
+		return l.replaceNotice(ctx, n, l.sessions.rules().reminder(nil, entry.Value)...)
 	case err == nil || errors.Is(err, ErrNotFound) || errors.Is(err, ErrCorrupt):
 		return l.replaceNotice(ctx, n)
 	}

@@ -71,7 +71,7 @@ func (t *lockTable) noteAmbiguousWrite(version proto.Version) {
 
 func (k Locker) key(id string) proto.Key { return sessionKey(k.tenant, id) }
 
-func (k Locker) rules() rules { return k.sessions.rules(k.settings) }
+func (k Locker) rules() rules { return rules{k.sessions.rules(), k.settings} }
 
 // onFreed handles a peer's release of a lease.
 func (k Locker) onFreed(n proto.LeaseFreed) {

@@ -172,3 +172,19 @@ func TestLoginWithUnknownOutcomeIsFenced(t *testing.T) {
 		}
 	})
 }
+
+func TestStrictLoginConflictsOnlyWithWhatItHasSeen(t *testing.T) {
+	onVirtualTime(t, func(o *Options) { o.Conflict = Strict }, func(t *testing.T, n *nodes) {
+		stale := n.create(0, nil)
+		n.succeed(nil, uses["save"](n, 1, n.load(1, stale.ID())))
+		login := Login{User: "ann", Request: Request{Seen: Digests{}, Change: func(s *Session) error {
+			s.Replace(nil)
+			return nil
+		}}}
+		if _, err := n.all[0].Rotate(t.Context(), stale, login); !errors.Is(err, ErrConflict) {
+			t.Errorf("Rotate() with Seen = %v, want ErrConflict", err)
+		}
+		login.Seen = nil
+		n.succeed(n.all[0].Rotate(t.Context(), stale, login))
+	})
+}

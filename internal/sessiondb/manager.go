@@ -133,7 +133,7 @@ func (m *Manager) of(key proto.Key) *Manager {
 
 func (m *Manager) key(id string) proto.Key { return sessionKey(m.tenant, id) }
 
-func (m *Manager) rules() rules { return m.sessions.rules(&m.settings) }
+func (m *Manager) rules() rules { return rules{m.sessions.rules(), &m.settings} }
 
 // TenantName returns the name of the manager's tenant.
 func (m *Manager) TenantName() string { return proto.TenantName(m.tenant) }

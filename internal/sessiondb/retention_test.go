@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"strconv"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -34,6 +35,7 @@ func (n *nodes) count(kind proto.Kind) int {
 // stopUpkeep leaves the records to the store, as after a restart of all nodes.
 func (n *nodes) stopUpkeep() {
 	for _, m := range n.all {
+		m.sessions.deadlines.Close()
 		m.sessions.cleanups.Close()
 	}
 }
@@ -165,6 +167,14 @@ func TestEndedSessionHoldsNothing(t *testing.T) {
 		"full store": func(n *nodes, m *Manager, s *Session) {
 			n.store.Inject(fake.Put, fake.Fail(store.ErrNoSpace))
 			remove(n, m, s)
+			synctest.Wait()
+			n.store.Inject(fake.Put, nil)
+			time.Sleep(2 * cleanupPause)
+		},
+		"lost notifications": func(n *nodes, m *Manager, s *Session) {
+			n.cut.Store(true)
+			remove(n, m, s)
+			time.Sleep(recheckAfter)
 		},
 		"unknown outcome": func(n *nodes, m *Manager, s *Session) {
 			n.store.Inject(fake.Put, func(op *fake.Op) error {
@@ -231,4 +241,72 @@ func TestExpiryEventAfterManyLogouts(t *testing.T) {
 			t.Errorf("got %d expiry events, want 1", got)
 		}
 	})
+}
+
+// Kiosks share an account, and all of them poll at the same moment.
+func TestSessionsDoNotCompeteForTheirUser(t *testing.T) {
+	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
+		var ids []string
+		for i := range 60 {
+			ids = append(ids, n.login(i%3, "kiosk", "").ID())
+		}
+		n.store.Inject(fake.Get|fake.Put|fake.Transact, fake.Delay(25*time.Millisecond))
+		for round := range 10 {
+			time.Sleep(20 * time.Minute)
+			var requests sync.WaitGroup
+			for i, id := range ids {
+				requests.Go(func() {
+					if _, err := n.all[i%3].Load(t.Context(), id, LoadOptions{}); err != nil {
+						t.Errorf("round %d: Load() = %v, want the session", round, err)
+					}
+				})
+			}
+			requests.Wait()
+		}
+	})
+}
+
+func TestUserRecordGoesAfterLogoutBeforeOutage(t *testing.T) {
+	onVirtualTime(t, func(o *Options) { o.Idle = Never }, func(t *testing.T, n *nodes) {
+		s := n.login(0, "ann", "")
+		n.store.Inject(fake.Put, func(op *fake.Op) error {
+			n.store.Inject(fake.Put, fake.Fail(store.ErrUnavailable))
+			return op.Apply()
+		})
+		n.succeed(n.all[0].Delete(t.Context(), s.ID()))
+		time.Sleep(time.Minute)
+		n.store.Inject(fake.Put, nil)
+		time.Sleep(time.Hour)
+		if got := n.count(proto.KindUser); got != 0 {
+			t.Errorf("got %d user records, want 0", got)
+		}
+	})
+}
+
+func TestRevokeAllWorksInFullStore(t *testing.T) {
+	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
+		n.stopUpkeep()
+		id := n.login(0, "ann", "").ID()
+		n.store.Inject(fake.Put|fake.Transact, fake.Fail(store.ErrNoSpace))
+		n.revokeAll(1, "ann")
+		n.expectGone(0, id)
+	})
+}
+
+func TestExpiryEventsSurviveBurstAndOutage(t *testing.T) {
+	for _, fault := range []fake.Fault{fake.Delay(time.Millisecond), fake.Fail(store.ErrUnavailable)} {
+		onVirtualTime(t, func(o *Options) { o.Idle = time.Second }, func(t *testing.T, n *nodes) {
+			for range 2 * poolSize {
+				n.create(0, nil)
+			}
+			events := n.recordEvents()
+			n.store.Inject(fake.Get|fake.Put, fault)
+			time.Sleep(3 * time.Second)
+			n.store.Inject(fake.Get|fake.Put, nil)
+			time.Sleep(time.Minute)
+			if got := len(events()); got != 2*poolSize {
+				t.Errorf("got %d events, want %d", got, 2*poolSize)
+			}
+		})
+	}
 }

@@ -18,10 +18,15 @@ import (
 
 // rules are the session rules of one tenant, on one node, at one moment.
 type rules struct {
-	settings *Settings // not needed to end or touch a session
-	self     proto.Sender
-	now      time.Time
-	clock    *proto.Clock // issues the versions of that moment
+	commonRules
+	settings *Settings
+}
+
+// commonRules are those that depend on no setting.
+type commonRules struct {
+	self  proto.Sender
+	now   time.Time
+	clock *proto.Clock // issues the versions of that moment
 }
 
 // snapshot is what one attempt of a request has read.
@@ -64,19 +69,19 @@ type plan struct {
 }
 
 // put adds a write of a session record to p.
-func (r rules) put(p *plan, w revisionWrite) {
+func (r commonRules) put(p *plan, w revisionWrite) {
 	p.sessions = append(p.sessions, w)
 	p.notices = append(p.notices, r.reminder(w.Base, w.Value)...)
 }
 
 // confirm has the peers confirm that they have received what p publishes about key. That also sends it.
-func (r rules) confirm(p *plan, key proto.Key) {
+func (r commonRules) confirm(p *plan, key proto.Key) {
 	p.confirm = append(p.confirm, proto.Invalidate{Key: key, Version: r.clock.Read(r.now)})
 	p.quiet = true
 }
 
 // newWrite returns the write that replaces base, which may be nil, with rec.
-func (r rules) newWrite(
+func (r commonRules) newWrite(
 	key proto.Key, base *storedRevision, rec *proto.Session, notifications ...proto.Notification,
 ) revisionWrite {
 	next := newRevision(key, rec)
@@ -106,7 +111,7 @@ func changesTerms(base *storedRevision, next *proto.Session) bool {
 const ttlSlack = time.Minute
 
 // ttl returns the record's store TTL. For a session, it is only a backstop: that expires by the timeouts in its record.
-func (r rules) ttl(rev *revision) time.Duration {
+func (r commonRules) ttl(rev *revision) time.Duration {
 	deadline, ok := rev.deadline()
 	if !ok {
 		return store.Forever
@@ -121,12 +126,12 @@ func (r rules) ttl(rev *revision) time.Duration {
 }
 
 // stamp assigns record a new version written by this node.
-func (r rules) stamp(record *proto.Session) {
+func (r commonRules) stamp(record *proto.Session) {
 	record.Stamp(r.clock.Next(record.Version), r.self.Incarnation)
 }
 
 // stampChange is like stamp for a content change. It returns the event for the session's subscribers.
-func (r rules) stampChange(key proto.Key, record *proto.Session, isNew bool) proto.Event {
+func (r commonRules) stampChange(key proto.Key, record *proto.Session, isNew bool) proto.Event {
 	event := proto.Event{Key: key, Cause: proto.Changed, Previous: record.Changed, User: record.User}
 	if isNew {
 		event.Cause, event.Previous = proto.Created, 0
@@ -139,7 +144,7 @@ func (r rules) stampChange(key proto.Key, record *proto.Session, isNew bool) pro
 }
 
 // nextRecord returns a clone of a record with a new version written by this node.
-func (r rules) nextRecord(entry *storedRevision) *proto.Session {
+func (r commonRules) nextRecord(entry *storedRevision) *proto.Session {
 	next := entry.Value.Clone()
 	r.stamp(next)
 	return next

@@ -24,7 +24,7 @@ type deletion struct {
 }
 
 // delete ends a session. It follows the rotations since the request began.
-func (r rules) delete(read snapshot, d deletion) (plan, error) {
+func (r commonRules) delete(read snapshot, d deletion) (plan, error) {
 	own := read.chain[0]
 	target := read.chain.last()
 	if accessTo(own.Value, d.began, d.Proof) == mayRead {
@@ -50,7 +50,7 @@ func (r rules) delete(read snapshot, d deletion) (plan, error) {
 }
 
 // reap ends a session that has expired or, unless revoker is nil, was revoked. If both, the earlier is the cause.
-func (r rules) reap(entry *storedRevision, revoker *userRecord) (p plan, cause proto.Cause) {
+func (r commonRules) reap(entry *storedRevision, revoker *userRecord) (p plan, cause proto.Cause) {
 	last := entry.Value
 	tombstone := r.tombstone(last)
 	deadline, _ := last.deadline()
@@ -73,7 +73,7 @@ func (r rules) reap(entry *storedRevision, revoker *userRecord) (p plan, cause p
 }
 
 // tombstone returns the record that ends the ID of last now.
-func (r rules) tombstone(last *revision) *proto.Session {
+func (r commonRules) tombstone(last *revision) *proto.Session {
 	end := proto.End{At: r.clock.Next(0)}
 	tombstone := &proto.Session{
 		Version: last.Version, Writes: last.Session.Writes, Changed: last.Changed,
@@ -90,14 +90,14 @@ func (r rules) tombstone(last *revision) *proto.Session {
 
 // end replaces entry with a tombstone, and queues the session for its listener at the time due. Every session ends
 // here, unless the store is full or expires it first.
-func (r rules) end(p *plan, entry *storedRevision, tombstone *proto.Session, cause proto.Cause, due time.Time) {
+func (r commonRules) end(p *plan, entry *storedRevision, tombstone *proto.Session, cause proto.Cause, due time.Time) {
 	r.stamp(tombstone)
 	r.put(p, r.newWrite(entry.Value.key, entry, tombstone, entry.Value.endEvent(cause)))
 	p.notices = append(p.notices, r.endNotice(entry, due)...)
 }
 
 // reminder returns the change, if any, that must be committed with the write of next over base, which may be nil.
-func (r rules) reminder(base *storedRevision, next *revision) []store.Change {
+func (r commonRules) reminder(base *storedRevision, next *revision) []store.Change {
 	if !next.listened() {
 		return nil
 	}
@@ -114,7 +114,7 @@ func (r rules) reminder(base *storedRevision, next *revision) []store.Change {
 }
 
 // endNotice returns the change, if any, that must be committed with the end of a session.
-func (r rules) endNotice(last *storedRevision, due time.Time) []store.Change {
+func (r commonRules) endNotice(last *storedRevision, due time.Time) []store.Change {
 	ended := last.Value
 	if !ended.listened() {
 		return nil

@@ -77,7 +77,8 @@ func (r rules) transition(read snapshot, t *transition) (plan, error) {
 		next = r.startOver(next, t.nonce)
 	}
 	made, err := t.editOf(next)
-	if err == nil && current && !startsOver {
+	hasRead := t.Change == nil || t.Seen != nil // otherwise nothing says what the login has seen
+	if err == nil && current && !startsOver && hasRead {
 		err = r.checkStrict(&t.request, made, next)
 	}
 	if err != nil {
@@ -242,8 +243,7 @@ func (r rules) list(p *plan, next *proto.Session, read snapshot, t *transition) 
 	if t.User == "" && t.view.base != nil && known.revokes(next.UserEpoch) { // only a login escapes a revocation
 		return ErrGone
 	}
-	next.ListedUntil = listingEnd(newRevision(t.key, next))
-	own := proto.UserSession{ID: t.key.ID, Label: t.Label, Bound: r.now, Parent: next.Parent, Until: next.ListedUntil}
+	own := proto.UserSession{ID: t.key.ID, Label: t.Label, Bound: r.now, Parent: next.Parent}
 	i := slices.IndexFunc(known.Sessions, t.isOwn)
 	if i >= 0 {
 		own.Label = cmp.Or(own.Label, known.Sessions[i].Label)
@@ -272,6 +272,7 @@ func (r rules) list(p *plan, next *proto.Session, read snapshot, t *transition) 
 		}
 	}
 	next.UserEpoch = user.Epoch
+	cover(user, slices.IndexFunc(user.Sessions, t.isOwn), newRevision(t.key, next))
 	p.users = append(p.users, userWrite{read.user, user})
 	if t.LogoutOthers {
 		r.confirm(p, known.key)

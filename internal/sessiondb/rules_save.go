@@ -24,7 +24,8 @@ import (
 //
 //   - Before the login. The request can save for ten more seconds, and its save counts as if it had preceded the login:
 //     one transaction applies it to the alias and to all successors. That is impossible if the login, or a request
-//     since, has written the same attribute. The save then gets a ConflictError (409); see checkPrecedes.
+//     since, has written the same attribute. The save then gets a ConflictError (409); see checkPrecedes. It gets
+//     ErrReplaced (409) if it changes the timeouts, comes too late, or the login grants no grace period.
 //   - Within ten seconds after the login. The request could be the attacker's, so it sees only the alias and must not
 //     change Ann's session. Nor may it start a new session, whose cookie would overwrite her login in the browser. Its
 //     save gets ErrReplaced (409); see writable.

@@ -1,7 +1,6 @@
 package sessiondb
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -16,8 +15,9 @@ import (
 //
 // A record that is missing revokes all sessions too, and a new one gets a new epoch. So no session comes back when the
 // store expires the record, and the record has to last only as long as the sessions that it lists. Reads keep those
-// alive, so a fixed TTL would not do. Instead, each session is listed until some time after its deadline, and the write
-// that moves the deadline beyond that time extends the listing in the same transaction.
+// alive, so a fixed TTL would not do. Instead, the record lasts until some time after the latest deadline of its
+// sessions, and a write that moves a deadline beyond that time extends the record in the same transaction. Each session
+// remembers that time, so other writes need not read the user.
 
 const (
 	// A listing outlasts its session by the idle timeout, within these bounds. So about every tenth touch extends it.
@@ -37,7 +37,7 @@ type userWrite struct {
 func (u *userRecord) revokes(epoch uint64) bool { return u.lost || u.Epoch != epoch }
 
 // revoke returns the record that revokes all sessions of a user.
-func (r rules) revoke(old *userRecord) *proto.User {
+func (r commonRules) revoke(old *userRecord) *proto.User {
 	next := old.Clone()
 	next.Epoch = uint64(r.clock.Next(proto.Version(old.Epoch)))
 	next.Sessions = nil
@@ -84,13 +84,22 @@ func (r rules) overLimit(listed []proto.UserSession) (evicted []string, err erro
 	return slices.Concat(repeated, rest)[:over], nil
 }
 
-// listingEnd returns until when to list a session.
-func listingEnd(session *revision) proto.Version {
-	deadline, ok := session.deadline()
-	if !ok {
-		return listedForever
+// cover makes a user's record last as long as a session, whose entry is at index i, and notes that in the session. It
+// reports whether the user's record has changed.
+func cover(user *proto.User, i int, session *revision) (changed bool) {
+	deadline, expires := session.deadline()
+	changed = user.Sessions[i].Expires != expires
+	user.Sessions[i].Expires = expires
+	if !expires {
+		session.ListedUntil = listedForever
+		return changed
 	}
-	return proto.VersionAt(deadline.Add(min(max(session.Idle, minListingSlack), maxListingSlack)))
+	if proto.VersionAt(deadline) > user.Until {
+		user.Until = proto.VersionAt(deadline.Add(min(max(session.Idle, minListingSlack), maxListingSlack)))
+		changed = true
+	}
+	session.ListedUntil = user.Until
+	return changed
 }
 
 // needsRelisting reports whether a session would outlive its listing, or is listed forever although it expires.
@@ -105,28 +114,30 @@ func needsRelisting(session *revision) bool {
 	return !expires || proto.VersionAt(deadline) > session.ListedUntil
 }
 
-// relist returns the writes that take the place of w if its session needs relisting, or ErrGone if it was revoked.
-func (r rules) relist(w revisionWrite, known *storedUser) (revisionWrite, userWrite, error) {
+// relist amends a plan whose write w needs relisting. It returns ErrGone if the session was revoked. Often another
+// session of the user has already extended the record, so many sessions do not compete for it.
+func (p *plan) relist(w *revisionWrite, known *storedUser) error {
 	if known.Value.revokes(w.Value.UserEpoch) {
-		return revisionWrite{}, userWrite{}, ErrGone
+		return ErrGone
 	}
-	next := w.Value.Clone()
-	next.ListedUntil = listingEnd(w.Value)
 	user := known.Value.Clone()
 	i := slices.IndexFunc(user.Sessions, func(s proto.UserSession) bool { return s.ID == w.Key.ID })
-	if i < 0 { // as after a restore from a backup that was not a snapshot
+	unlisted := i < 0 // as after a partial rollback of the store
+	if unlisted {
 		i = len(user.Sessions)
-		user.Sessions = append(user.Sessions, proto.UserSession{ID: w.Key.ID, Bound: next.LoggedIn()})
+		user.Sessions = append(user.Sessions, proto.UserSession{ID: w.Key.ID, Bound: w.Value.LoggedIn()})
 	}
-	user.Sessions[i].Until = next.ListedUntil
-	return r.newWrite(w.Key, w.Base, next, w.Notifications...), userWrite{known, user}, nil
+	if cover(user, i, w.Value) || unlisted {
+		p.users = append(p.users, userWrite{known, user})
+	}
+	w.Encoded = w.Value.Encode()
+	return nil
 }
 
-// userDeadline returns when the last listing in a user's record ends, or false if one never does.
+// userDeadline returns until when a user's record is needed, or false if that is forever.
 func userDeadline(user *proto.User) (time.Time, bool) {
-	var last proto.Version
-	for _, s := range user.Sessions {
-		last = max(last, cmp.Or(s.Until, listedForever))
+	if len(user.Sessions) == 0 {
+		return time.Time{}, true
 	}
-	return last.Time(), last != listedForever
+	return user.Until.Time(), !slices.ContainsFunc(user.Sessions, func(s proto.UserSession) bool { return !s.Expires })
 }

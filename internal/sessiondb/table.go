@@ -135,10 +135,13 @@ func (t *sessionTable) fetch(ctx context.Context, key proto.Key, want record.Wan
 		}
 		var revoker *userRecord
 		entry, revoker, err = t.getWithUser(ctx, key, want)
-		if errors.Is(err, store.ErrNotFound) {
+		switch {
+		case errors.Is(err, store.ErrNotFound):
 			return ErrNotFound
-		}
-		if err == nil && entry.Value.End == nil && (revoker != nil || entry.Value.Expired(want.Arrived)) {
+		case err != nil:
+		case entry.Value.End != nil:
+			t.deadlines.Cancel(key) // in case this node has missed the end
+		case revoker != nil || entry.Value.Expired(want.Arrived):
 			entry, err = t.reap(ctx, entry, revoker)
 		}
 		return err

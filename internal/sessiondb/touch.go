@@ -74,7 +74,7 @@ func (t *touches) write(
 		} else if entry.Value.recorded.Load() {
 			return record.ErrStale
 		}
-		next := t.sessions.rules(nil).nextRecord(entry)
+		next := t.sessions.rules().nextRecord(entry)
 		next.LastAccess = later(next.LastAccess, now)
 		next.FirstIdle = 0
 		touched := proto.Touched{Key: key, Version: next.Version}

@@ -96,8 +96,11 @@ func (u UserIndex) RevokeAll(ctx context.Context, name string) (unconfirmed []st
 	var ended []proto.UserSession
 	version, err := u.users.update(ctx, u.key(name), func(old *userRecord) *proto.User {
 		ended = append(ended, old.Sessions...) // append, because an earlier attempt may have been applied
-		return u.sessions.rules(nil).revoke(old)
+		return u.sessions.rules().revoke(old)
 	})
+	if errors.Is(err, store.ErrNoSpace) {
+		err = u.users.erase(ctx, u.key(name)) // a missing record revokes too
+	}
 	if err != nil {
 		return nil, err
 	}

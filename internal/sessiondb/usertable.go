@@ -96,11 +96,13 @@ func (t *userTable) revoker(ctx context.Context, r *revision, want record.Want) 
 	return user.Value, nil
 }
 
-// stage adds a write to a transaction.
-func (t *userTable) stage(tx *record.Txn, w userWrite) {
-	write := t.newWrite(w.base.Value.key, w.next)
-	write.Base = w.base
-	record.Stage(tx, t.table, *write)
+// stage adds writes to a transaction.
+func (t *userTable) stage(tx *record.Txn, writes []userWrite) {
+	for _, w := range writes {
+		write := t.newWrite(w.base.Value.key, w.next)
+		write.Base = w.base
+		record.Stage(tx, t.table, *write)
+	}
 }
 
 // update replaces a user's record, if there is one, with the result of change, unless that is nil. change must be
@@ -126,6 +128,15 @@ func (t *userTable) update(
 // unlist removes sessions from a user's list.
 func (t *userTable) unlist(ctx context.Context, key proto.Key, ids ...string) error {
 	_, err := t.update(ctx, key, func(old *userRecord) *proto.User { return unlist(old, ids...) })
+	return err
+}
+
+// erase deletes a user's record, which works even if the store is full.
+func (t *userTable) erase(ctx context.Context, key proto.Key) error {
+	err := t.table.Delete(ctx, key, store.Any, nil)
+	if errors.Is(err, store.ErrNotFound) {
+		return nil
+	}
 	return err
 }
 

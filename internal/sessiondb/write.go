@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 
 	"klatch/internal/record"
 	"klatch/proto"
@@ -13,9 +14,9 @@ import (
 // This file commits what the rules decide.
 
 // rules returns the rules of the present moment.
-func (t *sessionTable) rules(settings *Settings) rules {
+func (t *sessionTable) rules() commonRules {
 	self := proto.Sender{Node: t.records.Node, Incarnation: t.records.Writer}
-	return rules{settings: settings, self: self, now: t.records.Now(), clock: t.records.Clock}
+	return commonRules{self: self, now: t.records.Now(), clock: t.records.Clock}
 }
 
 // starvedAfter is the number of attempts after which a request counts as starved.
@@ -28,94 +29,84 @@ const starvedAfter = 3
 func (t *sessionTable) run(
 	ctx context.Context, read func(Level) (snapshot, error), decide func(snapshot) (plan, error),
 ) (p plan, result *storedRevision, err error) {
-	var refusal error // may be the application's, so the engine must not interpret it
-	var staged []*record.Staged[*revision]
+	var refusal error // may be the application's, so Retry must not interpret it
 	attempts := 0
 	barrier := store.NewBarrier(t.records.Store)
-	err = t.records.Txn(ctx, func(tx *record.Txn) error {
-		staged = nil
-		attempts++
-		records, err := read(tx.Level)
+	err = record.Retry(ctx, func(level Level) error {
+		records, err := read(level)
 		if err != nil {
 			return err
 		}
+		attempts++
 		records.starved = attempts > starvedAfter
 		p, refusal = decide(records)
 		switch {
 		case len(p.sessions) > 0:
-			staged, err = t.stage(ctx, tx, p)
-			return err
+			result, err = t.commit(ctx, level, p, record.OperationFrom(ctx) != nil)
 		case !records.current:
-			return record.ErrStale
+			err = record.ErrStale
 		case refusal == nil: // an earlier attempt with an unknown outcome may have done the work
-			return record.AwaitDurable(ctx, barrier)
+			result = p.unchanged
+			err = record.AwaitDurable(ctx, barrier)
 		}
-		return nil
+		return err
 	})
-	for _, w := range staged {
-		t.afterWrite(w.Write, err)
+	if err != nil {
+		return p, nil, err
+	}
+	return p, result, refusal
+}
+
+// commit writes a plan atomically and returns its result, or store.ErrConflict if it rests on records that are not
+// current. level is that of its reads. If once is set, commit includes the idempotency record of the operation in ctx.
+// A single write costs no more than a put.
+func (t *sessionTable) commit(ctx context.Context, level Level, p plan, once bool) (*storedRevision, error) {
+	loginUsers := len(p.users)
+	if err := t.relist(ctx, &p); err != nil {
+		return nil, err
+	}
+	var first *record.Staged[*revision]
+	err := t.records.TryTxn(ctx, level, func(tx *record.Txn) error {
+		tx.CallerPropagates = p.quiet
+		t.users.stage(tx, p.users[:loginUsers]) // admission control tells a login from a save by its first write
+		for _, w := range p.sessions {
+			first = cmp.Or(first, record.Stage(tx, t.table, w))
+		}
+		t.users.stage(tx, p.users[loginUsers:])
+		tx.Require(p.notices...)
+		switch {
+		case !once:
+			return nil
+		case first.Value.isTombstone():
+			return tx.ApplyOnce(ctx, nil)
+		}
+		return tx.ApplyOnce(ctx, view(&storedRevision{Value: first.Value}))
+	})
+	for _, w := range p.sessions {
+		t.afterWrite(w, err)
 	}
 	switch {
-	case err != nil || refusal != nil:
-		return p, nil, cmp.Or(err, refusal)
-	case len(staged) == 0:
-		return p, p.unchanged, nil
-	case staged[0].Entry == nil:
-		return p, superseded(staged[0].Value), nil
+	case err != nil:
+		return nil, err
+	case first.Entry == nil:
+		return superseded(first.Value), nil
 	}
-	return p, staged[0].Entry, nil
+	return first.Entry, nil
 }
 
-// stage adds the writes of a plan to a transaction. A single write costs no more than a put.
-func (t *sessionTable) stage(ctx context.Context, tx *record.Txn, p plan) ([]*record.Staged[*revision], error) {
-	tx.CallerPropagates = p.quiet
-	for _, w := range p.users { // first, so that admission control can tell a login from a save
-		t.users.stage(tx, w)
+// relist reads the user of a session that p would make outlive its listing, and lets the rules amend p. That is rare,
+// and only the plan shows it, so the user is not part of the snapshot.
+func (t *sessionTable) relist(ctx context.Context, p *plan) error {
+	i := slices.IndexFunc(p.sessions, func(w revisionWrite) bool { return needsRelisting(w.Value) })
+	if i < 0 {
+		return nil
 	}
-	staged := make([]*record.Staged[*revision], len(p.sessions))
-	for i, w := range p.sessions {
-		if !needsRelisting(w.Value) {
-			staged[i] = record.Stage(tx, t.table, w)
-			continue
-		}
-		user, err := t.users.get(ctx, w.Value.userKey(), t.want(Latest))
-		if err != nil {
-			return nil, err
-		}
-		relisted, listing, err := t.rules(nil).relist(w, user)
-		if err != nil {
-			return nil, err
-		}
-		staged[i] = record.Stage(tx, t.table, relisted)
-		t.users.stage(tx, listing)
+	w := &p.sessions[i] // a plan has at most one live session
+	user, err := t.users.get(ctx, w.Value.userKey(), t.want(Latest))
+	if err != nil {
+		return err
 	}
-	tx.Require(p.notices...)
-	if record.OperationFrom(ctx) == nil {
-		return staged, nil
-	}
-	var result any // none for a deletion
-	if first := staged[0].Value; !first.isTombstone() {
-		result = view(&storedRevision{Value: first})
-	}
-	return staged, tx.ApplyOnce(ctx, result)
-}
-
-// errOvertaken ends a run after its first attempt.
-var errOvertaken = errors.New("another write came first")
-
-// commitOnce commits a plan that is no request's own. It returns record.ErrStale if its records are not current.
-func (t *sessionTable) commitOnce(ctx context.Context, p plan) (*storedRevision, error) {
-	read := func(level Level) (snapshot, error) {
-		if level == Latest {
-			return snapshot{}, errOvertaken
-		}
-		return snapshot{}, nil
-	}
-	_, result, err := t.run(record.WithoutOperation(ctx), read, func(snapshot) (plan, error) { return p, nil })
-	if errors.Is(err, errOvertaken) {
-		return nil, record.ErrStale
-	}
-	return result, err
+	return p.relist(w, user)
 }
 
 // superseded returns the entry for a write that was applied, but may not be the latest one.
@@ -134,8 +125,8 @@ func (t *sessionTable) rewrite(
 		return nil, record.ErrStale
 	}
 	_, invalidates := notification.(proto.Invalidate)
-	write := t.rules(nil).newWrite(base.Value.key, base, next, notification)
-	return t.commitOnce(ctx, plan{sessions: []revisionWrite{write}, quiet: !invalidates})
+	write := t.rules().newWrite(base.Value.key, base, next, notification)
+	return t.commit(ctx, Latest, plan{sessions: []revisionWrite{write}, quiet: !invalidates}, false)
 }
 
 // afterWrite updates the lock queues, watches, expiry timers and the user's list after a write that returned err.
