@@ -31,7 +31,7 @@ type Current struct {
 // stateOf returns the state behind cur.
 func stateOf(cur *Current) *requestState {
 	if cur.state == nil {
-		return new(requestState)
+		return &requestState{tenant: new(sessionhttp.Binding)}
 	}
 	return cur.state.(*requestState)
 }
@@ -40,15 +40,14 @@ func stateOf(cur *Current) *requestState {
 type requestState struct {
 	Current // what the handler gets; it points back to this state
 
-	db        *sessiondb.Manager // nil without the middleware
-	readOnly  bool               // the request must not modify the session
-	request   *http.Request
-	cookies   []string      // the Cookie header on arrival; the handler may modify the request's
-	began     proto.Version // when the request arrived
-	policy    *sessionhttp.Policy
-	writer    *responseWriter
-	tenantErr error       // why the tenant is unknown; db is then not the request's
-	late      atomic.Bool // the handler tried to modify the session after the response started
+	db       *sessiondb.Manager // nil without the middleware
+	readOnly bool               // the request must not modify the session
+	request  *http.Request
+	cookies  []string             // the Cookie header on arrival; the handler may modify the request's
+	began    proto.Version        // when the request arrived
+	tenant   *sessionhttp.Binding // if it has a TenantErr, db is not the request's
+	writer   *responseWriter
+	late     atomic.Bool // the handler tried to modify the session after the response started
 
 	// mu guards the fields below. It is held during a load or save, so concurrent changes are ordered around it.
 	mu      sync.Mutex
@@ -359,7 +358,7 @@ func (c *requestState) beforeResponse(do func()) error {
 }
 
 func (c *requestState) reportLate() {
-	if !c.late.Swap(true) && c.policy.OnLate != nil {
-		c.policy.OnLate(c.request)
+	if !c.late.Swap(true) && c.tenant.Policy.OnLate != nil {
+		c.tenant.Policy.OnLate(c.request)
 	}
 }

@@ -36,7 +36,11 @@ func Example_csrf() {
 func Example_gracefulShutdown() {
 	stop, cancel := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer cancel()
-	<-stop.Done()
+	select {
+	case <-stop.Done():
+	case <-node.Done():
+		log.Print(node.Err())
+	}
 
 	node.Drain()                // node.Ready now returns false
 	time.Sleep(5 * time.Second) // until the load balancer has noticed

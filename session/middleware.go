@@ -13,7 +13,6 @@ import (
 // pooled, because handlers may retain its fields after the request.
 type exchange struct {
 	context.Context
-	bound   *sessionhttp.Binding
 	request http.Request // with the exchange as its context
 	writer  responseWriter
 	current requestState
@@ -26,7 +25,7 @@ func (e *exchange) Value(key any) any {
 		return &e.current.Current
 	}
 	if key, ok := key.(*sessionhttp.ContextKey); ok {
-		return e.bound.ContextValue(e.Context, key)
+		return e.current.tenant.ContextValue(e.Context, key)
 	}
 	return e.Context.Value(key)
 }
@@ -51,10 +50,10 @@ func (m *Manager) Serve(w http.ResponseWriter, r *http.Request, next http.Handle
 		outer.serveAgain(w, r, next)
 		return
 	}
-	e := &exchange{Context: r.Context(), bound: bound}
+	e := &exchange{Context: r.Context()}
 	e.current = requestState{
-		db: bound.DB, readOnly: bound.Policy.ReadOnly(r), request: r, cookies: r.Header["Cookie"], policy: bound.Policy,
-		writer: &e.writer, spare: &e.session, tenantErr: bound.TenantErr,
+		db: bound.DB, readOnly: bound.Policy.ReadOnly(r), request: r, cookies: r.Header["Cookie"], tenant: bound,
+		writer: &e.writer, spare: &e.session,
 	}
 	e.current.state = &e.current
 	if err := e.current.arrive(); err != nil {
@@ -77,7 +76,7 @@ func enclosing(m *sessiondb.Manager, r *http.Request) *requestState {
 		return nil
 	}
 	c := stateOf(outer)
-	if c.db != m || c.tenantErr != nil || !slices.Equal(c.cookies, r.Header["Cookie"]) {
+	if c.db != m || c.tenant.TenantErr != nil || !slices.Equal(c.cookies, r.Header["Cookie"]) {
 		return nil
 	}
 	c.mu.Lock()
@@ -93,7 +92,7 @@ func (c *requestState) serveAgain(w http.ResponseWriter, r *http.Request, next h
 	if _, gin := w.(ginWriter); gin && w == c.writer.to { // Engine.HandleContext has reset the context's writer
 		w = c.writer
 	}
-	if c.exclusive(r, c.readOnly || c.policy.ReadOnly(r)) {
+	if c.exclusive(r, c.readOnly || c.tenant.Policy.ReadOnly(r)) {
 		if err := c.Lock(r.Context()); err != nil {
 			c.fail(w, err)
 			return
@@ -127,8 +126,8 @@ func copyBack(r, inner *http.Request) {
 // fail responds to a request whose session could not be loaded or saved, and keeps the response out of shared caches.
 func (c *requestState) fail(w http.ResponseWriter, err error) {
 	limitCaches(w.Header(), true, new([2]string))
-	if c.policy.OnError != nil {
-		c.policy.OnError(w, c.request, err)
+	if c.tenant.Policy.OnError != nil {
+		c.tenant.Policy.OnError(w, c.request, err)
 		return
 	}
 	status := Status(err)

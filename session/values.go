@@ -101,8 +101,8 @@ func (cur *Current) Set(key string, value any) error {
 
 func (c *requestState) encode(key string, value any) (sessiondb.Value, error) {
 	encoded, err := encodeValue(key, value)
-	if err != nil && c.policy != nil && c.policy.OnInvalid != nil {
-		c.policy.OnInvalid(c.request, err)
+	if err != nil && c.tenant.Policy != nil && c.tenant.Policy.OnInvalid != nil {
+		c.tenant.Policy.OnInvalid(c.request, err)
 	}
 	return encoded, err
 }

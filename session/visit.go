@@ -42,10 +42,10 @@ func (cur *Current) Load(ctx context.Context) error {
 func (c *requestState) arrive() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.tenantErr != nil && c.exclusive(c.request, c.readOnly) {
-		return c.tenantErr
+	if c.tenant.TenantErr != nil && c.exclusive(c.request, c.readOnly) {
+		return c.tenant.TenantErr
 	}
-	if c.tenantErr != nil || len(c.cookies) == 0 {
+	if c.tenant.TenantErr != nil || len(c.cookies) == 0 {
 		c.spare = nil
 		return nil
 	}
@@ -66,10 +66,10 @@ func (c *requestState) arrive() error {
 
 // exclusive reports whether r locks its session.
 func (c *requestState) exclusive(r *http.Request, readOnly bool) bool {
-	if readOnly || c.policy.Exclusive == nil {
+	if readOnly || c.tenant.Policy.Exclusive == nil {
 		return !readOnly && c.db.Locking() == sessiondb.Exclusive
 	}
-	return c.policy.Exclusive(r)
+	return c.tenant.Policy.Exclusive(r)
 }
 
 // access marks the response as personalized, and loads the session on first use. A failed load is final, so that the
@@ -80,7 +80,7 @@ func (c *requestState) access(ctx context.Context) {
 	}
 	c.used = true
 	c.active = true
-	c.loadErr = c.tenantErr
+	c.loadErr = c.tenant.TenantErr
 	if c.spare != nil {
 		s, outdated, err := c.load(ctx, c.spare, false)
 		if err != nil && ctx.Err() != nil { // a client that disconnects loses no change, and no logout
@@ -138,7 +138,7 @@ func (cur *Current) Tenant() string {
 	if c.db == nil {
 		return ""
 	}
-	if c.tenantErr != nil {
+	if c.tenant.TenantErr != nil {
 		c.use() // fails the request, whose response depends on the tenant
 		return ""
 	}
@@ -166,7 +166,7 @@ func (c *requestState) tokens(found []sessiondb.Token) []sessiondb.Token {
 	for _, line := range c.cookies {
 		for pair := range strings.SplitSeq(line, ";") {
 			name, value, _ := strings.Cut(textproto.TrimString(pair), "=")
-			if textproto.TrimString(name) != c.policy.CookieName {
+			if textproto.TrimString(name) != c.tenant.Policy.CookieName {
 				continue
 			}
 			if token, ok := sessiondb.ParseToken(strings.Trim(value, `"`)); ok && len(found) < maxCookies {
@@ -205,7 +205,7 @@ func (c *requestState) load(
 			c.db.Adopt(ctx, s)
 			// The new cookie may carry a lower version than the client has seen. At worst the client gets one stale
 			// read per change of owner.
-			return s, c.db.Outdated(s, token, c.policy.Level), nil
+			return s, c.db.Outdated(s, token, c.tenant.Policy.Level), nil
 		}
 	}
 	return replaced, false, nil
@@ -222,7 +222,7 @@ func (c *requestState) visit(
 			return s, err
 		}
 	}
-	return c.db.LoadCookie(ctx, spare, token, sessiondb.LoadOptions{Level: c.policy.Level, Began: c.began})
+	return c.db.LoadCookie(ctx, spare, token, sessiondb.LoadOptions{Level: c.tenant.Policy.Level, Began: c.began})
 }
 
 // keepAlive touches the request's session if it is about to expire. The caller must hold c.mu.
