@@ -23,12 +23,12 @@ const (
 	entryOverhead, scopeBytes = 140, 48
 )
 
-// entry is a cached value or error.
+// entry is a cached value or error. The fields that a hit reads come first, next to the pair.
 type entry struct {
-	pair       anyPair
-	checked    atomic.Pointer[purge.View] // the latest purge view in which the entry was valid
-	refreshing atomic.Bool                // a refresh is scheduled or in flight
+	pair    anyPair
+	checked atomic.Pointer[purge.View] // the latest purge view in which the entry was valid
 	result
+	refreshing atomic.Bool // a refresh is scheduled or in flight
 }
 
 // anyPair is a [*pair] of any type.
