@@ -4,6 +4,7 @@
 #
 # The text before a patch's diff says how to find the bug. For the simulated driver, "Workload:" names a workload other
 # than records. For real processes, "Seeds:" lists the seeds to try, in order, and "Actions:" what they choose from.
+# If a driver would take too long to find the bug, "Test:" names a package and an ordinary test that must fail instead.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 patches=$(git ls-files '*/testdata/faults/*.patch' | grep -E "${1:-.}") || { echo "No patch matches $1." >&2; exit 1; }
@@ -17,7 +18,14 @@ cd "$work/tree"
 
 header() { sed -n "s/^$1: //p" "$patch"; }
 
-# The two functions below set found to the first violation, and leave the driver's output in the file log.
+# The functions below set found to the first violation, and leave the driver's output in the file log.
+
+run_test() {
+	local package name
+	read -r package name < <(header Test)
+	go test -count=1 -run "^$name\$" "$package" >log 2>&1 && return
+	found=$(awk '/^--- FAIL/ { print "found by " $3; exit }' log) # empty if the package does not compile
+}
 
 run_simulated() {
 	local workload
@@ -46,10 +54,13 @@ status=0
 for patch in $patches; do
 	found=
 	git apply --whitespace=nowarn "$patch"
-	case $patch in
-	internal/node/*) run_simulated ;;
-	*) run_processes ;;
-	esac
+	if [ -n "$(header Test)" ]; then
+		run_test
+	elif [[ $patch == internal/node/* ]]; then
+		run_simulated
+	else
+		run_processes
+	fi
 	git apply --whitespace=nowarn -R "$patch"
 	printf '%s: %.200s\n' "$(basename "$patch" .patch)" "${found:-NOT FOUND}"
 	if [ -z "$found" ]; then

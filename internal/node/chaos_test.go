@@ -122,7 +122,7 @@ func (s *simulation) begin() {
 	s.start()
 	shop := tenant.Draft{Name: shopSite.tenant, Hosts: []string{shopSite.host}, Settings: map[string]string{
 		"session.idle":   "336h",
-		"quota.sessions": pick(s.random, "4KiB", "1MiB", "1MiB"), // the small one refuses some sessions
+		"quota.sessions": pick(s.random, "2KiB", "1MiB", "1MiB"), // the small one refuses some sessions
 	}}
 	noError(s.t, second(s.nodes[0].running().tenants.Put(s.t.Context(), tenant.Condition{}, shop)))
 	time.Sleep(time.Second) // until the nodes have loaded the tenant and connected their streams
