@@ -101,15 +101,17 @@ func replaceNode(s *simulation, nodes []*machine, d time.Duration) {
 	s.discard(old)
 }
 
-// startNamesake starts another node with the name of a running one. If they are partitioned at that moment, the start
-// succeeds, and one of the two must stop later.
+// startNamesake starts another node with the name of a running one. If it is partitioned at that moment, or has gossip
+// turned off, the start succeeds, and one of the two must stop later.
 func startNamesake(s *simulation, nodes []*machine, d time.Duration) {
 	namesake := &machine{rig: s.rig, name: nodes[0].name, addr: netsim.Addr(len(nodes) + 1)}
-	if s.random.IntN(4) > 0 {
+	how := pick(s.random, "connected", "partitioned", "without gossip")
+	namesake.noGossip = how == "without gossip"
+	if how == "partitioned" {
 		s.network.Partition(addrs(namesake))
 	}
 	err := namesake.tryStart()
-	s.logf("a second %s starts, with the error %v; any partition lasts %s", namesake.name, err, d)
+	s.logf("a second %s starts %s, with the error %v", namesake.name, how, err)
 	if isNameTaken(err) {
 		return
 	}

@@ -66,13 +66,14 @@ type rig struct {
 
 // machine runs one node of a rig, which tests can crash and restart.
 type machine struct {
-	rig    *rig
-	name   string
-	addr   netip.AddrPort
-	faults storeFaults
-	clock  time.Duration // clock skew; positive is ahead
-	drift  float64       // seconds that the clock gains per second
-	file   secret.File   // if empty, the node uses simSecret
+	rig      *rig
+	name     string
+	addr     netip.AddrPort
+	faults   storeFaults
+	clock    time.Duration // clock skew; positive is ahead
+	drift    float64       // seconds that the clock gains per second
+	file     secret.File   // if empty, the node uses simSecret
+	noGossip bool          // the node shares only the store with the others
 
 	mu      sync.Mutex // guards process
 	process *process
@@ -209,11 +210,15 @@ func (c *machine) configure(link *faultyStore) config.Config {
 	if r.voters != nil {
 		conn = votingStore{link, r.voters}
 	}
-	transport, err := r.network.Transport(c.addr)
-	noError(r.t, err)
 	cfg.Store = simstore.URL(r.t, conn)
-	cfg.Transport = transport
 	cfg.Now = r.skewedClock(c.clock, c.drift)
+	if c.noGossip {
+		cfg.Gossip, cfg.Join = "", nil
+		return cfg
+	}
+	var err error
+	cfg.Transport, err = r.network.Transport(c.addr)
+	noError(r.t, err)
 	return cfg
 }
 
@@ -224,7 +229,8 @@ func (c *machine) tryStart() (err error) {
 	cfg := c.configure(e.store)
 	e.Node, err = node.Start(context.Background(), cfg, node.ServersOf(servers), "test", zap.NewNop())
 	if err != nil {
-		return errors.Join(err, cfg.Transport.Shutdown())
+		c.rig.network.Crash(c.addr) // frees the address
+		return err
 	}
 	e.public = klatch.FromInternal(e.Node)
 	e.api = servers.API(func(*http.Request) bool { return true })
