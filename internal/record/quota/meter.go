@@ -275,6 +275,9 @@ const (
 	evictTargetPercent = 85
 	// maxWait is how long a write waits for measurements.
 	maxWait = 3 * time.Second
+	// repeatPause precedes each further measurement for one write. If writes in flight keep the result open, it would
+	// otherwise scan the store without a break until they end.
+	repeatPause = 10 * time.Millisecond
 )
 
 // makeRoom returns nil once class c has room for growth more bytes.
@@ -306,6 +309,8 @@ func (m *Meter) makeRoom(ctx context.Context, a *account, c Class, growth int64)
 			return exceeded(c)
 		case timeout == nil:
 			timeout = time.After(maxWait)
+		default:
+			time.Sleep(repeatPause)
 		}
 		var need int64
 		if limits.evicts(c) {

@@ -283,3 +283,25 @@ func TestAdmitDoesNotAllocate(t *testing.T) {
 		}
 	})
 }
+
+// No measurement sees a write in flight, so none can decide about the next write until that one has ended.
+func TestMeterDoesNotSpinWhileAWriteIsInFlight(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const limit = 200
+		var passes atomic.Int64
+		m := New(Options{
+			Store: memory.New(memory.Options{}), Problems: health.New(zap.NewNop()),
+			Paused: func() bool { return passes.Add(1) > limit }, // a spin would stop the virtual clock
+		})
+		defer m.Close()
+		m.SetLimits("t", "shop", Limits{Documents: 1500})
+		charge := change(Documents, 0, 1000)
+		if err := m.Admit(t.Context(), charge); err != nil {
+			t.Fatal(err)
+		}
+		time.AfterFunc(time.Second, func() { m.Settle(false, charge) })
+		if err := m.Admit(t.Context(), charge); err != nil || passes.Load() > limit {
+			t.Errorf("Admit() = %v after %d measurements, want nil after at most %d", err, passes.Load(), limit)
+		}
+	})
+}
