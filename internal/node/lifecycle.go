@@ -303,9 +303,9 @@ func (n *Node) Run(ctx context.Context) error {
 	return n.result
 }
 
-// Close waits for the requests in Middleware, stops the node, and returns the same as Run.
+// Close reports not ready, waits for the requests in Middleware, stops the node, and returns the same as Run.
 func (n *Node) Close() error {
-	n.sessions.StopWatches()
+	n.BeginDrain()
 	deadline := time.Now().Add(shutdownTimeout)
 	for n.requests.Load() > 0 && !closed(n.done) && time.Now().Before(deadline) {
 		time.Sleep(5 * time.Millisecond)

@@ -6,10 +6,12 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"go.uber.org/goleak"
@@ -148,6 +150,21 @@ func TestNodeThatIsToldToLeaveSaysSo(t *testing.T) {
 		<-n.Done()
 		if ready, _ := n.Ready(); ready || !errors.Is(n.Err(), errToldToLeave) || n.Close() != nil {
 			t.Errorf("Ready() = %t, Err() = %v, Close() = %v, want false, the reason, nil", ready, n.Err(), n.Close())
+		}
+	})
+}
+
+func TestCloseReportsNotReadyWhileRequestsFinish(t *testing.T) {
+	onSite(t, func(t *testing.T, s *site) {
+		n := s.start(nil, 1)[0]
+		awaitState(t, n, "ready")
+		slow := n.Middleware(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { time.Sleep(time.Second) }))
+		go slow.ServeHTTP(httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "/", nil))
+		synctest.Wait()
+		go n.Close()
+		time.Sleep(time.Second / 2)
+		if ready, _ := n.Ready(); ready || closed(n.Done()) {
+			t.Errorf("during the request, ready = %t and stopped = %t, want neither", ready, closed(n.Done()))
 		}
 	})
 }
