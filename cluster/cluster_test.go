@@ -390,3 +390,18 @@ func TestNewRejectsInvalidOptions(t *testing.T) {
 		})
 	}
 }
+
+func TestHeartbeatRevealsALostBatchWithoutDatagrams(t *testing.T) {
+	simulate(t, func(t *testing.T, network *testNetwork) {
+		a := network.start(t, "a", nil)
+		b := network.start(t, "b", seeds(a))
+		introduced(t, a, b)
+		network.SetConditions(netsim.Conditions{Delay: time.Millisecond, BlockPackets: true})
+		before := len(a.allBarriers())
+		b.seq.Add(1)
+		time.Sleep(2 * heartbeatEvery)
+		if got := a.allBarriers()[before:]; len(got) != 1 {
+			t.Errorf("a raised the barriers %v, want one", got)
+		}
+	})
+}

@@ -62,12 +62,12 @@ func (s *simulation) wantNothingLeft() {
 
 // endSessions deletes each live session once.
 //
-// A node that has missed the end of a session during a fault keeps its timer until the deadline, for which the test
-// cannot wait. So it repeats those deletions on two nodes, each of which notifies the other and all the rest.
+// A node that has missed the end of a session during a fault keeps its timer for up to a day, for which the test
+// cannot wait. So it repeats those deletions on every node.
 func (s *simulation) endSessions() {
 	for written := range s.sessionKeys.Range {
 		key := written.(proto.Key)
-		nodes := s.nodes[:2]
+		nodes := s.nodes
 		if stored := s.storedSession(key); stored != nil && stored.End == nil {
 			nodes = []*machine{pick(s.random, s.nodes...)}
 		}
