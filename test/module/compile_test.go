@@ -43,7 +43,9 @@ func TestUsersDoNotCompileTheEngine(t *testing.T) {
 // wrapper of its value as it would into any caller.
 func methodValues(t *testing.T) string {
 	var source strings.Builder
-	isAPI := func(file string) bool { return isProduct(file) && (path.Dir(file) == "." || path.Dir(file) == "session") }
+	isAPI := func(file string) bool {
+		return isProduct(file) && (path.Dir(file) == "." || path.Dir(file) == "session")
+	}
 	for _, file := range parseFiles(t, isAPI, 0) {
 		for _, declaration := range file.Decls {
 			method, ok := declaration.(*ast.FuncDecl)
