@@ -31,9 +31,9 @@ func (e *Engine) watch() {
 	for clock.Sleep(e.life, watchInterval) == nil {
 		now := e.Now()
 		down := e.Down()
+		e.repeatBarrier(now, down)
 		if !down {
 			contact = now
-			e.repeatBarrier(now)
 			e.noteSync(now)
 		}
 		if contact.IsZero() { // the node is starting, which is no outage
@@ -52,11 +52,13 @@ func (e *Engine) watch() {
 	}
 }
 
-// repeatBarrier raises the staleness barrier if one is due. The store must be up, or no entry could be read again.
-func (e *Engine) repeatBarrier(now time.Time) {
+// repeatBarrier raises the staleness barrier if one is due. The final one waits for the store, or no entry could be
+// read again. The others cannot wait: the staleness bound rests on them, and a node that has lost the store may use its
+// cache again before this loop learns that the store is back.
+func (e *Engine) repeatBarrier(now time.Time, down bool) {
 	final := e.finalBarrier.Load()
 	repeatDue := e.barrierBefore(e.repeatUntil.Load()) && e.afterBarrier(now.Add(-repeatInterval))
-	finalDue := e.barrierBefore(final) && !now.Before(*final)
+	finalDue := !down && e.barrierBefore(final) && !now.Before(*final)
 	if repeatDue || finalDue {
 		e.RaiseBarrier()
 	}

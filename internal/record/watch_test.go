@@ -73,6 +73,20 @@ func TestBarrierIsRepeatedForTheLastWritesOfAFailedNode(t *testing.T) {
 	}
 }
 
+func TestBarrierIsRepeatedWhileTheStoreIsDown(t *testing.T) {
+	runWatched(t, func(f *watchFixture) {
+		f.engine.RaiseBarrier()
+		f.engine.NodeFailed()
+		time.Sleep(time.Second)
+		f.get(Want{})
+		f.storeWrite(at(2, "two"))
+		f.down.Store(true)
+		time.Sleep(cluster.MaxLag)
+		f.down.Store(false)
+		f.expect("as soon as the store is back", f.get(Want{}), "two")
+	})
+}
+
 func TestBarrierFollowsAnOutage(t *testing.T) {
 	for _, lasts := range []time.Duration{time.Second, 150 * time.Second} {
 		for _, partial := range []bool{false, true} {
