@@ -145,6 +145,11 @@ func (s *simulation) inject(faults ...fault) {
 		s.restartStopped()
 	}
 	s.clients.Wait()
+	s.heal()
+}
+
+// heal repairs the network, and waits until the cluster is whole.
+func (s *simulation) heal() {
 	s.network.SetConditions(healthyNetwork)
 	s.await(time.Minute, "the cluster heals", func() bool {
 		s.restartStopped()
