@@ -120,8 +120,8 @@ func (n *Node) Ready() bool {
 // load balancer stops sending traffic, shut down the http.Server, and then call Close.
 func (n *Node) Drain() { n.node.BeginDrain() }
 
-// Close ends the contexts from [session.Current.Watch], waits up to ten seconds for in-flight requests, flushes pending
-// writes and leaves the cluster. It takes at most 30 seconds in total. Shut down the http.Server first, because
+// Close ends the contexts from [session.Current.Watch], waits up to ten seconds for in-flight requests, writes pending
+// access times and leaves the cluster. It takes at most 30 seconds. Shut down the http.Server first, because
 // requests that arrive after Close fail. Subsequent calls return the same result.
 //
 // With klatch/store/embedded, handing over the node's data takes up to 30 seconds more. If Close then returns an error,

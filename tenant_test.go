@@ -150,7 +150,7 @@ func TestRevokeAllFollowsTheTenant(t *testing.T) {
 		m := openMall(t)
 		ctx, shop := t.Context(), inShop(t.Context(), m.Node)
 		gin := &struct{ Request *http.Request }{shopRequest(shop)}
-		var ginKey any = "_gin-gonic/gin/contextkey"
+		inGin := context.WithValue(ctx, "_gin-gonic/gin/contextkey", gin) //nolint:staticcheck // as Gin does
 		for name, c := range map[string]struct {
 			ctx      context.Context
 			sessions *session.Manager
@@ -158,7 +158,7 @@ func TestRevokeAllFollowsTheTenant(t *testing.T) {
 		}{
 			"request":             {shop, m.Sessions(), "shop"},
 			"detached":            {context.WithoutCancel(shop), m.Sessions(), "shop"},
-			"gin":                 {context.WithValue(ctx, ginKey, gin), m.Sessions(), "shop"},
+			"gin":                 {inGin, m.Sessions(), "shop"},
 			"inside another node": {inShop(shop, klatchtest.Open(t)), m.Sessions(), "shop"},
 			"no request":          {ctx, m.Sessions(), "default"},
 			"named":               {ctx, m.Tenant("shop").Sessions(), "shop"},
