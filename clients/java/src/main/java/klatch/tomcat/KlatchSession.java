@@ -110,7 +110,8 @@ final class KlatchSession extends StandardSession {
         boolean streaming = view.exchange.isCommitted();
         return viewsOf(view.state.key)
                 .filter(other -> streaming || other.clusterLock != null || other.state == view.state)
-                .max(Comparator.comparing((View other) -> other.clusterLock != null).thenComparing(views::indexOf))
+                .max(Comparator.comparing((View other) -> other.clusterLock != null)
+                        .thenComparing(views::indexOf))
                 .orElseThrow();
     }
 

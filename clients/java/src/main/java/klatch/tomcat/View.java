@@ -77,7 +77,8 @@ final class View {
             used.values().removeIf(attribute -> !attribute.isUnsaved());
             writable.retainAll(used.keySet());
             if (exclusive) {
-                clusterLock = new ClusterLock(manager, storedKey, (String) reply.json().get("token"));
+                clusterLock = new ClusterLock(
+                        manager, storedKey, (String) reply.json().get("token"));
                 state = new State(storedKey);
             }
             if (reply.status() != 304) {

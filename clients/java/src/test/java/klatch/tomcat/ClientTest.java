@@ -28,7 +28,8 @@ class ClientTest {
         try {
             var client =
                     new Client(List.of("http://127.0.0.1:" + node.getAddress().getPort()), null, null, 60);
-            assertEquals(423, ClusterLock.acquire(client, new Key("", "s", ""), 0).status());
+            assertEquals(
+                    423, ClusterLock.acquire(client, new Key("", "s", ""), 0).status());
             assertEquals(List.of("2000ms", "13000ms"), waits.stream().distinct().toList());
         } finally {
             node.stop(0);
