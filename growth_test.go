@@ -161,7 +161,7 @@ var uses = map[string]use{
 }
 
 // unmeasured lists the methods that access a field or end the node's life.
-const unmeasured = "Node.Sessions Node.Documents Node.Name Node.Ready Node.Drain Node.Close " +
+const unmeasured = "Node.Sessions Node.Documents Node.Name Node.Ready Node.ServeReady Node.Drain Node.Close " +
 	"Node.Done Node.Err Node.Tenant Tenant.Sessions Tenant.Documents " +
 	"Current.User Current.ID Current.Version Current.Tenant " +
 	"Session.ID Session.User Session.Created Session.LastAccess Session.SetTimeouts Session.Format"

@@ -38,6 +38,7 @@ type runningNode interface {
 	Middleware(next http.Handler) http.Handler
 	Name() string
 	Ready() (bool, string)
+	ReadyAsFallback() bool
 	BeginDrain()
 	Close() error
 	Done() <-chan struct{}
@@ -107,12 +108,22 @@ func (n *Node) Tenant(name string) *Tenant { return n.named(name) }
 // Name returns the node's name in the cluster.
 func (n *Node) Name() string { return n.node.Name() }
 
-// Ready reports whether the node has joined its cluster and reached its store. Use it for load balancer health checks.
+// Ready reports whether the node has joined its cluster and reached its store. See also [Node.ServeReady].
 // It stays true if the store later fails for all nodes, because they can still serve cached sessions. It is false
 // as soon as the node begins to stop, for whatever reason.
 func (n *Node) Ready() bool {
 	ready, _ := n.node.Ready()
 	return ready
+}
+
+// ServeReady is the handler for a load balancer's health check, usually at /readyz. It responds with 200 if the node is
+// ready, and otherwise with 503. With the query ?fallback, an outage does not fail the check, but draining does. The
+// bundled load balancers use that when no node is ready, so that pages without a session stay up.
+func (n *Node) ServeReady(w http.ResponseWriter, r *http.Request) {
+	fallback := r.URL.Query().Has("fallback") && n.node.ReadyAsFallback()
+	if !n.Ready() && !fallback {
+		w.WriteHeader(http.StatusServiceUnavailable)
+	}
 }
 
 // Drain makes Ready return false while the node keeps serving requests. It also ends the contexts from

@@ -173,6 +173,13 @@ func TestDrainKeepsServing(t *testing.T) {
 	if node.Ready() {
 		t.Error("Ready() after Drain = true, want false")
 	}
+	for _, target := range []string{"/readyz", "/readyz?fallback"} {
+		response := httptest.NewRecorder()
+		node.ServeReady(response, httptest.NewRequest(http.MethodGet, target, nil))
+		if response.Code != http.StatusServiceUnavailable {
+			t.Errorf("GET %s after Drain = %d, want 503", target, response.Code)
+		}
+	}
 	expect(t, newBrowser(t), url, "1")
 }
 

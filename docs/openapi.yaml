@@ -1032,6 +1032,14 @@ paths:
     get:
       operationId: getReadiness
       summary: Check readiness
+      parameters:
+        - name: fallback
+          in: query
+          description: |
+            If present, a problem does not fail the check, but draining does. Load balancers use the nodes that pass
+            this check when no node is ready.
+          allowEmptyValue: true
+          schema: { type: string }
       responses:
         "200":
           description: |

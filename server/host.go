@@ -187,8 +187,9 @@ func (h *host) handler(key string) http.Handler {
 	measured := func(next http.Handler) http.Handler {
 		return h.Tenants.Traffic().Handler(key, inbound.Check(h.closeWhileDraining(next)))
 	}
-	site := func(next http.Handler) http.Handler {
-		return anonymous(h.paced(measured(inbound.DropKlatchHeaders(h.api.WithProbes(h.Config.ProbePrefix, next)))))
+	site := func(readiness func() (bool, string), next http.Handler) http.Handler {
+		probed := h.api.WithProbes(h.Config.ProbePrefix, readiness, next)
+		return anonymous(h.paced(measured(inbound.DropKlatchHeaders(probed))))
 	}
 	switch key {
 	case "http":
@@ -196,9 +197,9 @@ func (h *host) handler(key string) http.Handler {
 	case "admin":
 		return measured(h.withModules(key, h.api.Admin()))
 	case "app":
-		return site(h.withModules(key, h.application()))
+		return site(h.Node.Ready, h.withModules(key, h.application()))
 	default:
-		return site(h.withModules(key, http.NotFoundHandler()))
+		return site(h.Node.ReadyWithoutStore, h.withModules(key, http.NotFoundHandler()))
 	}
 }
 

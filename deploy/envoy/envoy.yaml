@@ -153,7 +153,8 @@ static_resources:
       connect_timeout: 2s
       lb_policy: RING_HASH # a request without a hash_policy goes to a random server
       common_lb_config:
-        healthy_panic_threshold: {value: 0} # by default, Envoy routes to unhealthy hosts once most are down
+        # Route to unready hosts only when none is ready. By default, Envoy does so once half are down.
+        healthy_panic_threshold: {value: 1}
       circuit_breakers:
         thresholds: [{max_retries: 1024}] # the default allows only three concurrent retries
       health_checks:

@@ -137,6 +137,7 @@ spec:
           readinessProbe:
             httpGet: {path: /readyz, port: admin, scheme: HTTP}
             periodSeconds: 2
+            timeoutSeconds: 5 # an overloaded node is slow, but must stay in the Service
             failureThreshold: 2
           livenessProbe:
             httpGet: {path: /healthz, port: admin, scheme: HTTP}

@@ -15,18 +15,27 @@ http:
       service: nonsticky
 
   services:
+    # When no server is ready, those that are not draining still serve the requests that need no session.
     nonsticky:
+      failover: {service: nonsticky-ready, fallback: fallback}
+    sticky:
+      failover: {service: sticky-ready, fallback: fallback}
+    nonsticky-ready:
       loadBalancer: &nodes
         servers:
           - url: http://web1:8080
           - url: http://web2:8080
           - url: http://web3:8080
         healthCheck: {path: /readyz, interval: 250ms, timeout: 2s}
-    sticky:
+    sticky-ready:
       loadBalancer:
         <<: *nodes
         sticky:
           cookie: {name: klatch-server, httpOnly: true, sameSite: lax}
+    fallback:
+      loadBalancer:
+        <<: *nodes
+        healthCheck: {path: "/readyz?fallback", interval: 250ms, timeout: 2s}
 
   middlewares:
     # Traefik retries only unsent requests. A sticky request keeps going to the same server until its health check

@@ -25,11 +25,7 @@ func main() {
 	}
 
 	router := chi.NewRouter()
-	router.Get("/readyz", func(w http.ResponseWriter, _ *http.Request) { // health check; needs no session
-		if !node.Ready() {
-			w.WriteHeader(http.StatusServiceUnavailable)
-		}
-	})
+	router.Get("/readyz", node.ServeReady) // health check; needs no session
 	router.Group(func(site chi.Router) {
 		site.Use(node.Middleware)
 		site.Get("/{page:[a-z]{1,32}}", func(w http.ResponseWriter, r *http.Request) {

@@ -43,11 +43,7 @@ func newShop(node *klatch.Node, db database) http.Handler {
 	router := gin.New()
 	router.SetHTMLTemplate(template.Must(template.New("page").Parse(pageHTML)))
 	router.Use(gin.Recovery(), klatchgin.Middleware(node))
-	router.GET("/readyz", func(c *gin.Context) {
-		if !node.Ready() {
-			c.Status(http.StatusServiceUnavailable)
-		}
-	})
+	router.GET("/readyz", gin.WrapF(node.ServeReady))
 	router.GET("/", handle(s.home))
 	router.POST("/cart", handle(s.addToCart))
 	router.POST("/login", handle(s.login))

@@ -123,7 +123,7 @@ func (a *API) withHealth(next http.Handler) http.Handler {
 // WithProbes serves /healthz and /readyz under prefix for load balancers, and passes other requests to next. The
 // listener is public, so the responses have no body. OPTIONS / without a Host header is an alias for /readyz: HAProxy's
 // "option httpchk" sends it, and application clients never do.
-func (a *API) WithProbes(prefix string, next http.Handler) http.Handler {
+func (a *API) WithProbes(prefix string, readiness func() (bool, string), next http.Handler) http.Handler {
 	healthz, readyz := prefix+"/healthz", prefix+"/readyz"
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		path := r.URL.Path
@@ -133,7 +133,7 @@ func (a *API) WithProbes(prefix string, next http.Handler) http.Handler {
 		switch path {
 		case healthz:
 		case readyz:
-			if ready, _ := a.Service.Node.Ready(); !ready {
+			if ready, _ := readiness(); !ready && !a.acceptsFallback(r) {
 				w.WriteHeader(http.StatusServiceUnavailable)
 			}
 		default:

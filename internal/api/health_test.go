@@ -26,7 +26,7 @@ func TestReadinessServesHAProxyDefaultCheck(t *testing.T) {
 	r := newRig(t)
 	own := New(Options{Service: &admin.Service{
 		Node: r.node,
-	}}).WithProbes("", http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+	}}).WithProbes("", r.node.Ready, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.WriteHeader(http.StatusTeapot)
 	}))
 	for _, c := range []struct {

@@ -39,6 +39,8 @@ type fakeNode struct {
 }
 
 func (n *fakeNode) Name() string { return "n1" }
+func (n *fakeNode) ReadyAsFallback() bool { return n.state == proto.Ready }
+
 func (n *fakeNode) Ready() (bool, string) {
 	return n.state == proto.Ready, n.state.String()
 }

@@ -67,7 +67,7 @@ type PageProvider interface {
 type HTTPHandler interface {
 	// Handler is called after Serve, for each HTTP listener. It returns next for those that the module leaves alone.
 	// On the module's own listener, which has the module's name, next responds with 404, and the handler must call
-	// fastpath.Leave before it waits for long.
+	// fastpath.Leave before it waits for long. That listener stays ready during an outage of the store.
 	Handler(listener string, next http.Handler) http.Handler
 }
 

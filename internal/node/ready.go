@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"slices"
 	"strings"
 	"time"
 
@@ -16,7 +17,26 @@ const maxClockError = time.Second
 
 // Ready implements agent.Node. A joined node is ready unless it has a node-local problem, in which case state is the
 // problem's name. Ready takes no locks and does no I/O, so /readyz responds even if the rest of the node hangs.
-func (n *Node) Ready() (ready bool, state string) {
+func (n *Node) Ready() (ready bool, state string) { return n.readyDespite() }
+
+// ReadyWithoutStore is like Ready for a listener that keeps working when the store does not. It ignores the problems
+// that an outage gives all nodes at once. With each of the others, some peer does better.
+func (n *Node) ReadyWithoutStore() (ready bool, state string) {
+	return n.readyDespite(
+		health.Isolated, health.StoreWaiting, health.StoreLost, health.StoreReplaced, health.StoreRestoring)
+}
+
+// ReadyAsFallback implements agent.Node. A node that has reached its store must finish joining first: the store may
+// have been emptied, and users would lose their cookies.
+func (n *Node) ReadyAsFallback() bool {
+	if n.stopping.Load() {
+		return false
+	}
+	s := proto.NodeState(n.state.Load())
+	return s == proto.Ready || s == proto.Joining && !closed(n.storage.observed.Up())
+}
+
+func (n *Node) readyDespite(ignored ...health.Kind) (ready bool, state string) {
 	s := proto.NodeState(n.state.Load())
 	if s == proto.Draining {
 		return false, s.String()
@@ -25,7 +45,7 @@ func (n *Node) Ready() (ready bool, state string) {
 		return false, "stopped"
 	}
 	for _, problem := range n.problems.Now() {
-		if problem.Kind.NotReady {
+		if problem.Kind.NotReady && !slices.Contains(ignored, problem.Kind) {
 			return false, problem.Kind.Name
 		}
 	}

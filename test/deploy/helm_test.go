@@ -214,6 +214,20 @@ func TestHelmGracePeriodCoversTheHandover(t *testing.T) {
 	}
 }
 
+func TestHelmReadinessFollowsRole(t *testing.T) {
+	for values, want := range map[string]string{
+		"":                                "admin/readyz",
+		"settings: {proxy.listen: ':80'}": "proxy/readyz",
+		"settings: {proxy: {listen: ':80'}, probe-prefix: /.k}": "proxy/.k/readyz",
+		"settings: {proxy.listen: ':80'}\nrole: sessions":       "admin/readyz",
+	} {
+		probe := mustRender(t, values, nil).nodes.Spec.Template.Spec.Containers[0].ReadinessProbe.HTTPGet
+		if got := probe.Port.String() + probe.Path; got != want {
+			t.Errorf("%q: the probe requests %s, want %s", values, got, want)
+		}
+	}
+}
+
 func TestHelmAlertsSelectTheJobOfTheRelease(t *testing.T) {
 	got := fmt.Sprint(mustRender(t, "serviceMonitor: true\n", nil).rules["spec"])
 	if want := `-nodes",namespace="`; !strings.Contains(got, want) || strings.Contains(got, `job="klatch"`) {

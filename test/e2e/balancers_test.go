@@ -36,6 +36,9 @@ func testBalancer(t *testing.T, name string) {
 	t.Run("non-sticky", func(t *testing.T) { testKilledNode(t, name, "non-sticky") })
 	t.Run("refused", func(t *testing.T) { testRefusedConnections(t, name) })
 	t.Run("requests", func(t *testing.T) { testPassedRequests(t, name) })
+	if name != "nginx" && name != "envoy" { // they cannot tell a draining server from an unready one
+		t.Run("fallback", func(t *testing.T) { testFallback(t, name) })
+	}
 }
 
 // balancedUser is a client of the test application with a cookie jar.

@@ -16,6 +16,10 @@ imagePullSecrets: []
 #   session.idle: 2h
 settings: {}
 
+# What a pod must be able to serve to be ready: sessions, or proxy. A proxy stays ready during an outage of the store.
+# The default is proxy if proxy.listen is set.
+role: ""
+
 # An existing Secret with cluster_secret, api_tokens, admin_token, metrics_token and app_token (see
 # docs/how-to/kubernetes.md). By default the chart generates one and keeps it. Set this if a tool such as Argo CD
 # renders the chart, or every render will generate new secrets.

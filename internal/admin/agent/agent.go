@@ -19,6 +19,9 @@ type Node interface {
 	Name() string
 	// Ready reports whether load balancers should route to this node, and the name of the node's state.
 	Ready() (ready bool, state string)
+	// ReadyAsFallback reports whether load balancers should route to this node when no node is ready. It can then still
+	// serve the requests that need no store.
+	ReadyAsFallback() bool
 	// Drain starts a graceful shutdown and returns immediately. If waitForBalancers is true, the node keeps serving
 	// until load balancers have seen its readiness check fail.
 	Drain(waitForBalancers bool)

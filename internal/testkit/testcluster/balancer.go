@@ -58,7 +58,7 @@ Include klatch.conf
 `
 
 // thirdServer matches the third server in the configurations of Apache, HAProxy and Caddy.
-var thirdServer = regexp.MustCompile(`.*(//web3:8080|\$NODE3).*| web3:8080`)
+var thirdServer = regexp.MustCompile(`.*([/@]web3:8080|\$NODE3).*| web3:8080`)
 
 // StartBalancer runs a load balancer with its configuration in deploy, and returns its URL for each session.mode. It
 // takes the addresses of three servers, whose routes are n1, n2 and n3. Apache, HAProxy and Caddy also accept two.

@@ -21,6 +21,20 @@ app.kubernetes.io/version: {{ include "klatch.tag" . | splitList "@" | first | q
 {{ if .Values.tls }}https{{ else }}http{{ end }}
 {{- end }}
 
+{{- /* The path and port of the readiness probe. */}}
+{{- define "klatch.readiness" -}}
+{{- $settings := include "klatch.settings" . | fromYaml }}
+{{- $hasProxy := not (empty (get $settings "proxy.listen")) }}
+{{- $role := .Values.role | default (ternary "proxy" "sessions" $hasProxy) }}
+{{- if eq $role "sessions" -}}
+path: /readyz, port: admin
+{{- else if and (eq $role "proxy") $hasProxy -}}
+path: {{ printf "%s/readyz" (get $settings "probe-prefix") | quote }}, port: proxy
+{{- else }}
+{{- fail "role must be sessions or, with the setting proxy.listen, proxy" }}
+{{- end }}
+{{- end }}
+
 {{- /* Settings shared by all nodes. User-supplied values take precedence. */}}
 {{- define "klatch.settings" -}}
 {{- $settings := dict

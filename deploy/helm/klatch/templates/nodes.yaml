@@ -77,8 +77,9 @@ spec:
             {{- end }}
             {{- end }}
           readinessProbe:
-            httpGet: {path: /readyz, port: admin, scheme: {{ include "klatch.scheme" . | upper }}}
+            httpGet: { {{- include "klatch.readiness" . }}, scheme: {{ include "klatch.scheme" . | upper }}}
             periodSeconds: 2
+            timeoutSeconds: 5 # an overloaded node is slow, but must stay in the Service
             failureThreshold: 2
           livenessProbe:
             httpGet: {path: /healthz, port: admin, scheme: {{ include "klatch.scheme" . | upper }}}
