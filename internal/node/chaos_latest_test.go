@@ -3,10 +3,12 @@ package node_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"math"
 	"math/rand/v2"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -44,6 +46,7 @@ func latestWorkload(s *simulation) {
 
 	if !porcupine.CheckOperations(registerModel, h.history) {
 		s.t.Error("found by porcupine: the history is not linearizable")
+		s.t.Log(h.log.String())
 	}
 	if len(h.history) < 100 {
 		s.t.Errorf("got %d operations, want at least 100", len(h.history))
@@ -68,8 +71,9 @@ type hotDocument struct {
 	simulation *simulation
 	ticks      atomic.Int64 // a logical clock, which orders the events of one instant
 
-	mu      sync.Mutex // guards history
+	mu      sync.Mutex // guards the fields below
 	history []porcupine.Operation
+	log     strings.Builder // includes the operations that have failed
 }
 
 // startClient repeats an operation on one incarnation for as long as that runs.
@@ -89,19 +93,21 @@ func (h *hotDocument) startClient(
 			err := do(e, &op)
 			e.requests.Add(-1)
 			op.Return = h.ticks.Add(1)
-			if isAmbiguous(err) {
-				op.Return = math.MaxInt64
-			} else if err != nil {
-				continue
-			}
-			h.add(op)
+			h.add(e, op, err)
 		}
 	})
 }
 
-func (h *hotDocument) add(op porcupine.Operation) {
+func (h *hotDocument) add(p *process, op porcupine.Operation, err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	fmt.Fprintf(&h.log, "\n%8.3fs %s, ticks %d to %d: wrote %#v, read %#v, error %v",
+		time.Since(h.simulation.began).Seconds(), p.Name(), op.Call, op.Return, op.Input, op.Output, err)
+	if isAmbiguous(err) {
+		op.Return = math.MaxInt64
+	} else if err != nil {
+		return
+	}
 	h.history = append(h.history, op)
 }
 
