@@ -152,13 +152,15 @@ func (m *Manager) expiryWrite(id string, old *revision) *revisionWrite {
 }
 
 // rewriteTombstone returns a tombstone write for a nonexistent document, which fences off any create that is still in
-// flight. An existing tombstone is rewritten unchanged, since a new CAS is enough.
+// flight. An existing tombstone keeps its version, since a new CAS is enough.
 func (m *Manager) rewriteTombstone(id string, old *revision) *revisionWrite {
 	if write := m.expiryWrite(id, old); write != nil {
 		return write
 	}
 	if old != nil && old.Deleted {
-		return m.newWrite(old.Document)
+		next := old.Clone()
+		next.Writes = proto.Remember(next.Writes, proto.Write{Version: m.nextVersion(next), Writer: m.records.Writer})
+		return m.newWrite(next)
 	}
 	write := m.next(id, old, proto.Destroyed, nil)
 	write.Notifications = nil // no event for subscribers
@@ -175,7 +177,7 @@ func (m *Manager) next(id string, old *revision, cause proto.Cause, draft *Draft
 	var events []proto.Notification
 	addEvent := func(cause proto.Cause) {
 		previous := next.Version
-		next.Stamp(m.records.Clock.Next(previous), m.records.Writer)
+		next.Stamp(m.nextVersion(next), m.records.Writer)
 		events = append(events, proto.Event{Key: m.key(id), Cause: cause, Version: next.Version, Previous: previous})
 	}
 	if cause == proto.Created && old != nil && old.Expired(m.records.Now()) {
@@ -197,6 +199,15 @@ func (m *Manager) next(id string, old *revision, cause proto.Cause, draft *Draft
 		write.Durability = store.UpdateDurability(old.Expires, next.Expires)
 	}
 	return write
+}
+
+// nextVersion returns a version above those of d and its writes.
+func (m *Manager) nextVersion(d *proto.Document) proto.Version {
+	highest := d.Version
+	for _, w := range d.Writes {
+		highest = max(highest, w.Version)
+	}
+	return m.records.Clock.Next(highest)
 }
 
 // newWrite returns the write that stores d, without Key and Base.

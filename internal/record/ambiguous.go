@@ -25,7 +25,8 @@ const (
 	maxWait = 5 * time.Second
 )
 
-// Tracked is a value that lists its recent writes, so that an ambiguous write can be found in it.
+// Tracked is a value that lists its recent writes, so that an ambiguous write can be found in it. Every write must
+// add itself to the list, even one that changes nothing else.
 type Tracked interface {
 	Value
 	// Writes returns the last writes of up to proto.MaxWrites nodes, newest last.
@@ -163,14 +164,14 @@ func findWrite[V any](ctx context.Context, records Records[V], w *Write[V]) (*En
 	}
 	writes, mine := writesOf(current.Value), last(w.Value)
 	switch {
-	case w.Base != nil && current.CAS == w.Base.CAS:
-		return nil, open, nil // even if the record lists mine, as it does before it is rewritten unchanged
 	case last(current.Value) == mine:
 		return current, applied, nil
 	case slices.Contains(writes, mine), records.pending().wasApplied(mine.Version):
 		// Return the caller's value rather than the newer one. The caller has not seen the newer changes, so a write
 		// based on that revision would revert them.
 		return &Entry[V]{Value: w.Value, CAS: current.CAS}, overtaken, nil
+	case w.Base != nil && current.CAS == w.Base.CAS:
+		return nil, open, nil
 	// Had this write been applied, it would have replaced this node's earlier entry in the list. A full list evicts the
 	// lowest version first.
 	case len(writes) < proto.MaxWrites, writes[0].Version < mine.Version,

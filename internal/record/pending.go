@@ -33,17 +33,12 @@ func (p *pendingWrites) begin(version proto.Version) {
 	s.waiting = append(s.waiting, version)
 }
 
-// end undoes one call of begin. Several writes in flight can have one version, because a record that is rewritten
-// unchanged keeps it.
+// end removes a write.
 func (p *pendingWrites) end(version proto.Version) {
 	s := p.shard(version)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	i := slices.Index(s.waiting, version)
-	s.waiting = slices.Delete(s.waiting, i, i+1)
-	if !slices.Contains(s.waiting, version) {
-		s.applied = slices.DeleteFunc(s.applied, func(v proto.Version) bool { return v == version })
-	}
+	s.waiting, s.applied = without(s.waiting, version), without(s.applied, version)
 }
 
 // noteApplied marks a pending write as applied. It is a no-op if the write is no longer pending.
@@ -62,4 +57,8 @@ func (p *pendingWrites) wasApplied(version proto.Version) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return slices.Contains(s.applied, version)
+}
+
+func without(versions []proto.Version, version proto.Version) []proto.Version {
+	return slices.DeleteFunc(versions, func(v proto.Version) bool { return v == version })
 }

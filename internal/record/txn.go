@@ -100,8 +100,8 @@ func (tx *Txn) commit(ctx context.Context) error {
 		if len(tx.writes) == 0 {
 			return failed, fmt.Errorf("%w: %v", store.ErrUnavailable, sendErr) // no record could change
 		}
-		// All writes are applied or none, so one record shows the outcome. It must list a new write.
-		witness := max(0, slices.IndexFunc(tx.writes, anyWrite.listsNewWrite))
+		// All writes are applied or none, so one record shows the outcome.
+		witness := max(0, slices.IndexFunc(tx.writes, anyWrite.isTracked))
 		found, err := tx.writes[witness].readBack(ctx, sinceSent)
 		switch {
 		case found == applied, found == overtaken:
@@ -153,7 +153,7 @@ type anyWrite interface {
 	change() store.Change
 	charge() quota.Charge
 	notifications() []proto.Notification
-	listsNewWrite() bool
+	isTracked() bool
 	track() (*pendingWrites, proto.Version)
 	beginFill()
 	endFill(store.CAS, error)
@@ -180,9 +180,7 @@ func (w *Staged[V]) charge() quota.Charge { return w.table.charge(&w.Write) }
 
 func (w *Staged[V]) notifications() []proto.Notification { return notificationsOf(&w.Write) }
 
-func (w *Staged[V]) listsNewWrite() bool {
-	return isTracked(w.Value) && (w.Base == nil || last(w.Base.Value) != last(w.Value))
-}
+func (w *Staged[V]) isTracked() bool { return isTracked(w.Value) }
 
 func (w *Staged[V]) track() (*pendingWrites, proto.Version) {
 	if !isTracked(w.Value) {
