@@ -13,6 +13,10 @@ import (
 // link.knownUntil.
 const MaxLag = 3 * time.Second
 
+// RepeatWithin is the time within which a node must repeat a notification that warns of a future change, such as
+// proto.Unsettled. A staleness barrier covers only past changes, so it cannot make up for the loss of such a warning.
+const RepeatWithin = 600 * time.Millisecond
+
 const (
 	// Once a link's knownUntil is older than pollAfter, the peer is polled for a heartbeat every pollEvery.
 	pollAfter = 2 * time.Second

@@ -29,6 +29,7 @@ type peerHealth struct {
 	// nodes that are not members.
 	unreachable map[proto.Sender]unreachable
 	lastRead    time.Time // when the last successful read of the node records began
+	lastBarrier time.Time // when the staleness barrier was last raised
 	outage      outage
 	waiters     []*waiter
 
@@ -217,6 +218,9 @@ func (h *peerHealth) onHeartbeat(m proto.Heartbeat, at time.Time) (first bool) {
 	}
 	before := link.knownUntil
 	measured := link.onHeartbeat(m, at)
+	if since := link.knownUntil.Sub(h.lastBarrier); 0 < since && since < RepeatWithin {
+		link.knownUntil = h.lastBarrier // the peer may not have repeated its lost warnings yet
+	}
 	confirms := h.noteStore(link, m, at)
 	if first || confirms || link.knownUntil.After(before) && h.dependsOn(before) {
 		h.refresh()
@@ -230,6 +234,13 @@ func (h *peerHealth) onHeartbeat(m proto.Heartbeat, at time.Time) (first bool) {
 		}
 	}
 	return first
+}
+
+// noteBarrier records that the staleness barrier is about to be raised.
+func (h *peerHealth) noteBarrier(now time.Time) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.lastBarrier = now
 }
 
 // replacedBy returns the incarnations that onHeartbeat will mark as replaced at the next heartbeat from peer.

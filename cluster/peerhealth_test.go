@@ -79,6 +79,23 @@ func TestInSyncExpiresAfterEchoedHeartbeat(t *testing.T) {
 	}
 }
 
+// A peer that fails right after a barrier may not have repeated a lost warning, whose write can land at any time.
+func TestInSyncCountsFromBarrierUntilWarningsAreRepeated(t *testing.T) {
+	for wait := 100 * time.Millisecond; wait < 2*RepeatWithin; wait += 100 * time.Millisecond {
+		p := newPair()
+		p.self.noteBarrier(start)
+		p.now = start.Add(wait)
+		p.receive(p.send(true))
+		p.receive(p.send(false))
+		if !p.self.inSync(p.now) {
+			t.Errorf("heartbeat %s after the barrier: inSync() = false at once, want true", wait)
+		}
+		if got, want := p.self.inSync(start.Add(MaxLag)), wait >= RepeatWithin; got != want {
+			t.Errorf("heartbeat %s after the barrier: inSync() = %t at the staleness bound, want %t", wait, got, want)
+		}
+	}
+}
+
 func TestInSyncRequiresEcho(t *testing.T) {
 	p := newPair()
 	p.receive(p.send(false))

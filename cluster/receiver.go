@@ -150,6 +150,7 @@ func (r *receiver) receiveBatch(b proto.Batch, at time.Time) {
 
 // raiseBarrier raises the staleness barrier.
 func (r *receiver) raiseBarrier(reason string) {
+	r.health.noteBarrier(r.now())
 	r.handler.RaiseBarrier(reason)
 	r.raised = true
 	r.stats.addReason(r.stats.Barriers, reason)

@@ -7,7 +7,8 @@ import (
 )
 
 const (
-	// watchInterval is how often the engine looks at the store's health and repeats its unsettled writes.
+	// watchInterval is how often the engine looks at the store's health and repeats its unsettled writes. It is less
+	// than cluster.RepeatWithin.
 	watchInterval = 500 * time.Millisecond
 	// repeatInterval separates the barriers after a node's failure. Together with watchInterval, it is less than
 	// cluster.MaxLag.
