@@ -108,7 +108,9 @@ func (c *Cluster) Start(services Services) error {
 	}
 	c.attach(services)
 	conf := c.configure(c.opts)
-	if c.memberlist, err = memberlist.Create(conf); err != nil {
+	c.memberlist, err = memberlist.Create(conf)
+	c.transport.listen(c.accept) // Shutdown needs it too
+	if err != nil {
 		return errors.Join(fmt.Errorf("start membership: %w", err), conf.Transport.Shutdown())
 	}
 	c.address = c.memberlist.LocalNode().Address()

@@ -59,7 +59,7 @@ type guardedTransport struct {
 	tasks   task.Group
 }
 
-// newTransport starts reading from the network. If memberlist then fails to start, the caller must call Shutdown,
+// newTransport returns a transport that does not read yet. If memberlist fails to start, the caller must call Shutdown,
 // because memberlist does not.
 func (c *Cluster) newTransport(logger *log.Logger) *guardedTransport {
 	t := &guardedTransport{
@@ -70,13 +70,23 @@ func (c *Cluster) newTransport(logger *log.Logger) *guardedTransport {
 	switch {
 	case c.opts.Transport != nil:
 		t.Transport = c.opts.Transport
-		t.tasks.Go(func() { t.forward(c.accept) })
 	case c.opts.Socket != nil:
 		t.Transport = socketTransport{socket: c.opts.Socket}
-		t.tasks.Go(func() { t.readPackets(c.opts.Socket.udp) })
-		t.tasks.Go(func() { t.acceptStreams(c.opts.Socket.streams, c.accept) })
 	}
 	return t
+}
+
+// listen starts reading from the network. Call it after memberlist.Create, which accepts joins before it lists its own
+// node: a peer that is already waiting would join successfully, and learn of no member.
+func (t *guardedTransport) listen(accept acceptFunc) {
+	switch network := t.Transport.(type) {
+	case alone:
+	case socketTransport:
+		t.tasks.Go(func() { t.readPackets(network.socket.udp) })
+		t.tasks.Go(func() { t.acceptStreams(network.socket.streams, accept) })
+	default:
+		t.tasks.Go(func() { t.forward(accept) })
+	}
 }
 
 // forward reads from an [Options.Transport].
