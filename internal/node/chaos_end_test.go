@@ -46,6 +46,8 @@ func (s *simulation) wantNothingLeft() {
 		return
 	}
 	s.ending.Wait()
+	time.Sleep(lag) // until then, a node may be in sync with a peer whose connection is about to be dropped
+	s.heal()
 	s.endSessions()
 	s.endDocuments()
 	// Gossiping for that long would take too much CPU time. The jump fires no timer, so those must have been canceled.
