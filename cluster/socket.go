@@ -192,9 +192,6 @@ func (c *inbound) Read(p []byte) (int, error) {
 	return copy(p, c.first[:]), nil
 }
 
-// SetLinger forwards to [net.TCPConn.SetLinger].
-func (c *inbound) SetLinger(sec int) error { return c.Conn.(*net.TCPConn).SetLinger(sec) }
-
 // descriptor returns the connection's file descriptor, only for polling.
 func (c *inbound) descriptor() (descriptor uintptr) {
 	if raw, err := c.Conn.(*net.TCPConn).SyscallConn(); err == nil {

@@ -28,6 +28,8 @@ const (
 	reconnectPause = 250 * time.Millisecond
 	// mapInterval is how often gocb asks one of the servers, in turn, whether the cluster map has changed.
 	mapInterval = 500 * time.Millisecond
+	// closeTimeout limits the wait for gocb to close its connections.
+	closeTimeout = 5 * time.Second
 	// connections is the number of connections to each server.
 	connections = 4
 	// queueLength bounds the operations waiting for a connection. Excess operations fail with gocb.ErrOverload.
@@ -36,12 +38,26 @@ const (
 	bufferBytes = 64 << 10
 )
 
-// client is gocb's connection to the cluster. It reconnects by itself.
+// client is gocb's connection to the cluster. It reconnects by itself, unless a connection is silent.
 type client struct {
 	cluster    *gocb.Cluster
 	collection *gocb.Collection
 	agent      *gocbcore.Agent
 	servers    *watcher // nil until the bucket has been verified
+	suspects   suspects
+}
+
+// close disconnects. gocb waits for a write to a silent connection until TCP gives up, so after closeTimeout it is left
+// to finish in the background.
+func (c *client) close() error {
+	closed := make(chan error, 1)
+	go func() { closed <- c.cluster.Close(nil) }()
+	select {
+	case err := <-closed:
+		return err
+	case <-time.After(closeTimeout):
+		return nil
+	}
 }
 
 func newDialer(opts Options) (direct.Dialer, error) {
@@ -78,16 +94,36 @@ func (s *Store) connect(ctx context.Context) (*client, error) {
 	if err != nil {
 		return nil, err
 	}
-	cluster, err := gocb.Connect(s.connectionString(), s.clusterOptions())
+	c, err := s.newClient(ctx, s.opts.Hosts, s.verify)
 	if err != nil {
 		return nil, err
 	}
-	c := &client{cluster: cluster}
-	if err := s.openBucket(ctx, c); err != nil {
-		_ = cluster.Close(nil) // it was never used
+	m, err := readClusterMap(c.agent)
+	if err == nil {
+		err = s.verifySettings(ctx, c.agent, m)
+	}
+	if err != nil {
+		_ = c.close() // it was never used
 		return nil, err
 	}
 	c.servers = newWatcher(c.agent, s.dialer, &s.lineage, s.opts)
+	return c, nil
+}
+
+// A verifyFunc checks one server of m.
+type verifyFunc func(ctx context.Context, conn *direct.Conn, bucket *gocb.Bucket, m clusterMap, server int) error
+
+// newClient starts gocb, and opens the bucket.
+func (s *Store) newClient(ctx context.Context, seeds []string, verify verifyFunc) (*client, error) {
+	cluster, err := gocb.Connect(s.connectionString(seeds), s.clusterOptions())
+	if err != nil {
+		return nil, err
+	}
+	c := &client{cluster: cluster, suspects: suspects{since: map[string]time.Time{}}}
+	if err := s.openBucket(ctx, c, verify); err != nil {
+		_ = c.close() // it was never used
+		return nil, err
+	}
 	return c, nil
 }
 
@@ -104,8 +140,8 @@ func (s *Store) resolveSeeds() (seeds []string, err error) {
 	return seeds, err
 }
 
-// openBucket waits for the cluster map, and verifies the bucket.
-func (s *Store) openBucket(ctx context.Context, c *client) error {
+// openBucket waits for the cluster map, and verifies a majority of its servers.
+func (s *Store) openBucket(ctx context.Context, c *client, verify verifyFunc) error {
 	bucket := c.cluster.Bucket(s.opts.Bucket)
 	c.collection = bucket.Scope(s.opts.Scope).Collection(s.opts.Collection)
 	var err error
@@ -119,7 +155,7 @@ func (s *Store) openBucket(ctx context.Context, c *client) error {
 	// One server is not enough: after its failover, it may still serve an old map and old documents.
 	quorum := len(m.servers)/2 + 1
 	err = s.onServers(ctx, m.servers, quorum, func(ctx context.Context, conn *direct.Conn, server int) error {
-		return s.verify(ctx, conn, bucket, m, server)
+		return verify(ctx, conn, bucket, m, server)
 	})
 	if err != nil {
 		return err
@@ -128,7 +164,7 @@ func (s *Store) openBucket(ctx context.Context, c *client) error {
 		return fmt.Errorf("server %s, on which the client library looks up the collection, does not respond: %s",
 			m.servers[0], serverAdvice)
 	}
-	return s.verifySettings(ctx, c.agent, m)
+	return nil
 }
 
 // cacheCollectionID makes gocb look up the collection now. It asks only the first server, without which every operation
@@ -181,7 +217,7 @@ func (s *Store) onServers(
 	return cmp.Or(errs...)
 }
 
-func (s *Store) connectionString() string {
+func (s *Store) connectionString(seeds []string) string {
 	query := url.Values{
 		"kv_pool_size":         {strconv.Itoa(connections)},
 		"kv_buffer_size":       {strconv.Itoa(bufferBytes)},
@@ -195,7 +231,7 @@ func (s *Store) connectionString() string {
 	if s.opts.Network != "" {
 		query.Set("network", s.opts.Network)
 	}
-	return s.opts.seeds() + "?" + query.Encode()
+	return Options{TLS: s.opts.TLS, Hosts: seeds}.seeds() + "?" + query.Encode()
 }
 
 func (s *Store) clusterOptions() gocb.ClusterOptions {

@@ -50,6 +50,7 @@ func execute[T any](ctx context.Context, s *Store, op operation[T]) (T, error) {
 			defer func() { end(err) }()
 		}
 		if result, err = op.send(c.collection); err != nil {
+			c.suspects.observe(err)
 			err = route.observe(op.id, op.durable, op.failed(err))
 		}
 	})

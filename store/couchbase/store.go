@@ -69,7 +69,10 @@ func Open(ctx context.Context, opts Options) (*Store, error) {
 	s.shutDown = sync.OnceValue(s.end)
 	s.open, s.stop = context.WithCancel(context.Background())
 	verdict := make(chan error, 1)
-	s.running.Go(func() { s.keepConnecting(verdict) })
+	s.running.Go(func() {
+		s.keepConnecting(verdict)
+		s.replaceSilentClients()
+	})
 
 	select {
 	case err = <-verdict:
@@ -149,7 +152,7 @@ func (s *Store) end() error {
 		return nil
 	}
 	c.servers.close()
-	if err := c.cluster.Close(nil); err != nil {
+	if err := c.close(); err != nil {
 		return fmt.Errorf("close store %s: %w", s.opts, err)
 	}
 	return nil

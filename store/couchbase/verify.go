@@ -82,6 +82,12 @@ func (s *Store) verify(ctx context.Context, conn *direct.Conn, bucket *gocb.Buck
 	return nil
 }
 
+// verifyMap is the verifyFunc that checks only the map.
+func verifyMap(ctx context.Context, conn *direct.Conn, _ *gocb.Bucket, m clusterMap, _ int) error {
+	_, err := verifyConfig(ctx, conn, m)
+	return err
+}
+
 // verifyConfig checks that the server knows no newer map than m, and returns the UID of the current manifest.
 func verifyConfig(ctx context.Context, conn *direct.Conn, m clusterMap) (manifestUID uint64, err error) {
 	var config struct {

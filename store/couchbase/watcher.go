@@ -28,7 +28,7 @@ const (
 // watcher follows gocb's cluster map, and probes each of its servers on a direct connection. It is safe for concurrent
 // use.
 type watcher struct {
-	agent   *gocbcore.Agent
+	agent   atomic.Pointer[gocbcore.Agent] // of the current client
 	dialer  direct.Dialer
 	lineage *lineage
 	opts    Options
@@ -42,7 +42,8 @@ type watcher struct {
 }
 
 func newWatcher(agent *gocbcore.Agent, dialer direct.Dialer, lineage *lineage, opts Options) *watcher {
-	w := &watcher{agent: agent, dialer: dialer, lineage: lineage, opts: opts}
+	w := &watcher{dialer: dialer, lineage: lineage, opts: opts}
+	w.agent.Store(agent)
 	w.open, w.cancel = context.WithCancel(context.Background())
 	w.current.Store(&topology{})
 	w.topology()
@@ -56,16 +57,16 @@ func (w *watcher) close() {
 
 // topology returns the map by which gocb routes at this moment.
 func (w *watcher) topology() *topology {
-	if t := w.current.Load(); t.isCurrent(w.agent) {
+	if t := w.current.Load(); t.isCurrent(w.agent.Load()) {
 		return t
 	}
 	w.updating.Lock()
 	defer w.updating.Unlock()
 	old := w.current.Load()
-	if old.isCurrent(w.agent) {
+	if old.isCurrent(w.agent.Load()) {
 		return old
 	}
-	m, err := readClusterMap(w.agent)
+	m, err := readClusterMap(w.agent.Load())
 	if err != nil {
 		return old
 	}
@@ -100,7 +101,7 @@ func (w *watcher) route(ctx context.Context, id string) *topology {
 	}
 	key, _ := t.keyOn(active)
 	for replica, server := range t.chains[t.vbucket(key)][1:] {
-		if server != noServer && t.states[server].isUp() && t.isCurrent(w.agent) {
+		if server != noServer && t.states[server].isUp() && t.isCurrent(w.agent.Load()) {
 			w.readReplica(ctx, key, 1+replica)
 		}
 	}
@@ -110,11 +111,12 @@ func (w *watcher) route(ctx context.Context, id string) *topology {
 // readReplica reads a document from its nth replica, and discards the result.
 func (w *watcher) readReplica(ctx context.Context, id string, n int) {
 	done := make(chan struct{})
+	discard := func(*gocbcore.GetReplicaResult, error) { close(done) }
 	opts := gocbcore.GetOneReplicaOptions{
 		ScopeName: w.opts.Scope, CollectionName: w.opts.Collection, Key: []byte(id), ReplicaIdx: n,
 		Deadline: time.Now().Add(w.opts.KVTimeout),
 	}
-	if _, err := w.agent.GetOneReplica(opts, func(*gocbcore.GetReplicaResult, error) { close(done) }); err != nil {
+	if _, err := w.agent.Load().GetOneReplica(opts, discard); err != nil {
 		return
 	}
 	select {

@@ -39,6 +39,7 @@ type member struct {
 	failed <-chan struct{}
 
 	abandoned atomic.Int32 // see maxAbandoned
+	closeIdle func()       // see repairTransports
 
 	trusted []string // fingerprints of the secrets accepted from peers
 	shown   string   // fingerprint of the secret behind its own certificate
@@ -64,7 +65,9 @@ func (s *nodeStore) startMember(peers, token, state string) (*member, error) {
 			close(failed)
 		})
 	})
-	config := newConfig(memberDir(s.dir), certificates, logger)
+	repaired := make(chan struct{})
+	defer close(repaired)
+	config := newConfig(memberDir(s.dir), certificates, holdStreams(logger, repaired))
 	config.Name = s.peering.Node
 	self := url.URL{Scheme: "https", Host: s.peering.Address}
 	config.AdvertisePeerUrls, config.AdvertiseClientUrls = []url.URL{self}, []url.URL{self}
@@ -99,6 +102,9 @@ func (s *nodeStore) startMember(peers, token, state string) (*member, error) {
 	})
 	if err != nil {
 		return nil, fmt.Errorf("start the store: %w", err)
+	}
+	if m.closeIdle, err = repairTransports(m.etcd.Server); err != nil {
+		s.logger.Warn("a silent connection between members may stop the store for minutes", zap.Error(err))
 	}
 	// Not in the call above, which may go on after the member has failed.
 	s.listener.Serve(m.untilStopped(peerHandler), clientServer)
@@ -201,6 +207,7 @@ func (m *member) close() {
 		defer close(closed)
 		m.etcd.Close()
 		m.client.Close()
+		m.closeIdle()
 	}()
 	select {
 	case <-closed:

@@ -253,10 +253,6 @@ func (s *nodeStore) pollMembers(
 			p.Leaving = s.leaving.Load() != nil
 			p.Departed = p.Departed && p.Leaving
 		case update(p, replies, applied):
-			// Reset the streams of a member that has missed two rounds.
-			if before := find(known, p.ID); before.Away >= checkInterval && s.listener != nil {
-				s.listener.ResetStreams(p.ID)
-			}
 			lastContact[p.ID] = now
 		default:
 			first := lastContact[p.ID].IsZero()

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"net"
 	"slices"
 	"strings"
 	"time"
@@ -12,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"klatch/internal/clock"
+	"klatch/internal/platform/silence"
 	"klatch/store"
 )
 
@@ -59,6 +61,14 @@ func parse(url string) (store.Connector, error) {
 	// A standby may lag, so reads also go to the primary, whatever the URL says.
 	config.ConnConfig.ValidateConnect = pgconn.ValidateConnectTargetSessionAttrsReadWrite
 	config.ConnConfig.ConnectTimeout = cmp.Or(config.ConnConfig.ConnectTimeout, defaultTimeout)
+	dial := config.ConnConfig.DialFunc
+	config.ConnConfig.DialFunc = func(ctx context.Context, network, address string) (net.Conn, error) {
+		conn, err := dial(ctx, network, address)
+		if err == nil { // otherwise each silent connection in the pool would cost an operation its time
+			silence.Detect(conn, max(silence.Limit, 2*c.timeout))
+		}
+		return conn, err
+	}
 	parameters["application_name"] = cmp.Or(parameters["application_name"], "klatch")
 	return c, nil
 }

@@ -64,6 +64,10 @@ var faults = []action{
 			}
 		}),
 	},
+	{name: "open connections die silently", run: func(s *site) {
+		victim := s.anyVictim()
+		s.silenceConnections(pick(s, s.nodes(), []*machine{victim})...)
+	}},
 
 	{name: "hung disk", stores: onCluster | onSQLite, run: func(s *site) {
 		thaw := s.victimDisk().freeze()

@@ -29,6 +29,9 @@ const writeTimeout = 5 * time.Second
 // down, etcd opens extra connections that it never closes. Its probes and the state polls are more frequent than this.
 const idleTimeout = 15 * time.Second
 
+// streamPrefix is the path prefix of the long-lived responses in which etcd streams Raft messages to a peer.
+const streamPrefix = "/raft/stream/"
+
 // streamWait is how long a request for a Raft stream waits for the member to start. After a refusal, each other member
 // opens 20 new connections a second. On a small machine, their handshakes take the CPU time that the start needs.
 const streamWait = 2 * time.Second
@@ -50,7 +53,6 @@ type Listener struct {
 	peers   *connqueue.Listener
 	http    http.Server
 	member  atomic.Pointer[served] // nil while this node has no member
-	streams streams
 	serving sync.WaitGroup
 }
 
@@ -83,14 +85,12 @@ func Listen(from net.Listener, secrets func() []secret.Secret, state func() Stat
 	})
 	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
 		if member := l.memberFor(r); member != nil {
-			defer l.streams.track(r)()
 			member.servePeer(w, r)
 			return
 		}
 		http.Error(w, "this node has no member of the store", http.StatusServiceUnavailable)
 	})
 	l.http.Handler = mux
-	l.http.ConnContext = withConn
 	l.http.IdleTimeout = idleTimeout
 	l.serving.Go(l.accept)
 	l.serving.Go(func() { _ = l.http.Serve(l.peers) }) // returns after Close

@@ -16,6 +16,7 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
 
+	"klatch/internal/platform/silence"
 	"klatch/internal/secret"
 	"klatch/store/etcd"
 )
@@ -79,7 +80,11 @@ func (n *Network) dial(ctx context.Context, address, protocol string) (net.Conn,
 	}
 	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
 	defer cancel()
-	return (&tls.Dialer{Config: config}).DialContext(ctx, "tcp", address)
+	conn, err := (&tls.Dialer{Config: config}).DialContext(ctx, "tcp", address)
+	if err == nil {
+		silence.Detect(conn.(*tls.Conn).NetConn(), silence.Limit)
+	}
+	return conn, err
 }
 
 // Connect returns an etcd client of the members at these addresses. It does not wait for a connection.

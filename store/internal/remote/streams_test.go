@@ -7,7 +7,6 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os"
-	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -18,7 +17,7 @@ import (
 )
 
 // listen serves peers as a member's peer handler. get requests a path and returns the response body.
-func listen(t *testing.T, peers http.HandlerFunc) (listener *Listener, get func(path string) io.Reader) {
+func listen(t *testing.T, peers http.HandlerFunc) (get func(path string) io.Reader) {
 	socket, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -29,7 +28,7 @@ func listen(t *testing.T, peers http.HandlerFunc) (listener *Listener, get func(
 	t.Cleanup(listener.Close)
 	t.Cleanup(network.Close)
 	listener.Serve(peers, grpc.NewServer())
-	return listener, func(path string) io.Reader {
+	return func(path string) io.Reader {
 		response, err := network.http.Get("https://" + socket.Addr().String() + path)
 		if err != nil {
 			t.Fatal(err)
@@ -42,7 +41,7 @@ func listen(t *testing.T, peers http.HandlerFunc) (listener *Listener, get func(
 func TestListenerFailsWritesToAMemberThatDoesNotRead(t *testing.T) {
 	t.Parallel()
 	failed := make(chan error, 1)
-	_, get := listen(t, func(w http.ResponseWriter, _ *http.Request) {
+	get := listen(t, func(w http.ResponseWriter, _ *http.Request) {
 		var err error
 		for block := make([]byte, 1<<16); err == nil; {
 			_, err = w.Write(block)
@@ -76,27 +75,4 @@ func TestListenerHoldsOnlyStreamRequestsUntilTheMemberStarts(t *testing.T) {
 			t.Errorf("member for a stream = %v, want the one that has started meanwhile", got)
 		}
 	})
-}
-
-func TestResetStreamsResetsOnlyThatMembersStreams(t *testing.T) {
-	finish := make(chan struct{})
-	listener, get := listen(t, func(w http.ResponseWriter, _ *http.Request) {
-		w.(http.Flusher).Flush()
-		<-finish
-	})
-
-	want := map[string]error{
-		"/raft/stream/message/a1": syscall.ECONNRESET, "/raft/stream/message/b2": nil, "/raft/snapshot/a1": nil,
-	}
-	bodies := map[string]io.Reader{}
-	for path := range want {
-		bodies[path] = get(path)
-	}
-	listener.ResetStreams(0xa1)
-	close(finish)
-	for path, body := range bodies {
-		if _, err := io.ReadAll(body); !errors.Is(err, want[path]) {
-			t.Errorf("read %s: got %v, want %v", path, err, want[path])
-		}
-	}
 }

@@ -67,6 +67,10 @@ func (c *connection) dispatch(p *memd.Packet) {
 		Command: p.Command, Key: string(p.Key), Collection: p.CollectionID, CAS: p.Cas, Value: p.Value,
 		Durable: level != 0, Level: level,
 	})
+	if action.Fault == Silence {
+		<-c.ctx.Done()
+		return
+	}
 	if isBootstrap(p.Command) || !c.selected {
 		// These commands depend on the connection's state, so they run in order even when delayed.
 		c.fulfil(p, action, func() reply { return c.bootstrap(p) })

@@ -58,6 +58,8 @@ const (
 	CloseBefore
 	// Refuse rejects the request with Action.Status.
 	Refuse
+	// Silence stops reading from the connection, and leaves it open.
+	Silence
 )
 
 // Action specifies what happens to one request. The zero value handles it normally.

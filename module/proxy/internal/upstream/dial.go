@@ -11,6 +11,8 @@ import (
 	"strings"
 	"sync/atomic"
 	"time"
+
+	"klatch/internal/platform/silence"
 )
 
 const (
@@ -82,6 +84,10 @@ func (c *Client) connect(ctx context.Context, _, hostPort string) (net.Conn, err
 	if err := secure.HandshakeContext(handshake); err != nil {
 		conn.Close()
 		return nil, dialError{err}
+	}
+	// A request that times out closes an HTTP/1 connection, but an HTTP/2 connection would get the next ones too.
+	if secure.ConnectionState().NegotiatedProtocol == "h2" {
+		silence.Detect(conn, silence.Limit)
 	}
 	return secure, nil
 }

@@ -1,0 +1,58 @@
+package couchbase
+
+import (
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	"go.uber.org/zap"
+	"go.uber.org/zap/zaptest/observer"
+
+	"klatch/internal/testkit"
+	"klatch/store"
+	"klatch/test/couchbase/cbnode"
+)
+
+func TestSilentConnectionsAreReplaced(t *testing.T) {
+	testkit.Integration(t)
+	t.Parallel()
+	const all = 4 // the connections to a server
+	for _, silent := range []int32{1, all} {
+		t.Run(fmt.Sprint(silent, " of ", all), func(t *testing.T) {
+			t.Parallel()
+			node := startNode(t, cbnode.Options{Servers: 3, Replicas: 2})
+			core, log := observer.New(zap.WarnLevel)
+			o := options(t, node, "start-wait=20s&scope=klatch&collection=records")
+			o.Logger = zap.New(core)
+			s := open(t, o)
+			put := func(bytes int) error {
+				_, err := s.Put(t.Context(), key("a"), make([]byte, bytes), hourly(store.Any))
+				return err
+			}
+			testkit.Eventually(t, maxWait, func() error { return put(1) })
+
+			var reads atomic.Int32
+			node.SetHook(func(r cbnode.Request) cbnode.Action {
+				if r.Reads() && r.Key == key("a").Wire() && reads.Add(1) <= silent {
+					return cbnode.Action{Fault: cbnode.Silence}
+				}
+				return cbnode.Action{}
+			})
+			var reading sync.WaitGroup
+			for range 100 {
+				reading.Go(func() { _, _ = s.Get(t.Context(), key("a")) })
+			}
+			reading.Wait()
+			_ = put(16 << 20) // more than the socket takes, so that gocb cannot close it
+
+			testkit.Eventually(t, maxWait, func() error {
+				if log.FilterMessageSnippet("connection was silent").Len() == 0 {
+					return errors.New("the log does not mention a silent connection")
+				}
+				return put(1)
+			})
+		})
+	}
+}
