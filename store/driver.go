@@ -63,7 +63,8 @@ type FileConn interface {
 // OpenOptions are the options that a node passes to a driver along with the URL. Drivers ignore those they do not need.
 type OpenOptions struct {
 	// User and Password are the database credentials. They must not appear in URLs, logs or errors.
-	User, Password string
+	User     string
+	Password Password
 
 	// Now is the clock used for record expiry. It is ignored if the database server expires records itself.
 	Now func() time.Time

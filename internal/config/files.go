@@ -6,6 +6,9 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"sync/atomic"
+
+	"go.uber.org/zap"
 
 	"klatch/internal/secret"
 	"klatch/internal/storage/encryption"
@@ -43,6 +46,30 @@ func (c *Config) ReadStorePassword() (string, error) {
 		return "", fmt.Errorf("%s: %s is empty", c.Ref("store.password-file"), c.StorePasswordFile)
 	}
 	return password, nil
+}
+
+// FollowStorePassword is like ReadStorePassword, but its result reads the file again at each call. While that fails, as
+// in the middle of an update, it returns the last password. The logger may be nil.
+func (c *Config) FollowStorePassword(logger *zap.Logger) (store.Password, error) {
+	first, err := c.ReadStorePassword()
+	if err != nil {
+		return nil, err
+	}
+	var last atomic.Pointer[string]
+	last.Store(&first)
+	var failing atomic.Bool
+	return func() string {
+		password, err := c.ReadStorePassword()
+		failedBefore := failing.Swap(err != nil)
+		if err == nil {
+			last.Store(&password)
+			return password
+		}
+		if !failedBefore && logger != nil {
+			logger.Warn("cannot read the store password; using the previous one", zap.Error(err))
+		}
+		return *last.Load()
+	}, nil
 }
 
 // StoreDir returns the store's data directory, which is empty for an in-memory store. local is false for a remote

@@ -39,7 +39,7 @@ func openStore(
 	if err != nil {
 		return nil, fmt.Errorf("%w: store: %w", config.ErrInvalid, err)
 	}
-	password, err := cfg.ReadStorePassword()
+	password, err := cfg.FollowStorePassword(opts.Logger)
 	if err != nil {
 		return nil, config.Invalid(err)
 	}

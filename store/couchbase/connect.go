@@ -3,13 +3,10 @@ package couchbase
 import (
 	"cmp"
 	"context"
-	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
 	"net/url"
-	"os"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -58,24 +55,6 @@ func (c *client) close() error {
 	case <-time.After(closeTimeout):
 		return nil
 	}
-}
-
-func newDialer(opts Options) (direct.Dialer, error) {
-	dialer := direct.Dialer{User: opts.User, Password: opts.Password, Bucket: opts.Bucket}
-	if opts.TLS {
-		dialer.TLS = &tls.Config{}
-	}
-	if opts.CAFile != "" {
-		pem, err := os.ReadFile(opts.CAFile)
-		if err != nil {
-			return dialer, fmt.Errorf("ca-file: %w", err)
-		}
-		dialer.TLS.RootCAs = x509.NewCertPool()
-		if !dialer.TLS.RootCAs.AppendCertsFromPEM(pem) {
-			return dialer, fmt.Errorf("ca-file: %s holds no PEM certificate", opts.CAFile)
-		}
-	}
-	return dialer, nil
 }
 
 // connect makes one attempt to connect to the cluster and to verify the bucket. It starts gocb only after a direct
@@ -236,7 +215,7 @@ func (s *Store) connectionString(seeds []string) string {
 
 func (s *Store) clusterOptions() gocb.ClusterOptions {
 	options := gocb.ClusterOptions{
-		Authenticator: gocb.PasswordAuthenticator{Username: s.opts.User, Password: s.opts.Password},
+		Authenticator: authenticator{gocb.PasswordAuthenticator{Username: s.opts.User}, s.opts.Password},
 		TimeoutsConfig: gocb.TimeoutsConfig{
 			ConnectTimeout:   s.opts.ConnectTimeout,
 			KVTimeout:        s.opts.KVTimeout,
@@ -252,8 +231,8 @@ func (s *Store) clusterOptions() gocb.ClusterOptions {
 		CompressionConfig:    gocb.CompressionConfig{Disabled: true},
 		CircuitBreakerConfig: gocb.CircuitBreakerConfig{Disabled: true},
 	}
-	if s.opts.TLS {
-		options.SecurityConfig.TLSRootCAs = s.dialer.TLS.RootCAs
+	if s.opts.CAFile != "" {
+		options.InternalConfig.TLSRootCAProvider = s.opts.rootsForGocb
 	}
 	return options
 }

@@ -35,7 +35,8 @@ type Options struct {
 	Bucket, Scope, Collection string
 
 	// User and Password are the cluster credentials. They never appear in URLs, logs or errors.
-	User, Password string
+	User     string
+	Password store.Password
 
 	// TLS enables encrypted connections. CAFile is a PEM file of trusted CA certificates; the default is the system
 	// pool.
@@ -130,7 +131,7 @@ func (o Options) validate() error {
 		return refuse("scope %q, collection %q: use letters, digits, _, - and %%, at most 251", o.Scope, o.Collection)
 	case o.Durability != Full && o.Durability != Fast:
 		return refuse("durability %q: use %s or %s", o.Durability, Full, Fast)
-	case o.User == "" || o.Password == "":
+	case o.User == "" || o.Password.Current() == "":
 		return refuse("no user or no password given: " + whereCredentials)
 	case o.Network != "" && o.Network != "default" && o.Network != "external":
 		return refuse("network %q: use default or external", o.Network)

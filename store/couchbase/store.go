@@ -58,8 +58,11 @@ func Open(ctx context.Context, opts Options) (*Store, error) {
 		return nil, err
 	}
 	s := &Store{opts: opts, logger: opts.Logger.Named("couchbase").With(zap.Stringer("store", opts))}
-	if s.dialer, err = newDialer(opts); err != nil {
+	if _, err := opts.readRoots(); err != nil {
 		return nil, fmt.Errorf("open store %s: %w", opts, err)
+	}
+	s.dialer = direct.Dialer{
+		User: opts.User, Password: opts.Password, Bucket: opts.Bucket, TLS: opts.TLS, Roots: opts.readRoots,
 	}
 	s.scanner = rangescan.New(rangescan.Options{
 		Dialer: s.dialer, Collection: opts.Scope + "." + opts.Collection, Owners: s.owners,

@@ -35,7 +35,7 @@ func TestParseURL(t *testing.T) {
 			t.Errorf("ParseURL(%q) = %+v, %v, want %+v", text, got, err, want)
 			continue
 		}
-		got.User, got.Password, got.CAFile = "u", "p", ""
+		got.User, got.Password, got.CAFile = "u", store.FixedPassword("p"), ""
 		if _, err := got.withDefaults(); err != nil {
 			t.Errorf("withDefaults for %s: %v", text, err)
 		}
@@ -75,7 +75,7 @@ func TestParseURLRejectsInvalid(t *testing.T) {
 	} {
 		o, err := ParseURL(text)
 		if err == nil {
-			o.User, o.Password = "u", "p"
+			o.User, o.Password = "u", store.FixedPassword("p")
 			_, err = o.withDefaults()
 		}
 		if text == "couchbase://::1/b" {
@@ -94,7 +94,7 @@ func TestParseURLRejectsInvalid(t *testing.T) {
 }
 
 func TestOptionsRequireCredentials(t *testing.T) {
-	for _, o := range []Options{{User: "u"}, {Password: "p"}} {
+	for _, o := range []Options{{User: "u"}, {Password: store.FixedPassword("p")}} {
 		o.Hosts, o.Bucket = []string{"h"}, "b"
 		_, err := o.withDefaults()
 		if !errors.Is(err, store.ErrInvalid) || !strings.Contains(err.Error(), "KLATCH_STORE_USER") {
@@ -109,10 +109,10 @@ func TestOptionsFormatOmitsPassword(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	o.User, o.Password = "u", "hunter2"
+	o.User, o.Password = "u", store.FixedPassword("hunter2")
 	for _, format := range []string{"%v", "%+v", "%s", "%#v", "%q"} {
 		shown := fmt.Sprintf(format, o)
-		if strings.Contains(shown, o.Password) || !strings.Contains(shown, url) {
+		if strings.Contains(shown, "hunter2") || !strings.Contains(shown, url) {
 			t.Errorf("Sprintf(%q) = %s, want the URL without the password", format, shown)
 		}
 	}
@@ -120,7 +120,9 @@ func TestOptionsFormatOmitsPassword(t *testing.T) {
 
 func TestOpenRejectsInvalidCAFile(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "ca.pem")
-	o := Options{Hosts: []string{"h"}, Bucket: "b", User: "u", Password: "p", TLS: true, CAFile: path}
+	o := Options{
+		Hosts: []string{"h"}, Bucket: "b", User: "u", Password: store.FixedPassword("p"), TLS: true, CAFile: path,
+	}
 	if _, err := Open(t.Context(), o); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("Open with a missing CA file = %v, want ErrNotExist", err)
 	}

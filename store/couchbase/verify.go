@@ -198,7 +198,7 @@ func (s *Store) readSettings(ctx context.Context, agent *gocbcore.Agent, path st
 	if err != nil {
 		return err
 	}
-	request.SetBasicAuth(s.opts.User, s.opts.Password)
+	request.SetBasicAuth(s.opts.User, s.opts.Password.Current())
 	response, err := agent.HTTPClient().Do(request)
 	if err != nil {
 		return err

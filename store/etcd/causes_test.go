@@ -63,7 +63,7 @@ func TestErrorsNameTheCause(t *testing.T) {
 	} {
 		for _, user := range []string{"", "app"} {
 			cases.Go(func() {
-				s, err := connect(t, c.url, store.OpenOptions{User: user, Password: user})
+				s, err := connect(t, c.url, store.OpenOptions{User: user, Password: store.FixedPassword(user)})
 				if err != nil {
 					t.Errorf("%s: Open() = %v, want a store that keeps trying", name, err)
 					return

@@ -17,6 +17,7 @@ import (
 	"go.uber.org/zap/zapcore"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
+	"google.golang.org/grpc/credentials"
 
 	"klatch/internal/clock"
 	"klatch/store"
@@ -54,19 +55,25 @@ func (a *address) Open(ctx context.Context, opts store.OpenOptions) (store.Conn,
 	}
 	logger := cmp.Or(opts.Logger, zap.NewNop())
 	config := clientv3.Config{
-		Endpoints: a.hosts, TLS: secured, Username: opts.User, Password: opts.Password,
+		Endpoints: a.hosts, TLS: secured, Username: opts.User, Password: opts.Password.Current(),
 		DialTimeout:          2 * time.Second,
 		DialKeepAliveTime:    10 * time.Second, // gRPC's minimum
-		DialKeepAliveTimeout: 2 * time.Second,
+		DialKeepAliveTimeout: 2 * time.Second,  // on Linux, also the limit for unacknowledged data
 		MaxCallSendMsgSize:   store.MaxValueBytes + 1<<20,
 		// Suppress warnings: the store retries failed requests and returns the last error.
 		Logger: logger.Named("etcd").WithOptions(zap.IncreaseLevel(zapcore.ErrorLevel)),
 	}
-	if (opts.User == "") != (opts.Password == "") {
+	if (opts.User == "") != (config.Password == "") {
 		return nil, fmt.Errorf("%w: only one of user and password is given: %s", store.ErrInvalid, whereCredentials)
 	}
 	r := &remote{address: a, Store: New(Options{Prefix: a.prefix + "/", Now: opts.Now, Logger: logger, Compact: true})}
-	config.DialOptions = []grpc.DialOption{ReconnectQuickly(), grpc.WithChainUnaryInterceptor(r.observe)}
+	config.DialOptions = []grpc.DialOption{
+		ReconnectQuickly(), grpc.WithChainUnaryInterceptor(r.observe, withCurrentPassword(opts.Password)),
+	}
+	if secured != nil {
+		current := currentTLS{credentials.NewTLS(secured), a}
+		config.DialOptions = append(config.DialOptions, grpc.WithTransportCredentials(current))
+	}
 	connecting, stop := context.WithCancel(context.Background())
 	r.stop = stop
 	first := make(chan error, 1)

@@ -3,11 +3,14 @@ package etcd_test
 import (
 	"errors"
 	"net/url"
+	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/client/pkg/v3/transport"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/server/v3/embed"
@@ -16,6 +19,7 @@ import (
 
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/testcert"
+	"klatch/proto"
 	"klatch/store"
 	"klatch/store/storetest"
 )
@@ -84,7 +88,7 @@ func TestUserAndPassword(t *testing.T) {
 	for _, step := range []func() error{
 		func() error { _, err := admin.UserAdd(t.Context(), "root", "r"); return err },
 		func() error { _, err := admin.UserGrantRole(t.Context(), "root", "root"); return err },
-		func() error { _, err := admin.UserAdd(t.Context(), "app", "secret"); return err },
+		func() error { _, err := admin.UserAdd(t.Context(), "app", "old"); return err },
 		func() error { _, err := admin.RoleAdd(t.Context(), "app"); return err },
 		func() error { _, err := admin.UserGrantRole(t.Context(), "app", "app"); return err },
 		func() error {
@@ -98,11 +102,25 @@ func TestUserAndPassword(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	s, err := connect(t, "etcd://"+address+"/shop", store.OpenOptions{User: "app", Password: "secret"})
+	var password atomic.Value
+	password.Store("old")
+	current := func() string { return password.Load().(string) }
+	s, err := connect(t, "etcd://"+address+"/shop", store.OpenOptions{User: "app", Password: current})
 	if err != nil {
 		t.Fatal(err)
 	}
 	put(t, s, "a", time.Hour)
+
+	// A new password revokes the store's token.
+	change := &etcdserverpb.AuthUserChangePasswordRequest{Name: "app", Password: "secret"}
+	if _, err := server.Server.UserChangePassword(server.Server.AuthStore().WithRoot(t.Context()), change); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := s.Get(t.Context(), key("a")); !errors.Is(err, store.ErrUnavailable) {
+		t.Errorf("Get with the old password = %v, want ErrUnavailable", err)
+	}
+	password.Store("secret")
+	put(t, s, "b", time.Hour)
 
 	for name, c := range map[string]struct{ url, user, password, want string }{
 		"wrong password": {"/shop", "app", "wrong", "etcd authentication failed"},
@@ -113,7 +131,8 @@ func TestUserAndPassword(t *testing.T) {
 	} {
 		var err error
 		for try := 0; try < 10 && err == nil; try++ { // Open succeeds if etcd is slow to respond
-			_, err = connect(t, "etcd://"+address+c.url, store.OpenOptions{User: c.user, Password: c.password})
+			opts := store.OpenOptions{User: c.user, Password: store.FixedPassword(c.password)}
+			_, err = connect(t, "etcd://"+address+c.url, opts)
 		}
 		if !errors.Is(err, store.ErrInvalid) || !strings.Contains(err.Error(), c.want) ||
 			strings.Contains(err.Error(), "wrong") {
@@ -134,11 +153,18 @@ func TestTLS(t *testing.T) {
 		}
 	})
 	address = strings.Replace(address, "127.0.0.1", "localhost", 1)
-	s, err := connect(t, "etcds://"+address+"?cacert="+authority.File+"&cert="+cert+"&key="+key, store.OpenOptions{})
+	trusted := testcert.New(t).File // the wrong CA, until the store is open
+	s, err := connect(t, "etcds://"+address+"?cacert="+trusted+"&cert="+cert+"&key="+key, store.OpenOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	put(t, s, "a", time.Hour)
+	if err := os.Rename(authority.File, trusted); err != nil {
+		t.Fatal(err)
+	}
+	testkit.Eventually(t, 30*time.Second, func() error {
+		_, err := s.Put(t.Context(), proto.NewKey("t", proto.KindSession, "a"), nil, store.PutOptions{TTL: time.Hour})
+		return err
+	})
 }
 
 // TestOpenWithServerDown checks that the store opens without a server, fails operations within its timeout, and works
@@ -151,7 +177,7 @@ func TestOpenWithServerDown(t *testing.T) {
 		_, err := s.Put(t.Context(), key("a"), nil, store.PutOptions{TTL: time.Hour})
 		return err
 	}
-	closed, err := connect(t, "etcd://127.0.0.1:1", store.OpenOptions{User: "app", Password: "secret"})
+	closed, err := connect(t, "etcd://127.0.0.1:1", store.OpenOptions{User: "app", Password: store.FixedPassword("p")})
 	if err != nil {
 		t.Fatal(err)
 	}

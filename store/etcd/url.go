@@ -100,14 +100,11 @@ func (a *address) tls() (*tls.Config, error) {
 		}
 	}
 	if a.cert != "" {
-		if _, err := tls.LoadX509KeyPair(a.cert, a.key); err != nil {
+		pair, err := tls.LoadX509KeyPair(a.cert, a.key)
+		if err != nil {
 			return nil, fmt.Errorf("%w: cert, key: %w", store.ErrInvalid, err)
 		}
-		// Read the files at each handshake, so that a renewed certificate is used.
-		config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
-			pair, err := tls.LoadX509KeyPair(a.cert, a.key)
-			return &pair, err
-		}
+		config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &pair, nil }
 	}
 	return config, nil
 }

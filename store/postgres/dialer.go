@@ -1,6 +1,7 @@
 package postgres
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net"
@@ -10,11 +11,15 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgxpool"
+
+	"klatch/store"
 )
 
 // dialer prepares the connections of a store.
 type dialer struct {
-	config *pgx.ConnConfig
+	config   *pgx.ConnConfig
+	url      string
+	password store.Password
 	// pooler is true if connections go through a pooler such as PgBouncer. In transaction mode, a prepared statement
 	// may live on a different server connection.
 	pooler  atomic.Bool
@@ -52,6 +57,9 @@ type session struct {
 
 // newSession attaches a session to a new connection.
 func (d *dialer) newSession(_ context.Context, config *pgx.ConnConfig) error {
+	if err := d.readCredentials(config); err != nil {
+		return err
+	}
 	if d.pooler.Load() {
 		config.DefaultQueryExecMode = pgx.QueryExecModeCacheDescribe
 	}
@@ -72,6 +80,18 @@ func (d *dialer) newSession(_ context.Context, config *pgx.ConnConfig) error {
 		conn.CustomData()[sessionKey] = server
 		return nil
 	}
+	return nil
+}
+
+// readCredentials gives config the current password and certificates. pgx reads their files when it parses the URL.
+func (d *dialer) readCredentials(config *pgx.ConnConfig) error {
+	current, err := pgconn.ParseConfig(d.url)
+	if err != nil {
+		return err
+	}
+	config.Password = cmp.Or(d.password.Current(), current.Password)
+	config.TLSConfig = current.TLSConfig
+	config.Fallbacks = current.Fallbacks
 	return nil
 }
 
@@ -133,6 +153,9 @@ func noticed(conn *pgconn.PgConn, notice *pgconn.Notice) {
 func (d *dialer) connect(ctx context.Context) (*pgx.Conn, error) {
 	config := d.config.Copy()
 	config.DefaultQueryExecMode = pgx.QueryExecModeCacheDescribe // also works through a pooler
+	if err := d.readCredentials(config); err != nil {
+		return nil, notConnected(config, err)
+	}
 	conn, err := pgx.ConnectConfig(ctx, config)
 	if err != nil {
 		return nil, notConnected(config, err)

@@ -78,9 +78,9 @@ func (c *connector) Open(ctx context.Context, opts store.OpenOptions) (store.Con
 	config := c.config.Copy()
 	login := config.ConnConfig
 	login.User = cmp.Or(opts.User, login.User)
-	login.Password = cmp.Or(opts.Password, login.Password)
 	login.Database = cmp.Or(login.Database, login.User) // as PostgreSQL does
-	s, err := open(ctx, config, c.timeout, opts.Logger)
+	d := &dialer{config: login, url: c.url, password: opts.Password}
+	s, err := open(ctx, config, d, c.timeout, opts.Logger)
 	if err != nil {
 		return nil, fmt.Errorf("open store %s: %w", c, err)
 	}

@@ -7,11 +7,14 @@ import (
 	"net"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"klatch/internal/testkit"
 	"klatch/internal/testkit/pgtest"
 	"klatch/internal/testkit/testcert"
+	"klatch/proto"
 	"klatch/store"
 )
 
@@ -27,7 +30,7 @@ func TestOpenExplainsMisconfiguration(t *testing.T) {
 		if err != nil {
 			return err
 		}
-		s, err := connector.Open(t.Context(), store.OpenOptions{User: user, Password: password})
+		s, err := connector.Open(t.Context(), store.OpenOptions{User: user, Password: store.FixedPassword(password)})
 		if err == nil {
 			_ = s.Close()
 		}
@@ -130,4 +133,41 @@ func TestURLs(t *testing.T) {
 			t.Errorf("Redact(%q) = %q, want no password", url, shown)
 		}
 	}
+}
+
+func TestNewConnectionsUseCurrentPassword(t *testing.T) {
+	testkit.Integration(t)
+	t.Parallel()
+	pgtest.Require(t)
+	own, err := pgtest.Start() // another test uses the guest of the shared server
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer own.Close()
+	exec := func(sql string) {
+		if _, err := own.Exec("postgres", sql); err != nil {
+			t.Fatal(err)
+		}
+	}
+	exec("CREATE ROLE " + pgtest.Guest + " SUPERUSER LOGIN PASSWORD 'old'")
+	var password atomic.Value
+	password.Store("old")
+	current := func() string { return password.Load().(string) }
+	connector, err := store.Parse(own.URL("postgres") + slowMachine)
+	if err != nil {
+		t.Fatal(err)
+	}
+	s, err := connector.Open(t.Context(), store.OpenOptions{User: pgtest.Guest, Password: current})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = s.Close() }()
+
+	exec("ALTER ROLE " + pgtest.Guest + " PASSWORD 'new'")
+	password.Store("new")
+	exec("SELECT pg_terminate_backend(pid, 10000) FROM pg_stat_activity WHERE usename = '" + pgtest.Guest + "'")
+	testkit.Eventually(t, 30*time.Second, func() error {
+		_, err := s.Put(t.Context(), proto.NewKey("t", proto.KindSession, "a"), nil, store.PutOptions{TTL: time.Hour})
+		return err
+	})
 }

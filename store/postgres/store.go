@@ -55,11 +55,13 @@ type Store struct {
 var _ store.Describer = (*Store)(nil)
 
 // open opens a store. It fails on misconfiguration, but succeeds if the server is merely unreachable.
-func open(ctx context.Context, config *pgxpool.Config, timeout time.Duration, logger *zap.Logger) (*Store, error) {
+func open(
+	ctx context.Context, config *pgxpool.Config, d *dialer, timeout time.Duration, logger *zap.Logger,
+) (*Store, error) {
 	s := &Store{
 		timeout:      timeout,
 		logger:       cmp.Or(logger, zap.NewNop()).Named("postgres"),
-		dialer:       &dialer{config: config.ConnConfig},
+		dialer:       d,
 		writes:       driver.NewQueue[*write](),
 		transactions: driver.NewQueue[*write](),
 	}

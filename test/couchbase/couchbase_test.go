@@ -3,7 +3,11 @@ package couchbase
 
 import (
 	"errors"
+	"fmt"
 	"net"
+	"os"
+	"path/filepath"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -42,7 +46,7 @@ func options(t *testing.T, node *cbnode.Cluster, parameters string) couchbase.Op
 	if err != nil {
 		t.Fatal(err)
 	}
-	o.User, o.Password = "Administrator", "password"
+	o.User, o.Password = "Administrator", store.FixedPassword("password")
 	return o
 }
 
@@ -168,7 +172,7 @@ func TestOpenWithUnresponsiveHost(t *testing.T) {
 	}
 	defer listener.Close()
 	s := open(t, couchbase.Options{
-		Hosts: []string{listener.Addr().String()}, Bucket: "b", User: "u", Password: "p",
+		Hosts: []string{listener.Addr().String()}, Bucket: "b", User: "u", Password: store.FixedPassword("p"),
 		StartWait: 50 * time.Millisecond, ConnectTimeout: 200 * time.Millisecond,
 	})
 	if err := s.Writable(key("k")); !errors.Is(err, store.ErrUnavailable) {
@@ -229,4 +233,39 @@ func TestLineageNeedsNoWrite(t *testing.T) {
 
 	node.Server(2).FailOver()
 	wantFailovers("the failover", 2)
+}
+
+func TestNewConnectionsUseCurrentCredentials(t *testing.T) {
+	t.Parallel()
+	node := startNode(t, cbnode.Options{TLS: true})
+	var password atomic.Value
+	password.Store("password")
+	o := options(t, node, "start-wait=20s")
+	o.Password = func() string { return password.Load().(string) }
+	o.CAFile = filepath.Join(t.TempDir(), "ca.pem")
+	trust := func(cluster *cbnode.Cluster) {
+		if err := os.WriteFile(o.CAFile, cluster.CertificatePEM(), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	trust(node)
+	s := open(t, o)
+	put := func() error {
+		_, err := s.Put(t.Context(), key("a"), nil, hourly(store.Any))
+		return err
+	}
+
+	trust(startNode(t, cbnode.Options{TLS: true}))
+	node.Server(0).Disconnect()
+	testkit.Eventually(t, maxWait, func() error {
+		if got := fmt.Sprint(put()); !strings.Contains(got, "certificate") {
+			return fmt.Errorf("Put = %s, want an untrusted certificate", got)
+		}
+		return nil
+	})
+
+	node.SetPassword("new")
+	password.Store("new")
+	trust(node)
+	testkit.Eventually(t, maxWait, put)
 }

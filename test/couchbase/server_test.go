@@ -71,13 +71,13 @@ func realServer(t *testing.T, url string) couchbase.Options {
 	if err != nil {
 		t.Fatalf("COUCHBASE: %v", err)
 	}
-	o.User, o.Password = os.Getenv("KLATCH_STORE_USER"), os.Getenv("KLATCH_STORE_PASSWORD")
+	o.User, o.Password = os.Getenv("KLATCH_STORE_USER"), store.FixedPassword(os.Getenv("KLATCH_STORE_PASSWORD"))
 	if path := os.Getenv("KLATCH_STORE_PASSWORD_FILE"); path != "" {
 		text, err := os.ReadFile(path)
 		if err != nil {
 			t.Fatalf("KLATCH_STORE_PASSWORD_FILE must be an absolute path to a readable file: %v", err)
 		}
-		o.Password = strings.TrimRight(string(text), "\r\n")
+		o.Password = store.FixedPassword(strings.TrimRight(string(text), "\r\n"))
 	}
 	// The suite writes records of 20 MiB, which take longer than the default timeouts on a slow link.
 	o.KVTimeout, o.DurableTimeout = cmp.Or(o.KVTimeout, 10*time.Second), cmp.Or(o.DurableTimeout, 10*time.Second)

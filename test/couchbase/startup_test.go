@@ -42,7 +42,9 @@ func TestOpenExplainsMisconfiguration(t *testing.T) {
 		change     change
 		want       string
 	}{
-		"password":         {change: func(o *couchbase.Options) { o.Password = "hunter2" }, want: "STORE_PASSWORD"},
+		"password": {
+			change: func(o *couchbase.Options) { o.Password = store.FixedPassword("hunter2") }, want: "STORE_PASSWORD",
+		},
 		"user":             {change: func(o *couchbase.Options) { o.User = "nobody" }, want: `user "nobody"`},
 		"REST port":        {change: func(o *couchbase.Options) { o.Hosts = []string{"127.0.0.1:8091"} }, want: "8091"},
 		"certificate":      {bucket: cbnode.Options{TLS: true}, want: "ca-file"},

@@ -14,7 +14,6 @@ import (
 	"klatch/internal/testkit/testcluster"
 	"klatch/proto"
 	"klatch/store"
-	couchbasestore "klatch/store/couchbase"
 	"klatch/store/sqlite"
 )
 
@@ -259,7 +258,7 @@ func corruptRecord(t *testing.T, url string, key proto.Key) {
 		if parseErr != nil {
 			t.Fatal(parseErr)
 		}
-		options.User, options.Password = "Administrator", "password"
+		options.User, options.Password = "Administrator", store.FixedPassword("password")
 		opened, err = couchbasestore.Open(t.Context(), options)
 	} else {
 		opened, err = sqlite.Open(t.Context(), sqlite.Options{Path: strings.TrimPrefix(url, "sqlite:")})

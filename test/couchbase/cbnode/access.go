@@ -1,6 +1,7 @@
 package cbnode
 
 import (
+	"cmp"
 	"crypto/ed25519"
 	"crypto/rand"
 	"crypto/tls"
@@ -41,10 +42,13 @@ func (c *Cluster) privilegesOf(user string) Privileges {
 // passwordOf returns the user's password, or a random one if the user is unknown.
 func (c *Cluster) passwordOf(user string) string {
 	if _, known := c.options.Users[user]; known || user == administrator {
-		return "password"
+		return *cmp.Or(c.password.Load(), new("password"))
 	}
 	return rand.Text()
 }
+
+// SetPassword changes the password of all users. Open connections stay authenticated.
+func (c *Cluster) SetPassword(password string) { c.password.Store(&password) }
 
 // CertificatePEM returns the certificate that clients must trust. It requires Options.TLS.
 func (c *Cluster) CertificatePEM() []byte {

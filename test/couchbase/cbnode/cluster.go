@@ -73,6 +73,7 @@ type Cluster struct {
 
 	requests [256]atomic.Uint64 // by command
 	hook     atomic.Pointer[Hook]
+	password atomic.Pointer[string] // nil until SetPassword
 
 	// mu guards the fields below, the vBuckets, and the state of the servers.
 	mu       sync.Mutex

@@ -10,6 +10,7 @@ import (
 	"context"
 	"crypto/sha512"
 	"crypto/tls"
+	"crypto/x509"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -49,16 +50,22 @@ func HasStatus(err error, statuses ...memd.StatusCode) bool {
 
 // Dialer opens connections to a bucket.
 type Dialer struct {
-	User, Password, Bucket string
-	TLS                    *tls.Config // nil for plaintext
+	User, Bucket string
+	Password     func() string
+	TLS          bool
+	Roots        func() (*x509.CertPool, error) // returns the trusted CAs, or nil for the system's
 }
 
 // Dial connects to the data service at host:port, authenticates, and selects the bucket. ctx bounds only these steps.
 // The caller must close the connection.
 func (d Dialer) Dial(ctx context.Context, address string) (*Conn, error) {
 	dial := new(net.Dialer).DialContext
-	if d.TLS != nil {
-		dial = (&tls.Dialer{Config: d.TLS}).DialContext
+	if d.TLS {
+		roots, err := d.Roots()
+		if err != nil {
+			return nil, err
+		}
+		dial = (&tls.Dialer{Config: &tls.Config{RootCAs: roots}}).DialContext
 	}
 	socket, err := dial(ctx, "tcp", address)
 	if err != nil {
@@ -98,12 +105,12 @@ func (d Dialer) handshake(ctx context.Context, c *Conn) error {
 // authenticate uses the same SASL mechanism as gocb: PLAIN (RFC 4616) inside TLS, which LDAP users need, and otherwise
 // SCRAM (RFC 5802), which does not reveal the password.
 func (d Dialer) authenticate(ctx context.Context, c *Conn) error {
-	if d.TLS != nil {
-		message := "\x00" + d.User + "\x00" + d.Password
+	if d.TLS {
+		message := "\x00" + d.User + "\x00" + d.Password()
 		_, err := c.Do(ctx, memd.Packet{Command: memd.CmdSASLAuth, Key: []byte("PLAIN"), Value: []byte(message)})
 		return err
 	}
-	client := scram.NewClient(sha512.New, d.User, d.Password)
+	client := scram.NewClient(sha512.New, d.User, d.Password())
 	var challenge []byte
 	for command := memd.CmdSASLAuth; client.Step(challenge); command = memd.CmdSASLStep {
 		response, err := c.Do(ctx, memd.Packet{Command: command, Key: []byte("SCRAM-SHA512"), Value: client.Out()})
