@@ -78,11 +78,22 @@ func (d *disk) freeze() (thaw func()) {
 	s.check(err)
 	out, err := command.StdoutPipe()
 	s.check(err)
+	var paused []*process
+	if s.kind == onSQLite { // see "A hung SQLite disk" in docs/reference/guarantees.md
+		paused = s.processes()
+	}
+	togglePause := func() {
+		for _, p := range paused {
+			p.pauses.Add(1)
+		}
+	}
+	togglePause()
 	s.check(command.Start())
 	thaw = sync.OnceFunc(func() {
 		if err := errors.Join(in.Close(), command.Wait()); err != nil {
 			s.t.Errorf("fsfreeze %s: %v", d.dir, err)
 		}
+		togglePause()
 	})
 	s.t.Cleanup(thaw)
 	_, err = bufio.NewReader(out).ReadString('\n')

@@ -52,7 +52,7 @@ type process struct {
 	probe    string // ID of the document that checkWrite writes
 
 	mayExit atomic.Bool
-	pauses  atomic.Int32 // incremented at each SIGSTOP and SIGCONT, so it is odd while the process is paused
+	pauses  atomic.Int32 // incremented as each pause begins and ends, so it is odd while the process is paused
 	ready   atomic.Bool  // as a load balancer sees it
 
 	mu         sync.Mutex // guards the fields below
