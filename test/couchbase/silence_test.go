@@ -6,6 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest/observer"
@@ -41,10 +42,11 @@ func TestSilentConnectionsAreReplaced(t *testing.T) {
 				return cbnode.Action{}
 			})
 			var reading sync.WaitGroup
-			for range 100 {
+			defer reading.Wait()
+			for i := 0; i < 10_000 && reads.Load() < silent; i++ { // gocb chooses the connection
 				reading.Go(func() { _, _ = s.Get(t.Context(), key("a")) })
+				time.Sleep(time.Millisecond)
 			}
-			reading.Wait()
 			_ = put(16 << 20) // more than the socket takes, so that gocb cannot close it
 
 			testkit.Eventually(t, maxWait, func() error {
