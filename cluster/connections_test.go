@@ -105,6 +105,23 @@ func TestStalledPeerLosesBatchesAndDelaysNoOther(t *testing.T) {
 	})
 }
 
+func TestSilentConnectionIsReplacedAtAnyLoad(t *testing.T) {
+	for pause := 10 * time.Millisecond; pause < 10*time.Second; pause *= 5 {
+		simulate(t, func(t *testing.T, network *testNetwork) {
+			a := network.start(t, "a", withoutProbes)
+			b := network.start(t, "b", func(o *setup) { withoutProbes(o); seeds(a)(o) })
+			introduced(t, a, b)
+			a.faults.silence()
+			for began := time.Now(); time.Since(began) < 2*silentAfter; time.Sleep(pause) {
+				a.say("x")
+			}
+			if !a.InSync(time.Now()) || !b.InSync(time.Now()) {
+				t.Errorf("with a notification every %s, the nodes are not in sync after %s", pause, 2*silentAfter)
+			}
+		})
+	}
+}
+
 func TestLargeRepliesYieldToNotifications(t *testing.T) {
 	simulate(t, func(t *testing.T, network *testNetwork) {
 		zeros, mux := Method[int, []byte]{Name: "test.zeros"}, new(Mux)

@@ -297,12 +297,16 @@ func (s *testNetwork) create(t *testing.T, name string, change func(*setup)) *te
 // faultyTransport stalls or breaks the connections that a node dials.
 type faultyTransport struct {
 	memberlist.Transport
-	held atomic.Bool
-	lose atomic.Pointer[string]
+	held  atomic.Bool
+	lose  atomic.Pointer[string]
+	epoch atomic.Int32 // see silence
 }
 
 // drop breaks a bus connection instead of writing a frame that contains content.
 func (f *faultyTransport) drop(content string) { f.lose.Store(&content) }
+
+// silence makes the open connections lose all that is written to them. New ones work.
+func (f *faultyTransport) silence() { f.epoch.Add(1) }
 
 // hold makes all connections act as if their buffers were full, until release is called.
 func (f *faultyTransport) hold() (release func()) {
@@ -315,15 +319,19 @@ func (f *faultyTransport) DialTimeout(to string, timeout time.Duration) (net.Con
 	if err != nil {
 		return nil, err
 	}
-	return &faultyConn{conn, f}, nil
+	return &faultyConn{conn, f, f.epoch.Load()}, nil
 }
 
 type faultyConn struct {
 	net.Conn
 	faults *faultyTransport
+	epoch  int32
 }
 
 func (c *faultyConn) Write(p []byte) (int, error) {
+	if c.epoch != c.faults.epoch.Load() {
+		return len(p), nil
+	}
 	for ; c.faults.held.Load(); time.Sleep(time.Millisecond) {
 		if _, err := c.Conn.Write(nil); err != nil { // closed, or past its deadline
 			return 0, err

@@ -46,6 +46,9 @@ type link struct {
 	pendingSince time.Time // time of the oldest outstanding poll; zero if none
 	silent       time.Time // when the peer was marked as failed; zero if it is responsive
 	lost         bool      // memberlist has removed the peer, but depart has not run yet
+	// unechoedSince is like pendingSince, but only an echo clears it. An ack does not show that the connection to the
+	// peer works, because the numbers of overdue batches also travel by UDP.
+	unechoedSince time.Time
 	// replaced is when another incarnation with the same node name was first seen, or zero. Usually this peer has
 	// exited and memberlist has yet to notice, but two live nodes may share a name by mistake. A reply to a heartbeat
 	// sent after replaced proves that the peer is alive.
@@ -108,7 +111,7 @@ func (l *link) fallsSilent(now time.Time) bool {
 	if last.IsZero() {
 		last = l.since
 	}
-	return l.silent.IsZero() && !l.pendingSince.IsZero() && now.Sub(l.pendingSince) >= time.Second &&
+	return l.silent.IsZero() && !l.unechoedSince.IsZero() && now.Sub(l.unechoedSince) >= time.Second &&
 		clock.Elapsed(last, now) >= silentAfter
 }
 
@@ -128,6 +131,9 @@ func (l *link) onHeartbeat(m proto.Heartbeat, at time.Time) (measured bool) {
 	}
 	if !sent.Before(l.pendingSince) {
 		l.pendingSince = time.Time{}
+	}
+	if !sent.Before(l.unechoedSince) {
+		l.unechoedSince = time.Time{}
 	}
 	l.knownUntil = later(l.knownUntil, sent)
 	rtt := at.Sub(sent) - m.Held

@@ -350,6 +350,9 @@ func (h *peerHealth) complete(out *outgoing, now time.Time) bool {
 		if link.pendingSince.IsZero() {
 			link.pendingSince = now
 		}
+		if link.unechoedSince.IsZero() {
+			link.unechoedSince = now
+		}
 	}
 	return true
 }

@@ -36,15 +36,19 @@ func (s *site) silenceConnections(victims ...*machine) {
 		var took time.Duration
 		s.await(p.name+" to replace its connections", func() error {
 			since, _ := p.writesSince(began)
-			took = max(0, since.Sub(began))
+			took = max(took, since.Sub(began))
+			if err := p.shows("/metrics", "\nklatch_bus_in_sync 1\n"); err != nil {
+				took = time.Since(began)
+				return err
+			}
 			if _, ok := p.writesSince(began.Add(took + steadyTime)); !ok {
 				return fmt.Errorf("its writes have not succeeded for %s", steadyTime)
 			}
-			return p.shows("/metrics", "\nklatch_bus_in_sync 1\n")
+			return nil
 		})
 		s.logf("%s recovered after %s", p.name, took.Round(100*time.Millisecond))
 		if took > silenceBound {
-			s.violation("%s failed writes for %s, want at most %s", p.name, took.Round(time.Second), silenceBound)
+			s.violation("%s recovered after %s, want at most %s", p.name, took.Round(time.Second), silenceBound)
 		}
 	}
 	s.settle()
