@@ -256,8 +256,8 @@ func TestNewConnectionsUseCurrentCredentials(t *testing.T) {
 	}
 
 	trust(startNode(t, cbnode.Options{TLS: true}))
-	node.Server(0).Disconnect()
 	testkit.Eventually(t, maxWait, func() error {
+		node.Disconnect() // each time, because a dial may have read the file before the change
 		if got := fmt.Sprint(put()); !strings.Contains(got, "certificate") {
 			return fmt.Errorf("Put = %s, want an untrusted certificate", got)
 		}
