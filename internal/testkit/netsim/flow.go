@@ -89,6 +89,9 @@ func (e *end) attempt(now time.Time) {
 		if now.Add(pause).Sub(first.begun) > giveUp {
 			e.fail(os.NewSyscallError("write", syscall.ETIMEDOUT))
 			f.clear()
+			if e.peer.keepAlive { // its probes have gone unanswered too
+				e.peer.fail(os.NewSyscallError("read", syscall.ETIMEDOUT))
+			}
 			return
 		}
 		e.expect(now.Add(pause))
@@ -137,6 +140,7 @@ func (e *end) accept() {
 	if t := e.node.transport; t != nil {
 		select {
 		case t.streams <- net.Conn(e):
+			e.keepAlive = true
 			return
 		default:
 		}

@@ -18,6 +18,7 @@ type end struct {
 	peer          *end
 	link          *link // to the other end
 	local, remote net.Addr
+	keepAlive     bool // as package net sets it on accepted connections
 
 	readBy, writeBy time.Time
 	changed         chan struct{} // closed on any state change; nil if there are no waiters
