@@ -106,6 +106,7 @@ func lateWriteWorkload(s *simulation) {
 		}
 	})
 	s.inject(append([]fault{a.killWriter, a.killWriter, a.killWriter, a.restartReader}, commonFaults...)...)
+	a.returnBriefly(pick(s.random, s.nodes...)) // last, because it outlasts the clients
 	stop()
 	readers.Wait()
 	if a.landed.Load() == 0 || a.served.Load() == 0 {
@@ -125,6 +126,42 @@ func (a *audit) killWriter(s *simulation, nodes []*machine, d time.Duration) {
 // restartReader restarts the node that does not write. Only its peers can warn it of their ambiguous writes.
 func (a *audit) restartReader(s *simulation, _ []*machine, d time.Duration) {
 	restartNode(s, s.nodes[:1], d)
+}
+
+// returnBriefly takes a node away until its peers have written it off. The node then regains only the store, and is
+// killed as soon as a write has landed.
+func (a *audit) returnBriefly(n *machine) {
+	ctx, e := a.t.Context(), n.running()
+	create := pick(a.random, targets...)
+	var t target
+	a.await(time.Minute, "a record to change", func() bool {
+		var err error
+		t, err = create(ctx, e, "brief")
+		return err == nil
+	})
+	key := t.keys[len(t.keys)-1]
+	old := a.storedVersion(key)
+	a.setWatched(t.keys, true)
+	defer a.setWatched(t.keys, false)
+
+	absence := pick(a.random, 8*time.Second, writtenOff, writtenOff, forgotten) + upTo(a.random, 5*time.Second)
+	a.logf("%s loses its peers and the store for %s, and then returns briefly", n.name, absence)
+	a.network.Partition(addrs(n))
+	n.faults.disconnect(pick(a.random, false, true))
+	time.Sleep(absence)
+	n.faults.set(0, 0, false)
+	a.clients.Go(func() {
+		for !e.store.dead.Load() && t.change(ctx, e) != nil {
+			time.Sleep(10 * time.Millisecond)
+		}
+	})
+	a.await(15*time.Second, "a write after the return", func() bool { return a.storedVersion(key) != old })
+	n.crash()
+	a.verify(key, old)
+	a.clients.Wait()
+	a.network.Heal()
+	n.start() // not earlier, because a restart raises the staleness barrier
+	a.heal()
 }
 
 // keepCached reads the watched records whenever the node would not serve them from memory.

@@ -41,7 +41,7 @@ func latestWorkload(s *simulation) {
 		s.onStart(n.running())
 	}
 	s.inject(slices.Concat(commonFaults, []fault{pauseNode, replaceNode})...)
-	time.Sleep(8 * time.Second) // a replacement may yield its name at its next renewal, and then takes time to stop
+	time.Sleep(11 * time.Second) // a replacement may yield its name two renewals later, and then takes time to stop
 	s.heal()
 
 	if !porcupine.CheckOperations(registerModel, h.history) {

@@ -169,12 +169,14 @@ func (n *Node) startLiveness() {
 		Down:        func(at time.Time) { n.cluster.StoreDown(at, n.storage.voters()) },
 		Unreachable: others.seek,
 		Listed:      n.reviewMembers,
+		Full:        n.records.NodeFailed, // repeats the staleness barrier
 		Paused:      n.storage.observed.Refuses,
 		Unsettled:   n.records.HasUnsettled,
 		Taken:       func(by proto.NodeRecord) { n.fail(n.nameTaken(by)) },
 		Now:         n.now,
 		Logger:      n.logger.Named("liveness"),
 	})
+	n.storage.liveness.Store(n.liveness)
 	n.onStop.resources.pushFunc(n.liveness.Close)
 }
 

@@ -28,6 +28,7 @@ type storeFaults struct {
 	count  map[proto.Key]int        // operations so far
 	hold   map[string]chan struct{} // by ID; reads block until the channel is closed
 	reads  map[string]int           // read counts by ID
+	put    func(proto.Key) error    // see failPuts
 }
 
 // fate is the set of faults injected into one operation.
@@ -83,6 +84,22 @@ func (f *storeFaults) disconnect(hang bool) {
 	f.down, f.hang = true, hang
 }
 
+// failPuts makes the writes fail for which fault returns an error, except for deletes. fault may be nil.
+func (f *storeFaults) failPuts(fault func(proto.Key) error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.put = fault
+}
+
+func (f *storeFaults) putError(key proto.Key) error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.put == nil || f.down {
+		return nil
+	}
+	return f.put(key)
+}
+
 // faultyStore is one incarnation's view of the store, with faults injected.
 type faultyStore struct {
 	store  store.Store
@@ -134,6 +151,9 @@ func (s *faultyStore) GetMany(ctx context.Context, keys []proto.Key) ([]store.Re
 
 // Put implements store.Store.
 func (s *faultyStore) Put(ctx context.Context, key proto.Key, value []byte, opts store.PutOptions) (store.CAS, error) {
+	if err := s.node.faults.putError(key); err != nil {
+		return 0, err
+	}
 	s.note(key)
 	return change(ctx, s, key, func(ctx context.Context) (store.CAS, error) {
 		return s.store.Put(ctx, key, value, opts)
@@ -151,6 +171,9 @@ func (s *faultyStore) Delete(ctx context.Context, key proto.Key, cas store.CAS) 
 // Transact implements store.Store.
 func (s *faultyStore) Transact(ctx context.Context, changes []store.Change) ([]store.CAS, error) {
 	for _, c := range changes {
+		if err := s.node.faults.putError(c.Key); err != nil {
+			return nil, err
+		}
 		s.note(c.Key)
 	}
 	return change(ctx, s, changes[0].Key, func(ctx context.Context) ([]store.CAS, error) {

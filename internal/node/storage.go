@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"errors"
+	"sync/atomic"
 	"time"
 
 	"go.uber.org/zap"
@@ -28,6 +29,8 @@ type storage struct {
 	observed *monitor.Store    // adds metrics, the circuit breaker and pins to the driver
 	data     *corruption.Store // adds encryption and corruption tracking to observed
 	scans    *encryption.Store // adds only encryption to the driver
+
+	liveness atomic.Pointer[liveness.Monitor] // set before the node serves requests
 }
 
 // openStorage opens the store, wraps it, and names it in meta.
@@ -70,13 +73,22 @@ func newStorage(
 	s.observed = monitor.New(monitor.Options{
 		Store:    conn,
 		Probe:    proto.NewKey(proto.DefaultTenant, proto.KindNode, "#probe-"+cfg.Name),
-		Pin:      s.identity.Pin,
+		Pin:      s.pin,
 		Now:      cfg.Now,
 		Problems: problems,
 	})
 	encrypted := encryption.Store{Store: s.identity.ConfirmMisses(s.observed), Keys: keys.get}
 	s.data = corruption.New(corruption.Options{Store: encrypted, Problems: problems, Logger: logger})
 	return s
+}
+
+// pin implements monitor.Options.Pin. Every write of the services passes here, so none is hidden from the peers.
+func (s *storage) pin(ctx context.Context) (store.Pin, error) {
+	pin, err := s.identity.Pin(ctx)
+	if m := s.liveness.Load(); m != nil && err == nil {
+		err = m.EnsureRegistered(ctx)
+	}
+	return pin, err
 }
 
 // identify names the store in meta, and fails if the node lacks one of its keys. Peers get one check interval to

@@ -112,9 +112,8 @@ func (m *Monitor) read(name string) (record store.Record, age time.Duration, err
 	return record, seen.Age(record.CAS, now), nil
 }
 
-// list registers this node in the node index if necessary, and prunes stale names.
+// list registers this node in the node index if necessary, and prunes stale names. The caller holds writing.
 func (m *Monitor) list() error {
-	defer m.lockWrites()()
 	var stale []string
 	if found := m.stale.Swap(nil); found != nil {
 		stale = *found
@@ -131,8 +130,9 @@ func (m *Monitor) list() error {
 		}
 		return append(without(names, m.opts.Self.Node), m.opts.Self.Node)
 	})
-	if err == nil {
+	if err == nil && !m.listed {
 		m.listed = true
+		m.listedAt = m.opts.Now()
 		m.restarted = false
 	}
 	return err
@@ -163,7 +163,7 @@ func (m *Monitor) readIndex() (none proto.NodeIndex, err error) {
 // edit applies change to the names in the index, and registers this node unless its registration is current. The caller
 // must hold writing.
 func (m *Monitor) edit(ctx context.Context, change func(names []string) []string) error {
-	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
+	ctx, cancel := context.WithTimeout(ctx, 2*storeTimeout) // a read and a write
 	defer cancel()
 	_, err := record.Update(ctx, m.index(), indexKey,
 		func(old proto.NodeIndex) (*record.Write[proto.NodeIndex], error) {

@@ -9,7 +9,6 @@
 package liveness
 
 import (
-	"cmp"
 	"context"
 	"crypto/ed25519"
 	"errors"
@@ -48,7 +47,7 @@ var indexKey = proto.NodeIndexKey(proto.DefaultTenant)
 
 func nodeKey(name string) proto.Key { return proto.NodeKey(proto.DefaultTenant, name) }
 
-// Options configure a [Monitor]. All fields except PublicKey, Keys, Listed, Paused and Unsettled are required.
+// Options configure a [Monitor]. All fields except PublicKey, Keys, Listed, Full, Paused and Unsettled are required.
 type Options struct {
 	Store   store.Store
 	Self    proto.Sender // this node
@@ -73,6 +72,9 @@ type Options struct {
 	Unreachable func([]Node)
 	// Listed is called after Unreachable with the same nodes, and with all names in the index. Optional.
 	Listed func(names []string, unreachable []Node)
+	// Full is called every second while the store has no room for the node records. Nodes that cannot register may then
+	// be deleting records without invalidations. Optional.
+	Full func()
 	// Paused reports whether this node has stopped using the store, in which case its record is not renewed. Optional.
 	Paused func() bool
 	// Unsettled reports whether writes of this node may still land. If so, Leave keeps its name in the index, as after
@@ -101,6 +103,10 @@ type Monitor struct {
 	tasks  task.Group
 	ready  chan struct{} // closed after the first successful check
 
+	permit  atomic.Pointer[permit]  // nil if there is none
+	attempt atomic.Pointer[attempt] // the one in flight, or else the next
+	wake    chan struct{}           // starts the next attempt early
+
 	// writing is a lock held while this node writes its record, so that no write follows Leave. It also guards gone. It
 	// is a channel because a blocked mutex would stop the synctest clock while the store is slow.
 	writing chan struct{}
@@ -110,9 +116,11 @@ type Monitor struct {
 	renewed   time.Time // when this node last wrote its record
 	cas       store.CAS // CAS of that write
 	replaced  uint64    // the incarnation whose record this node replaced at startup
+	revived   store.CAS // of the record of that incarnation, if it has come back since
 	attempted bool      // this node may have added its name to the index
 	restarted bool      // it has found its name there, and has yet to record that
 	listed    bool      // this node has registered in the index, and its record has not expired since
+	listedAt  time.Time // when it last registered
 
 	unlisted atomic.Bool              // a check found this node missing from the index
 	stale    atomic.Pointer[[]string] // names to prune from the index
@@ -128,10 +136,12 @@ func Start(opts Options) *Monitor {
 	m := &Monitor{
 		opts:    opts,
 		ready:   make(chan struct{}),
+		wake:    make(chan struct{}, 1),
 		writing: make(chan struct{}, 1),
 		seen:    map[string]*observed{},
 	}
 	m.ctx, m.cancel = context.WithCancel(context.Background())
+	m.attempt.Store(newAttempt())
 	m.tasks.Go(m.run)
 	return m
 }
@@ -154,6 +164,7 @@ func (m *Monitor) Leave(ctx context.Context) error {
 		return nil
 	}
 	m.gone = true
+	m.permit.Store(nil)
 	m.checkExpiry(m.opts.Now())
 	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
@@ -199,9 +210,12 @@ func (m *Monitor) run() {
 	watching, failing := false, false
 	for {
 		began := m.opts.Now()
-		err := m.renew()
-		if err == nil || store.IsReadOnly(err) { // a full store may still accept an index update
-			err = cmp.Or(m.list(), err)
+		err := m.refresh()
+		ended := m.attempt.Swap(newAttempt())
+		ended.err = err
+		close(ended.done)
+		if errors.Is(err, store.ErrFull) && m.opts.Full != nil {
+			m.opts.Full()
 		}
 		m.report(&failing, "write", err)
 		switch {
@@ -212,7 +226,10 @@ func (m *Monitor) run() {
 		default:
 			m.opts.Down(began)
 		}
-		if clock.Sleep(m.ctx, checkInterval) != nil {
+		select {
+		case <-time.After(checkInterval):
+		case <-m.wake:
+		case <-m.ctx.Done():
 			return
 		}
 	}
@@ -253,24 +270,13 @@ func (m *Monitor) report(failing *bool, verb string, err error) {
 	*failing = err != nil
 }
 
-// checkExpiry makes this node register again if its record may have expired: the others then count it as dead, and
-// would miss its next writes if it left before their next check. The caller holds writing.
-func (m *Monitor) checkExpiry(now time.Time) {
-	if clock.Elapsed(m.renewed, now) > recordTTL-time.Second { // some stores round expiry to whole seconds
-		m.listed = false
-	}
-}
-
-// renew writes this node's record if it is due.
+// renew writes this node's record if it is due. The caller holds writing.
 func (m *Monitor) renew() error {
-	defer m.lockWrites()()
 	now, paused := m.opts.Now(), m.opts.Paused != nil && m.opts.Paused()
 	if m.gone || paused || !m.renewed.IsZero() && now.Sub(m.renewed) < renewInterval {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(m.ctx, storeTimeout)
-	defer cancel()
-	cas, err := m.write(ctx, now)
+	cas, err := m.write(now)
 	if err != nil {
 		return fmt.Errorf("renew the record of node %s: %w", m.opts.Self.Node, err)
 	}

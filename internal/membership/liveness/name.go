@@ -17,11 +17,14 @@ import (
 // write writes this node's liveness record, and resolves name conflicts with other incarnations:
 //
 //   - At startup, a node overwrites any existing record, whose writer is usually dead.
-//   - If that writer is alive, it notices and rewrites its record. The new node then yields.
+//   - If that writer is alive, it notices and rewrites its record. The new node yields when that has happened
+//     twice. Once proves nothing: a store that goes back in time, as in a failover, also brings the record back.
 //   - A node that has not renewed its record for recordTTL loses its name to its replacement.
-func (m *Monitor) write(ctx context.Context, now time.Time) (store.CAS, error) {
+func (m *Monitor) write(now time.Time) (store.CAS, error) {
 	key := nodeKey(m.opts.Self.Node)
 	put := func(cas store.CAS) (store.CAS, error) {
+		ctx, cancel := context.WithTimeout(m.ctx, storeTimeout)
+		defer cancel()
 		keys := m.opts.Keys.get()
 		record := proto.NodeRecord{
 			Incarnation: m.opts.Self.Incarnation,
@@ -38,8 +41,10 @@ func (m *Monitor) write(ctx context.Context, now time.Time) (store.CAS, error) {
 			return cas, err
 		}
 	}
+	ctx, cancel := context.WithTimeout(m.ctx, storeTimeout)
+	defer cancel()
 	found, err := m.opts.Store.Get(ctx, key)
-	if err != nil && !errors.Is(err, store.ErrNotFound) {
+	if err != nil && !errors.Is(err, store.ErrNotFound) && !errors.Is(err, store.ErrCorrupt) {
 		return 0, err
 	}
 	if other, err := m.opts.Keys.decode(key.ID, found.Value); found.CAS != 0 && err == nil &&
@@ -47,6 +52,8 @@ func (m *Monitor) write(ctx context.Context, now time.Time) (store.CAS, error) {
 		switch {
 		case first:
 			m.replaced = other.Incarnation
+		case other.Incarnation == m.replaced && (m.revived == 0 || m.revived == found.CAS):
+			m.revived = found.CAS
 		case other.Incarnation == m.replaced, clock.Elapsed(m.renewed, now) > recordTTL:
 			m.gone = true
 			m.opts.Taken(other)

@@ -104,3 +104,28 @@ func TestMonitorReportsUnreachableNode(t *testing.T) {
 		}
 	})
 }
+
+// A standby may have any recent revision of the crashed node's record.
+func TestMonitorKeepsNameAfterRollback(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		backing := memory.New(memory.Options{})
+		first, _ := startNamed(t, backing, 1)
+		first.Close()
+		old, err := backing.Get(t.Context(), nodeKey("n"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, gone := startNamed(t, backing, 2)
+		if _, err := backing.Put(t.Context(), nodeKey("n"), old.Value, store.PutOptions{TTL: recordTTL}); err != nil {
+			t.Fatal(err)
+		}
+		wait(renewInterval)
+		if Ended(backing, proto.Sender{Node: "n", Incarnation: 2}) {
+			t.Error("Ended(restarted node) after its renewal = true, want false")
+		}
+		wait(2 * recordTTL)
+		if len(gone) != 0 {
+			t.Errorf("Taken calls = %d, want 0", len(gone))
+		}
+	})
+}
