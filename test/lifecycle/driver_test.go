@@ -3,6 +3,8 @@
 package lifecycle
 
 import (
+	"bytes"
+	"crypto/sha256"
 	"flag"
 	"fmt"
 	"math/rand/v2"
@@ -130,7 +132,7 @@ func (p profile) runSeed(t *testing.T, seed uint64) {
 	if p.adapt != nil {
 		p = p.adapt(p, s)
 	}
-	actions := deck{all: p.actions, random: s.random}
+	actions := deck{all: p.actions}
 	p.boot(s)
 	s.clients.start(p.workloads...)
 	for began := time.Now(); !p.done(s.step, time.Since(began)); {
@@ -168,16 +170,22 @@ func (s *site) allowed(a action) bool {
 }
 
 // deck deals actions in random order, so that a seed repeats an action only after the others.
-type deck struct {
-	all, left []action
-	random    *rand.Rand
+type deck struct{ all, left []action }
+
+// shuffle starts a round. It orders the actions by a hash, so that a new action leaves the order of the others alone.
+func (d *deck) shuffle(seed uint64, step int) {
+	rank := func(a action) []byte {
+		sum := sha256.Sum256(fmt.Appendf(nil, "%d %d %s", seed, step, a.name))
+		return sum[:]
+	}
+	d.left = slices.Clone(d.all)
+	slices.SortFunc(d.left, func(a, b action) int { return bytes.Compare(rank(a), rank(b)) })
 }
 
 // draw takes the next allowed action.
 func (d *deck) draw(s *site) action {
 	if !slices.ContainsFunc(d.left, s.allowed) {
-		d.left = slices.Clone(d.all)
-		d.random.Shuffle(len(d.left), func(i, j int) { d.left[i], d.left[j] = d.left[j], d.left[i] })
+		d.shuffle(s.seed, s.step)
 	}
 	i := slices.IndexFunc(d.left, s.allowed)
 	if i < 0 {

@@ -34,6 +34,9 @@ var faults = []action{
 		s.endure(s.kind != onSQLite) // the process may hold the SQLite file lock
 		resume()
 	}},
+	{name: "a server returns briefly after being written off", run: func(s *site) {
+		s.returnBriefly(pick(s, writtenOff, forgotten))
+	}},
 
 	networkFault("partition: isolate a server", (*site).isolate),
 	networkFault("partition: a server receives nothing", func(s *site, victim *machine, others []*machine) {
@@ -368,6 +371,20 @@ func (s *site) databaseOutage() {
 		s.endure(false)
 		s.check(db.primary().Restart())
 	}
+}
+
+// failOverAfterCrash is a script that promotes a standby on which a restarted server's crashed process is registered.
+func (s *site) failOverAfterCrash() {
+	s.boot()
+	db, victim := s.database.(*postgres), s.anyVictim()
+	db.setSynchronous(false)
+	db.standby().Stop()
+	s.kill(victim)
+	s.start(victim)
+	s.awaitReady(victim)
+	db.failOver(true)
+	s.endure(true) // a node that exits by itself is a violation
+	s.settle()
 }
 
 // moveFileAway starts a node while the SQLite file is missing, and then puts the file back.

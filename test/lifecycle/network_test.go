@@ -39,7 +39,11 @@ func (s *site) heal() {
 		}
 		return errors.New("no rule has matched")
 	})
-	for _, m := range s.nodes() {
+	s.stopDropping()
+}
+
+func (s *site) stopDropping() {
+	for _, m := range s.machines {
 		m.net.Command(s.t, "", "nft", "flush chain inet faults input")
 	}
 }
