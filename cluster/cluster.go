@@ -221,10 +221,16 @@ const UnknownNodes = "(unknown)"
 // Such a node may be alive and serving stale entries, but only for three seconds after its last contact with this node.
 // After that it validates every read against the store.
 func (c *Cluster) Confirm(ctx context.Context, items ...proto.Notification) (unconfirmed []string) {
+	unconfirmed, _ = c.confirm(ctx, items)
+	return unconfirmed
+}
+
+// confirm implements Confirm. It also returns the number of the batch that the peers have to acknowledge, or unsent.
+func (c *Cluster) confirm(ctx context.Context, items []proto.Notification) (unconfirmed []string, batch uint64) {
 	if c.health.alone() {
 		c.Publish(items...)
 		if c.health.alone() { // a peer that joins later starts by raising its barrier
-			return c.health.orUnknown([]string{}, c.now())
+			return c.health.orUnknown([]string{}, c.now()), c.seq.Load()
 		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, confirmWithin)
@@ -234,7 +240,7 @@ func (c *Cluster) Confirm(ctx context.Context, items ...proto.Notification) (unc
 		select {
 		case <-c.health.checked:
 		case <-ctx.Done():
-			return []string{UnknownNodes}
+			return []string{UnknownNodes}, unsent
 		}
 	}
 	w := newWaiter()
@@ -244,7 +250,8 @@ func (c *Cluster) Confirm(ctx context.Context, items ...proto.Notification) (unc
 	case <-ctx.Done():
 	case <-c.stopWorkers:
 	}
-	return c.health.orUnknown(c.health.removeWaiter(w), c.now())
+	unconfirmed = c.health.removeWaiter(w)
+	return c.health.orUnknown(unconfirmed, c.now()), w.seq
 }
 
 // AwaitUnconfirmed waits until the nodes that [Cluster.Confirm] has just returned can no longer serve stale entries,
@@ -270,7 +277,7 @@ func (c *Cluster) InSync(now time.Time) bool { return c.health.inSync(now) }
 // [MaxLag] ago, or the store is down for all nodes.
 func (c *Cluster) Present(at time.Time, alive []proto.Sender) {
 	c.peerStreams.present(alive)
-	c.receiver.enqueue(arrival{records: &records{at: at, alive: alive}})
+	c.receiver.enqueue(arrival{records: &records{at: at, ended: c.now(), alive: alive}})
 }
 
 // Missed raises the staleness barrier, because a node has registered and left between two reads of the node records.

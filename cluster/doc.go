@@ -95,6 +95,11 @@
 // they are acknowledged. It waits up to a second for each peer's acknowledgement and names the peers that sent none.
 // These stop serving the old record within MaxLag.
 //
+// [Cluster.Settle] also waits for that. An echo is in effect a read lease (Gray and Cheriton, 1989): it lets A use its
+// cache until t + MaxLag, and B knows that t is before the heartbeat arrived. So B stops echoing a peer that is late,
+// and waits until the last lease has run out. Later writes need not wait, because A gets no new lease until it has
+// acknowledged, and the heartbeat that carries one also reveals what A has missed.
+//
 // # RPC
 //
 // A service declares each [Method] once, registers a handler with [Handle], and uses [Call] or [CallAll]:

@@ -58,6 +58,8 @@ type link struct {
 	nSent      int                           // total heartbeats sent
 	lastSent   uint64                        // highest Sent received from the peer
 	receivedAt time.Time
+	// echoed is when the last heartbeat arrived that this node has echoed. The peer's knownUntil is no later.
+	echoed time.Time
 
 	// storeDownAt is like knownUntil for the peer's confirmation that it cannot read the store; zero if there is none.
 	storeDownAt time.Time
@@ -66,6 +68,7 @@ type link struct {
 	expediteUntil time.Time // see Cluster.Expedite
 
 	acked  uint64        // highest batch number acknowledged by the peer (cumulative)
+	owed   uint64        // the peer gets no echo until it has acknowledged this batch
 	rtt    time.Duration // last measured round-trip time; zero if none
 	offset time.Duration // how far the peer's clock is ahead of this node's clock
 }
@@ -100,9 +103,12 @@ func (l *link) aliveAfter(mark time.Time, m proto.Heartbeat) bool {
 	return !mark.IsZero() && ok && !sent.Before(mark)
 }
 
+// owesAck reports whether [Cluster.Settle] has found the peer late, and it has not caught up.
+func (l *link) owesAck() bool { return l.acked < l.owed }
+
 // suspected reports whether the peer may be dead.
 func (l *link) suspected(now time.Time) bool {
-	return !l.silent.IsZero() || !l.pendingSince.IsZero() && now.Sub(l.pendingSince) >= suspectAfter
+	return !l.silent.IsZero() || l.owesAck() || !l.pendingSince.IsZero() && now.Sub(l.pendingSince) >= suspectAfter
 }
 
 // fallsSilent reports whether the peer should now be marked as failed.

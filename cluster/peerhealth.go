@@ -32,6 +32,9 @@ type peerHealth struct {
 	lastBarrier time.Time // when the staleness barrier was last raised
 	outage      outage
 	waiters     []*waiter
+	// vouched is the last time at which a peer may have been kept in sync by something other than a current link: by a
+	// link that has failed since, or by the voters during an outage.
+	vouched time.Time
 
 	accounted   time.Time         // when account last updated bypassed
 	bypassed    time.Duration     // total time spent out of sync
@@ -133,6 +136,7 @@ func (h *peerHealth) depart(peer proto.Sender, left bool, now time.Time) (failed
 	failed = !left && link.replaced.IsZero()
 	if failed {
 		h.unreachable[peer] = unreachable{now, link.knownUntil}
+		h.vouched = later(h.vouched, link.echoed)
 	} else {
 		h.stopWaitingFor(peer)
 	}
@@ -272,6 +276,7 @@ func (h *peerHealth) replaceOthers(peer proto.Sender, at time.Time) {
 // records is the result of one read of the node records.
 type records struct {
 	at    time.Time // when the read began
+	ended time.Time
 	alive []proto.Sender
 	left  []proto.Sender // the nodes in alive that have announced their departure
 }
@@ -307,6 +312,9 @@ func (h *peerHealth) present(r records, ignore func(proto.Sender) bool) {
 	if !h.hasChecked() {
 		close(h.checked)
 	}
+	if h.mayLackQuorum() {
+		h.vouched = later(h.vouched, r.ended)
+	}
 	h.lastRead = r.at
 	h.outage.register(r, h.self)
 	h.refresh()
@@ -325,8 +333,9 @@ func (h *peerHealth) draft(to *peer, poll bool) outgoing {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	out := outgoing{to: to, heartbeat: proto.Heartbeat{To: to.sender.Incarnation, Poll: poll}}
-	if link := h.known[to.sender]; link != nil {
+	if link := h.known[to.sender]; link != nil && !link.owesAck() {
 		out.heartbeat.Echo, out.receivedAt = link.lastSent, link.receivedAt
+		link.echoed = link.receivedAt
 	}
 	return out
 }

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"math"
 	"slices"
 	"time"
 
@@ -11,14 +12,16 @@ import (
 // waiter waits for the peers to acknowledge a batch. The peerHealth lock guards all fields except done.
 type waiter struct {
 	done    chan struct{}
-	seq     uint64
+	seq     uint64         // unsent until pending and silent are set
 	pending []proto.Sender // peers that have not acknowledged
 	silent  []proto.Sender // unresponsive nodes; not waited for, but reported as unconfirmed
-	added   bool           // seq, pending and silent are set
 	over    bool           // done is closed, or the caller has given up
 }
 
-func newWaiter() *waiter { return &waiter{done: make(chan struct{})} }
+// unsent stands for the number of a batch that has not left yet.
+const unsent = math.MaxUint64
+
+func newWaiter() *waiter { return &waiter{done: make(chan struct{}), seq: unsent} }
 
 func (w *waiter) confirmed(by proto.Sender) {
 	w.pending = slices.DeleteFunc(w.pending, func(o proto.Sender) bool { return o == by })
@@ -48,7 +51,7 @@ func (h *peerHealth) addWaiter(w *waiter, seq uint64, now time.Time) {
 	if w.over {
 		return
 	}
-	w.seq, w.added = seq, true
+	w.seq = seq
 	for sender, link := range h.known {
 		switch {
 		case link.acked >= seq, !link.replaced.IsZero():
@@ -104,7 +107,7 @@ func (h *peerHealth) hasWaiters() bool {
 func (h *peerHealth) removeWaiter(w *waiter) []string {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if !w.added { // the caller gives up before its batch has left
+	if w.seq == unsent { // the caller gives up before its batch has left
 		w.over = true
 		return []string{UnknownNodes}
 	}

@@ -75,6 +75,7 @@ paths:
           description: The browser's cookie. With `user`, its session ends. Without, 409 if a login has replaced it.
           schema: { type: string }
         - $ref: "#/components/parameters/IdempotencyKey"
+        - $ref: "#/components/parameters/Confirm"
         - $ref: "#/components/parameters/Prefer"
       requestBody: &change
         content:
@@ -142,6 +143,7 @@ paths:
         - $ref: "#/components/parameters/Lock"
         - $ref: "#/components/parameters/Release"
         - $ref: "#/components/parameters/Wait"
+        - $ref: "#/components/parameters/Confirm"
         - $ref: "#/components/parameters/Proof"
         - $ref: "#/components/parameters/Prefer"
       requestBody:
@@ -178,6 +180,7 @@ paths:
           in: query
           description: Claim the session from its listener, and respond 404 unless this call ends it.
           schema: { type: boolean }
+        - $ref: "#/components/parameters/Confirm"
         - $ref: "#/components/parameters/IdempotencyKey"
         - $ref: "#/components/parameters/IfMatch"
         - $ref: "#/components/parameters/Proof"
@@ -429,6 +432,7 @@ paths:
         - $ref: "#/components/parameters/Lock"
         - $ref: "#/components/parameters/Release"
         - $ref: "#/components/parameters/Wait"
+        - $ref: "#/components/parameters/Confirm"
         - $ref: "#/components/parameters/Proof"
         - $ref: "#/components/parameters/Prefer"
       requestBody: *change
@@ -1137,6 +1141,14 @@ components:
       description: The lock's fencing token.
       schema: { $ref: "#/components/schemas/Version" }
     Release: { name: release, in: query, description: Release the lock in the same write., schema: { type: boolean } }
+    Confirm:
+      name: confirm
+      in: query
+      description: |
+        Respond only when no node can serve the earlier state, even to a client without `Klatch-After`. That takes a
+        round trip between the nodes, or about three seconds when one has just failed. The response then has no
+        `Klatch-Unconfirmed`.
+      schema: { type: boolean }
     Wait:
       name: wait
       in: query

@@ -30,6 +30,7 @@ type Call struct {
 	cookie    sessiondb.Token     // from the Klatch-Session header; see readCookie
 	operation *record.Operation   // nil without an Idempotency-Key; see applyOnce
 	held      *budget.Reservation // nil if the request is small; see withMemory
+	confirm   bool                // the query parameter; see settle
 
 	auditFields *[]zap.Field // nil unless the call is an audited write; see auditWrites
 }
@@ -121,10 +122,19 @@ func boolParameter(query url.Values, name string) (bool, error) {
 // SetHeader sets a response header.
 func (c Call) SetHeader(name, value string) { c.W.Header().Set(name, value) }
 
-// setUnconfirmed sets the Klatch-Unconfirmed header to the nodes that have not acknowledged the change.
+// setUnconfirmed sets the Klatch-Unconfirmed header to the nodes that have not acknowledged the change,
+// unless the call waits for them.
 func (c Call) setUnconfirmed(nodes []string) {
-	if len(nodes) > 0 {
+	if len(nodes) > 0 && !c.confirm {
 		c.SetHeader("Klatch-Unconfirmed", strings.Join(nodes, ", "))
+	}
+}
+
+// settle waits, if the request asks for it, until no node can serve the state from before its write. saved is nil after
+// a logout.
+func (c Call) settle(saved *sessiondb.Session) {
+	if c.confirm {
+		c.tenant.Sessions.Settle(saved)
 	}
 }
 

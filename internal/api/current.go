@@ -85,6 +85,7 @@ func (c Call) login(ch *change, save loginFunc) error {
 	if ch.Remember != nil {
 		s.Remember(*ch.Remember)
 	}
+	c.settle(s)
 	c.setUnconfirmed(unconfirmed)
 	c.SetHeader("Location", "/v1/sessions/"+s.ID())
 	c.setETag(s.Version())
@@ -102,6 +103,7 @@ func (c Call) login(ch *change, save loginFunc) error {
 
 // writeSaved responds to a write, and reissues the request's cookie if the write has made it stale.
 func (c Call) writeSaved(body sessionBody) error {
+	c.settle(body.Session) // first, because a login may replace the cookie meanwhile
 	if s := body.Session; s.Authenticate(c.cookie.Secret) {
 		s.Remember(c.cookie.Remember)
 		body.replaced = c.tenant.Sessions.Rotated(c.Context(), s)

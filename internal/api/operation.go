@@ -163,6 +163,11 @@ func (c Call) serveTenant(op Operation, find finder) (err error) {
 			return err
 		}
 	}
+	if c.Request.URL.RawQuery != "" && slices.Contains(op.parameters, "confirm") {
+		if c.confirm, err = boolParameter(c.Request.URL.Query(), "confirm"); err != nil {
+			return err
+		}
+	}
 	if op.recorded && c.Request.Header[keyHeader] != nil {
 		return c.withMemory(func(c Call) error { return c.applyOnce(op.run) })
 	}

@@ -16,10 +16,10 @@ type Routes map[string]Operation
 
 // tenantRoutes returns the operations on a tenant's data, which both listeners serve.
 func tenantRoutes() Routes {
-	ofWrite := []string{"consistency", "passive", "conflict", "release", "wait"}
+	ofWrite := []string{"consistency", "passive", "conflict", "release", "wait", "confirm"}
 	all := Routes{
-		"POST /v1/sessions":       ofChange(Call.createSession).writing(proto.KindSession),
-		"POST /v1/session/rotate": ofChange(Call.rotateSession, "release", "wait").withCookie(),
+		"POST /v1/sessions":       ofChange(Call.createSession, "confirm").writing(proto.KindSession),
+		"POST /v1/session/rotate": ofChange(Call.rotateSession, "release", "wait", "confirm").withCookie(),
 
 		"GET /v1/users/{name}/sessions":    ofTenant(access.Read, Call.getDevices),
 		"DELETE /v1/users/{name}/sessions": repeatable(Call.revokeAll),
@@ -40,7 +40,7 @@ func tenantRoutes() Routes {
 		"GET %s":         ofTenant(access.Read, Call.getSession, "consistency", "passive"),
 		"PATCH %s":       repeatable(Call.patchSession, ofWrite...).writing(proto.KindSession),
 		"PUT %s":         repeatable(Call.putSession, ofWrite...).writing(proto.KindSession),
-		"DELETE %s":      repeatable(Call.deleteSession, "handled"),
+		"DELETE %s":      repeatable(Call.deleteSession, "handled", "confirm"),
 		"POST %s/save":   ofChange(Call.saveSession, ofWrite...).writing(proto.KindSession),
 		"POST %s/add":    repeatable(Call.addToSession, ofWrite...).writing(proto.KindSession),
 		"POST %s/append": repeatable(Call.appendToSession, ofWrite...).writing(proto.KindSession),

@@ -84,6 +84,7 @@ func (c Call) createSession() error {
 	if err := c.tenant.Sessions.Commit(c.Context(), s, sessiondb.Request{}); err != nil {
 		return err
 	}
+	c.settle(s)
 	c.annotate(sessionField(s.ID()), nameField("user", ch.user()))
 	s.Remember(ch.Remember != nil && *ch.Remember)
 	c.SetHeader("Location", "/v1/sessions/"+s.ID())
@@ -222,6 +223,7 @@ func (c Call) deleteSession() error {
 	if deleted.Receipt != "" {
 		c.SetHeader("Klatch-Receipt", deleted.Receipt)
 	}
+	c.settle(nil)
 	c.setUnconfirmed(deleted.Unconfirmed)
 	if c.cookie.Secret != "" {
 		c.setCookie(nil)

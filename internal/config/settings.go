@@ -168,7 +168,7 @@ func (c *Config) coreGroups() []setting.Group {
 				Help: "`policy` for sending writes to the peers' near caches: auto (where it saves store reads), " +
 					"always (also sticky sessions, for warm failover) or off"},
 			{Key: "near.confirm-writes", Default: "false", MustAgree: true, Value: setting.Bool(&c.Near.ConfirmWrites),
-				Help: "acknowledge a write only after all healthy peers have confirmed its invalidation"},
+				Help: "acknowledge a write only after each peer has confirmed it or bypasses its cache"},
 		}},
 	}
 }

@@ -45,6 +45,15 @@ func (p *publisher) Confirm(ctx context.Context, items ...proto.Notification) (u
 	return p.Cluster.Confirm(ctx, confirmed...)
 }
 
+// Settle implements record.Publisher.
+func (p *publisher) Settle(ctx context.Context) {
+	var registered time.Time
+	if m := p.storage.liveness.Load(); m != nil {
+		registered = m.RegisteredSince()
+	}
+	p.Cluster.Settle(ctx, registered)
+}
+
 // InSync reports whether cache entries may be served without revalidation.
 func (p *publisher) InSync(now time.Time) bool {
 	return p.storage.identity.Holds(now) && p.Cluster.InSync(now)

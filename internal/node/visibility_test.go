@@ -138,7 +138,7 @@ func TestConfirmedWritesWaitOnceForAFailedPeer(t *testing.T) {
 				r.t.Errorf("the healthy peer serves %q, want %d", got, i)
 			}
 		}
-		if waited, limit := time.Since(began), time.Second+10*2*oneWay; waited > limit {
+		if waited, limit := time.Since(began), lag+10*2*oneWay; waited > limit {
 			r.t.Errorf("ten writes took %v, want at most %v", waited, limit)
 		}
 	})

@@ -23,6 +23,8 @@ type Publisher interface {
 	// Confirm publishes the notifications, if any, and waits for a bounded time until every peer has applied all that
 	// this node has published. It returns the nodes that did not confirm. Such a node soon bypasses its cache.
 	Confirm(ctx context.Context, notifications ...proto.Notification) (unconfirmed []string)
+	// Settle waits until every peer has applied all that this node has published, or bypasses its cache.
+	Settle(ctx context.Context)
 }
 
 // Options configure an [Engine]. Store and Publisher are required.
@@ -59,7 +61,7 @@ type Options struct {
 	// ReplicateAlways sends replicas even if the peers do not use them, to keep the peers warm for a failover.
 	ReplicateAlways bool
 
-	// ConfirmWrites makes every write that changes a record wait until the healthy peers have applied its invalidation.
+	// ConfirmWrites makes every write that changes a record wait until no peer can serve its old state.
 	// By default, it waits only until the invalidation has been sent.
 	ConfirmWrites bool
 	// Superseded is called when a peer's write has made a cache entry stale, other than an unused replica. It is

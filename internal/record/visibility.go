@@ -7,13 +7,13 @@ import (
 )
 
 // Propagate is the last step of a write before it is acknowledged. It waits until the invalidations that this node has
-// published are on their way to the peers or, if confirm is set, until the healthy peers have applied them. The write
-// is already committed, so Propagate cannot fail or be canceled. It takes at most a second.
+// published are on their way to the peers or, if confirm is set, until each peer has applied them or bypasses its
+// cache. The write is already committed, so Propagate cannot fail or be canceled. It takes at most cluster.MaxLag.
 //
 // [Table.Commit], [Update] and [Engine.Txn] call it with [Options.ConfirmWrites].
 func (e *Engine) Propagate(confirm bool) {
 	if confirm {
-		e.Confirm(e.life) // a peer that does not confirm soon bypasses its cache
+		e.Settle(e.life)
 	} else {
 		e.Flush()
 	}

@@ -125,3 +125,12 @@ func (m *Manager) trySave(ctx context.Context, req *request, from *Session) (sav
 	}
 	return saved, err
 }
+
+// Settle waits until no node can serve what this node's writes have replaced, or a version older than saved, which may
+// be nil. It takes a round trip, or up to three seconds if a peer has just become unreachable.
+func (m *Manager) Settle(saved *Session) {
+	if saved != nil { // a repeated save writes nothing, and the node of the first one may have failed to announce it
+		m.records.Publish(proto.Invalidate{Key: m.key(saved.ID()), Version: saved.Version()})
+	}
+	m.records.Propagate(true)
+}

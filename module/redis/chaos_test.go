@@ -342,7 +342,7 @@ func (c *chaos) check(h history.History) {
 		}
 	}
 	err := history.Check(h,
-		history.Linearizable{}, history.BoundedStaleness{Bound: cluster.MaxLag}, history.NothingLost{Final: final})
+		history.Linearizable{}, history.BoundedStaleness{Bound: 0}, history.NothingLost{Final: final})
 	if err != nil {
 		c.t.Errorf("found by %v", err)
 	}

@@ -270,3 +270,25 @@ func TestWriteResumesWhenSlowFlushEnds(t *testing.T) {
 		}
 	})
 }
+
+// These are the commands of two phpredis requests with session locking.
+func TestNextLockHolderSeesTheWriteAcrossAPartition(t *testing.T) {
+	onSite(t, 1, func(t *testing.T, s *site) {
+		a, b := s.start(1, serving), s.start(2, serving)
+		s.await(a, b)
+		holder, waiter := a.connect(), b.connect()
+		holder.expect("SETEX cart 60 empty", "OK")
+		waiter.expect("GET cart", "empty")
+		holder.expect("SET cart_LOCK a NX PX 5000", "OK")
+		s.network.Cut(netsim.Addr(1), netsim.Addr(2))
+		s.network.Cut(netsim.Addr(2), netsim.Addr(1))
+		holder.expect("SETEX cart 60 pen", "OK")
+		began := time.Now()
+		holder.expect("DEL cart_LOCK", "1")
+		if took := time.Since(began); took > 0 {
+			t.Errorf("the second write took %v, want no wait", took)
+		}
+		waiter.expect("SET cart_LOCK b NX PX 5000", "OK")
+		waiter.expect("GET cart", "pen")
+	})
+}

@@ -28,6 +28,9 @@ func (p Publisher) Publish(notifications ...proto.Notification) {
 // Flush does nothing, because Publish delivers at once.
 func (Publisher) Flush() {}
 
+// Settle does nothing, like Flush.
+func (Publisher) Settle(context.Context) {}
+
 // Confirm delivers the notifications and returns p.Unconfirmed.
 func (p Publisher) Confirm(_ context.Context, notifications ...proto.Notification) []string {
 	p.Publish(notifications...)

@@ -28,8 +28,7 @@ var (
 // reset them when it starts. If work returns an error, Do returns it without writing.
 //
 // Before returning, Do waits for peers to invalidate their cache entries, which gives the client read-your-writes on
-// any node. It waits at most one second; a peer that has not confirmed by then may serve stale values for up to two
-// more seconds.
+// any node. If a peer does not confirm, Do waits until that peer bypasses its cache; see record.Engine.Propagate.
 func (m *Manager) Do(ctx context.Context, work func(*Txn) error) error {
 	ctx, cancel := record.Detach(ctx)
 	defer cancel()
