@@ -94,6 +94,7 @@ func lateWriteWorkload(s *simulation) {
 	s.begin()
 	a := &audit{simulation: s, watched: map[proto.Key]bool{}}
 	ctx, stop := context.WithCancel(context.Background())
+	defer stop()
 	var readers sync.WaitGroup
 	for _, n := range s.nodes {
 		readers.Go(func() { a.keepCached(ctx, n) })

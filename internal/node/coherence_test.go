@@ -66,6 +66,9 @@ func (r *rig) storedVersion(key proto.Key) proto.Version {
 	r.must(err)
 	switch value := decoded.(type) {
 	case *proto.Session:
+		if value.End != nil && value.End.Deleted {
+			return value.Version // a tombstone keeps the content version of its session
+		}
 		return value.Changed
 	case *proto.User:
 		return value.Version
