@@ -32,6 +32,7 @@ func TestScripts(t *testing.T) {
 		{"silent connections on etcd", onEtcd, 1, (*site).silentConnections},
 		{"silent connections on PostgreSQL", onPostgres, 1, (*site).silentConnections},
 		{"partitioned logout", onSQLite, 1, (*site).partitionedLogout},
+		{"partitioned PHP session", onSQLite, 1, (*site).partitionedCart},
 		{"paused lock holder", onCouchbase, 1, (*site).pausedLockHolder},
 		{"killed lock holder", onSQLite, 1, (*site).killedLockHolder},
 		{"brief return on cluster", onCluster, 2, (*site).briefReturn},
@@ -235,6 +236,29 @@ func (s *site) partitionedLogout() {
 			s.wantStatus(http.StatusNotFound, m, http.MethodGet, apiPort+"/v1/sessions/"+id+"?consistency=local")
 		}
 	}
+}
+
+// addToCart is a PHP request with session locking. Its arguments are the address of a node and an item.
+const addToCart = `ini_set('session.save_handler', 'redis');
+ini_set('session.save_path', "tcp://$argv[1]");
+ini_set('redis.session.locking_enabled', '1');
+session_id('cart');
+session_start();
+$_SESSION['cart'][] = $argv[2];
+echo implode(' ', $_SESSION['cart']);`
+
+// partitionedCart changes a session with phpredis on both sides of a new partition. No change may be lost.
+func (s *site) partitionedCart() {
+	s.boot()
+	s.awaitHealthy()
+	add := func(m *machine, item string) string {
+		return m.net.Command(s.t, "", "php", "-r", addToCart, m.ip+redisPort, item)
+	}
+	victim, others := s.victim()
+	add(victim, "ink")
+	s.cut(others, victim)
+	add(others[0], "pen")
+	s.wantIn("the cart", add(victim, "book"), "ink pen book")
 }
 
 // pausedLockHolder pauses the holder of a lock until another node has taken over, and resumes it behind a partition.
