@@ -28,11 +28,11 @@ func TestSilentConnectionsAreReplaced(t *testing.T) {
 			o := options(t, node, "start-wait=20s&scope=klatch&collection=records")
 			o.Logger = zap.New(core)
 			s := open(t, o)
-			put := func(bytes int) error {
-				_, err := s.Put(t.Context(), key("a"), make([]byte, bytes), hourly(store.Any))
+			put := func() error {
+				_, err := s.Put(t.Context(), key("a"), nil, hourly(store.Any))
 				return err
 			}
-			testkit.Eventually(t, maxWait, func() error { return put(1) })
+			testkit.Eventually(t, maxWait, put)
 
 			var reads atomic.Int32
 			node.SetHook(func(r cbnode.Request) cbnode.Action {
@@ -47,13 +47,14 @@ func TestSilentConnectionsAreReplaced(t *testing.T) {
 				reading.Go(func() { _, _ = s.Get(t.Context(), key("a")) })
 				time.Sleep(time.Millisecond)
 			}
-			_ = put(16 << 20) // more than the socket takes, so that gocb cannot close it
+			// An insert needs no read. It is more than the socket takes, so gocb cannot close that connection.
+			_, _ = s.Put(t.Context(), key("a"), make([]byte, 16<<20), hourly(store.Absent))
 
 			testkit.Eventually(t, maxWait, func() error {
 				if log.FilterMessageSnippet("connection was silent").Len() == 0 {
 					return errors.New("the log does not mention a silent connection")
 				}
-				return put(1)
+				return put()
 			})
 		})
 	}
