@@ -14,6 +14,7 @@ import (
 	"klatch/internal/testkit/testcluster"
 	"klatch/proto"
 	"klatch/store"
+	couchbasestore "klatch/store/couchbase"
 	"klatch/store/sqlite"
 )
 
