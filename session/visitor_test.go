@@ -200,7 +200,7 @@ func TestMiddlewareErrorPageIsPrivate(t *testing.T) {
 	})
 }
 
-// A forged version in a cookie must not cost a store read per request.
+// A forged version in a cookie costs what an unknown secret costs, and the response corrects it.
 func TestMiddlewareRepairsForgedVersion(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		token := n.create(0, map[string]string{"x": "0"}).Token()
@@ -214,8 +214,8 @@ func TestMiddlewareRepairsForgedVersion(t *testing.T) {
 				t.Errorf("cookies %v, want %s", set, token.Cookie())
 			}
 		}
-		if reads, seconds := n.store.Calls(fake.Get)-reads, int64(time.Since(begun)/time.Second); reads > seconds+1 {
-			t.Errorf("got %d store reads in %d seconds, want about one per second", reads, seconds)
+		if reads := n.store.Calls(fake.Get) - reads; reads > 10 || time.Since(begun) != 0 {
+			t.Errorf("10 requests took %d store reads and %s, want one each and no delay", reads, time.Since(begun))
 		}
 	})
 }

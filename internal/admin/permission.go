@@ -28,6 +28,6 @@ func (s *Service) Allows(r *http.Request, caller *access.Token, scope access.Sco
 	if caller.Allows(scope, tenant) {
 		return true
 	}
-	s.Guard.Refuse(r.Context(), r.RemoteAddr, access.OtherScope, caller.Name)
+	s.Guard.Refuse(r.RemoteAddr, access.OtherScope, caller.Name)
 	return false
 }

@@ -121,7 +121,7 @@ func (c Call) dispatch(m methods, find finder) error {
 	var reason access.Reason
 	c.Caller, reason = c.api.Service.Guard.Identify(c.Request)
 	if reason != "" {
-		c.api.Service.Guard.Refuse(c.Context(), c.Request.RemoteAddr, reason, "")
+		c.api.Service.Guard.Refuse(c.Request.RemoteAddr, reason, "")
 		c.SetHeader("WWW-Authenticate", `Bearer realm="klatch"`)
 		return problem.New(http.StatusUnauthorized, "unauthorized", "The caller is unknown", "%s", unauthorized[reason])
 	}

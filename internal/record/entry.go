@@ -47,13 +47,6 @@ func (e *Entry[V]) found() (*Entry[V], error) {
 	return e, nil
 }
 
-// sameContent reports whether two revisions of a record have the same content.
-func sameContent[V Value](a, b *Entry[V]) bool {
-	_, ofA := a.Value.Versions()
-	_, ofB := b.Value.Versions()
-	return ofA == ofB
-}
-
 // anyEntry is an [Entry] of any [Value] type.
 type anyEntry interface {
 	Age(now time.Time) time.Duration

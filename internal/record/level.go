@@ -48,8 +48,8 @@ func ParseLevel(s string) (Level, error) {
 type Want struct {
 	Level Level
 	// After is the reader's token: the newest content version that it has seen. At level Session, an older entry causes
-	// a store read. If the stored record is older too, Get returns it, and delays the next such reader by up to a
-	// second.
+	// a store read. If the stored record is older too, Get returns it. So a forged token costs as much as a missing
+	// record.
 	After proto.Version
 	// Arrived is the time of the call. Callers that have just read the clock can set it. Default: Get reads the clock.
 	Arrived time.Time

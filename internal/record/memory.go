@@ -41,11 +41,8 @@ type slot struct {
 
 // The flags of a slot.
 const (
-	// refuted is set once a reader has sent a token above the stored version. Either the token is forged, or the store
-	// was restored from a backup.
-	refuted uint32 = 1 << iota
 	// used is set by the first hit.
-	used
+	used uint32 = 1 << iota
 	// ahead is set if a use is expected: the entry is a replica, was prefetched, or has replaced one that was used.
 	ahead
 	// spared is set if the entry was read again after a barrier although it was never used. That is done only twice:

@@ -65,7 +65,7 @@ func (t *Table[V]) applyReplica(from proto.Sender, r proto.Replica, began time.T
 			t.engine.ledger.use(from.Node, accountOf(r.Key))
 		}
 		entry := &Entry[V]{Value: value, CAS: next.cas, began: began}
-		entry.flags.Store(ahead | old.flags.Load()&refuted)
+		entry.set(ahead)
 		keep(t.engine, r.Key, entry)
 		return true
 	}

@@ -21,26 +21,16 @@ func (t *Table[V]) Get(ctx context.Context, key proto.Key, want Want) (*Entry[V]
 		want.Arrived = t.engine.Now()
 	}
 	arrived := want.Arrived
-	began, since := arrived, time.Time{}
 	if want.Level != Latest {
-		entry, hit := t.Lookup(key, want)
-		if hit {
+		if entry, hit := t.Lookup(key, want); hit {
 			return entry.found()
-		}
-		// Only the reader's token rules the entry out.
-		if entry != nil && entry.has(refuted) && t.usable(entry, Want{}, arrived) {
-			if err := clock.Sleep(ctx, tokenPause-clock.Elapsed(entry.began, arrived)); err != nil {
-				return nil, fmt.Errorf("%w: gave up waiting for the store: %w", store.ErrUnavailable, err)
-			}
-			began = t.engine.Now()
-			since = arrived
 		}
 	}
 	t.engine.stats.misses.Add(1)
 	// Callers report an outage only if it was known when the request arrived, so decide before the read.
 	stale := t.engine.ServeStale()
 
-	f, joined := t.read(ctx, key, want.Level, began, since)
+	f, joined := t.read(ctx, key, want.Level, arrived, time.Time{})
 	if err := f.await(ctx); err != nil {
 		return nil, err
 	}
@@ -51,9 +41,6 @@ func (t *Table[V]) Get(ctx context.Context, key proto.Key, want Want) (*Entry[V]
 		if err := f.await(ctx); err != nil {
 			return nil, err
 		}
-	}
-	if f.Err() == nil && want.Level != Local && f.below(want.After) {
-		f.entry.set(refuted)
 	}
 	if errors.Is(f.Err(), store.ErrUnavailable) && want.Level != Latest {
 		now := t.engine.Now()
@@ -146,10 +133,6 @@ func (t *Table[V]) Usable(key proto.Key, now time.Time) bool {
 
 // readTimeout limits one store read.
 const readTimeout = 2 * time.Second
-
-// tokenPause rate-limits the store reads that a token above the stored version can force, because the token may be
-// forged.
-const tokenPause = time.Second
 
 func (t *Table[V]) pending() *pendingWrites { return &t.writes }
 
@@ -311,9 +294,6 @@ func (t *Table[V]) finish(key proto.Key, f *fill[V]) {
 	switch {
 	case ok && !next.replaces(old.entry.revision()) && !deleted:
 	case valid && !f.entry.Value.Expired(t.engine.Now()):
-		if ok && old.has(refuted) && sameContent(f.entry, old.entry.(*Entry[V])) {
-			f.entry.set(refuted)
-		}
 		if ok && old.has(used) {
 			f.entry.set(ahead)
 		}

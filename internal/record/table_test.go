@@ -198,20 +198,21 @@ func TestForgedTokenCostsOneRead(t *testing.T) {
 }
 
 // A client may send forged tokens in many concurrent requests.
-func TestForgedTokensAreRateLimited(t *testing.T) {
+// The reader may be one of an application's few workers, so a pause would fail the requests of other visitors.
+func TestForgedTokensNeverHoldTheReader(t *testing.T) {
 	run(t, func(f *fixture) {
 		f.get(Want{})
-		const seconds = 5
-		var results []<-chan string
-		for begun := time.Now(); time.Since(begun) < seconds*time.Second; {
-			results = append(results, f.goGet(Want{After: proto.Version(100 + len(results))}))
-			time.Sleep(19 * time.Millisecond) // not a divisor of 1s, so no request coincides with a read
+		const requests = 50
+		for range requests {
+			time.Sleep(100 * time.Millisecond)
+			began := time.Now()
+			f.expect("forged", f.get(Want{After: proto.MaxVersion}), "one")
+			if took := time.Since(began); took != 0 {
+				f.t.Fatalf("a read with a forged token took %s, want no delay", took)
+			}
 		}
-		for _, result := range results {
-			f.expect("forged", <-result, "one")
-		}
-		if reads := int(f.store.Calls(fake.Get)) - 1; reads > seconds+2 {
-			t.Errorf("got %d store reads in %d seconds, want about one per second", reads, seconds)
+		if reads := int(f.store.Calls(fake.Get)) - 1; reads > requests {
+			t.Errorf("got %d store reads for %d requests, want at most one each", reads, requests)
 		}
 		f.storeWrite(at(1000, "two")) // the invalidation is lost
 		f.expect("token now valid", f.get(Want{After: 1000}), "two")

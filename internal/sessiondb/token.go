@@ -8,8 +8,8 @@ import (
 )
 
 // Token is the content of a session cookie: <secret>~<version>.<route>. HAProxy, Apache and nginx can route on the part
-// after the dot. Everything but the secret can safely be missing or forged: a wrong version costs at most one store
-// read per second, and the route is only a hint for the load balancer.
+// after the dot. Everything but the secret can safely be missing or forged: a wrong version costs a store read, as
+// an unknown secret does, and the route is only a hint for the load balancer.
 type Token struct {
 	Secret   Secret
 	Version  proto.Version // the last session version seen by the client

@@ -108,7 +108,7 @@ func TestRoutesRefuseAnotherTenantsToken(t *testing.T) {
 		if slices.Contains([]string{"/", "/assets/", loginPath, "/logout"}, path) {
 			continue
 		}
-		_, server, _ := start(t, line) // a fresh console, since repeated failures are throttled
+		_, server, _ := start(t, line)
 		response, _ := open(t, server).send(method, path+"?tenant=blog", nil, "Authorization: Bearer "+token)
 		if response.StatusCode != http.StatusForbidden {
 			t.Errorf("%s for another tenant = %s, want 403", pattern, response.Status)

@@ -160,7 +160,7 @@ func (r request) logIn() {
 	to := r.http.PostFormValue("to")
 	r.visitor.token = r.console.host.Admin.Guard.Login("default", strings.TrimSpace(r.http.PostFormValue("token")))
 	if r.visitor.token == nil {
-		r.console.host.Admin.Guard.Refuse(r.http.Context(), r.http.RemoteAddr, access.UnknownToken, "")
+		r.console.host.Admin.Guard.Refuse(r.http.RemoteAddr, access.UnknownToken, "")
 		r.writeLogin(http.StatusUnauthorized, to, "This node does not know the token.")
 		return
 	}

@@ -28,7 +28,7 @@ func (r request) authorize(need admin.Permission, host page.HostFunc, serve func
 	case r.http.URL.Path == "/" && !r.visitor.token.Allows(access.Read, "") &&
 		r.visitor.token.FirstTenant(access.Read) != "":
 		r.redirect("/tenants") // the landing page for a single-tenant token
-	case r.console.host.Admin.Allows(r.http.WithContext(ctx), r.visitor.token, need.Scope, r.visitor.tenant):
+	case r.console.host.Admin.Allows(r.http, r.visitor.token, need.Scope, r.visitor.tenant):
 		serve(r)
 	default:
 		whose := "all tenants"

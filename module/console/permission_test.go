@@ -36,7 +36,7 @@ func TestPermissionsConfineTokenToTenants(t *testing.T) {
 		{"GET /site/reset", "", "Reset shop?"},
 		{"GET /tenants?tenant=default", "", refused},
 	} {
-		f, server, _ := start(t, line) // a fresh console, since repeated failures are throttled
+		f, server, _ := start(t, line)
 		method, path, _ := strings.Cut(strings.Replace(c.request, "ID", f.logInAnn(t).ID(), 1), " ")
 		form := url.Values{}
 		if c.formTenant != "" {

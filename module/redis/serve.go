@@ -41,14 +41,14 @@ func (p *port) Shutdown(ctx context.Context) {
 
 // login authenticates a Redis client, whose user name and password are a token's name and secret. A single-tenant
 // token grants that tenant's keyspace.
-func (p *port) login(ctx context.Context, address, name, password string) resp.Grant {
+func (p *port) login(address, name, password string) resp.Grant {
 	token := p.host.Guard.Login(name, password)
 	if token == nil {
-		p.host.Guard.Refuse(ctx, address, access.UnknownToken, name)
+		p.host.Guard.Refuse(address, access.UnknownToken, name)
 		return nil
 	}
 	if p.granted(token) == nil {
-		p.host.Guard.Refuse(ctx, address, access.OtherScope, name)
+		p.host.Guard.Refuse(address, access.OtherScope, name)
 		return nil
 	}
 	return func() *keyspace.Manager { return p.granted(p.host.Guard.Renew(token)) }

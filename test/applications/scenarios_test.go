@@ -7,10 +7,12 @@ import (
 	"fmt"
 	"maps"
 	"net/http"
+	"regexp"
 	"runtime"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"klatch/internal/testkit/testcluster"
 )
@@ -37,6 +39,7 @@ var scenarios = []struct {
 	{name: "PerUserLimit", run: testPerUserLimit},
 	{name: "Console", run: testConsole},
 	{name: "ForgedCookies", run: testForgedCookies},
+	{name: "ForgedVersion", run: testForgedVersion},
 	{name: "ReadsSpareTheStore", run: testReadsSpareTheStore},
 	{name: "OneCallPerRead", run: testOneCallPerRead, clientsOnly: true},
 	{name: "OnlyChangesAreSent", run: testOnlyChangesAreSent, clientsOnly: true},
@@ -300,6 +303,23 @@ func testForgedCookies(t *testing.T, s *site) {
 		}
 	}
 	b.do("PUT /app")
+}
+
+// A forged version must not tie up the application's workers.
+func testForgedVersion(t *testing.T, s *site) {
+	version := regexp.MustCompile(`\b\d{18}`)
+	cookies := s.visit(t).jar.Cookies(cookieURL)
+	for _, cookie := range cookies {
+		cookie.Value = version.ReplaceAllString(cookie.Value, strings.Repeat("9", 18))
+	}
+	const requests = 40
+	began := time.Now()
+	for range requests {
+		s.browser(t, cookies...).do("GET /app")
+	}
+	if got, want := time.Since(began)/requests, 150*time.Millisecond; got > want {
+		t.Errorf("a request with a forged version took %s on average, want at most %s", got, want)
+	}
 }
 
 // The caches must be warm, and a node that has been short of CPU revalidates for a while, so it may take some rounds.

@@ -371,7 +371,7 @@ func forgedVersions(t *testing.T, s *site) {
 	cookie := send(t, http.MethodPost, "http://"+n.App+"/app?attributes=1", "", []int{http.StatusCreated}).cookie
 	secret, _, _ := strings.Cut(cookie, "~")
 	reads := func() int { return n.counter("klatch_store_operations_total", `verb="get"`, `kind="session"`) }
-	before, began := reads(), time.Now()
+	before := reads()
 	const requests = 200
 	answered := together(requests, func(int) bool {
 		a, err := request(t.Context(), http.MethodGet, "http://"+n.App+"/app", "",
@@ -381,8 +381,8 @@ func forgedVersions(t *testing.T, s *site) {
 	if answered != requests {
 		t.Errorf("%d of %d requests with a forged version completed", answered, requests)
 	}
-	if asked, most := reads()-before, int(time.Since(began)/time.Second)+5; asked > most {
-		t.Errorf("requests with a forged version caused %d reads of the store, want at most %d", asked, most)
+	if asked := reads() - before; asked > requests+5 { // as for unknown secrets, plus the session's upkeep
+		t.Errorf("%d requests with a forged version caused %d reads of the store, want one each", requests, asked)
 	}
 }
 

@@ -62,60 +62,26 @@ func TestParseTokens(t *testing.T) {
 	}
 }
 
-func refuse(t *testing.T, g *Guard, address string) time.Duration {
-	begin := time.Now()
-	g.Refuse(t.Context(), address, UnknownToken, "")
-	return time.Since(begin)
-}
-
-func TestGuardThrottlesRepeatedFailures(t *testing.T) {
+// A visitor's Host header can make an application's token fail, so a delay would tie up the application's workers.
+func TestGuardLimitsItsLogAndHoldsNoCaller(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		core, lines := observer.New(zap.WarnLevel)
 		g := NewGuard(zap.New(core))
-		var all time.Duration
-		for range 100 {
-			all += refuse(t, g, "192.0.2.1:999")
-		}
-		if all < 30*time.Second || all > 100*maxDelay {
-			t.Errorf("100 refusals took %s, want between 30s and 100*maxDelay", all)
-		}
-		if other := refuse(t, g, "192.0.2.2:999"); other != 0 {
-			t.Errorf("another address waited %s, want 0", other)
-		}
-		if n := g.Refusals()[UnknownToken]; n != 101 {
-			t.Errorf("Refusals = %d, want 101", n)
-		}
-		if n := lines.FilterField(zap.String("address", "192.0.2.1:999")).Len(); n < 1 || n > int(all/logEvery)+1 {
-			t.Errorf("got %d log lines in %s, want at least one and at most one per logEvery", n, all)
-		}
-		time.Sleep(time.Hour)
-		if later := refuse(t, g, "192.0.2.1:999"); later != 0 {
-			t.Errorf("delay after an hour = %s, want 0", later)
-		}
-	})
-}
-
-func TestGuardBoundsDelayedRefusals(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		g := NewGuard(zap.NewNop())
-		done := make(chan time.Duration)
-		const callers = 4 * maxDelayed
-		for range callers {
-			go func() { done <- refuse(t, g, "[2001:db8::1]:1") }()
-		}
-		synctest.Wait()
-		g.mu.Lock() // the delay timers do not synchronize with this read
-		if g.delayed != maxDelayed {
-			t.Errorf("%d refusals wait, want %d", g.delayed, maxDelayed)
-		}
-		g.mu.Unlock()
-		for range callers {
-			if took := <-done; took > maxDelay {
-				t.Errorf("a refusal took %s, want at most maxDelay", took)
+		for round := 1; round <= 2; round++ {
+			began := time.Now()
+			for range 100 {
+				g.Refuse("192.0.2.1:999", OtherScope, "shop")
 			}
-		}
-		if g.delayed != 0 {
-			t.Errorf("%d refusals are still counted as delayed", g.delayed)
+			if took := time.Since(began); took != 0 {
+				t.Errorf("100 refusals took %s, want no delay", took)
+			}
+			if got := g.Refusals()[OtherScope]; got != uint64(100*round) {
+				t.Errorf("Refusals = %d, want %d", got, 100*round)
+			}
+			if got := lines.FilterField(zap.String("address", "192.0.2.1:999")).Len(); got != round {
+				t.Errorf("got %d log lines, want %d", got, round)
+			}
+			time.Sleep(logEvery)
 		}
 	})
 }
@@ -136,7 +102,7 @@ func TestGuardNeverDelaysValidToken(t *testing.T) {
 			t.Fatal(err)
 		}
 		for range 50 {
-			refuse(t, g, "192.0.2.1:1")
+			g.Refuse("192.0.2.1:1", UnknownToken, "")
 		}
 		r := httptest.NewRequest(http.MethodGet, "/", nil)
 		r.RemoteAddr = "192.0.2.1:1"

@@ -1,7 +1,6 @@
 package resp
 
 import (
-	"context"
 	"io"
 	"runtime"
 	"strings"
@@ -28,7 +27,7 @@ func (c *testClient) refused(command, want string) {
 func withTenants(revoked *atomic.Bool) func(*Options) {
 	return func(o *Options) {
 		all := o.Values
-		o.Login = func(_ context.Context, _, name, _ string) Grant {
+		o.Login = func(_, name, _ string) Grant {
 			return func() *keyspace.Manager {
 				if revoked.Load() {
 					return nil

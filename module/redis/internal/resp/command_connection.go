@@ -100,7 +100,7 @@ func auth(c *call) {
 }
 
 func (c *call) login(name string, password []byte) {
-	if grant := c.server.Login(c.ctx, c.net.RemoteAddr().String(), name, string(password)); grant != nil {
+	if grant := c.server.Login(c.net.RemoteAddr().String(), name, string(password)); grant != nil {
 		if values := grant(); values != nil {
 			if values.Space() != c.values.Space() {
 				c.endPushes()

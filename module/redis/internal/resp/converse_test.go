@@ -2,7 +2,6 @@ package resp
 
 import (
 	"bytes"
-	"context"
 	"io"
 	"net"
 	"strings"
@@ -23,7 +22,7 @@ func newBareServer(t *testing.T, st *fake.Store) *Server {
 		t.Fatal(err)
 	}
 	t.Cleanup(values.Close)
-	refuse := func(context.Context, string, string, string) Grant { return nil }
+	refuse := func(string, string, string) Grant { return nil }
 	return New(Options{Values: values, Login: refuse, Logger: zap.NewNop()})
 }
 

@@ -28,7 +28,7 @@ func startSentinel(t *testing.T, nodes *testTopology) (listener *netsim.Listener
 		t.Fatal(err)
 	}
 	options := Options{Values: values, Logger: zaptest.NewLogger(t)}
-	options.Login = func(_ context.Context, _, _, space string) Grant {
+	options.Login = func(_, _, space string) Grant {
 		return func() *keyspace.Manager { return values.Tenant(space) }
 	}
 	nodes.attach(&options)

@@ -67,7 +67,7 @@ func startNodes(t *testing.T, nearCache uint64) (nodes [2]linkedNode) {
 		t.Cleanup(n.values.Close)
 		n.listener = startOn(t, s, 0, "", func(o *Options) {
 			o.Values, o.Hub = n.values, &hubs[i]
-			o.Login = func(_ context.Context, _, _, space string) Grant {
+			o.Login = func(_, _, space string) Grant {
 				values := n.values.Tenant(space)
 				return func() *keyspace.Manager { return values }
 			}

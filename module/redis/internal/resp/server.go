@@ -26,7 +26,7 @@ type Options struct {
 	Values *keyspace.Manager
 	// Login authenticates a user and returns a Grant, or nil if the password is wrong. The name is "default" for
 	// clients that send only a password.
-	Login func(ctx context.Context, address, name, password string) Grant
+	Login func(address, name, password string) Grant
 	// Tenant returns the counters and rate limiter of the tenant with the given key prefix. It is called once per
 	// pipeline. Either result may be nil.
 	Tenant func(space string) (*Counts, *tenant.Limiter)

@@ -50,7 +50,7 @@ func startOn(t *testing.T, s store.Store, writer uint64, password string, change
 	if err != nil {
 		t.Fatal(err)
 	}
-	login := func(_ context.Context, _, name, given string) Grant {
+	login := func(_, name, given string) Grant {
 		if (name == "app" || name == "default") && given == password {
 			return func() *keyspace.Manager { return values }
 		}

@@ -1,7 +1,6 @@
 package resp
 
 import (
-	"context"
 	"testing"
 	"testing/synctest"
 
@@ -27,7 +26,7 @@ func TestUsageIsPerTenant(t *testing.T) {
 		limiters["shop"].SetLimits(tenant.Limits{Rate: 2})
 		c := connect(t, start(t, "", func(o *Options) {
 			shop := o.Values.Tenant("shop")
-			o.Login = func(context.Context, string, string, string) Grant {
+			o.Login = func(string, string, string) Grant {
 				return func() *keyspace.Manager { return shop }
 			}
 			o.Tenant = func(space string) (*Counts, *tenant.Limiter) { return counts[space], limiters[space] }
