@@ -92,5 +92,5 @@ func TestEssentialOperationsHaveTheirOwnLane(t *testing.T) {
 	session := "/v1/sessions/" + field("id", request("POST", "/v1/sessions", "{}", monitor.DefaultLane))
 	token := field("token", request("POST", session+"/lock", "", monitor.DefaultLane))
 	request("DELETE", session+"/lock", "", monitor.ReleaseLane, "Klatch-Lock", token)
-	request("DELETE", session, "", monitor.ReleaseLane)
+	request("DELETE", session, "", monitor.LogoutLane)
 }

@@ -178,7 +178,7 @@ func (cur *Current) Login(ctx context.Context, user string) error {
 // their sessions are deleted. Setting a value afterwards starts a new session.
 func (cur *Current) Logout(ctx context.Context) error {
 	c := stateOf(cur)
-	if err := c.Load(ctx); err != nil {
+	if err := c.loadForLogout(ctx); err != nil {
 		return err
 	}
 	gone := false
@@ -200,6 +200,9 @@ func (cur *Current) Logout(ctx context.Context) error {
 // LogoutEverywhere is like [Current.Logout], but also deletes the user's sessions on all other devices.
 func (cur *Current) LogoutEverywhere(ctx context.Context) error {
 	c := stateOf(cur)
+	if err := c.loadForLogout(ctx); err != nil {
+		return err
+	}
 	if user := c.User(); user != "" && !c.readOnly {
 		if err := c.edit(func(*sessiondb.Session) {}); err != nil {
 			return err
@@ -217,7 +220,7 @@ func (cur *Current) LogoutEverywhere(ctx context.Context) error {
 // if no user is logged in, and otherwise saves the session and fails like [Current.Save].
 func (cur *Current) LogoutOthers(ctx context.Context) error {
 	c := stateOf(cur)
-	if err := c.Load(ctx); err != nil {
+	if err := c.loadForLogout(ctx); err != nil {
 		return err
 	}
 	if s := c.use(); s == nil || s.User() == "" && !s.Hidden() {

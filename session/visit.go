@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"klatch/internal/sessiondb"
+	"klatch/store"
 )
 
 // This file finds the session of a request.
@@ -35,6 +36,17 @@ func (cur *Current) Load(ctx context.Context) error {
 	c.access(ctx)
 	c.loadReported = true
 	return c.loadErr
+}
+
+// loadForLogout is like Load, but no other traffic can shed its reads. It repeats an earlier load that was shed.
+func (c *requestState) loadForLogout(ctx context.Context) error {
+	c.mu.Lock()
+	if errors.Is(c.loadErr, store.ErrOverloaded) && !c.over {
+		c.used = false
+		c.spare = new(sessiondb.Session)
+	}
+	c.mu.Unlock()
+	return c.Load(sessiondb.ForLogout(ctx))
 }
 
 // arrive is called before the handler runs. It loads and locks the session of an exclusive request, whose handler must

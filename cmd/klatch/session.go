@@ -42,16 +42,22 @@ func newSession() *cobra.Command {
 	}, newSessionList(), newSessionGet(), newSessionDelete())
 }
 
-// getSession reads a session from the store, without extending it. arg is its ID, its cookie or the cookie's secret. A
-// secret looks like an ID, and is tried first to keep it out of URLs. id is empty only if arg is malformed.
-func getSession(ctx context.Context, c *cli.Client, arg string) (id string, text []byte, err error) {
+// sessionIDs returns the IDs that arg may stand for. arg is a session's ID, its cookie or the cookie's secret. A secret
+// looks like an ID, and is tried first to keep it out of URLs.
+func sessionIDs(arg string) ([]string, error) {
 	value := sessiondb.PastedValue(arg)
-	ids := []string{sessiondb.Secret(value).ID(), value}
-	if token, ok := sessiondb.ParseToken(value); !ok {
-		return "", nil, cli.Usagef("use a cookie value, or a whole session ID as klatch session list prints it")
-	} else if !sessiondb.ValidID(value) {
-		ids = []string{token.Secret.ID()}
+	token, ok := sessiondb.ParseToken(value)
+	switch {
+	case !ok:
+		return nil, cli.Usagef("use a cookie value, or a whole session ID as klatch session list prints it")
+	case sessiondb.ValidID(value):
+		return []string{token.Secret.ID(), value}, nil
 	}
+	return []string{token.Secret.ID()}, nil
+}
+
+// getSession reads the first of the sessions that exists from the store, without extending it.
+func getSession(ctx context.Context, c *cli.Client, ids []string) (id string, text []byte, err error) {
 	for _, id = range ids {
 		text, err = c.Get(ctx, "/v1/sessions/"+id+"?consistency=latest&passive=true", nil)
 		if !cli.IsProblem(err, "session-gone") {
@@ -69,7 +75,11 @@ func newSessionGet() *cobra.Command {
 		Example: "  klatch session get Zk3J…",
 		Args:    cli.Arguments(1, 1),
 	}, func(ctx context.Context, args []string) error {
-		_, text, err := getSession(ctx, &client, args[0])
+		ids, err := sessionIDs(args[0])
+		if err != nil {
+			return err
+		}
+		_, text, err := getSession(ctx, &client, ids)
 		if err != nil {
 			return err
 		}
@@ -89,14 +99,27 @@ func newSessionDelete() *cobra.Command {
 		Example: "  klatch session delete Zk3J…",
 		Args:    cli.Arguments(1, 1),
 	}, func(ctx context.Context, args []string) error {
-		id, _, err := getSession(ctx, &client, args[0])
-		gone := cli.IsProblem(err, "session-gone")
-		if err != nil && !gone && !cli.IsProblem(err, "session-corrupt") {
+		ids, err := sessionIDs(args[0])
+		if err != nil {
 			return err
 		}
-		// Even if it is gone: an earlier attempt may have failed before its delete was durable.
-		if _, err := client.Call(ctx, http.MethodDelete, "/v1/sessions/"+id, nil, nil); err != nil {
+		id, _, err := getSession(ctx, &client, ids)
+		gone := cli.IsProblem(err, "session-gone")
+		refused := cli.IsProblem(err, "too-many-requests") || cli.IsProblem(err, "overloaded") // deletes still pass
+		if err != nil && !gone && !refused && !cli.IsProblem(err, "session-corrupt") {
 			return err
+		}
+		if !refused {
+			ids = []string{id}
+		}
+		// Even if it is gone: an earlier attempt may have failed before its delete was durable.
+		for _, id := range ids {
+			if _, err := client.Call(ctx, http.MethodDelete, "/v1/sessions/"+id, nil, nil); err != nil {
+				return err
+			}
+		}
+		if refused {
+			return client.Printf([]byte(`{"deleted":null}`), "deleted, if it existed; the node is too busy to tell\n")
 		}
 		if gone {
 			return client.Printf([]byte(`{"deleted":false}`), "this tenant has no such session; nothing to do\n")

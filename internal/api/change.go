@@ -71,7 +71,7 @@ func (c Call) readChange() (*change, error) {
 	if ch.Secret != "" || c.Request.Header[keyHeader] != nil {
 		ch.request, err = c.fingerprint(body)
 	}
-	if err == nil && ch.user() != "" { // the transaction of a login counts as a write of the user's record
+	if err == nil && ch.user() != "" && !ch.logsOut() { // a login counts as a write of the user's record
 		err = c.api.AdmitWrite(c.tenant.Space, proto.KindUser)
 	}
 	return ch, err
@@ -102,7 +102,10 @@ func (ch *change) user() string {
 	return *ch.User
 }
 
-// unbinds reports whether the change logs the user out.
+// logsOut reports whether the change logs the user out, on this device or on the others.
+func (ch *change) logsOut() bool { return ch.unbinds() || ch.LogoutOthers }
+
+// unbinds reports whether the change removes the session's user.
 func (ch *change) unbinds() bool { return ch.User != nil && *ch.User == "" }
 
 // names returns the attributes that the change names.

@@ -69,6 +69,9 @@ func (c Call) login(ch *change, save loginFunc) error {
 		return err
 	}
 	defer c.allowWait(req.Wait)()
+	if ch.logsOut() {
+		c.Request = c.Request.WithContext(sessiondb.ForLogout(c.Context()))
+	}
 	s, err := c.tenant.Sessions.Open(c.Context(), c.cookie, load)
 	if err != nil {
 		return err

@@ -2,6 +2,7 @@ package api
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"maps"
 	"net/http"
@@ -11,6 +12,8 @@ import (
 	"klatch/internal/admin"
 	"klatch/internal/api/access"
 	"klatch/internal/http/problem"
+	"klatch/internal/http/traffic"
+	"klatch/internal/tenant"
 	"klatch/proto"
 )
 
@@ -24,6 +27,7 @@ type Operation struct {
 	recorded   bool       // with that header, it writes an idempotency record; see applyOnce
 	byCookie   bool       // the Klatch-Session header identifies the session
 	writes     proto.Kind // if set, it is shed on arrival while the store cannot keep up with such writes
+	logout     logout
 }
 
 // subject is what an operation acts on.
@@ -84,6 +88,12 @@ func (op Operation) withCookie() Operation {
 // writing declares the kind of record that an operation creates or changes.
 func (op Operation) writing(kind proto.Kind) Operation {
 	op.writes = kind
+	return op
+}
+
+// loggingOut declares when an operation ends sessions.
+func (op Operation) loggingOut(when logout) Operation {
+	op.logout = when
 	return op
 }
 
@@ -149,15 +159,19 @@ func (c Call) serveTenant(op Operation, find finder) (err error) {
 		// Only a caller with access to all tenants may learn that a tenant does not exist.
 		return cmp.Or[error](c.authorize(op.scope, ""), problem.OfTenant(err))
 	}
-	if err := c.authorize(op.scope, c.tenant.Name); err != nil || !c.tenant.Admit(c.W, c.Request) {
-		return err // nil if Admit has responded
+	if err := c.authorize(op.scope, c.tenant.Name); err != nil {
+		return err
 	}
-	defer c.tenant.Limiter.Release()
-	if op.writes != 0 {
-		if err := c.api.AdmitWrite(c.tenant.Space, op.writes); err != nil {
-			return err
-		}
+	traffic.Of(c.W, c.tenant.Traffic)
+	limiter, err := c.admit(op)
+	if _, limited := errors.AsType[tenant.LimitError](err); limited {
+		c.tenant.Reject(c.W, c.Request, err)
+		return nil
 	}
+	if err != nil {
+		return err
+	}
+	defer limiter.Release()
 	if op.byCookie {
 		if err := c.readCookie(); err != nil {
 			return err

@@ -17,12 +17,13 @@ type Routes map[string]Operation
 // tenantRoutes returns the operations on a tenant's data, which both listeners serve.
 func tenantRoutes() Routes {
 	ofWrite := []string{"consistency", "passive", "conflict", "release", "wait", "confirm"}
+	ofRotate := []string{"release", "wait", "confirm"}
 	all := Routes{
 		"POST /v1/sessions":       ofChange(Call.createSession, "confirm").writing(proto.KindSession),
-		"POST /v1/session/rotate": ofChange(Call.rotateSession, "release", "wait", "confirm").withCookie(),
+		"POST /v1/session/rotate": ofChange(Call.rotateSession, ofRotate...).withCookie().loggingOut(ifAsked),
 
 		"GET /v1/users/{name}/sessions":    ofTenant(access.Read, Call.getDevices),
-		"DELETE /v1/users/{name}/sessions": repeatable(Call.revokeAll),
+		"DELETE /v1/users/{name}/sessions": repeatable(Call.revokeAll).loggingOut(always),
 
 		"POST /v1/listeners/{name}/claims":             ofTenant(access.Write, Call.claimEnded),
 		"DELETE /v1/listeners/{name}/claims/{receipt}": ofTenant(access.Write, Call.acknowledgeClaim),
@@ -40,8 +41,8 @@ func tenantRoutes() Routes {
 		"GET %s":         ofTenant(access.Read, Call.getSession, "consistency", "passive"),
 		"PATCH %s":       repeatable(Call.patchSession, ofWrite...).writing(proto.KindSession),
 		"PUT %s":         repeatable(Call.putSession, ofWrite...).writing(proto.KindSession),
-		"DELETE %s":      repeatable(Call.deleteSession, "handled", "confirm"),
-		"POST %s/save":   ofChange(Call.saveSession, ofWrite...).writing(proto.KindSession),
+		"DELETE %s":      repeatable(Call.deleteSession, "handled", "confirm").loggingOut(always),
+		"POST %s/save":   ofChange(Call.saveSession, ofWrite...).writing(proto.KindSession).loggingOut(ifAsked),
 		"POST %s/add":    repeatable(Call.addToSession, ofWrite...).writing(proto.KindSession),
 		"POST %s/append": repeatable(Call.appendToSession, ofWrite...).writing(proto.KindSession),
 		"POST %s/lock":   ofTenant(access.Write, Call.acquireLock),

@@ -49,12 +49,17 @@ func (t *Tenant) Admit(w http.ResponseWriter, r *http.Request) bool {
 	traffic.Of(w, t.Traffic)
 	err := t.Limiter.Acquire(time.Now())
 	if err != nil {
-		if t.Traffic != nil {
-			t.Traffic.Limited.Add(1)
-		}
-		problem.Limited(w, r, err)
+		t.Reject(w, r, err)
 	}
 	return err == nil
+}
+
+// Reject counts a request that a limiter has rejected with err, and writes the response.
+func (t *Tenant) Reject(w http.ResponseWriter, r *http.Request, err error) {
+	if t.Traffic != nil {
+		t.Traffic.Limited.Add(1)
+	}
+	problem.Limited(w, r, err)
 }
 
 // Tenants resolves requests to tenants.

@@ -31,13 +31,14 @@ func (tx *Txn) charges(all []quota.Charge) []quota.Charge {
 	deletes := len(tx.writes) > 0
 	for _, w := range tx.writes {
 		c := w.charge()
+		c.Exempt = c.Exempt || tx.Exempt
 		all = append(all, c)
 		deletes = deletes && isDelete(c)
 	}
 	for _, other := range tx.others {
 		if other.Verb == store.Put {
 			c := creation(other.Key, other.Value)
-			c.Exempt = deletes
+			c.Exempt = deletes || tx.Exempt
 			all = append(all, c)
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"klatch/internal/budget"
 	"klatch/internal/concurrency/task"
 	"klatch/internal/record/quota"
+	"klatch/internal/storage/monitor"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -285,6 +286,9 @@ func (e *Engine) Reserve(ctx context.Context, held *budget.Reservation, keys ...
 	for _, key := range keys {
 		held.Account = key.Tenant
 		largest = max(largest, e.sizes.Of(key))
+	}
+	if monitor.LaneOf(ctx) == monitor.LogoutLane {
+		held.Account += "/logouts" // an account that has used up its share leaves room for others
 	}
 	return held.Await(ctx, min(largest, int(e.inUse.Limit()/2))) // any record fits alone
 }

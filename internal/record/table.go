@@ -188,15 +188,17 @@ func (f *fill[V]) await(ctx context.Context) error {
 }
 
 // read joins a store read of the key, or starts one. If since is set, it accepts only reads and cache entries that
-// began after it. A reader at level Latest never joins, because every open read predates it. The read outlives ctx, but
-// is part of its trace.
+// began after it. A reader at level Latest never joins, because every open read predates it. Nor does a logout, because
+// the open read may be shed. The read outlives ctx, but is part of its trace.
 func (t *Table[V]) read(
 	ctx context.Context, key proto.Key, level Level, arrived, since time.Time,
 ) (f *fill[V], joined bool) {
+	lane := monitor.LaneOf(ctx)
 	shard := t.fills.shard(key)
 	shard.mu.Lock()
 	defer shard.mu.Unlock()
-	if level == Latest || shard.heldBelow(key, arrived) != 0 { // a late write may have overtaken the open reads
+	overtaken := shard.heldBelow(key, arrived) != 0 // a late write may have overtaken the open reads
+	if level == Latest || overtaken || lane == monitor.LogoutLane {
 		shard.reads.Forget(key)
 	} else if !since.IsZero() {
 		if entry, ok := t.Inspect(key); ok && entry.began.After(since) && t.usable(entry, Want{}, arrived) {
@@ -211,7 +213,7 @@ func (t *Table[V]) read(
 		return f, true
 	}
 	started := t.engine.reads.Go(func() {
-		life := monitor.WithLane(t.engine.life, monitor.LaneOf(ctx))
+		life := monitor.WithLane(t.engine.life, lane)
 		ctx, cancel := context.WithTimeout(tracing.Continue(life, ctx), readTimeout)
 		defer cancel()
 		var err error

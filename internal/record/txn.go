@@ -17,6 +17,8 @@ type Txn struct {
 	Level Level
 	// CallerPropagates leaves the call of [Engine.Propagate] to the caller, which can then release its locks first.
 	CallerPropagates bool
+	// Exempt lets a commit of several records exceed the quotas; see [quota.Charge.Exempt].
+	Exempt bool
 
 	engine    *Engine
 	writes    []anyWrite

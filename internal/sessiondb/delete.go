@@ -11,6 +11,10 @@ import (
 	"klatch/store"
 )
 
+// ForLogout returns the context for the reads that precede a logout, so that no other traffic can shed them. The
+// methods that end sessions use it by themselves.
+func ForLogout(ctx context.Context) context.Context { return monitor.WithLane(ctx, monitor.LogoutLane) }
+
 // Delete destroys a session on all nodes, without waiting for its lock. Deleting a nonexistent session is not an error.
 // If the ID has already been rotated, Delete ends only its grace period.
 //
@@ -52,7 +56,7 @@ func (m *Manager) delete(ctx context.Context, id string, d deletion) (Deleted, e
 	if !ValidID(id) {
 		return Deleted{}, ErrNotFound
 	}
-	ctx, cancel := record.Detach(monitor.WithLane(ctx, monitor.ReleaseLane))
+	ctx, cancel := record.Detach(ForLogout(ctx))
 	defer cancel()
 	barrier := store.NewBarrier(m.records.Store)
 	p, _, err := m.sessions.run(ctx,

@@ -3,7 +3,14 @@ package sessiondb
 import (
 	"errors"
 	"testing"
+	"testing/synctest"
+	"time"
 
+	"go.uber.org/zap"
+
+	"klatch/internal/record/quota"
+	"klatch/internal/storage/monitor"
+	"klatch/internal/telemetry/health"
 	"klatch/internal/testkit/fake"
 	"klatch/proto"
 	"klatch/store"
@@ -62,5 +69,56 @@ func TestRepeatedLoginEvictsBeforeItUnlocks(t *testing.T) {
 		})
 		n.succeed(m.Rotate(t.Context(), second, Login{User: "ann", Request: Request{Lease: token}}))
 		n.expectGone(0, first.ID())
+	})
+}
+
+func TestRevokeAllIsNotStarved(t *testing.T) {
+	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
+		stolen := n.create(0, nil)
+		n.succeed(n.all[0].Rotate(t.Context(), stolen, Login{User: "ann"}))
+		n.store.Inject(fake.Put, func(op *fake.Op) error {
+			if op.Key.Kind == proto.KindUser {
+				n.succeed(n.all[0].Rotate(t.Context(), stolen, Login{}))
+			}
+			return op.Apply()
+		})
+		n.succeed(n.all[1].Users().RevokeAll(t.Context(), "ann"))
+		n.expectGone(0, stolen.ID())
+	})
+}
+
+func TestLogoutsThatKeepTheSessionPassQuotaAndSizeLimit(t *testing.T) {
+	for _, login := range []Login{{LogoutOthers: true}, {Unbind: true}} {
+		onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
+			m := n.all[0]
+			m.records.Quotas = quota.New(quota.Options{Store: n.store, Problems: health.New(zap.NewNop())})
+			defer m.records.Quotas.Close()
+			anonymous := n.create(0, nil)
+			s := n.create(0, nil)
+			n.succeed(m.Rotate(t.Context(), s, Login{User: "ann"}))
+
+			m.records.Quotas.SetLimits(m.tenant, m.tenant, quota.Limits{Sessions: 1})
+			if _, err := m.Rotate(t.Context(), anonymous, login); !errors.Is(err, store.ErrOverQuota) {
+				t.Errorf("Rotate() without a user to log out = %v, want ErrOverQuota", err)
+			}
+			m.settings.MaxBytes = 1
+			n.succeed(m.Rotate(t.Context(), s, login))
+		})
+	}
+}
+
+func TestDeleteDoesNotShareAReadThatIsShed(t *testing.T) {
+	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
+		id := n.create(0, nil).ID()
+		n.store.Inject(fake.Get, func(op *fake.Op) error {
+			time.Sleep(time.Second)
+			if monitor.LaneOf(op.Context) == monitor.DefaultLane {
+				return store.ErrUnavailable
+			}
+			return op.Apply()
+		})
+		go func() { _, _ = n.all[1].Load(t.Context(), id, LoadOptions{}) }()
+		synctest.Wait()
+		n.succeed(n.all[1].Delete(t.Context(), id))
 	})
 }

@@ -10,6 +10,7 @@ import (
 
 	"klatch/internal/clock"
 	"klatch/internal/record"
+	"klatch/internal/storage/monitor"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -62,6 +63,7 @@ func (t *sessionTable) cleanUp(key proto.Key, do func(context.Context) error) {
 		t.deadlines.Yield(key)
 	}
 	started := t.cleanups.try(cleanupTimeout, func(ctx context.Context) {
+		ctx = monitor.WithLane(ctx, monitor.BackgroundLane)
 		if err := do(ctx); errors.Is(err, store.ErrUnavailable) || errors.Is(err, ErrOutcomeUnknown) {
 			retry()
 		}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 
 	"klatch/internal/record"
+	"klatch/internal/storage/monitor"
 	"klatch/internal/telemetry/tracing"
 	"klatch/proto"
 	"klatch/store"
@@ -40,6 +41,9 @@ func (m *Manager) SetUser(ctx context.Context, s *Session, login Login) (unconfi
 func (m *Manager) transit(ctx context.Context, s *Session, t *transition) (unconfirmed []string, err error) {
 	if err := checkUser(t.User, t.Label); err != nil {
 		return nil, err
+	}
+	if t.logsOut() {
+		ctx = ForLogout(ctx)
 	}
 	ctx, span := tracing.Start(ctx, "save session")
 	defer span.End()
@@ -176,6 +180,7 @@ func (m *Manager) readForTransition(ctx context.Context, t *transition, level Le
 // stays listed until it is deleted, so the next login evicts it again.
 func (m *Manager) cleanUp(ctx context.Context, t *transition, p plan, user string, began proto.Version) {
 	ctx = record.WithoutOperation(ctx)
+	ctx = monitor.WithLane(ctx, monitor.ReleaseLane) // or a flood of logins would fill the lane of the logouts
 	for _, id := range p.evicted {
 		if _, err := m.delete(ctx, id, deletion{began: began}); err != nil && !errors.Is(err, ErrNotFound) {
 			break

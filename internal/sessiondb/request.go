@@ -59,6 +59,9 @@ type Login struct {
 // authenticates reports whether l is a login rather than a mere rotation.
 func (l *Login) authenticates() bool { return l.User != "" || l.Unnamed }
 
+// logsOut reports whether l logs a user out, on this device or on the others.
+func (l *Login) logsOut() bool { return l.Unbind || l.LogoutOthers }
+
 // request is all that the rules know about a request.
 type request struct {
 	Login           // for a save, only its Request

@@ -54,6 +54,7 @@ type plan struct {
 	sessions []revisionWrite // the first is the result
 	users    []userWrite
 	notices  []store.Change // for the listeners
+	logsOut  bool           // no quota may refuse the writes
 
 	unchanged *storedRevision // the result if there is nothing to write
 	repeated  bool            // an earlier attempt of the same request has done the work

@@ -88,7 +88,7 @@ func (r rules) transition(read snapshot, t *transition) (plan, error) {
 		return plan{}, ErrLocked // take the lock, since a login is slower than the saves that it competes with
 	}
 
-	p := plan{startsOver: startsOver}
+	p := plan{startsOver: startsOver, logsOut: t.logsOut() && current && old[0].Value.User != ""}
 	var base *storedRevision
 	if t.inPlace {
 		base = old[0]
@@ -101,7 +101,8 @@ func (r rules) transition(read snapshot, t *transition) (plan, error) {
 		return plan{}, err
 	}
 	write := r.newWrite(t.key, base, next, r.stampChange(t.key, next, base == nil))
-	if err := r.checkSize(len(write.Encoded)); err != nil {
+	// Whoever has stolen a session must not be able to prevent a logout by filling the session.
+	if err := r.checkSize(len(write.Encoded)); err != nil && (!p.logsOut || made.hasChanges()) {
 		return plan{}, err
 	}
 	r.put(&p, write)

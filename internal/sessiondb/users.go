@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"klatch/internal/record"
+	"klatch/internal/storage/monitor"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -91,14 +92,20 @@ func (u UserIndex) Devices(ctx context.Context, name string) ([]Device, error) {
 // unknown user it writes nothing. Later logins are not affected. RevokeAll waits up to one second for all live nodes to
 // confirm, and returns the names of those that did not; see [Manager.Delete].
 func (u UserIndex) RevokeAll(ctx context.Context, name string) (unconfirmed []string, err error) {
-	ctx, cancel := record.Detach(ctx)
+	ctx, cancel := record.Detach(ForLogout(ctx))
 	defer cancel()
 	var ended []proto.UserSession
+	attempts := 0
 	version, err := u.users.update(ctx, u.key(name), func(old *userRecord) *proto.User {
 		ended = append(ended, old.Sessions...) // append, because an earlier attempt may have been applied
+		attempts++
+		if attempts > starvedAfter { // whoever has stolen a session must not be able to hold off its end
+			return nil
+		}
 		return u.sessions.rules().revoke(old)
 	})
-	if errors.Is(err, store.ErrNoSpace) {
+	if errors.Is(err, store.ErrNoSpace) || err == nil && attempts > starvedAfter {
+		version = 0
 		err = u.users.erase(ctx, u.key(name)) // a missing record revokes too
 	}
 	if err != nil {
@@ -114,6 +121,7 @@ func (u UserIndex) RevokeAll(ctx context.Context, name string) (unconfirmed []st
 func (u UserIndex) clearLater(name string, ended []proto.UserSession) {
 	u.sessions.watches.wake(u.key(name))
 	u.sessions.cleanups.try(clearTimeout, func(ctx context.Context) {
+		ctx = monitor.WithLane(ctx, monitor.BackgroundLane)
 		for _, s := range ended {
 			if u.sessions.watches.closing.Err() != nil {
 				return

@@ -67,6 +67,7 @@ func (t *sessionTable) commit(ctx context.Context, level Level, p plan, once boo
 	}
 	var first *record.Staged[*revision]
 	err := t.records.TryTxn(ctx, level, func(tx *record.Txn) error {
+		tx.Exempt = p.logsOut
 		tx.CallerPropagates = p.quiet
 		t.users.stage(tx, p.users[:loginUsers]) // admission control tells a login from a save by its first write
 		for _, w := range p.sessions {

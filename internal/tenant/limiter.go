@@ -16,10 +16,28 @@ type Limits struct {
 // burst returns the size of the token bucket, which is one second's worth of requests.
 func (l Limits) burst() int { return max(int(l.Rate), 1) }
 
+// The lowest limits for logouts.
+const (
+	minLogoutRate       = 100
+	minLogoutConcurrent = 64
+)
+
+// forLogouts returns the limits for a tenant's logouts.
+func (l Limits) forLogouts() Limits {
+	if l.Rate > 0 {
+		l.Rate = max(l.Rate, minLogoutRate)
+	}
+	if l.Concurrent > 0 {
+		l.Concurrent = max(l.Concurrent, minLogoutConcurrent)
+	}
+	return l
+}
+
 // Limiter applies [Limits] to the requests of one tenant. The zero value has no limits.
 type Limiter struct {
 	rate       atomic.Pointer[rate.Limiter] // nil if unlimited
 	concurrent atomic.Int64                 // 0 if unlimited
+	logouts    atomic.Pointer[Limiter]      // nil until there are limits
 
 	active atomic.Int64
 }
@@ -42,6 +60,25 @@ func (e LimitError) Error() string {
 
 // SetLimits replaces the limits. Requests in flight are unaffected.
 func (l *Limiter) SetLimits(limits Limits) {
+	l.apply(limits)
+	if limits != (Limits{}) {
+		l.logouts.CompareAndSwap(nil, new(Limiter))
+	}
+	if logouts := l.Logouts(); logouts != nil {
+		logouts.apply(limits.forLogouts())
+	}
+}
+
+// Logouts returns the limiter for requests that end sessions, which may be nil. They are counted separately, so that
+// neither they nor the other requests can starve each other.
+func (l *Limiter) Logouts() *Limiter {
+	if l == nil {
+		return nil
+	}
+	return l.logouts.Load()
+}
+
+func (l *Limiter) apply(limits Limits) {
 	l.concurrent.Store(int64(limits.Concurrent))
 	if limits.Rate <= 0 {
 		l.rate.Store(nil)

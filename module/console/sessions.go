@@ -140,7 +140,8 @@ func endSession(r page.Request, tenant *node.Tenant, id string) (page.Plan, erro
 		Subject: "session " + id,
 		Run:     func() (string, error) { return r.Receipt(tenant.Sessions.Delete(r.Context(), id)) },
 	}
-	s, err := tenant.Sessions.Load(r.Context(), id, sessiondb.LoadOptions{Level: sessiondb.Latest, Passive: true})
+	ctx := sessiondb.ForLogout(r.Context())
+	s, err := tenant.Sessions.Load(ctx, id, sessiondb.LoadOptions{Level: sessiondb.Latest, Passive: true})
 	switch {
 	case errors.Is(err, sessiondb.ErrCorrupt):
 	case errors.Is(err, sessiondb.ErrNotFound):

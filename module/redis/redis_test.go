@@ -68,7 +68,7 @@ func TestEssentialCommandsHaveTheirOwnLane(t *testing.T) {
 			{"DEL cache", monitor.ReleaseLane},
 			{"GET PHPREDIS_SESSION:a", monitor.SessionLane},
 			{"SET PHPREDIS_SESSION:a v", monitor.SessionLane},
-			{"DEL PHPREDIS_SESSION:a", monitor.SessionLane},
+			{"DEL PHPREDIS_SESSION:a", monitor.LogoutLane},
 			{"HSET redisson:tomcat_session:a f v", monitor.SessionLane},
 		} {
 			reply := m.connect().do(step.command)

@@ -13,6 +13,7 @@ import (
 	"klatch/internal/http/sessionhttp"
 	"klatch/internal/sessiondb"
 	"klatch/session"
+	"klatch/store"
 )
 
 // Store implements [sessions.Store]. It is safe for concurrent use, but its fields must not be changed after the first
@@ -237,7 +238,9 @@ func (s *Store) destroy(
 ) (err error) {
 	switch known := s.views.get(saved); {
 	case known != nil && known.failed != nil:
-		return known.failed
+		if !errors.Is(known.failed, store.ErrOverloaded) { // which does not affect the deletes below
+			return known.failed
+		}
 	case known != nil:
 		if view := known.session; view.Saved() {
 			_, err = db.DeleteWith(ctx, view.ID(), sessiondb.DeleteOptions{Proof: view.Proof()})

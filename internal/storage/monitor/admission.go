@@ -22,7 +22,8 @@ const (
 	unitBytes = 4 << 10
 	// maxQueueTime is how long an operation may wait for its window while the store is responding.
 	maxQueueTime = 500 * time.Millisecond
-	// maxOperations limits the operations that wait or are in flight. One flow can use half of the free places.
+	// maxOperations limits the operations that wait or are in flight. One flow can use half of the free places. A
+	// flow of logouts can always have minWindow operations.
 	maxOperations = 8192
 	// For throttleTime after a drop, a flow accepts only throttleRatio requests for each operation that completes. This
 	// is adaptive throttling (Beyer et al., Site Reliability Engineering, chapter 21).
@@ -100,7 +101,8 @@ func (a *admission) await(ctx context.Context, id flowID, cost int) (*flow, erro
 		f = &flow{}
 		a.flows[id] = f
 	}
-	if f.operations >= maxOperations-a.operations {
+	guaranteed := id.lane == LogoutLane && f.operations < minWindow
+	if f.operations >= maxOperations-a.operations && !guaranteed {
 		a.mu.Unlock()
 		return nil, errOverloaded
 	}

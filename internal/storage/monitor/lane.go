@@ -10,19 +10,22 @@ const (
 	// DefaultLane is for all other operations.
 	DefaultLane Lane = iota
 	// ReleaseLane is for operations that free resources or finish earlier work: deletes, evictions, and the renewal and
-	// release of locks. [Store.Delete] always uses it.
+	// release of locks. It is the default of [Store.Delete].
 	ReleaseLane
 	// SessionLane is for the records of a cache that hold sessions and their locks.
 	SessionLane
-	// BackgroundLane is for reads that no request waits for.
+	// BackgroundLane is for work that no request waits for.
 	BackgroundLane
+	// LogoutLane is for all reads and writes of a request that ends sessions.
+	LogoutLane
 )
 
 type laneKey struct{}
 
-// WithLane returns a context whose store operations use the lane.
+// WithLane returns a context whose store operations use the lane, unless ctx already has one. The outermost caller
+// knows best what an operation is for.
 func WithLane(ctx context.Context, lane Lane) context.Context {
-	if LaneOf(ctx) == lane {
+	if lane == DefaultLane || LaneOf(ctx) != DefaultLane {
 		return ctx
 	}
 	return context.WithValue(ctx, laneKey{}, lane)

@@ -59,9 +59,14 @@ func (m *Manager) class(database int, name string) quota.Class {
 	return quota.Cache
 }
 
+// Protected reports whether a key is declared to hold a session or a lock.
+func (m *Manager) Protected(database int, name []byte) bool {
+	return m.class(database, unsafe.String(unsafe.SliceData(name), len(name))) == quota.CacheSessions
+}
+
 // inLane returns the context for reading a key, so that a flood of cache misses does not shed the reads of sessions.
 func (m *Manager) inLane(ctx context.Context, database int, name []byte) context.Context {
-	if m.class(database, unsafe.String(unsafe.SliceData(name), len(name))) == quota.CacheSessions {
+	if m.Protected(database, name) {
 		return monitor.WithLane(ctx, monitor.SessionLane)
 	}
 	return ctx

@@ -12,6 +12,7 @@ import (
 	"klatch/internal/budget"
 	"klatch/internal/record"
 	"klatch/internal/record/quota"
+	"klatch/internal/storage/monitor"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -83,6 +84,9 @@ func (r *runner) lead(w *request) error {
 	r.endTurn = m.awaitTurn(ctx, m.queues.keysOf(w), 0)
 	for {
 		*r = runner{manager: m, ctx: ctx, batch: m.queues.take(w), leads: true, endTurn: r.endTurn}
+		for _, other := range r.batch { // a logout keeps its lane in another request's batch
+			r.ctx = monitor.WithLane(r.ctx, monitor.LaneOf(other.ctx))
+		}
 		r.keys = r.staleKeys()
 		err := r.commit()
 		if len(r.batch) == 1 || !partMaySucceed(err) {

@@ -141,7 +141,7 @@ func flush(c *call) {
 		}
 	}
 	if c.err == nil {
-		c.err = c.values.Flush(c.ctx, databases...)
+		c.err = c.values.Flush(c.contextFor(c.request), databases...)
 	}
 	c.out.ok()
 }

@@ -240,7 +240,14 @@ func (c *connection) admit(name []byte, r request) error {
 	if err := c.admitSubscriber(r); err != nil {
 		return err
 	}
-	if !r.has(unlimited) && !c.usage.admit() {
+	if r.has(unlimited) {
+		return nil
+	}
+	admit := c.usage.admit
+	if c.logsOut(r) {
+		admit = c.usage.admitLogout
+	}
+	if !admit() {
 		return errRate
 	}
 	return nil
@@ -324,7 +331,7 @@ func (c *connection) run() {
 // writeTogether executes as many commands as fit in one unit of work and returns how many it ran.
 func (c *connection) writeTogether(rest []request) (done int) {
 	begin := len(c.out.buf)
-	err := c.values.Do(c.ctx, func(u *keyspace.Txn) error {
+	err := c.values.Do(c.contextFor(rest...), func(u *keyspace.Txn) error {
 		c.out.truncate(begin)
 		for done = 0; done < len(rest) && !u.Full() && (done == 0 || !c.out.full()); done++ {
 			made := c.newCall(u, rest[done])
@@ -395,7 +402,7 @@ func (c *connection) deleteInParts(r request, size int) {
 			c.ctx = c.watchdog.ctx
 		}
 		part := rest[:min(size, len(rest))]
-		err := c.values.Do(c.ctx, func(u *keyspace.Txn) error {
+		err := c.values.Do(c.contextFor(request{r.command, part}), func(u *keyspace.Txn) error {
 			made := c.newCall(u, r)
 			deleted = made.delete(part)
 			u.EndCommand(false)

@@ -159,7 +159,7 @@ func exec(c *call) {
 	database := c.database
 	resp3 := c.out.resp3
 	info := c.info.Load()
-	c.err = c.values.Do(c.ctx, func(u *keyspace.Txn) error {
+	c.err = c.values.Do(c.contextFor(rest...), func(u *keyspace.Txn) error {
 		c.out.truncate(begin)
 		c.database, c.out.resp3 = database, resp3
 		c.info.Store(info)

@@ -61,6 +61,21 @@ func (u *usage) admit() bool {
 	return u.admitted
 }
 
+// admitLogout is like admit, with the limit for logouts. A logout also runs in a pipeline that has been rejected,
+// because many clients put the commands of unrelated requests into one.
+func (u *usage) admitLogout() bool {
+	switch logouts := u.limiter.Logouts(); {
+	case u.admitted:
+		logouts.Charge()
+	case logouts.Allow():
+		u.admitted = u.limited == 0
+	default:
+		u.limited++
+		return false
+	}
+	return true
+}
+
 // flush adds the pipeline's counts to the tenant's counters.
 func (u *usage) flush() {
 	if u.counts != nil {

@@ -45,6 +45,36 @@ func TestUsageIsPerTenant(t *testing.T) {
 	})
 }
 
+func TestLogoutsHaveTheirOwnRateLimit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := memory.New(memory.Options{})
+		defer s.Close()
+		engine := record.New(record.Options{Store: s, Publisher: fake.Publisher{}, Writer: 1})
+		values, err := keyspace.New(keyspace.Options{Records: engine, Tenant: "t", Protected: []string{"sess:*"}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer values.Close()
+		var limiter tenant.Limiter
+		limiter.SetLimits(tenant.Limits{Rate: 1})
+		c := connect(t, start(t, "", func(o *Options) {
+			o.Values = values
+			o.Tenant = func(string) (*Counts, *tenant.Limiter) { return nil, &limiter }
+		}))
+		over := "-" + string(errRate)
+		c.expect("del sess:a", ":0") // leaves the ordinary limit alone
+		c.expect("mset sess:a 1 sess:b 1 sess:c 1", "+OK")
+		c.expect("del cache", over)
+		c.expect("get cache; unlink sess:a; get cache", over+" | :1 | "+over)
+		c.expect("multi; del sess:b; srem index b; exec", "+OK | +QUEUED | +QUEUED | *2 | :1 | :0")
+		c.expect("getdel sess:c", "$1 | 1")
+		for range 96 {
+			c.expect("del sess:a", ":0")
+		}
+		c.expect("del sess:a", over)
+	})
+}
+
 func TestUsageCountsStoreErrorAsFailure(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := memory.New(memory.Options{})
