@@ -920,6 +920,29 @@ paths:
         "400": { $ref: "#/components/responses/Problem" }
         "409": { $ref: "#/components/responses/Problem" }
         "503": { $ref: "#/components/responses/Problem" }
+  /v1/tenants/{name}/sessions:
+    parameters:
+      - { name: name, in: path, required: true, schema: { type: string, pattern: "^[a-z0-9-]{1,63}$" } }
+    delete:
+      operationId: deleteTenantSessions
+      security: [{ token: [admin] }]
+      summary: End all sessions of a tenant on all nodes
+      description: |
+        Admin listener only. The default tenant is named `default`. One write ends the sessions of all users and
+        anonymous visitors. Later sessions are unaffected, and so are those that an application keeps in Redis keys.
+      responses:
+        "200":
+          description: The sessions have ended. The nodes in `unconfirmed` may serve them for three more seconds.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  acknowledged: { type: array, items: { type: string } }
+                  unconfirmed: { type: array, items: { type: string } }
+                  note: { type: string, description: How to end the sessions in Redis keys. }
+        "404": { $ref: "#/components/responses/Problem" }
+        "503": { $ref: "#/components/responses/Problem" }
   /v1/tenants/{name}:
     parameters:
       - { name: name, in: path, required: true, schema: { type: string, pattern: "^[a-z0-9-]{1,63}$" } }

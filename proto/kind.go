@@ -11,6 +11,7 @@ const (
 	KindDocument   Kind = 'd'
 	KindTenant     Kind = 't'
 	KindUser       Kind = 'p'
+	KindEpoch      Kind = 'g' // the generation of a tenant's sessions; see TenantEpoch
 	KindPurges     Kind = 'x'
 	KindNode       Kind = 'n'
 	KindPage       Kind = 'o' // only in events: cached HTTP responses have been purged
@@ -106,6 +107,7 @@ var kinds = [256]KindInfo{
 		Name: "user", Class: TenantMetadata, Decode: decoding(DecodeUser),
 		Quota: Quota{UserQuota, "users", "quota.sessions"},
 	},
+	KindEpoch:  {Name: "epoch", Class: TenantMetadata, Decode: decoding(DecodeTenantEpoch)},
 	KindPurges: {Name: "purge", Class: TenantMetadata, Decode: decoding(DecodePurgeRecord)},
 	KindOperation: {
 		Name: "operation", Class: TenantMetadata, Decode: decoding(DecodeOperation),

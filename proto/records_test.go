@@ -26,6 +26,7 @@ func FuzzDecodeRecords(f *testing.F) {
 		survives(t, p, DecodeNodeRecord)
 		survives(t, p, DecodeNodeIndex)
 		survives(t, p, DecodeUser)
+		survives(t, p, DecodeTenantEpoch)
 		survives(t, p, DecodeTenantShard)
 		survives(t, p, decodeTenant)
 		survives(t, p, DecodeIntent)

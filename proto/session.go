@@ -4,7 +4,7 @@ import "time"
 
 const (
 	sessionSchema = 1
-	sessionFields = 25
+	sessionFields = 26
 	leaseFields   = 5
 	endFields     = 4
 	graceFields   = 4
@@ -79,6 +79,8 @@ type Session struct {
 	Saves   []uint64 // hashes of the latest saves that had an idempotency key
 	Grace   *Grace   // nil if the previous ID has no access to this session
 	End     *End     // nil while the ID is current
+
+	TenantEpoch Version // in which the session began; see [TenantEpoch]
 
 	newer *NewerElements
 }
@@ -160,6 +162,9 @@ func (s *Session) wire(c *Codec) {
 	}
 	if c.appended(1) {
 		c.Version(&s.ListedUntil)
+	}
+	if c.appended(1) {
+		c.Version(&s.TenantEpoch)
 	}
 	c.Newer(&s.newer)
 }

@@ -316,7 +316,7 @@ func TestFromWithoutMiddlewareStartsNoSession(t *testing.T) {
 
 func TestMiddlewareBoundsForgedCookieReads(t *testing.T) {
 	s := serveSite(t, readSession)
-	gets := s.nodes.store.Calls(fake.Get)
+	gets := s.nodes.store.Calls(fake.Get) + 1 // the first request reads the tenant's epoch
 	var cookies []string
 	for i := range 100 {
 		cookies = append(cookies, fmt.Sprintf("klatch=%027d", i))
@@ -331,7 +331,7 @@ func TestMiddlewareBoundsForgedCookieReads(t *testing.T) {
 		t.Fatal(err)
 	}
 	response.Body.Close()
-	if n := s.nodes.store.Calls(fake.Get) - gets; n == 0 || n > maxCookies {
+	if n := s.nodes.store.Calls(fake.Get) - gets; n <= 0 || n > maxCookies {
 		t.Errorf("%d reads of the store for 100 forged cookies, want 1 to %d", n, maxCookies)
 	}
 }

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -28,7 +29,7 @@ docs/reference/settings.md lists the settings that a tenant can override.`,
   klatch tenant set shop --set limits.rate=500 --unset session.idle
   klatch tenant list
   klatch tenant remove shop`,
-	}, newTenantAdd(), newTenantSet(), newTenantList(), newTenantShow(), newTenantRemove())
+	}, newTenantAdd(), newTenantSet(), newTenantList(), newTenantShow(), newTenantLogout(), newTenantRemove())
 }
 
 func newTenantAdd() *cobra.Command {
@@ -126,6 +127,37 @@ func newTenantShow() *cobra.Command {
 			return err
 		}
 		return client.Print(text, func(w io.Writer) { writeTenant(w, known) })
+	})
+}
+
+func newTenantLogout() *cobra.Command {
+	var client cli.Client
+	var yes bool
+	cmd := &cobra.Command{
+		Use:   "logout NAME",
+		Short: "End all sessions of a tenant, for example after an incident",
+		Long: `End all sessions of a tenant on all nodes, including those of anonymous visitors. Without tenants, the
+name is default. Sessions that an application keeps in Redis keys remain.`,
+		Example: "  klatch tenant logout default\n  klatch tenant logout shop --yes",
+		Args:    cli.Arguments(1, 1),
+	}
+	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
+	return client.Command(cmd, func(ctx context.Context, args []string) error {
+		if args[0] == "" {
+			return cli.Usagef("the name is empty; use default, or one that klatch tenant list prints")
+		}
+		if !yes {
+			fmt.Fprintf(cmd.ErrOrStderr(), "All sessions of the tenant %q end, and their values are lost.\n", args[0])
+			if !confirmed(cmd.InOrStdin(), cmd.ErrOrStderr()) {
+				return errors.New("nothing has changed")
+			}
+		}
+		var result admin.LoggedOut
+		text, err := client.Call(ctx, http.MethodDelete, tenantPath(args[0])+"/sessions", nil, &result)
+		if err != nil {
+			return err
+		}
+		return client.Printf(text, "The sessions have ended. %s\n%s\n", result.Summary(), result.Note)
 	})
 }
 

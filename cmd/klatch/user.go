@@ -15,7 +15,7 @@ func newUser() *cobra.Command {
 	return cli.Parent(&cobra.Command{
 		Use:     "user",
 		Short:   "Log users out",
-		Example: "  klatch user logout ann",
+		Example: "  klatch user logout ann\n  klatch tenant logout default   # all users",
 	}, newUserLogout())
 }
 

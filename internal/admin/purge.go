@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 	"slices"
+	"strings"
 
 	"klatch/cluster"
 	"klatch/internal/http/problem"
@@ -25,6 +26,15 @@ func (s *Service) Receipt(unconfirmed []string) Receipt {
 		}
 	}
 	return r
+}
+
+// Summary describes the receipt to an operator.
+func (r Receipt) Summary() string {
+	text := "Confirmed by " + strings.Join(r.Acknowledged, ", ") + "."
+	if len(r.Unconfirmed) > 0 {
+		text += " Not yet by " + strings.Join(r.Unconfirmed, ", ") + ": it takes three seconds at most."
+	}
+	return text
 }
 
 // Purged is the result of a purge.

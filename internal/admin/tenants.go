@@ -71,3 +71,13 @@ func restrictedSettings(settings map[string]string) map[string]string {
 	})
 	return given
 }
+
+// RedisSessionsRemain is the note for an operator who logs out all sessions of a tenant.
+const RedisSessionsRemain = "Sessions that an application keeps in Redis keys remain. To end them, delete those keys " +
+	"with redis-cli. FLUSHALL deletes all of the tenant's keys, including those that are not sessions."
+
+// LoggedOut is the result of logging out all sessions of a tenant.
+type LoggedOut struct {
+	Receipt
+	Note string `json:"note"`
+}

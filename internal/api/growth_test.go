@@ -59,6 +59,8 @@ var samples = map[string][]string{
 	"PUT /v1/tenants/{name}":    {`{"hosts":[<"n#.test">]}`},
 	"DELETE /v1/tenants/{name}": {""},
 
+	"DELETE /v1/tenants/{name}/sessions": {""},
+
 	"GET /v1/cluster":         {""},
 	"POST /v1/cluster/join":   {`{"addresses":[<"n#:1">]}`},
 	"POST /v1/cluster/drain":  {""},

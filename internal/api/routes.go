@@ -67,6 +67,8 @@ func adminRoutes() Routes {
 		"PUT /v1/tenants/{name}":    ofNamedTenant(access.Admin, Call.putTenant),
 		"DELETE /v1/tenants/{name}": OfNode(access.Admin, Call.deleteTenant),
 
+		"DELETE /v1/tenants/{name}/sessions": ofNamedTenant(admin.ManageData.Scope, Call.logoutTenant),
+
 		"GET /v1/cluster":         feature(admin.ViewCluster, Call.getCluster, anyQuery),
 		"POST /v1/cluster/join":   feature(admin.ManageMembers, Call.joinCluster, anyQuery),
 		"POST /v1/cluster/drain":  feature(admin.ManageMembers, Call.drain, "now"),

@@ -140,3 +140,19 @@ func (c Call) deleteTenant() error {
 	c.setUnconfirmed(unconfirmed)
 	return c.noContent()
 }
+
+// logoutTenant ends all sessions of a tenant. The path names even the default tenant, so that neither an empty session
+// ID nor a missing header can do that by accident.
+func (c Call) logoutTenant() error {
+	service := c.api.Service
+	t, err := service.Tenants.ByName(c.Request.PathValue("name"))
+	if err != nil {
+		return problem.OfTenant(err)
+	}
+	unconfirmed, err := t.Sessions.LogoutAll(c.Context())
+	if err != nil {
+		return err
+	}
+	result := admin.LoggedOut{Receipt: service.Receipt(unconfirmed), Note: admin.RedisSessionsRemain}
+	return c.writeJSON(http.StatusOK, result)
+}

@@ -152,7 +152,7 @@ func TestCoherenceCheckFindsMissedInvalidations(t *testing.T) {
 			store.Any); err != nil {
 			t.Fatal(err)
 		}
-		r.wantCoherence(9, 6)
+		r.wantCoherence(12, 6) // each node also serves the tenant's epoch
 	})
 }
 
@@ -212,8 +212,8 @@ func TestCoherenceCheckSkipsUnservedEntries(t *testing.T) {
 		r.network.Partition(addrs(r.nodes[2]), addrs(r.nodes[:2]...))
 		r.await(10*time.Second, "n3 has no trust", func() bool { return !r.nodes[2].trusts() })
 		r.writeSilently(id)
-		if got := r.nodes[2].running().records.Cached(); len(got) != 1 {
-			t.Fatalf("n3 has cached %v, want the session", got)
+		if got := r.nodes[2].running().records.Cached(); len(got) != 2 {
+			t.Fatalf("n3 has cached %v, want the session and the tenant's epoch", got)
 		}
 		if got := r.checkCoherence(4*time.Second, r.nodes[2]); got.served != 0 {
 			t.Errorf("coherence check = %+v, want none served", got)

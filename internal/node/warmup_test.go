@@ -51,7 +51,7 @@ func TestWarmUpSparesRequestsTheStore(t *testing.T) {
 	for _, tt := range []struct {
 		change func(*Config)
 		misses int
-	}{{nil, 0}, {withoutReplication, *warmSessions}} {
+	}{{nil, 0}, {withoutReplication, *warmSessions + 1}} { // and the tenant's epoch
 		onSite(t, func(t *testing.T, s *site) {
 			_, ids := s.startInUse(*warmSessions)
 			s.db.Inject(fake.Get, fake.Delay(time.Millisecond))

@@ -175,6 +175,9 @@ func (t *Table[V]) revalidate(ctx context.Context, keys []proto.Key, read *volum
 		case record.Value != nil:
 			f.entry = t.renewed(key, record, f.Began())
 		}
+		if f.entry != nil {
+			t.expectUse(key, f.entry)
+		}
 	}
 	return nil
 }
@@ -187,14 +190,19 @@ func (t *Table[V]) renewed(key proto.Key, record store.Record, began time.Time) 
 	}
 	entry := &Entry[V]{Value: value, CAS: record.CAS, began: began}
 	t.engine.Clock.Observe(entry.revision().version)
-	old, ok := t.engine.memory.inspect(key)
+	old, _ := t.engine.memory.inspect(key)
 	if value, same := sameRevision[V](old, entry.revision()); same {
 		entry.Value = value
 	}
+	return entry
+}
+
+// expectUse decides whether an entry that was read in the background is read again after the next barrier.
+func (t *Table[V]) expectUse(key proto.Key, entry *Entry[V]) {
+	old, ok := t.engine.memory.inspect(key)
 	if !ok {
 		entry.set(ahead)
 	} else if old.has(ahead) && !old.has(used|spared) {
 		entry.set(ahead | spared)
 	}
-	return entry
 }

@@ -84,6 +84,17 @@ func (t *Table[V]) Hit(key proto.Key, now time.Time) (entry *Entry[V], ok bool) 
 	return entry, true
 }
 
+// Recent is like Hit for a record that every request consults besides its own, so it does not count as a read. It also
+// accepts an entry that may have missed an invalidation, up to the age maxAge.
+func (t *Table[V]) Recent(key proto.Key, now time.Time, maxAge time.Duration) (entry *Entry[V], ok bool) {
+	entry, ok = t.Peek(key)
+	if !ok || entry.Age(now) > maxAge && !t.usable(entry, Want{}, now) {
+		return nil, false
+	}
+	entry.set(used)
+	return entry, true
+}
+
 // MaxHits is the number of keys that one call to [Table.Hits] looks up at most.
 const MaxHits = 16
 

@@ -48,6 +48,10 @@ type Summary struct {
 // Filter.User it reads only that user's sessions, on any store. See [pager.List] for the guarantees and errors.
 func (m *Manager) Browse(ctx context.Context, filter Filter, paging pager.Paging) (pager.Page[Summary], error) {
 	now := m.records.Now()
+	epoch, err := m.sessions.epochs.get(ctx, m.tenant)
+	if err != nil {
+		return pager.Page[Summary]{}, err
+	}
 	labels := map[string]string{}
 	pick := func(found pager.Listed[*revision]) (Summary, bool) {
 		r := found.Value
@@ -57,11 +61,10 @@ func (m *Manager) Browse(ctx context.Context, filter Filter, paging pager.Paging
 			Created: r.Created, LastAccess: r.LastAccess, Expires: expires,
 			Bytes: found.Bytes, userEpoch: r.UserEpoch,
 		}
-		return s, r.End == nil && filter.matches(s, now) // a rotated session is listed under its new ID
+		return s, r.listed(epoch) && filter.matches(s, now)
 	}
 	prefix := pager.Prefix(m.tenant, proto.KindSession, filter.IDPrefix)
 	var page pager.Page[Summary]
-	var err error
 	if filter.User == "" {
 		page, err = pager.List(ctx, m.sessions.table, prefix, paging, pick)
 	} else {
@@ -81,6 +84,9 @@ func (m *Manager) Browse(ctx context.Context, filter Filter, paging pager.Paging
 	}
 	return page, err
 }
+
+// listed reports whether a listing in the given epoch has the record. A rotated session is listed under its new ID.
+func (r *revision) listed(epoch proto.Version) bool { return r.End == nil && r.TenantEpoch == epoch }
 
 // withoutRevoked removes the sessions that RevokeAll has revoked but not yet deleted.
 func (u UserIndex) withoutRevoked(ctx context.Context, sessions []Summary) ([]Summary, error) {
@@ -122,11 +128,15 @@ func (u UserIndex) readEach(ctx context.Context, names []string, visit func(name
 // List calls visit for every live session in unspecified order, stopping at the first error, which it returns. It scans
 // the whole store and skips corrupt records. It returns errors.ErrUnsupported if the store does not support listing.
 func (m *Manager) List(ctx context.Context, visit func(*Session) error) error {
-	notRotated := func(found pager.Listed[*revision]) (*storedRevision, bool) {
-		return &storedRevision{Value: found.Value, CAS: found.CAS}, found.Value.End == nil
+	epoch, err := m.sessions.epochs.get(ctx, m.tenant)
+	if err != nil {
+		return err
+	}
+	pick := func(found pager.Listed[*revision]) (*storedRevision, bool) {
+		return &storedRevision{Value: found.Value, CAS: found.CAS}, found.Value.listed(epoch)
 	}
 	for paging := (pager.Paging{Limit: pager.MaxLimit}); ; {
-		page, err := pager.List(ctx, m.sessions.table, m.key(""), paging, notRotated)
+		page, err := pager.List(ctx, m.sessions.table, m.key(""), paging, pick)
 		if err != nil {
 			return err
 		}

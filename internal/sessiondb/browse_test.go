@@ -61,7 +61,8 @@ func TestBrowseAppliesFilters(t *testing.T) {
 				t.Errorf("Browse(%+v) = %v, want %v", f, got, want)
 			}
 		}
-		if cached := n.all[1].records.Cached(); len(cached) > 0 {
+		isEpoch := func(key proto.Key) bool { return key.Kind == proto.KindEpoch }
+		if cached := slices.DeleteFunc(n.all[1].records.Cached(), isEpoch); len(cached) > 0 {
 			t.Errorf("browsing has cached %v", cached)
 		}
 	})

@@ -73,10 +73,12 @@ func (t *sessionTable) cleanUp(key proto.Key, do func(context.Context) error) {
 	}
 }
 
-// reap ends a session that has expired or was revoked, and returns its tombstone. Of several nodes, only one succeeds
+// reap ends a session that is no longer valid, and returns its tombstone. Of several nodes, only one succeeds
 // and publishes the event. The others get store.ErrConflict, as does a node that has missed a recent use of it.
-func (t *sessionTable) reap(ctx context.Context, entry *storedRevision, revoker *userRecord) (*storedRevision, error) {
-	p, cause := t.rules().reap(entry, revoker)
+func (t *sessionTable) reap(
+	ctx context.Context, entry *storedRevision, revoker *userRecord, epoch proto.Version,
+) (*storedRevision, error) {
+	p, cause := t.rules().reap(entry, revoker, epoch)
 	ended, err := t.commit(ctx, Latest, p, false)
 	switch {
 	case errors.Is(err, store.ErrNoSpace):

@@ -164,7 +164,11 @@ func (m *Manager) readForTransition(ctx context.Context, t *transition, level Le
 
 	users := m.Users()
 	user, previous := t.userNames(read.chain)
-	if read.user, err = users.get(ctx, user, level); err != nil {
+	var userErr, epochErr error
+	lookup := m.sessions.epochs.lookup(ctx, m.tenant, m.Now())
+	read.user, userErr = users.get(ctx, user, level)
+	read.epoch, epochErr = lookup.wait()
+	if err := cmp.Or(userErr, epochErr); err != nil {
 		return read, err
 	}
 	if read.user != nil && !t.LogoutOthers {

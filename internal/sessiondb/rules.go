@@ -43,6 +43,7 @@ type snapshot struct {
 	nextHolder  proto.Sender // the node that gets the lease if the request releases it
 
 	// The remaining fields are read only for a transition.
+	epoch        proto.Version   // the tenant's
 	taken        *storedRevision // the record that already has the new ID
 	user         *storedUser     // the user that the session is to have
 	previousUser *storedUser     // the user that it leaves

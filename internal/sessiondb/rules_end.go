@@ -49,23 +49,36 @@ func (r commonRules) delete(read snapshot, d deletion) (plan, error) {
 	return p, nil
 }
 
-// reap ends a session that has expired or, unless revoker is nil, was revoked. If both, the earlier is the cause.
-func (r commonRules) reap(entry *storedRevision, revoker *userRecord) (p plan, cause proto.Cause) {
+// reap ends a session that has expired, is not of its tenant's epoch or, unless revoker is nil, was revoked. The
+// earliest of these is the cause.
+func (r commonRules) reap(entry *storedRevision, revoker *userRecord, epoch proto.Version) (p plan, cause proto.Cause) {
 	last := entry.Value
 	tombstone := r.tombstone(last)
+	end := tombstone.End
+	loggedOut := last.TenantEpoch != epoch
+	if loggedOut {
+		end.At = min(end.At, epoch)
+	}
 	deadline, _ := last.deadline()
 	expiredAt := max(proto.VersionAt(deadline), last.Changed) // a save may have set a deadline in the past
-	if revoker == nil || last.Expired(r.now) && (revoker.lost || expiredAt < proto.Version(revoker.Epoch)) {
-		cause = proto.Expired
-		tombstone.End.At = expiredAt
-	} else {
-		cause = proto.Destroyed
-		tombstone.End.At = min(tombstone.End.At, proto.Version(revoker.Epoch))
+	expiredBefore := func(at proto.Version) bool { return last.Expired(r.now) && expiredAt < at }
+	revoked := revoker != nil && !expiredBefore(proto.Version(revoker.Epoch))
+	if revoked && revoker.lost { // the user's record may have expired with the session
+		revoked = !last.Expired(r.now)
+	}
+	cause = proto.Destroyed
+	switch {
+	case revoked:
+		end.At = min(end.At, proto.Version(revoker.Epoch))
 		// The request that revoked the session may log in again, as after a password change.
+		tombstone.TenantEpoch = last.TenantEpoch
 		tombstone.User = last.User
 		tombstone.Attributes = last.Attributes
 		tombstone.Idle, tombstone.Absolute = last.Idle, last.Absolute
 		tombstone.Listener = last.Listener
+	case !loggedOut || expiredBefore(epoch):
+		cause = proto.Expired
+		end.At = expiredAt
 	}
 	p.quiet = true // the peers already reject the session
 	r.end(&p, entry, tombstone, cause, r.now)

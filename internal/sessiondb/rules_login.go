@@ -95,6 +95,9 @@ func (r rules) transition(read snapshot, t *transition) (plan, error) {
 		rememberSave(next, t.ID)
 	} else {
 		r.issue(next, old, t, startsOver)
+		if startsOver || t.view.base == nil { // neither a secret nor a value passes from one epoch to the next
+			next.TenantEpoch = read.epoch
+		}
 	}
 	r.revise(next, made, t)
 	if err := cmp.Or(checkAttributes(next.Attributes), r.list(&p, next, read, t)); err != nil {
@@ -156,7 +159,7 @@ func inherit(read snapshot, t *transition) (next *proto.Session, startsOver bool
 	}
 	own := old[0].Value
 	early := view.accessTo(own) != mayRead
-	revoked := own.isTombstone() && own.User != ""
+	revoked := own.isTombstone() && own.User != "" && own.TenantEpoch == read.epoch
 	next = own.Clone()
 	switch {
 	case !isLogin && (own.End != nil || !early):
@@ -184,6 +187,7 @@ func (r rules) startOver(old *proto.Session, nonce uint64) *proto.Session {
 	next.Version, next.Changed = old.Version, old.Changed
 	next.Writes = old.Writes
 	next.Lease = old.Lease
+	next.TenantEpoch = old.TenantEpoch
 	next.Parent, next.Request = old.Parent, old.Request
 	return next
 }

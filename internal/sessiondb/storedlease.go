@@ -108,7 +108,7 @@ func (k Locker) awaitHead(
 		}
 		w.changed = make(chan struct{}, 1)
 		w.changed <- struct{}{}
-		keys := []proto.Key{k.key(id), key}
+		keys := []proto.Key{k.key(id), key, proto.TenantEpochKey(k.tenant)}
 		k.sessions.watches.add(keys, w.changed)
 		defer k.sessions.watches.remove(keys, w.changed)
 		err = k.queues.await(ctx, w, limit.until.Sub(began), k.queues.stopped)

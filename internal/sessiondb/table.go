@@ -19,6 +19,7 @@ type sessionTable struct {
 	records *record.Engine
 	table   *record.Table[*revision]
 	users   *userTable
+	epochs  *epochTable
 
 	// What follows the fate of each record.
 	locks     lockObserver
@@ -52,6 +53,7 @@ func newSessionTable(records *record.Engine, opts tableOptions) *sessionTable {
 	t.deadlines.Limit = records.MaxTimers
 	t.touches = &touches{sessions: t, writers: newPool()}
 	t.users = newUserTable(records, opts.replicates, t.watches.wake)
+	t.epochs = newEpochTable(records, t.watches.wake)
 	t.table = record.NewTable(records, record.Kind[*revision]{
 		ID: proto.KindSession, Decode: decode, Corrupt: t.corruptSession, Weigh: (*revision).weight,
 		Replicable: func(key proto.Key, r *revision) bool { return !r.isTombstone() && opts.replicates(key) },
@@ -68,6 +70,7 @@ func (t *sessionTable) close() error {
 	t.watches.close()
 	t.deadlines.Close()
 	t.cleanups.Close()
+	t.epochs.prefetches.Close()
 	return t.touches.close()
 }
 
@@ -103,6 +106,7 @@ func (t *sessionTable) onNotification(notification proto.Notification) {
 			t.ended(n.Key)
 		} else {
 			t.onNotification(n.Invalidate())
+			t.epochs.prefetch(n.Key.Tenant)
 		}
 	case proto.Touched:
 		t.deadlines.Yield(n.Key)
@@ -127,22 +131,32 @@ func (t *sessionTable) wake(key proto.Key) {
 }
 
 // fetch returns a revision that satisfies want, which may be an alias or a tombstone, or ErrNotFound. It ends a session
-// that has expired or was revoked.
+// that has expired, was revoked, or is not of its tenant's epoch.
 func (t *sessionTable) fetch(ctx context.Context, key proto.Key, want record.Want) (entry *storedRevision, err error) {
 	err = record.Retry(ctx, func(level record.Level) (err error) {
 		if level == Latest {
 			want = t.want(Latest)
 		}
 		var revoker *userRecord
+		lookup := t.epochs.lookup(ctx, key.Tenant, want.Arrived)
 		entry, revoker, err = t.getWithUser(ctx, key, want)
+		epoch, epochErr := lookup.wait()
 		switch {
 		case errors.Is(err, store.ErrNotFound):
 			return ErrNotFound
 		case err != nil:
+			return err
 		case entry.Value.End != nil:
 			t.deadlines.Cancel(key) // in case this node has missed the end
-		case revoker != nil || entry.Value.Expired(want.Arrived):
-			entry, err = t.reap(ctx, entry, revoker)
+			return nil
+		case epochErr != nil:
+			return epochErr
+		case epoch != entry.Value.TenantEpoch: // the epoch that was found may predate the session
+			epoch, err = t.epochs.read(ctx, key.Tenant, Latest)
+		}
+		r := entry.Value
+		if err == nil && (epoch != r.TenantEpoch || revoker != nil || r.Expired(want.Arrived)) {
+			entry, err = t.reap(ctx, entry, revoker, epoch)
 		}
 		return err
 	})
@@ -242,6 +256,9 @@ func (t *sessionTable) reread(ctx context.Context, base *storedRevision, level L
 func (t *sessionTable) outdated(entry *storedRevision) bool {
 	r := entry.Value
 	if r.superseded || r.End != nil || r.Expired(t.records.Now()) {
+		return true
+	}
+	if epoch, cached := t.epochs.peek(r.key.Tenant); !cached || epoch != r.TenantEpoch {
 		return true
 	}
 	if r.User == "" {

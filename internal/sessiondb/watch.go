@@ -37,7 +37,7 @@ func (m *Manager) GoWatch(stop, watch func()) {
 // Watch keeps a session alive until it ends or ctx is done, and returns the reason. s is a recent view of it.
 func (m *Manager) Watch(ctx context.Context, id string, s *Session) error {
 	known := s.baseRecord()
-	keys := []proto.Key{m.key(id)}
+	keys := []proto.Key{m.key(id), proto.TenantEpochKey(m.tenant)}
 	if known.User != "" {
 		keys = append(keys, m.Users().key(known.User)) // for RevokeAll
 	}
@@ -138,7 +138,7 @@ func (w *watches) remove(keys []proto.Key, woken chan<- struct{}) {
 	}
 }
 
-// wake wakes the watches of a session or a user. Call it after the near cache has been updated.
+// wake wakes the watches of a session, a user or an epoch. Call it after the near cache has been updated.
 func (w *watches) wake(key proto.Key) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

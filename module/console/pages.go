@@ -36,6 +36,7 @@ func (c *console) ownPages() page.Set {
 			{Path: "/nodes/drain", Need: admin.ManageMembers, Prepare: drain},
 			{Path: "/nodes/remove", Need: admin.ManageMembers, Prepare: removeMember},
 			{Path: "/sessions/end", Need: admin.ManageData, Prepare: endSessions},
+			{Path: "/sessions/logout", Need: admin.ManageData, Prepare: logoutAll},
 		},
 	}
 }

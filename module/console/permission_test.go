@@ -28,6 +28,8 @@ func TestPermissionsConfineTokenToTenants(t *testing.T) {
 		{"POST /sessions/detail?id=ID&tenant=default", "shop", "has never had it"},
 		{"POST /sessions/find?tenant=shop", "default", refused},
 		{"POST /sessions/end?user=ann&tenant=default", "", refused},
+		{"POST /sessions/logout?tenant=default", "", refused},
+		{"POST /sessions/logout", "", "Redis keys remain"},
 		{"GET /site?tenant=blog", "", "Tenant blog"},
 		{"GET /site/reset?host=shop.example&tenant=bank", "", "Reset shop?"},
 		{"POST /site/reset?host=bank.example", "shop", refused},

@@ -133,6 +133,25 @@ func endSessions(r page.Request) (page.Plan, error) {
 	}, nil
 }
 
+// logoutAll ends all sessions of the selected tenant.
+func logoutAll(r page.Request) (page.Plan, error) {
+	tenant, err := r.Tenant()
+	if err != nil {
+		return page.Plan{}, err
+	}
+	return page.Plan{
+		Title: fmt.Sprintf("Log out everyone in the tenant %q?", tenant.Name),
+		Text: "All sessions end on all nodes, including those of anonymous visitors, and their attributes are lost. " +
+			"Sessions in Redis keys remain.",
+		Do:      "Log out everyone",
+		Subject: "all sessions",
+		Run: func() (string, error) {
+			receipt, err := r.Receipt(tenant.Sessions.LogoutAll(r.Context()))
+			return receipt + " " + admin.RedisSessionsRemain, err
+		},
+	}, nil
+}
+
 // endSession ends a stored session. An unknown ID is neither logged nor shown, because it may be a secret.
 func endSession(r page.Request, tenant *node.Tenant, id string) (page.Plan, error) {
 	p := page.Plan{

@@ -36,6 +36,7 @@ var scenarios = []struct {
 	{name: "Login", run: testLogin},
 	{name: "SlowRequestAfterLogout", run: testSlowRequestAfterLogout},
 	{name: "LogoutEverywhere", run: testLogoutEverywhere},
+	{name: "LogoutAll", run: testLogoutAll},
 	{name: "PerUserLimit", run: testPerUserLimit},
 	{name: "Console", run: testConsole},
 	{name: "ForgedCookies", run: testForgedCookies},
@@ -263,6 +264,18 @@ func testLogoutEverywhere(t *testing.T, s *site) {
 
 	phone.want(http.StatusCreated, "POST /app")
 	phone.login(phone.user).do("GET /app")
+}
+
+func testLogoutAll(t *testing.T, s *site) {
+	user, visitor := s.login(t), s.visit(t)
+	slow := user.begin("PUT /list?value=v")
+	s.klatch(t, "tenant", "logout", "default", "--yes")
+	slow.finish()
+	user.wantLoggedOut()
+	visitor.wantLoggedOut()
+
+	user.want(http.StatusCreated, "POST /app")
+	user.login(user.user).do("GET /app")
 }
 
 func testPerUserLimit(t *testing.T, s *site) {

@@ -41,6 +41,7 @@ func formats() map[string]format {
 		"record PurgeRecord":  record(proto.DecodePurgeRecord),
 		"record ChangeRecord": recordOfModule('o'),
 		"record Operation":    record(proto.DecodeOperation),
+		"record TenantEpoch":  record(proto.DecodeTenantEpoch),
 		"record TenantLog":    record(proto.DecodeTenantLog),
 		"record TenantShard":  record(proto.DecodeTenantShard),
 		"record NodeRecord":   record(proto.DecodeNodeRecord),

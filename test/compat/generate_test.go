@@ -157,6 +157,7 @@ func addLastingRecords(t *testing.T, url string) {
 		proto.NewKey(proto.DefaultTenant, 'o', "shop"):                   formats()["record ChangeRecord"].example(),
 		proto.NewKey(proto.DefaultTenant, proto.KindCommit, "commit"):    formats()["record Commit"].example(),
 		proto.NewKey(proto.DefaultTenant, proto.KindQuarantine, "s/a/0"): []byte("corrupt"),
+		proto.TenantEpochKey(proto.DefaultTenant):                        new(proto.TenantEpoch).Encode(),
 	}
 	check(t, store.Snapshot(t.Context(), s, func(key proto.Key, value []byte, expires time.Time) error {
 		switch {

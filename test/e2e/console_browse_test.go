@@ -32,6 +32,14 @@ func TestConsoleBrowsesData(t *testing.T) {
 	o.click("[rel=next]")
 	o.waitFor("#list", "First page")
 	o.shoot("sessions")
+
+	o.click(`a[href^="/sessions/logout"]`)
+	o.waitFor("h1", `Log out everyone in the tenant "default"`)
+	o.shoot("logout-all")
+	o.click("form.narrow button")
+	o.waitFor("main", "delete those keys")
+	o.shoot("logout-all-done")
+	o.reloadUntil("/sessions", "#list", "No sessions yet")
 }
 
 // startShop starts two nodes, and fills them with sessions.

@@ -8,7 +8,6 @@ import (
 	"io/fs"
 	"net/http"
 	"net/url"
-	"strings"
 
 	"klatch/internal/admin"
 	"klatch/internal/api/access"
@@ -93,11 +92,7 @@ func (r Request) Tenant() (*node.Tenant, error) { return r.Admin.Tenants.ByName(
 
 // Receipt describes which nodes have acknowledged a change, as the result of [Plan.Run]. It passes err through.
 func (r Request) Receipt(unconfirmed []string, err error) (string, error) {
-	text := "Confirmed by " + strings.Join(r.Admin.Receipt(unconfirmed).Acknowledged, ", ") + "."
-	if len(unconfirmed) > 0 {
-		text += " Not yet by " + strings.Join(unconfirmed, ", ") + ": it takes three seconds at most."
-	}
-	return text, err
+	return r.Admin.Receipt(unconfirmed).Summary(), err
 }
 
 // InputError is an error that the request caused.

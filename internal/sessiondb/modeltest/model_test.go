@@ -403,6 +403,14 @@ func (m *model) revoke(user string, except *secret) {
 	}
 }
 
+// logoutAll ends every session. Unlike after a revocation, no request gets to keep the values.
+func (m *model) logoutAll() {
+	for _, s := range m.secrets {
+		s.ended = true
+		s.revoked = false
+	}
+}
+
 // devices returns the live sessions of user, oldest login first.
 func (m *model) devices(user string) []*secret {
 	devices := slices.DeleteFunc(slices.Clone(m.secrets), func(s *secret) bool { return s.ended || s.user != user })

@@ -58,6 +58,9 @@ func TestRareScenariosAgreeWithTheModel(t *testing.T) {
 		"a login clears a revoked session": {1, []step{
 			start(2, middleware), revokeAll, logIn(2, change{clear: true}),
 		}},
+		"a login keeps nothing of a revoked session after a logout of all": {1, []step{
+			start(2, middleware), revokeAll, {op: logoutAll}, logIn(2, nothing),
+		}},
 		"a deadline in the past makes no request late": {1, []step{
 			{op: wait, wait: 5 * time.Second}, start(2, middleware), start(3, middleware),
 			write(2, save, change{timeouts: timeouts{absolute: time.Second}}), write(3, save, set("b")),

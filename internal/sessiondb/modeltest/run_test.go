@@ -2,6 +2,7 @@ package modeltest
 
 import (
 	"cmp"
+	"context"
 	"encoding/json"
 	"flag"
 	"fmt"
@@ -26,6 +27,8 @@ import (
 	"klatch/internal/telemetry/health"
 	"klatch/internal/testkit/pair"
 	"klatch/proto"
+	"klatch/store"
+	"klatch/store/memory"
 )
 
 var (
@@ -126,9 +129,15 @@ func newWorld(t *testing.T, s scenario) *world {
 	if s.exclusive {
 		settings.Locking = sessiondb.Exclusive
 	}
+	inMemory := memory.New(memory.Options{})
+	t.Cleanup(func() { inMemory.Close() })
+	var records store.Store = inMemory
+	if s.noListing {
+		records = struct{ store.Store }{records}
+	}
 	w := &world{
 		model: model{policy: s.policy}, started: time.Now(), exclusive: s.exclusive,
-		nodes: pair.NewWith(t, nil, sessiondb.Options{Settings: settings}),
+		nodes: pair.NewWith(t, records, sessiondb.Options{Settings: settings}),
 		jars:  map[string]*cookiejar.Jar{}, visits: map[int]*visit{},
 	}
 	for i := range w.apis {
@@ -168,6 +177,12 @@ func (w *world) step(s step) error {
 	case s.op == steal:
 		w.logf("%s", s)
 		w.jars[attacker].SetCookies(site, w.jars[s.browser].Cookies(site))
+	case s.op == logoutAll:
+		w.logf("%s", s)
+		if _, err := w.nodes.Internal(s.node).LogoutAll(context.Background()); err != nil {
+			return err
+		}
+		w.model.logoutAll()
 	case s.op == inspect:
 		w.logf("%s", s)
 		return w.inspect(s.node)

@@ -31,9 +31,10 @@ const (
 
 // The other steps.
 const (
-	wait    op = "wait"
-	steal   op = "the attacker copies the cookie of"
-	inspect op = "inspect" // compares all sessions and users with the model
+	wait      op = "wait"
+	steal     op = "the attacker copies the cookie of"
+	logoutAll op = "the operator logs out all sessions"
+	inspect   op = "inspect" // compares all sessions and users with the model
 )
 
 // unlocks reports whether a handler releases its lock in this step.
@@ -112,12 +113,13 @@ type scenario struct {
 	policy
 	exclusive bool
 	sticky    bool
+	noListing bool // the store cannot list, so sessions that were logged out stay in it
 	steps     []step
 }
 
 func (s scenario) String() string {
-	return fmt.Sprintf("%s, per-user=%d, refuse=%t, exclusive=%t, sticky=%t",
-		change{timeouts: s.defaults}, s.perUser, s.refuse, s.exclusive, s.sticky)
+	return fmt.Sprintf("%s, per-user=%d, refuse=%t, exclusive=%t, sticky=%t, no listing=%t",
+		change{timeouts: s.defaults}, s.perUser, s.refuse, s.exclusive, s.sticky, s.noListing)
 }
 
 type generator struct{ *rand.Rand }
@@ -161,6 +163,10 @@ func generate(seed uint64) scenario {
 			open[i] = open[i][n:]
 			open = slices.DeleteFunc(open, func(steps []step) bool { return len(steps) == 0 })
 		}
+	}
+	s.noListing = g.oneIn(2)
+	for range pick(g, 0, 0, 1, 3) {
+		s.steps = slices.Insert(s.steps, g.IntN(len(s.steps)), step{op: logoutAll, node: g.IntN(2)})
 	}
 	s.steps = append(s.steps, step{op: inspect, node: g.IntN(2)})
 	return s

@@ -1,0 +1,154 @@
+package sessiondb
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"klatch/internal/record"
+	"klatch/proto"
+	"klatch/store"
+)
+
+// A session records its tenant's epoch when it begins, and keeps that through all saves, rotations and logins that
+// carry its values over. It is valid only while the tenant has the same epoch. So one write ends all sessions, and what
+// a request in flight makes of one has ended too. Epochs are compared only for equality, so clocks do not matter.
+
+const (
+	// epochMaxAge is how long a node that may be missing invalidations relies on one read of an epoch. It is within the
+	// staleness bound.
+	epochMaxAge = time.Second
+	// corruptEpoch stands in for an epoch that cannot be decoded. That ends the sessions, and allows new ones.
+	corruptEpoch proto.Version = 1
+)
+
+// epochTable reads and writes the epochs of all tenants on one node. It is safe for concurrent use.
+type epochTable struct {
+	records    *record.Engine
+	table      *record.Table[*epochRecord]
+	prefetches *pool
+}
+
+// newEpochTable returns a table that calls changed when a peer has written an epoch.
+func newEpochTable(records *record.Engine, changed func(proto.Key)) *epochTable {
+	table := record.NewTable(records, record.Kind[*epochRecord]{
+		ID: proto.KindEpoch, Decode: decodeEpoch,
+		Missing: func() *epochRecord { return &epochRecord{} },
+		Corrupt: func(error) (*epochRecord, error) { return &epochRecord{Version: corruptEpoch}, nil },
+		OnNotification: func(_ proto.Sender, notification proto.Notification) {
+			if n, ok := notification.(proto.Invalidate); ok {
+				changed(n.Key)
+			}
+		},
+	})
+	return &epochTable{records: records, table: table, prefetches: &pool{slots: make(chan struct{}, 1)}}
+}
+
+// epochRecord is a decoded epoch. It is shared between requests and immutable.
+type epochRecord proto.TenantEpoch
+
+func decodeEpoch(_ proto.Key, data []byte) (*epochRecord, error) {
+	epoch, err := proto.DecodeTenantEpoch(data)
+	return (*epochRecord)(epoch), err
+}
+
+// Versions implements record.Value.
+func (e *epochRecord) Versions() (version, changed proto.Version) { return e.Version, e.Version }
+
+// Size implements record.Value.
+func (e *epochRecord) Size() int { return 16 }
+
+// Expired implements record.Value.
+func (e *epochRecord) Expired(time.Time) bool { return false }
+
+// epochLookup is the result of [epochTable.lookup].
+type epochLookup struct {
+	epoch   proto.Version
+	err     error
+	pending <-chan epochLookup // set while the store is being read
+}
+
+// wait returns the epoch.
+func (l epochLookup) wait() (proto.Version, error) {
+	if l.pending != nil {
+		l = <-l.pending
+	}
+	return l.epoch, l.err
+}
+
+// lookup finds a tenant's epoch, nearly always in memory. Otherwise it starts a read, which shares the round trip of
+// the caller's own. The caller must wait for the result.
+func (t *epochTable) lookup(ctx context.Context, tenant string, now time.Time) epochLookup {
+	if entry, ok := t.table.Recent(proto.TenantEpochKey(tenant), now, epochMaxAge); ok {
+		return epochLookup{epoch: entry.Value.Version}
+	}
+	result := make(chan epochLookup, 1)
+	go func() {
+		epoch, err := t.get(ctx, tenant)
+		result <- epochLookup{epoch: epoch, err: err}
+	}()
+	return epochLookup{pending: result}
+}
+
+// get returns a tenant's epoch from the cache or the store.
+func (t *epochTable) get(ctx context.Context, tenant string) (proto.Version, error) {
+	epoch, err := t.read(ctx, tenant, record.Session)
+	if errors.Is(err, store.ErrPartial) && t.records.InSync(t.records.Now()) {
+		// The failure of one shard must not fail the sessions on all others. An invalidation would drop the entry.
+		if known, ok := t.peek(tenant); ok {
+			return known, nil
+		}
+	}
+	return epoch, err
+}
+
+// prefetch caches a tenant's epoch in the background, unless it is busy. A node needs it to serve the replicas of that
+// tenant's sessions during a store outage.
+func (t *epochTable) prefetch(tenant string) {
+	key := proto.TenantEpochKey(tenant)
+	now := t.records.Now()
+	if t.records.Replicate == nil || t.table.Usable(key, now) || !t.records.InSync(now) {
+		return
+	}
+	t.prefetches.try(epochMaxAge, func(ctx context.Context) {
+		_ = t.records.Prefetch(ctx, []proto.Key{key}) // the next call tries again
+	})
+}
+
+// peek returns the cached epoch of a tenant, however old it is.
+func (t *epochTable) peek(tenant string) (epoch proto.Version, ok bool) {
+	entry, ok := t.table.Peek(proto.TenantEpochKey(tenant))
+	if !ok {
+		return 0, false
+	}
+	return entry.Value.Version, true
+}
+
+func (t *epochTable) read(ctx context.Context, tenant string, level Level) (proto.Version, error) {
+	entry, err := t.table.Get(ctx, proto.TenantEpochKey(tenant), record.Want{Level: level})
+	switch {
+	case errors.Is(err, store.ErrNotFound):
+		return 0, nil
+	case err != nil:
+		return 0, err
+	}
+	return entry.Value.Version, nil
+}
+
+// advance starts a new epoch and returns it.
+func (t *epochTable) advance(ctx context.Context, tenant string) (proto.Version, error) {
+	change := func(old *epochRecord) (*record.Write[*epochRecord], error) {
+		var next proto.TenantEpoch
+		if old != nil {
+			next = proto.TenantEpoch(*old)
+		}
+		next.Version = t.records.Clock.Next(next.Version)
+		value := epochRecord(next)
+		return &record.Write[*epochRecord]{Value: &value, Encoded: next.Encode(), TTL: store.Forever}, nil
+	}
+	saved, err := t.table.Update(ctx, proto.TenantEpochKey(tenant), change)
+	if err != nil {
+		return 0, err
+	}
+	return saved.Version, nil
+}

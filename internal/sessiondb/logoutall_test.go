@@ -1,0 +1,168 @@
+package sessiondb
+
+import (
+	"errors"
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"klatch/internal/record/pager"
+	"klatch/internal/testkit/fake"
+	"klatch/proto"
+	"klatch/store"
+)
+
+// withoutSweep is like onVirtualTime, but the first node cannot list the store, so only its one write has an effect.
+func withoutSweep(t *testing.T, test func(t *testing.T, n *nodes)) {
+	t.Helper()
+	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
+		n.all[0].records.Store = struct{ store.Store }{n.store}
+		test(t, n)
+	})
+}
+
+func TestLogoutAllIsOneWriteWhateverTheClocks(t *testing.T) {
+	for _, skew := range []time.Duration{0, -time.Hour, time.Hour} {
+		withoutSweep(t, func(t *testing.T, n *nodes) {
+			n.all[0].records.Clock = proto.NewClock(func() time.Time { return time.Now().Add(skew) })
+			shop := n.all[1].Tenant("shop", Settings{})
+			bystander, err := shop.Create(t.Context(), Draft{})
+			n.succeed(nil, err)
+			before := n.create(1, nil)
+			for range 2 {
+				const anyWrite = fake.Put | fake.Transact | fake.Delete
+				writes := n.store.Calls(anyWrite)
+				n.succeed(n.all[0].LogoutAll(t.Context()))
+				if got := n.store.Calls(anyWrite) - writes; got != 1 {
+					t.Errorf("LogoutAll() took %d writes, want 1", got)
+				}
+				after := n.create(1, nil)
+				n.expectListed(2, after.ID())
+				n.expectGone(1, before.ID())
+				before = n.load(2, after.ID())
+			}
+			_, err = shop.Load(t.Context(), bystander.ID(), LoadOptions{})
+			n.succeed(nil, err)
+		})
+	}
+}
+
+// expectListed checks that both kinds of listing have only the given session.
+func (n *nodes) expectListed(node int, id string) {
+	n.t.Helper()
+	page, err := n.all[node].Browse(n.t.Context(), Filter{}, pager.Paging{})
+	if err != nil || len(page.Items) != 1 || page.Items[0].ID != id {
+		n.t.Errorf("Browse() = %v, %v, want only %s", page.Items, err, id)
+	}
+	n.succeed(nil, n.all[node].List(n.t.Context(), func(s *Session) error {
+		if s.ID() != id {
+			return fmt.Errorf("got the session %s, want only %s", s, id)
+		}
+		return nil
+	}))
+}
+
+func TestLogoutAllEndsWhatAPartitionedNodeMakesOfASession(t *testing.T) {
+	for _, login := range []Login{{}, {User: "ann"}, {Unnamed: true}, {User: "ann", LogoutOthers: true}} {
+		withoutSweep(t, func(t *testing.T, n *nodes) {
+			s := n.create(2, map[string]string{"role": "admin"})
+			n.apart.Store(true)
+			n.succeed(n.all[0].LogoutAll(t.Context()))
+			n.succeed(n.all[2].Rotate(t.Context(), s, login))
+			n.expectGone(1, s.ID())
+			n.load(2, n.create(0, nil).ID()) // its stale epoch ends no later session
+		})
+	}
+}
+
+func TestNodeOutOfSyncReadsTheEpochOnceASecond(t *testing.T) {
+	withoutSweep(t, func(t *testing.T, n *nodes) {
+		n.all[2].records.InSync = func(time.Time) bool { return false }
+		n.apart.Store(true)
+		id := n.create(2, nil).ID()
+		before := n.store.Calls(fake.Get)
+		const seconds, loads = 5, 500
+		for range loads {
+			time.Sleep(seconds * time.Second / loads)
+			n.load(2, id)
+		}
+		if got := n.store.Calls(fake.Get) - before; got > loads+seconds {
+			t.Errorf("%d loads took %d reads, want at most %d", loads, got, loads+seconds)
+		}
+		n.succeed(n.all[0].LogoutAll(t.Context()))
+		time.Sleep(3 * time.Second)
+		n.expectGone(2, id)
+	})
+}
+
+func TestFailedShardOfTheEpochFailsNoSessionUnlessItHasChanged(t *testing.T) {
+	withoutSweep(t, func(t *testing.T, n *nodes) {
+		id := n.create(1, nil).ID()
+		down := func(op *fake.Op) error {
+			if op.Key.Kind == proto.KindEpoch {
+				return fmt.Errorf("%w: %w", store.ErrUnavailable, store.ErrPartial)
+			}
+			return op.Apply()
+		}
+		n.store.Inject(fake.Get, down)
+		time.Sleep(10 * time.Minute)
+		n.all[1].records.RaiseBarrier()
+		n.load(1, id)
+		n.create(1, nil)
+
+		n.store.Inject(fake.Get, nil)
+		n.succeed(n.all[0].LogoutAll(t.Context()))
+		n.store.Inject(fake.Get, down)
+		if _, err := n.all[1].Load(t.Context(), id, LoadOptions{}); !errors.Is(err, store.ErrUnavailable) {
+			t.Errorf("Load() after the invalidation = %v, want ErrUnavailable", err)
+		}
+	})
+}
+
+func TestCorruptEpochBringsNoSessionBack(t *testing.T) {
+	withoutSweep(t, func(t *testing.T, n *nodes) {
+		id := n.create(1, nil).ID()
+		n.succeed(n.all[0].LogoutAll(t.Context()))
+		key := proto.TenantEpochKey(proto.DefaultTenant)
+		_, err := n.store.Put(t.Context(), key, []byte("garbage"), store.PutOptions{TTL: store.Forever})
+		n.succeed(nil, err)
+		n.expectGone(1, id)
+		later := n.load(2, n.create(1, nil).ID())
+		n.succeed(n.all[0].LogoutAll(t.Context()))
+		n.expectGone(2, later.ID())
+	})
+}
+
+func TestLogoutAllEndsWatchesAtOnce(t *testing.T) {
+	for node := range 2 {
+		withoutSweep(t, func(t *testing.T, n *nodes) {
+			s := n.create(node, nil)
+			began := time.Now()
+			time.AfterFunc(time.Second, func() { n.succeed(n.all[0].LogoutAll(t.Context())) })
+			err := n.all[node].Watch(t.Context(), s.ID(), s)
+			if took := time.Since(began); !errors.Is(err, ErrGone) || took != time.Second {
+				t.Errorf("Watch() on node %d = %v after %s, want ErrGone after 1s", node, err, took)
+			}
+		})
+	}
+}
+
+func TestLogoutAllNotifiesListenersAndLeavesNoRecords(t *testing.T) {
+	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
+		const sessions = 20
+		for i := range sessions {
+			s, err := n.all[1].Start(Draft{User: fmt.Sprint(i % 3), Idle: Never})
+			n.succeed(nil, errors.Join(err, s.SetListener("app"), n.all[1].Commit(t.Context(), s, Request{})))
+		}
+		n.succeed(n.all[0].LogoutAll(t.Context()))
+		synctest.Wait()
+		if claims, _, err := n.all[2].Listeners().Claim(t.Context(), "app"); err != nil || len(claims) != sessions {
+			t.Errorf("Claim() = %d sessions, %v, want %d", len(claims), err, sessions)
+		}
+		time.Sleep(time.Hour)
+		if got := n.count(proto.KindSession) + n.count(proto.KindUser); got != 0 {
+			t.Errorf("%d records are left, want none", got)
+		}
+	})
+}

@@ -1,0 +1,32 @@
+package proto
+
+const (
+	tenantEpochSchema = 1
+	tenantEpochFields = 2
+)
+
+// TenantEpoch is the record of the last logout of all of a tenant's sessions. Most tenants have none, and are in epoch
+// zero.
+type TenantEpoch struct {
+	// Version identifies the epoch. A session that began in another one is invalid.
+	Version Version
+
+	newer *NewerElements
+}
+
+// TenantEpochKey returns the key of a tenant's [TenantEpoch].
+func TenantEpochKey(tenant string) Key { return Key{Tenant: tenant, Kind: KindEpoch, ID: "sessions"} }
+
+// Encode returns the msgpack encoding.
+func (e *TenantEpoch) Encode() []byte { return EncodeRecord(e.wire, 0) }
+
+// DecodeTenantEpoch decodes the output of [TenantEpoch.Encode].
+func DecodeTenantEpoch(p []byte) (*TenantEpoch, error) {
+	return DecodeRecord(p, "tenant epoch", (*TenantEpoch).wire)
+}
+
+func (e *TenantEpoch) wire(c *Codec) {
+	c.Record(tenantEpochSchema, tenantEpochFields, e.newer.Len())
+	c.Version(&e.Version)
+	c.Newer(&e.newer)
+}
