@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
+	"iter"
 	"maps"
 	"slices"
 	"time"
@@ -198,17 +199,37 @@ func (p *memberPath) UnmarshalJSON(text []byte) error {
 
 // patchDeleting returns a merge patch that has null at each path.
 func patchDeleting(paths []memberPath) attributes {
-	below := map[string][]memberPath{}
-	for _, path := range paths {
-		below[path[0]] = append(below[path[0]], path[1:])
-	}
 	patch := attributes{}
-	for name, rest := range below {
-		if slices.ContainsFunc(rest, func(path memberPath) bool { return len(path) == 0 }) {
-			patch[name] = json.RawMessage("null")
-		} else {
-			patch[name], _ = json.Marshal(patchDeleting(rest)) // its members are valid JSON
-		}
+	for name, group := range groupPaths(slices.SortedFunc(slices.Values(paths), slices.Compare), 0) {
+		patch[name] = appendDeleting(nil, group, 1)
 	}
 	return patch
+}
+
+// appendDeleting appends the part of that patch for sorted paths whose first depth names are the same.
+func appendDeleting(text []byte, paths []memberPath, depth int) []byte {
+	if len(paths[0]) == depth { // the shortest path includes the others
+		return append(text, "null"...)
+	}
+	text = append(text, '{')
+	for name, group := range groupPaths(paths, depth) {
+		text = appendDeleting(appendName(text, name), group, depth+1)
+	}
+	return append(text, '}')
+}
+
+// groupPaths iterates over the runs of paths that have the same name at depth.
+func groupPaths(paths []memberPath, depth int) iter.Seq2[string, []memberPath] {
+	return func(yield func(string, []memberPath) bool) {
+		start := 0
+		for i, path := range paths {
+			if i+1 < len(paths) && paths[i+1][depth] == path[depth] {
+				continue
+			}
+			if !yield(path[depth], paths[start:i+1]) {
+				return
+			}
+			start = i + 1
+		}
+	}
 }

@@ -5,17 +5,13 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"strings"
-
-	"github.com/tidwall/gjson"
 
 	"klatch/internal/budget"
 	"klatch/internal/sessiondb"
 	"klatch/proto"
 )
 
-// maxPatchDepth limits object nesting in a patch. Each level scans all deeper levels again, so without a limit a
-// small request could tie up a node.
+// maxPatchDepth limits object nesting in a patch, and with it the recursion of a merge.
 const maxPatchDepth = 64
 
 // mergeMode selects what a patch may do. In every mode, an object is merged into an object, member by member.
@@ -70,18 +66,8 @@ func (a attributes) requireIn(s *sessiondb.Session, held *budget.Reservation) er
 	return nil
 }
 
-// memberBytes is the size of a member in the index of appendMerged.
-const memberBytes = 128
-
-// countMembers returns the number of members of v, or zero if it is not an object.
-func countMembers(v gjson.Result) (n int) {
-	if v.IsObject() {
-		for range v.ForEach {
-			n++
-		}
-	}
-	return n
-}
+// memberBytes is the size of a member in pairMembers.
+const memberBytes = 160
 
 // merge implements RFC 7396, section 2. It operates on raw JSON to preserve numbers exactly. A nil target means that
 // there is no existing value. Both must be valid, compact JSON.
@@ -92,7 +78,7 @@ func merge(target, patch json.RawMessage, mode mergeMode, held *budget.Reservati
 	if !isObject(target) {
 		target = nil
 	}
-	return appendMerged(nil, gjson.ParseBytes(target), gjson.ParseBytes(patch), level{mode: mode, held: held})
+	return appendMerged(nil, parseValue(target), parseValue(patch), level{mode: mode, held: held})
 }
 
 // level describes the objects that enclose a value during a merge.
@@ -105,62 +91,77 @@ type level struct {
 
 // appendMerged appends target with patch applied, and keeps the order of the members. All levels share the input
 // and the output, so memory does not grow with the depth.
-func appendMerged(text []byte, target, patch gjson.Result, at level) (_ []byte, err error) {
-	if !patch.IsObject() {
-		return append(text, patch.Raw...), nil
+func appendMerged(text []byte, target, patch jsonValue, at level) (_ []byte, err error) {
+	if !patch.isObject() {
+		return append(text, patch.raw...), nil
 	}
 	at.depth++
 	if at.depth > maxPatchDepth {
 		return nil, fmt.Errorf("%w: a merge patch may nest objects %d deep; replace the whole attribute instead",
 			sessiondb.ErrInvalid, maxPatchDepth)
 	}
-	at.members += countMembers(target) + countMembers(patch)
+	count := countMembers(target) + countMembers(patch)
+	at.members += count
 	if !at.held.Grow(budget.Excess(at.members * memberBytes)) {
 		return nil, budget.ErrExhausted
 	}
-	type member struct {
-		name       string // quoted
-		old, patch string // empty if absent
-	}
-	members := map[string]member{}
-	var order []string
-	put := func(name string, m member) {
-		if _, known := members[name]; !known {
-			order = append(order, name)
-		}
-		members[name] = m
-	}
-	if target.IsObject() {
-		for name, value := range target.ForEach {
-			put(name.Str, member{name: name.Raw, old: value.Raw})
-		}
-	}
-	for name, value := range patch.ForEach {
-		old := members[name.Str].old
-		if at.mode == existingOnly && !strings.HasPrefix(old, "{") {
-			return nil, sessiondb.ErrConflict
-		}
-		if at.mode != deleteOnly || !value.IsObject() || strings.HasPrefix(old, "{") {
-			put(name.Str, member{name.Raw, old, value.Raw})
-		}
-	}
 	text = append(text, '{')
-	for _, name := range order {
-		m := members[name]
-		if m.patch == "null" && at.mode != setOnly {
+	for _, m := range pairMembers(target, patch, count) {
+		switch {
+		case at.mode == existingOnly && m.patch.raw != "" && !m.old.isObject():
+			return nil, sessiondb.ErrConflict
+		case at.mode == deleteOnly && m.patch.isObject() && !m.old.isObject():
+			m.patch = jsonValue{}
+		}
+		if m.patch.raw == "null" && at.mode != setOnly || m.patch.raw == "" && m.old.raw == "" {
 			continue
 		}
 		if text[len(text)-1] != '{' {
 			text = append(text, ',')
 		}
 		text = append(append(text, m.name...), ':')
-		if m.patch == "" {
-			text = append(text, m.old...)
-		} else if text, err = appendMerged(text, gjson.Parse(m.old), gjson.Parse(m.patch), at); err != nil {
+		if m.patch.raw == "" {
+			text = append(text, m.old.raw...)
+		} else if text, err = appendMerged(text, m.old, m.patch, at); err != nil {
 			return nil, err
 		}
 	}
 	return append(text, '}'), nil
+}
+
+// member is a name with its values in the target and in the patch, one of which may be missing.
+type member struct {
+	name       string // quoted
+	old, patch jsonValue
+}
+
+// pairMembers returns the members of target, followed by those that only patch has. count is their maximum number.
+func pairMembers(target, patch jsonValue, count int) []member {
+	members := make([]member, 0, count)
+	index := make(map[string]int, count)
+	find := func(name, quoted string) *member {
+		i, known := index[name]
+		if !known {
+			i = len(members)
+			index[name] = i
+			members = append(members, member{name: quoted})
+		}
+		return &members[i]
+	}
+	for name, value := range target.members {
+		find(name.Str, name.Raw).old = value
+	}
+	for name, value := range patch.members {
+		find(name.Str, name.Raw).patch = value
+	}
+	return members
+}
+
+func countMembers(v jsonValue) (n int) {
+	for range v.members {
+		n++
+	}
+	return n
 }
 
 func isNull(text json.RawMessage) bool { return string(bytes.TrimSpace(text)) == "null" }

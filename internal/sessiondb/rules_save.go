@@ -193,15 +193,31 @@ func (e edit) checkPrecedes(records chain) error {
 		if e.timeouts.applyTo(records[0].Value.Clone()) {
 			return ErrReplaced
 		}
-		grace := successor.Value.Grace
-		for name, made := range e.changes {
-			added := slices.Contains(grace.Added, name) && made.kind != addNumber // additions commute
-			if grace.Cleared || added || slices.Contains(grace.Written, name) {
-				return &ConflictError{Current: records[0].Value.Changed, Attribute: name}
-			}
+		if name, found := e.overwrites(successor.Value.Grace); found {
+			return &ConflictError{Current: records[0].Value.Changed, Attribute: name}
 		}
 	}
 	return nil
+}
+
+// overwrites returns an attribute that e changes although grace protects it.
+func (e edit) overwrites(grace *proto.Grace) (name string, found bool) {
+	if grace.Cleared {
+		for name := range e.changes {
+			return name, true
+		}
+	}
+	for _, name := range grace.Written {
+		if _, changed := e.changes[name]; changed {
+			return name, true
+		}
+	}
+	for _, name := range grace.Added {
+		if made, changed := e.changes[name]; changed && made.kind != addNumber { // additions commute
+			return name, true
+		}
+	}
+	return "", false
 }
 
 // protect keeps requests with the previous ID from changing the attributes in e. It reports whether that needs a write.
@@ -212,13 +228,15 @@ func (e edit) protect(record *proto.Session, now time.Time) (changed bool) {
 	}
 	open := now.Before(old.Until)
 	grace := *old
+	grace.Written = slices.Clip(grace.Written) // so that append copies the shared list
+	grace.Added = slices.Clip(grace.Added)
 	for name, made := range e.changes {
 		names := &grace.Written
 		if made.kind == addNumber {
 			names = &grace.Added
 		}
 		if len(name) <= maxAttributeName && len(*names) <= maxGraceNames && !slices.Contains(*names, name) {
-			*names = append(slices.Clip(*names), name)
+			*names = append(*names, name)
 			changed = true
 		}
 	}
