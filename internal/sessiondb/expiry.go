@@ -113,6 +113,9 @@ func (t *sessionTable) unlistLater(last *revision) {
 	if last.User == "" || last.End != nil {
 		return
 	}
+	if epoch, ok := t.epochs.peek(last.key.Tenant); ok && epoch != last.TenantEpoch {
+		return // the sweep rewrites each list once, not once for each of its sessions
+	}
 	user, id := last.userKey(), last.key.ID
 	timer := proto.Key{Tenant: user.Tenant, Kind: user.Kind, ID: id} // not the session's, which its end cancels
 	t.cleanUp(timer, func(ctx context.Context) error { return t.users.unlist(ctx, user, id) })

@@ -39,7 +39,7 @@ func (m *Manager) sweep(ctx context.Context, epoch proto.Version) {
 	defer context.AfterFunc(m.sessions.watches.closing, cancel)()
 	var reads errgroup.Group
 	reads.SetLimit(sweepWorkers)
-	_ = scanner.Each(ctx, m.records.Store, m.key(""), func(key proto.Key, stored store.Record) error {
+	err := scanner.Each(ctx, m.records.Store, m.key(""), func(key proto.Key, stored store.Record) error {
 		if current, ok := m.sessions.epochs.peek(m.tenant); ok && current != epoch {
 			return context.Canceled // the sweep of a later logout takes over
 		}
@@ -52,4 +52,20 @@ func (m *Manager) sweep(ctx context.Context, epoch proto.Version) {
 		return nil
 	})
 	_ = reads.Wait()
+	if err == nil {
+		m.Users().pruneAll(ctx)
+	}
+}
+
+// pruneAll removes the sessions that have ended from the lists of all users. Logins prune those that it misses.
+func (u UserIndex) pruneAll(ctx context.Context) {
+	var writes errgroup.Group
+	writes.SetLimit(sweepWorkers)
+	_ = scanner.Each(ctx, u.users.records.Store, u.key(""), func(key proto.Key, stored store.Record) error {
+		if user, ok := u.users.table.DecodeLive(key, stored.Value); ok && len(user.Sessions) > 0 {
+			writes.Go(func() error { return u.users.unlist(ctx, key, u.findDead(ctx, user.Sessions)...) })
+		}
+		return nil
+	})
+	_ = writes.Wait()
 }

@@ -61,6 +61,7 @@ var consoleSamples = []routeSample{
 	{`GET /sessions/end?user=<#>`, 200, growth.Constant},
 	{`POST /sessions/end?id=ID`, 200, growth.Constant},
 	{`POST /sessions/end?user=bob`, 200, growth.Constant},
+	{`POST /sessions/logout`, 200, growth.Linear}, // deletes the sessions in the background
 	{`GET /cache/purge?what=</#>`, 200, growth.Constant},
 	{`POST /cache/purge?by=prefix&what=</#>`, 200, growth.Constant},
 	{`GET /cache`, 200, growth.Constant},
