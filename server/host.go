@@ -17,7 +17,6 @@ import (
 	"klatch/internal/budget"
 	"klatch/internal/config"
 	"klatch/internal/http/inbound"
-	"klatch/internal/http/overload"
 	"klatch/internal/http/pace"
 	"klatch/internal/module"
 	"klatch/internal/node"
@@ -39,12 +38,8 @@ type host struct {
 	stopTasks context.CancelFunc // ends the tasks of Go
 	stopSite  context.CancelFunc // ends the streams of Options.Site; nil without one
 
-	api  *api.API
-	gate *overload.Gate
+	api *api.API
 }
-
-// Waiting implements node.Servers.
-func (h *host) Waiting() int { return h.gate.Waiting() }
 
 // Schema implements node.Servers.
 func (h *host) Schema() config.Schema { return h.modules.Schema() }
@@ -135,7 +130,6 @@ func (h *host) Serve(members node.Membership) error {
 		}
 	}
 	h.api = h.newAPI(members)
-	h.Go(h.gate.Run)
 	for _, l := range h.Config.HTTPListeners() {
 		h.shutdowns = append(h.shutdowns, h.serveHTTP(l.Key))
 	}

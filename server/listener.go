@@ -21,6 +21,7 @@ import (
 	"klatch/internal/http/fastpath"
 	"klatch/internal/http/pace"
 	"klatch/internal/http/traffic"
+	"klatch/internal/listener/backlog"
 	"klatch/internal/listener/preauth"
 	"klatch/internal/module"
 	"klatch/internal/node"
@@ -111,19 +112,6 @@ func (l *connectionLog) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-// reopener returns a function that binds the address of a listener again, and logs its failures.
-func (h *host) reopener(key string) func() (net.Listener, error) {
-	address := h.sockets[key].Addr().String()
-	logger := sampled(h.Logger)
-	return func() (net.Listener, error) {
-		socket, err := listen(h.Config.Ref(key), address)
-		if err != nil {
-			logger.Error("cannot listen again after an overload", zap.Error(err))
-		}
-		return socket, err
-	}
-}
-
 // serveHTTP serves the listener configured by the setting key. It disconnects clients that read responses too slowly;
 // see package pace. A module's own cleartext listener has a fast path.
 //
@@ -134,9 +122,8 @@ func (h *host) serveHTTP(key string) (shutdown func(ctx context.Context) error) 
 	server.Handler = h.handler(key)
 	server.TLSConfig = h.transport.config(key)
 	socket := h.sockets[key]
-	if key != "admin" { // operators must reach an overloaded node
-		h.gate.Protect(server)
-		socket = h.gate.Listener(socket, h.reopener(key))
+	if key == "http" { // the proxy's clients may send a PURGE and hang up
+		socket = backlog.SkipAbandoned(socket)
 	}
 	socket = pace.Listener(socket, h.Config.ClientMinRate)
 	drain := server.Shutdown

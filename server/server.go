@@ -16,7 +16,6 @@ import (
 
 	"klatch"
 	"klatch/internal/http/inbound"
-	"klatch/internal/http/overload"
 	"klatch/internal/http/problem"
 	"klatch/internal/module"
 	"klatch/internal/node"
@@ -48,7 +47,7 @@ type handle = node.Handle
 
 // New returns a Server that is not attached to a node yet.
 func New(opts Options) *Server {
-	h := &host{site: opts.Site, modules: module.NewSet(opts.Modules), gate: overload.NewGate()}
+	h := &host{site: opts.Site, modules: module.NewSet(opts.Modules)}
 	return &Server{handle: node.NewHandle(h), host: h}
 }
 

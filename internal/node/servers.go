@@ -37,8 +37,6 @@ type Servers interface {
 	Serve(Membership) error
 	// Address returns the bound address of a listener, or an empty string.
 	Address(setting string) string
-	// Waiting returns the number of requests that are held back for lack of CPU time.
-	Waiting() int
 	// Shutdown closes the listeners and waits for in-flight requests until ctx is done. It is always called after Bind,
 	// even if startup fails.
 	Shutdown(ctx context.Context) error
@@ -153,5 +151,4 @@ func (noServers) Init(*Parts) error                                        { ret
 func (noServers) Start() error                                             { return nil }
 func (noServers) Serve(Membership) error                                   { return nil }
 func (noServers) Address(string) string                                    { return "" }
-func (noServers) Waiting() int                                             { return 0 }
 func (noServers) Shutdown(context.Context) error                           { return nil }

@@ -8,7 +8,9 @@ import (
 	"io"
 	"maps"
 	"math/rand/v2"
+	"net"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"slices"
 	"strings"
@@ -17,11 +19,12 @@ import (
 	"time"
 
 	"klatch/bench/loadgen"
+	"klatch/internal/testkit"
 	"klatch/internal/testkit/pgtest"
 )
 
 const (
-	// clientTimeout is how long the clients of TestOverloadKeepsThroughput wait. A later response is not useful.
+	// clientTimeout is how long the clients of a generator wait. A later response is not useful.
 	clientTimeout = 2 * time.Second
 	// warmUp is the start of a load that is not measured.
 	warmUp = time.Second
@@ -49,13 +52,8 @@ func TestOverloadKeepsThroughput(t *testing.T) {
 	for _, name := range slices.Sorted(maps.Keys(loads)) {
 		t.Run(name, func(t *testing.T) {
 			n, sessions := startThrottled(t)
-			g := &generator{
-				url:    "http://" + n.API,
-				keyed:  strings.HasSuffix(name, " once"),
-				next:   func() (_, _, _ string) { return loads[name](sessions[rand.N(len(sessions))]) },
-				client: &http.Client{Timeout: clientTimeout, Transport: &http.Transport{MaxIdleConnsPerHost: 10_000}},
-			}
-			defer g.client.CloseIdleConnections()
+			g := newGenerator(t, n.API, func() (_, _, _ string) { return loads[name](sessions[rand.N(len(sessions))]) })
+			g.keyed = strings.HasSuffix(name, " once")
 			g.checkOverload(t, 10, 0.8, 2*time.Second)
 		})
 	}
@@ -86,43 +84,127 @@ func (n *node) seedSessions() (paths []string) {
 }
 
 // TestOverloadOfCPU limits a node's CPU time, and offers five times the rate that it sustains. It needs root.
+//
+// Only clients that bound their requests in flight keep the throughput. With the others, the node must recover.
 func TestOverloadOfCPU(t *testing.T) {
-	for _, clients := range []string{"dialing", "pool"} {
+	for _, c := range []struct {
+		name     string
+		pool     int // connections, or 0 for no limit
+		share    float64
+		recovery time.Duration
+	}{
+		{"bounded", 256, 0.7, 5 * time.Second},
+		{"pool", 2000, 0, 15 * time.Second},
+		{"dialing", 0, 0, 15 * time.Second},
+	} {
 		for _, saves := range []int{100, 20} {
-			t.Run(fmt.Sprintf("%s,saves=%d", clients, saves), func(t *testing.T) { overloadCPU(t, clients, saves) })
+			t.Run(fmt.Sprintf("%s,saves=%d", c.name, saves), func(t *testing.T) {
+				n := startNodes(t, 1)[0]
+				g := newGenerator(t, n.API, readsAndSaves(n.seedSessions(), saves))
+				if c.pool > 0 {
+					g.openPool(t, c.pool)
+				}
+				limitCPU(t, n.PID(), 15)
+				g.checkOverload(t, 5, c.share, c.recovery)
+			})
 		}
 	}
 }
 
-// overloadCPU sends the given percentage of saves, and otherwise reads.
-func overloadCPU(t *testing.T, clients string, saves int) {
-	n := startNodes(t, 1)[0]
-	sessions := n.seedSessions()
-	g := &generator{
-		url:    "http://" + n.API,
-		client: &http.Client{Timeout: clientTimeout, Transport: &http.Transport{MaxIdleConnsPerHost: 10_000}},
-		next: func() (_, _, _ string) {
-			session := sessions[rand.N(len(sessions))]
-			if rand.N(100) < saves {
-				return http.MethodPatch, session, fmt.Sprintf(`{"b":%d}`, rand.N(1000))
+// readsAndSaves returns requests of which the given percentage are saves.
+func readsAndSaves(sessions []string, saves int) func() (method, path, body string) {
+	return func() (_, _, _ string) {
+		session := sessions[rand.N(len(sessions))]
+		if rand.N(100) < saves {
+			return http.MethodPatch, session, fmt.Sprintf(`{"b":%d}`, rand.N(1000))
+		}
+		return http.MethodGet, session, ""
+	}
+}
+
+// TestOverloadBehindHAProxy offers three nodes five times the rate that their CPU time sustains, while each holds 600
+// idle event streams. It needs root.
+func TestOverloadBehindHAProxy(t *testing.T) {
+	// The default NODE_MAXCONN is over a second of work for such a node, so some responses come too late.
+	const share = 0.5
+	t.Run("sessions", func(t *testing.T) {
+		all := startWithSlowOrigin(t)
+		requests := readsAndSaves(all[0].seedSessions(), 50)
+		address := starveBehindHAProxy(t, all, func(n *node) string { return n.API })
+		newGenerator(t, address, requests).checkOverload(t, 5, share, 5*time.Second)
+	})
+	t.Run("slow origin", func(t *testing.T) {
+		address := starveBehindHAProxy(t, startWithSlowOrigin(t), func(n *node) string { return n.Proxy })
+		g := newGenerator(t, address, uncachedPage)
+		g.trials = []int{300, 600}
+		g.checkOverload(t, 5, share, 5*time.Second)
+	})
+}
+
+// startWithSlowOrigin starts three nodes on PostgreSQL, whose origin takes 500 ms.
+func startWithSlowOrigin(t *testing.T) nodes {
+	origin := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		time.Sleep(500 * time.Millisecond)
+		w.Header().Set("Cache-Control", "no-store")
+	}))
+	t.Cleanup(origin.Close)
+	_, store, database := startPostgres(t)
+	return startNodesOn(t, 3, store, "--store.user", database, "--origin", origin.URL)
+}
+
+func uncachedPage() (method, path, body string) {
+	return http.MethodGet, fmt.Sprint("/", rand.Uint64()), ""
+}
+
+// starveBehindHAProxy gives each node idle event streams and a tenth of a core, and returns the address of an HAProxy
+// in front of them. The test fails if that ever has no server.
+func starveBehindHAProxy(t *testing.T, all nodes, listener func(*node) string) (address string) {
+	address = testkit.ReserveAddress(t)
+	env := []string{"NONSTICKY=" + address, "STICKY=" + testkit.ReserveAddress(t)}
+	for i, n := range all {
+		for range 600 {
+			stream, err := http.Get("http://" + n.API + "/v1/events?topic=document:idle")
+			check(t, err)
+			t.Cleanup(func() { stream.Body.Close() })
+			if stream.StatusCode != http.StatusOK {
+				t.Fatalf("GET /v1/events = %s, want 200", stream.Status)
 			}
-			return http.MethodGet, session, ""
-		},
-	}
-	if clients == "pool" {
-		g.pool = make(chan *http.Client, 2000)
-		for range cap(g.pool) {
-			client := &http.Client{Timeout: clientTimeout, Transport: &http.Transport{}}
-			g.request(client)
-			g.pool <- client
 		}
+		limitCPU(t, n.PID(), 10)
+		env = append(env, fmt.Sprintf("NODE%d=%s", i+1, listener(n)))
 	}
-	limitCPU(t, n.PID())
-	g.checkOverload(t, 5, 0.7, 5*time.Second) // refused clients must connect again, which takes CPU time too
+	balancer := startProgram(t, address, env, "haproxy", "-db", "-f", "../../deploy/haproxy/haproxy.cfg")
+	t.Cleanup(func() {
+		if got := strings.Count(balancer.Log(), "'nonsticky_nodes' has no server available"); got > 0 {
+			t.Errorf("HAProxy had no server %d times, want never", got)
+		}
+	})
+	return address
 }
 
-// limitCPU confines a process to 15 % of a core, which leaves the generator enough on a small machine.
-func limitCPU(t *testing.T, pid int) {
+// TestOverloadIsNotWaiting stops a node for 60 ms in 100, while its requests wait for a slow origin. It has CPU time to
+// spare, so none may fail.
+func TestOverloadIsNotWaiting(t *testing.T) {
+	n := startWithSlowOrigin(t)[0]
+	stop := startLoad(t, loadgen.Workload{Clients: 1, Pause: 40 * time.Millisecond, Do: func(_, _ int) {
+		n.Pause()
+		time.Sleep(60 * time.Millisecond)
+		n.Resume()
+	}})
+	defer stop()
+	g := newGenerator(t, n.Proxy, uncachedPage)
+	g.client.Timeout = maxWait
+	g.offer(250, 12*time.Second)
+	g.clients.Wait()
+	sent := len(g.results)
+	failed := slices.DeleteFunc(g.results, func(r exchange) bool { return r.status == http.StatusOK })
+	if len(failed) > 0 {
+		t.Errorf("%d of %d requests failed, want none", len(failed), sent)
+	}
+}
+
+// limitCPU confines a process to a percentage of a core, which leaves the generator enough on a small machine.
+func limitCPU(t *testing.T, pid, percent int) {
 	root, quota := "/sys/fs/cgroup", "cpu.max"
 	if _, err := os.Stat(root + "/cpu"); err == nil { // cgroup v1
 		root, quota = root+"/cpu", "cpu.cfs_quota_us"
@@ -133,7 +215,7 @@ func limitCPU(t *testing.T, pid int) {
 		check(t, os.WriteFile(root+"/cgroup.procs", fmt.Append(nil, pid), 0))
 		check(t, os.Remove(group))
 	})
-	check(t, os.WriteFile(group+"/"+quota, []byte("15000"), 0))
+	check(t, os.WriteFile(group+"/"+quota, fmt.Append(nil, percent*1000), 0))
 	check(t, os.WriteFile(group+"/cgroup.procs", fmt.Append(nil, pid), 0))
 }
 
@@ -141,13 +223,37 @@ func limitCPU(t *testing.T, pid int) {
 type generator struct {
 	url    string
 	next   func() (method, path, body string)
-	keyed  bool // requests have an Idempotency-Key
+	trials []int // the numbers of clients with which to find the peak
+	keyed  bool  // requests have an Idempotency-Key
 	client *http.Client
 	pool   chan *http.Client // if set, replaces client; a request fails if none is free
 
 	clients sync.WaitGroup
 	mu      sync.Mutex // guards results
 	results []exchange
+}
+
+func newGenerator(t *testing.T, address string, next func() (method, path, body string)) *generator {
+	client := newImpatientClient()
+	t.Cleanup(client.CloseIdleConnections)
+	return &generator{url: "http://" + address, next: next, trials: []int{16, 64, 128}, client: client}
+}
+
+func newImpatientClient() *http.Client {
+	dialer := &net.Dialer{Timeout: clientTimeout} // net/http keeps dialing after a request has timed out
+	transport := &http.Transport{DialContext: dialer.DialContext, MaxIdleConnsPerHost: 10_000}
+	return &http.Client{Timeout: clientTimeout, Transport: transport}
+}
+
+// openPool limits the generator to size connections, and opens them.
+func (g *generator) openPool(t *testing.T, size int) {
+	g.pool = make(chan *http.Client, size)
+	for range size {
+		client := newImpatientClient()
+		t.Cleanup(client.CloseIdleConnections)
+		g.request(client)
+		g.pool <- client
+	}
 }
 
 type exchange struct {
@@ -157,11 +263,14 @@ type exchange struct {
 
 // checkOverload offers factor times the peak throughput, and expects the node to keep the given share of the peak.
 func (g *generator) checkOverload(t *testing.T, factor, share float64, recovery time.Duration) {
-	peak := max(g.sustain(t.Context(), 16), g.sustain(t.Context(), 64), g.sustain(t.Context(), 128))
+	var peak float64
+	for _, clients := range g.trials {
+		peak = max(peak, g.sustain(t.Context(), clients))
+	}
 	began := time.Now()
 	g.offer(factor*peak, 20*time.Second)
 	ended := time.Now()
-	g.offer(peak/2, 2*recovery)
+	g.offer(peak/2, recovery+min(recovery, 5*time.Second))
 	g.clients.Wait()
 
 	useful, offered, statuses := g.throughput(began.Add(warmUp), ended), 0.0, map[int]int{}

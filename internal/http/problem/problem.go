@@ -118,8 +118,8 @@ func TooLarge(format string, args ...any) Problem {
 	return New(http.StatusRequestEntityTooLarge, "too-large", "Too large", format, args...)
 }
 
-// ShortOfCPU describes a request that was shed for lack of CPU time.
-func ShortOfCPU() Problem {
+// shortOfCPU describes a request that was shed for lack of CPU time.
+func shortOfCPU() Problem {
 	return New(http.StatusServiceUnavailable, "overloaded", "The node is overloaded",
 		"The node is short of CPU time. No changes were made. Try again later, or on another node.").Retry(1)
 }
@@ -206,7 +206,7 @@ func Of(err error) Problem {
 			"The node has no memory for this request or its response. No changes were made. "+
 				"Try again, or on another node. If the error persists, raise the node's memory setting.").Retry(1)
 	case errors.Is(err, monitor.ErrCPU):
-		return ShortOfCPU()
+		return shortOfCPU()
 	case errors.Is(err, store.ErrOverloaded):
 		return New(status, "overloaded", "The store is overloaded",
 			"More of this tenant's requests are waiting than the store can serve. No changes were made. "+

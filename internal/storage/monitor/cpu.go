@@ -29,8 +29,8 @@ const (
 var ErrCPU = errors.New("the node is short of CPU time")
 
 // WatchCPU maintains health.CPULow until ctx is done. To a node that is short of CPU time, the store and the network
-// look slow, because their replies wait in the scheduler's queue. waiting counts the requests that are held back.
-func (s *Store) WatchCPU(ctx context.Context, waiting func() int) {
+// look slow, because their replies wait in the scheduler's queue.
+func (s *Store) WatchCPU(ctx context.Context) {
 	var history cpuHistory
 	runnable := []metrics.Sample{{Name: "/sched/goroutines/runnable:goroutines"}}
 	for {
@@ -42,7 +42,7 @@ func (s *Store) WatchCPU(ctx context.Context, waiting func() int) {
 		delay := time.Since(due)
 		metrics.Read(runnable)
 		pending := s.reads.admission.pending() + s.writes.admission.pending()
-		history.add(delay, int(runnable[0].Value.Uint64())+pending+waiting())
+		history.add(delay, int(runnable[0].Value.Uint64())+pending)
 		s.opts.Problems.SetIf(history.low, health.CPULow, "requests are slow or fail for lack of CPU time: "+
 			"add nodes or CPUs, or raise the CPU limit")
 	}
