@@ -244,7 +244,8 @@ func (c *connection) admit(name []byte, r request) error {
 		return nil
 	}
 	admit := c.usage.admit
-	if c.logsOut(r) {
+	completesLogout := c.multi != nil && c.usage.admittedLogouts && !c.usage.admitted
+	if completesLogout || c.logsOut(r) {
 		admit = c.usage.admitLogout
 	}
 	if !admit() {

@@ -17,7 +17,7 @@ type usage struct {
 	limiter *tenant.Limiter
 	began   time.Time
 
-	admitted                  bool
+	admitted, admittedLogouts bool
 	commands, failed, limited uint64
 	hits, misses              uint64
 }
@@ -62,13 +62,16 @@ func (u *usage) admit() bool {
 }
 
 // admitLogout is like admit, with the limit for logouts. A logout also runs in a pipeline that has been rejected,
-// because many clients put the commands of unrelated requests into one.
+// because many clients put the commands of unrelated requests into one. Only a limit that has admitted the pipeline is
+// charged, or its deficit could grow without bound.
 func (u *usage) admitLogout() bool {
 	switch logouts := u.limiter.Logouts(); {
-	case u.admitted:
+	case u.admittedLogouts:
 		logouts.Charge()
 	case logouts.Allow():
-		u.admitted = u.limited == 0
+		u.admittedLogouts = true
+	case u.admitted:
+		u.limiter.Charge()
 	default:
 		u.limited++
 		return false

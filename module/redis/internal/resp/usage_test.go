@@ -3,6 +3,7 @@ package resp
 import (
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"klatch/internal/record"
 	"klatch/internal/tenant"
@@ -68,10 +69,19 @@ func TestLogoutsHaveTheirOwnRateLimit(t *testing.T) {
 		c.expect("get cache; unlink sess:a; get cache", over+" | :1 | "+over)
 		c.expect("multi; del sess:b; srem index b; exec", "+OK | +QUEUED | +QUEUED | *2 | :1 | :0")
 		c.expect("getdel sess:c", "$1 | 1")
-		for range 96 {
+		c.expect("del sess:a; set cache 1", ":0 | "+over) // a logout admits no other command
+		for range 94 {
 			c.expect("del sess:a", ":0")
 		}
 		c.expect("del sess:a", over)
+
+		// Once their own limit is used up, the deletes of an ordinary pipeline add no debt to it.
+		time.Sleep(time.Second)
+		for limiter.Logouts().Allow() {
+		}
+		c.expect("set cache 1; del sess:a; del sess:a", "+OK | :0 | :0")
+		time.Sleep(15 * time.Millisecond)
+		c.expect("del sess:a", ":0")
 	})
 }
 
