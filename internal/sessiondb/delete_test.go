@@ -2,6 +2,7 @@ package sessiondb
 
 import (
 	"errors"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -105,6 +106,28 @@ func TestLogoutsThatKeepTheSessionPassQuotaAndSizeLimit(t *testing.T) {
 			n.succeed(m.Rotate(t.Context(), s, login))
 		})
 	}
+}
+
+func TestLogoutsThatKeepTheSessionCannotFillTheStore(t *testing.T) {
+	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
+		m := n.all[0]
+		m.records.Quotas = quota.New(quota.Options{Store: n.store, Problems: health.New(zap.NewNop())})
+		defer m.records.Quotas.Close()
+		const size = 1000
+		s := n.create(0, map[string]string{"cart": strings.Repeat("x", size)})
+		n.succeed(m.Rotate(t.Context(), s, Login{User: "ann"}))
+		m.records.Quotas.SetLimits(m.tenant, m.tenant, quota.Limits{Sessions: 1})
+
+		old := m.key(s.ID())
+		n.succeed(m.Rotate(t.Context(), s, Login{LogoutOthers: true}))
+		if left, err := n.store.Get(t.Context(), old); err != nil || len(left.Value) >= size {
+			t.Errorf("the old ID keeps %d bytes, %v, want none of the session's values", len(left.Value), err)
+		}
+		_, err := m.Rotate(t.Context(), s, Login{User: "bob", LogoutOthers: true})
+		if !errors.Is(err, store.ErrOverQuota) {
+			t.Errorf("Rotate() to another user = %v, want ErrOverQuota", err)
+		}
+	})
 }
 
 func TestDeleteDoesNotShareAReadThatIsShed(t *testing.T) {

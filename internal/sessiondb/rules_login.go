@@ -88,7 +88,7 @@ func (r rules) transition(read snapshot, t *transition) (plan, error) {
 		return plan{}, ErrLocked // take the lock, since a login is slower than the saves that it competes with
 	}
 
-	p := plan{startsOver: startsOver, logsOut: t.logsOut() && current && old[0].Value.User != ""}
+	p := plan{startsOver: startsOver, logsOut: t.logsOut() && current && !startsOver && old[0].Value.User != ""}
 	var base *storedRevision
 	if t.inPlace {
 		base = old[0]
@@ -294,6 +294,9 @@ func (r rules) retire(p *plan, old chain, next *proto.Session, t *transition) {
 	retired := r.nextRecord(entry)
 	retired.End = end
 	retired.Lease = nil
+	if p.logsOut { // there is no grace period in which to read them, and no quota would limit their duplicates
+		retired.Attributes = proto.Attributes{}
+	}
 	if len(old) > 1 {
 		p.lockedID = old.last().Value.key.ID
 	}
