@@ -166,3 +166,21 @@ func TestLogoutAllNotifiesListenersAndLeavesNoRecords(t *testing.T) {
 		}
 	})
 }
+
+func TestLogoutAllDeletesSessionsInAFullStore(t *testing.T) {
+	for _, want := range []error{nil, store.ErrNoSpace} {
+		onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
+			id := n.create(1, nil).ID()
+			n.store.Inject(fake.Put, func(op *fake.Op) error {
+				if want == nil && n.store.Calls(fake.Delete) > 0 { // the deletes have made room
+					return op.Apply()
+				}
+				return store.ErrNoSpace
+			})
+			if _, err := n.all[0].LogoutAll(t.Context()); !errors.Is(err, want) {
+				t.Errorf("LogoutAll() = %v, want %v", err, want)
+			}
+			n.expectGone(1, id)
+		})
+	}
+}
