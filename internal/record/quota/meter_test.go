@@ -148,7 +148,7 @@ func TestNoKindCanStopSessions(t *testing.T) {
 	const capacity = 1000 << 10
 	// The kinds that are never refused, and what bounds them instead.
 	bounded := map[proto.Kind]string{
-		proto.KindPurges:     "a few per tenant",
+		proto.KindEpoch: "one per tenant", proto.KindPurges: "a few per tenant",
 		proto.KindQuarantine: "one per corrupt record", proto.KindNotice: "a few per session that was admitted",
 	}
 	for kind := range proto.TenantKinds {
