@@ -3,6 +3,7 @@ package sessiondb
 import (
 	"context"
 	"errors"
+	"fmt"
 
 	"golang.org/x/sync/errgroup"
 
@@ -20,14 +21,17 @@ const sweepWorkers = 16
 // sessions are not affected. unconfirmed is as for [Manager.Delete].
 //
 // If the store has no space for that write, LogoutAll deletes sessions and tries again. It succeeds only with the
-// write, because the deletes can miss a session.
+// write, because the deletes can miss a session, and otherwise returns ErrOutcomeUnknown.
 func (m *Manager) LogoutAll(ctx context.Context) (unconfirmed []string, err error) {
 	unconfirmed, err = m.endEpoch(ctx)
-	if errors.Is(err, store.ErrNoSpace) {
-		m.eraseAll(ctx)
-		return m.endEpoch(ctx)
+	if !errors.Is(err, store.ErrNoSpace) {
+		return unconfirmed, err
 	}
-	return unconfirmed, err
+	m.eraseAll(ctx)
+	if unconfirmed, err = m.endEpoch(ctx); err != nil {
+		return nil, fmt.Errorf("%w: some sessions may remain: %w", ErrOutcomeUnknown, err)
+	}
+	return unconfirmed, nil
 }
 
 // eraseAll deletes as many of the tenant's sessions as it can in the time of one write.
