@@ -38,7 +38,7 @@ type fakeNode struct {
 	drained chan bool
 }
 
-func (n *fakeNode) Name() string { return "n1" }
+func (n *fakeNode) Name() string          { return "n1" }
 func (n *fakeNode) ReadyAsFallback() bool { return n.state == proto.Ready }
 
 func (n *fakeNode) Ready() (bool, string) {
