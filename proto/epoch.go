@@ -2,7 +2,7 @@ package proto
 
 const (
 	tenantEpochSchema = 1
-	tenantEpochFields = 2
+	tenantEpochFields = 3
 )
 
 // TenantEpoch is the record of the last logout of all of a tenant's sessions. Most tenants have none, and are in epoch
@@ -10,6 +10,8 @@ const (
 type TenantEpoch struct {
 	// Version identifies the epoch. A session that began in another one is invalid.
 	Version Version
+	// Earlier lists the last few epochs before it, oldest first. They show when an invalid session has ended.
+	Earlier []Version
 
 	newer *NewerElements
 }
@@ -28,5 +30,6 @@ func DecodeTenantEpoch(p []byte) (*TenantEpoch, error) {
 func (e *TenantEpoch) wire(c *Codec) {
 	c.Record(tenantEpochSchema, tenantEpochFields, e.newer.Len())
 	c.Version(&e.Version)
+	List(c, &e.Earlier, 1, (*Codec).Version)
 	c.Newer(&e.newer)
 }

@@ -3,6 +3,7 @@ package sessiondb
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"klatch/internal/record"
@@ -12,12 +13,14 @@ import (
 
 // A session records its tenant's epoch when it begins, and keeps that through all saves, rotations and logins that
 // carry its values over. It is valid only while the tenant has the same epoch. So one write ends all sessions, and what
-// a request in flight makes of one has ended too. Epochs are compared only for equality, so clocks do not matter.
+// a request in flight makes of one has ended too. Validity rests only on equality, so clocks do not matter.
 
 const (
 	// epochMaxAge is how long a node that may be missing invalidations relies on one read of an epoch. It is within the
 	// staleness bound.
 	epochMaxAge = time.Second
+	// maxEarlierEpochs limits proto.TenantEpoch.Earlier. A session from before them seems to have ended later.
+	maxEarlierEpochs = 8
 	// corruptEpoch stands in for an epoch that cannot be decoded. That ends the sessions, and allows new ones.
 	corruptEpoch proto.Version = 1
 )
@@ -56,7 +59,7 @@ func decodeEpoch(_ proto.Key, data []byte) (*epochRecord, error) {
 func (e *epochRecord) Versions() (version, changed proto.Version) { return e.Version, e.Version }
 
 // Size implements record.Value.
-func (e *epochRecord) Size() int { return 16 }
+func (e *epochRecord) Size() int { return 40 + 8*len(e.Earlier) }
 
 // Expired implements record.Value.
 func (e *epochRecord) Expired(time.Time) bool { return false }
@@ -92,14 +95,25 @@ func (t *epochTable) lookup(ctx context.Context, tenant string, now time.Time) e
 
 // get returns a tenant's epoch from the cache or the store.
 func (t *epochTable) get(ctx context.Context, tenant string) (proto.Version, error) {
-	epoch, err := t.read(ctx, tenant, record.Session)
+	current, err := t.read(ctx, tenant, record.Session)
 	if errors.Is(err, store.ErrPartial) && t.records.InSync(t.records.Now()) {
 		// The failure of one shard must not fail the sessions on all others. An invalidation would drop the entry.
 		if known, ok := t.peek(tenant); ok {
 			return known, nil
 		}
 	}
-	return epoch, err
+	return current.Version, err
+}
+
+// successor reads the store, and returns the epoch that has ended the given one, or that one if it is still current.
+func (t *epochTable) successor(ctx context.Context, tenant string, epoch proto.Version) (proto.Version, error) {
+	current, err := t.read(ctx, tenant, Latest)
+	for _, earlier := range current.Earlier {
+		if earlier > epoch {
+			return earlier, nil
+		}
+	}
+	return current.Version, err
 }
 
 // prefetch caches a tenant's epoch in the background, unless it is busy. A node needs it to serve the replicas of that
@@ -124,15 +138,15 @@ func (t *epochTable) peek(tenant string) (epoch proto.Version, ok bool) {
 	return entry.Value.Version, true
 }
 
-func (t *epochTable) read(ctx context.Context, tenant string, level Level) (proto.Version, error) {
+func (t *epochTable) read(ctx context.Context, tenant string, level Level) (epochRecord, error) {
 	entry, err := t.table.Get(ctx, proto.TenantEpochKey(tenant), record.Want{Level: level})
 	switch {
 	case errors.Is(err, store.ErrNotFound):
-		return 0, nil
+		return epochRecord{}, nil
 	case err != nil:
-		return 0, err
+		return epochRecord{}, err
 	}
-	return entry.Value.Version, nil
+	return *entry.Value, nil
 }
 
 // advance starts a new epoch and returns it.
@@ -141,6 +155,8 @@ func (t *epochTable) advance(ctx context.Context, tenant string) (proto.Version,
 		var next proto.TenantEpoch
 		if old != nil {
 			next = proto.TenantEpoch(*old)
+			earlier := append(slices.Clone(old.Earlier), old.Version)
+			next.Earlier = earlier[max(0, len(earlier)-maxEarlierEpochs):]
 		}
 		next.Version = t.records.Clock.Next(next.Version)
 		value := epochRecord(next)

@@ -152,7 +152,7 @@ func (t *sessionTable) fetch(ctx context.Context, key proto.Key, want record.Wan
 		case epochErr != nil:
 			return epochErr
 		case epoch != entry.Value.TenantEpoch: // the epoch that was found may predate the session
-			epoch, err = t.epochs.read(ctx, key.Tenant, Latest)
+			epoch, err = t.epochs.successor(ctx, key.Tenant, entry.Value.TenantEpoch)
 		}
 		r := entry.Value
 		if err == nil && (epoch != r.TenantEpoch || revoker != nil || r.Expired(want.Arrived)) {

@@ -75,3 +75,21 @@ func TestRareScenariosAgreeWithTheModel(t *testing.T) {
 		}
 	}
 }
+
+// A session that is still stored at the next logout of everyone has ended with the first.
+func TestRequestBetweenTwoLogoutsOfAllStartsASession(t *testing.T) {
+	start := func(request int) step {
+		return step{op: begin, request: request, browser: browsers[0], entry: middleware, node: request % 2}
+	}
+	set := change{values: map[string]int{"a": 1}}
+	trace, err := play(t, scenario{
+		policy: policy{defaults: timeouts{idle: time.Hour}, perUser: 1}, noListing: true,
+		steps: []step{
+			start(1), {op: respond, request: 1, change: set}, {op: deliver, request: 1},
+			{op: logoutAll}, start(2), {op: logoutAll}, {op: respond, request: 2, change: set},
+		},
+	})
+	if err != nil {
+		t.Errorf("%s\n%v", trace, err)
+	}
+}
