@@ -39,6 +39,10 @@ func TestRareScenariosAgreeWithTheModel(t *testing.T) {
 			start(2, plainAPI), start(3, plainAPI), logIn(2, nothing), logIn(3, nothing),
 			do(2, respond), do(2, deliver), start(4, middleware), logIn(4, nothing),
 		}},
+		"a save does not clear what was set while it waited": {1, []step{
+			start(2, middleware), start(3, middleware),
+			do(2, lock), write(3, save, change{clear: true}), write(2, save, set("b")),
+		}},
 		"a rotation clears what was set while it waited": {1, []step{
 			start(2, plainAPI), start(3, plainAPI),
 			do(2, lock), write(3, rotate, change{clear: true}), write(2, save, set("b")),

@@ -232,6 +232,9 @@ func (w *world) stepRequest(s step) error {
 	if len(v.results) == 0 && w.mayWait(v, s) {
 		w.logf("%s: waits for the lock", s)
 		w.waiter = v
+		if !v.remote && s.change.clear {
+			w.model.load(&v.request) // Clear has read the keys already
+		}
 		return nil
 	}
 	return w.complete(v)
