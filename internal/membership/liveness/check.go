@@ -186,8 +186,9 @@ func (m *Monitor) edit(ctx context.Context, change func(names []string) []string
 	return nil
 }
 
-// restartMarker names a registration that records the restart of a failed node. Its incarnation is the time, in Unix
-// milliseconds. No such node is alive, so the running nodes report it as missed.
+// restartMarker names a registration that records the restart of a failed node, or the departure of one whose writes
+// may still land. Its incarnation is the time, in Unix milliseconds. No such node is alive, so the running nodes report
+// it as missed.
 const restartMarker = "#restart"
 
 // isRecentRestart reports whether a registration marks the restart of a failed node that would still be listed.

@@ -118,7 +118,7 @@ type Monitor struct {
 	replaced  uint64    // the incarnation whose record this node replaced at startup
 	revived   store.CAS // of the record of that incarnation, if it has come back since
 	attempted bool      // this node may have added its name to the index
-	restarted bool      // it has found its name there, and has yet to record that
+	restarted bool      // it has yet to register a restartMarker
 	listed    bool      // this node has registered in the index, and its record has not expired since
 	listedAt  time.Time // when it last registered
 
@@ -166,12 +166,17 @@ func (m *Monitor) Leave(ctx context.Context) error {
 	m.gone = true
 	m.permit.Store(nil)
 	m.checkExpiry(m.opts.Now())
+	unsettled := m.opts.Unsettled != nil && m.opts.Unsettled()
+	if unsettled { // register a restartMarker, for the peers that have lost the warnings of those writes
+		m.listed = false
+		m.restarted = true
+	}
 	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
 	err := m.opts.Store.Delete(ctx, nodeKey(m.opts.Self.Node), store.Any)
 	if err == nil || errors.Is(err, store.ErrNotFound) {
 		err = m.edit(ctx, func(names []string) []string {
-			if m.opts.Unsettled != nil && m.opts.Unsettled() {
+			if unsettled {
 				return names
 			}
 			return without(names, m.opts.Self.Node)
