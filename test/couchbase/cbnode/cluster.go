@@ -82,6 +82,7 @@ type Cluster struct {
 	manifest manifest
 	full     bool
 	lastCAS  uint64
+	scanned  uint64
 }
 
 // Start starts a cluster on free ports, which its servers keep across restarts. The caller must close it.
@@ -270,6 +271,7 @@ func (c *Cluster) Unflush() {
 	c.update(func() {
 		for _, v := range c.vbuckets {
 			v.sync()
+			maps.DeleteFunc(v.flushed, func(_ documentKey, doc *document) bool { return doc == nil })
 			maps.Copy(v.documents, v.flushed)
 		}
 	})
@@ -282,7 +284,7 @@ func (c *Cluster) Documents() (count int) {
 	now := c.options.Now()
 	for _, v := range c.vbuckets {
 		for _, doc := range v.documents {
-			if !doc.expired(now) {
+			if doc != nil && !doc.expired(now) {
 				count++
 			}
 		}
@@ -292,6 +294,13 @@ func (c *Cluster) Documents() (count int) {
 
 // Requests returns the number of requests with this command that all servers have received, whatever their result.
 func (c *Cluster) Requests(command memd.CmdCode) uint64 { return c.requests[command].Load() }
+
+// Scanned returns the number of documents and tombstones that range scans have read from the disks.
+func (c *Cluster) Scanned() uint64 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.scanned
+}
 
 // SetHook replaces the hook for subsequent requests. A nil hook injects no faults.
 func (c *Cluster) SetHook(hook Hook) { c.hook.Store(&hook) }

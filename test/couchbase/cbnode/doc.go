@@ -10,7 +10,7 @@
 // positions in it: how far it has been persisted, and how far it has been replicated. Both lag, each vBucket by a
 // different amount. A restart after a crash rolls a vBucket back to the first position, and a failover to the second.
 // A durable write stays invisible until a majority of the copies is reachable, and then advances the positions that its
-// level requires.
+// level requires. A deletion leaves a tombstone, which range scans read and skip; see [Cluster.Scanned].
 //
 // # Limitations
 //

@@ -43,7 +43,8 @@ func (r request) getFailoverLog(v *vbucket) reply {
 
 // scan is a range scan in progress, on a snapshot of one vBucket's disk.
 type scan struct {
-	keys []documentKey // those that remain, in order
+	disk documents
+	keys []documentKey // those that remain, in order, including those of tombstones
 }
 
 // scanRequest is the value of RANGE_SCAN_CREATE.
@@ -73,9 +74,9 @@ func (r request) createScan(v *vbucket) reply {
 	if code := spec.awaitDisk(v); code != memd.StatusSuccess {
 		return status(code)
 	}
-	s := &scan{}
+	s := &scan{disk: v.onDisk()}
 	from, to := string(spec.Range.Start), string(spec.Range.End)
-	for key := range v.onDisk() {
+	for key := range s.disk {
 		if key.collection == uint32(collection) && from <= key.key && key.key <= to {
 			s.keys = append(s.keys, key)
 		}
@@ -119,12 +120,17 @@ func (r request) continueScan(*vbucket) reply {
 	case r.Command == memd.CmdRangeScanCancel:
 		return reply{}
 	}
-	maxItems := int(binary.BigEndian.Uint32(r.Extras[scanIDBytes:]))
+	wanted := int(binary.BigEndian.Uint32(r.Extras[scanIDBytes:]))
 	response := reply{status: memd.StatusRangeScanComplete, extras: make([]byte, 4)} // the format of keys only
 	for i, key := range s.keys {
+		r.cluster.scanned++
+		if s.disk[key] == nil {
+			continue
+		}
 		response.value = binary.AppendUvarint(response.value, uint64(len(key.key)))
 		response.value = append(response.value, key.key...)
-		if i+1 == maxItems {
+		wanted--
+		if wanted == 0 {
 			s.keys = s.keys[i+1:]
 			r.scans[id] = s
 			response.status = memd.StatusRangeScanMore

@@ -26,16 +26,8 @@ type document struct {
 // expired reports whether the document's last second has passed.
 func (doc *document) expired(now time.Time) bool { return doc.expiry != 0 && doc.expiry < now.Unix() }
 
+// documents has nil for a tombstone. The real server purges tombstones after three days, and the simulator never.
 type documents map[documentKey]*document
-
-// set stores a document, or deletes it if doc is nil.
-func (d documents) set(key documentKey, doc *document) {
-	if doc == nil {
-		delete(d, key)
-	} else {
-		d[key] = doc
-	}
-}
 
 // mutation is a write to one document.
 type mutation struct {
@@ -115,7 +107,7 @@ func (v *vbucket) commit(m *mutation) {
 	m.committed = v.seqno
 	m.at = time.Now()
 	m.before = v.documents[m.key]
-	v.documents.set(m.key, m.after)
+	v.documents[m.key] = m.after
 	v.tail = append(v.tail, m)
 	v.advance()
 }
@@ -158,7 +150,7 @@ func (v *vbucket) onDisk() documents {
 	snapshot := maps.Clone(v.documents)
 	for _, m := range slices.Backward(v.tail) {
 		if m.committed > v.persisted {
-			snapshot.set(m.key, m.before)
+			snapshot[m.key] = m.before
 		}
 	}
 	return snapshot
@@ -170,7 +162,7 @@ func (v *vbucket) takeOver(position uint64) {
 		if m.prepared <= position {
 			break
 		}
-		v.documents.set(m.key, m.before)
+		v.documents[m.key] = m.before
 		v.seqno = m.prepared - 1
 		v.tail = v.tail[:i]
 		clear(v.pending) // they may depend on the lost write
