@@ -16,7 +16,7 @@ const (
 	KindNode       Kind = 'n'
 	KindPage       Kind = 'o' // only in events: cached HTTP responses have been purged
 	KindOperation  Kind = 'i' // an idempotency record
-	KindNotice     Kind = 'e' // an entry in a listener's queue of ended sessions
+	KindNotice     Kind = 'e' // a part of a listener's queue of ended sessions
 	KindQuarantine Kind = 'z' // the quarantined bytes of a corrupt record
 	KindCommit     Kind = 'w' // a commit record, for stores without native transactions
 )

@@ -14,6 +14,7 @@ func FuzzDecodeRecords(f *testing.F) {
 		&Operation{Content: []byte("hash"), Status: 200, Versions: []Version{7, 8}},
 		NodeIndex{Names: []string{"n1", "n2"}, Registrations: 5, Recent: []Sender{{"n2", 7}}},
 		&User{Version: 3, Epoch: 2, Sessions: []UserSession{{ID: "a", Label: "phone"}}},
+		&ReminderPage{Version: 3, Entries: []Reminder{{ID: "a", Level: 1, Due: 4, Since: 5, Until: 6}}},
 		&TenantShard{Through: 9, Tenants: sampleTenantLog().Recent},
 		sampleTenantLog().Recent[0],
 		Replica{Key: Key{"t", KindSession, "a"}, CAS: 7, Version: 3, Value: []byte("record")},
@@ -26,6 +27,7 @@ func FuzzDecodeRecords(f *testing.F) {
 		survives(t, p, DecodeNodeRecord)
 		survives(t, p, DecodeNodeIndex)
 		survives(t, p, DecodeUser)
+		survives(t, p, DecodeReminderPage)
 		survives(t, p, DecodeTenantEpoch)
 		survives(t, p, DecodeTenantShard)
 		survives(t, p, decodeTenant)

@@ -4,10 +4,11 @@ import "time"
 
 const (
 	sessionSchema = 1
-	sessionFields = 26
+	sessionFields = 28
 	leaseFields   = 5
 	endFields     = 4
 	graceFields   = 4
+	noticeFields  = 4
 
 	// The oldest records end after FirstIdle, and have a shorter End.
 	oldSessionFields = 16
@@ -46,6 +47,15 @@ type Grace struct {
 	Added   []string // the names of counters, to which others may still add
 }
 
+// Notice marks a tombstone that keeps the last state of its session until the listener has received it. Like a [Lease],
+// it is immutable.
+type Notice struct {
+	Session string  // the session's ID
+	User    string  // the session's user
+	Queued  Version // when the tombstone was written
+	Claimed Version // when a consumer last claimed it, or 0
+}
+
 // Session is a session record. Decoded records are shared between requests, so modify only a [Session.Clone].
 type Session struct {
 	Version Version // of the last write, including touches
@@ -71,6 +81,9 @@ type Session struct {
 
 	Attributes Attributes
 	Listener   string // the queue that receives the session when it ends, if any
+	// RemindedUntil is the [Reminder.Until] of the session's current reminder in that queue, or 0 if there is none.
+	RemindedUntil Version
+	Notice        *Notice // nil unless the session has ended and awaits its listener
 
 	Nonce   uint64   // random; proves that a request read the session before it ended
 	Unbound Version  // when a user last logged out without ending the session, or 0
@@ -165,6 +178,15 @@ func (s *Session) wire(c *Codec) {
 	}
 	if c.appended(1) {
 		c.Version(&s.TenantEpoch)
+	}
+	if c.appended(2) {
+		c.Version(&s.RemindedUntil)
+		if optional(c, &s.Notice, noticeFields) {
+			c.String(&s.Notice.Session)
+			c.String(&s.Notice.User)
+			c.Version(&s.Notice.Queued)
+			c.Version(&s.Notice.Claimed)
+		}
 	}
 	c.Newer(&s.newer)
 }

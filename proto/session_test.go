@@ -23,6 +23,7 @@ func sampleSession() *Session {
 			"blob": {Kind: Opaque, Data: []byte{0, 1, 0xff}},
 			"":     {Kind: Opaque, Data: []byte{}},
 		}, nil),
+		RemindedUntil: 15, Notice: &Notice{Session: "id", User: "ann", Queued: 16, Claimed: 17},
 		LoginAge: time.Second, Nonce: 5, Parent: 6, Request: 7, Saves: []uint64{8},
 		Grace: &Grace{Cleared: true, Written: []string{"cart"}, Added: []string{"n"}},
 		End:   &End{At: 13, Deleted: true, Successor: "next", Until: time.UnixMilli(1_700_000_002_000)},

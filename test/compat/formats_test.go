@@ -42,6 +42,7 @@ func formats() map[string]format {
 		"record ChangeRecord": recordOfModule('o'),
 		"record Operation":    record(proto.DecodeOperation),
 		"record TenantEpoch":  record(proto.DecodeTenantEpoch),
+		"record ReminderPage": record(proto.DecodeReminderPage),
 		"record TenantLog":    record(proto.DecodeTenantLog),
 		"record TenantShard":  record(proto.DecodeTenantShard),
 		"record NodeRecord":   record(proto.DecodeNodeRecord),
