@@ -130,4 +130,30 @@ can_log_in() {
 	[ "$status" = 200 ]
 }
 until_true "user $store_user can log in" can_log_in
+
+# The data service learns of a user a moment after the REST API, which does not say when. So log in to it.
+bytes() { # NUMBER…
+	for byte; do printf '%b' "\\0$(printf %o "$byte")"; done
+}
+header() { # OPCODE KEY-LENGTH BODY-LENGTH: prints a request header of the memcached binary protocol
+	bytes 128 "$1" 0 "$2" 0 0 0 0 0 0 $(($3 / 256)) $(($3 % 256)) 0 0 0 0 0 0 0 0 0 0 0 0
+}
+can_open_bucket() {
+	call GET "/pools/default/buckets/$bucket"
+	port=$(sed -n 's/.*"direct" *: *\([0-9]*\).*/\1/p' "$work/answer")
+	host=$(echo "${url#*://}" | sed 's/:[0-9]*$//')
+	printf 'PLAIN\000%s\000' "$store_user" | cat - "$work/store" >"$work/sasl"
+	{
+		header 33 5 "$(wc -c <"$work/sasl")" # SASL_AUTH
+		cat "$work/sasl"
+		header 137 ${#bucket} ${#bucket} # SELECT_BUCKET
+		printf %s "$bucket"
+		header 7 0 0 # QUIT
+	} | curl --silent --max-time 5 --noproxy '*' "telnet://$host:$port" | od -An -v -tx1 | tr -d ' \n' >"$work/answer"
+	grep -q 8189000000000000 "$work/answer" # SELECT_BUCKET has succeeded
+}
+case $url in
+https://*) ;; # the check would send the password without TLS
+*) until_true "the data service accepts user $store_user" can_open_bucket ;;
+esac
 say "ready: bucket $bucket, collection $scope.$collection, user $store_user with $roles"

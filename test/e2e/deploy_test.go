@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -162,8 +163,7 @@ func TestHAProxyFollowsTheNodesBehindADNSName(t *testing.T) {
 	eventuallyServedBy("n2", "n3")
 }
 
-// restAPI fakes the part of Couchbase's REST API that deploy/couchbase/init.sh uses. It follows the 7.6 documentation
-// and has not been verified against a real server.
+// restAPI fakes the part of Couchbase's REST API that deploy/couchbase/init.sh uses.
 type restAPI struct {
 	enterprise bool
 
@@ -173,6 +173,40 @@ type restAPI struct {
 	made     map[string]url.Values
 	refusals int // number of writes to reject with 503, like a busy server
 	changes  []string
+	dataPort int
+	dataLag  int // logins until the data service accepts the latest user; 0 once it has
+}
+
+// serveData fakes the data service for one connection.
+func (s *restAPI) serveData(conn net.Conn) {
+	const headerBytes, saslAuth, quit, authError = 24, 0x21, 0x07, 0x20
+	defer conn.Close()
+	status := byte(authError)
+	for {
+		header := make([]byte, headerBytes)
+		if _, err := io.ReadFull(conn, header); err != nil || header[1] == quit {
+			return
+		}
+		body := make([]byte, header[11]) // the low byte of the length
+		if _, err := io.ReadFull(conn, body); err != nil {
+			return
+		}
+		if header[1] == saslAuth && s.acceptsLogin(string(body)) {
+			status = 0
+		}
+		response := [headerBytes]byte{0: 0x81, 1: header[1], 7: status}
+		_, _ = conn.Write(response[:]) // the next read fails too
+	}
+}
+
+func (s *restAPI) acceptsLogin(message string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if message != "PLAIN\x00klatch\x00"+s.users["klatch"].Get("password") {
+		return false
+	}
+	s.dataLag = max(s.dataLag-1, 0)
+	return s.dataLag == 0
 }
 
 func (s *restAPI) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -209,7 +243,8 @@ func (s *restAPI) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		}
 		s.changes = append(s.changes, r.Method+" "+path)
 	}
-	healthy := map[string]any{"nodes": []any{map[string]string{"status": "healthy"}}}
+	node := map[string]any{"status": "healthy", "ports": map[string]int{"direct": s.dataPort}}
+	healthy := map[string]any{"nodes": []any{node}}
 	switch {
 	case r.Method == http.MethodPost && path == "/clusterInit":
 		s.admin = [2]string{form.Get("username"), form.Get("password")}
@@ -225,6 +260,7 @@ func (s *restAPI) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		reply(404, "Requested resource not found.")
 	case r.Method == http.MethodPut && strings.HasPrefix(path, "/settings/rbac/users/local/"):
 		s.users[filepath.Base(path)] = form
+		s.dataLag = 2
 		reply(200, "")
 	case r.Method == http.MethodPost:
 		name := path + "/" + form.Get("name")
@@ -244,6 +280,19 @@ func (s *restAPI) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 // password or leaves temporary files behind.
 func runInit(t *testing.T, server *restAPI, adminPassword, storePassword string) (string, error) {
 	t.Helper()
+	data, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var serving sync.WaitGroup
+	defer serving.Wait()
+	defer data.Close()
+	server.dataPort = data.Addr().(*net.TCPAddr).Port
+	serving.Go(func() {
+		for conn, err := data.Accept(); err == nil; conn, err = data.Accept() {
+			server.serveData(conn)
+		}
+	})
 	listener := httptest.NewServer(server)
 	defer listener.Close()
 	dir := t.TempDir()
@@ -259,7 +308,7 @@ func runInit(t *testing.T, server *restAPI, adminPassword, storePassword string)
 		"ADMIN_PASSWORD_FILE="+filepath.Join(dir, "admin"), "STORE_PASSWORD_FILE="+filepath.Join(dir, "store"))
 	var out bytes.Buffer
 	script.Stdout, script.Stderr = &out, &out
-	err := script.Run()
+	err = script.Run()
 	left, _ := filepath.Glob(filepath.Join(dir, "tmp*"))
 	if len(left) > 0 {
 		t.Errorf("the script left the files %v", left)
@@ -284,6 +333,9 @@ func TestCouchbaseInitIsIdempotent(t *testing.T) {
 			}
 			if out, err := runInit(t, server, adminPassword, storePassword); err != nil {
 				t.Fatalf("%v\n%s", err, out)
+			}
+			if server.dataLag > 0 {
+				t.Error("the script ended before the data service accepted the user")
 			}
 			const bucket = "/pools/default/buckets/klatch"
 			for _, path := range []string{
