@@ -15,13 +15,13 @@ import (
 type Privileges int
 
 const (
-	// Read allows reading documents.
+	// Read allows reading documents and the bucket's settings.
 	Read Privileges = 1 << iota
 	// Write allows storing and deleting documents.
 	Write
 	// Scan allows range scans.
 	Scan
-	// Manage allows the REST API.
+	// Manage allows the rest of the REST API.
 	Manage
 	// OtherCollection stands for a role on some other collection. It allows only selecting the bucket.
 	OtherCollection
@@ -49,6 +49,16 @@ func (c *Cluster) passwordOf(user string) string {
 
 // SetPassword changes the password of all users. Open connections stay authenticated.
 func (c *Cluster) SetPassword(password string) { c.password.Store(&password) }
+
+// ExposedPasswords returns how often a client has sent its password without TLS, to any port.
+func (c *Cluster) ExposedPasswords() uint64 { return c.exposed.Load() }
+
+// notePassword records that a request contains a password.
+func (c *Cluster) notePassword() {
+	if c.tls == nil {
+		c.exposed.Add(1)
+	}
+}
 
 // CertificatePEM returns the certificate that clients must trust. It requires Options.TLS.
 func (c *Cluster) CertificatePEM() []byte {

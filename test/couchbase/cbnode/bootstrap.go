@@ -82,6 +82,7 @@ func (c *connection) hello(p *memd.Packet) reply {
 
 func (c *connection) saslAuth(p *memd.Packet) reply {
 	if string(p.Key) == "PLAIN" {
+		c.cluster.notePassword()
 		parts := bytes.Split(p.Value, []byte{0})
 		if len(parts) != 3 || string(parts[2]) != c.cluster.passwordOf(string(parts[1])) {
 			return status(memd.StatusAuthError)
@@ -160,11 +161,22 @@ func (c *Cluster) bucketConfig() object {
 		nodes = append(nodes, object{"hostname": member.MgmtAddress(), "ports": object{"direct": member.kvPort}})
 		addresses = append(addresses, member.Address())
 	}
+	longest := 0
+	for _, v := range c.vbuckets {
+		longest = max(longest, len(v.chain))
+	}
 	chains := make([][]int, len(c.vbuckets))
 	for id, v := range c.vbuckets {
-		for _, s := range v.chain {
-			chains[id] = append(chains[id], slices.Index(c.members, s))
+		chains[id] = slices.Repeat([]int{-1}, longest) // the padding looks like missing copies, as on the real server
+		for i, s := range v.chain {
+			chains[id][i] = slices.Index(c.members, s)
 		}
+	}
+	serverMap := object{
+		"hashAlgorithm": "CRC", "numReplicas": c.options.Replicas, "serverList": addresses, "vBucketMap": chains,
+	}
+	if c.rebalancing {
+		serverMap["vBucketMapForward"] = chains // no client routes by it
 	}
 	capabilities := []string{"collections", "durableWrite", "cccp", "cbhello", "nodesExt", "xattr"}
 	if !c.options.Ephemeral {
@@ -176,9 +188,7 @@ func (c *Cluster) bucketConfig() object {
 	return object{
 		"name": bucketName, "uuid": c.bucketUUID, "nodeLocator": "vbucket", "nodes": nodes,
 		"collectionsManifestUid": hexadecimal(c.manifest.uid()), "bucketCapabilities": capabilities,
-		"vBucketServerMap": object{
-			"hashAlgorithm": "CRC", "numReplicas": c.options.Replicas, "serverList": addresses, "vBucketMap": chains,
-		},
+		"vBucketServerMap": serverMap,
 	}
 }
 

@@ -42,7 +42,8 @@ type Options struct {
 	// Ephemeral makes the bucket one without a disk.
 	Ephemeral bool
 	// MaxTTL limits the lifetime of the documents in all collections, including those written without an expiry.
-	MaxTTL time.Duration
+	// BucketMaxTTL does the same, but only the REST API reports it.
+	MaxTTL, BucketMaxTTL time.Duration
 	// ValueEviction and NoAutoFailover change only what the REST API reports. Failovers are always up to the test.
 	ValueEviction, NoAutoFailover bool
 	// NoRangeScans simulates a version before 7.6.
@@ -74,15 +75,19 @@ type Cluster struct {
 	requests [256]atomic.Uint64 // by command
 	hook     atomic.Pointer[Hook]
 	password atomic.Pointer[string] // nil until SetPassword
+	exposed  atomic.Uint64          // see ExposedPasswords
 
 	// mu guards the fields below, the vBuckets, and the state of the servers.
-	mu       sync.Mutex
-	members  []*Server // those that have not been failed over
-	revision int       // of the cluster map
-	manifest manifest
-	full     bool
-	lastCAS  uint64
-	scanned  uint64
+	mu          sync.Mutex
+	members     []*Server // those that have not been failed over
+	revision    int       // of the cluster map
+	manifest    manifest
+	partition   partition
+	rebalancing bool
+	logins      map[string]*scramConversation // of the REST API, by session ID
+	full        bool
+	lastCAS     uint64
+	scanned     uint64
 }
 
 // Start starts a cluster on free ports, which its servers keep across restarts. The caller must close it.
@@ -93,6 +98,7 @@ func Start(options Options) (*Cluster, error) {
 		options.Now = time.Now
 	}
 	c := &Cluster{options: options, bucketUUID: rand.Text(), revision: 1, manifest: newManifest(options.Collections)}
+	c.logins = map[string]*scramConversation{}
 	var err error
 	if options.TLS {
 		if c.tls, err = selfSigned(); err != nil {
@@ -203,17 +209,38 @@ func (c *Cluster) update(change func()) {
 	}
 }
 
+// SetReplicas changes the bucket's number of replicas. Each vBucket keeps its chain until a rebalance moves it.
+func (c *Cluster) SetReplicas(replicas int) {
+	c.update(func() {
+		c.options.Replicas = replicas
+		c.revision++
+	})
+}
+
 // Rebalance adds back the failed-over servers that are running, and restores the missing copies. It moves the vBuckets
 // one by one, each to another server, without losing a write. All members must be running.
 func (c *Cluster) Rebalance() {
+	c.BeginRebalance(len(c.vbuckets))
 	c.update(func() {
+		c.rebalancing = false
+		c.revision++
+	})
+}
+
+// BeginRebalance is like Rebalance, but pauses after the given number of vBuckets. Rebalance completes it.
+func (c *Cluster) BeginRebalance(moves int) {
+	c.update(func() {
+		c.rebalancing = true
+		c.revision++
 		for _, s := range c.servers {
 			if s.reachable() && !slices.Contains(c.members, s) {
 				c.members = append(c.members, s)
+				s.pinnedConfig = nil
+				s.stale = nil
 			}
 		}
 	})
-	for id, v := range c.vbuckets {
+	for id, v := range c.vbuckets[:moves] {
 		c.update(func() {
 			chain := c.chainFrom(id)
 			if chain[0] == v.active() {

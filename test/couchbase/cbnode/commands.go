@@ -112,11 +112,11 @@ func (r request) onDocument(privilege Privileges, handle func(*vbucket) reply) r
 
 // onVBucket calls handle if the request's vBucket is active on this server.
 func (r request) onVBucket(handle func(*vbucket) reply) reply {
-	vbuckets := r.cluster.vbuckets
-	if int(r.Vbucket) >= len(vbuckets) || vbuckets[r.Vbucket].active() != r.server {
+	v := r.server.owned(int(r.Vbucket))
+	if v == nil {
 		return reply{status: memd.StatusNotMyVBucket, value: r.server.config(true)}
 	}
-	return handle(vbuckets[r.Vbucket])
+	return handle(v)
 }
 
 func (r request) documentKey() documentKey { return documentKey{r.CollectionID, string(r.Key)} }
@@ -138,7 +138,7 @@ func (r request) read(v *vbucket) reply {
 
 // readReplica handles GET_REPLICA for a document that does not exist, which is all that klatch asks for.
 func (r request) readReplica() reply {
-	if r.cluster.vbuckets[r.Vbucket].active() == r.server {
+	if r.server.owned(int(r.Vbucket)) != nil {
 		return reply{status: memd.StatusNotMyVBucket, value: r.server.config(true)}
 	}
 	return status(memd.StatusKeyNotFound)
@@ -262,7 +262,7 @@ func (r request) awaitMajority(v *vbucket, m *mutation, cas uint64, deadline tim
 	switch {
 	case v.pending[m.key] != m || m.inherited: // another server has taken over
 		return status(memd.StatusSyncWriteAmbiguous)
-	case v.majority((*Server).reachable):
+	case v.majority(v.reaches):
 		return r.commit(v, m, cas)
 	case !v.durabilityPossible() || time.Now().After(deadline):
 		delete(v.pending, m.key)
@@ -285,8 +285,7 @@ func (r request) commit(v *vbucket, m *mutation, cas uint64) reply {
 // SetMaxTTL changes Options.MaxTTL.
 func (c *Cluster) SetMaxTTL(ttl time.Duration) { c.update(func() { c.options.MaxTTL = ttl }) }
 
-// maxTTL returns Options.MaxTTL in seconds.
-func (c *Cluster) maxTTL() int64 { return int64(c.options.MaxTTL / time.Second) }
+func seconds(d time.Duration) int64 { return int64(d / time.Second) }
 
 // expiryDate converts a request's expiry to a Unix time by the cluster's clock, and applies the maximum TTL.
 func (c *Cluster) expiryDate(expiry uint32) int64 {
@@ -298,7 +297,8 @@ func (c *Cluster) expiryDate(expiry uint32) int64 {
 	case expiry > 0:
 		date += now
 	}
-	if limit := now + c.maxTTL(); limit > now && (date == 0 || date > limit) {
+	limit := now + seconds(cmp.Or(c.options.MaxTTL, c.options.BucketMaxTTL))
+	if limit > now && (date == 0 || date > limit) {
 		return limit
 	}
 	return date

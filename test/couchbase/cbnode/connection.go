@@ -51,6 +51,7 @@ func (c *connection) serve() {
 			return
 		}
 		p, _, err := c.requests.ReadPacket()
+		c.waitHealed()
 		// A frozen server has already read the request, and runs it after Thaw even if the client has timed out.
 		if err != nil || !c.pause(0) {
 			return

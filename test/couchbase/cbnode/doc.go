@@ -1,8 +1,8 @@
 // Package cbnode simulates a Couchbase cluster for tests. It serves one bucket on loopback, over the real wire
 // protocol, and implements only the commands that klatch and gocb send.
 //
-// A test can crash, freeze or fail over each [Server], and rebalance or fill the [Cluster]. A [Hook] decides what
-// happens to each request.
+// A test can crash, freeze or fail over each [Server], and partition, rebalance or fill the [Cluster]. A [Hook] decides
+// what happens to each request.
 //
 // # Model
 //

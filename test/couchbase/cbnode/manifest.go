@@ -66,7 +66,7 @@ func (r request) getManifest() reply {
 	collections := map[string][]object{}
 	for path, id := range m {
 		if scope, name, ok := strings.Cut(path, "."); ok && r.privileges.seesCollections() {
-			collection := object{"uid": hexadecimal(id), "name": name, "maxTTL": r.cluster.maxTTL()}
+			collection := object{"uid": hexadecimal(id), "name": name, "maxTTL": seconds(r.cluster.options.MaxTTL)}
 			collections[scope] = append(collections[scope], collection)
 		}
 	}

@@ -1,26 +1,30 @@
 package cbnode
 
 import (
+	"crypto/rand"
+	"crypto/sha512"
+	"encoding/base64"
 	"fmt"
 	"net/http"
+	"regexp"
 )
 
-// mgmt returns the handler of the REST API. Its messages are the real server's, because gocb matches on them.
+// mgmt returns the handler of the REST API. Its messages are the real server's, because clients match on them.
 func (s *Server) mgmt() http.Handler {
 	const bucket = "/pools/default/buckets/" + bucketName
 	c := s.cluster
 	mux := http.NewServeMux()
-	handle := func(pattern string, handler func(*http.Request) (int, object)) {
+	handle := func(pattern string, needs Privileges, handler func(*http.Request) (int, object)) {
 		mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
 			if !s.waitThawed(r.Context()) {
 				return
 			}
 			var code int
 			var body object
-			switch user, password, _ := r.BasicAuth(); {
-			case password != c.passwordOf(user):
+			switch user := c.authenticate(w, r); {
+			case user == "":
 				code = http.StatusUnauthorized
-			case c.privilegesOf(user)&Manage == 0:
+			case c.privilegesOf(user)&needs == 0:
 				code = http.StatusForbidden
 				body = object{"message": "Forbidden. User needs the following permissions"}
 			case r.ParseForm() != nil:
@@ -32,19 +36,59 @@ func (s *Server) mgmt() http.Handler {
 			_, _ = w.Write(mustJSON(body)) // an error means that the client has closed the connection
 		})
 	}
-	handle("GET "+bucket, c.bucketSettings)
-	handle("POST "+bucket+"/scopes", c.createScope)
-	handle("POST "+bucket+"/scopes/{scope}/collections", c.createCollection)
-	handle("GET /settings/autoFailover", func(*http.Request) (int, object) {
+	handle("GET "+bucket, Read, c.bucketSettings)
+	handle("POST "+bucket+"/scopes", Manage, c.createScope)
+	handle("POST "+bucket+"/scopes/{scope}/collections", Manage, c.createCollection)
+	handle("GET /settings/autoFailover", Manage, func(*http.Request) (int, object) {
 		return http.StatusOK, object{"enabled": !c.options.NoAutoFailover}
 	})
-	return mux
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if _, _, basic := r.BasicAuth(); basic {
+			c.notePassword()
+		}
+		mux.ServeHTTP(w, r)
+	})
+}
+
+// scramHeader matches an Authorization header of SCRAM over HTTP (RFC 7804). The real server allows no more spaces.
+var scramHeader = regexp.MustCompile(`^SCRAM-SHA-512 (?:sid=([^,]+),)?data=([^,]+)$`)
+
+// authenticate returns the user of a request, or "". After the first step of SCRAM, it sets the challenge.
+func (c *Cluster) authenticate(w http.ResponseWriter, r *http.Request) string {
+	if user, password, _ := r.BasicAuth(); password == c.passwordOf(user) {
+		return user
+	}
+	match := scramHeader.FindStringSubmatch(r.Header.Get("Authorization"))
+	if match == nil {
+		return ""
+	}
+	id := match[1]
+	message, err := base64.StdEncoding.DecodeString(match[2])
+	if err != nil {
+		return ""
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if conversation := c.logins[id]; conversation != nil {
+		delete(c.logins, id)
+		if _, err := conversation.finish(message); err != nil {
+			return ""
+		}
+		return conversation.user
+	}
+	if conversation, err := startScram(sha512.New, message, c.passwordOf); err == nil {
+		id = rand.Text()
+		c.logins[id] = conversation
+		challenge := base64.StdEncoding.EncodeToString([]byte(conversation.serverFirst))
+		w.Header().Set("WWW-Authenticate", "SCRAM-SHA-512 sid="+id+",data="+challenge)
+	}
+	return ""
 }
 
 func (c *Cluster) bucketSettings(*http.Request) (int, object) {
 	settings := object{
 		"name": bucketName, "bucketType": "membase", "evictionPolicy": "fullEviction",
-		"replicaNumber": c.options.Replicas, "maxTTL": c.maxTTL(),
+		"replicaNumber": c.options.Replicas, "maxTTL": seconds(c.options.BucketMaxTTL),
 	}
 	switch {
 	case c.options.Ephemeral:

@@ -22,8 +22,8 @@ func (r request) getSeqnos() (response reply) {
 	if r.privileges&(Read|OtherCollection) == 0 {
 		return status(memd.StatusAccessError)
 	}
-	for id, v := range r.cluster.vbuckets {
-		if v.active() == r.server {
+	for id := range r.cluster.vbuckets {
+		if v := r.server.owned(id); v != nil {
 			response.value = binary.BigEndian.AppendUint16(response.value, uint16(id))
 			response.value = binary.BigEndian.AppendUint64(response.value, v.seqno)
 		}

@@ -28,15 +28,15 @@ type Server struct {
 	kvPort, mgmtPort int
 
 	// cluster.mu guards these fields.
-	phase   Phase
-	crashed bool
-	frozen  chan struct{} // non-nil until Thaw closes it
+	phase        Phase
+	crashed      bool
+	frozen       chan struct{}    // non-nil until Thaw closes it
+	pinnedConfig []byte           // see PinMap
+	stale        map[int]*vbucket // by ID; see Cluster.Partition
 
 	// lifecycle guards running. It is held while the server starts or stops.
 	lifecycle sync.Mutex
 	running   *incarnation
-
-	pinnedConfig []byte // guarded by Cluster.mu; see PinMap
 }
 
 // Address returns the host and port of the data service.
@@ -109,6 +109,9 @@ func (s *Server) SetPhase(phase Phase) { s.cluster.update(func() { s.phase = pha
 func (s *Server) FailOver() {
 	c := s.cluster
 	c.update(func() {
+		if s.partitioned() {
+			s.keepVBuckets()
+		}
 		c.revision++
 		c.members = slices.DeleteFunc(c.members, func(member *Server) bool { return member == s })
 		for _, v := range c.vbuckets {

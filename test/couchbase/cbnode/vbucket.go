@@ -68,7 +68,12 @@ func newUUID() uint64 { return rand.Uint64N(1 << 48) }
 
 func (v *vbucket) active() *Server { return v.chain[0] }
 
-// majority reports whether more than half of the configured copies are on servers that meet the condition.
+// reaches reports whether writes get from the active server to s, which may be nil.
+func (v *vbucket) reaches(s *Server) bool {
+	return s.reachable() && s.partitioned() == v.active().partitioned()
+}
+
+// majority reports whether more than half of the chain's slots have servers that meet the condition.
 func (v *vbucket) majority(condition func(*Server) bool) bool {
 	count := 0
 	for _, s := range v.chain {
@@ -118,7 +123,7 @@ func (v *vbucket) advance() {
 		return
 	}
 	v.persisted = max(v.persisted, v.seqnoBefore(v.persistLag))
-	if len(v.chain) == 1 || slices.ContainsFunc(v.chain[1:], (*Server).reachable) {
+	if len(v.chain) == 1 || slices.ContainsFunc(v.chain[1:], v.reaches) {
 		v.replicated = max(v.replicated, v.seqnoBefore(v.replicateLag))
 	}
 	for len(v.tail) > 0 && v.tail[0].committed <= min(v.persisted, v.replicated) {
@@ -189,7 +194,7 @@ func (v *vbucket) recommitting(key documentKey) bool {
 // recommit commits the inherited writes, unless they have to wait for a replica.
 func (v *vbucket) recommit() {
 	for _, m := range v.pending {
-		if m.inherited && (v.majority((*Server).reachable) || !v.durabilityPossible()) {
+		if m.inherited && (v.majority(v.reaches) || !v.durabilityPossible()) {
 			v.commit(m)
 		}
 	}
