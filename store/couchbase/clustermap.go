@@ -2,6 +2,7 @@ package couchbase
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"hash/crc32"
 	"slices"
@@ -9,8 +10,10 @@ import (
 	"strings"
 
 	"github.com/couchbase/gocbcore/v10"
+	"github.com/couchbase/gocbcore/v10/memd"
 
 	"klatch/internal/clock"
+	"klatch/store/couchbase/internal/direct"
 )
 
 const (
@@ -27,7 +30,8 @@ type clusterMap struct {
 	source  gocbcore.ConfigSnapshot
 	servers []string // the data service's addresses, as host:port
 	// chains has for each vBucket the active server and then its replicas, as indexes into servers or noServer.
-	chains [][]int
+	chains  [][]int
+	holders []int // the servers that are in any chain
 }
 
 // readClusterMap returns the map by which gocb currently routes requests. It does no I/O.
@@ -43,22 +47,60 @@ func readClusterMap(agent *gocbcore.Agent) (clusterMap, error) {
 	if !m.isCurrent(agent) { // the servers may be those of the next revision
 		return readClusterMap(agent)
 	}
-	vbuckets, _ := config.NumVbuckets() // both fail only if there is no map
-	replicas, _ := config.NumReplicas()
+	vbuckets, _ := config.NumVbuckets() // fails only if there is no map
 	if vbuckets == 0 || len(m.servers) == 0 {
 		return clusterMap{}, errNoMap
 	}
 	for vbucket := range vbuckets {
-		chain := make([]int, 1+replicas)
-		for i := range chain {
-			chain[i], err = config.VbucketToServer(uint16(vbucket), uint32(i))
-			if err != nil || chain[i] < 0 || chain[i] >= len(m.servers) {
-				chain[i] = noServer
-			}
+		m.chains = append(m.chains, m.readChain(uint16(vbucket)))
+	}
+	for server := range m.servers {
+		if slices.ContainsFunc(m.chains, func(chain []int) bool { return slices.Contains(chain, server) }) {
+			m.holders = append(m.holders, server)
 		}
-		m.chains = append(m.chains, chain)
 	}
 	return m, nil
+}
+
+// readChain returns all slots of a chain. The bucket's number of replicas applies only after the next rebalance.
+func (m clusterMap) readChain(vbucket uint16) (chain []int) {
+	for {
+		server, err := m.source.VbucketToServer(vbucket, uint32(len(chain)))
+		if err != nil && len(chain) > 0 {
+			return chain
+		}
+		if err != nil || server < 0 || server >= len(m.servers) {
+			server = noServer
+		}
+		chain = append(chain, server)
+	}
+}
+
+// serverConfig is one server's view of the cluster map, as far as gocb does not reveal it.
+type serverConfig struct {
+	Rev                    int64
+	CollectionsManifestUID string
+	VBucketServerMap       struct {
+		VBucketMapForward json.RawMessage // present during a rebalance
+	}
+}
+
+func readConfig(ctx context.Context, conn *direct.Conn) (config serverConfig, err error) {
+	err = readJSON(ctx, conn, memd.CmdGetClusterConfig, &config)
+	return config, err
+}
+
+// awaitRevision waits until gocb has a map with at least this revision.
+func awaitRevision(ctx context.Context, agent *gocbcore.Agent, revision int64) error {
+	for {
+		config, err := agent.ConfigSnapshot()
+		if err != nil || config.RevID() >= revision {
+			return err
+		}
+		if clock.Sleep(ctx, retryPause) != nil {
+			return errOutdatedMap
+		}
+	}
 }
 
 // awaitClusterMap waits until gocb has received the first map.
@@ -100,12 +142,37 @@ func (m clusterMap) retires(old clusterMap) bool {
 
 // keyOn returns the ID of a nonexistent document whose vBucket is active on the server, or false if none is.
 func (m clusterMap) keyOn(server int) (string, bool) {
-	if !m.isActive(server) {
+	return m.keyIn(func(chain []int) bool { return chain[0] == server })
+}
+
+// keyIn returns the ID of a nonexistent document whose chain matches, or false if none does.
+func (m clusterMap) keyIn(matches func(chain []int) bool) (string, bool) {
+	if !slices.ContainsFunc(m.chains, matches) {
 		return "", false
 	}
 	for i := 0; ; i++ {
-		if id := probeKey + strconv.Itoa(i); m.chains[m.vbucket(id)][0] == server {
+		if id := probeKey + strconv.Itoa(i); matches(m.chains[m.vbucket(id)]) {
 			return id, true
 		}
 	}
+}
+
+// majority returns how many of the slots make a majority. A durable write needs that many copies. Empty slots count, so
+// with one replica it needs both copies, also after a failover.
+func majority(slots []int) int { return len(slots)/2 + 1 }
+
+// trim returns a chain without the empty slots at its end.
+func trim(chain []int) []int {
+	for len(chain) > 1 && chain[len(chain)-1] == noServer {
+		chain = chain[:len(chain)-1]
+	}
+	return chain
+}
+
+// isShort reports whether a chain's empty slots rule out durable writes, unless they are padding. While a rebalance
+// changes the number of replicas, the map pads all chains to the same length. Only the active server can tell that from
+// the copies that a failover has removed.
+func isShort(chain []int) bool {
+	copies := len(trim(chain))
+	return copies < majority(chain) || copies <= maxCopies && len(chain) > maxCopies
 }

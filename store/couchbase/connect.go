@@ -8,6 +8,7 @@ import (
 	"io"
 	"net/url"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -42,6 +43,7 @@ type client struct {
 	agent      *gocbcore.Agent
 	servers    *watcher // nil until the bucket has been verified
 	suspects   suspects
+	denied     atomic.Bool // see authenticator
 }
 
 // close disconnects. gocb waits for a write to a silent connection until TCP gives up, so after closeTimeout it is left
@@ -70,6 +72,10 @@ func (s *Store) connect(ctx context.Context) (*client, error) {
 	if errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) {
 		return nil, fmt.Errorf("%w. It also hangs up if only one side uses TLS: %s", err, portAdvice)
 	}
+	if s.opts.TLS && errors.Is(err, syscall.ECONNREFUSED) {
+		return nil, fmt.Errorf("no server accepts TLS at %s (%w): start Couchbase, or use couchbase:// for the "+
+			"Community Edition, which has no TLS", strings.Join(seeds, ", "), syscall.ECONNREFUSED)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -90,15 +96,16 @@ func (s *Store) connect(ctx context.Context) (*client, error) {
 }
 
 // A verifyFunc checks one server of m.
-type verifyFunc func(ctx context.Context, conn *direct.Conn, bucket *gocb.Bucket, m clusterMap, server int) error
+type verifyFunc func(ctx context.Context, conn *direct.Conn, agent *gocbcore.Agent, m clusterMap, server int) error
 
 // newClient starts gocb, and opens the bucket.
 func (s *Store) newClient(ctx context.Context, seeds []string, verify verifyFunc) (*client, error) {
-	cluster, err := gocb.Connect(s.connectionString(seeds), s.clusterOptions())
+	c := &client{suspects: suspects{since: map[string]time.Time{}}}
+	cluster, err := gocb.Connect(s.connectionString(seeds), s.clusterOptions(c))
 	if err != nil {
 		return nil, err
 	}
-	c := &client{cluster: cluster, suspects: suspects{since: map[string]time.Time{}}}
+	c.cluster = cluster
 	if err := s.openBucket(ctx, c, verify); err != nil {
 		_ = c.close() // it was never used
 		return nil, err
@@ -131,11 +138,14 @@ func (s *Store) openBucket(ctx context.Context, c *client, verify verifyFunc) er
 	if err != nil {
 		return err
 	}
-	// One server is not enough: after its failover, it may still serve an old map and old documents.
+	// One server is not enough; see quorum.go.
 	quorum := len(m.servers)/2 + 1
 	err = s.onServers(ctx, m.servers, quorum, func(ctx context.Context, conn *direct.Conn, server int) error {
-		return verify(ctx, conn, bucket, m, server)
+		return verify(ctx, conn, c.agent, m, server)
 	})
+	if err != nil && quorum > 1 && !errors.Is(err, ErrMisconfigured) {
+		return noQuorum(len(m.servers), err)
+	}
 	if err != nil {
 		return err
 	}
@@ -198,6 +208,7 @@ func (s *Store) onServers(
 
 func (s *Store) connectionString(seeds []string) string {
 	query := url.Values{
+		"bootstrap_on":         {"cccp"}, // the data service, and not the REST API
 		"kv_pool_size":         {strconv.Itoa(connections)},
 		"kv_buffer_size":       {strconv.Itoa(bufferBytes)},
 		"max_queue_size":       {strconv.Itoa(queueLength)},
@@ -213,9 +224,9 @@ func (s *Store) connectionString(seeds []string) string {
 	return Options{TLS: s.opts.TLS, Hosts: seeds}.seeds() + "?" + query.Encode()
 }
 
-func (s *Store) clusterOptions() gocb.ClusterOptions {
+func (s *Store) clusterOptions(c *client) gocb.ClusterOptions {
 	options := gocb.ClusterOptions{
-		Authenticator: authenticator{gocb.PasswordAuthenticator{Username: s.opts.User}, s.opts.Password},
+		Authenticator: authenticator{opts: s.opts, denied: &c.denied},
 		TimeoutsConfig: gocb.TimeoutsConfig{
 			ConnectTimeout:   s.opts.ConnectTimeout,
 			KVTimeout:        s.opts.KVTimeout,

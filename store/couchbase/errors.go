@@ -90,7 +90,7 @@ func writeFailed(err error) error {
 }
 
 // isOutOfSpace reports whether the server rejected a request for lack of space. A full bucket gives a temporary failure
-// that outlasts the retries. So does a warmup, but no request is sent during one; see [checkWarm].
+// that outlasts the retries. So do a warmup and a rebalance that lags; see [topology.observe].
 func isOutOfSpace(err error) bool {
 	const scopeSizeLimit, diskSpaceTooLow = 0x34, 0x38 // 0x35 to 0x37 are limits of the bucket
 	kv, ok := errors.AsType[*gocb.KeyValueError](err)

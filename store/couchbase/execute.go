@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/couchbase/gocb/v2"
 
@@ -37,6 +38,7 @@ func execute[T any](ctx context.Context, s *Store, op operation[T]) (T, error) {
 	if err != nil {
 		return none, err
 	}
+	began := time.Now()
 	route := c.servers.route(ctx, op.id)
 	if err := route.check(op.id, op.durable); err != nil {
 		return none, err
@@ -51,7 +53,7 @@ func execute[T any](ctx context.Context, s *Store, op operation[T]) (T, error) {
 		}
 		if result, err = op.send(c.collection); err != nil {
 			c.suspects.observe(err)
-			err = route.observe(op.id, op.durable, op.failed(err))
+			err = route.observe(op.id, op.durable, began, op.failed(err))
 		}
 	})
 	if !started {

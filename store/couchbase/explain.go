@@ -31,6 +31,10 @@ const (
 	serverAdvice = "check it and the network path to it, or fail it over"
 	tooSlow      = "the database is too slow: check its load, its disks and the replication between its servers"
 	portAdvice   = "the data service listens on 11210 for couchbase://, and on 11207 for couchbases://"
+
+	slowRebalance = "Couchbase is rebalancing, and requests wait while their vBucket moves: let the rebalance finish"
+	busyRebalance = "Couchbase is rebalancing, and refuses requests while a move lags or memory is short: " +
+		"let the rebalance finish"
 )
 
 // explain describes the failure of a direct connection, and what to do about it. It returns nil if err is nil. The text
@@ -95,8 +99,8 @@ func (o Options) bucketAdvice() string {
 }
 
 func (o Options) roleAdvice() string {
-	return fmt.Sprintf("give the user %q the roles data_reader[%s],data_writer[%[2]s]",
-		o.User, o.Bucket+":"+o.Scope+":"+o.Collection)
+	return fmt.Sprintf("give the user %q the roles data_reader[%s],data_writer[%[2]s], "+
+		"or bucket_full_access[%s] in the Community Edition", o.User, o.Bucket+":"+o.Scope+":"+o.Collection, o.Bucket)
 }
 
 // symptomOf says what the error of an operation reveals about its server, and what to do about it. It returns "" if the

@@ -135,6 +135,9 @@ func (s *Store) owners() ([]string, error) {
 		return nil, err
 	}
 	t := c.servers.topology()
+	if err := t.checkQuorum(); err != nil {
+		return nil, err
+	}
 	owners := make([]string, len(t.chains))
 	for vbucket, chain := range t.chains {
 		if !t.serves(chain, false) {

@@ -20,27 +20,31 @@ import (
 // pingInterval is how often each server is pinged on one of the connections that carry the operations.
 const pingInterval = 500 * time.Millisecond
 
-// replaceSilentClients runs until the store is closed.
-func (s *Store) replaceSilentClients() {
+// replaceBrokenClients replaces a client that has a silent connection, or no longer follows the cluster map; see
+// [authenticator]. It runs until the store is closed.
+func (s *Store) replaceBrokenClients() {
 	var retiring sync.WaitGroup
 	defer retiring.Wait()
 	for clock.Sleep(s.open, pingInterval) == nil {
 		old := s.client.Load()
 		old.ping(s.opts.KVTimeout)
 		server := old.silentServer(s.opts.DurableTimeout)
-		if server == "" {
+		mapIsStuck := old.denied.Load() && old.servers.topology().servesAny(false)
+		if server == "" && !mapIsStuck {
 			continue
 		}
 		c, err := s.reconnect(s.open, old.servers.topology())
 		if err != nil { // the failing operations report the outage
-			s.logger.Debug("cannot replace a silent connection", zap.String("server", server), zap.Error(err))
+			s.logger.Debug("cannot reconnect", zap.Error(err))
 			continue
 		}
 		c.servers = old.servers
 		c.servers.agent.Store(c.agent)
 		s.client.Store(c)
-		s.logger.Warn("reconnected, because a connection was silent although its server is up: check the firewalls",
-			zap.String("server", server))
+		if server != "" {
+			s.logger.Warn("reconnected, because a connection was silent although its server is up: check the firewalls",
+				zap.String("server", server))
+		}
 		retiring.Go(func() { s.retire(old) })
 	}
 }
@@ -48,7 +52,7 @@ func (s *Store) replaceSilentClients() {
 // retire closes a client that has been replaced, once its operations have ended.
 func (s *Store) retire(c *client) {
 	time.Sleep(max(s.opts.KVTimeout, s.opts.DurableTimeout))
-	_ = c.close() // its connections are known to be broken
+	_ = c.close() // it is known to be broken
 }
 
 // reconnect returns another client for a bucket that has been verified. It starts from the servers of t, because those

@@ -6,6 +6,7 @@
 // Each document belongs to one vBucket, and vBuckets fail independently. The Store follows the cluster map and probes
 // each server, so operations on an unavailable vBucket fail at once, with the cause, while the others proceed; see
 // topology.go. A failed write returns store.ErrAmbiguous unless it is known not to have been applied; see errors.go.
+// All operations need a majority of the servers; see quorum.go.
 package couchbase
 
 import (
@@ -74,7 +75,7 @@ func Open(ctx context.Context, opts Options) (*Store, error) {
 	verdict := make(chan error, 1)
 	s.running.Go(func() {
 		s.keepConnecting(verdict)
-		s.replaceSilentClients()
+		s.replaceBrokenClients()
 	})
 
 	select {

@@ -1,6 +1,7 @@
 package couchbase
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,6 +9,8 @@ import (
 	"strings"
 	"sync/atomic"
 	"time"
+
+	"github.com/couchbase/gocb/v2"
 
 	"klatch/store"
 )
@@ -34,16 +37,25 @@ type topology struct {
 
 // serverState is what probes and operations have found out about one server.
 type serverState struct {
-	probed      atomic.Pointer[error] // result of the last probe
-	symptom     atomic.Pointer[symptom]
-	hasMaxTTL   atomic.Bool // the collection has been given one since the start
-	stopProbing context.CancelFunc
+	probed         atomic.Pointer[error] // result of the last probe
+	lastDown       atomic.Pointer[failedProbe]
+	confirmedUntil atomic.Pointer[time.Time] // see quorum.go
+	symptom        atomic.Pointer[symptom]
+	hasMaxTTL      atomic.Bool // the collection has been given one since the start
+	lacksCopies    atomic.Bool // the empty slots of its short chains are no padding; see isShort
+	rebalancing    atomic.Bool
+	stopProbing    context.CancelFunc
 
 	// A server is stalled from when a durable write times out, with none completed meanwhile, until one completes. It
 	// then gets only one at a time, so that writes that wait in vain do not crowd out those for other servers.
 	stalled   atomic.Bool
 	writing   atomic.Int64  // durable writes in flight
 	completed atomic.Uint64 // durable writes so far
+}
+
+type failedProbe struct {
+	cause error
+	at    time.Time
 }
 
 // symptom is a series of failed operations on a server that responds to probes.
@@ -61,6 +73,14 @@ func (s *serverState) recentSymptom() *symptom {
 		return recent
 	}
 	return nil
+}
+
+func (s *serverState) addSymptom(cause string) {
+	next := &symptom{cause: cause, first: time.Now(), last: time.Now()}
+	if recent := s.recentSymptom(); recent != nil {
+		next.first = recent.first
+	}
+	s.symptom.Store(next)
 }
 
 func (s *serverState) isUp() bool { return s.fault() == nil }
@@ -83,13 +103,13 @@ func (s *serverState) beginWrite() (end func(error)) {
 	}
 }
 
-func (s *serverState) refusesWrites() bool {
-	return s.stalled.Load() && s.writing.Load() > 0 && s.recentSymptom() != nil
+// stall returns why the server gets no further durable write, or nil.
+func (s *serverState) stall() *symptom {
+	if s.stalled.Load() && s.writing.Load() > 0 {
+		return s.recentSymptom()
+	}
+	return nil
 }
-
-// majority returns the number of copies that a durable write needs. It follows the configured number of replicas, not
-// the number that exist, so with one replica it is both copies.
-func majority(chain []int) int { return len(chain)/2 + 1 }
 
 // copies returns how many copies of a vBucket exist, and how many of them are on servers that are up.
 func (t *topology) copies(chain []int) (existing, up int) {
@@ -109,6 +129,9 @@ func (t *topology) copies(chain []int) (existing, up int) {
 func (t *topology) serves(chain []int, durable bool) bool {
 	if chain[0] == noServer || !t.states[chain[0]].isUp() {
 		return false
+	}
+	if !t.states[chain[0]].lacksCopies.Load() {
+		chain = trim(chain)
 	}
 	_, up := t.copies(chain)
 	return !durable || up >= majority(chain) && len(chain) <= maxCopies
@@ -138,13 +161,16 @@ func (t *topology) cause(chain []int) error {
 		majority(chain), advice, replicaAdvice)
 }
 
-// check returns store.ErrUnavailable if an operation on the document is bound to fail.
+// check returns store.ErrUnavailable if an operation on the document is bound to fail, or could see outdated data.
 func (t *topology) check(id string, durable bool) error {
+	if err := t.checkQuorum(); err != nil {
+		return err
+	}
 	chain := t.chains[t.vbucket(id)]
 	switch {
 	case t.serves(chain, durable):
-		if durable && t.active(id).refusesWrites() && t.hasHealthyPart() {
-			return partlyUnavailable(errors.New(tooSlow))
+		if stall := t.active(id).stall(); durable && stall != nil && t.hasHealthyPart() {
+			return partlyUnavailable(errors.New(stall.cause))
 		}
 		return nil
 	case t.servesAny(durable):
@@ -173,19 +199,35 @@ func (t *topology) servesAny(durable bool) bool {
 	return slices.ContainsFunc(t.chains, func(chain []int) bool { return t.serves(chain, durable) })
 }
 
-// observe records that an operation on the document has failed with err, and returns the error for the caller.
-func (t *topology) observe(id string, durable bool, err error) error {
-	cause := symptomOf(err)
-	if cause == "" {
+// observe records that an operation on the document, which began at the given time, has failed with err. It returns the
+// error for the caller.
+func (t *topology) observe(id string, durable bool, began time.Time, err error) error {
+	if symptomOf(err) == "" {
 		return err
 	}
-	if chain := t.chains[t.vbucket(id)]; t.serves(chain, durable) { // otherwise the cause is known
-		state := t.states[chain[0]]
-		next := &symptom{cause: cause, first: time.Now(), last: time.Now()}
-		if recent := state.recentSymptom(); recent != nil {
-			next.first = recent.first
+	chain := t.chains[t.vbucket(id)]
+	state := t.states[chain[0]]
+	if errors.Is(err, gocb.ErrDurabilityImpossible) && isShort(chain) {
+		state.lacksCopies.Store(true)
+		return cmp.Or(t.check(id, durable), t.scope(err))
+	}
+	down := state.lastDown.Load()
+	switch {
+	case down != nil && down.at.After(began):
+		if errors.Is(err, store.ErrNoSpace) { // a server that warms up gives the same status
+			err = fmt.Errorf("%w: %w", store.ErrUnavailable, down.cause)
 		}
-		state.symptom.Store(next)
+	case !t.serves(chain, durable): // the cause is known
+	case state.rebalancing.Load() && timedOut(err):
+		state.addSymptom(slowRebalance)
+	case state.rebalancing.Load() && errors.Is(err, gocb.ErrTemporaryFailure):
+		// It remains store.ErrNoSpace, on which logouts depend if the bucket is really full.
+		if refused, ok := errors.AsType[*store.RefusedError](err); ok {
+			refused.Reason = busyRebalance
+		}
+		state.addSymptom(busyRebalance)
+	default:
+		state.addSymptom(symptomOf(err))
 	}
 	return t.scope(err)
 }
@@ -200,7 +242,7 @@ func (t *topology) scope(err error) error {
 
 // diagnose implements [store.Sharded.Diagnose].
 func (t *topology) diagnose() store.Diagnosis {
-	if !t.servesAny(false) {
+	if !t.servesAny(false) || t.checkQuorum() != nil {
 		return store.Diagnosis{}
 	}
 	if outage := t.describeOutage(); outage != "" {
@@ -256,6 +298,7 @@ func (t *topology) describeSymptoms() string {
 
 // describeRisk says how the bucket's setup puts data or writes at risk, or returns "".
 func (t *topology) describeRisk() string {
+	const advice = replicaAdvice + ", and rebalance"
 	if slices.ContainsFunc(t.states, func(s *serverState) bool { return s.hasMaxTTL.Load() }) {
 		return hasMaxTTL
 	}
@@ -263,9 +306,9 @@ func (t *topology) describeRisk() string {
 		switch existing, _ := t.copies(chain); {
 		case len(t.servers) == 1, existing > majority(chain):
 		case len(chain) == 1:
-			return "a failover would lose sessions, because the Couchbase bucket has no replicas: " + replicaAdvice
+			return "a failover would lose sessions, because the Couchbase bucket has no replicas: " + advice
 		case len(chain) == 2:
-			return "writes would stop after a failover, because the Couchbase bucket has one replica: " + replicaAdvice
+			return "writes would stop after a failover, because the Couchbase bucket has one replica: " + advice
 		default:
 			return "writes would stop after a failover, because the Couchbase bucket lacks some of its replicas: " +
 				"rebalance with three or more servers"

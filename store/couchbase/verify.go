@@ -6,13 +6,10 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"net/http"
 	"net/url"
 	"strconv"
 	"strings"
-	"time"
 
-	"github.com/couchbase/gocb/v2"
 	"github.com/couchbase/gocbcore/v10"
 	"github.com/couchbase/gocbcore/v10/memd"
 	"go.uber.org/zap"
@@ -21,9 +18,6 @@ import (
 )
 
 // This file checks at startup what docs/how-to/couchbase.md requires of the bucket and the user.
-
-// settingsTimeout limits how long the REST API, which klatch does not depend on, can delay the start.
-const settingsTimeout = time.Second
 
 const hasMaxTTL = "the Couchbase bucket or collection has a maximum TTL, which deletes live sessions and " +
 	"the cluster's own records: set it to 0"
@@ -35,14 +29,14 @@ var (
 )
 
 // verify checks the collection, the user's privileges and the bucket's type on one server of m. It changes no document.
-func (s *Store) verify(ctx context.Context, conn *direct.Conn, bucket *gocb.Bucket, m clusterMap, server int) error {
-	manifestUID, err := verifyConfig(ctx, conn, m)
+func (s *Store) verify(ctx context.Context, conn *direct.Conn, agent *gocbcore.Agent, m clusterMap, server int) error {
+	manifestUID, err := verifyConfig(ctx, conn, agent)
 	if err != nil {
 		return err
 	}
 	collection, err := s.opts.findCollection(ctx, conn, manifestUID)
 	if errors.Is(err, errNoCollection) {
-		return cmp.Or(s.createCollection(ctx, bucket), errLoading) // it takes a moment to reach the servers
+		return cmp.Or(s.createCollection(ctx, agent), errLoading) // it takes a moment to reach the servers
 	}
 	if err != nil {
 		return err
@@ -57,20 +51,8 @@ func (s *Store) verify(ctx context.Context, conn *direct.Conn, bucket *gocb.Buck
 	if !ok {
 		return nil // the server has just been added
 	}
-	// The writes fail in any case, because the document does not exist. What matters is how.
-	const flagsAndExpiryBytes = 8
-	for _, write := range []memd.Packet{
-		{Command: memd.CmdReplace, Extras: make([]byte, flagsAndExpiryBytes)},
-		{Command: memd.CmdDelete},
-	} {
-		write.Key = []byte(key)
-		write.Vbucket = m.vbucket(key)
-		write.CollectionID = collection.UID
-		write.Cas = 1
-		write.DurabilityLevelFrame = &memd.DurabilityLevelFrame{
-			DurabilityLevel: memd.DurabilityLevelMajorityAndPersistOnMaster,
-		}
-		_, err := conn.Do(ctx, write)
+	for _, command := range []memd.CmdCode{memd.CmdReplace, memd.CmdDelete} {
+		_, err := conn.Do(ctx, m.trialWrite(command, collection.UID, key))
 		if direct.HasStatus(err, memd.StatusDurabilityInvalidLevel) {
 			return errEphemeral
 		}
@@ -82,23 +64,33 @@ func (s *Store) verify(ctx context.Context, conn *direct.Conn, bucket *gocb.Buck
 	return nil
 }
 
+// trialWrite returns a durable write that fails in any case, because the document does not exist. What matters is how.
+func (m clusterMap) trialWrite(command memd.CmdCode, collection uint32, id string) memd.Packet {
+	const flagsAndExpiryBytes = 8
+	write := memd.Packet{Command: command, Key: []byte(id), Vbucket: m.vbucket(id), CollectionID: collection, Cas: 1}
+	write.DurabilityLevelFrame = &memd.DurabilityLevelFrame{
+		DurabilityLevel: memd.DurabilityLevelMajorityAndPersistOnMaster,
+	}
+	if command == memd.CmdReplace {
+		write.Extras = make([]byte, flagsAndExpiryBytes)
+	}
+	return write
+}
+
 // verifyMap is the verifyFunc that checks only the map.
-func verifyMap(ctx context.Context, conn *direct.Conn, _ *gocb.Bucket, m clusterMap, _ int) error {
-	_, err := verifyConfig(ctx, conn, m)
+func verifyMap(ctx context.Context, conn *direct.Conn, agent *gocbcore.Agent, _ clusterMap, _ int) error {
+	_, err := verifyConfig(ctx, conn, agent)
 	return err
 }
 
-// verifyConfig checks that the server knows no newer map than m, and returns the UID of the current manifest.
-func verifyConfig(ctx context.Context, conn *direct.Conn, m clusterMap) (manifestUID uint64, err error) {
-	var config struct {
-		Rev                    int64
-		CollectionsManifestUID string
-	}
-	if err := readJSON(ctx, conn, memd.CmdGetClusterConfig, &config); err != nil {
+// verifyConfig waits until gocb's map is as new as the server's, and returns the UID of the current manifest.
+func verifyConfig(ctx context.Context, conn *direct.Conn, agent *gocbcore.Agent) (manifestUID uint64, err error) {
+	config, err := readConfig(ctx, conn)
+	if err != nil {
 		return 0, err
 	}
-	if config.Rev > m.source.RevID() {
-		return 0, errOutdatedMap
+	if err := awaitRevision(ctx, agent, config.Rev); err != nil {
+		return 0, err
 	}
 	manifestUID, err = strconv.ParseUint(config.CollectionsManifestUID, 16, 64)
 	if err != nil {
@@ -138,35 +130,36 @@ func readJSON(ctx context.Context, conn *direct.Conn, command memd.CmdCode, into
 }
 
 // createCollection creates the scope and the collection, unless another node has just done so.
-func (s *Store) createCollection(ctx context.Context, bucket *gocb.Bucket) error {
+func (s *Store) createCollection(ctx context.Context, agent *gocbcore.Agent) error {
 	if s.opts.Collection == DefaultName { // it cannot be created
 		return fmt.Errorf("%w: the user has no access to the default collection: "+
 			"set scope and collection in the URL, or %s", ErrMisconfigured, s.opts.roleAdvice())
 	}
-	manager := bucket.CollectionsV2()
+	api := restClient{agent, s.opts}
+	scopes := api.bucketPath() + "/scopes"
 	// A user who may manage only this scope is denied here. If the scope is missing, the next call fails too.
-	_ = manager.CreateScope(s.opts.Scope, &gocb.CreateScopeOptions{Context: ctx})
-	err := manager.CreateCollection(s.opts.Scope, s.opts.Collection, nil, &gocb.CreateCollectionOptions{Context: ctx})
-	if errors.Is(err, gocb.ErrCollectionExists) {
+	_ = api.create(ctx, scopes, s.opts.Scope)
+	err := api.create(ctx, scopes+"/"+url.PathEscape(s.opts.Scope)+"/collections", s.opts.Collection)
+	if err != nil && strings.Contains(err.Error(), "already exists") { // the status is that of any bad request
 		return errNoCollection // either it is new, or the user may create it but not read it
 	}
 	if err != nil {
-		reason, _, _ := strings.Cut(err.Error(), " | ") // gocb appends its state as JSON
-		return fmt.Errorf("%w: %w, and creating it failed (%s)", ErrMisconfigured, errNoCollection, reason)
+		return fmt.Errorf("%w: %w, and creating it failed (%w)", ErrMisconfigured, errNoCollection, err)
 	}
 	return nil
 }
 
 // verifySettings checks the settings that only the REST API reveals. It logs a warning for those that put no data at
-// risk, and for those that it cannot read.
+// risk, and if it cannot read the bucket's.
 func (s *Store) verifySettings(ctx context.Context, agent *gocbcore.Agent, m clusterMap) error {
-	ctx, cancel := context.WithTimeout(ctx, settingsTimeout)
+	ctx, cancel := context.WithTimeout(ctx, 2*s.opts.KVTimeout) // the start does not depend on the REST API
 	defer cancel()
+	api := restClient{agent, s.opts}
 	var bucket struct {
 		EvictionPolicy string
 		MaxTTL         int
 	}
-	switch err := s.readSettings(ctx, agent, "/pools/default/buckets/"+url.PathEscape(s.opts.Bucket), &bucket); {
+	switch err := api.get(ctx, api.bucketPath(), &bucket); {
 	case err != nil:
 		s.logger.Warn("cannot check that the bucket has full eviction and no maximum TTL", zap.Error(err))
 	case bucket.MaxTTL > 0:
@@ -179,33 +172,9 @@ func (s *Store) verifySettings(ctx context.Context, agent *gocbcore.Agent, m clu
 		return nil
 	}
 	var failover struct{ Enabled bool }
-	switch err := s.readSettings(ctx, agent, "/settings/autoFailover", &failover); {
-	case err != nil:
-		s.logger.Warn("cannot check that auto-failover is enabled", zap.Error(err))
-	case !failover.Enabled:
+	// No data role may read this setting, so an error is the normal result.
+	if err := api.get(ctx, "/settings/autoFailover", &failover); err == nil && !failover.Enabled {
 		s.logger.Warn("auto-failover is disabled, so the sessions on a failed server stay unavailable: enable it")
 	}
 	return nil
-}
-
-// readSettings decodes the response of the REST API to a GET.
-func (s *Store) readSettings(ctx context.Context, agent *gocbcore.Agent, path string, into any) error {
-	endpoints := agent.MgmtEps()
-	if len(endpoints) == 0 {
-		return gocb.ErrServiceNotAvailable
-	}
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, endpoints[0]+path, nil)
-	if err != nil {
-		return err
-	}
-	request.SetBasicAuth(s.opts.User, s.opts.Password.Current())
-	response, err := agent.HTTPClient().Do(request)
-	if err != nil {
-		return err
-	}
-	defer response.Body.Close()
-	if response.StatusCode != http.StatusOK {
-		return fmt.Errorf("GET %s: %s", path, response.Status)
-	}
-	return json.NewDecoder(response.Body).Decode(into)
 }

@@ -130,6 +130,7 @@ func (w *watcher) start(address string) *serverState {
 	ctx, cancel := context.WithCancel(w.open)
 	state := &serverState{stopProbing: cancel}
 	state.probed.Store(new(error))
+	state.confirmedUntil.Store(new(time.Now().Add(w.opts.confirmationTTL()))) // the map has just arrived
 	w.probes.Go(func() { w.watch(ctx, address, state) })
 	return state
 }
@@ -151,7 +152,11 @@ func (w *watcher) watch(ctx context.Context, address string, state *serverState)
 		}
 		stalled.Stop()
 		p.detectRestart(counts, err)
-		state.probed.Store(new(w.opts.explain(address, err)))
+		fault := w.opts.explain(address, err)
+		if fault != nil {
+			state.lastDown.Store(&failedProbe{cause: fault, at: time.Now()})
+		}
+		state.probed.Store(&fault)
 		if p.conn != nil {
 			p.conn.Idle(ctx, probeInterval)
 		} else {
@@ -167,6 +172,9 @@ type prober struct {
 	conn         *direct.Conn // nil unless the last probe succeeded
 	state        *serverState
 	settingsRead time.Time
+	revision     int64 // of the map that state.rebalancing comes from
+	goal         int64 // the revision that confirmMap waits for
+	goalRead     time.Time
 	served       bool           // a probe has succeeded
 	stopped      *store.Lineage // the counts from before the server stopped; nil if it has not
 }
@@ -200,16 +208,52 @@ func (p *prober) probe(ctx context.Context) (err error) {
 	if direct.HasStatus(err, memd.StatusCollectionUnknown, memd.StatusScopeUnknown) {
 		err = errNoCollection
 	}
+	if err == nil {
+		err = p.confirmMap(ctx)
+	}
 	if err == nil && mayHaveRestarted {
 		err = checkWarm(ctx, p.conn, collection)
 	}
 	if err == nil && time.Since(p.settingsRead) >= settingsInterval {
 		err = p.readSettings(ctx)
 	}
+	if err == nil && p.revision != p.topology().source.RevID() {
+		err = p.detectRebalance(ctx)
+	}
+	if err == nil {
+		err = p.tryShortChain(ctx, collection)
+	}
 	if err != nil {
 		p.disconnect()
 	}
 	return err
+}
+
+func (p *prober) detectRebalance(ctx context.Context) error {
+	config, err := readConfig(ctx, p.conn)
+	p.revision = config.Rev
+	p.state.rebalancing.Store(config.VBucketServerMap.VBucketMapForward != nil)
+	return err
+}
+
+// tryShortChain finds out whether the server accepts durable writes on its short chains. One stands for all of them.
+func (p *prober) tryShortChain(ctx context.Context, collection uint32) error {
+	t := p.topology()
+	server := slices.Index(t.servers, p.address)
+	id, found := t.keyIn(func(chain []int) bool { return chain[0] == server && isShort(chain) })
+	if !found {
+		p.state.lacksCopies.Store(false)
+		return nil
+	}
+	_, err := p.conn.Do(ctx, t.trialWrite(memd.CmdReplace, collection, id))
+	response, responded := errors.AsType[*direct.StatusError](err)
+	if !responded {
+		return err
+	}
+	if response.Status != memd.StatusNotMyVBucket {
+		p.state.lacksCopies.Store(response.Status == memd.StatusDurabilityImpossible)
+	}
+	return nil
 }
 
 func (p *prober) readSettings(ctx context.Context) error {

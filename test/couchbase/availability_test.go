@@ -7,9 +7,12 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/couchbase/gocbcore/v10/memd"
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest/observer"
 
@@ -33,10 +36,14 @@ type monitored struct {
 const vbuckets = 24
 
 func startMonitored(t *testing.T, servers, replicas int) (*cbnode.Cluster, *monitored) {
+	return startMonitoredWith(t, servers, replicas, "kv-timeout=1s&start-wait=20s")
+}
+
+func startMonitoredWith(t *testing.T, servers, replicas int, parameters string) (*cbnode.Cluster, *monitored) {
 	cluster := startNode(t, cbnode.Options{Servers: servers, Replicas: replicas, VBuckets: vbuckets})
 	core, log := observer.New(zap.WarnLevel)
 	m := &monitored{t: t, problems: health.New(zap.New(core)), log: log}
-	driver := open(t, options(t, cluster, "kv-timeout=1s&start-wait=20s"))
+	driver := open(t, options(t, cluster, parameters))
 	m.Store = monitor.New(monitor.Options{Store: driver, Probe: key("probe"), Problems: m.problems})
 	t.Cleanup(m.Close)
 	for i := 0; len(m.keys) < vbuckets; i++ {
@@ -94,9 +101,13 @@ func (m *monitored) wantFailures(wantReads, wantWrites int) {
 	if reads != wantReads || writes != wantWrites {
 		m.t.Errorf("%d reads and %d writes failed, want %d and %d", reads, writes, wantReads, wantWrites)
 	}
-	if got := m.problem(health.StorePartial); writes > 0 && !strings.Contains(got, fmt.Sprintf("on %d of", writes)) {
-		m.t.Errorf("%d writes failed, but the problem is %q", writes, got)
-	}
+	testkit.Eventually(m.t, maxWait, func() error {
+		got := m.problem(health.StorePartial)
+		if writes > 0 && !strings.Contains(got, fmt.Sprintf("on %d of", writes)) {
+			return fmt.Errorf("%d writes failed, but the problem is %q", writes, got)
+		}
+		return nil
+	})
 }
 
 // TestServerFailureIsPartial takes one of three servers through a failure, its failover and a rebalance.
@@ -253,4 +264,112 @@ func TestLaterMaxTTLIsReported(t *testing.T) {
 	m.wantFailures(0, 0)
 	cluster.SetMaxTTL(time.Hour)
 	m.awaitProblem(health.StoreUnsafe, "maximum TTL")
+}
+
+func TestChangingReplicasFailsNoWrite(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct{ from, to int }{{0, 1}, {0, 2}, {1, 2}, {2, 0}} {
+		t.Run(fmt.Sprint(c.from, " to ", c.to), func(t *testing.T) {
+			t.Parallel()
+			cluster, m := startMonitoredWith(t, 3, c.from, slowMachine)
+			cluster.SetReplicas(c.to)
+			starting := open(t, options(t, cluster, slowMachine))
+			if _, err := starting.Put(t.Context(), key("k"), nil, hourly(store.Any)); err != nil {
+				t.Errorf("Put before the rebalance = %v, want nil", err)
+			}
+			cluster.BeginRebalance(vbuckets / 2)
+			m.wantFailures(0, 0)
+			awaitProbes(t, cluster, 12)
+			m.wantFailures(0, 0)
+			cluster.Rebalance()
+			m.wantFailures(0, 0)
+			if got := m.log.FilterField(zap.String("problem", health.StorePartial.Name)).All(); len(got) > 0 {
+				t.Errorf("got the problem %q, want none", got[0].Message)
+			}
+		})
+	}
+}
+
+// awaitProbes waits until the servers have received n more probes in all.
+func awaitProbes(t *testing.T, cluster *cbnode.Cluster, n uint64) {
+	t.Helper()
+	before := cluster.Requests(memd.CmdCollectionsGetID)
+	testkit.WaitFor(t, maxWait, "probes", func() bool { return cluster.Requests(memd.CmdCollectionsGetID) >= before+n })
+}
+
+func TestRebalanceIsNamedAsCause(t *testing.T) {
+	t.Parallel()
+	for _, status := range []memd.StatusCode{memd.StatusSyncWriteAmbiguous, memd.StatusTmpFail} {
+		t.Run(status.String(), func(t *testing.T) {
+			t.Parallel()
+			cluster := startNode(t, cbnode.Options{Servers: 3, Replicas: 2})
+			s := open(t, options(t, cluster, slowMachine))
+			cluster.SetHook(cbnode.OnWrites(cbnode.Always(cbnode.Action{Fault: cbnode.Refuse, Status: status})))
+			await := func(want bool) {
+				t.Helper()
+				testkit.Eventually(t, maxWait, func() error {
+					_, _ = s.Put(t.Context(), key("k"), nil, hourly(store.Absent))
+					if got := s.Diagnose().Partial; got == "" || strings.Contains(got, "is rebalancing") != want {
+						return fmt.Errorf("the problem is %q, want one that names a rebalance: %t", got, want)
+					}
+					return nil
+				})
+			}
+			cluster.BeginRebalance(0)
+			await(true)
+			cluster.Rebalance()
+			await(false)
+		})
+	}
+}
+
+// A write that is in flight when its server restarts meets the warmup, whose status is that of a full bucket.
+func TestWarmupIsNotMistakenForFullBucket(t *testing.T) {
+	t.Parallel()
+	cluster := startNode(t, cbnode.Options{})
+	s := open(t, options(t, cluster, slowMachine))
+	awaitProbes(t, cluster, 2)
+	var warming atomic.Bool
+	restart := sync.OnceFunc(func() {
+		cluster.Server(0).SetPhase(cbnode.WarmingUp)
+		warming.Store(true)
+		for s.Writable(key("k")) == nil && t.Context().Err() == nil {
+			time.Sleep(time.Millisecond)
+		}
+	})
+	cluster.SetHook(func(r cbnode.Request) cbnode.Action {
+		if r.Writes() {
+			restart()
+		} else if r.Command == memd.CmdCollectionsGetID && warming.Swap(false) {
+			return cbnode.Action{Fault: cbnode.CloseBefore} // the probe's connection
+		}
+		return cbnode.Action{}
+	})
+	_, err := s.Put(t.Context(), key("k"), nil, hourly(store.Absent))
+	if errors.Is(err, store.ErrFull) || !strings.Contains(fmt.Sprint(err), "still loading") {
+		t.Errorf("Put = %v, want the warmup as the cause", err)
+	}
+}
+
+// While no server has the bucket, gocb turns to the REST API for the cluster map, and would send the password along.
+func TestMapIsFollowedAfterRestartOfAllServers(t *testing.T) {
+	testkit.Integration(t)
+	t.Parallel()
+	cluster := startNode(t, cbnode.Options{})
+	s := open(t, options(t, cluster, "start-wait=20s"))
+	server := cluster.Server(0)
+	server.Crash()
+	if err := server.RestartIn(cbnode.NoBucket); err != nil {
+		t.Fatal(err)
+	}
+	testkit.WaitFor(t, maxWait, "many attempts to connect", func() bool {
+		return cluster.Requests(memd.CmdSelectBucket) > 80
+	})
+	server.SetPhase(cbnode.Serving)
+	awaitError(t, s, store.ErrNotFound.Error())
+	awaitProbes(t, cluster, 12)
+
+	cluster.SetReplicas(1)
+	cluster.Rebalance()
+	testkit.WaitFor(t, maxWait, "the new map", func() bool { return s.Writable(key("k")) != nil })
 }

@@ -35,7 +35,12 @@ func startNode(t *testing.T, options cbnode.Options) *cbnode.Cluster {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(node.Close)
+	t.Cleanup(func() {
+		node.Close()
+		if got := node.ExposedPasswords(); got > 0 {
+			t.Errorf("the password crossed the network in clear %d times, want 0", got)
+		}
+	})
 	return node
 }
 

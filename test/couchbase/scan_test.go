@@ -253,3 +253,19 @@ func TestIdleNodeScansOnlyForQuota(t *testing.T) {
 		t.Errorf("a node with default settings sent %d scans, want 0", got)
 	}
 }
+
+func TestListReadsTombstones(t *testing.T) {
+	t.Parallel()
+	node := startNode(t, cbnode.Options{})
+	s := open(t, options(t, node, slowMachine))
+	ids := putSessions(t, s, "", 50)
+	for _, id := range ids[1:] {
+		if err := s.Delete(t.Context(), key(id), store.Any); err != nil {
+			t.Fatal(err)
+		}
+	}
+	wantListed(t, s, ids[:1])
+	if got := node.Scanned(); got != uint64(len(ids)) {
+		t.Errorf("the scans read %d documents and tombstones, want %d", got, len(ids))
+	}
+}

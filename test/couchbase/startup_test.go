@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/couchbase/gocbcore/v10/memd"
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest/observer"
 
@@ -54,6 +55,10 @@ func TestOpenExplainsMisconfiguration(t *testing.T) {
 		"writer":           {privileges: cbnode.Write, want: roles},
 		"ephemeral":        {bucket: cbnode.Options{Ephemeral: true}, privileges: readWrite, want: "ephemeral"},
 		"maximum TTL":      {bucket: cbnode.Options{MaxTTL: time.Hour}, privileges: readWrite, want: "maximum TTL"},
+		"bucket's maximum TTL": {
+			bucket: cbnode.Options{BucketMaxTTL: time.Hour}, privileges: readWrite, want: "maximum TTL",
+		},
+		"Community Edition": {want: "bucket_full_access[default]"},
 		"no collection": {
 			privileges: readWrite, change: func(o *couchbase.Options) { o.Collection = "none" },
 			want: "--create-collection klatch.none",
@@ -90,7 +95,7 @@ func TestOpenWarnsAboutSettings(t *testing.T) {
 		"TLS":              {cbnode.Options{TLS: true}, cbnode.Manage, nil},
 		"value eviction":   {cbnode.Options{ValueEviction: true}, cbnode.Manage, []string{"to fullEviction"}},
 		"no auto-failover": {cbnode.Options{NoAutoFailover: true}, cbnode.Manage, []string{"failover is disabled"}},
-		"no permission":    {cbnode.Options{}, 0, []string{"cannot check", "cannot check"}},
+		"documented roles": {cbnode.Options{}, 0, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
 			cluster, o := provision(t, c.bucket, cbnode.Read|cbnode.Write|c.manage)
@@ -117,6 +122,38 @@ func TestOpenWarnsAboutSettings(t *testing.T) {
 	}
 }
 
+func TestOpenExplainsClosedTLSPort(t *testing.T) {
+	t.Parallel()
+	cluster := startNode(t, cbnode.Options{TLS: true})
+	cluster.Stop()
+	awaitError(t, open(t, options(t, cluster, "start-wait=50ms")), "Community Edition")
+}
+
+// awaitError waits until a read fails with the text.
+func awaitError(t *testing.T, s store.Store, want string) {
+	t.Helper()
+	testkit.Eventually(t, maxWait, func() error {
+		if _, err := s.Get(t.Context(), key("k")); !strings.Contains(fmt.Sprint(err), want) {
+			return fmt.Errorf("Get = %v, want %q", err, want)
+		}
+		return nil
+	})
+}
+
+func TestOpenSucceedsWhileMapKeepsChanging(t *testing.T) {
+	t.Parallel()
+	cluster := startNode(t, cbnode.Options{Servers: 3, Replicas: 2})
+	cluster.SetHook(func(r cbnode.Request) cbnode.Action {
+		if r.Command == memd.CmdGetClusterConfig {
+			cluster.SetReplicas(2) // a new revision, as after each move of a rebalance
+		}
+		return cbnode.Action{}
+	})
+	if err := open(t, options(t, cluster, slowMachine)).Writable(key("k")); err != nil {
+		t.Errorf("Writable = %v, want nil", err)
+	}
+}
+
 func TestOpenWaitsForRestartingServer(t *testing.T) {
 	t.Parallel()
 	cluster := startNode(t, cbnode.Options{Collections: []string{"klatch.records"}})
@@ -126,20 +163,11 @@ func TestOpenWaitsForRestartingServer(t *testing.T) {
 		t.Fatal(err)
 	}
 	s := open(t, options(t, cluster, inCollection))
-	await := func(want string) {
-		t.Helper()
-		testkit.Eventually(t, maxWait, func() error {
-			if _, err := s.Get(t.Context(), key("k")); !strings.Contains(fmt.Sprint(err), want) {
-				return fmt.Errorf("Get = %v, want %q", err, want)
-			}
-			return nil
-		})
-	}
-	await("bucket-create")
+	awaitError(t, s, "bucket-create")
 	server.SetPhase(cbnode.WarmingUp)
-	await("still loading")
+	awaitError(t, s, "still loading")
 	server.SetPhase(cbnode.Serving)
-	await(store.ErrNotFound.Error())
+	awaitError(t, s, store.ErrNotFound.Error())
 }
 
 func TestOpenDistrustsFailedOverSeed(t *testing.T) {

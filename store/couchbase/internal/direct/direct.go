@@ -102,8 +102,8 @@ func (d Dialer) handshake(ctx context.Context, c *Conn) error {
 	return err
 }
 
-// authenticate uses the same SASL mechanism as gocb: PLAIN (RFC 4616) inside TLS, which LDAP users need, and otherwise
-// SCRAM (RFC 5802), which does not reveal the password.
+// authenticate uses PLAIN (RFC 4616) inside TLS, which LDAP users need, and otherwise SCRAM (RFC 5802), which does not
+// reveal the password.
 func (d Dialer) authenticate(ctx context.Context, c *Conn) error {
 	if d.TLS {
 		message := "\x00" + d.User + "\x00" + d.Password()
