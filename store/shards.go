@@ -14,6 +14,9 @@ var ErrPartial = errors.New("part of the store is unavailable")
 type Sharded interface {
 	// Writable returns an error if the shard of key is known to refuse durable writes. Call it through [Writable].
 	Writable(key proto.Key) error
+	// Spread returns one key on each server, even if that is down, by extending the ID of key. The keys stay the same
+	// until shards move. There are none while the servers are unknown.
+	Spread(key proto.Key) []proto.Key
 	// Diagnose describes the current state of the shards.
 	Diagnose() Diagnosis
 }

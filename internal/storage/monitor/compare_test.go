@@ -331,32 +331,3 @@ func TestCompareAddsNoWritesWhileHealthy(t *testing.T) {
 		}
 	})
 }
-
-// shardedLink is a link to a store with several servers.
-type shardedLink struct{ *fake.Store }
-
-func (shardedLink) Writable(proto.Key) error  { return nil }
-func (shardedLink) Diagnose() store.Diagnosis { return store.Diagnosis{} }
-
-func TestCompareMarksAnIdleNodeThatCannotReachOneShard(t *testing.T) {
-	simulate(t, 1, 2, func(t *testing.T, peers []*simNode, _ func(*simNode, time.Duration)) {
-		n := newSimNode(peers[0].link.Store, peers, nil)
-		n.observed = New(Options{Store: shardedLink{n.link}, Probe: key, Problems: health.New(zap.NewNop())})
-		defer n.observed.Close()
-		go n.observed.Compare(t.Context(), n)
-		go n.beat(t.Context())
-		time.Sleep(2 * time.Second)
-		n.link.Inject(fake.Get|fake.Put, func(op *fake.Op) error {
-			if strings.ContainsAny(op.Key.ID[len(op.Key.ID)-1:], "0369") { // not the shard of the heartbeat
-				return errors.Join(store.ErrUnavailable, store.ErrPartial)
-			}
-			return n.cross(op)
-		})
-		if !during(5*time.Second, func() bool { return n.observed.writes.check(verbPut) == nil }) {
-			t.Error("the circuit breaker is open, want it closed")
-		}
-		if !n.degraded() {
-			t.Error("the node is ready, want it degraded")
-		}
-	})
-}

@@ -97,11 +97,8 @@ func (s *Store) Close() {
 // relaxed durability, beginning at the given time. While that happens every [HeartbeatInterval], neither the circuit
 // breakers nor [Store.Compare] send probes of their own.
 //
-// A sharded store is still probed, because one record tests only one of its servers.
+// On a sharded store, the record must rotate over the servers, and stay on one for as long as it fails.
 func (s *Store) Heartbeat(began time.Time) {
-	if _, sharded := s.opts.Store.(store.Sharded); sharded {
-		return
-	}
 	s.reads.heartbeat.Store(began.UnixNano())
 	s.writes.heartbeat.Store(began.UnixNano())
 	s.trial.observe(true, began, s.opts.Now(), false)

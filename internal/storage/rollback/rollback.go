@@ -4,11 +4,15 @@
 // the store has rolled back. This works with every driver, but misses a loss of less than a second, or on a shard that
 // holds no marker. Drivers therefore also report failovers and provable losses; see [store.Lineage].
 //
+// The marker is also the health probe of an idle node. On a sharded store, it therefore moves to the next server after
+// each acknowledged write.
+//
 // A node that detects either writes the time to a shared record, the notice, which all nodes read along with their
 // marker. The notice goes through the store because the nodes that need it most may be partitioned from the others.
 package rollback
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -71,7 +75,9 @@ type Monitor struct {
 	checked bool // the notice has been read at least once
 
 	// Owned by Run.
-	acknowledged uint64    // value of the last acknowledged marker
+	turn         uint64    // number of acknowledged markers
+	lastKey      proto.Key // key of the last one; zero before the first
+	acknowledged uint64    // its value, unless it has been rolled back
 	written      time.Time // when its write began
 	lineage      store.Lineage
 }
@@ -113,11 +119,13 @@ func (m *Monitor) Report() {
 func (m *Monitor) check(ctx context.Context) {
 	reading, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	records, err := prefetch.Read(reading, m.opts.Store, m.markerKey, m.noticeKey)
+	nextKey := m.nextKey()
+	lastKey := cmp.Or(m.lastKey, nextKey)
+	records, err := prefetch.Read(reading, m.opts.Store, lastKey, m.noticeKey)
 	if err != nil {
 		return
 	}
-	marker, markerErr := read(ctx, records, m.markerKey)
+	marker, markerErr := read(ctx, records, lastKey)
 	if markerErr != nil && !errors.Is(markerErr, store.ErrCorrupt) {
 		return
 	}
@@ -147,12 +155,29 @@ func (m *Monitor) check(ctx context.Context) {
 		opts := store.PutOptions{CAS: shared.CAS, TTL: store.Forever, Durability: store.Relaxed}
 		_, _ = m.opts.Store.Put(ctx, m.noticeKey, value, opts)
 	}
+	if nextKey != lastKey {
+		if marker, err = read(ctx, records, nextKey); err != nil && !errors.Is(err, store.ErrCorrupt) {
+			return
+		}
+	}
 	// The CAS keeps a delayed write from lowering the marker. The marker is only as durable as a client's update.
 	began, opts := m.opts.Now(), store.PutOptions{CAS: marker.CAS, TTL: markerTTL, Durability: store.Relaxed}
-	if _, err := m.opts.Store.Put(ctx, m.markerKey, strconv.AppendUint(nil, count+1, 10), opts); err == nil {
-		m.acknowledged, m.written = count+1, began
+	if _, err := m.opts.Store.Put(ctx, nextKey, strconv.AppendUint(nil, m.turn+1, 10), opts); err == nil {
+		m.turn++
+		m.lastKey = nextKey
+		m.acknowledged, m.written = m.turn, began
 		m.opts.Heartbeat(began)
 	}
+}
+
+// nextKey returns the key of the next marker.
+func (m *Monitor) nextKey() proto.Key {
+	if sharded, ok := m.opts.Store.(store.Sharded); ok {
+		if keys := sharded.Spread(m.markerKey); len(keys) > 0 {
+			return keys[m.turn%uint64(len(keys))]
+		}
+	}
+	return m.markerKey
 }
 
 // read returns a record. Missing and corrupt records are empty, and a missing one has the CAS store.Absent.

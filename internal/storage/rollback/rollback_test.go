@@ -2,7 +2,9 @@ package rollback
 
 import (
 	"context"
+	"errors"
 	"math/rand/v2"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -138,4 +140,115 @@ func TestMarkerIsTheOnlyProbeOfAHealthyStore(t *testing.T) {
 			}
 		})
 	}
+}
+
+const servers = 3
+
+// sharded is a connection to a store in which the last character of a key selects the server.
+type sharded struct{ *fake.Store }
+
+func serverOf(key proto.Key) int { return int(key.ID[len(key.ID)-1]) % servers }
+
+func (sharded) Writable(proto.Key) error  { return nil }
+func (sharded) Diagnose() store.Diagnosis { return store.Diagnosis{} }
+
+func (sharded) Spread(key proto.Key) (keys []proto.Key) {
+	for i := range servers {
+		keys = append(keys, proto.Key{Tenant: key.Tenant, Kind: key.Kind, ID: key.ID + strconv.Itoa(i)})
+	}
+	return keys
+}
+
+// healthyPeer is a peer for which the store works.
+type healthyPeer struct{}
+
+func (healthyPeer) Names() []string { return []string{"peer"} }
+
+func (healthyPeer) Report(context.Context, string) (monitor.Report, error) {
+	return monitor.Report{Ready: true, Median: time.Millisecond, Worst: time.Millisecond}, nil
+}
+
+// idleNode is a node without clients on a sharded store.
+type idleNode struct {
+	sharded
+	markers  []proto.Key
+	problems *health.Problems
+	losses   atomic.Int64
+}
+
+// onIdleNode runs a test with the last marker on each server in turn.
+func onIdleNode(t *testing.T, test func(*testing.T, *idleNode)) {
+	for turn := range time.Duration(servers) {
+		synctest.Test(t, func(t *testing.T) {
+			n := &idleNode{sharded: sharded{fake.NewStore(memory.New(memory.Options{}))}}
+			n.problems = health.New(zap.NewNop())
+			observed := monitor.New(monitor.Options{Store: n, Probe: proto.NodeKey("t", "#p"), Problems: n.problems})
+			defer observed.Close()
+			m := New(Options{
+				Store: n, Tenant: "t", Now: time.Now, Paused: observed.Refuses, Heartbeat: observed.Heartbeat,
+				Handle: func(Event) { n.losses.Add(1) },
+			})
+			n.markers = n.Spread(m.markerKey)
+			go m.Run(t.Context())
+			go observed.Compare(t.Context(), healthyPeer{})
+			time.Sleep((servers+turn)*interval + time.Millisecond)
+			test(t, n)
+		})
+	}
+}
+
+func TestMarkerIsTheOnlyProbeOfHealthyShards(t *testing.T) {
+	onIdleNode(t, func(t *testing.T, n *idleNode) {
+		const rounds = 10
+		var writes [servers]atomic.Int64
+		n.Inject(fake.Put, func(op *fake.Op) error {
+			writes[serverOf(op.Key)].Add(1)
+			return op.Apply()
+		})
+		time.Sleep(rounds * servers * interval)
+		for server := range servers {
+			if got := writes[server].Load(); got != rounds {
+				t.Errorf("server %d got %d writes, want only %d markers", server, got, rounds)
+			}
+		}
+	})
+}
+
+func TestIdleNodeThatCannotReachOneShardIsDegraded(t *testing.T) {
+	for server := range servers {
+		onIdleNode(t, func(t *testing.T, n *idleNode) {
+			n.Inject(fake.Get|fake.Put, func(op *fake.Op) error {
+				if serverOf(op.Key) == server {
+					return errors.Join(store.ErrUnavailable, store.ErrPartial)
+				}
+				time.Sleep(time.Millisecond)
+				return op.Apply()
+			})
+			time.Sleep(5 * time.Second)
+			if got := n.problems.Now(); len(got) != 1 || !n.problems.Has(health.StoreDegraded) {
+				t.Errorf("without server %d: problems = %v, want only store-degraded", server, got)
+			}
+			n.Inject(fake.Get|fake.Put, nil)
+			time.Sleep(10 * time.Second)
+			if got := n.problems.Now(); len(got) > 0 || n.losses.Load() > 0 {
+				t.Errorf("after the recovery: problems = %v and %d losses, want none", got, n.losses.Load())
+			}
+		})
+	}
+}
+
+func TestRollbackOfAllShardsIsOneEvent(t *testing.T) {
+	onIdleNode(t, func(t *testing.T, n *idleNode) {
+		for age := time.Duration(1); age <= 2*servers; age++ {
+			backup, _ := n.GetMany(t.Context(), n.markers)
+			time.Sleep(age * interval)
+			for i, key := range n.markers {
+				_, _ = n.Put(t.Context(), key, backup[i].Value, store.PutOptions{TTL: markerTTL})
+			}
+			time.Sleep(2 * servers * interval)
+			if got := n.losses.Swap(0); got != 1 {
+				t.Errorf("a rollback by %d markers caused %d events, want 1", age, got)
+			}
+		}
+	})
 }
