@@ -11,6 +11,7 @@ import (
 	"klatch/internal/record"
 	"klatch/internal/sessiondb"
 	"klatch/proto"
+	"klatch/store"
 )
 
 // services are what a node runs on its store and its cluster.
@@ -85,6 +86,7 @@ func (s *services) startRecords(onStop *closers) (err error) {
 	onStop.pushFunc(s.documents.Close)
 	s.sessions, err = sessiondb.New(sessiondb.Options{
 		Records: s.records, Settings: cfg.Session.Settings, Gone: s.publisher.Gone, Serving: s.publisher.Serving,
+		Writable: func(key proto.Key) error { return store.Writable(s.storage.driver, key) },
 	})
 	if err != nil {
 		return err

@@ -3,10 +3,12 @@ package sessiondb
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
 	"klatch/proto"
+	"klatch/store"
 )
 
 // Draft describes a new session.
@@ -44,15 +46,28 @@ func (m *Manager) Start(draft Draft) (*Session, error) {
 	if err := cmp.Or(checkTimeouts(draft.Idle, draft.Absolute), checkUser(draft.User, draft.Label)); err != nil {
 		return nil, err
 	}
-	secret := draft.Secret
-	if secret == "" {
-		secret = m.opts.NewSecret()
-	}
+	secret := m.chooseSecret(draft.Secret)
 	record := m.rules().blankRecord(newNonce())
 	timeouts{idle: draft.Idle, absolute: draft.Absolute}.applyTo(record)
 	record.User = draft.User
 	record.Attributes = proto.Attributes{}.With(draft.Attributes, nil)
 	return &Session{state: state{id: secret.ID(), secret: secret, access: mayBind, record: record, draft: &draft}}, nil
+}
+
+// maxDraws limits the search for a secret on a writable shard, which therefore costs at most five of its 160 bits.
+const maxDraws = 32
+
+// chooseSecret returns the supplied secret or, if that is empty, a random one whose shard is not known to be down.
+func (m *Manager) chooseSecret(supplied Secret) Secret {
+	if supplied != "" {
+		return supplied
+	}
+	for draws := 1; ; draws++ {
+		secret := m.opts.NewSecret()
+		if draws == maxDraws || !errors.Is(m.opts.Writable(m.key(secret.ID())), store.ErrPartial) {
+			return secret
+		}
+	}
 }
 
 // saveNew creates the session that was started from draft.

@@ -53,7 +53,7 @@ func (m *Manager) transit(ctx context.Context, s *Session, t *transition) (uncon
 	secret := t.view.secret
 	t.key = m.key(t.view.id)
 	if !t.inPlace && (t.view.base != nil || t.Secret != "") { // no browser has the secret of an unsaved session
-		secret = cmp.Or(t.Secret, m.opts.NewSecret())
+		secret = m.chooseSecret(t.Secret)
 		t.key = m.key(secret.ID())
 	}
 

@@ -22,6 +22,8 @@ type Options struct {
 	// Gone reports whether a node is known to have exited or left, in which case its leases can be taken over
 	// immediately. Default: always false, so leases expire only by TTL.
 	Gone func(proto.Sender) bool
+	// Writable is [store.Writable] for the store's driver. Default: always nil.
+	Writable func(proto.Key) error
 
 	NewSecret func() Secret // default: 160 bits from crypto/rand
 }
@@ -57,6 +59,9 @@ func New(opts Options) (*Manager, error) {
 	}
 	if opts.Gone == nil {
 		opts.Gone = func(proto.Sender) bool { return false }
+	}
+	if opts.Writable == nil {
+		opts.Writable = func(proto.Key) error { return nil }
 	}
 	if opts.NewSecret == nil {
 		opts.NewSecret = newSecret
