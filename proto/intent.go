@@ -9,10 +9,10 @@ import (
 // Intent is a write intent: it replaces a record that a transaction may change, and holds the record's previous state.
 // It is needed only for stores without native transactions; see package store/intent.
 type Intent struct {
-	Commit Key // key of the deciding [Commit]; empty if the transaction ended without changing the record
+	Commit Key // key of the deciding [Commit]; empty once the transaction has ended
 
 	// Exists reports whether there was a record; CAS, Expires and Value describe it. A zero CAS or Expires defers to
-	// the store's own, for an intent that merely escapes a value that looks like an intent.
+	// the store's own, as in an intent that merely escapes a value that looks like an intent.
 	Exists  bool
 	CAS     uint64
 	Expires time.Time

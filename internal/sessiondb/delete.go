@@ -76,6 +76,9 @@ func (m *Manager) delete(ctx context.Context, id string, d deletion) (Deleted, e
 		if d.IfMatch == 0 || target.CAS != store.Any {
 			err = m.sessions.erase(ctx, target, proto.Destroyed)
 		}
+		if errors.Is(err, store.ErrNoSpace) && d.IfMatch == 0 && target.CAS != store.Any { // the CAS needs a read
+			err = m.sessions.erase(ctx, &storedRevision{Value: target.Value, CAS: store.Any}, proto.Destroyed)
+		}
 		if errors.Is(err, store.ErrConflict) && ctx.Err() == nil { // the cache entry was stale, and has been dropped
 			return m.delete(ctx, id, d)
 		}

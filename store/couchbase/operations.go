@@ -108,6 +108,16 @@ func (d documents) Delete(ctx context.Context, key proto.Key, cas store.CAS) err
 	return driver.Wrap(err, "delete", key)
 }
 
+// Discard implements intent.Base. It bypasses the lineage, because the loss of this write is no rollback.
+func (d documents) Discard(ctx context.Context, key proto.Key, cas store.CAS) error {
+	id := key.Wire()
+	remove := func(collection *gocb.Collection) (*gocb.MutationResult, error) {
+		return collection.Remove(id, &gocb.RemoveOptions{Cas: gocb.Cas(cas)})
+	}
+	_, err := execute(ctx, d.Store, operation[*gocb.MutationResult]{id: id, send: remove, failed: writeFailed})
+	return driver.Wrap(err, "delete", key)
+}
+
 // write sends a mutation that has the given durability level, and returns the document's new CAS.
 func (s *Store) write(
 	ctx context.Context, id string, level gocb.DurabilityLevel,

@@ -64,6 +64,10 @@ func (b *base) Delete(ctx context.Context, key proto.Key, cas store.CAS) error {
 	return b.shards.Delete(ctx, key, cas)
 }
 
+func (b *base) Discard(ctx context.Context, key proto.Key, cas store.CAS) error {
+	return b.Delete(ctx, key, cas)
+}
+
 // fate is the fault injected into one operation.
 type fate uint8
 
@@ -102,6 +106,10 @@ func (l *link) Put(ctx context.Context, key proto.Key, value []byte, opts store.
 func (l *link) Delete(ctx context.Context, key proto.Key, cas store.CAS) error {
 	_, err := l.write(func() (store.CAS, error) { return 0, l.base.Delete(context.WithoutCancel(ctx), key, cas) })
 	return err
+}
+
+func (l *link) Discard(ctx context.Context, key proto.Key, cas store.CAS) error {
+	return l.Delete(ctx, key, cas)
 }
 
 func (l *link) write(do func() (store.CAS, error)) (store.CAS, error) {

@@ -56,9 +56,10 @@ func (s *Store) takeLeftovers() map[proto.Key]bool {
 	return keys
 }
 
-// deleteCommit deletes the commit record of one of this Store's transactions, now or else later.
+// deleteCommit deletes the commit record of one of this Store's transactions, now or else later. It is harmless if the
+// record comes back: a transaction that is done has no intents left, and one that is not will never commit.
 func (s *Store) deleteCommit(ctx context.Context, c *commit) {
-	if err := s.base.Delete(ctx, c.key, c.cas); err != nil && !changed(err) {
+	if err := s.base.Discard(ctx, c.key, c.cas); err != nil && !changed(err) {
 		s.cleanUpLater(c.key)
 	}
 }

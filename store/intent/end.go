@@ -49,10 +49,11 @@ func (s *Store) settle(ctx context.Context, key proto.Key, v view) (store.CAS, e
 		}
 		return 0, nil
 	}
-	value, ttl := wrapped(v.Value), store.Forever
-	if v.CAS != v.interimCAS() { // an unchanged record keeps its CAS
-		value = proto.Intent{Exists: true, CAS: uint64(v.CAS), Expires: v.expires, Value: v.Value}.Encode()
+	envelope := proto.Intent{Exists: true, CAS: uint64(v.CAS), Value: v.Value}
+	if v.CAS != v.committedCAS() {
+		envelope.Expires = v.expires // the base rounds TTLs up, so each check would prolong the record's life
 	}
+	value, ttl := envelope.Encode(), store.Forever
 	if !v.expires.IsZero() {
 		ttl = max(time.Until(v.expires), time.Millisecond)
 	}

@@ -96,6 +96,7 @@ func (s *Store) readAtomically(ctx context.Context, keys []proto.Key, indexes []
 	}
 	for n, i := range indexes {
 		records[i] = t.views[n].Record
+		records[i].Value = slices.Clone(records[i].Value) // the transaction has yet to write it back
 	}
 	return nil
 }

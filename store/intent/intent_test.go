@@ -73,7 +73,7 @@ func TestTransactRecoversFromCrash(t *testing.T) {
 				}
 				return fine
 			}})
-			_, err := dying.Transact(t.Context(), []store.Change{
+			written, err := dying.Transact(t.Context(), []store.Change{
 				{Verb: store.Put, Key: key("changed"), Value: []byte("new"), PutOptions: hourly(cas["changed"])},
 				{Verb: store.Put, Key: key("created"), Value: []byte("new"), PutOptions: hourly(store.Absent)},
 				{Verb: store.Delete, Key: key("deleted"), PutOptions: store.PutOptions{CAS: cas["deleted"]}},
@@ -99,6 +99,12 @@ func TestTransactRecoversFromCrash(t *testing.T) {
 			if again := contents(t, survivor, ids...); again != seen {
 				t.Errorf("crash after %d steps: recovery changed %q to %q", steps, seen, again)
 			}
+			time.Sleep(time.Minute) // the survivor replaces the other intents
+			if err == nil {
+				if _, err := survivor.Put(t.Context(), key("changed"), nil, hourly(written[0])); err != nil {
+					t.Errorf("crash after %d steps: Put with the CAS from Transact = %v, want nil", steps, err)
+				}
+			}
 			time.Sleep(2 * time.Hour)
 			if left := b.left(); left > 0 {
 				t.Errorf("crash after %d steps: %d records never expired, want 0", steps, left)
@@ -123,7 +129,7 @@ const accounts, opening = 4, 100
 
 func sumStays(t *testing.T, seed uint64) {
 	b := newBase()
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 	var running sync.WaitGroup
 	var moved, seen atomic.Int64
@@ -152,7 +158,7 @@ func sumStays(t *testing.T, seed uint64) {
 		s := intent.New(l)
 		running.Go(func() {
 			random := rand.New(rand.NewPCG(seed, node+100))
-			for range 60 {
+			for range 120 {
 				from := random.IntN(accounts)
 				to := (from + 1 + random.IntN(accounts-1)) % accounts
 				err := store.ErrConflict
@@ -190,8 +196,8 @@ func sumStays(t *testing.T, seed uint64) {
 	if time.Sleep(2 * time.Hour); b.left() > 0 {
 		t.Errorf("seed %d: %d records have not expired", seed, b.left())
 	}
-	if moved.Load() < 200 || seen.Load() < 20 {
-		t.Errorf("seed %d: got %d transfers and %d totals, want at least 200 and 20", seed, moved.Load(), seen.Load())
+	if moved.Load() < 400 || seen.Load() < 20 {
+		t.Errorf("seed %d: got %d transfers and %d totals, want at least 400 and 20", seed, moved.Load(), seen.Load())
 	}
 }
 

@@ -111,15 +111,17 @@ func TestUnavailableRecordDoesNotLockOthers(t *testing.T) {
 // back without its commit record.
 func TestLostUpdateDoesNotUndoTransaction(t *testing.T) {
 	onShards(t, func(t *testing.T, shards *fake.Shards, s *intent.Store) {
+		other := intent.New(shards)
+		defer other.Close()
 		var puts atomic.Int64
 		shards.Refuse = func(method fake.Method, k proto.Key) error {
 			if method != fake.Put || k != key("a") || puts.Add(1) != 2 {
 				return nil
 			}
-			record, err := s.Get(t.Context(), k)
+			record, err := other.Get(t.Context(), k)
 			if err == nil {
 				opts := store.PutOptions{CAS: record.CAS, TTL: time.Hour, Durability: store.Relaxed}
-				_, err = s.Put(t.Context(), k, []byte("later"), opts)
+				_, err = other.Put(t.Context(), k, []byte("later"), opts)
 			}
 			return err
 		}

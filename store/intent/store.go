@@ -1,21 +1,24 @@
 // Package intent adds multi-key transactions to a store that offers only single-record atomicity, such as Couchbase. A
 // transaction runs in four steps:
 //
-//  1. It writes a commit record in the undecided state.
+//  1. It writes a commit record in the undecided state, while it reads the records that it expects to exist.
 //  2. It replaces each of its records with an intent, which holds the old record and the key of the commit record.
 //  3. It marks the commit record as done and adds the new records to it. This single write is the commit point.
-//  4. It replaces the intents with the new records and deletes the commit record.
+//  4. After Transact has returned, it replaces the intents with the new records and deletes the commit record.
 //
 // A reader that finds an intent also reads the commit record, and returns the old record before the commit point and
 // the new one after it. A writer waits for the transaction to be decided. After [lockTimeout] it assumes that the
 // coordinating node has died, and rolls the transaction back. The protocol therefore relies neither on any node
 // surviving nor on synchronized clocks.
 //
-// Each step relies on the one before, so all these writes are durable. The base must not show a durable write before it
-// is durable. An intent also makes the revision that it wraps durable, so no transaction rests on a read that is lost.
+// Each step relies on the one before, so all writes but the last are durable. The base must not show a durable write
+// before it is durable. An intent also makes the revision that it wraps durable, so no transaction rests on a read that
+// is lost. Step 1 also shows that the commit record's shard completes durable writes, before any lock depends on it.
 //
-// Records that are only checked get an intent too, so they cannot change before the transaction is decided. They keep
-// their CAS; see [proto.Intent].
+// Records that are only checked get an intent too, so they cannot change before the transaction is decided.
+//
+// Step 4 must not change the CAS that callers have for a record. So the record stays in an envelope with that CAS, a
+// [proto.Intent] without a commit record, until its next write.
 //
 // The leftovers of a dead node's transaction are cleaned up by the next write to one of its records. Failing that, they
 // expire with those records, or never if the records have no TTL.
@@ -25,8 +28,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"hash/maphash"
 	"sync"
 	"time"
+
+	"golang.org/x/sync/semaphore"
 
 	"klatch/internal/concurrency/task"
 	"klatch/proto"
@@ -42,15 +48,21 @@ type Base interface {
 	GetExpiry(ctx context.Context, key proto.Key) (store.Record, time.Time, error)
 	Put(ctx context.Context, key proto.Key, value []byte, opts store.PutOptions) (store.CAS, error)
 	Delete(ctx context.Context, key proto.Key, cas store.CAS) error
+	// Discard is like Delete, but a crash or a failover may undo it.
+	Discard(ctx context.Context, key proto.Key, cas store.CAS) error
 }
 
 // Store adds transactions to a [Base]. All access to the records must go through a Store. Reads and conditional writes
-// cost the same as on the Base, unless they hit an intent or a conflict. Unconditional writes read the record first.
+// cost the same as on the Base, unless they hit an intent or a conflict. Unconditional writes read the record first,
+// and so does the first write after another node's transaction.
 type Store struct {
 	base    Base
 	open    context.Context // canceled by Close
 	close   context.CancelFunc
-	running task.Group // cleanUp and background deleteCommit calls
+	running task.Group // cleanUp, and the ends of transactions
+
+	background  *semaphore.Weighted // bytes held by transactions that have returned
+	settlements settlements
 
 	mu        sync.Mutex              // guards the fields below
 	firstWait map[proto.Key]time.Time // when a writer first blocked on a transaction, by commit key
@@ -61,12 +73,13 @@ var _ store.Store = (*Store)(nil)
 
 // New returns a transactional store on top of base. Close the Store before closing base.
 func New(base Base) *Store {
-	s := &Store{base: base, firstWait: map[proto.Key]time.Time{}}
+	s := &Store{base: base, background: semaphore.NewWeighted(maxBackground), firstWait: map[proto.Key]time.Time{}}
+	s.settlements.seed = maphash.MakeSeed()
 	s.open, s.close = context.WithCancel(context.Background())
 	return s
 }
 
-// Close stops background work. It does not close the Base.
+// Close waits for the transactions that have returned, and stops the cleanup. It does not close the Base.
 func (s *Store) Close() {
 	s.close()
 	s.running.Close()
@@ -80,6 +93,11 @@ func (s *Store) Get(ctx context.Context, key proto.Key) (store.Record, error) {
 	record, err := s.base.Get(ctx, key)
 	if err != nil || !proto.IsIntent(record.Value) {
 		return record, err
+	}
+	if envelope, err := proto.DecodeIntent(record.Value); err == nil && envelope.Commit == (proto.Key{}) {
+		if v := (view{Record: record}).before(envelope).current(); v.exists() {
+			return v.Record, nil
+		}
 	}
 	record, _, err = s.GetExpiry(ctx, key)
 	return record, err
@@ -102,12 +120,14 @@ func (s *Store) Put(
 		return 0, err
 	}
 	value = wrapped(value)
-	if opts.CAS != store.Any {
+	condition := opts.CAS
+	if stored, ok := s.settlements.translate(ctx, key, condition); ok {
+		opts.CAS = stored
 		if cas, err = s.base.Put(ctx, key, value, opts); !errors.Is(err, store.ErrConflict) {
 			return cas, err
 		}
 	}
-	err = s.replace(ctx, key, opts.CAS, func(old view) error {
+	err = s.replace(ctx, key, condition, func(old view) error {
 		opts.CAS = old.stored
 		if old.commit != nil {
 			// If the intent came back after its commit record is deleted, it would count as rolled back.
@@ -124,8 +144,8 @@ func (s *Store) Delete(ctx context.Context, key proto.Key, cas store.CAS) error 
 	if err := store.CheckDelete(key, cas); err != nil {
 		return err
 	}
-	if cas != store.Any {
-		if err := s.base.Delete(ctx, key, cas); !errors.Is(err, store.ErrConflict) {
+	if stored, ok := s.settlements.translate(ctx, key, cas); ok {
+		if err := s.base.Delete(ctx, key, stored); !errors.Is(err, store.ErrConflict) {
 			return err
 		}
 	}

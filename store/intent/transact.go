@@ -27,6 +27,10 @@ const (
 	maxChanges = 1024
 	// maxCommitKeys is how many random keys a transaction tries in order to find an available shard.
 	maxCommitKeys = 100
+	// maxBackground limits the bytes that transactions hold after they have returned. Each change counts with its
+	// values and changeOverhead, which stands for its goroutines.
+	maxBackground  = 8 << 20
+	changeOverhead = 16 << 10
 )
 
 // errInterrupted means that the attempt collided with another transaction or lost its commit record, and was rolled
@@ -94,29 +98,59 @@ func (t *transaction) try(ctx context.Context) ([]store.CAS, error) {
 		// If a second read finds the same revisions, all conditions held between the two reads.
 		return make([]store.CAS, len(t.changes)), t.check(ctx, t.inspect)
 	}
-	if err := t.check(ctx, t.wait); err != nil { // waiting is cheaper than writing intents and rolling them back
+	if err := t.prepare(ctx); err != nil {
 		return nil, err
 	}
-	err := t.begin(ctx)
-	if err != nil {
-		return nil, err
-	}
-	if err = t.holdAll(ctx); err == nil {
+	err := t.holdAll(ctx)
+	if err == nil {
 		err = t.decide(ctx)
 	}
-	// Clean up even if the caller's context is canceled.
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTime)
-	defer cancel()
 	switch {
 	case err == nil:
-		return t.complete(ctx), nil
+		return t.complete(), nil
 	case errors.Is(err, store.ErrAmbiguous):
 		t.cleanUpLater(t.commit.key)
 	default: // only the coordinator commits, so it can roll back even if the commit record is unavailable
-		t.deleteCommit(ctx, t.commit)
-		_ = t.settleAll(ctx, t.commit) // an intent without a commit record locks nothing
+		withCleanupTime(func(ctx context.Context) {
+			t.deleteCommit(ctx, t.commit)
+			_ = t.settleAll(ctx, t.commit) // an intent without a commit record locks nothing
+		})
 	}
 	return nil, err
+}
+
+// prepare writes the commit record while it checks the conditions.
+func (t *transaction) prepare(ctx context.Context) error {
+	begun := make(chan error, 1)
+	go func() { begun <- t.begin(ctx) }()
+	checkErr := t.check(ctx, t.wait) // waiting is cheaper than writing intents and rolling them back
+	beginErr := <-begun
+	if checkErr != nil && beginErr == nil {
+		t.finish(func(ctx context.Context) { t.deleteCommit(ctx, t.commit) })
+	}
+	return cmp.Or(checkErr, beginErr)
+}
+
+// finish runs the last step of a transaction: in the background, unless that would exceed maxBackground.
+func (t *transaction) finish(step func(context.Context)) {
+	var size int64
+	for i, c := range t.changes {
+		size += int64(changeOverhead + len(c.Value) + len(t.views[i].Value))
+	}
+	started := t.background.TryAcquire(size) && t.running.Go(func() {
+		defer t.background.Release(size)
+		withCleanupTime(step)
+	})
+	if !started {
+		withCleanupTime(step)
+	}
+}
+
+// withCleanupTime runs a step that must not end with the caller's context.
+func withCleanupTime(step func(context.Context)) {
+	ctx, cancel := context.WithTimeout(context.Background(), cleanupTime)
+	defer cancel()
+	step(ctx)
 }
 
 // concurrently calls do with each index below n, and returns the first error. It limits the calls in flight, which
@@ -138,10 +172,15 @@ func (t *transaction) onlyChecks() bool {
 	})
 }
 
-// check reads all records and checks the conditions.
+// check reads the records and checks the conditions. The first attempt skips those that must be absent, because the
+// writes of their intents check that too.
 func (t *transaction) check(ctx context.Context, read func(context.Context, proto.Key) (view, error)) error {
 	t.views = make([]view, len(t.changes))
 	return concurrently(len(t.changes), func(i int) (err error) {
+		if t.ordered == 0 && t.changes[i].CAS == store.Absent {
+			t.views[i] = missing()
+			return nil
+		}
 		t.views[i], err = read(ctx, t.changes[i].Key)
 		return t.checked(i, err)
 	})
@@ -194,18 +233,18 @@ func (t *transaction) holdAll(ctx context.Context) error {
 // effect, because its commit record is gone by then.
 func (t *transaction) hold(ctx context.Context, i int, blocking bool) error {
 	v, key := &t.views[i], t.changes[i].Key
-	read := t.inspect
+	read := t.inspectForWrite
 	if blocking {
 		read = t.wait
 	}
-	for {
-		if t.ordered > 0 { // the view may predate a wait
+	for stale := t.ordered > 0; ; stale = true { // the view may predate a wait
+		if stale {
 			var err error
 			*v, err = read(ctx, key)
 			if err := t.checked(i, err); err != nil {
 				return err
 			}
-			if v.commit != nil && !blocking {
+			if v.locked() {
 				return errInterrupted
 			}
 		}
@@ -227,8 +266,6 @@ func (t *transaction) hold(ctx context.Context, i int, blocking bool) error {
 			return nil
 		case !changed(err):
 			return err
-		case !blocking:
-			return errInterrupted
 		}
 	}
 }
@@ -301,22 +338,28 @@ func (t *transaction) commitTTL() time.Duration {
 	return longest + undecidedTTL
 }
 
-// complete replaces the intents with the new records and returns their CAS values. If it fails for a record, cleanUp
-// finishes the job, and the CAS returned for that record may be stale.
-func (t *transaction) complete(ctx context.Context) []store.CAS {
+// complete returns the CAS values of a committed transaction, and starts to replace its intents with the new records.
+// If that fails for a record, cleanUp finishes the job.
+func (t *transaction) complete() []store.CAS {
 	written := make([]store.CAS, len(t.changes))
-	err := concurrently(len(t.changes), func(i int) error {
-		v := t.views[i].after(t.commit.Changes[i])
-		cas, err := t.settle(ctx, t.changes[i].Key, v)
+	pending := make([]*settlement, len(t.changes))
+	for i, c := range t.commit.Changes {
+		pending[i] = t.settlements.begin(c.Key, t.views[i].after(c).CAS)
 		if t.changes[i].Verb == store.Put {
-			written[i] = cmp.Or(cas, v.CAS)
+			written[i] = pending[i].cas
 		}
-		return err
-	})
-	if err == nil {
-		t.running.Go(func() { t.deleteCommit(context.WithoutCancel(t.open), t.commit) })
-	} else {
-		t.cleanUpLater(t.commit.key)
 	}
+	t.finish(func(ctx context.Context) {
+		err := concurrently(len(pending), func(i int) (err error) {
+			defer close(pending[i].done)
+			pending[i].stored, err = t.settle(ctx, pending[i].key, t.views[i].after(t.commit.Changes[i]))
+			return err
+		})
+		if err != nil {
+			t.cleanUpLater(t.commit.key)
+			return
+		}
+		t.deleteCommit(ctx, t.commit)
+	})
 	return written
 }

@@ -1,6 +1,7 @@
 package intent
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -38,26 +39,35 @@ type commit struct {
 
 func (v view) exists() bool { return v.CAS != store.Absent }
 
+// locked reports whether an undecided transaction holds the record.
+func (v view) locked() bool { return v.commit != nil && !v.commit.Done }
+
 // after returns the view with change c applied.
 func (v view) after(c proto.CommitChange) view {
 	switch store.Verb(c.Verb) {
 	case store.Put:
-		v.Value, v.CAS, v.expires = c.Value, v.interimCAS(), c.Expires
+		v.Value, v.CAS, v.expires = c.Value, v.committedCAS(), c.Expires
 	case store.Delete:
 		v.Record = store.Record{CAS: store.Absent}
 	}
 	return v
 }
 
-// interimCAS is the CAS of a committed record that is still an intent. It differs from the intent's own CAS, so that no
-// writer replaces the intent without knowing; see [Store.Put].
-func (v view) interimCAS() store.CAS { return ^v.stored }
+// committedCAS is the CAS that a transaction gives the record of this intent. It differs from the intent's own CAS, so
+// that no writer replaces the intent without knowing; see [Store.Put].
+func (v view) committedCAS() store.CAS { return ^v.stored }
+
+// looksCommitted guesses whether cas is a committedCAS. Couchbase's own are timestamps, which leave the top bit clear.
+func looksCommitted(cas store.CAS) bool { return cas != store.Absent && cas>>63 == 1 }
+
+// missing returns the view of a key that has no record in the base store.
+func missing() view { return view{Record: store.Record{CAS: store.Absent}, stored: store.Absent} }
 
 // load reads a record. For an intent, it returns the record that the intent has replaced.
 func (s *Store) load(ctx context.Context, key proto.Key) (view, error) {
 	record, expires, err := s.base.GetExpiry(ctx, key)
 	if errors.Is(err, store.ErrNotFound) {
-		return view{Record: store.Record{CAS: store.Absent}, stored: store.Absent}, nil
+		return missing(), nil
 	}
 	v := view{Record: record, expires: expires, stored: record.CAS}
 	if err != nil || !proto.IsIntent(record.Value) {
@@ -99,7 +109,7 @@ func (v view) before(i proto.Intent) view {
 		v.Record = store.Record{CAS: store.Absent}
 	case i.CAS != 0:
 		v.CAS = store.CAS(i.CAS)
-		v.expires = i.Expires
+		v.expires = cmp.Or(i.Expires, v.expires)
 	}
 	return v
 }
@@ -137,17 +147,23 @@ func (s *Store) find(ctx context.Context, key proto.Key) (*commit, error) {
 	return c, nil
 }
 
+// inspectForWrite is like inspect, for a caller that may replace the record.
+func (s *Store) inspectForWrite(ctx context.Context, key proto.Key) (view, error) {
+	s.settlements.await(ctx, key)
+	v, err := s.inspect(ctx, key)
+	if v.commit != nil && v.commit.Done {
+		s.cleanUpLater(v.held) // the caller may replace the last intent that refers to it
+	}
+	return v, err
+}
+
 // wait blocks while an undecided transaction holds the record, and then returns it. It rolls the transaction back
 // after lockTimeout.
 func (s *Store) wait(ctx context.Context, key proto.Key) (view, error) {
 	for polls := 0; ; polls++ {
-		v, err := s.inspect(ctx, key)
-		if err != nil || v.commit == nil {
+		v, err := s.inspectForWrite(ctx, key)
+		if err != nil || !v.locked() {
 			return v, err
-		}
-		if v.commit.Done {
-			s.cleanUpLater(v.held) // the caller may replace the last intent that refers to it
-			return v, nil
 		}
 		if s.waitedFor(v.held) > lockTimeout {
 			// The coordinator may still commit, so the record stays locked while the commit record cannot be deleted.

@@ -128,6 +128,8 @@ func (s *suite) transactExpired() {
 	short := s.change(store.Put, "short", "x", store.Any)
 	short.TTL = ttl
 	s.commit(short)
+	// A write waits for what the driver does after the commit, which a jump of the server's clock must not overtake.
+	s.refuses(store.ErrConflict, s.change(store.Put, "short", "x", old))
 	s.gone(s.key("short"), ttl)
 }
 

@@ -219,6 +219,7 @@ func TestScanResolvesTransactions(t *testing.T) {
 		{Verb: store.Delete, Key: key(old)},
 		{Verb: store.Put, Key: key("new"), Value: []byte("w"), PutOptions: hourly(store.Absent)},
 	})
+	closeStore(t, writer) // waits for the last writes of the transaction
 	mu.Lock()
 	defer mu.Unlock()
 	if want := map[string]bool{old + "=v <nil>": true, "new=w <nil>": true}; err != nil || !maps.Equal(seen, want) {

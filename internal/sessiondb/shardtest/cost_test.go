@@ -1,6 +1,7 @@
 package shardtest
 
 import (
+	"context"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -9,13 +10,14 @@ import (
 	"klatch/internal/sessiondb"
 	"klatch/internal/testkit/fake"
 	"klatch/proto"
+	"klatch/store"
 )
 
 // cost is what an operation takes.
 type cost struct {
 	roundTrips int // one after the other, until the response
-	writes     int // also those after the response; by default, all are durable
-	reads      int // likewise
+	writes     int // durable by default; includes those after the response
+	reads      int // includes those after the response
 }
 
 const (
@@ -23,6 +25,17 @@ const (
 	// aftermath is how long the work in the background counts as part of an operation.
 	aftermath = 20 * time.Second
 )
+
+// discounted takes the writes that are never durable out of a count.
+type discounted struct {
+	*fake.Shards
+	writes *atomic.Int64
+}
+
+func (d discounted) Discard(ctx context.Context, key proto.Key, cas store.CAS) error {
+	d.writes.Add(-1)
+	return d.Shards.Discard(ctx, key, cas)
+}
 
 // measure returns the cost of the operation that prepare returns.
 func measure(t *testing.T, prepare func(node) (operation func())) cost {
@@ -36,7 +49,7 @@ func measure(t *testing.T, prepare func(node) (operation func())) cost {
 		time.Sleep(roundTrip)
 		return nil
 	}}
-	n := startNode(t, shards, sessiondb.Options{})
+	n := startNode(t, discounted{shards, &writes}, sessiondb.Options{})
 	n.create(sessiondb.Draft{}) // reads the tenant's epoch
 	operation := prepare(n)
 	time.Sleep(aftermath)
@@ -63,11 +76,11 @@ func TestCostOfOperations(t *testing.T) {
 			s := n.create(sessiondb.Draft{})
 			return func() { n.save(s) }
 		}},
-		{"Login", cost{6, 9, 4}, func(n node) func() {
+		{"Login", cost{4, 8, 2}, func(n node) func() {
 			s := n.create(sessiondb.Draft{})
 			return func() { n.login(s, "ann") }
 		}},
-		{"LoginOfCachedUser", cost{5, 9, 3}, func(n node) func() {
+		{"LoginOfCachedUser", cost{3, 8, 2}, func(n node) func() {
 			n.create(sessiondb.Draft{User: "ann"})
 			s := n.create(sessiondb.Draft{})
 			return func() { n.login(s, "ann") }
@@ -76,6 +89,16 @@ func TestCostOfOperations(t *testing.T) {
 			s := n.create(sessiondb.Draft{})
 			n.login(s, "ann")
 			return func() { n.save(s) }
+		}},
+		{"SaveAfterLoginOnAnotherNode", cost{2, 1, 1}, func(n node) func() {
+			id := startNode(n.t, n.base, sessiondb.Options{}).create(sessiondb.Draft{User: "ann"}).ID()
+			s, err := n.Load(n.t.Context(), id, sessiondb.LoadOptions{Passive: true})
+			n.succeed(s, err)
+			return func() { n.save(s) }
+		}},
+		{"UncachedLoadAfterLogin", cost{1, 0, 2}, func(n node) func() {
+			s := n.create(sessiondb.Draft{User: "ann"})
+			return func() { n.succeed(n.Load(n.t.Context(), s.ID(), latest)) }
 		}},
 		{"Logout", cost{1, 2, 0}, func(n node) func() {
 			s := n.create(sessiondb.Draft{User: "ann"})

@@ -15,7 +15,8 @@ import (
 // node is a node without peers. Its store cannot list, so an operation that scans fails.
 type node struct {
 	*sessiondb.Manager
-	t *testing.T
+	t    *testing.T
+	base intent.Base
 }
 
 // startNode returns a node that runs until the test ends.
@@ -32,7 +33,7 @@ func startNode(t *testing.T, base intent.Base, opts sessiondb.Options) node {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = m.Close() }) // fails after a crash
-	return node{m, t}
+	return node{m, t, base}
 }
 
 func (n node) succeed(_ any, err error) {

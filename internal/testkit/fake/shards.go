@@ -110,12 +110,21 @@ func (s *Shards) Put(_ context.Context, key proto.Key, value []byte, opts store.
 
 // Delete implements intent.Base.
 func (s *Shards) Delete(_ context.Context, key proto.Key, cas store.CAS) error {
+	return s.remove(key, store.PutOptions{CAS: cas})
+}
+
+// Discard implements intent.Base.
+func (s *Shards) Discard(_ context.Context, key proto.Key, cas store.CAS) error {
+	return s.remove(key, store.PutOptions{CAS: cas, Durability: store.Relaxed})
+}
+
+func (s *Shards) remove(key proto.Key, opts store.PutOptions) error {
 	if err := s.refusal(Delete, key); err != nil {
 		return err
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.write(revision{key: key}, store.PutOptions{CAS: cas})
+	return s.write(revision{key: key}, opts)
 }
 
 // write stores next if the precondition holds. The caller must hold mu.
