@@ -96,12 +96,6 @@ func (t *epochTable) lookup(ctx context.Context, tenant string, now time.Time) e
 // get returns a tenant's epoch from the cache or the store.
 func (t *epochTable) get(ctx context.Context, tenant string) (proto.Version, error) {
 	current, err := t.read(ctx, tenant, record.Session)
-	if errors.Is(err, store.ErrPartial) && t.records.InSync(t.records.Now()) {
-		// The failure of one shard must not fail the sessions on all others. An invalidation would drop the entry.
-		if known, ok := t.peek(tenant); ok {
-			return known, nil
-		}
-	}
 	return current.Version, err
 }
 

@@ -96,7 +96,7 @@ func TestNodeOutOfSyncReadsTheEpochOnceASecond(t *testing.T) {
 	})
 }
 
-func TestFailedShardOfTheEpochFailsNoSessionUnlessItHasChanged(t *testing.T) {
+func TestFailedShardOfTheEpochFailsNoSessionUnlessItMayHaveChanged(t *testing.T) {
 	withoutSweep(t, func(t *testing.T, n *nodes) {
 		id := n.create(1, nil).ID()
 		down := func(op *fake.Op) error {
@@ -106,12 +106,17 @@ func TestFailedShardOfTheEpochFailsNoSessionUnlessItHasChanged(t *testing.T) {
 			return op.Apply()
 		}
 		n.store.Inject(fake.Get, down)
-		time.Sleep(10 * time.Minute)
-		n.all[1].records.RaiseBarrier()
+		time.Sleep(time.Minute)
 		n.load(1, id)
 		n.create(1, nil)
+		n.all[1].records.RaiseBarrier()
+		if _, err := n.all[1].Load(t.Context(), id, LoadOptions{}); !errors.Is(err, store.ErrUnavailable) {
+			t.Errorf("Load() after a staleness barrier = %v, want ErrUnavailable", err)
+		}
 
 		n.store.Inject(fake.Get, nil)
+		time.Sleep(time.Second)
+		n.load(1, id)
 		n.succeed(n.all[0].LogoutAll(t.Context()))
 		n.store.Inject(fake.Get, down)
 		if _, err := n.all[1].Load(t.Context(), id, LoadOptions{}); !errors.Is(err, store.ErrUnavailable) {

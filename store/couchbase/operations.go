@@ -2,6 +2,7 @@ package couchbase
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -16,7 +17,11 @@ import (
 
 // Get implements store.Store.
 func (s *Store) Get(ctx context.Context, key proto.Key) (store.Record, error) {
-	return s.records.Get(ctx, key)
+	record, err := s.records.Get(ctx, key)
+	if isReadFromReplicas(key) && errors.Is(err, store.ErrPartial) {
+		return s.getFromReplicas(ctx, key, err)
+	}
+	return record, err
 }
 
 // GetMany implements store.Store.
@@ -26,7 +31,11 @@ func (s *Store) GetMany(ctx context.Context, keys []proto.Key) ([]store.Record, 
 
 // Put implements store.Store.
 func (s *Store) Put(ctx context.Context, key proto.Key, value []byte, opts store.PutOptions) (store.CAS, error) {
-	return s.records.Put(ctx, key, value, opts)
+	cas, err := s.records.Put(ctx, key, value, opts)
+	if isReadFromReplicas(key) && err == nil {
+		return s.putAgain(ctx, key, value, cas, opts.TTL)
+	}
+	return cas, err
 }
 
 // Delete implements store.Store.

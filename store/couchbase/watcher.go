@@ -102,27 +102,10 @@ func (w *watcher) route(ctx context.Context, id string) *topology {
 	key, _ := t.keyOn(active)
 	for replica, server := range t.chains[t.vbucket(key)][1:] {
 		if server != noServer && t.states[server].isUp() && t.isCurrent(w.agent.Load()) {
-			w.readReplica(ctx, key, 1+replica)
+			_, _ = w.readReplica(ctx, key, 1+replica) // only the map matters
 		}
 	}
 	return w.topology()
-}
-
-// readReplica reads a document from its nth replica, and discards the result.
-func (w *watcher) readReplica(ctx context.Context, id string, n int) {
-	done := make(chan struct{})
-	discard := func(*gocbcore.GetReplicaResult, error) { close(done) }
-	opts := gocbcore.GetOneReplicaOptions{
-		ScopeName: w.opts.Scope, CollectionName: w.opts.Collection, Key: []byte(id), ReplicaIdx: n,
-		Deadline: time.Now().Add(w.opts.KVTimeout),
-	}
-	if _, err := w.agent.Load().GetOneReplica(opts, discard); err != nil {
-		return
-	}
-	select {
-	case <-done:
-	case <-ctx.Done():
-	}
 }
 
 // start begins to probe a server, which counts as up until a probe fails.

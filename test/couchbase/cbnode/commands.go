@@ -136,12 +136,16 @@ func (r request) read(v *vbucket) reply {
 	return reply{cas: doc.cas, extras: binary.BigEndian.AppendUint32(nil, doc.flags), value: doc.value}
 }
 
-// readReplica handles GET_REPLICA for a document that does not exist, which is all that klatch asks for.
+// readReplica handles GET_REPLICA. A replica does not show a durable write until it has the commit.
 func (r request) readReplica() reply {
 	if r.server.owned(int(r.Vbucket)) != nil {
 		return reply{status: memd.StatusNotMyVBucket, value: r.server.config(true)}
 	}
-	return status(memd.StatusKeyNotFound)
+	doc := r.cluster.vbuckets[r.Vbucket].onReplica(r.documentKey())
+	if doc == nil {
+		return status(memd.StatusKeyNotFound)
+	}
+	return reply{cas: doc.cas, extras: binary.BigEndian.AppendUint32(nil, doc.flags), value: doc.value}
 }
 
 // lookup handles the sub-document lookup with which gocb reads a document along with its expiry.

@@ -161,6 +161,17 @@ func (v *vbucket) onDisk() documents {
 	return snapshot
 }
 
+// onReplica returns a document as of the replicated position, or nil.
+func (v *vbucket) onReplica(key documentKey) *document {
+	v.advance()
+	for _, m := range v.tail {
+		if m.key == key && m.committed > v.replicated {
+			return m.before
+		}
+	}
+	return v.documents[key]
+}
+
 // takeOver starts a new history from a copy that has the writes up to position.
 func (v *vbucket) takeOver(position uint64) {
 	for i, m := range slices.Backward(v.tail) {

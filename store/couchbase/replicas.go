@@ -1,0 +1,96 @@
+package couchbase
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/couchbase/gocbcore/v10"
+
+	"klatch/proto"
+	"klatch/store"
+)
+
+// All sessions of a tenant depend on its epoch, so that record stays readable while its active server is down.
+//
+// A replica shows a durable write only once it learns of the commit, which can be after the acknowledgment, or never if
+// the active server fails. But replication is ordered, so a replica that has acknowledged a second write shows the
+// first. Such a record is therefore written twice, and read from all replicas. One of them was part of the majority, so
+// if they agree, they lack no acknowledged write.
+
+// isReadFromReplicas reports whether the rules above apply to a record. It must not be part of a transaction.
+func isReadFromReplicas(key proto.Key) bool { return key.Kind == proto.KindEpoch }
+
+// putAgain repeats the write that has resulted in cas.
+func (s *Store) putAgain(
+	ctx context.Context, key proto.Key, value []byte, cas store.CAS, ttl time.Duration,
+) (store.CAS, error) {
+	again, err := s.records.Put(ctx, key, value, store.PutOptions{CAS: cas, TTL: ttl})
+	switch {
+	case errors.Is(err, store.ErrConflict): // another write has had the same effect
+		return cas, nil
+	case err != nil: // not %w: the first write has been applied
+		return 0, fmt.Errorf("%w: the replicas may not show the write: %v", store.ErrAmbiguous, err)
+	}
+	return again, nil
+}
+
+// getFromReplicas returns a record as all its replicas have it. It returns activeErr if there is no replica, or if one
+// fails or differs.
+func (s *Store) getFromReplicas(ctx context.Context, key proto.Key, activeErr error) (store.Record, error) {
+	c, err := s.connected()
+	if err != nil {
+		return store.Record{}, activeErr
+	}
+	t := c.servers.topology()
+	var agreed *store.Record
+	for i, server := range t.chains[t.vbucket(key.Wire())][1:] {
+		if server == noServer {
+			continue
+		}
+		if !t.states[server].isUp() {
+			return store.Record{}, activeErr
+		}
+		record, err := c.servers.readReplica(ctx, key.Wire(), 1+i)
+		if err != nil || agreed != nil && !bytes.Equal(record.Value, agreed.Value) {
+			return store.Record{}, activeErr
+		}
+		agreed = &record
+	}
+	switch {
+	case agreed == nil, c.servers.topology() != t: // with a new map, the reads may have missed a replica
+		return store.Record{}, activeErr
+	case agreed.CAS == store.Absent:
+		return store.Record{}, fmt.Errorf("get %s: %w", key, store.ErrNotFound)
+	}
+	return *agreed, nil
+}
+
+// readReplica reads a document from its nth replica. A missing one has the CAS store.Absent.
+func (w *watcher) readReplica(ctx context.Context, id string, n int) (store.Record, error) {
+	record := store.Record{CAS: store.Absent}
+	done := make(chan error, 1)
+	receive := func(result *gocbcore.GetReplicaResult, err error) {
+		if err == nil {
+			record = store.Record{Value: result.Value, CAS: store.CAS(result.Cas)}
+		} else if errors.Is(err, gocbcore.ErrDocumentNotFound) {
+			err = nil
+		}
+		done <- err
+	}
+	opts := gocbcore.GetOneReplicaOptions{
+		ScopeName: w.opts.Scope, CollectionName: w.opts.Collection, Key: []byte(id), ReplicaIdx: n,
+		Deadline: time.Now().Add(w.opts.KVTimeout),
+	}
+	if _, err := w.agent.Load().GetOneReplica(opts, receive); err != nil {
+		return store.Record{}, err
+	}
+	select {
+	case err := <-done:
+		return record, err
+	case <-ctx.Done():
+		return store.Record{}, ctx.Err()
+	}
+}
