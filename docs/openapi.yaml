@@ -308,6 +308,7 @@ paths:
       summary: Revoke all of a user's sessions on all nodes
       description: Costs one write regardless of the number of sessions. Later logins are unaffected.
       parameters:
+        - $ref: "#/components/parameters/Confirm"
         - $ref: "#/components/parameters/IdempotencyKey"
       responses:
         "204":

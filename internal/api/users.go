@@ -35,6 +35,7 @@ func (c Call) revokeAll() error {
 	if err != nil {
 		return err
 	}
+	c.settle(nil)
 	c.setUnconfirmed(unconfirmed)
 	return c.noContent()
 }

@@ -1,6 +1,7 @@
 package node_test
 
 import (
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -11,6 +12,15 @@ import (
 )
 
 const newValue = `{"attributes":{"value":"new"}}`
+
+// logInOld creates a session of the user with the value "old".
+func (c *machine) logInOld(user string) (id string) {
+	s, err := c.running().sessions.Create(c.rig.t.Context(), sessiondb.Draft{
+		User: user, Attributes: map[string]sessiondb.Value{"value": sessiondb.Bytes([]byte("old"))},
+	})
+	c.rig.must(err)
+	return s.ID()
+}
 
 // servesOld reports whether a client without a version gets a session with the value "old".
 func (c *machine) servesOld(id string) bool {
@@ -36,13 +46,17 @@ func TestConfirmWaitsOnceUntilAPeerBypassesItsCache(t *testing.T) {
 			time.Sleep(300 * time.Millisecond) // the circuit breaker closes
 		},
 	}
-	requests := map[string]string{"POST /v1/sessions/ID/save?confirm": newValue, "DELETE /v1/sessions/ID?confirm": ""}
+	requests := map[string]string{
+		"POST /v1/sessions/ID/save?confirm":      newValue,
+		"DELETE /v1/sessions/ID?confirm":         "",
+		"DELETE /v1/users/NAME/sessions?confirm": "",
+	}
 	for name, begin := range faults {
 		for request, body := range requests {
 			t.Run(name+", "+request, func(t *testing.T) {
 				inRig(t, 2, func(r *rig) {
 					writer, peer := r.nodes[0], r.nodes[1]
-					ids := []string{writer.create("old"), writer.create("old"), writer.create("old")}
+					ids := []string{writer.logInOld("0"), writer.logInOld("1"), writer.logInOld("2")}
 					time.Sleep(2 * cluster.MaxLag)
 					begin(r, writer, peer)
 					limit := cluster.MaxLag + time.Second // a peer that can still send is late after a second
@@ -50,7 +64,7 @@ func TestConfirmWaitsOnceUntilAPeerBypassesItsCache(t *testing.T) {
 						peer.read(id, record.Session)
 						began := time.Now()
 						got, err := writer.running().call(r.t.Context(), defaultSite,
-							strings.Replace(request, "ID", id, 1), body)
+							strings.NewReplacer("ID", id, "NAME", strconv.Itoa(i)).Replace(request), body)
 						r.must(err)
 						if peer.servesOld(id) || len(got.unconfirmed()) > 0 {
 							r.t.Fatalf("write %d is not in effect on the peer; unconfirmed: %v", i, got.unconfirmed())
