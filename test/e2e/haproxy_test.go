@@ -15,6 +15,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -279,5 +280,52 @@ func TestHAProxyKeepsIdleWebSocketOpen(t *testing.T) {
 	_, _ = io.WriteString(conn, "x")
 	if echo, err := reader.ReadByte(); echo != 'x' || err != nil {
 		t.Errorf("echo after idling = %q, %v; want x", echo, err)
+	}
+}
+
+// TestHAProxyKeepsLogoutsApart fills all connections to the servers with one kind of request. The other must pass.
+func TestHAProxyKeepsLogoutsApart(t *testing.T) {
+	const connections = 3 * 32
+	for flood, others := range map[string][]string{
+		"/page": {
+			"POST /shop/logout", "GET /accounts/logout/", "DELETE /users/sign_out", "GET /LogOff.do",
+			"DELETE /v1/session", "DELETE /v1/sessions/1", "DELETE /v1/users/ann/sessions",
+		},
+		"/logout": {"GET /", "GET /blog/outlook", "GET /v1/session", "DELETE /v1/documents/1"},
+	} {
+		t.Run(flood[1:], func(t *testing.T) {
+			var held atomic.Int32
+			server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				switch r.URL.Path {
+				case "/app":
+					http.NotFound(w, r)
+				case flood:
+					held.Add(1)
+					<-t.Context().Done()
+				}
+			}))
+			t.Cleanup(server.Close)
+			address := server.Listener.Addr().String()
+			balancer := runHAProxy(t, "NODE1="+address, "NODE2="+address, "NODE3="+address, "NODE_MAXCONN=32")
+			send := func(request string) *bufio.Reader {
+				conn, err := net.Dial("tcp", balancer.nonsticky)
+				check(t, err)
+				t.Cleanup(func() { conn.Close() })
+				fmt.Fprintf(conn, "%s HTTP/1.1\r\nHost: example.com\r\n\r\n", request)
+				return bufio.NewReader(conn)
+			}
+			for range 2 * connections {
+				send("GET " + flood)
+			}
+			testkit.WaitFor(t, maxWait, "the flood to arrive", func() bool { return held.Load() >= connections })
+			for _, request := range others {
+				if got, err := send(request).ReadString('\n'); got != "HTTP/1.1 200 OK\r\n" {
+					t.Fatalf("%s = %q, %v, want 200", request, got, err)
+				}
+			}
+			if got := held.Load(); got != connections {
+				t.Errorf("the servers got %d requests of the flood, want %d", got, connections)
+			}
+		})
 	}
 }
