@@ -244,6 +244,20 @@ paths:
       operationId: claimEndedSessions
       security: [{ token: [write] }]
       summary: Reserve up to 32 of a listener's ended sessions for one minute
+      requestBody:
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                sessions:
+                  type: array
+                  maxItems: 1000
+                  items: { type: string }
+                  description: The IDs of the only sessions to claim, if they have ended.
+                headStart:
+                  $ref: "#/components/schemas/Duration"
+                  description: Skip the sessions that have ended less than this long ago. At most 10 minutes.
       responses:
         "200":
           description: The last state of each session.
@@ -261,7 +275,6 @@ paths:
                         receipt: { type: string }
                         session: { $ref: "#/components/schemas/Session" }
         "400": { $ref: "#/components/responses/Problem" }
-        "501": { $ref: "#/components/responses/Problem" }
         "503": { $ref: "#/components/responses/Problem" }
   /v1/listeners/{name}/claims/{receipt}:
     parameters:

@@ -163,7 +163,7 @@ func prepareRoute(r *rig, route, body string, d data, n int) func() {
 		header.Set(lockHeader, must("POST", created.Get("Location")+"/lock", "").Get(lockHeader))
 	}
 	path = strings.NewReplacer("/v1/sessions/{id}", created.Get("Location"), "{id}", "bob", "{name}", "bob",
-		"{receipt}", "00000000000001.a", "/v1/events", "/v1/events?topic=tenant").Replace(path)
+		"{receipt}", strings.Repeat("a", 27)+".1", "/v1/events", "/v1/events?topic=tenant").Replace(path)
 	if slices.Contains(adminRoutes()[route].parameters, "cursor") {
 		path += "?limit=5" // a full page at every size
 	}

@@ -1,26 +1,43 @@
 package api
 
 import (
-	"encoding/json"
+	"fmt"
 	"net/http"
+	"time"
+
+	"klatch/internal/sessiondb"
 )
 
-// claimBody is the JSON representation of a claimed session.
-type claimBody struct {
-	Receipt string          `json:"receipt"`
-	Session json.RawMessage `json:"session"`
-}
+// maxClaimBody has room for the most session IDs that a claim can name.
+const maxClaimBody = 64 << 10
 
 func (c Call) claimEnded() error {
-	claims, more, err := c.tenant.Sessions.Listeners().Claim(c.Context(), c.Request.PathValue("name"))
+	var body struct {
+		Sessions  []string `json:"sessions"`
+		HeadStart duration `json:"headStart"`
+	}
+	if c.Request.ContentLength != 0 {
+		if err := c.readLimitedJSON(&body, maxClaimBody); err != nil {
+			return err
+		}
+	}
+	c.held = c.newReservation()
+	defer c.held.Release()
+	opts := sessiondb.ClaimOptions{Sessions: body.Sessions, HeadStart: time.Duration(body.HeadStart), Memory: c.held}
+	claims, more, err := c.tenant.Sessions.Listeners().Claim(c.Context(), c.Request.PathValue("name"), opts)
 	if err != nil {
 		return err
 	}
-	bodies := make([]claimBody, 0, len(claims))
-	for _, claim := range claims {
-		bodies = append(bodies, claimBody{claim.Receipt, sessionBody{Session: claim.Session}.appendTo(nil)})
+	text := []byte(`{"claims":[`)
+	for i, claim := range claims {
+		if i > 0 {
+			text = append(text, ',')
+		}
+		text = fmt.Appendf(text, `{"receipt":"%s","session":`, claim.Receipt)
+		text = sessionBody{Session: claim.Session}.appendTo(text)
+		text[len(text)-1] = '}' // in place of the newline
 	}
-	return c.writeJSON(http.StatusOK, map[string]any{"claims": bodies, "more": more})
+	return c.writeEncoded(http.StatusOK, fmt.Appendf(text, `],"more":%t}`, more))
 }
 
 func (c Call) acknowledgeClaim() error {

@@ -1,7 +1,9 @@
 package api
 
 import (
+	"fmt"
 	"net/http"
+	"path"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -39,5 +41,37 @@ func TestListenerDeliversUnhandledEnds(t *testing.T) {
 		r.expect(http.StatusBadRequest, "POST", "/v1/sessions", `{"listener":"a/b"}`)
 		r.expect(http.StatusBadRequest, "POST", "/v1/listeners/a.b/claims", "")
 		r.expect(http.StatusBadRequest, "DELETE", "/v1/listeners/shop/claims/1", "")
+	})
+}
+
+func TestListenerGivesTheHolderAHeadStart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		expect := func(body, want string) {
+			t.Helper()
+			response := r.expect(http.StatusOK, "POST", "/v1/listeners/shop/claims", body).text
+			if got := gjson.Get(response, "claims.#.session.user").Raw; got != want {
+				t.Errorf("%s claimed %s, want %s", body, got, want)
+			}
+		}
+		held, _ := r.create(`{"idle":"5s","listener":"shop","user":"held"}`)
+		live, _ := r.create(`{"listener":"shop","user":"live"}`)
+		foreign, _ := r.create(`{"idle":"5s","listener":"other","user":"foreign"}`)
+		r.create(`{"idle":"5s","listener":"shop","user":"orphan"}`)
+		named := fmt.Sprintf(`{"sessions":[%q,%q,%q]}`, path.Base(held), path.Base(live), path.Base(foreign))
+		expect(named, `[]`)
+		time.Sleep(6 * time.Second)
+		expect(`{"sessions":[]}`, `[]`)
+		expect(`{"headStart":"15s"}`, `[]`)
+		expect(named, `["held"]`)
+		expect(named, `[]`)
+		time.Sleep(15 * time.Second)
+		expect(`{"headStart":"15s"}`, `["orphan"]`)
+		time.Sleep(50 * time.Second)
+		expect(`{"headStart":"15s"}`, `["held"]`) // it was not acknowledged
+
+		for _, body := range []string{`{"sessions":["x"]}`, `{"headStart":"never"}`, `{"headStart":"11m"}`} {
+			r.expect(http.StatusBadRequest, "POST", "/v1/listeners/shop/claims", body)
+		}
 	})
 }

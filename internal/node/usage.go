@@ -12,9 +12,12 @@ import (
 func (s *services) newMeter() *quota.Meter {
 	return quota.New(quota.Options{
 		Store: s.storage.driver, Paused: s.storage.observed.Refuses, Problems: s.problems,
-		Dead: func(key proto.Key, stored []byte) bool {
+		Class: func(key proto.Key, stored []byte) quota.Class {
 			data, err := s.storage.keys.get().Decrypt(key, stored)
-			return err == nil && s.records.Dead(key, data)
+			if err != nil {
+				return quota.ClassOf(key.Kind)
+			}
+			return s.records.Class(key, data)
 		},
 		Nodes: func() (int, bool) {
 			ready := cluster.Ready(s.publisher)

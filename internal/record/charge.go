@@ -68,13 +68,34 @@ func creation(key proto.Key, value []byte) quota.Charge {
 // Dead reports whether a record that the caller has read from the store has expired or is a tombstone. It is false for
 // a corrupt record, and for a kind without a table.
 func (e *Engine) Dead(key proto.Key, data []byte) bool {
-	t, ok := e.table(key.Kind)
-	return ok && t.dead(key, data)
+	_, dead := e.deadClass(key, data)
+	return dead
 }
 
-func (t *Table[V]) dead(key proto.Key, data []byte) bool {
+// Class returns the quota class of a record that the caller has read from the store.
+func (e *Engine) Class(key proto.Key, data []byte) quota.Class {
+	if class, dead := e.deadClass(key, data); dead {
+		return class
+	}
+	return quota.ClassOf(key.Kind)
+}
+
+func (e *Engine) deadClass(key proto.Key, data []byte) (class quota.Class, dead bool) {
+	if t, ok := e.table(key.Kind); ok {
+		return t.deadClass(key, data)
+	}
+	return 0, false
+}
+
+func (t *Table[V]) deadClass(key proto.Key, data []byte) (class quota.Class, dead bool) {
 	value, err := t.kind.Decode(key, data)
-	return err == nil && !t.live(value)
+	switch {
+	case err != nil || t.live(value):
+		return 0, false
+	case t.kind.DeadClass != nil:
+		return t.kind.DeadClass(value), true
+	}
+	return quota.Internal, true
 }
 
 // live reports whether a value is neither expired nor a tombstone.

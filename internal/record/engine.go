@@ -117,7 +117,7 @@ type anyTable interface {
 	revalidate(ctx context.Context, keys []proto.Key, read *volume) error
 	drop(proto.Key)
 	hold(proto.Unsettled)
-	dead(proto.Key, []byte) bool
+	deadClass(proto.Key, []byte) (quota.Class, bool)
 	abandonFills()
 	served(proto.Key) (proto.Version, bool)
 }
@@ -281,7 +281,6 @@ func (e *Engine) Retention(deadline time.Time, version proto.Version) time.Durat
 // use, which the cache may not count, to half of MaxBytes. A record counts with the size that it had when it was last
 // cached. Reserve waits for room like [budget.Reservation.Await]. The caller must release held.
 func (e *Engine) Reserve(ctx context.Context, held *budget.Reservation, keys ...proto.Key) error {
-	held.Budget = e.inUse
 	largest := 0
 	for _, key := range keys {
 		held.Account = key.Tenant
@@ -290,5 +289,11 @@ func (e *Engine) Reserve(ctx context.Context, held *budget.Reservation, keys ...
 	if monitor.LaneOf(ctx) == monitor.LogoutLane {
 		held.Account += "/logouts" // an account that has used up its share leaves room for others
 	}
-	return held.Await(ctx, min(largest, int(e.inUse.Limit()/2))) // any record fits alone
+	return e.ReserveBytes(ctx, held, largest)
+}
+
+// ReserveBytes is like Reserve, for records that are never cached. The caller sets held.Account.
+func (e *Engine) ReserveBytes(ctx context.Context, held *budget.Reservation, bytes int) error {
+	held.Budget = e.inUse
+	return held.Await(ctx, min(bytes, int(e.inUse.Limit()/2))) // any record fits alone
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"klatch/internal/record/corruption"
+	"klatch/internal/record/quota"
 	"klatch/proto"
 )
 
@@ -24,6 +25,8 @@ type Kind[V Value] struct {
 	// Weigh returns roughly how many bytes a value counts against its tenant's quota. It must return zero for a
 	// tombstone, so that a delete is never refused. Default: [Value.Size].
 	Weigh func(V) int
+	// DeadClass returns the quota class of a tombstone or an expired value. Default: quota.Internal.
+	DeadClass func(V) quota.Class
 	// Replicable reports whether peers could use a replica of a record. It must not block. Default: the kind is not
 	// replicated.
 	Replicable func(key proto.Key, value V) bool

@@ -67,7 +67,7 @@ func Stage[V Value](tx *Txn, t *Table[V], w Write[V]) *Staged[V] {
 	return staged
 }
 
-// Require makes the commit depend on conditions from [Unchanged], or on writes of records that belong to no table.
+// Require makes the commit depend on conditions from [Unchanged].
 func (tx *Txn) Require(conditions ...store.Change) { tx.others = append(tx.others, conditions...) }
 
 // Unchanged returns the condition that a record still has the revision base or, if base is nil, does not exist.

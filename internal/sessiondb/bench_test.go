@@ -1,11 +1,14 @@
 package sessiondb
 
 import (
+	"cmp"
 	"path/filepath"
 	"strconv"
 	"sync"
 	"sync/atomic"
 	"testing"
+
+	"golang.org/x/sync/errgroup"
 
 	"klatch/internal/record"
 	"klatch/internal/testkit/fake"
@@ -82,4 +85,41 @@ func benchSession(b testing.TB, m *Manager) *Session {
 		b.Fatal(err)
 	}
 	return s
+}
+
+// Every write is synced to disk. A visit is a creation, a login and a logout.
+func BenchmarkWithListener(b *testing.B) {
+	for _, name := range []string{"Create", "Visit"} {
+		for _, writers := range []int{1, 64} {
+			b.Run(name+"/"+strconv.Itoa(writers), func(b *testing.B) { benchListened(b, writers, name == "Visit") })
+		}
+	}
+}
+
+func benchListened(b *testing.B, writers int, visit bool) {
+	ctx := b.Context()
+	disk, err := sqlite.Open(ctx, sqlite.Options{Path: filepath.Join(b.TempDir(), "klatch.db")})
+	if err != nil {
+		b.Fatal(err)
+	}
+	b.Cleanup(func() { _ = disk.Close() })
+	m := benchManager(b, disk)
+	b.ReportAllocs()
+	b.ResetTimer()
+	var running errgroup.Group
+	running.SetLimit(writers)
+	for i := range b.N {
+		running.Go(func() error {
+			s, _ := m.Start(Draft{Attributes: map[string]Value{"y": Bytes(make([]byte, 400))}})
+			if err := cmp.Or(s.SetListener("shop"), m.Commit(ctx, s, Request{})); err != nil || !visit {
+				return err
+			}
+			_, loginErr := m.Rotate(ctx, s, Login{User: strconv.Itoa(i)})
+			_, logoutErr := m.Delete(ctx, s.ID())
+			return cmp.Or(loginErr, logoutErr)
+		})
+	}
+	if err := running.Wait(); err != nil {
+		b.Fatal(err)
+	}
 }

@@ -10,45 +10,35 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
+	"klatch/internal/budget"
+	"klatch/internal/record"
+	"klatch/internal/sessiondb/reminder"
+	"klatch/internal/storage/monitor"
 	"klatch/proto"
 	"klatch/store"
 )
 
-// A listener is a queue in the store, from which an application receives its ended sessions. Its entries are notices,
-// whose IDs sort by the time at which they are due:
-//
-//   - LISTENER/DUE.SESSION.ended holds a session's last revision. The transaction that ends the session writes it.
-//   - LISTENER/DUE.SESSION.check is a reminder to read the session, which ends it if it has expired. It stands in for
-//     the expiry timer of a node that has failed. Using a session does not move its reminder; the check does.
-//
-// Consumers drive all work, and read only the notices that are due.
 const (
-	endedSuffix = ".ended"
-	checkSuffix = ".check"
-	dueDigits   = 14 // Unix milliseconds
-
-	// noticeRetention is how long the store keeps a due notice, and an expired session that has a listener.
-	noticeRetention = 24 * time.Hour
-	// claimTimeout is how long a consumer has to acknowledge a claim.
-	claimTimeout = time.Minute
-
-	// One call of Claim handles at most maxRounds batches of notices.
-	maxRounds      = 4
-	maxNotices     = 32
-	maxNoticeBytes = 4 << 20
+	// One call of Claim returns at most maxClaims sessions, and stops once they have maxClaimBytes.
+	maxClaims     = 32
+	maxClaimBytes = 4 << 20
+	// The limits of ClaimOptions.
+	maxNamed     = 1000
+	maxHeadStart = 10 * time.Minute
+	// copies is how often a session is in memory while it is claimed: as it was read, decoded, and encoded again.
+	copies = 3
 )
 
-var (
-	listenerPattern = regexp.MustCompile(`^[\w-]{1,64}$`)
-	receiptPattern  = regexp.MustCompile(`^\d{14}\.[\w-]{1,64}$`)
+var listenerPattern = regexp.MustCompile(`^[\w-]{1,64}$`)
 
-	errBatchComplete = errors.New("the batch is complete")
-)
-
-// Listeners are the listeners of one tenant. It is a small handle that is passed by value, and safe for concurrent use.
+// Listeners are the listeners of one tenant. See rules_listener.go for how they work.
+//
+// Listeners is a small handle that is passed by value. It is safe for concurrent use.
 type Listeners struct {
 	tenant   string
-	store    store.Store
+	maxBytes int // of a session
 	sessions *sessionTable
 }
 
@@ -58,12 +48,15 @@ type Claim struct {
 	Session *Session // the last revision
 }
 
-// notice is a decoded entry of a listener.
-type notice struct {
-	store.Record
-	key     proto.Key
-	session string         // the ID
-	last    *proto.Session // nil in a reminder
+// ClaimOptions configure [Listeners.Claim].
+type ClaimOptions struct {
+	// Sessions, unless nil, are the IDs of the only sessions to claim, if they have ended. At most 1,000.
+	Sessions []string
+	// HeadStart leaves a session alone for this long after its end, so that a consumer that has it in memory can name
+	// it in Sessions first. At most 10 minutes.
+	HeadStart time.Duration
+	// Memory is extended to cover the claims and their encoding. The caller must release it. Default: no limit.
+	Memory *budget.Reservation
 }
 
 // Listener returns the name of the queue that receives the session when it ends, or "" if there is none.
@@ -83,49 +76,44 @@ func (s *Session) SetListener(name string) error {
 }
 
 // Claim returns some of a listener's ended sessions, and hides them from other calls for a minute. They are then
-// returned again, unless they were acknowledged. more is false if nothing else is due.
-//
-// It returns errors.ErrUnsupported if the store cannot list its records.
-func (l Listeners) Claim(ctx context.Context, listener string) (claims []Claim, more bool, err error) {
-	if err := checkListener(listener); err != nil {
+// returned again, unless they were acknowledged. more is false if nothing else is due. While some shards of the store
+// fail, Claim returns the sessions that it can reach.
+func (l Listeners) Claim(
+	ctx context.Context, listener string, opts ClaimOptions,
+) (claims []Claim, more bool, err error) {
+	if err := cmp.Or(checkListener(listener), opts.check()); err != nil {
 		return nil, false, err
 	}
-	for range maxRounds {
-		due, err := l.dueNotices(ctx, listener)
-		if err != nil || len(due) == 0 {
-			return nil, false, err
-		}
-		receipts := make([]string, len(due))
-		errs := make([]error, len(due))
-		var handling sync.WaitGroup
-		for i, n := range due {
-			handling.Go(func() {
-				if n.last == nil {
-					errs[i] = l.checkReminder(ctx, listener, n)
-				} else {
-					receipts[i], errs[i] = l.claimNotice(ctx, n)
-				}
-			})
-		}
-		handling.Wait()
-		for i, n := range due {
-			switch {
-			case errors.Is(errs[i], store.ErrConflict): // another consumer was first
-			case errs[i] != nil:
-				err = errs[i]
-			case n.last != nil:
-				last := &storedRevision{Value: newRevision(sessionKey(l.tenant, n.session), n.last)}
-				claims = append(claims, Claim{receipts[i], view(last)})
-			}
-		}
-		if len(claims) > 0 {
-			break // the notices that failed are still queued
-		}
-		if err != nil {
-			return nil, false, err
+	opts.Memory = cmp.Or(opts.Memory, &budget.Reservation{})
+	ctx = monitor.WithLane(ctx, monitor.BackgroundLane) // a backlog must not shed the visitors' requests
+	c := &consumer{listeners: l, listener: listener, opts: opts}
+	if opts.Sessions != nil {
+		more, err = c.claimNamed(ctx)
+	} else {
+		more, err = l.sessions.reminders.Poll(ctx, reminder.Name{Tenant: l.tenant, Listener: listener}, c)
+	}
+	if len(c.claims) > 0 {
+		return c.claims, more || c.full, nil // what has failed is still queued
+	}
+	if c.full && err == nil && c.taken == 0 {
+		err = budget.ErrExhausted
+	}
+	return nil, more || c.full, err
+}
+
+func (o ClaimOptions) check() error {
+	if o.HeadStart < 0 || o.HeadStart > maxHeadStart {
+		return fmt.Errorf("%w: a head start can be at most %s", ErrInvalid, maxHeadStart)
+	}
+	if len(o.Sessions) > maxNamed {
+		return fmt.Errorf("%w: %d sessions, at most %d are allowed", ErrInvalid, len(o.Sessions), maxNamed)
+	}
+	for i, id := range o.Sessions {
+		if !ValidID(id) {
+			return fmt.Errorf("%w: element %d of the sessions is not a session ID", ErrInvalid, i)
 		}
 	}
-	return claims, true, nil
+	return nil
 }
 
 // Acknowledge removes a claimed session from its listener. It does nothing if the session has since been acknowledged
@@ -134,87 +122,144 @@ func (l Listeners) Acknowledge(ctx context.Context, listener, receipt string) er
 	if err := checkListener(listener); err != nil {
 		return err
 	}
-	if !receiptPattern.MatchString(receipt) {
+	id, claimed, _ := strings.Cut(receipt, ".")
+	if version, err := proto.ParseVersion(claimed); err != nil || version == 0 || !ValidID(id) {
 		return fmt.Errorf("%w: %.80q is not the receipt of a claim", ErrInvalid, receipt)
 	}
-	err := l.store.Delete(ctx, noticeKey(l.tenant, listener, receipt+endedSuffix), store.Any)
+	ctx = monitor.WithLane(ctx, monitor.ReleaseLane)
+	barrier := store.NewBarrier(l.sessions.records.Store)
+	return l.inspect(ctx, id, Latest, func(entry *storedRevision) error {
+		rules := l.sessions.rules()
+		if !rules.awaits(entry.Value, listener) || entry.Value.receipt() != receipt {
+			return record.AwaitDurable(ctx, barrier) // an earlier attempt may have done the work
+		}
+		return l.release(ctx, rules.acknowledge(entry))
+	})
+}
+
+// release commits a plan that shrinks a tombstone. In a full store, it deletes the tombstone instead.
+func (l Listeners) release(ctx context.Context, p plan) error {
+	_, err := l.sessions.commit(ctx, Latest, p, false)
+	if w := p.sessions[0]; errors.Is(err, store.ErrNoSpace) {
+		err = l.sessions.table.Delete(ctx, w.Key, w.Base.CAS, nil)
+	}
 	if errors.Is(err, store.ErrNotFound) {
 		return nil
 	}
 	return err
 }
 
-// dueNotices returns a batch of the oldest due notices. It skips corrupt ones, which expire by themselves.
-func (l Listeners) dueNotices(ctx context.Context, listener string) (due []notice, err error) {
-	queue := store.Range{Prefix: noticeKey(l.tenant, listener, ""), Expect: maxNotices}
-	end := noticeKey(l.tenant, listener, noticeName(l.sessions.records.Now().Add(time.Millisecond), ""))
-	bytes := 0
-	err = store.ListRange(ctx, l.store, queue, func(key proto.Key, stored store.Record) error {
-		if key.ID >= end.ID {
-			return errBatchComplete
-		}
-		if n, ok := decodeNotice(key, stored); ok {
-			due = append(due, n)
-			bytes += len(n.Value)
-		}
-		if len(due) == maxNotices || bytes >= maxNoticeBytes {
-			return errBatchComplete
-		}
-		return nil
-	})
-	if errors.Is(err, errBatchComplete) {
-		return due, nil
+// inspect calls use with the record of a session, and again after store.ErrConflict. The Value is nil if the record is
+// missing or corrupt. The size is not known before the read, so inspect reserves memory for the largest session.
+func (l Listeners) inspect(ctx context.Context, id string, level Level, use func(*storedRevision) error) error {
+	held := budget.Reservation{Account: l.tenant + "/listeners"}
+	defer held.Release()
+	if err := l.sessions.records.ReserveBytes(ctx, &held, copies*l.maxBytes); err != nil {
+		return err
 	}
+	return record.Retry(ctx, func(Level) error { // tombstones are not cached, so any level reads the latest
+		entry, err := l.sessions.fetch(ctx, sessionKey(l.tenant, id), l.sessions.want(level))
+		switch {
+		case errors.Is(err, ErrNotFound), errors.Is(err, ErrCorrupt):
+			return use(&storedRevision{})
+		case err != nil:
+			return err
+		case entry.Value.superseded:
+			return record.ErrStale
+		}
+		return use(entry)
+	})
+}
+
+// consumer collects the results of one call of Claim. It is safe for concurrent use.
+type consumer struct {
+	listeners Listeners
+	listener  string
+	opts      ClaimOptions
+
+	mu           sync.Mutex // guards the fields below, and opts.Memory
+	claims       []Claim
+	taken, bytes int  // of the claims, including those that are in flight or have failed
+	full         bool // a session was left for lack of room
+}
+
+// Room implements reminder.Consumer.
+func (c *consumer) Room() int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.full {
+		return 0
+	}
+	return maxClaims - c.taken
+}
+
+// Check implements reminder.Consumer.
+func (c *consumer) Check(ctx context.Context, r proto.Reminder) (due proto.Version, err error) {
+	err = c.listeners.inspect(ctx, r.ID, Latest, func(entry *storedRevision) (err error) {
+		if entry, err = c.tryClaim(ctx, entry); err == nil {
+			due = c.listeners.sessions.rules().nextCheck(c.listener, r, entry.Value, c.opts.HeadStart)
+		}
+		return err
+	})
 	return due, err
 }
 
-func decodeNotice(key proto.Key, stored store.Record) (n notice, ok bool) {
-	_, name, _ := strings.Cut(key.ID, ".")
-	if id, ok := strings.CutSuffix(name, checkSuffix); ok {
-		return notice{stored, key, id, nil}, true
+// claimNamed claims those of opts.Sessions that have ended. Their reminders stay, in case they are not acknowledged.
+func (c *consumer) claimNamed(ctx context.Context) (more bool, err error) {
+	var reads errgroup.Group
+	reads.SetLimit(maxClaims)
+	for _, id := range c.opts.Sessions {
+		if c.Room() == 0 || ctx.Err() != nil {
+			return true, reads.Wait()
+		}
+		reads.Go(func() error {
+			err := c.listeners.inspect(ctx, id, record.Session, func(entry *storedRevision) error {
+				_, err := c.tryClaim(ctx, entry)
+				return err
+			})
+			if errors.Is(err, store.ErrPartial) {
+				return nil
+			}
+			return err
+		})
 	}
-	last, err := proto.DecodeSession(stored.Value)
-	return notice{stored, key, strings.TrimSuffix(name, endedSuffix), last}, err == nil
+	return false, reads.Wait()
 }
 
-// claimNotice postpones an ended session by claimTimeout. Its new name is the receipt.
-func (l Listeners) claimNotice(ctx context.Context, n notice) (receipt string, err error) {
-	now := l.sessions.records.Now()
-	receipt = noticeName(now.Add(claimTimeout), n.session)
-	ttl := max(noticeRetention-now.Sub(n.last.Version.Time()), time.Second)
-	key := noticeKey(l.tenant, n.last.Listener, receipt+endedSuffix)
-	return receipt, l.replaceNotice(ctx, n, putNotice(key, n.Value, ttl))
-}
-
-// checkReminder ends a session that has expired or was revoked, and otherwise postpones its reminder.
-func (l Listeners) checkReminder(ctx context.Context, listener string, n notice) error {
-	entry, err := l.sessions.read(ctx, sessionKey(l.tenant, n.session), Latest)
-	switch {
-	case err == nil && entry.Value.listened() && entry.Value.Listener == listener:
-		return l.replaceNotice(ctx, n, l.sessions.rules().reminder(nil, entry.Value)...)
-	case err == nil || errors.Is(err, ErrNotFound) || errors.Is(err, ErrCorrupt):
-		return l.replaceNotice(ctx, n)
+// tryClaim claims a session if it can be claimed and there is room for it. It returns the resulting record.
+func (c *consumer) tryClaim(ctx context.Context, entry *storedRevision) (*storedRevision, error) {
+	sessions := c.listeners.sessions
+	rules := sessions.rules()
+	found := entry.Value
+	if !rules.awaits(found, c.listener) || rules.now.Before(found.claimableAt(c.opts.HeadStart)) || !c.take(found) {
+		return entry, nil
 	}
-	return err
+	claimed, err := sessions.commit(ctx, Latest, rules.claim(entry), false)
+	if err != nil {
+		return nil, err
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.claims = append(c.claims, Claim{claimed.Value.receipt(), claimed.Value.lastState()})
+	return claimed, nil
 }
 
-// replaceNotice atomically deletes n and applies changes. It returns store.ErrConflict if n is gone.
-func (l Listeners) replaceNotice(ctx context.Context, n notice, changes ...store.Change) error {
-	remove := store.Change{Verb: store.Delete, Key: n.key, PutOptions: store.PutOptions{CAS: n.CAS}}
-	_, err := l.store.Transact(ctx, append(changes, remove))
-	return err
-}
-
-func putNotice(key proto.Key, value []byte, ttl time.Duration) store.Change {
-	return store.Change{Verb: store.Put, Key: key, Value: value, PutOptions: store.PutOptions{TTL: ttl}}
-}
-
-func noticeKey(tenant, listener, name string) proto.Key {
-	return proto.Key{Tenant: tenant, Kind: proto.KindNotice, ID: listener + "/" + name}
-}
-
-func noticeName(due time.Time, session string) string {
-	return fmt.Sprintf("%0*d.%s", dueDigits, due.UnixMilli(), session)
+// take makes room for a claim, and reports whether it could.
+func (c *consumer) take(ended *revision) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	bytes := c.bytes + ended.Size()
+	memory := int64(copies * bytes)
+	if c.taken == 0 {
+		memory = min(memory, c.opts.Memory.Budget.Limit()/2) // any session fits alone
+	}
+	if c.taken == maxClaims || c.bytes >= maxClaimBytes || !c.opts.Memory.Grow(int(memory)) {
+		c.full = true
+		return false
+	}
+	c.taken++
+	c.bytes = bytes
+	return true
 }
 
 func checkListener(name string) error {

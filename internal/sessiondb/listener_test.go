@@ -4,15 +4,19 @@ import (
 	"errors"
 	"maps"
 	"math/rand/v2"
-	"slices"
 	"strconv"
+	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"go.uber.org/zap"
 
+	"klatch/internal/budget"
+	"klatch/internal/record"
 	"klatch/internal/record/quota"
+	"klatch/internal/storage/monitor"
 	"klatch/internal/telemetry/health"
 	"klatch/internal/testkit/fake"
 	"klatch/proto"
@@ -39,7 +43,7 @@ func (n *nodes) createListened(draft Draft) *Session {
 // claim returns all due sessions of the listener "shop".
 func (n *nodes) claim(node int) (all []Claim) {
 	for {
-		claims, more, err := n.all[node].Listeners().Claim(n.t.Context(), "shop")
+		claims, more, err := n.all[node].Listeners().Claim(n.t.Context(), "shop", ClaimOptions{})
 		if err != nil {
 			n.t.Error(err)
 		}
@@ -108,7 +112,7 @@ func TestListenerReceivesEachEndOnce(t *testing.T) {
 				expect("while in use", nil)
 			}
 			want := map[string]string{s.ID(): step}
-			switch random.IntN(4) {
+			switch random.IntN(6) {
 			case 0:
 				n.succeed(m.Delete(ctx, s.ID()))
 			case 1:
@@ -116,6 +120,16 @@ func TestListenerReceivesEachEndOnce(t *testing.T) {
 				time.Sleep(time.Second)
 			case 2:
 				n.succeed(m.Rotate(ctx, s, Login{User: "bob"}))
+			case 3:
+				n.succeed(m.LogoutAll(ctx))
+				time.Sleep(time.Second)
+			case 4: // a password change
+				n.revokeAll(0, "ann")
+				time.Sleep(time.Second)
+				n.succeed(m.Rotate(ctx, s, Login{User: "ann", LogoutOthers: true}))
+				expect("after the revocation", want)
+				want = map[string]string{s.ID(): step}
+				n.succeed(m.Delete(ctx, s.ID()))
 			default:
 				time.Sleep(time.Until(s.LastAccess().Add(s.Idle()*11/10)) + time.Second)
 			}
@@ -131,7 +145,7 @@ func TestListenerReceivesEachEndOnce(t *testing.T) {
 
 func TestListenerRedeliversUntilAcknowledged(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
-		const sessions = 3 * maxNotices
+		const sessions = 3 * maxClaims
 		n.all[0].sessions.deadlines.Close()
 		for range sessions {
 			n.createListened(Draft{Idle: time.Minute})
@@ -163,44 +177,372 @@ func TestListenerCostsNothingUntilDue(t *testing.T) {
 		if got := n.countNotices(); got != 1 {
 			t.Errorf("got %d notices, want one reminder", got)
 		}
-		n.store.Inject(fake.Get, fake.Fail(store.ErrUnavailable))
-		n.claim(1) // fails if it reads the session
-	})
-}
-
-func TestListenerQueueCountsAgainstQuota(t *testing.T) {
-	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
-		ctx, m := t.Context(), n.all[0]
-		meter := quota.New(quota.Options{Store: n.store, Dead: m.records.Dead, Problems: health.New(zap.NewNop())})
-		defer meter.Close()
-		meter.SetLimits(proto.DefaultTenant, "default", quota.Limits{Sessions: 10_000})
-		m.records.Quotas = meter
-		stolen := n.createListened(Draft{})
-		for _, s := range []*Session{n.createListened(Draft{}), n.createListened(Draft{})} {
-			s.Set("step", Bytes(make([]byte, 10_000)))
-			n.succeed(nil, m.Commit(ctx, s, Request{}))
-			n.succeed(m.Delete(ctx, s.ID())) // even over the quota
-		}
-		time.Sleep(time.Minute)
-		s := n.create(0, nil)
-		n.succeed(nil, s.SetListener("shop"))
-		if err := m.Commit(ctx, s, Request{}); !errors.Is(err, store.ErrOverQuota) {
-			t.Errorf("setting a listener whose queue is full: %v, want ErrOverQuota", err)
-		}
-		n.store.Inject(fake.Transact, func(op *fake.Op) error {
-			if !slices.ContainsFunc(op.Changes, func(c store.Change) bool {
-				return c.Key.ID == stolen.ID() && c.CAS == store.Any
-			}) {
-				return store.ErrConflict // as if a thief kept saving, until the logout is forced
+		n.store.Inject(fake.Get, func(op *fake.Op) error {
+			if op.Key.Kind != proto.KindNotice {
+				t.Errorf("the poll reads %s, want only the queue", op.Key)
 			}
 			return op.Apply()
 		})
-		n.succeed(m.Delete(ctx, stolen.ID()))
-		n.store.Inject(fake.Transact, nil)
-		if got := len(n.consume()); got != 3 {
-			t.Errorf("received %d sessions, want 3", got)
+		n.claim(1)
+	})
+}
+
+func (n *nodes) expectEnded(when string, want map[string]string) {
+	n.t.Helper()
+	if got := n.consume(); !maps.Equal(got, want) {
+		n.t.Errorf("%s: received %v, want %v", when, got, want)
+	}
+}
+
+func withStep(step string) map[string]Value { return map[string]Value{"step": Bytes([]byte(step))} }
+
+// onQueue injects a fault into the writes of the listeners' queues.
+func (n *nodes) onQueue(fault fake.Fault) {
+	n.store.Inject(fake.Put, func(op *fake.Op) error {
+		if op.Key.Kind == proto.KindNotice {
+			return fault(op)
 		}
-		time.Sleep(2 * time.Second)
-		n.succeed(nil, m.Commit(ctx, s, Request{}))
+		return op.Apply()
+	})
+}
+
+// stopBackground leaves a node only the work of its requests, as if it crashed after each.
+func stopBackground(m *Manager) {
+	m.sessions.deadlines.Close()
+	m.sessions.cleanups.Close()
+}
+
+func TestListenerReceivesChangeOfUserUnderTheSameID(t *testing.T) {
+	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
+		s := n.createListened(Draft{User: "ann", Attributes: withStep("ann")})
+		s.Set("step", Bytes([]byte("bob")))
+		n.succeed(nil, s.SetListener("shop"))
+		n.succeed(n.all[0].SetUser(t.Context(), s, Login{User: "bob"}))
+		n.expectEnded("after the change", map[string]string{s.ID(): "ann"})
+		time.Sleep(2 * s.Idle())
+		n.expectEnded("after the expiry", map[string]string{s.ID(): "bob"})
+	})
+}
+
+func TestListenerReceivesForcedLogout(t *testing.T) {
+	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
+		s := n.createListened(Draft{})
+		n.store.Inject(fake.Put, func(op *fake.Op) error {
+			if op.Key.ID == s.ID() && op.Options.CAS != store.Any {
+				return store.ErrConflict // as if a thief kept saving
+			}
+			return op.Apply()
+		})
+		n.succeed(n.all[0].Delete(t.Context(), s.ID()))
+		n.store.Inject(fake.Put, nil)
+		n.expectEnded("after the logout", map[string]string{s.ID(): ""})
+	})
+}
+
+func TestLogoutDoesNotDependOnTheQueue(t *testing.T) {
+	for _, fault := range []fake.Fault{fake.Fail(store.ErrUnavailable), fake.Delay(20 * time.Second)} {
+		onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
+			s := n.createListened(Draft{User: "ann"})
+			n.onQueue(fault)
+			began := time.Now()
+			n.succeed(n.all[0].Rotate(t.Context(), s, Login{LogoutOthers: true}))
+			n.succeed(n.all[0].Delete(t.Context(), s.ID()))
+			if took := time.Since(began); took > 2*logoutWait {
+				t.Errorf("two logouts took %s, want at most %s", took, 2*logoutWait)
+			}
+			time.Sleep(time.Second)
+			n.store.Inject(fake.Put, nil)
+			time.Sleep(30 * time.Second)
+			n.expectEnded("after the recovery", map[string]string{s.ID(): ""})
+		})
+	}
+}
+
+func TestCreateIsNotAcknowledgedWithoutItsReminder(t *testing.T) {
+	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
+		m := n.all[0]
+		stopBackground(m)
+		draft := Draft{Secret: newSecret(), Request: "1", Idle: time.Hour}
+		n.onQueue(fake.Fail(store.ErrUnavailable))
+		for range 2 {
+			s, _ := m.Start(draft)
+			n.succeed(nil, s.SetListener("shop"))
+			if err := m.Commit(t.Context(), s, Request{}); !errors.Is(err, ErrOutcomeUnknown) {
+				t.Errorf("Commit() = %v, want ErrOutcomeUnknown", err)
+			}
+			time.Sleep(time.Second)
+		}
+		n.store.Inject(fake.Put, nil)
+		s := n.createListened(draft)
+		time.Sleep(2 * time.Hour)
+		n.expectEnded("after the expiry", map[string]string{s.ID(): ""})
+	})
+}
+
+func TestListenerConsumerReturnsAfterAWeek(t *testing.T) {
+	const day = 24 * time.Hour
+	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
+		stopBackground(n.all[0])
+		n.createListened(Draft{Idle: time.Hour}) // is dropped
+		used := n.createListened(Draft{Idle: day / 2, Absolute: Never})
+		for range 14 {
+			time.Sleep(day / 2)
+			n.succeed(n.all[0].Load(t.Context(), used.ID(), LoadOptions{}))
+		}
+		time.Sleep(day)
+		n.expectEnded("a session in use", map[string]string{used.ID(): ""})
+		unused := n.createListened(Draft{Idle: Never, Absolute: 7 * day})
+		time.Sleep(7*day + time.Hour)
+		n.expectEnded("a long session", map[string]string{unused.ID(): ""})
+	})
+}
+
+// Any operation may fail, and any write may be applied late. Nothing is repaired in the background.
+func TestListenerReceivesEveryEndUnderFaults(t *testing.T) {
+	const methods = fake.Get | fake.Put | fake.Delete | fake.Transact
+	for range 5 {
+		onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
+			for _, m := range n.all {
+				stopBackground(m)
+			}
+			n.store.Inject(methods, func(op *fake.Op) error {
+				time.Sleep(rand.N(10 * time.Millisecond))
+				switch fault := rand.IntN(20); {
+				case fault == 0:
+					return store.ErrUnavailable
+				case fault == 1:
+					time.Sleep(rand.N(3 * time.Second))
+				case fault == 2 && op.Method != fake.Get:
+					time.AfterFunc(rand.N(time.Millisecond<<rand.IntN(14)), func() { _ = op.Apply() })
+					return store.ErrAmbiguous
+				}
+				return op.Apply()
+			})
+			var running sync.WaitGroup
+			var created [100]bool
+			for i := range created {
+				running.Go(func() { created[i] = n.visitRandomly(strconv.Itoa(i)) })
+			}
+			var got deliveries
+			for _, m := range n.all {
+				running.Go(func() {
+					for range 40 {
+						got.poll(t, m)
+						time.Sleep(rand.N(time.Second))
+					}
+				})
+			}
+			running.Wait()
+			n.store.Inject(methods, nil)
+			time.Sleep(time.Hour)
+			for id, visitor := range n.consume() {
+				got.receive(t, id, visitor)
+				got.handled.Store(visitor, nil)
+			}
+			for i := range created {
+				if _, ok := got.handled.Load(strconv.Itoa(i)); created[i] && !ok {
+					t.Errorf("the end of the session of visitor %d was not delivered", i)
+				}
+			}
+		})
+	}
+}
+
+// visitRandomly creates a session, uses it, and ends or abandons it. It reports whether the creation was acknowledged.
+func (n *nodes) visitRandomly(visitor string) bool {
+	ctx := n.t.Context()
+	time.Sleep(rand.N(10 * time.Second))
+	s, _ := n.all[0].Start(Draft{Attributes: withStep(visitor), Idle: time.Second << rand.IntN(11)})
+	_ = s.SetListener("shop")
+	if n.all[rand.IntN(3)].Commit(ctx, s, Request{}) != nil {
+		return false
+	}
+	for range rand.IntN(5) {
+		time.Sleep(rand.N(5 * time.Second))
+		switch m := n.all[rand.IntN(3)]; rand.IntN(6) {
+		case 0:
+			_, _ = m.DeleteWith(ctx, s.ID(), DeleteOptions{Handled: rand.IntN(2) == 0})
+		case 1:
+			_, _ = m.Users().RevokeAll(ctx, visitor)
+		case 2, 3:
+			_, _ = m.Rotate(ctx, s, Login{User: visitor})
+		default:
+			_ = s.SetTimeouts(time.Second<<rand.IntN(11), 0)
+			_ = m.Commit(ctx, s, Request{})
+		}
+	}
+	return true
+}
+
+// deliveries are what the consumers have received.
+type deliveries struct {
+	claimed      sync.Map // the time of the last claim, by session ID
+	acknowledged sync.Map // session IDs
+	handled      sync.Map // visitors
+}
+
+func (d *deliveries) receive(t *testing.T, id, visitor string) {
+	_, acknowledged := d.acknowledged.Load(id)
+	last, again := d.claimed.Swap(id, time.Now())
+	if acknowledged || again && time.Since(last.(time.Time)) < claimTimeout/2 { // a response may take a while
+		t.Errorf("the session of visitor %s was delivered twice", visitor)
+	}
+}
+
+// poll makes one call of Claim, and loses a quarter of the results.
+func (d *deliveries) poll(t *testing.T, m *Manager) {
+	claims, _, _ := m.Listeners().Claim(t.Context(), "shop", ClaimOptions{})
+	for _, c := range claims {
+		visitor, _ := c.Session.Get("step")
+		d.receive(t, c.Session.ID(), string(visitor.Data))
+		if rand.IntN(4) == 0 {
+			continue
+		}
+		d.handled.Store(string(visitor.Data), nil)
+		if m.Listeners().Acknowledge(t.Context(), "shop", c.Receipt) == nil {
+			d.acknowledged.Store(c.Session.ID(), nil)
+		}
+	}
+}
+
+// limit gives the first node a quota for sessions. The caller must close its meter.
+func (n *nodes) limit(bytes int64) *health.Problems {
+	m, problems := n.all[0], health.New(zap.NewNop())
+	m.records.Quotas = quota.New(quota.Options{Store: n.store, Class: m.records.Class, Problems: problems})
+	m.records.Quotas.SetTrimmer(m.trim)
+	m.records.Quotas.SetLimits(proto.DefaultTenant, "default", quota.Limits{Sessions: bytes})
+	return problems
+}
+
+func (n *nodes) expectStored(kind proto.Kind, limit int) {
+	n.t.Helper()
+	bytes := 0
+	prefix := proto.Key{Tenant: proto.DefaultTenant, Kind: kind}
+	n.succeed(nil, store.List(n.t.Context(), n.store, prefix, func(_ proto.Key, r store.Record) error {
+		bytes += len(r.Value)
+		return nil
+	}))
+	if bytes > limit {
+		n.t.Fatalf("the %s records have %d bytes, want at most %d", kind, bytes, limit)
+	}
+}
+
+func TestListenerWithoutConsumerLosesTheOldest(t *testing.T) {
+	const limit, sessions = 20_000, 500
+	for _, end := range []string{"logout", "expiry", "expiry without a timer"} {
+		onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
+			m, problems := n.all[0], n.limit(limit)
+			defer m.records.Quotas.Close()
+			if end == "expiry without a timer" {
+				stopBackground(m)
+			}
+			var ids []string
+			for range sessions {
+				s := n.createListened(Draft{Idle: time.Second, Attributes: withStep(strings.Repeat("x", 500))})
+				if end == "logout" {
+					n.succeed(m.Delete(t.Context(), s.ID()))
+				}
+				ids = append(ids, s.ID())
+				time.Sleep(5 * time.Second)
+			}
+			if !problems.Has(health.QuotaFull) {
+				t.Errorf("%s: no warning, want quota-full", end)
+			}
+			time.Sleep(3 * ttlSlack)
+			n.expectStored(proto.KindSession, limit)
+			n.expectStored(proto.KindNotice, limit)
+			got := n.consume()
+			for _, id := range ids[sessions-max(len(got), 20):] {
+				if got[id] == "" {
+					t.Fatalf("%s: received %d sessions, want the newest, and at least 20", end, len(got))
+				}
+			}
+		})
+	}
+}
+
+func TestRevokedSessionsStayWithinTheQuota(t *testing.T) {
+	const limit = 1 << 20
+	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
+		m := n.all[0]
+		n.limit(limit)
+		defer m.records.Quotas.Close()
+		for range 30 {
+			n.succeed(m.Create(t.Context(), Draft{User: "ann", Attributes: withStep(strings.Repeat("x", 400_000))}))
+			n.revokeAll(0, "ann")
+			time.Sleep(1100 * time.Millisecond)
+			n.expectStored(proto.KindSession, limit)
+		}
+	})
+}
+
+func TestConcurrentClaimsStayWithinTheMemoryBudget(t *testing.T) {
+	const sessions, size, memory = 30, 900_000, 16 << 20
+	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
+		var ids []string
+		for i := range sessions {
+			ids = append(ids, n.createListened(Draft{Attributes: withStep(strings.Repeat("x", size))}).ID())
+			n.succeed(n.all[0].Delete(t.Context(), ids[i]))
+		}
+		records := record.New(record.Options{
+			Store: n.store, Publisher: fake.Publisher{}, Node: "small", Writer: 9, MaxBytes: 2 * memory,
+		})
+		defer records.Close()
+		m, err := New(Options{Records: records})
+		n.succeed(m, err)
+		defer m.Close()
+		var reading, responding, received atomic.Int64
+		hold := func(what string, held *atomic.Int64, count int64, d time.Duration) {
+			if got := held.Add(count); got*size*copies > memory {
+				t.Errorf("%d sessions are in %s, want no more than fit into %d bytes", got, what, memory)
+			}
+			time.Sleep(d)
+			held.Add(-count)
+		}
+		n.store.Inject(fake.Get, func(op *fake.Op) error {
+			if op.Key.Kind == proto.KindSession {
+				hold("reads", &reading, 1, 50*time.Millisecond)
+			}
+			return op.Apply()
+		})
+		buffers := budget.New(memory)
+		var consumers sync.WaitGroup
+		for i := range 100 {
+			consumers.Go(func() {
+				opts := ClaimOptions{Memory: &budget.Reservation{Budget: buffers}}
+				if i < 3 {
+					opts.Sessions = ids
+				}
+				for end := time.Now().Add(claimTimeout); received.Load() < sessions && time.Now().Before(end); {
+					claims, _, _ := m.Listeners().Claim(t.Context(), "shop", opts)
+					received.Add(int64(len(claims)))
+					hold("responses", &responding, int64(len(claims)), time.Second)
+					opts.Memory.Release()
+				}
+			})
+		}
+		consumers.Wait()
+		if got := received.Load(); got != sessions {
+			t.Errorf("received %d sessions, want %d", got, sessions)
+		}
+	})
+}
+
+func TestClaimGoesThroughTheCircuitBreaker(t *testing.T) {
+	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
+		n.store.Inject(fake.Get, func(op *fake.Op) error {
+			if op.Key.Kind == proto.KindNotice {
+				t.Error("the poll has reached the store, want it to fail fast")
+			}
+			return store.ErrUnavailable
+		})
+		observed := monitor.New(monitor.Options{Store: n.store, Probe: proto.NodeKey("t", "probe")})
+		defer observed.Close()
+		n.all[0].records.Store = observed
+		time.Sleep(10 * time.Second)
+		_, _, err := n.all[0].Listeners().Claim(t.Context(), "shop", ClaimOptions{})
+		if !errors.Is(err, store.ErrUnavailable) {
+			t.Errorf("Claim() = %v, want ErrUnavailable", err)
+		}
 	})
 }

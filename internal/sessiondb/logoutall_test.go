@@ -162,8 +162,12 @@ func TestLogoutAllNotifiesListenersAndLeavesNoRecords(t *testing.T) {
 		}
 		n.succeed(n.all[0].LogoutAll(t.Context()))
 		synctest.Wait()
-		if claims, _, err := n.all[2].Listeners().Claim(t.Context(), "app"); err != nil || len(claims) != sessions {
+		claims, _, err := n.all[2].Listeners().Claim(t.Context(), "app", ClaimOptions{})
+		if err != nil || len(claims) != sessions {
 			t.Errorf("Claim() = %d sessions, %v, want %d", len(claims), err, sessions)
+		}
+		for _, c := range claims {
+			n.succeed(nil, n.all[2].Listeners().Acknowledge(t.Context(), "app", c.Receipt))
 		}
 		time.Sleep(time.Hour)
 		if got := n.count(proto.KindSession) + n.count(proto.KindUser); got != 0 {

@@ -70,8 +70,9 @@ func New(opts Options) (*Manager, error) {
 		opts: opts, records: opts.Records, locks: newLockTable(opts.Records, opts.Gone),
 	}, proto.DefaultTenant, opts.Settings.withDefaults()}
 	m.sessions = newSessionTable(m.records, tableOptions{
-		locks: m.locks, replicates: m.replicates, notified: m.onNotification,
+		locks: m.locks, writable: opts.Writable, replicates: m.replicates, notified: m.onNotification,
 	})
+	m.records.Quotas.SetTrimmer(m.trim)
 	return m, nil
 }
 
@@ -107,7 +108,7 @@ func (m *Manager) Locker() Locker { return Locker{m.locks, m.tenant, &m.settings
 func (m *Manager) Users() UserIndex { return UserIndex{m.tenant, m.sessions, m.sessions.users} }
 
 // Listeners returns the tenant's listeners.
-func (m *Manager) Listeners() Listeners { return Listeners{m.tenant, m.records.Store, m.sessions} }
+func (m *Manager) Listeners() Listeners { return Listeners{m.tenant, m.settings.MaxBytes, m.sessions} }
 
 // replicates reports whether the records of key's tenant are of use to peers. With sticky routing, they are only after
 // a failover.

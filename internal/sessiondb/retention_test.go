@@ -135,7 +135,7 @@ func TestRevokeAllOfUnknownUsersStoresNothing(t *testing.T) {
 func TestUserRecordsAreCharged(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		m := n.all[0]
-		m.records.Quotas = quota.New(quota.Options{Store: n.store, Dead: m.records.Dead})
+		m.records.Quotas = quota.New(quota.Options{Store: n.store, Class: m.records.Class})
 		defer m.records.Quotas.Close()
 		m.records.Quotas.SetLimits(m.tenant, m.tenant, quota.Limits{Sessions: 8 << 10})
 		ann := n.login(0, "ann", "")

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"klatch/internal/record"
+	"klatch/internal/record/quota"
 	"klatch/proto"
 )
 
@@ -71,6 +72,22 @@ func (r *revision) weight() int {
 		return 0
 	}
 	return r.Size()
+}
+
+// retained returns roughly how many bytes a tombstone counts as quota.Ended. It is zero for other records.
+func (r *revision) retained() int64 {
+	if !r.isTombstone() || r.Notice == nil && r.Attributes.Len() == 0 {
+		return 0
+	}
+	return int64(r.Size())
+}
+
+// deadClass returns the quota class of a tombstone or an expired record.
+func (r *revision) deadClass() quota.Class {
+	if r.listened() || r.retained() > 0 {
+		return quota.Ended
+	}
+	return quota.Internal
 }
 
 func (r *revision) isTombstone() bool { return r.End != nil && r.End.Deleted }

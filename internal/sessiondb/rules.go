@@ -54,8 +54,9 @@ type snapshot struct {
 type plan struct {
 	sessions []revisionWrite // the first is the result
 	users    []userWrite
-	notices  []store.Change // for the listeners
-	logsOut  bool           // no quota may refuse the writes
+	logsOut  bool // no quota may refuse the writes
+
+	reminders []reminderWrite // not part of the atomic commit; see withReminders
 
 	unchanged *storedRevision // the result if there is nothing to write
 	repeated  bool            // an earlier attempt of the same request has done the work
@@ -73,7 +74,16 @@ type plan struct {
 // put adds a write of a session record to p.
 func (r commonRules) put(p *plan, w revisionWrite) {
 	p.sessions = append(p.sessions, w)
-	p.notices = append(p.notices, r.reminder(w.Base, w.Value)...)
+	if r.needsReminder(w.Base, w.Value) {
+		p.reminders = append(p.reminders, r.reminderOf(w.Value))
+	}
+}
+
+// replace returns the quiet plan that only replaces base with next.
+func (r commonRules) replace(base *storedRevision, next *proto.Session, notifications ...proto.Notification) plan {
+	p := plan{quiet: true}
+	r.put(&p, r.newWrite(base.Value.key, base, next, notifications...))
+	return p
 }
 
 // confirm has the peers confirm that they have received what p publishes about key. That also sends it.
@@ -82,14 +92,19 @@ func (r commonRules) confirm(p *plan, key proto.Key) {
 	p.quiet = true
 }
 
-// newWrite returns the write that replaces base, which may be nil, with rec.
+// newWrite returns the write that replaces base, which may be nil, with rec. It sets rec.RemindedUntil.
 func (r commonRules) newWrite(
 	key proto.Key, base *storedRevision, rec *proto.Session, notifications ...proto.Notification,
 ) revisionWrite {
 	next := newRevision(key, rec)
+	needed := durability(base, rec)
+	if r.needsReminder(base, next) {
+		rec.RemindedUntil = r.reminderLife(next)
+		needed = store.Durable // the reminder of base becomes obsolete
+	}
 	return revisionWrite{
 		Key: key, Base: base, Value: next, Encoded: rec.Encode(), Notifications: notifications,
-		TTL: r.ttl(next), Durability: durability(base, rec),
+		TTL: r.ttl(next), Durability: needed,
 	}
 }
 
@@ -123,6 +138,9 @@ func (r commonRules) ttl(rev *revision) time.Duration {
 	}
 	if rev.listened() {
 		deadline = deadline.Add(noticeRetention)
+	}
+	if rev.Notice != nil {
+		deadline = later(deadline, rev.noticeDeadline())
 	}
 	return max(deadline.Sub(r.now), 0) + ttlSlack
 }

@@ -1,7 +1,6 @@
 package sessiondb
 
 import (
-	"cmp"
 	"time"
 
 	"klatch/proto"
@@ -11,8 +10,8 @@ import (
 // This file holds the rules for the end of a session.
 //
 // A session that ends leaves a tombstone. It keeps a repeated create from resurrecting the session, and tells a request
-// that loads late whether the session existed when that request began. Tombstones are not cached, and count against no
-// quota.
+// that loads late whether the session existed when that request began. Tombstones are not cached, and no quota refuses
+// them. Those that keep the state of their session count as quota.Ended, and lose it if that is over its limit.
 
 // retryWindow is how long a client may repeat a create or a login for which it has supplied the secret.
 const retryWindow = 10 * time.Minute
@@ -40,12 +39,12 @@ func (r commonRules) delete(read snapshot, d deletion) (plan, error) {
 		target = &storedRevision{Value: target.Value, CAS: store.Any}
 	}
 	p := plan{quiet: true} // the caller has the peers confirm
-	due := r.now
-	if d.Handled && target.Value.listened() {
-		due = due.Add(claimTimeout)
-		p.receipt = noticeName(due, target.Value.key.ID)
+	tombstone := r.tombstone(target.Value)
+	if d.Handled && tombstone.Notice != nil {
+		tombstone.Notice.Claimed = r.clock.Next(0)
+		p.receipt = newRevision(target.Value.key, tombstone).receipt()
 	}
-	r.end(&p, target, r.tombstone(target.Value), proto.Destroyed, due)
+	r.end(&p, target, tombstone, proto.Destroyed)
 	return p, nil
 }
 
@@ -73,15 +72,13 @@ func (r commonRules) reap(entry *storedRevision, revoker *userRecord, epoch prot
 		// The request that revoked the session may log in again, as after a password change.
 		tombstone.TenantEpoch = last.TenantEpoch
 		tombstone.User = last.User
-		tombstone.Attributes = last.Attributes
-		tombstone.Idle, tombstone.Absolute = last.Idle, last.Absolute
-		tombstone.Listener = last.Listener
+		keepState(tombstone, last)
 	case !loggedOut || expiredBefore(epoch):
 		cause = proto.Expired
 		end.At = expiredAt
 	}
 	p.quiet = true // the peers already reject the session
-	r.end(&p, entry, tombstone, cause, r.now)
+	r.end(&p, entry, tombstone, cause)
 	return p, cause
 }
 
@@ -98,44 +95,30 @@ func (r commonRules) tombstone(last *revision) *proto.Session {
 		tombstone.Grace = last.Grace
 	}
 	end.Deleted = true
+	if last.listened() {
+		keepState(tombstone, last)
+		tombstone.Route = last.Route
+		tombstone.Notice = &proto.Notice{Session: last.key.ID, User: last.User, Queued: end.At}
+	}
 	return tombstone
 }
 
-// end replaces entry with a tombstone, and queues the session for its listener at the time due. Every session ends
-// here, unless the store is full or expires it first.
-func (r commonRules) end(p *plan, entry *storedRevision, tombstone *proto.Session, cause proto.Cause, due time.Time) {
+// keepState makes a tombstone keep what a listener or a login needs of its session.
+func keepState(tombstone *proto.Session, last *revision) {
+	tombstone.Attributes = last.Attributes
+	tombstone.Idle, tombstone.Absolute = last.Idle, last.Absolute
+	tombstone.Listener = last.Listener
+}
+
+// end replaces entry with a tombstone. Every session ends here, unless the store is full or expires it first.
+func (r commonRules) end(p *plan, entry *storedRevision, tombstone *proto.Session, cause proto.Cause) {
 	r.stamp(tombstone)
-	r.put(p, r.newWrite(entry.Value.key, entry, tombstone, entry.Value.endEvent(cause)))
-	p.notices = append(p.notices, r.endNotice(entry, due)...)
+	write := r.newWrite(entry.Value.key, entry, tombstone, entry.Value.endEvent(cause))
+	r.put(p, write)
+	alreadyDue := cause == proto.Expired && entry.Value.RemindedUntil != 0
+	if tombstone.Notice != nil && !alreadyDue {
+		early := r.reminderOf(write.Value)
+		early.optional = true
+		p.reminders = append(p.reminders, early)
+	}
 }
-
-// reminder returns the change, if any, that must be committed with the write of next over base, which may be nil.
-func (r commonRules) reminder(base *storedRevision, next *revision) []store.Change {
-	if !next.listened() {
-		return nil
-	}
-	if base != nil && base.Value.Listener == next.Listener &&
-		!shorter(next.idle(), base.Value.idle()) && !shorter(next.Absolute, base.Value.Absolute) {
-		return nil // the existing reminder is early enough
-	}
-	wait := noticeRetention // at most, so that a reminder does not long outlive its session
-	if deadline, ok := next.deadline(); ok {
-		wait = min(wait, max(deadline.Sub(r.now), time.Millisecond))
-	}
-	name := noticeName(r.now.Add(wait), next.key.ID) + checkSuffix
-	return []store.Change{putNotice(noticeKey(next.key.Tenant, next.Listener, name), []byte{0}, wait+noticeRetention)}
-}
-
-// endNotice returns the change, if any, that must be committed with the end of a session.
-func (r commonRules) endNotice(last *storedRevision, due time.Time) []store.Change {
-	ended := last.Value
-	if !ended.listened() {
-		return nil
-	}
-	name := noticeName(due, ended.key.ID) + endedSuffix
-	encoded := r.nextRecord(last).Encode() // its version records when the session ended
-	return []store.Change{putNotice(noticeKey(ended.key.Tenant, ended.Listener, name), encoded, noticeRetention)}
-}
-
-// shorter compares two stored timeouts, of which zero means none.
-func shorter(a, b time.Duration) bool { return cmp.Or(a, maxTimeout) < cmp.Or(b, maxTimeout) }

@@ -116,7 +116,7 @@ func (r rules) transition(read snapshot, t *transition) (plan, error) {
 		r.retire(&p, old, next, t)
 	}
 	if t.inPlace && startsOver {
-		p.notices = append(p.notices, r.endNotice(base, r.now)...)
+		r.endInPlace(&p, base.Value, t.nonce)
 	}
 	if previous := read.previousUser; previous != nil {
 		if user := unlist(previous.Value, t.view.id); user != nil {
@@ -137,6 +137,9 @@ func (r rules) repeatTransition(read snapshot, t *transition) (plan, error) {
 	p.startsOver = len(read.chain) > 0 && read.chain[0].Value.isTombstone()
 	if t.oldID() != "" { // that attempt may have failed before it published its invalidations
 		r.confirm(&p, sessionKey(t.key.Tenant, t.oldID()))
+	}
+	if taken.listened() { // or before its reminder was durable
+		p.reminders = append(p.reminders, r.reminderOf(taken))
 	}
 	if t.LogoutOthers {
 		r.confirm(&p, taken.userKey())
@@ -172,6 +175,7 @@ func inherit(read snapshot, t *transition) (next *proto.Session, startsOver bool
 		}
 	case old.live(), revoked && early && t.User != "":
 		next.End = nil
+		next.Notice = nil
 	case early && t.User == "": // the user is among the values, which are gone
 		return nil, false, own.gone()
 	default:
@@ -294,8 +298,8 @@ func (r rules) retire(p *plan, old chain, next *proto.Session, t *transition) {
 	retired := r.nextRecord(entry)
 	retired.End = end
 	retired.Lease = nil
-	if p.logsOut && next.Grace == nil { // no request can read them, and no quota would limit their duplicates
-		retired.Attributes = proto.Attributes{}
+	if p.logsOut && next.Grace == nil && own.Notice == nil {
+		retired.Attributes = proto.Attributes{} // no request can read them, and no quota would limit their duplicates
 	}
 	if len(old) > 1 {
 		p.lockedID = old.last().Value.key.ID
@@ -305,7 +309,7 @@ func (r rules) retire(p *plan, old chain, next *proto.Session, t *transition) {
 		end.Deleted = true
 		tombstone := r.tombstone(own)
 		tombstone.End = end
-		r.end(p, entry, tombstone, proto.Destroyed, r.now)
+		r.end(p, entry, tombstone, proto.Destroyed)
 	case t.isCurrent(old):
 		r.put(p, r.newWrite(own.key, entry, retired, proto.Event{
 			Key: own.key, Cause: proto.Rotated, Version: retired.Version, Previous: own.Changed, User: own.User,
@@ -321,7 +325,7 @@ func (r rules) retire(p *plan, old chain, next *proto.Session, t *transition) {
 		if t.view.accessTo(own) != mayRead {
 			entry = old.last()
 		}
-		r.end(p, entry, r.tombstone(entry.Value), proto.Destroyed, r.now)
+		r.end(p, entry, r.tombstone(entry.Value), proto.Destroyed)
 	default:
 		return
 	}

@@ -10,16 +10,18 @@ import (
 
 	"klatch/internal/clock"
 	"klatch/internal/record"
+	"klatch/internal/sessiondb/reminder"
 	"klatch/proto"
 	"klatch/store"
 )
 
 // sessionTable reads and writes the session records of all tenants on one node. It is safe for concurrent use.
 type sessionTable struct {
-	records *record.Engine
-	table   *record.Table[*revision]
-	users   *userTable
-	epochs  *epochTable
+	records   *record.Engine
+	table     *record.Table[*revision]
+	users     *userTable
+	epochs    *epochTable
+	reminders *reminder.Queues
 
 	// What follows the fate of each record.
 	locks     lockObserver
@@ -44,6 +46,7 @@ type lockObserver interface {
 // tableOptions connect a sessionTable to its users. All fields are required.
 type tableOptions struct {
 	locks      lockObserver
+	writable   func(proto.Key) error                  // see Options.Writable
 	replicates func(proto.Key) bool                   // whether peers could use a replica of the record
 	notified   func(proto.Sender, proto.Notification) // called last for each notification about a session
 }
@@ -54,8 +57,10 @@ func newSessionTable(records *record.Engine, opts tableOptions) *sessionTable {
 	t.touches = &touches{sessions: t, writers: newPool()}
 	t.users = newUserTable(records, opts.replicates, t.watches.wake)
 	t.epochs = newEpochTable(records, t.watches.wake)
+	t.reminders = reminder.New(records, opts.writable)
 	t.table = record.NewTable(records, record.Kind[*revision]{
 		ID: proto.KindSession, Decode: decode, Corrupt: t.corruptSession, Weigh: (*revision).weight,
+		DeadClass:  (*revision).deadClass,
 		Replicable: func(key proto.Key, r *revision) bool { return !r.isTombstone() && opts.replicates(key) },
 		OnNotification: func(from proto.Sender, notification proto.Notification) {
 			t.onNotification(notification)
@@ -71,6 +76,7 @@ func (t *sessionTable) close() error {
 	t.deadlines.Close()
 	t.cleanups.Close()
 	t.epochs.prefetches.Close()
+	defer t.reminders.Close() // a touch may need a reminder
 	return t.touches.close()
 }
 

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"klatch/internal/record"
+	"klatch/internal/record/quota"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -48,6 +49,9 @@ func (t *sessionTable) run(
 		case refusal == nil: // an earlier attempt with an unknown outcome may have done the work
 			result = p.unchanged
 			err = record.AwaitDurable(ctx, barrier)
+			for _, w := range p.reminders {
+				err = cmp.Or(err, t.awaitForCreated(ctx, w, t.remind(w)))
+			}
 		}
 		return err
 	})
@@ -61,6 +65,19 @@ func (t *sessionTable) run(
 // current. level is that of its reads. If once is set, commit includes the idempotency record of the operation in ctx.
 // A single write costs no more than a put.
 func (t *sessionTable) commit(ctx context.Context, level Level, p plan, once bool) (*storedRevision, error) {
+	var result *storedRevision
+	err := t.withReminders(ctx, p, once, func() (err error) {
+		result, err = t.commitRecords(ctx, level, p, once)
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	return result, nil
+}
+
+// commitRecords is commit without the reminders.
+func (t *sessionTable) commitRecords(ctx context.Context, level Level, p plan, once bool) (*storedRevision, error) {
 	loginUsers := len(p.users)
 	if err := t.relist(ctx, &p); err != nil {
 		return nil, err
@@ -74,7 +91,6 @@ func (t *sessionTable) commit(ctx context.Context, level Level, p plan, once boo
 			first = cmp.Or(first, record.Stage(tx, t.table, w))
 		}
 		t.users.stage(tx, p.users[loginUsers:])
-		tx.Require(p.notices...)
 		switch {
 		case !once:
 			return nil
@@ -126,11 +142,12 @@ func (t *sessionTable) rewrite(
 		return nil, record.ErrStale
 	}
 	_, invalidates := notification.(proto.Invalidate)
-	write := t.rules().newWrite(base.Value.key, base, next, notification)
-	return t.commit(ctx, Latest, plan{sessions: []revisionWrite{write}, quiet: !invalidates}, false)
+	p := t.rules().replace(base, next, notification)
+	p.quiet = !invalidates
+	return t.commit(ctx, Latest, p, false)
 }
 
-// afterWrite updates the lock queues, watches, expiry timers and the user's list after a write that returned err.
+// afterWrite updates the lock queues, watches, expiry timers, quota and user's list after a write that returned err.
 func (t *sessionTable) afterWrite(w revisionWrite, err error) {
 	next := w.Value
 	switch {
@@ -144,6 +161,11 @@ func (t *sessionTable) afterWrite(w revisionWrite, err error) {
 		return
 	case next.End != nil:
 		t.ended(w.Key)
+		if w.Base == nil {
+			t.records.Quotas.Count(w.Key.Tenant, quota.Ended, next.retained())
+			return
+		}
+		t.records.Quotas.Count(w.Key.Tenant, quota.Ended, next.retained()-w.Base.Value.retained())
 		if next.isTombstone() && next.User == "" { // a revocation has already emptied the list
 			t.unlistLater(w.Base.Value)
 		}

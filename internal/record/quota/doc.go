@@ -17,6 +17,9 @@
 // A cache's owner measures it by reading all records, and evicts some in the same pass. Other kinds are
 // extrapolated from a sample, except for documents with a quota.
 //
+// What a logout writes is never refused, and never waits. Its classes are trimmed in the background instead: see
+// [Trimmer].
+//
 // # The reserve
 //
 // Quotas do not protect a store that is smaller than their sum, or that keeps old revisions. So if the store reports

@@ -160,6 +160,7 @@ func (m *Meter) run(a *account, g *gauge, need int64) error {
 			used.measured.Store(usage[c])
 			used.written.Add(-seen[c])
 			used.overlap.Store(max(0, used.committed.Add(-seen[c])))
+			m.trimIfNeeded(a, c)
 		}
 	}
 	g.exhausted.Store(usage[Cache]+need > limits.Cache)
@@ -195,8 +196,8 @@ func (m *Meter) size(ctx context.Context, prefix proto.Key, exact bool) (usage U
 	var records int64
 	err = scanner.Each(ctx, m.opts.Store, prefix, func(key proto.Key, r store.Record) error {
 		class := ClassOf(key.Kind)
-		if class != Internal && m.opts.Dead(key, r.Value) {
-			class = Internal
+		if class != Internal {
+			class = m.opts.Class(key, r.Value)
 		}
 		usage[class] += RecordBytes(key, r.Value)
 		records++

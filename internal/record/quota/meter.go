@@ -18,9 +18,9 @@ type Options struct {
 	// Store is the store to measure. Unless it is a [store.Counter] and a [store.Lister], no limit applies. None
 	// does either while they return errors.ErrUnsupported.
 	Store store.Store
-	// Dead reports whether a stored record outside the cache has expired or is a tombstone. Such a record counts as
-	// Internal. Default: never.
-	Dead func(key proto.Key, stored []byte) bool
+	// Class returns the class of a stored record outside the cache. That of a tombstone or an expired record is not
+	// the class of its kind. Default: [ClassOf] its kind.
+	Class func(key proto.Key, stored []byte) Class
 	// Nodes returns the number of nodes that may write, and whether this is the one that measures idle tenants.
 	// Default: one node.
 	Nodes func() (count int, first bool)
@@ -48,8 +48,10 @@ type Meter struct {
 	scans      bool                // the store is a [store.Scanner]
 	kinds      [classes]proto.Kind // the results of Class.Kind
 	reclaimer  atomic.Pointer[Reclaimer]
+	trimmer    atomic.Pointer[Trimmer]
 	accounts   sync.Map      // *account by tenant
 	slots      chan struct{} // semaphore for measurements
+	trimSlots  chan struct{} // semaphore for the trimmer
 
 	unsupported atomic.Bool // the last measurement returned errors.ErrUnsupported
 	nodes       atomic.Int64
@@ -74,10 +76,11 @@ func New(opts Options) *Meter {
 	if opts.Paused == nil {
 		opts.Paused = func() bool { return false }
 	}
-	if opts.Dead == nil {
-		opts.Dead = func(proto.Key, []byte) bool { return false }
+	if opts.Class == nil {
+		opts.Class = func(key proto.Key, _ []byte) Class { return ClassOf(key.Kind) }
 	}
 	m := &Meter{opts: opts, scans: store.Scans(opts.Store), slots: make(chan struct{}, maxMeasuring)}
+	m.trimSlots = make(chan struct{}, maxMeasuring)
 	for c := range classes {
 		m.kinds[c] = c.Kind()
 	}
@@ -110,6 +113,7 @@ type account struct {
 	limits       atomic.Pointer[Limits]
 	counters     [classes]counter      // unused for Internal
 	gauges       map[proto.Kind]*gauge // immutable
+	dropped      atomic.Int64          // when Ended was last trimmed, in Unix seconds
 }
 
 // counter is the usage of one class, in bytes. Writes are counted only if the class has a limit.
@@ -118,6 +122,7 @@ type counter struct {
 	written   atomic.Int64 // net growth by this node's writes that it may have missed, including those in flight
 	committed atomic.Int64 // the part of written that the next measurement is sure to see
 	overlap   atomic.Int64 // the part of written that was committed during the last one, and so may count twice
+	trimming  atomic.Bool
 }
 
 // own returns the usage if no peer has written since the last measurement.
@@ -245,7 +250,7 @@ func (m *Meter) Settle(committed bool, charges ...Charge) {
 		switch {
 		case c.New == c.Old || limits.Of(c.Class) == 0:
 		case committed:
-			a.counters[c.Class].committed.Add(c.New - c.Old)
+			m.commit(a, c.Class, c.New-c.Old)
 		default:
 			a.counters[c.Class].written.Add(c.Old - c.New)
 		}

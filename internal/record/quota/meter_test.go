@@ -112,8 +112,8 @@ func TestMeterAtQuotaAdmitsDeletesAndSessionUpdates(t *testing.T) {
 				old, new int64
 				refused  bool
 			}{
-				{0, 100, class != Internal},
-				{100, 200, class == Documents || class == Cache || class == Idempotency || class == Notices},
+				{0, 100, class != Internal && class != Notices && class != Ended},
+				{100, 200, class == Documents || class == Cache || class == Idempotency},
 				{100, 100, false}, {100, 0, false}, {0, 0, false},
 			} {
 				err := all[0].Admit(t.Context(), change(class, c.old, c.new))
@@ -149,13 +149,13 @@ func TestNoKindCanStopSessions(t *testing.T) {
 	// The kinds that are never refused, and what bounds them instead.
 	bounded := map[proto.Kind]string{
 		proto.KindEpoch: "one per tenant", proto.KindPurges: "a few per tenant",
-		proto.KindQuarantine: "one per corrupt record", proto.KindNotice: "a few per session that was admitted",
+		proto.KindQuarantine: "one per corrupt record", proto.KindNotice: "the trimmer",
 	}
 	for kind := range proto.TenantKinds {
 		floods := []Class{ClassOf(kind)}
 		if kind == Cache.Kind() {
 			floods = []Class{Cache, CacheSessions}
-		} else if floods[0] == Internal {
+		} else if floods[0] == Internal || floods[0].trimmed() {
 			if bounded[kind] == "" {
 				t.Errorf("nothing bounds the records of kind %s", kind)
 			}
@@ -302,6 +302,23 @@ func TestMeterDoesNotSpinWhileAWriteIsInFlight(t *testing.T) {
 		time.AfterFunc(time.Second, func() { m.Settle(false, charge) })
 		if err := m.Admit(t.Context(), charge); err != nil || passes.Load() > limit {
 			t.Errorf("Admit() = %v after %d measurements, want nil after at most %d", err, passes.Load(), limit)
+		}
+	})
+}
+
+func TestMeterTrimsEndedSessionsInAFullStoreWithoutQuota(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, all := meters(t, 1, Limits{})
+		all[0].opts.Class = func(proto.Key, []byte) Class { return Ended }
+		var trims atomic.Int64
+		all[0].SetTrimmer(func(context.Context, Trim) (bool, error) { return trims.Add(1) > 0, nil })
+		for i, percent := range []int64{89, 90} {
+			s.percent.Store(percent)
+			_ = create(t, all[0], proto.KindSession, i)
+			time.Sleep(2 * minInterval)
+			if got := trims.Load(); (got > 0) != (percent == 90) || got > 2 {
+				t.Errorf("%d passes at %d %%, want one per measurement from 90 %%", got, percent)
+			}
 		}
 	})
 }

@@ -18,8 +18,9 @@ const (
 	Cache               // the records of the kind with proto.CacheQuota, which may be evicted
 	CacheSessions       // those of its records that are declared as sessions or locks
 	Idempotency         // idempotency records
-	Notices             // the listeners' queues of ended sessions
+	Notices             // the reminders in the listeners' queues
 	Users               // the lists of each user's sessions
+	Ended               // the state that ended sessions keep for a listener, or for a login after a revocation
 	Internal            // metadata, tombstones and expired values; never refused
 	classes
 )
@@ -28,7 +29,7 @@ const (
 // the last 5 % are for the writes that are never refused.
 var classInfo = [classes]struct {
 	declared proto.QuotaClass // by the kind whose records are measured
-	stop     float64          // the fullness of the store from which the class cannot grow
+	stop     float64          // the fullness of the store from which the class cannot grow, or is trimmed
 }{
 	Sessions:      {proto.SessionQuota, 0.95},
 	Documents:     {proto.DocumentQuota, 0.85},
@@ -37,6 +38,7 @@ var classInfo = [classes]struct {
 	Idempotency:   {proto.IdempotencyQuota, 0.9},
 	Notices:       {proto.NoticeQuota, 0.9},
 	Users:         {proto.UserQuota, 0.95},
+	Ended:         {proto.SessionQuota, 0.9},
 }
 
 // Kind returns the kind whose records are measured for the class. It is zero for Internal, and if no linked package
@@ -49,6 +51,8 @@ func (c Class) String() string {
 	switch {
 	case c == Internal:
 		return "internal"
+	case c == Ended:
+		return "ended-" + name
 	case c == CacheSessions && name != "":
 		return name + "-sessions"
 	}
@@ -108,7 +112,7 @@ const (
 
 // Limits are one tenant's limits, in bytes. Zero means unlimited.
 type Limits struct {
-	Sessions    int64 // applies to Sessions, CacheSessions, Notices and Users, separately
+	Sessions    int64 // applies to Sessions, CacheSessions, Notices, Users and Ended, separately
 	Documents   int64
 	Idempotency int64
 	Cache       int64
@@ -119,7 +123,7 @@ type Limits struct {
 func (l *Limits) Of(c Class) int64 {
 	return Usage{
 		Sessions: l.Sessions, CacheSessions: l.Sessions, Documents: l.Documents, Cache: l.Cache,
-		Idempotency: l.Idempotency, Notices: l.Sessions, Users: l.Sessions,
+		Idempotency: l.Idempotency, Notices: l.Sessions, Users: l.Sessions, Ended: l.Sessions,
 	}[c]
 }
 
@@ -140,7 +144,7 @@ type Charge struct {
 // So may existing users, on whose records saves and revocations depend.
 func (c Charge) refusable() bool {
 	saved := c.Old > 0 && (c.Class == Sessions || c.Class == CacheSessions || c.Class == Users)
-	return c.New > c.Old && c.Class != Internal && !saved && !c.Exempt
+	return c.New > c.Old && c.Class != Internal && !c.Class.trimmed() && !saved && !c.Exempt
 }
 
 // Refused reports whether a write failed for lack of space, either in its quota or in the store.

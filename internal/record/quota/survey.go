@@ -117,10 +117,14 @@ func (m *Meter) alert() {
 	highest := int64(alertPercent - 1)
 	for _, found := range m.accounts.Range {
 		a := found.(*account)
+		if now.Sub(time.Unix(a.dropped.Load(), 0)) < alertFor {
+			text = fmt.Sprintf("tenant %s has no room for its ended sessions, so the oldest were dropped, and no "+
+				"listener will receive them: check that each listener is polled, or raise %s", a.name, Ended.setting())
+		}
 		limits, used := m.Status(a.tenant)
 		for c := range Internal {
 			g := a.gauges[m.kinds[c]]
-			if g == nil || limits.Of(c) == 0 || limits.evicts(c) && !g.exhausted.Load() ||
+			if g == nil || c.trimmed() || limits.Of(c) == 0 || limits.evicts(c) && !g.exhausted.Load() ||
 				!m.surveys(a) && g.isDue(now.Add(-alertFor)) {
 				continue
 			}

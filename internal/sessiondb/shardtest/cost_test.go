@@ -108,6 +108,29 @@ func TestCostOfOperations(t *testing.T) {
 			n.create(sessiondb.Draft{Idle: aftermath + time.Second})
 			return func() {}
 		}},
+		{"CreateWithListener", cost{1, 2, 0}, func(n node) func() {
+			n.deliver(0) // reads the queue
+			return func() { n.createListened(sessiondb.Draft{}) }
+		}},
+		{"SaveWithListener", cost{1, 1, 0}, func(n node) func() {
+			s := n.createListened(sessiondb.Draft{})
+			return func() { n.save(s) }
+		}},
+		{"LoginWithListener", cost{7, 10, 4}, func(n node) func() {
+			s := n.createListened(sessiondb.Draft{})
+			return func() { n.login(s, "ann") }
+		}},
+		{"LogoutWithListener", cost{1, 3, 0}, func(n node) func() {
+			s := n.createListened(sessiondb.Draft{User: "ann"})
+			return func() { n.succeed(n.Delete(n.t.Context(), s.ID())) }
+		}},
+		{"ExpiryWithListener", cost{0, 1, 1}, func(n node) func() {
+			n.createListened(sessiondb.Draft{Idle: aftermath + time.Second})
+			return func() {}
+		}},
+		{"EmptyPoll", cost{1, 0, 16}, delivering(0)},
+		{"DeliverOne", cost{4 + 2, 1 + 2, 16 + 2}, delivering(1)}, // for the poll + for each session
+		{"DeliverTwenty", cost{4 + 2*20, 1 + 2*20, 16 + 2*20}, delivering(20)},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -116,5 +139,34 @@ func TestCostOfOperations(t *testing.T) {
 				}
 			})
 		})
+	}
+}
+
+// delivering prepares the delivery of count expired sessions.
+func delivering(count int) func(node) func() {
+	return func(n node) func() {
+		for range count {
+			n.createListened(sessiondb.Draft{Idle: time.Second})
+		}
+		return func() { n.deliver(count) }
+	}
+}
+
+func (n node) createListened(draft sessiondb.Draft) *sessiondb.Session {
+	s, err := n.Start(draft)
+	n.succeed(s, err)
+	n.succeed(nil, s.SetListener("shop"))
+	n.save(s)
+	return s
+}
+
+// deliver polls once, and acknowledges the claims one after the other.
+func (n node) deliver(want int) {
+	claims, _, err := n.Listeners().Claim(n.t.Context(), "shop", sessiondb.ClaimOptions{})
+	if err != nil || len(claims) != want {
+		n.t.Fatalf("Claim() = %d sessions, %v, want %d", len(claims), err, want)
+	}
+	for _, c := range claims {
+		n.succeed(nil, n.Listeners().Acknowledge(n.t.Context(), "shop", c.Receipt))
 	}
 }

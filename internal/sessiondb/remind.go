@@ -1,0 +1,98 @@
+package sessiondb
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"klatch/internal/record/quota"
+	"klatch/internal/sessiondb/reminder"
+	"klatch/proto"
+)
+
+// This file orders the reminders of a plan with its commit.
+
+// logoutWait is how long the end of a session waits for its listener's queue.
+const logoutWait = 500 * time.Millisecond
+
+// withReminders calls commit, and adds the reminders of p. once is as for [sessionTable.commit].
+//
+// A reminder on which a session depends is durable before the commit, so that no crash can separate them. An optional
+// one shares the commit's round trip.
+func (t *sessionTable) withReminders(ctx context.Context, p plan, once bool, commit func() error) error {
+	if len(p.reminders) == 0 {
+		return commit()
+	}
+	if len(p.sessions) == 1 && p.sessions[0].Base == nil && !once {
+		return t.createWithReminder(ctx, p.reminders[0], commit)
+	}
+	pending := make([]*reminder.Pending, len(p.reminders))
+	for i, w := range p.reminders {
+		pending[i] = t.remind(w)
+		switch {
+		case w.optional:
+		case p.logsOut:
+			t.awaitBriefly(ctx, w, pending[i])
+		default:
+			if err := pending[i].Wait(ctx); err != nil {
+				return err
+			}
+		}
+	}
+	err := commit()
+	for i, w := range p.reminders {
+		if w.optional && (err == nil || errors.Is(err, ErrOutcomeUnknown)) {
+			t.awaitBriefly(ctx, w, pending[i])
+		}
+	}
+	return err
+}
+
+// createWithReminder writes a new session and its reminder concurrently. A crash may leave the session without one, but
+// then it has not been acknowledged, and a retry adds the reminder.
+func (t *sessionTable) createWithReminder(ctx context.Context, w reminderWrite, commit func() error) error {
+	var pending *reminder.Pending
+	if !t.records.Quotas.Scarce(w.tenant, quota.Sessions) { // refused sessions must not fill the queue
+		pending = t.remind(w)
+	}
+	if err := commit(); err != nil {
+		if errors.Is(err, ErrOutcomeUnknown) {
+			t.remindLater(w)
+		}
+		return err
+	}
+	if pending == nil {
+		pending = t.remind(w)
+	}
+	return t.awaitForCreated(ctx, w, pending)
+}
+
+// awaitForCreated waits for the reminder of a session that is already in the store.
+func (t *sessionTable) awaitForCreated(ctx context.Context, w reminderWrite, pending *reminder.Pending) error {
+	if err := pending.Wait(ctx); err != nil {
+		t.remindLater(w)
+		return fmt.Errorf("%w: %v", ErrOutcomeUnknown, err)
+	}
+	return nil
+}
+
+// awaitBriefly waits for a reminder that must not fail or hold up a logout.
+func (t *sessionTable) awaitBriefly(ctx context.Context, w reminderWrite, pending *reminder.Pending) {
+	ctx, cancel := context.WithTimeout(ctx, logoutWait)
+	defer cancel()
+	if pending.Wait(ctx) != nil {
+		t.remindLater(w)
+	}
+}
+
+// remind starts to add a reminder.
+func (t *sessionTable) remind(w reminderWrite) *reminder.Pending {
+	return t.reminders.Add(reminder.Name{Tenant: w.tenant, Listener: w.listener}, w.Reminder)
+}
+
+// remindLater keeps trying to add a reminder in the background.
+func (t *sessionTable) remindLater(w reminderWrite) {
+	timer := proto.Key{Tenant: w.tenant, Kind: proto.KindNotice, ID: w.ID + w.Until.String()}
+	t.cleanUp(timer, func(ctx context.Context) error { return t.remind(w).Wait(ctx) })
+}

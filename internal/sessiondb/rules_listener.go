@@ -1,0 +1,171 @@
+package sessiondb
+
+import (
+	"cmp"
+	"strconv"
+	"time"
+
+	"klatch/proto"
+)
+
+// This file holds the rules for listeners, from which applications receive their ended sessions.
+//
+// The session's record decides. Its tombstone keeps the last state and has a notice, so ending a session and queueing
+// it are one write. A claim and its acknowledgement are compare-and-swaps of that tombstone.
+//
+// The listener's queue has only reminders, which say when to look at a record. An orphaned or duplicate one costs a
+// read, so none needs a transaction. A live session always has a reminder that is due by its deadline. Using the
+// session does not move that reminder; the check does. A session that ends early gets another, without which it is
+// merely delivered later.
+
+const (
+	// noticeRetention is how long an ended session waits for its listener.
+	noticeRetention = 24 * time.Hour
+	// claimTimeout is how long a consumer has to acknowledge a claim.
+	claimTimeout = time.Minute
+	// maxReminderWait is less than noticeRetention, so that the reminder of a live session finds any notice in time.
+	maxReminderWait = noticeRetention / 2
+	// reminderSlack is how far a deadline can move before the session needs a reminder that the store keeps longer.
+	reminderSlack = 24 * time.Hour
+)
+
+// reminderWrite adds a reminder to a queue.
+type reminderWrite struct {
+	proto.Reminder
+	tenant   string
+	listener string
+	optional bool // the record has another reminder
+}
+
+// needsReminder reports whether the write of next over base, which may be nil, must come with a new reminder.
+func (r commonRules) needsReminder(base *storedRevision, next *revision) bool {
+	if !next.listened() {
+		return false
+	}
+	if base == nil {
+		return true
+	}
+	old := base.Value
+	deadline, expires := next.deadline()
+	if !expires {
+		deadline = r.now.Add(maxTimeout / 2)
+	}
+	return old.Listener != next.Listener || old.RemindedUntil != next.RemindedUntil ||
+		shorter(next.idle(), old.idle()) || shorter(next.Absolute, old.Absolute) ||
+		proto.VersionAt(deadline.Add(noticeRetention)) > old.RemindedUntil
+}
+
+// shorter compares two stored timeouts, of which zero means none.
+func shorter(a, b time.Duration) bool { return cmp.Or(a, maxTimeout) < cmp.Or(b, maxTimeout) }
+
+// reminderLife returns how long the store must keep a new reminder of a live session.
+func (r commonRules) reminderLife(session *revision) proto.Version {
+	deadline, expires := session.deadline()
+	if !expires {
+		deadline = r.now.Add(maxTimeout)
+	}
+	return proto.VersionAt(deadline.Add(noticeRetention + reminderSlack))
+}
+
+// reminderOf returns the reminder of a live session, or of a tombstone with a notice.
+func (r commonRules) reminderOf(session *revision) reminderWrite {
+	w := reminderWrite{tenant: session.key.Tenant, listener: session.Listener}
+	w.ID = session.key.ID
+	w.Since = proto.VersionAt(r.now)
+	w.Until = session.RemindedUntil
+	if session.Notice != nil {
+		w.Until = proto.VersionAt(session.noticeDeadline())
+	}
+	w.Due = r.nextCheck(session.Listener, w.Reminder, session, 0)
+	return w
+}
+
+// nextCheck returns when a reminder in a listener's queue is due, or zero if it is obsolete. found is the session's
+// record, or nil if there is none.
+func (r commonRules) nextCheck(
+	listener string, entry proto.Reminder, found *revision, headStart time.Duration,
+) proto.Version {
+	age := r.now.Sub(entry.Since.Time())
+	switch {
+	case r.awaits(found, listener):
+		return proto.VersionAt(found.claimableAt(headStart))
+	case found != nil && found.End != nil:
+		return 0
+	case found != nil && found.Listener == listener && found.RemindedUntil == entry.Until:
+		wait := maxReminderWait
+		if deadline, ok := found.deadline(); ok {
+			wait = min(wait, max(deadline.Sub(r.now), time.Millisecond))
+		}
+		return proto.VersionAt(r.now.Add(wait))
+	case age < ttlSlack: // the write that came with the reminder may still be in flight
+		return proto.VersionAt(r.now.Add(max(age, time.Second)))
+	}
+	return 0
+}
+
+// awaits reports whether a record, which may be nil, is an ended session that listener has yet to acknowledge.
+func (r commonRules) awaits(found *revision, listener string) bool {
+	return found != nil && found.Notice != nil && found.Listener == listener && r.now.Before(found.noticeDeadline())
+}
+
+// noticeDeadline returns when a tombstone's notice is dropped.
+func (r *revision) noticeDeadline() time.Time { return r.Notice.Queued.Time().Add(noticeRetention) }
+
+// claimableAt returns when a consumer that gives others a head start can claim a tombstone's notice.
+func (r *revision) claimableAt(headStart time.Duration) time.Time {
+	if r.Notice.Claimed != 0 {
+		return r.Notice.Claimed.Time().Add(claimTimeout)
+	}
+	return r.End.At.Time().Add(headStart)
+}
+
+// receipt identifies the claim on a tombstone's notice.
+func (r *revision) receipt() string { return r.key.ID + "." + r.Notice.Claimed.String() }
+
+// lastState returns the session that a tombstone with a notice has kept.
+func (r *revision) lastState() *Session {
+	last := r.Clone()
+	last.User = r.Notice.User
+	last.End = nil
+	last.Notice = nil
+	return view(&storedRevision{Value: newRevision(sessionKey(r.key.Tenant, r.Notice.Session), last)})
+}
+
+// endInPlace queues a session whose ID goes on with another user. Its notice needs a tombstone under an unused ID.
+func (r commonRules) endInPlace(p *plan, last *revision, nonce uint64) {
+	if !last.listened() {
+		return
+	}
+	tombstone := r.tombstone(last)
+	r.stamp(tombstone)
+	id := Secret(last.key.ID + strconv.FormatUint(nonce, 10)).ID()
+	write := r.newWrite(sessionKey(last.key.Tenant, id), nil, tombstone)
+	r.put(p, write)
+	p.reminders = append(p.reminders, r.reminderOf(write.Value))
+}
+
+// claim reserves a tombstone's notice for claimTimeout.
+func (r commonRules) claim(entry *storedRevision) plan {
+	next := r.nextRecord(entry)
+	notice := *next.Notice
+	notice.Claimed = r.clock.Next(notice.Claimed)
+	next.Notice = &notice
+	return r.replace(entry, next)
+}
+
+// acknowledge removes a tombstone's notice.
+func (r commonRules) acknowledge(entry *storedRevision) plan {
+	if entry.Value.User == "" {
+		return r.discard(entry)
+	}
+	next := r.nextRecord(entry) // the request that revoked the session may still log in again
+	next.Notice = nil
+	return r.replace(entry, next)
+}
+
+// discard removes all that a tombstone has kept of its session.
+func (r commonRules) discard(entry *storedRevision) plan {
+	next := r.tombstone(entry.Value)
+	r.stamp(next)
+	return r.replace(entry, next)
+}

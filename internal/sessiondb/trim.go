@@ -1,0 +1,91 @@
+package sessiondb
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync/atomic"
+
+	"golang.org/x/sync/errgroup"
+
+	"klatch/internal/record/quota"
+	"klatch/internal/sessiondb/reminder"
+	"klatch/internal/storage/monitor"
+	"klatch/internal/storage/scanner"
+	"klatch/proto"
+	"klatch/store"
+)
+
+// This file keeps what ended sessions leave in the store within the quota. No request waits for it.
+
+// trim is the [quota.Trimmer].
+func (m *Manager) trim(ctx context.Context, request quota.Trim) (freed bool, err error) {
+	ctx = monitor.WithLane(ctx, monitor.BackgroundLane)
+	l := m.of(proto.Key{Tenant: request.Tenant}).Listeners()
+	if request.Class == quota.Ended {
+		return l.discardOldest(ctx, request)
+	}
+	return m.sessions.reminders.Compact(ctx, request.Tenant, func(queue reminder.Name, r proto.Reminder) bool {
+		var due proto.Version
+		err := l.inspect(ctx, r.ID, Latest, func(entry *storedRevision) error {
+			due = m.sessions.rules().nextCheck(queue.Listener, r, entry.Value, 0)
+			return nil
+		})
+		return err == nil && due == 0
+	})
+}
+
+// discardOldest drops the state of the sessions that have ended first. One pass finds out how many, and a second one
+// drops them, so that the memory does not grow with their number.
+func (l Listeners) discardOldest(ctx context.Context, request quota.Trim) (freed bool, err error) {
+	var total int64
+	excess := map[int64]int64{} // bytes, by the second in which the sessions ended
+	err = l.eachRetained(ctx, func(_ string, ended, bytes int64) {
+		excess[ended] += bytes
+		total += bytes
+	})
+	if err != nil || total <= request.Above {
+		return false, err
+	}
+	for _, second := range slices.Sorted(maps.Keys(excess)) {
+		excess[second] = min(excess[second], total-request.Target)
+		total -= excess[second]
+	}
+
+	var discarded atomic.Bool
+	var writes errgroup.Group
+	writes.SetLimit(sweepWorkers)
+	err = l.eachRetained(ctx, func(id string, ended, bytes int64) {
+		if excess[ended] <= 0 {
+			return
+		}
+		excess[ended] -= bytes
+		writes.Go(func() error {
+			return l.inspect(ctx, id, Latest, func(entry *storedRevision) error {
+				if entry.Value == nil || entry.Value.retained() == 0 {
+					return nil
+				}
+				err := l.release(ctx, l.sessions.rules().discard(entry))
+				discarded.CompareAndSwap(false, err == nil)
+				return err
+			})
+		})
+	})
+	_ = writes.Wait() // the next pass tries again
+	return discarded.Load(), err
+}
+
+// eachRetained visits the records of class quota.Ended. ended is in Unix seconds.
+func (l Listeners) eachRetained(ctx context.Context, visit func(id string, ended, bytes int64)) error {
+	records := l.sessions.records
+	return scanner.Each(ctx, records.Store, sessionKey(l.tenant, ""), func(key proto.Key, stored store.Record) error {
+		if r, err := decode(key, stored.Value); err == nil && r.Expired(records.Now()) && r.deadClass() == quota.Ended {
+			ended, _ := r.deadline()
+			if r.End != nil {
+				ended = r.End.At.Time()
+			}
+			visit(key.ID, ended.Unix(), quota.RecordBytes(key, stored.Value))
+		}
+		return nil
+	})
+}
