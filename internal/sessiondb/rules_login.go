@@ -298,8 +298,8 @@ func (r rules) retire(p *plan, old chain, next *proto.Session, t *transition) {
 	retired := r.nextRecord(entry)
 	retired.End = end
 	retired.Lease = nil
-	if p.logsOut && next.Grace == nil && own.Notice == nil {
-		retired.Attributes = proto.Attributes{} // no request can read them, and no quota would limit their duplicates
+	if p.logsOut && next.Grace == nil { // no request can read them, and no quota would limit their duplicates
+		retired.Attributes = proto.Attributes{}
 	}
 	if len(old) > 1 {
 		p.lockedID = old.last().Value.key.ID
