@@ -116,7 +116,7 @@ func TestCostOfOperations(t *testing.T) {
 			s := n.createListened(sessiondb.Draft{})
 			return func() { n.save(s) }
 		}},
-		{"LoginWithListener", cost{7, 10, 4}, func(n node) func() {
+		{"LoginWithListener", cost{5, 9, 2}, func(n node) func() {
 			s := n.createListened(sessiondb.Draft{})
 			return func() { n.login(s, "ann") }
 		}},
