@@ -190,9 +190,9 @@ test-clients: build ## check the formatting of the Java, Node.js and Python clie
 	$(PYTHON) unittest
 
 .PHONY: clients
-clients: jar bin/applications/go bin/applications/java ## run one suite of scenarios on an application of each framework (RUN=django/sticky: only those)
+clients: jar bin/cbserver bin/applications/go bin/applications/java ## run one suite of scenarios on an application of each framework (RUN=django/sticky: only those)
 	$(call need,apache2 caddy haproxy node clients/node/node_modules bin/python/installed)
-	$(E2E) -timeout 10m -run 'TestScenarios/$(value RUN)' ./applications $(ARGS)
+	$(E2E) -timeout 10m -run 'Test(Scenarios|PartialOutage)/$(value RUN)' ./applications $(ARGS)
 
 .PHONY: smoke
 smoke: build jar bin/applications/java ## kill a node behind HAProxy, and try each client's framework, a Redis client and the proxy

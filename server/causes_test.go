@@ -49,6 +49,7 @@ func TestEveryListenerNamesTheCause(t *testing.T) {
 	}{
 		{store.ErrFull, "store-full"},
 		{store.ErrNoSpace, "store-full"},
+		{store.ErrPartial, "store-partial"},
 		{store.ErrOverQuota, "over-quota"},
 		{store.ErrOverloaded, "overloaded"},
 		{store.ErrUnavailable, "store-unavailable"},

@@ -38,9 +38,14 @@ type site struct {
 
 func startSite(t *testing.T, application Application, mode string) *site {
 	s := &site{application: application, mode: mode}
-	settings := s.startStore(t)
+	s.start(t, s.startStore(t))
+	return s
+}
+
+// start starts everything but the store, which the settings select.
+func (s *site) start(t *testing.T, settings map[string]string) {
 	if s.embedsNodes() {
-		settings["session.mode"] = mode
+		settings["session.mode"] = s.mode
 		settings["session.exclusive"] = "/locked/"
 		settings["session.lock-wait"] = "15s" // as in the clients
 	}
@@ -61,8 +66,7 @@ func startSite(t *testing.T, application Application, mode string) *site {
 		// The optimizing compiler does not pay off in so short a run.
 		env = append(env, "JAVA_TOOL_OPTIONS=-XX:TieredStopAtLevel=1 -XX:+UseSerialGC -XX:-UsePerfData -Xmx256m")
 	}
-	s.servers, s.url = application.Start(t, mode, env...)
-	return s
+	s.servers, s.url = s.application.Start(t, s.mode, env...)
 }
 
 // embedsNodes reports whether the application's instances are members of the cluster, rather than clients of its API.

@@ -8,6 +8,7 @@ const { Connection } = require("./connection.js");
 const ATTEMPT_MS = 3_000; // for one node to respond
 const AVOID_MS = 5_000; // how long a failed node is tried last
 const PAUSE_MS = 100; // between rounds of attempts
+const PARTIAL_MS = 60_000; // how long a partial outage of the store is assumed to last
 const IDLE_MS = 30_000; // after which an unused connection is not reused
 
 /** A failed session operation. Express responds with its `status` and `headers`. */
@@ -24,6 +25,8 @@ class KlatchError extends Error {
 
 /** Calls the HTTP API on whichever node responds. */
 class Client {
+  onPartialOutage = () => {}; // called whenever a call fails because a server of the store is down
+  #partialUntil = 0;
   #nodes;
   #authorization;
   #timeout;
@@ -45,6 +48,10 @@ class Client {
     this.#timeout = timeout;
   }
 
+  get inPartialOutage() {
+    return performance.now() < this.#partialUntil;
+  }
+
   /**
    * Sends a request until a node decides it, so the request must be idempotent. Calls with the same `affinity` prefer
    * the same node, which then has the session cached. `wait` is how many milliseconds the node may block on purpose.
@@ -54,12 +61,19 @@ class Client {
     let deadline = performance.now() + this.#timeout;
     const limit = deadline + wait;
     let refusals = 0;
+    let partialFailures = 0;
     for (;;) {
       for (const node of this.#order(affinity)) {
         const began = performance.now();
         try {
           return await node.send(request, Math.min(ATTEMPT_MS + wait, limit - began));
         } catch (cause) {
+          if (cause.code === "store-partial") {
+            partialFailures++;
+            if (partialFailures === 1 && this.#nodes.length > 1) continue; // another node may reach that server
+            this.#partialUntil = performance.now() + PARTIAL_MS;
+            this.onPartialOutage();
+          }
           if (cause instanceof KlatchError) throw cause;
           deadline = Math.min(deadline + performance.now() - began, limit); // the node may have waited that long
           refusals = cause.code === "ECONNREFUSED" ? refusals + 1 : 0;
@@ -139,7 +153,7 @@ function responseError(status, text) {
   if (code === "session-gone" || code === "session-corrupt") {
     return new KlatchError(409, problem.replaced ? "session-replaced" : "session-gone", message);
   }
-  if (code === "session-locked") return new KlatchError(503, code, message);
+  if (code === "session-locked" || code === "store-partial") return new KlatchError(503, code, message);
   if (status === 429 || (status >= 500 && status !== 507)) return new Error(message);
   return new KlatchError(status === 409 || code === "conflict" ? 409 : 500, code, message);
 }

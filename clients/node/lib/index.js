@@ -4,6 +4,7 @@ const querystring = require("node:querystring");
 const expressSession = require("express-session");
 const { toAttributes, toSession } = require("./attributes.js");
 const { Client, KlatchError, checkOption } = require("./client.js");
+const { Ids } = require("./ids.js");
 const { RequestStore, toCallback } = require("./request-store.js");
 const { StoredSession } = require("./stored-session.js");
 
@@ -11,12 +12,14 @@ const { StoredSession } = require("./stored-session.js");
 class KlatchStore extends expressSession.Store {
   #client;
   #config;
+  #ids;
   #sources = new WeakMap(); // the StoredSession behind each result of get
 
   constructor({ lockPaths = [], user = passportUser, onError = (error) => console.error(error), ...connection } = {}) {
     super();
     checkOption(typeof user === "function" && typeof onError === "function", "user and onError must be functions");
     this.#client = new Client(connection);
+    this.#ids = new Ids(this.#client);
     const userOf = (attributes) => userName(user(attributes));
     this.#config = {
       store: this,
@@ -36,6 +39,7 @@ class KlatchStore extends expressSession.Store {
 
   middleware({ key = "connect.sid", name = key, saveUninitialized = false, store, ...others } = {}) {
     const options = { ...others, name, saveUninitialized, resave: false };
+    options.genid ??= () => this.#ids.next();
     expressSession({ ...options, store: new expressSession.Store() }); // reports invalid options now
     const config = { ...this.#config, options, versionCookie: `${name}.v` };
     return (req, res, next) => new RequestStore(config, req, res).handle(next);

@@ -11,6 +11,7 @@ from .transport import Node, Response
 ATTEMPT_TIMEOUT = 3.0
 FAILURE_MEMORY = 5.0  # a node that has failed is tried last for this long
 SILENCE_MEMORY = 30.0  # longer after a read has timed out, because each probe of a frozen node blocks a worker
+PARTIAL_MEMORY = 60.0  # a partial outage of the store is assumed to last this long
 RETRY_PAUSE = 0.1
 
 to_json = json.JSONEncoder(separators=(",", ":"), allow_nan=False).encode
@@ -44,6 +45,16 @@ class Client:
         self._authorization = f"Authorization: Bearer {token}\r\n" if token else ""
         self._nodes = [Node(url, ca) for url in urls]
         self._timeout = timeout
+        self._partial_until = 0.0
+
+    def can_store(self, secret: str) -> bool:
+        """Return False if the secret maps to a store server that is down. It makes a call only in such an outage."""
+        if time.monotonic() < self._partial_until:
+            try:
+                self.call("GET /v1/session?passive", secret, {"Klatch-Session": secret})
+            except KlatchError as error:
+                return error.name != "store-partial"
+        return True
 
     def call(
         self, route: str, key: str, headers: Mapping[str, str | None], body: object = None, wait: float = 0
@@ -61,11 +72,13 @@ class Client:
         wait_left = wait  # extends the deadline only by the time that attempts really take
         failures: dict[str, object] = {}
         refusals = 0  # in a row
+        partial_failures = 0
         while True:
             for node in self._nodes_for(key):
                 began = time.monotonic()
                 left = deadline - began
                 if left <= 0 or refusals >= 2 * len(self._nodes):
+                    self._partial_until = 0
                     raise KlatchError("unavailable", "; ".join(f"{host}: {why}" for host, why in failures.items()), 503)
                 request = f"{route} HTTP/1.1\r\nHost: {node.host}\r\n{fields}\r\n{content}".encode()
                 if node.avoid_until:
@@ -78,9 +91,16 @@ class Client:
                     node.avoid_until = 0
                     if response.status < 300:
                         return response
+                    failure = _error_of(response)
                     if not _is_temporary(response.status):
-                        raise _error_of(response)
-                    failures[node.host] = _error_of(response)
+                        raise failure
+                    failures[node.host] = failure
+                    if failure.name == "store-partial":
+                        partial_failures += 1
+                        if partial_failures == 1 and len(self._nodes) > 1:
+                            continue  # another node may reach that server
+                        self._partial_until = time.monotonic() + PARTIAL_MEMORY
+                        raise failure
                 silent = isinstance(failures[node.host], TimeoutError) and (wait or body is None)
                 node.avoid_until = time.monotonic() + (SILENCE_MEMORY if silent else FAILURE_MEMORY)
                 waited = min(wait_left, time.monotonic() - began)
@@ -110,4 +130,4 @@ def _error_of(response: Response) -> KlatchError:
     detail = problem.get("detail", "")
     if name in ("session-gone", "session-corrupt"):
         return SessionGone(name, detail, 409, problem.get("replaced", False))
-    return KlatchError(name, detail, {409: 409, 423: 503}.get(response.status, 500))
+    return KlatchError(name, detail, {409: 409, 423: 503, 503: 503}.get(response.status, 500))

@@ -17,6 +17,7 @@ from .conf import get_client, get_options
 from .remote import RemoteSession
 
 EXPIRY_KEY = "_session_expiry"
+MAX_DRAWS = 16  # of a key, while a server of the store is down
 
 logger = logging.getLogger("klatch")
 
@@ -94,6 +95,8 @@ class SessionStore(SessionBase):
 
     async def aset(self, key: str, value: Any) -> None:
         await self._aget_session()
+        if key == USER_KEY:
+            await sync_to_async(self._ensure_fresh_key)()
         self[key] = value
 
     def update(self, dict_: Any) -> None:
@@ -110,7 +113,11 @@ class SessionStore(SessionBase):
             self._session_key = self._get_new_session_key()
 
     def _get_new_session_key(self) -> str:
-        return secrets.token_hex(16)
+        for _ in range(MAX_DRAWS):
+            key = secrets.token_hex(16)
+            if get_client().can_store(key):
+                break
+        return key
 
     def clear(self) -> None:
         super().clear()

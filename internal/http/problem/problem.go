@@ -226,6 +226,8 @@ func Of(err error) Problem {
 			p.Name, p.Title = "over-quota", "The tenant is over its quota"
 		} else if errors.Is(err, store.ErrFull) {
 			p.Name, p.Title = "store-full", "The store is full"
+		} else if errors.Is(refused, store.ErrPartial) {
+			p.Name, p.Title = "store-partial", "A part of the store is unavailable"
 		}
 		p.Detail = "No changes were made: " + refused.Reason + ". Try again once this is resolved."
 	}

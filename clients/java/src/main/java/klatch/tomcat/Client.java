@@ -24,11 +24,14 @@ final class Client {
     private static final int ATTEMPT_MILLIS = 3000;
     private static final long PAUSE_NANOS = TimeUnit.MILLISECONDS.toNanos(100);
     private static final long AVOID_NANOS = TimeUnit.SECONDS.toNanos(5);
+    /** How long a partial outage of the store is assumed to last. */
+    private static final long PARTIAL_NANOS = TimeUnit.MINUTES.toNanos(1);
 
     private final List<Node> nodes;
     private final String token;
     private final SSLSocketFactory tls;
     private final long timeoutMillis;
+    private volatile long partialUntil = System.nanoTime();
 
     Client(List<String> urls, String token, String ca, int timeoutSeconds)
             throws IOException, GeneralSecurityException {
@@ -64,6 +67,19 @@ final class Client {
         return context;
     }
 
+    /** Returns false if the secret maps to a store server that is down. It makes a call only in such an outage. */
+    boolean canStore(String secret) {
+        if (System.nanoTime() - partialUntil >= 0) {
+            return true;
+        }
+        try {
+            return !send(new Call("GET /v1/session?passive", secret)).isPartialOutage();
+        } catch (KlatchException e) { // the save reports it
+            partialUntil = System.nanoTime();
+            return true;
+        }
+    }
+
     /** Returns the first definite reply, which may be an error. It throws KlatchException if none comes in time. */
     Reply send(Call call) {
         call.header("Authorization", token == null ? null : "Bearer " + token);
@@ -71,6 +87,7 @@ final class Client {
         long deadline = System.nanoTime() + TimeUnit.MILLISECONDS.toNanos(timeoutMillis);
         long lastDeadline = deadline + TimeUnit.MILLISECONDS.toNanos(call.waitMillis);
         int refusals = 0;
+        int partialFailures = 0;
         while (true) {
             for (Node node : inOrder(call.affinity)) {
                 long began = System.nanoTime();
@@ -81,6 +98,15 @@ final class Client {
                 String failure;
                 try {
                     Reply reply = node.send(call, (int) Math.min(left, ATTEMPT_MILLIS + call.waitMillis));
+                    if (reply.isPartialOutage()) {
+                        node.suspect = false;
+                        partialFailures++;
+                        if (partialFailures == 1 && nodes.size() > 1) {
+                            continue; // another node may reach that server
+                        }
+                        partialUntil = System.nanoTime() + PARTIAL_NANOS;
+                        return reply;
+                    }
                     if (!reply.isRetryable()) {
                         node.suspect = false;
                         return reply;

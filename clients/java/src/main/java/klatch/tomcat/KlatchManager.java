@@ -28,6 +28,7 @@ import org.apache.tomcat.util.threads.TaskThreadFactory;
  * The manager installs its own valve. Its statistics cover only the sessions that this server has cached.
  */
 public final class KlatchManager extends ManagerBase {
+    private static final int MAX_DRAWS = 16;
     private static final Pattern COOKIE = Pattern.compile("([0-9A-F]{32})([^.]*)(\\..*)?");
     private static final int RENEWAL_THREADS = 8;
 
@@ -267,10 +268,16 @@ public final class KlatchManager extends ManagerBase {
         return new Key(ownRoute == null ? secret : secret + "." + ownRoute, secret, Key.hash(secret));
     }
 
+    /** Returns a random key, if possible not on a server of the store that is down. */
     private Key newKey() {
         byte[] bytes = new byte[16];
-        random.nextBytes(bytes);
-        return keyOf(HexFormat.of().withUpperCase().formatHex(bytes) + secretSuffix);
+        for (int draws = 1; ; draws++) {
+            random.nextBytes(bytes);
+            Key key = keyOf(HexFormat.of().withUpperCase().formatHex(bytes) + secretSuffix);
+            if (draws == MAX_DRAWS || client.canStore(key.secret())) {
+                return key;
+            }
+        }
     }
 
     boolean locks(String uri) {

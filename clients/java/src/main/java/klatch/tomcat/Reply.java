@@ -33,6 +33,11 @@ record Reply(int status, String proof, String receipt, Map<String, Object> json,
         return isError("session-gone") || isError("session-corrupt");
     }
 
+    /** Reports whether the call needs a server of the store that is down. */
+    boolean isPartialOutage() {
+        return isError("store-partial");
+    }
+
     boolean isRetryable() {
         return status == 429 || (status >= 500 && status != 501 && status != 507 && !isGone());
     }
@@ -46,7 +51,7 @@ record Reply(int status, String proof, String receipt, Map<String, Object> json,
         if (status < 300 || status == 304) {
             return this;
         }
-        if (isError("session-locked")) {
+        if (isError("session-locked") || isPartialOutage()) {
             throw new KlatchException(503, describe(), null);
         }
         throw new KlatchException(status == 409 || isGone() ? 409 : 500, describe(), null);
