@@ -117,3 +117,9 @@ var refusals = []error{
 func timedOut(err error) bool {
 	return errors.Is(err, gocb.ErrTimeout) || errors.Is(err, gocb.ErrDurabilityAmbiguous)
 }
+
+// mayBeMoving reports whether a vBucket's move can cause the refusal. Its new server learns of the replicas a moment
+// after it has taken over.
+func mayBeMoving(err error) bool {
+	return errors.Is(err, gocb.ErrTemporaryFailure) || errors.Is(err, gocb.ErrDurabilityImpossible)
+}

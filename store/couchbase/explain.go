@@ -56,7 +56,8 @@ func (o Options) explain(address string, err error) error {
 		return err
 	case direct.HasStatus(err, memd.StatusKeyNotFound, memd.StatusNoBucket): // also the response during a restart
 		return fmt.Errorf("server %s is still starting, or has no bucket %q: %s", address, o.Bucket, o.bucketAdvice())
-	case errors.Is(err, errLoading), direct.HasStatus(err, memd.StatusTmpFail, memd.StatusNotInitialized):
+	case errors.Is(err, errLoading),
+		direct.HasStatus(err, memd.StatusTmpFail, memd.StatusNotInitialized, memd.StatusConfigOnly):
 		return fmt.Errorf("server %s is still loading the bucket: wait, or check that it has enough memory", address)
 	case errors.Is(err, os.ErrDeadlineExceeded), errors.Is(err, context.DeadlineExceeded):
 		err = errSilent

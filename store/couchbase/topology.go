@@ -220,8 +220,8 @@ func (t *topology) observe(id string, durable bool, began time.Time, err error) 
 	case !t.serves(chain, durable): // the cause is known
 	case state.rebalancing.Load() && timedOut(err):
 		state.addSymptom(slowRebalance)
-	case state.rebalancing.Load() && errors.Is(err, gocb.ErrTemporaryFailure):
-		// It remains store.ErrNoSpace, on which logouts depend if the bucket is really full.
+	case state.rebalancing.Load() && mayBeMoving(err):
+		// A temporary failure remains store.ErrNoSpace, on which logouts depend if the bucket is really full.
 		if refused, ok := errors.AsType[*store.RefusedError](err); ok {
 			refused.Reason = busyRebalance
 		}

@@ -44,7 +44,7 @@ func (s *Store) verify(ctx context.Context, conn *direct.Conn, agent *gocbcore.A
 	if collection.MaxTTL > 0 {
 		return errMaxTTL
 	}
-	if err := checkWarm(ctx, conn, collection.UID); err != nil {
+	if err := m.checkWarm(ctx, conn, server, collection.UID); err != nil {
 		return err
 	}
 	key, ok := m.keyOn(server)

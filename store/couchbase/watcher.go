@@ -195,7 +195,8 @@ func (p *prober) probe(ctx context.Context) (err error) {
 		err = p.confirmMap(ctx)
 	}
 	if err == nil && mayHaveRestarted {
-		err = checkWarm(ctx, p.conn, collection)
+		t := p.topology()
+		err = t.checkWarm(ctx, p.conn, slices.Index(t.servers, p.address), collection)
 	}
 	if err == nil && time.Since(p.settingsRead) >= settingsInterval {
 		err = p.readSettings(ctx)
@@ -255,12 +256,20 @@ func (p *prober) disconnect() {
 
 // checkWarm returns errLoading while a server warms up after a restart. A write cannot tell, because a full bucket
 // gives the same status. But only during the warmup is a server unable to say that it does not have a document.
-func checkWarm(ctx context.Context, conn *direct.Conn, collection uint32) error {
-	_, err := conn.Do(ctx, memd.Packet{Command: memd.CmdGet, Key: []byte(probeKey), CollectionID: collection})
-	switch {
-	case direct.HasStatus(err, memd.StatusKeyNotFound, memd.StatusNotMyVBucket, memd.StatusOutOfMemory):
+//
+// It reads from one of the server's own vBuckets, because in a named collection the server rejects any vBucket that it
+// has not loaded, with or without a warmup.
+func (m clusterMap) checkWarm(ctx context.Context, conn *direct.Conn, server int, collection uint32) error {
+	id, ok := m.keyOn(server)
+	if !ok {
 		return nil
-	case direct.HasStatus(err, memd.StatusTmpFail):
+	}
+	read := memd.Packet{Command: memd.CmdGet, Key: []byte(id), Vbucket: m.vbucket(id), CollectionID: collection}
+	_, err := conn.Do(ctx, read)
+	switch {
+	case direct.HasStatus(err, memd.StatusKeyNotFound, memd.StatusOutOfMemory):
+		return nil
+	case direct.HasStatus(err, memd.StatusTmpFail, memd.StatusNotMyVBucket):
 		return errLoading
 	}
 	return err

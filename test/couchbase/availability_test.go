@@ -299,7 +299,8 @@ func awaitProbes(t *testing.T, cluster *cbnode.Cluster, n uint64) {
 
 func TestRebalanceIsNamedAsCause(t *testing.T) {
 	t.Parallel()
-	for _, status := range []memd.StatusCode{memd.StatusSyncWriteAmbiguous, memd.StatusTmpFail} {
+	statuses := []memd.StatusCode{memd.StatusSyncWriteAmbiguous, memd.StatusTmpFail, memd.StatusDurabilityImpossible}
+	for _, status := range statuses {
 		t.Run(status.String(), func(t *testing.T) {
 			t.Parallel()
 			cluster := startNode(t, cbnode.Options{Servers: 3, Replicas: 2})
@@ -348,6 +349,30 @@ func TestWarmupIsNotMistakenForFullBucket(t *testing.T) {
 	_, err := s.Put(t.Context(), key("k"), nil, hourly(store.Absent))
 	if errors.Is(err, store.ErrFull) || !strings.Contains(fmt.Sprint(err), "still loading") {
 		t.Errorf("Put = %v, want the warmup as the cause", err)
+	}
+}
+
+// In a named collection, a server reveals its warmup only on the vBuckets that it has loaded.
+func TestWarmupIsDetectedInNamedCollection(t *testing.T) {
+	t.Parallel()
+	for name, phase := range map[string]cbnode.Phase{"early": cbnode.NoVBuckets, "late": cbnode.WarmingUp} {
+		for i := range 3 {
+			t.Run(fmt.Sprint(name, " on server ", i), func(t *testing.T) {
+				t.Parallel()
+				cluster := startNode(t, cbnode.Options{Servers: 3, Collections: []string{"klatch.records"}})
+				s := open(t, options(t, cluster, slowMachine+inCollection))
+				server := cluster.Server(i)
+				server.Crash()
+				if err := server.RestartIn(phase); err != nil {
+					t.Fatal(err)
+				}
+				testkit.WaitFor(t, maxWait, "the warmup as the cause", func() bool {
+					return strings.Contains(s.Diagnose().Partial, "still loading")
+				})
+				server.SetPhase(cbnode.Serving)
+				testkit.WaitFor(t, maxWait, "the end of the problem", func() bool { return s.Diagnose().Partial == "" })
+			})
+		}
 	}
 }
 

@@ -3,6 +3,7 @@ package cbnode
 import (
 	"cmp"
 	"encoding/binary"
+	"slices"
 	"strconv"
 	"time"
 
@@ -102,7 +103,12 @@ func (r request) onDocument(privilege Privileges, handle func(*vbucket) reply) r
 	if code := r.authorize(r.CollectionID, privilege); code != memd.StatusSuccess {
 		return status(code)
 	}
+	// A named collection is looked up in the vBucket, before the warmup is considered.
+	hasCopy := r.server.phase != NoVBuckets && slices.Contains(r.cluster.vbuckets[r.Vbucket].chain, r.server)
 	response := r.onVBucket(handle)
+	if r.CollectionID != 0 && !hasCopy {
+		return response
+	}
 	missing := response.status == memd.StatusKeyNotFound || response.status == memd.StatusNotMyVBucket
 	if missing && r.server.phase != Serving {
 		return status(memd.StatusTmpFail)
@@ -113,7 +119,7 @@ func (r request) onDocument(privilege Privileges, handle func(*vbucket) reply) r
 // onVBucket calls handle if the request's vBucket is active on this server.
 func (r request) onVBucket(handle func(*vbucket) reply) reply {
 	v := r.server.owned(int(r.Vbucket))
-	if v == nil {
+	if v == nil || r.server.phase == NoVBuckets {
 		return reply{status: memd.StatusNotMyVBucket, value: r.server.config(true)}
 	}
 	return handle(v)

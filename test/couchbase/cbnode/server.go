@@ -15,6 +15,8 @@ const (
 	down Phase = iota
 	// NoBucket accepts connections, but reports that the bucket does not exist.
 	NoBucket
+	// NoVBuckets has the bucket, but has not yet loaded its vBuckets.
+	NoVBuckets
 	// WarmingUp reads and deletes documents. It gives a temporary failure for other writes and for missing documents.
 	WarmingUp
 	// Serving is normal operation.
