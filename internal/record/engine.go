@@ -279,7 +279,7 @@ func (e *Engine) Retention(deadline time.Time, version proto.Version) time.Durat
 
 // Reserve extends held to the largest of some records, before the caller reads them. That bounds the large records in
 // use, which the cache may not count, to half of MaxBytes. A record counts with the size that it had when it was last
-// cached. Reserve waits for room like [budget.Reservation.Await]. The caller must release held.
+// seen. Reserve waits for room like [budget.Reservation.Await]. The caller must release held.
 func (e *Engine) Reserve(ctx context.Context, held *budget.Reservation, keys ...proto.Key) error {
 	largest := 0
 	for _, key := range keys {

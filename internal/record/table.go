@@ -313,5 +313,6 @@ func (t *Table[V]) finish(key proto.Key, f *fill[V]) {
 		keep(t.engine, key, f.entry)
 	default:
 		t.evict(key) // the entry is older than this result, which may not be cached
+		t.engine.sizes.Note(key, f.entry.Value.Size())
 	}
 }

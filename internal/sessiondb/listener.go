@@ -152,12 +152,12 @@ func (l Listeners) release(ctx context.Context, p plan) error {
 // inspect calls use with the record of a session, and again after store.ErrConflict. The Value is nil if the record is
 // missing or corrupt. The size is not known before the read, so inspect reserves memory for the largest session.
 func (l Listeners) inspect(ctx context.Context, id string, level Level, use func(*storedRevision) error) error {
-	held := budget.Reservation{Account: l.tenant + "/listeners"}
-	defer held.Release()
-	if err := l.sessions.records.ReserveBytes(ctx, &held, copies*l.maxBytes); err != nil {
-		return err
-	}
 	return record.Retry(ctx, func(Level) error { // tombstones are not cached, so any level reads the latest
+		held := budget.Reservation{Account: l.tenant + "/listeners"}
+		defer held.Release()
+		if err := l.sessions.records.ReserveBytes(ctx, &held, copies*l.maxBytes); err != nil {
+			return err
+		}
 		entry, err := l.sessions.fetch(ctx, sessionKey(l.tenant, id), l.sessions.want(level))
 		switch {
 		case errors.Is(err, ErrNotFound), errors.Is(err, ErrCorrupt):
@@ -166,6 +166,8 @@ func (l Listeners) inspect(ctx context.Context, id string, level Level, use func
 			return err
 		case entry.Value.superseded:
 			return record.ErrStale
+		case copies*entry.Value.Size() <= budget.Small:
+			held.Release()
 		}
 		return use(entry)
 	})

@@ -546,3 +546,119 @@ func TestClaimGoesThroughTheCircuitBreaker(t *testing.T) {
 		}
 	})
 }
+
+func TestListenerReceivesSessionThatLoggedOutWhileTheQueueFailed(t *testing.T) {
+	for _, login := range []Login{{LogoutOthers: true}, {Unbind: true}, {User: "ann", LogoutOthers: true}} {
+		for _, crashes := range []bool{false, true} {
+			onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
+				s := n.createListened(Draft{User: "ann", Idle: time.Hour})
+				n.onQueue(fake.Fail(store.ErrUnavailable))
+				n.succeed(n.all[0].Rotate(t.Context(), s, login))
+				if crashes {
+					stopBackground(n.all[0])
+				}
+				n.store.Inject(fake.Put, nil)
+				time.Sleep(10 * time.Minute)
+				if crashes {
+					n.load(1, s.ID())
+					time.Sleep(10 * time.Minute)
+				}
+				for _, m := range n.all {
+					stopBackground(m)
+				}
+				time.Sleep(2 * time.Hour)
+				n.expectEnded("after the expiry", map[string]string{s.ID(): ""})
+			})
+		}
+	}
+}
+
+func TestOneSessionDoesNotFillTheQueue(t *testing.T) {
+	draft := Draft{Absolute: time.Hour, Idle: Never, Secret: newSecret(), Request: "1"}
+	for name, repeat := range map[string]func(*nodes, *Session, int){
+		"creation": func(n *nodes, _ *Session, _ int) { n.createListened(draft) },
+		"timeouts": func(n *nodes, s *Session, i int) {
+			n.succeed(nil, s.SetTimeouts(0, time.Duration(1+i%2)*time.Hour))
+			n.succeed(nil, n.all[0].Commit(n.t.Context(), s, Request{}))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
+				s := n.createListened(draft)
+				for i := range 200 {
+					time.Sleep(time.Millisecond)
+					repeat(n, s, i)
+				}
+				time.Sleep(2 * ttlSlack)
+				n.succeed(n.all[0].trim(t.Context(), quota.Trim{Tenant: proto.DefaultTenant, Class: quota.Notices}))
+				n.expectStored(proto.KindNotice, 1000)
+			})
+		})
+	}
+}
+
+func TestCreateAvoidsAFailingPartOfTheQueue(t *testing.T) {
+	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
+		var stuck atomic.Pointer[proto.Key]
+		n.onQueue(func(op *fake.Op) error {
+			stuck.CompareAndSwap(nil, new(op.Key))
+			if op.Key == *stuck.Load() {
+				return store.ErrUnavailable
+			}
+			return op.Apply()
+		})
+		s, err := n.all[0].Start(Draft{})
+		n.succeed(s, err)
+		n.succeed(nil, s.SetListener("shop"))
+		_ = n.all[0].Commit(t.Context(), s, Request{}) // finds the fault
+		n.createListened(Draft{})
+	})
+}
+
+func TestHeadStartDoesNotDelayRedelivery(t *testing.T) {
+	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
+		s := n.createListened(Draft{Idle: time.Hour})
+		n.succeed(n.all[0].Delete(t.Context(), s.ID()))
+		for _, opts := range []ClaimOptions{{HeadStart: maxHeadStart}, {Sessions: []string{s.ID()}}} {
+			_, _, err := n.all[1].Listeners().Claim(t.Context(), "shop", opts)
+			n.succeed(nil, err)
+		}
+		time.Sleep(claimTimeout + time.Second)
+		n.expectEnded("after the claim has timed out", map[string]string{s.ID(): ""})
+	})
+}
+
+func TestRevokedSessionsDoNotDisplaceNotices(t *testing.T) {
+	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
+		m := n.all[0]
+		n.limit(1 << 20)
+		defer m.records.Quotas.Close()
+		s := n.createListened(Draft{})
+		n.succeed(m.Delete(t.Context(), s.ID()))
+		for range 4 {
+			time.Sleep(time.Second)
+			n.succeed(m.Create(t.Context(), Draft{User: "ann", Attributes: withStep(strings.Repeat("x", 400_000))}))
+			n.revokeAll(0, "ann")
+		}
+		time.Sleep(time.Second)
+		n.expectEnded("after the revocations", map[string]string{s.ID(): ""})
+	})
+}
+
+func TestLargeTombstoneCountsAgainstTheMemoryBudget(t *testing.T) {
+	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
+		const size = 900_000
+		id := n.createListened(Draft{Attributes: withStep(strings.Repeat("x", size))}).ID()
+		n.succeed(n.all[0].Delete(t.Context(), id))
+		m := n.all[1]
+		if _, err := m.Load(t.Context(), id, LoadOptions{Level: Latest}); !errors.Is(err, ErrNotFound) {
+			t.Fatalf("Load() = %v, want ErrNotFound", err)
+		}
+		var held budget.Reservation
+		defer held.Release()
+		n.succeed(nil, m.records.Reserve(t.Context(), &held, m.key(id)))
+		if held.Bytes() < size {
+			t.Errorf("reserved %d bytes for the next read, want at least %d", held.Bytes(), size)
+		}
+	})
+}

@@ -33,7 +33,9 @@ func (t *sessionTable) withReminders(ctx context.Context, p plan, once bool, com
 		switch {
 		case w.optional:
 		case p.logsOut:
-			t.awaitBriefly(ctx, w, pending[i])
+			if !t.awaitBriefly(ctx, w, pending[i]) {
+				p.markUnreminded(w.ID)
+			}
 		default:
 			if err := pending[i].Wait(ctx); err != nil {
 				return err
@@ -77,13 +79,15 @@ func (t *sessionTable) awaitForCreated(ctx context.Context, w reminderWrite, pen
 	return nil
 }
 
-// awaitBriefly waits for a reminder that must not fail or hold up a logout.
-func (t *sessionTable) awaitBriefly(ctx context.Context, w reminderWrite, pending *reminder.Pending) {
+// awaitBriefly waits for a reminder that must not fail or hold up a logout, and reports whether it is durable.
+func (t *sessionTable) awaitBriefly(ctx context.Context, w reminderWrite, pending *reminder.Pending) bool {
 	ctx, cancel := context.WithTimeout(ctx, logoutWait)
 	defer cancel()
 	if pending.Wait(ctx) != nil {
 		t.remindLater(w)
+		return false
 	}
+	return true
 }
 
 // remind starts to add a reminder.

@@ -58,13 +58,25 @@ func (r commonRules) needsReminder(base *storedRevision, next *revision) bool {
 // shorter compares two stored timeouts, of which zero means none.
 func shorter(a, b time.Duration) bool { return cmp.Or(a, maxTimeout) < cmp.Or(b, maxTimeout) }
 
-// reminderLife returns how long the store must keep a new reminder of a live session.
+// reminderLife returns how long the store must keep a new reminder of a live session. The result also tells that
+// reminder from all earlier ones, which become obsolete.
 func (r commonRules) reminderLife(session *revision) proto.Version {
 	deadline, expires := session.deadline()
 	if !expires {
 		deadline = r.now.Add(maxTimeout)
 	}
-	return proto.VersionAt(deadline.Add(noticeRetention + reminderSlack))
+	return max(proto.VersionAt(deadline.Add(noticeRetention+reminderSlack)), session.RemindedUntil+1)
+}
+
+// markUnreminded records that a session which p writes may have no reminder. Its next write or its end then adds one,
+// and until then any of its reminders counts.
+func (p *plan) markUnreminded(id string) {
+	for i := range p.sessions {
+		if w := &p.sessions[i]; w.Key.ID == id {
+			w.Value.RemindedUntil = 0
+			w.Encoded = w.Value.Encode()
+		}
+	}
 }
 
 // reminderOf returns the reminder of a live session, or of a tombstone with a notice.
@@ -87,11 +99,11 @@ func (r commonRules) nextCheck(
 ) proto.Version {
 	age := r.now.Sub(entry.Since.Time())
 	switch {
-	case r.awaits(found, listener):
-		return proto.VersionAt(found.claimableAt(headStart))
+	case r.awaits(found, listener): // a claim by name may time out before the head start ends
+		return min(proto.VersionAt(found.claimableAt(headStart)), proto.VersionAt(r.now.Add(claimTimeout)))
 	case found != nil && found.End != nil:
 		return 0
-	case found != nil && found.Listener == listener && found.RemindedUntil == entry.Until:
+	case found != nil && found.Listener == listener && cmp.Or(found.RemindedUntil, entry.Until) == entry.Until:
 		wait := maxReminderWait
 		if deadline, ok := found.deadline(); ok {
 			wait = min(wait, max(deadline.Sub(r.now), time.Millisecond))

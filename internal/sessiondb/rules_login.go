@@ -138,7 +138,7 @@ func (r rules) repeatTransition(read snapshot, t *transition) (plan, error) {
 	if t.oldID() != "" { // that attempt may have failed before it published its invalidations
 		r.confirm(&p, sessionKey(t.key.Tenant, t.oldID()))
 	}
-	if taken.listened() { // or before its reminder was durable
+	if taken.listened() && taken.RemindedUntil != 0 { // or before its reminder was durable
 		p.reminders = append(p.reminders, r.reminderOf(taken))
 	}
 	if t.LogoutOthers {

@@ -75,7 +75,8 @@ func (l Listeners) discardOldest(ctx context.Context, request quota.Trim) (freed
 	return discarded.Load(), err
 }
 
-// eachRetained visits the records of class quota.Ended. ended is in Unix seconds.
+// eachRetained visits the records of class quota.Ended. ended is in Unix seconds. For a record that no listener
+// awaits, it is earlier by noticeRetention, so that those are dropped first.
 func (l Listeners) eachRetained(ctx context.Context, visit func(id string, ended, bytes int64)) error {
 	records := l.sessions.records
 	return scanner.Each(ctx, records.Store, sessionKey(l.tenant, ""), func(key proto.Key, stored store.Record) error {
@@ -83,6 +84,9 @@ func (l Listeners) eachRetained(ctx context.Context, visit func(id string, ended
 			ended, _ := r.deadline()
 			if r.End != nil {
 				ended = r.End.At.Time()
+			}
+			if r.Notice == nil && !r.listened() {
+				ended = ended.Add(-noticeRetention)
 			}
 			visit(key.ID, ended.Unix(), quota.RecordBytes(key, stored.Value))
 		}

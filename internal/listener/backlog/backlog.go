@@ -14,7 +14,7 @@ import (
 const minWait = 500 * time.Millisecond
 
 // SkipAbandoned wraps a TCP listener to discard abandoned connections. It keeps those that begin with a DELETE, since a
-// logout is worth doing even if nobody waits for it. It has an effect only on Linux.
+// logout is worth doing even if its client has left. It has an effect only on Linux.
 func SkipAbandoned(inner net.Listener) net.Listener { return listener{inner} }
 
 type listener struct{ net.Listener }

@@ -88,8 +88,9 @@ func (q *Queues) take(name Name, waiting *batch.Queue[*Pending]) []*Pending {
 	return added
 }
 
-// append writes a batch to any head. A node keeps to one head, whose CAS it then knows. It moves on after a conflict,
-// which spreads the nodes over the heads, and when the head overflows, which lets the spill and the consumers in.
+// append writes a batch to any head. A node keeps to one head, whose CAS it then knows. It moves on after a conflict
+// or a failure, which spreads the nodes over the working heads, and when the head overflows, which lets the spill and
+// the consumers in.
 func (q *Queues) append(name Name, added []*Pending) error {
 	ctx, cancel := context.WithTimeout(context.Background(), writeTimeout)
 	defer cancel()
@@ -103,7 +104,7 @@ func (q *Queues) append(name Name, added []*Pending) error {
 				current.Add(1) // a duplicate is harmless
 				continue
 			}
-			if overflows || errors.Is(err, store.ErrConflict) {
+			if overflows || err != nil {
 				current.Add(1 + rand.Uint32N(heads-1))
 			}
 			break

@@ -174,12 +174,17 @@ func until(entries []proto.Reminder) (latest proto.Version) {
 
 func byDue(a, b proto.Reminder) int { return cmp.Compare(a.Due, b.Due) }
 
-// with appends e to entries, unless they have it.
+// with appends e to entries, or merges it into a duplicate there.
 func with(entries []proto.Reminder, e proto.Reminder) []proto.Reminder {
-	if slices.Contains(entries, e) {
-		return entries
+	i := slices.IndexFunc(entries, func(r proto.Reminder) bool {
+		return r == e || e.Level == 0 && r.Until == e.Until && r.ID == e.ID
+	})
+	if i < 0 {
+		return append(entries, e)
 	}
-	return append(entries, e)
+	entries[i].Due = min(entries[i].Due, e.Due)
+	entries[i].Since = max(entries[i].Since, e.Since)
+	return entries
 }
 
 // swap replaces some entries of a head with others. It is void if any of the former is gone, because another spill or
