@@ -97,7 +97,7 @@ func (s *Store) Close() {
 // relaxed durability, beginning at the given time. While that happens every [HeartbeatInterval], neither the circuit
 // breakers nor [Store.Compare] send probes of their own.
 //
-// On a sharded store, the record must rotate over the servers, and stay on one for as long as it fails.
+// On a sharded store, the record must rotate over the servers, and counts only while none of them fails.
 func (s *Store) Heartbeat(began time.Time) {
 	s.reads.heartbeat.Store(began.UnixNano())
 	s.writes.heartbeat.Store(began.UnixNano())

@@ -4,18 +4,19 @@
 // the store has rolled back. This works with every driver, but misses a loss of less than a second, or on a shard that
 // holds no marker. Drivers therefore also report failovers and provable losses; see [store.Lineage].
 //
-// The marker is also the health probe of an idle node. On a sharded store, it therefore moves to the next server after
-// each acknowledged write.
+// The marker is also the health probe of an idle node. On a sharded store, there is therefore one on each server, and
+// they take turns.
 //
 // A node that detects either writes the time to a shared record, the notice, which all nodes read along with their
 // marker. The notice goes through the store because the nodes that need it most may be partitioned from the others.
 package rollback
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"strconv"
 	"sync"
 	"time"
@@ -75,17 +76,23 @@ type Monitor struct {
 	checked bool // the notice has been read at least once
 
 	// Owned by Run.
-	turn         uint64    // number of acknowledged markers
-	lastKey      proto.Key // key of the last one; zero before the first
-	acknowledged uint64    // its value, unless it has been rolled back
-	written      time.Time // when its write began
-	lineage      store.Lineage
+	turn      int                // number of checks
+	successes int                // checks in a row that have written their marker
+	marks     map[proto.Key]mark // the last acknowledged markers since the last rollback
+	lineage   store.Lineage
+}
+
+// mark is an acknowledged write of a marker.
+type mark struct {
+	count uint64
+	began time.Time
 }
 
 // New returns a monitor. It does nothing until Run is called.
 func New(opts Options) *Monitor {
 	return &Monitor{
 		opts:      opts,
+		marks:     map[proto.Key]mark{},
 		markerKey: proto.NewKey(opts.Tenant, proto.KindNode, "#marker-"+strconv.FormatUint(opts.Incarnation, 36)),
 		noticeKey: proto.NewKey(opts.Tenant, proto.KindNode, "#rollback"),
 	}
@@ -114,24 +121,38 @@ func (m *Monitor) Report() {
 	m.advance(notice{loss: m.after(m.known.loss)}, false)
 }
 
-// check reads before it writes, because a store may reject writes after a failover. Store errors are left to the next
-// check; the node's health probes report them.
+// check checks the next server's marker. It is a heartbeat if the last write to each server has succeeded.
 func (m *Monitor) check(ctx context.Context) {
-	reading, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	nextKey := m.nextKey()
-	lastKey := cmp.Or(m.lastKey, nextKey)
-	records, err := prefetch.Read(reading, m.opts.Store, lastKey, m.noticeKey)
-	if err != nil {
+	keys := m.markerKeys()
+	maps.DeleteFunc(m.marks, func(key proto.Key, _ mark) bool { return !slices.Contains(keys, key) })
+	key := keys[m.turn%len(keys)]
+	m.turn++
+	if !m.checkMarker(ctx, key) {
+		m.successes = 0
 		return
 	}
-	marker, markerErr := read(ctx, records, lastKey)
+	m.successes++
+	if m.successes >= min(len(keys), m.turn) {
+		m.opts.Heartbeat(m.marks[key].began)
+	}
+}
+
+// checkMarker reads before it writes, because a store may reject writes after a failover. It reports whether it has
+// written the marker. Store errors are left to the next check; the node's health probes report them.
+func (m *Monitor) checkMarker(ctx context.Context, key proto.Key) bool {
+	reading, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	records, err := prefetch.Read(reading, m.opts.Store, key, m.noticeKey)
+	if err != nil {
+		return false
+	}
+	marker, markerErr := read(ctx, records, key)
 	if markerErr != nil && !errors.Is(markerErr, store.ErrCorrupt) {
-		return
+		return false
 	}
 	shared, err := read(ctx, records, m.noticeKey)
 	if err != nil && !errors.Is(err, store.ErrCorrupt) {
-		return
+		return false
 	}
 	var stored notice
 	_, _ = fmt.Sscanf(string(shared.Value), noticeFormat, &stored.failover, &stored.loss) // zero if missing or corrupt
@@ -139,12 +160,14 @@ func (m *Monitor) check(ctx context.Context) {
 
 	lineage := store.LineageOf(m.opts.Store)
 	failedOver, lost := lineage.Failovers != m.lineage.Failovers, lineage.Losses != m.lineage.Losses
-	if count < m.acknowledged && markerErr == nil {
-		failedOver = true
-		lost = lost || clock.Elapsed(m.written, m.opts.Now()) < markerTTL/2
+	if last := m.marks[key]; count < last.count {
+		clear(m.marks) // the others would report the same event again
+		if markerErr == nil {
+			failedOver = true
+			lost = lost || clock.Elapsed(last.began, m.opts.Now()) < markerTTL/2
+		}
 	}
 	m.lineage = lineage
-	m.acknowledged = min(m.acknowledged, count)
 	known := m.merge(stored, failedOver, lost)
 
 	ctx, cancel = context.WithTimeout(ctx, timeout)
@@ -155,29 +178,24 @@ func (m *Monitor) check(ctx context.Context) {
 		opts := store.PutOptions{CAS: shared.CAS, TTL: store.Forever, Durability: store.Relaxed}
 		_, _ = m.opts.Store.Put(ctx, m.noticeKey, value, opts)
 	}
-	if nextKey != lastKey {
-		if marker, err = read(ctx, records, nextKey); err != nil && !errors.Is(err, store.ErrCorrupt) {
-			return
-		}
-	}
 	// The CAS keeps a delayed write from lowering the marker. The marker is only as durable as a client's update.
-	began, opts := m.opts.Now(), store.PutOptions{CAS: marker.CAS, TTL: markerTTL, Durability: store.Relaxed}
-	if _, err := m.opts.Store.Put(ctx, nextKey, strconv.AppendUint(nil, m.turn+1, 10), opts); err == nil {
-		m.turn++
-		m.lastKey = nextKey
-		m.acknowledged, m.written = m.turn, began
-		m.opts.Heartbeat(began)
+	next := mark{count: count + 1, began: m.opts.Now()}
+	opts := store.PutOptions{CAS: marker.CAS, TTL: markerTTL, Durability: store.Relaxed}
+	if _, err := m.opts.Store.Put(ctx, key, strconv.AppendUint(nil, next.count, 10), opts); err != nil {
+		return false
 	}
+	m.marks[key] = next
+	return true
 }
 
-// nextKey returns the key of the next marker.
-func (m *Monitor) nextKey() proto.Key {
+// markerKeys returns one key for each server of the store.
+func (m *Monitor) markerKeys() []proto.Key {
 	if sharded, ok := m.opts.Store.(store.Sharded); ok {
 		if keys := sharded.Spread(m.markerKey); len(keys) > 0 {
-			return keys[m.turn%uint64(len(keys))]
+			return keys
 		}
 	}
-	return m.markerKey
+	return []proto.Key{m.markerKey}
 }
 
 // read returns a record. Missing and corrupt records are empty, and a missing one has the CAS store.Absent.

@@ -224,7 +224,7 @@ func TestIdleNodeThatCannotReachOneShardIsDegraded(t *testing.T) {
 				time.Sleep(time.Millisecond)
 				return op.Apply()
 			})
-			time.Sleep(5 * time.Second)
+			time.Sleep(servers*interval + 3*time.Second) // until the server's turn, and then the probes
 			if got := n.problems.Now(); len(got) != 1 || !n.problems.Has(health.StoreDegraded) {
 				t.Errorf("without server %d: problems = %v, want only store-degraded", server, got)
 			}
@@ -249,6 +249,26 @@ func TestRollbackOfAllShardsIsOneEvent(t *testing.T) {
 			if got := n.losses.Swap(0); got != 1 {
 				t.Errorf("a rollback by %d markers caused %d events, want 1", age, got)
 			}
+		}
+	})
+}
+
+func TestRollbackOfOneShardIsFoundWhileAnotherIsDown(t *testing.T) {
+	onIdleNode(t, func(t *testing.T, n *idleNode) {
+		key := n.markers[0]
+		n.Inject(fake.Put, func(op *fake.Op) error {
+			if serverOf(op.Key) == serverOf(n.markers[1]) {
+				return errors.Join(store.ErrUnavailable, store.ErrPartial)
+			}
+			return op.Apply()
+		})
+		time.Sleep(servers * interval)
+		backup, _ := n.Get(t.Context(), key)
+		time.Sleep(servers * interval)
+		_, _ = n.Put(t.Context(), key, backup.Value, store.PutOptions{TTL: markerTTL})
+		time.Sleep(servers * interval)
+		if got := n.losses.Load(); got != 1 {
+			t.Errorf("got %d events, want 1", got)
 		}
 	})
 }
