@@ -56,10 +56,14 @@ func (s *Store) takeLeftovers() map[proto.Key]bool {
 	return keys
 }
 
-// deleteCommit deletes the commit record of one of this Store's transactions, now or else later. It is harmless if the
-// record comes back: a transaction that is done has no intents left, and one that is not will never commit.
-func (s *Store) deleteCommit(ctx context.Context, c *commit) {
-	if err := s.base.Discard(ctx, c.key, c.cas); err != nil && !changed(err) {
-		s.cleanUpLater(c.key)
+// deleteCommit deletes the commit record, now or else later. If the record expires, it is harmless that it comes back:
+// a transaction that is done has no intents left, and one that is not will never commit.
+func (t *transaction) deleteCommit(ctx context.Context) {
+	remove := t.base.Discard
+	if t.commit.Done && t.commitTTL() == store.Forever {
+		remove = t.base.Delete
+	}
+	if err := remove(ctx, t.commit.key, t.commit.cas); err != nil && !changed(err) {
+		t.cleanUpLater(t.commit.key)
 	}
 }

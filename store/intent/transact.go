@@ -112,7 +112,7 @@ func (t *transaction) try(ctx context.Context) ([]store.CAS, error) {
 		t.cleanUpLater(t.commit.key)
 	default: // only the coordinator commits, so it can roll back even if the commit record is unavailable
 		withCleanupTime(func(ctx context.Context) {
-			t.deleteCommit(ctx, t.commit)
+			t.deleteCommit(ctx)
 			_ = t.settleAll(ctx, t.commit) // an intent without a commit record locks nothing
 		})
 	}
@@ -126,7 +126,7 @@ func (t *transaction) prepare(ctx context.Context) error {
 	checkErr := t.check(ctx, t.wait) // waiting is cheaper than writing intents and rolling them back
 	beginErr := <-begun
 	if checkErr != nil && beginErr == nil {
-		t.finish(func(ctx context.Context) { t.deleteCommit(ctx, t.commit) })
+		t.finish(t.deleteCommit)
 	}
 	return cmp.Or(checkErr, beginErr)
 }
@@ -359,7 +359,7 @@ func (t *transaction) complete() []store.CAS {
 			t.cleanUpLater(t.commit.key)
 			return
 		}
-		t.deleteCommit(ctx, t.commit)
+		t.deleteCommit(ctx)
 	})
 	return written
 }
