@@ -170,7 +170,8 @@ func (t *topology) check(id string, durable bool) error {
 	switch {
 	case t.serves(chain, durable):
 		if stall := t.active(id).stall(); durable && stall != nil && t.hasHealthyPart() {
-			return partlyUnavailable(errors.New(stall.cause))
+			// No store.RefusedError, on which clients give up: a stall can end at any moment, as in a rebalance.
+			return partial(fmt.Errorf("%w: %s", store.ErrUnavailable, stall.cause))
 		}
 		return nil
 	case t.servesAny(durable):
