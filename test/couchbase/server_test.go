@@ -48,8 +48,12 @@ func TestServer(t *testing.T) {
 		}
 	})
 	t.Run("Conformance", func(t *testing.T) {
+		// SCRAM hashes the password for each connection. Many stores at once would all exceed their connect-timeout.
+		var opening sync.Mutex
 		storetest.Run(t, storetest.Harness{
 			Open: func(t *testing.T) store.Store {
+				opening.Lock()
+				defer opening.Unlock()
 				conn := sandboxed{open(t, box.options), box}
 				if errors.Is(scanErr, errors.ErrUnsupported) {
 					return conn
