@@ -170,8 +170,10 @@ func (t *topology) check(id string, durable bool) error {
 	switch {
 	case t.serves(chain, durable):
 		if stall := t.active(id).stall(); durable && stall != nil && t.hasHealthyPart() {
-			// No store.RefusedError, on which clients give up: a stall can end at any moment, as in a rebalance.
-			return partial(fmt.Errorf("%w: %s", store.ErrUnavailable, stall.cause))
+			if t.active(id).rebalancing.Load() { // the stall is brief, and clients give up on a store.RefusedError
+				return partial(fmt.Errorf("%w: %s", store.ErrUnavailable, stall.cause))
+			}
+			return partlyUnavailable(errors.New(stall.cause))
 		}
 		return nil
 	case t.servesAny(durable):
