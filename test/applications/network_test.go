@@ -70,7 +70,7 @@ func (n *network) handler(index int, node http.Handler) http.HandlerFunc {
 			panic(http.ErrAbortHandler)
 		}
 		r.Body = io.NopCloser(bytes.NewReader(body))
-		if strings.HasPrefix(r.URL.Path, "/v1/listeners/") { // Tomcat polls for expired sessions in the background
+		if isBackground(r.URL.Path) {
 			node.ServeHTTP(w, r)
 			return
 		}
@@ -85,6 +85,11 @@ func (n *network) handler(index int, node http.Handler) http.HandlerFunc {
 			node.ServeHTTP(w, r)
 		}
 	}
+}
+
+// isBackground reports whether a client requests a path on its own: to probe, to discover, or to claim ended sessions.
+func isBackground(path string) bool {
+	return path == "/readyz" || path == "/v1/members" || strings.HasPrefix(path, "/v1/listeners/")
 }
 
 // urls returns the list of nodes for a client.

@@ -3,7 +3,6 @@
 package applications
 
 import (
-	"errors"
 	"fmt"
 	"net/http"
 	"slices"
@@ -14,7 +13,6 @@ import (
 
 	"klatch/bench/loadgen"
 	"klatch/internal/testkit/testcert"
-	"klatch/internal/testkit/testcluster"
 )
 
 func testNodesDown(t *testing.T, s *site) {
@@ -33,6 +31,7 @@ func testInvalidCertificates(t *testing.T, s *site) {
 	s.network.proxies[2].listen(t, s.network.ca, "localhost", -time.Hour)
 	p := b.try("GET /app")
 	s.network.connect(t)
+	s.waitForRecovery(t)
 	p.want(t, http.StatusServiceUnavailable)
 	b.do("GET /app")
 }
@@ -45,14 +44,6 @@ func testStoreDown(t *testing.T, s *site) {
 		}
 		for _, n := range s.nodes {
 			n.WaitReady()
-		}
-		for server := range s.servers {
-			testcluster.Eventually(t, func() error {
-				if p := s.browser(t).at(server).try("POST /app"); p.status != http.StatusCreated {
-					return errors.New(p.summary)
-				}
-				return nil
-			})
 		}
 	}
 	checkOutage(t, s, s.store.Stop, restart, http.StatusServiceUnavailable, http.StatusOK)
@@ -87,6 +78,7 @@ func checkOutage(t *testing.T, s *site, begin, end func(), readStatuses ...int) 
 	}
 	sending.Wait()
 	end()
+	s.waitForRecovery(t)
 
 	pages[0].want(t, readStatuses...)
 	for _, p := range pages[1:] {

@@ -4,6 +4,7 @@ package applications
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -63,6 +64,7 @@ func (s *site) start(t *testing.T, settings map[string]string) {
 		env = append(env, "SETTINGS="+string(encoded))
 	} else {
 		env = append(env, "KLATCH_NODES="+s.network.urls(), "KLATCH_TOKEN="+token, "KLATCH_CA="+s.network.ca.File)
+		env = append(env, "KLATCH_DISCOVERY=false") // the nodes' own addresses would bypass the network
 		// The optimizing compiler does not pay off in so short a run.
 		env = append(env, "JAVA_TOOL_OPTIONS=-XX:TieredStopAtLevel=1 -XX:+UseSerialGC -XX:-UsePerfData -Xmx256m")
 	}
@@ -115,6 +117,19 @@ func (s *site) startNodes(t *testing.T, settings map[string]string) (token strin
 	s.klatch(t, "tenant", "add", "strict", "--host", strictHost,
 		"--set", "session.conflict=strict", "--set", "session.per-user=1", "--set", "session.over-limit=refuse")
 	return token
+}
+
+// waitForRecovery waits until all servers save sessions. After a long outage, a client fails fast until its next probe.
+func (s *site) waitForRecovery(t *testing.T) {
+	t.Helper()
+	for server := range s.servers {
+		testcluster.Eventually(t, func() error {
+			if p := s.browser(t).at(server).try("POST /app"); p.status != http.StatusCreated {
+				return errors.New(p.summary)
+			}
+			return nil
+		})
+	}
 }
 
 // klatch runs a command as the operator.
