@@ -60,15 +60,11 @@ class SessionMiddleware(middleware.SessionMiddleware):
     def _locks(self, request: HttpRequest) -> bool:
         return (request.path_info + "/").startswith(self._lock_paths)
 
-    def process_request(self, request: HttpRequest) -> HttpResponse | None:
+    def process_request(self, request: HttpRequest) -> None:
         super().process_request(request)
         request._klatch_remote = request.session.remote  # the application may replace request.session
         version, _ = _read_version_cookie(request)
-        lock = self._locks(request)
-        request.session.begin(version, lock)
-        if lock and request.session.read_error:
-            return _error_response(request.session.read_error)
-        return None
+        request.session.begin(version, self._locks(request))
 
     def process_exception(self, request: HttpRequest, exception: Exception) -> HttpResponse | None:
         return _error_response(exception) if isinstance(exception, KlatchError) else None
@@ -94,7 +90,7 @@ class SessionMiddleware(middleware.SessionMiddleware):
                 response = _error_response(error)
         patch_vary_headers(response, ["Cookie"])
         if not session.remote.replaced:  # or the browser has newer cookies
-            _update_cookies(response, session, renew, sent)
+            _update_cookies(request, response, session, renew, sent)
         return response
 
 
@@ -128,9 +124,12 @@ def _read_version_cookie(request: HttpRequest) -> tuple[str | None, int]:
     return (match[1], int(match[2])) if match else (None, 0)
 
 
-def _update_cookies(response: HttpResponseBase, session: SessionStore, renew: bool, sent: int) -> None:
+def _update_cookies(
+    request: HttpRequest, response: HttpResponseBase, session: SessionStore, renew: bool, sent: int
+) -> None:
     remote = session.remote
-    if remote.deleted and not remote.state:
+    missing = settings.SESSION_COOKIE_NAME in request.COOKIES and session.is_empty()
+    if missing or (remote.deleted and not remote.state):
         _set_cookie(response, "", "", 0)
         _set_cookie(response, ".v", "", 0)
     elif remote.written and remote.secret:

@@ -49,26 +49,23 @@ class SessionStore(SessionBase):
         self._flags: dict[str, bool] = {}  # for the next change
 
     def begin(self, version: str | None, lock: bool) -> None:
-        """Read the session at the start of a request, so that it can still be saved after a concurrent login.
-
-        A failure is raised only when the session is used. The caller must commit, and unlock the remote session.
-        """
+        """Start a request. The caller must commit, and unlock the remote session."""
         self._in_request = True
-        self._prefetched = True
         self.remote.version = version
-        try:
-            if lock:
-                self.remote.lock()
-            else:
-                self.remote.read()
-        except KlatchError as error:
-            self.read_error = error
+        if lock:
+            self.remote.lock()
+            self._prefetched = True
 
     def load(self) -> dict[str, Any]:
         if self.read_error:
             raise self.read_error
         if not self._prefetched:
-            self.remote.read()
+            try:
+                self.remote.read()
+            except KlatchError as error:
+                if self._in_request:
+                    self.read_error = error
+                raise
         self._prefetched = False
         if not self.remote.state:
             self._session_key = None
@@ -229,6 +226,7 @@ class SessionStore(SessionBase):
     def delete(self, session_key: str | None = None) -> None:
         if session_key in (None, self.session_key):
             self.remote.delete()
+            self.read_error = None
             self._session_key = self.remote.secret  # cancels cycle_key
         elif session_key == self.remote.secret:  # the key before cycle_key
             self.remote.delete()

@@ -42,7 +42,7 @@ class Browser(Client):
         return {key: value for key, value in session.items() if not key.startswith("_")}
 
     def state(self):
-        return self.visit().wsgi_request.session.remote.state
+        return self.visit(load).wsgi_request.session.remote.state
 
     def copy(self):
         other = Browser()

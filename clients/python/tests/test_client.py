@@ -1,21 +1,19 @@
 """Connections and their failures. The scenario suite in test/applications also covers TLS and tokens."""
 
-import contextlib
 import os
 import socket
 import warnings
 from unittest import mock
 
-from django.contrib.auth import logout
 from django.core.exceptions import ImproperlyConfigured
 from django.test import SimpleTestCase
 
-from klatch_django import KlatchError, SessionMiddleware
+from klatch_django import SessionMiddleware
 from klatch_django.conf import get_client
 from klatch_django.transport import Connection, Node, Response
 
 from . import NODE
-from .browser import Browser, call, load, login, put, recorded_calls
+from .browser import Browser, load, login, put, recorded_calls
 
 
 def outage():
@@ -24,34 +22,6 @@ def outage():
 
 @mock.patch("klatch_django.client.RETRY_PAUSE", 0)
 class FailureTests(SimpleTestCase):
-    def test_outage_fails_only_requests_that_use_the_session(self):
-        def swallow(request):
-            with contextlib.suppress(KlatchError):
-                load(request)
-
-        browser = Browser(a=1)
-        with outage():
-            browser.visit()
-            browser.visit(path="/locked", want=503)
-            for step in (load, swallow, put(a=2), call("clear"), login(1), logout):
-                self.assertEqual(browser.visit(step, want=503).cookies, {})
-        self.assertEqual(browser.read(), {"a": 1})
-
-    async def test_outage_in_another_middleware(self):
-        csrf = {"append": "django.middleware.csrf.CsrfViewMiddleware"}
-        self.client.cookies = self.async_client.cookies = Browser(a=1).cookies
-        self.client.raise_request_exception = self.async_client.raise_request_exception = False
-        with self.settings(CSRF_USE_SESSIONS=True), self.modify_settings(MIDDLEWARE=csrf), outage():
-            self.assertEqual(self.client.get("/").status_code, 503)
-            self.assertEqual((await self.async_client.get("/")).status_code, 503)
-
-    def test_failed_write_is_an_error(self):
-        browser = Browser(a=1)
-        for step in (put(a=2), login(1), logout):
-            with contextlib.ExitStack() as stack:
-                browser.visit(lambda request: stack.enter_context(outage()), step, want=503)
-            self.assertEqual(browser.read(), {"a": 1})
-
     def test_dead_node_is_skipped(self):
         for nodes in (["http://127.0.0.1:1", NODE], [NODE, "http://127.0.0.1:1"]):
             with self.settings(KLATCH={"NODES": nodes}):

@@ -55,6 +55,19 @@ class SavingTests(SimpleTestCase):
             Browser().visit(load, logout, path="/locked")
         self.assertEqual(calls, [])
 
+    def test_request_that_needs_no_session_costs_no_call(self):
+        browser = Browser(a=1)
+        with recorded_calls() as calls:
+            browser.visit()
+        self.assertEqual(calls, [])
+
+    def test_cookies_of_an_ended_session_are_deleted(self):
+        browser = Browser(a=1)
+        late = browser.copy()
+        for response in (browser.visit(logout), late.visit(load)):
+            ages = {name: cookie["max-age"] for name, cookie in response.cookies.items()}
+            self.assertEqual(ages, {"sessionid": 0, "sessionid.v": 0})
+
     def test_only_changes_are_sent(self):
         browser = Browser(list=[], same="x", old=1, flag={"on": 1})
         with recorded_calls() as calls:
@@ -151,7 +164,7 @@ class LoginTests(SimpleTestCase):
             browser = Browser(a=1)
             browser.visit(login(1))
             thief = browser.copy()
-            browser.visit(browser.meanwhile(logout), step, want=409)
+            browser.visit(load, browser.meanwhile(logout), step, want=409)
             self.assertEqual((browser.key, thief.read()), ("", {}))
 
     def test_only_a_logout_with_a_replaced_cookie_deletes_the_newer_one(self):
@@ -159,7 +172,7 @@ class LoginTests(SimpleTestCase):
             browser = Browser(a=1)
             late = browser.copy()
             browser.visit(login(1))
-            browser.cookies.update(late.visit(step).cookies)
+            browser.cookies.update(late.visit(load, step).cookies)
             self.assertEqual((browser.read(), late.read()), (want, {}))
 
     def test_copy_of_the_user_is_no_login(self):
@@ -173,7 +186,7 @@ class LoginTests(SimpleTestCase):
 
     def test_request_that_overlaps_a_login_saves_without_cookies(self):
         browser = Browser(a=1)
-        response = browser.visit(browser.meanwhile(login(1)), put(b=2))
+        response = browser.visit(load, browser.meanwhile(login(1)), put(b=2))
         self.assertEqual((response.cookies, browser.read()), ({}, {"a": 1, "b": 2}))
 
     def test_login_keeps_an_overlapping_change(self):
@@ -194,7 +207,7 @@ class LoginTests(SimpleTestCase):
             here, there = Browser(a=1), Browser(a=1)
             here.visit(login(3))
             there.visit(login(3))
-            here.visit(*steps)
+            here.visit(load, *steps)
             self.assertEqual((here.state()["user"], here.read(), there.read()), ("3", {"a": 1}, {}))
 
     @override_settings(KLATCH={"NODES": [NODE], "USER": lambda attributes: attributes.get("name")})
@@ -208,7 +221,7 @@ class LoginTests(SimpleTestCase):
         node = start_node("--session.conflict=strict", "--session.per-user=1", "--session.over-limit=refuse")
         with self.settings(KLATCH={"NODES": [node]}):
             browser, second = Browser(a=1), Browser(a=1)
-            browser.visit(browser.meanwhile(put(a=2)), put(a=3), want=409)
+            browser.visit(load, browser.meanwhile(put(a=2)), put(a=3), want=409)
             browser.visit(put(a=4), call("save"), put(a=5))
             browser.copy().visit(login(1))  # the response is lost
             browser.visit(login(1))
