@@ -4,7 +4,7 @@ import "time"
 
 const (
 	sessionSchema = 1
-	sessionFields = 28
+	sessionFields = 29
 	leaseFields   = 5
 	endFields     = 4
 	graceFields   = 4
@@ -86,7 +86,7 @@ type Session struct {
 	Notice        *Notice // nil unless the session has ended and awaits its listener
 
 	Nonce   uint64   // random; proves that a request read the session before it ended
-	Unbound Version  // when a user last logged out without ending the session, or 0
+	Unbound Version  // when the user last changed without a new ID, or 0
 	Parent  uint64   // a hash of the ID that this one replaced, or 0
 	Request uint64   // a hash of the request that supplied the secret, or 0
 	Saves   []uint64 // hashes of the latest saves that had an idempotency key
@@ -94,6 +94,9 @@ type Session struct {
 	End     *End     // nil while the ID is current
 
 	TenantEpoch Version // in which the session began; see [TenantEpoch]
+
+	// DeletedBy is set in the tombstone of a logout. It identifies the request, which alone may log in again.
+	DeletedBy uint64
 
 	newer *NewerElements
 }
@@ -187,6 +190,9 @@ func (s *Session) wire(c *Codec) {
 			c.Version(&s.Notice.Queued)
 			c.Version(&s.Notice.Claimed)
 		}
+	}
+	if c.appended(1) {
+		c.Uint(&s.DeletedBy)
 	}
 	c.Newer(&s.newer)
 }

@@ -16,7 +16,7 @@ func sampleSession() *Session {
 		Writes:  []Write{{Version: 11, Writer: 3}, {Version: 12, Writer: 7}},
 		Created: time.UnixMilli(1_700_000_000_000), LastAccess: time.UnixMilli(1_700_000_001_000),
 		Idle: 30 * time.Minute, Absolute: 400 * 24 * time.Hour, FirstIdle: 10 * time.Minute,
-		User: "ann", UserEpoch: 4, TenantEpoch: 6, Route: "n1",
+		User: "ann", UserEpoch: 4, TenantEpoch: 6, Route: "n1", DeletedBy: 18,
 		Lease: &Lease{Token: 12, Holder: "n2", Writer: 7, TTL: 30 * time.Second, Renewed: 14},
 		Attributes: Attributes{}.With(map[string]Attribute{
 			"cart": {Kind: JSON, Data: []byte(`{"n":1e400}`)},
@@ -165,7 +165,7 @@ func FuzzDecodeSession(f *testing.F) {
 
 func TestUserRoundTrip(t *testing.T) {
 	want := &User{
-		Version: 12, Epoch: 3,
+		Version: 12, Epoch: 3, RevokedBy: 4,
 		Sessions: []UserSession{
 			{ID: "a", Label: "phone", Bound: time.UnixMilli(1_700_000_000_000)}, {ID: "b", Bound: time.UnixMilli(0)},
 		},

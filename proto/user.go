@@ -23,6 +23,8 @@ type User struct {
 	Sessions []UserSession
 	// Until is a time by which all listed sessions that have a timeout end, unless a write moves it.
 	Until Version
+	// RevokedBy identifies the request that began Epoch and is exempt from that revocation, or is 0.
+	RevokedBy uint64
 
 	newer *NewerElements
 }
@@ -53,7 +55,7 @@ func DecodeUser(p []byte) (*User, error) {
 }
 
 func (u *User) wire(c *Codec) {
-	c.Record(userSchema, userFields, 1+u.newer.Len())
+	c.Record(userSchema, userFields, 2+u.newer.Len())
 	c.Version(&u.Version)
 	c.Uint(&u.Epoch)
 	List(c, &u.Sessions, 1, func(c *Codec, s *UserSession) {
@@ -71,6 +73,9 @@ func (u *User) wire(c *Codec) {
 	})
 	if c.appended(1) {
 		c.Version(&u.Until)
+	}
+	if c.appended(1) {
+		c.Uint(&u.RevokedBy)
 	}
 	c.Newer(&u.newer)
 }
