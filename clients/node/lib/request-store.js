@@ -19,6 +19,7 @@ class RequestStore extends expressSession.Store {
   #req;
   #res;
   #stored;
+  #cookie; // of the session with which the request began
   #cookieId; // the session ID that the browser sent
   #cookieTime = 0; // when the browser received it
   #cookieOptions; // with which it was sent
@@ -50,6 +51,8 @@ class RequestStore extends expressSession.Store {
     const proceed = (error) => {
       if (!error && req.sessionStore === this) {
         this.#stored ??= new StoredSession(client);
+        this.#stored.missing = !this.#stored.exists;
+        this.#cookie = req.session.cookie;
         holdResponse(res, this.#prepareResponse.bind(this), (error) => onError(error, req));
       }
       next(error);
@@ -176,6 +179,7 @@ class RequestStore extends expressSession.Store {
   async #delete() {
     await this.#stored.delete();
     this.#stored = new StoredSession(this.#config.client);
+    this.#stored.missing = true;
   }
 
   /** Returns a promise if the response has to wait. */
@@ -195,7 +199,9 @@ class RequestStore extends expressSession.Store {
     try {
       while (this.#queue) await this.#queue;
       if (this.#failure) {
-        if (status < 400) throw this.#failure; // the application has ignored it
+        const failure = this.#failure;
+        if (!this.#req.session && this.#needsWrite()) await this.#delete(); // a logout is always attempted
+        if (status < 400) throw failure; // the application has ignored it
         return;
       }
       const writes = this.#needsWrite();
@@ -239,12 +245,21 @@ class RequestStore extends expressSession.Store {
     return this.#stored.exists && this.#stored.secret === this.#req.sessionID;
   }
 
+  #deleteVersionCookie() {
+    const { versionCookie } = this.#config;
+    if (!readVersionCookie(this.#req, versionCookie).version) return;
+    const expired = new expressSession.Cookie({ ...this.#cookie.data, expires: new Date(0) });
+    this.#res.appendHeader("Set-Cookie", expired.serialize(versionCookie, ""));
+  }
+
   /** Withdraws the cookie that express-session has set if it could overwrite a better one, and adds the version. */
   #adjustCookies() {
     const { options, versionCookie } = this.#config;
     const { session, sessionID } = this.#req;
     this.#cookiesSent = true;
-    if (!session || !this.#stored) return;
+    if (!this.#stored) return;
+    if (this.#stored.missing && !this.#stored.exists && !this.#stored.replaced) this.#deleteVersionCookie();
+    if (!session) return;
     const isSessionCookie = (cookie) => cookie.startsWith(`${options.name}=s%3A`);
     const isNew = sessionID !== this.#cookieId;
     const valid = this.#isStored() && !this.#stored.replaced && (isNew || !this.#failure);

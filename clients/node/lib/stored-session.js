@@ -18,6 +18,7 @@ class StoredSession {
   version;
   attributes = {};
   exists = false;
+  missing = false; // the browser's session has ended, as opposed to a read that has failed
   replaced = false; // a concurrent login has given the browser a newer cookie
   written = false;
   #client;

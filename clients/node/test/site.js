@@ -105,7 +105,11 @@ class Browser {
       "X-Forwarded-Proto": "https",
     };
     const response = await send(this.site.url, { path, headers });
-    for (const cookie of response.headers["set-cookie"] ?? []) this.cookies.set(...cookie.split(/[=;]/));
+    for (const cookie of response.headers["set-cookie"] ?? []) {
+      const [name, value] = cookie.split(/[=;]/);
+      if (value) this.cookies.set(name, value);
+      else this.cookies.delete(name);
+    }
     return response;
   }
 

@@ -212,6 +212,30 @@ test("the version cookie has the session cookie's attributes, and may be forged"
   }
 });
 
+test("the version cookie is deleted when its session ends or is found missing", async (t) => {
+  const site = await startSite(t, node, { session: { cookie: { domain: "shop.example" } } });
+  const browser = site.browser();
+  await browser.visit(set({ a: 1 }));
+  const copy = site.browser(browser.cookies);
+  for (const { headers } of [await browser.visit((req) => invoke(req.session, "destroy")), await copy.visit()]) {
+    assert.match(String(headers["set-cookie"]), /^connect\.sid\.v=; Domain=shop\.example; Path=\/; Expires=.* 1970/);
+  }
+  assert.equal((await browser.visit()).headers["set-cookie"], undefined);
+});
+
+test("a logout is attempted after a failed save", async (t) => {
+  const site = await startSite(t, node, { session: { unset: "destroy" } });
+  const browser = site.browser();
+  await browser.visit(login("ann"));
+  site.fault = ({ line }) => line.startsWith("POST") && 507;
+  await browser.visit(async (req) => {
+    req.session.a = 1;
+    await assert.rejects(invoke(req.session, "save"));
+    req.session = null;
+  });
+  assert.deepEqual(await browser.values(), {});
+});
+
 test("cookie.maxAge is the idle timeout", async (t) => {
   const browser = (await startSite(t, node)).browser();
   const headers = {};
