@@ -53,6 +53,7 @@ public class KlatchAutoConfiguration {
         binder.bind("klatch.cache-size", Integer.class).ifBound(manager::setCacheSize);
         binder.bind("klatch.session-attribute-name-filter", String.class)
                 .ifBound(manager::setSessionAttributeNameFilter);
+        binder.bind("klatch.request-uri-ignore-pattern", String.class).ifBound(manager::setRequestUriIgnorePattern);
         return manager;
     }
 

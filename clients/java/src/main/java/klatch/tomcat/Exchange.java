@@ -32,12 +32,15 @@ final class Exchange implements AsyncListener {
     Key requestedKey;
     /** Whether klatch had a session with that key. */
     boolean found;
+    /** Whether the request runs without the browser's session. */
+    final boolean ignored;
 
     private final Request request;
     private final Response response;
     private final String cookieName;
     private final CommitHook hook;
     private final AtomicBoolean finished = new AtomicBoolean();
+    private boolean replaced;
     private long loadedAt;
     private volatile View view;
     private volatile KlatchException failure;
@@ -47,6 +50,7 @@ final class Exchange implements AsyncListener {
         this.request = request;
         this.response = response;
         cookieName = SessionConfig.getSessionCookieName(manager.getContext());
+        ignored = manager.ignores(request.getDecodedRequestURI());
         hook = new CommitHook(response.getCoyoteResponse(), () -> {
             save(false);
             if (failure != null && !response.isCommitted()) {
@@ -69,6 +73,9 @@ final class Exchange implements AsyncListener {
 
     /** Loads the request's session, if it has one, and reports whether the request may proceed. */
     boolean load() {
+        if (ignored) {
+            request.recycleSessionInfo();
+        }
         String requested = request.getRequestedSessionId();
         if (requested == null) {
             return true;
@@ -97,6 +104,7 @@ final class Exchange implements AsyncListener {
         view = manager.open(key, this);
         if (!view.load(after, manager.locks(request.getDecodedRequestURI()))) {
             requestedKey = Objects.requireNonNullElse(requestedKey, key);
+            replaced |= view.replaced;
             manager.evict(key, view.session);
             view.close(false);
             view = null;
@@ -168,7 +176,17 @@ final class Exchange implements AsyncListener {
                     && (view == null || view.session != session)) {
                 adopt(session); // another thread has created it
             }
-            if (view != null && !view.ended) {
+            if (ignored) {
+                withhold(cookieName);
+                if (last && view != null) {
+                    view.session.expire();
+                }
+            } else if (view == null || view.ended) {
+                boolean obsolete = view != null || (requestedKey != null && !replaced);
+                if (obsolete && !cookies(cookieName + VERSION_SUFFIX).isEmpty()) {
+                    setVersionCookie("");
+                }
+            } else {
                 view.save(last);
                 if (!response.isCommitted() && !view.replaced) {
                     setCookies();
@@ -189,12 +207,33 @@ final class Exchange implements AsyncListener {
             request.changeSessionId(key.cookie());
         }
         long version = view.savedVersion();
-        if (version != 0 && manager.getContext().getCookies()) {
-            // Renaming the header keeps the attributes that a CookieProcessor adds to the session cookie.
-            Cookie cookie = ApplicationSessionCookieConfig.createSessionCookie(
-                    manager.getContext(), Long.toString(version), request.isSecure());
-            String rest = response.generateCookieString(cookie).substring(cookieName.length());
-            response.getCoyoteResponse().addHeader("Set-Cookie", cookieName + VERSION_SUFFIX + rest);
+        if (version != 0) {
+            setVersionCookie(Long.toString(version));
+        }
+    }
+
+    /** Sets the version cookie, or deletes it if the value is empty. */
+    private void setVersionCookie(String value) {
+        if (response.isCommitted() || !manager.getContext().getCookies()) {
+            return;
+        }
+        Cookie cookie =
+                ApplicationSessionCookieConfig.createSessionCookie(manager.getContext(), value, request.isSecure());
+        if (value.isEmpty()) {
+            cookie.setMaxAge(0);
+        }
+        // Renaming the header keeps the attributes that a CookieProcessor adds to the session cookie.
+        String rest = response.generateCookieString(cookie).substring(cookieName.length());
+        response.getCoyoteResponse().addHeader("Set-Cookie", cookieName + VERSION_SUFFIX + rest);
+    }
+
+    private void withhold(String name) {
+        var headers = response.getCoyoteResponse().getMimeHeaders();
+        for (int i = headers.size() - 1; i >= 0; i--) {
+            if (headers.getName(i).equalsIgnoreCase("Set-Cookie")
+                    && headers.getValue(i).toString().startsWith(name + "=")) {
+                headers.removeHeader(i);
+            }
         }
     }
 

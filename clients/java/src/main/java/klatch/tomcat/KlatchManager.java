@@ -42,6 +42,8 @@ public final class KlatchManager extends ManagerBase {
     private String serialFilter;
     private List<String> lockPaths = List.of();
     private int timeout = 10;
+    private String requestUriIgnorePattern;
+    private Pattern ignoredUris;
     private int cacheSize = 10_000;
     String userAttribute;
 
@@ -84,6 +86,14 @@ public final class KlatchManager extends ManagerBase {
                 .toList();
     }
 
+    /**
+     * Sets a regular expression for the requests that run without a session, such as those for public images. It must
+     * match the whole decoded and normalized URI, which has the context path, but no path parameters or query.
+     */
+    public void setRequestUriIgnorePattern(String pattern) {
+        requestUriIgnorePattern = firstSet(pattern);
+    }
+
     /** Sets the cookie's suffix for a sticky load balancer. The default is the engine's jvmRoute. */
     public void setRoute(String route) {
         this.route = firstSet(route);
@@ -121,6 +131,7 @@ public final class KlatchManager extends ManagerBase {
             throw new LifecycleException("klatch: lockPaths must be prefixes such as /cart, not " + lockPaths);
         }
         try {
+            ignoredUris = requestUriIgnorePattern == null ? null : Pattern.compile(requestUriIgnorePattern);
             List<String> urls = split(firstSet(nodes, System.getenv("KLATCH_NODES"), "http://127.0.0.1:7070"));
             client = new Client(
                     urls,
@@ -274,10 +285,15 @@ public final class KlatchManager extends ManagerBase {
         for (int draws = 1; ; draws++) {
             random.nextBytes(bytes);
             Key key = keyOf(HexFormat.of().withUpperCase().formatHex(bytes) + secretSuffix);
-            if (draws == MAX_DRAWS || client.canStore(key.secret())) {
+            boolean temporary = Exchange.current() != null && Exchange.current().ignored;
+            if (temporary || draws == MAX_DRAWS || client.canStore(key.secret())) {
                 return key;
             }
         }
+    }
+
+    boolean ignores(String uri) {
+        return ignoredUris != null && ignoredUris.matcher(uri).matches();
     }
 
     boolean locks(String uri) {

@@ -143,7 +143,7 @@ final class KlatchSession extends StandardSession {
                 klatch.add(this);
             }
         }
-        tellChangedSessionId(key.id(), oldId, true, true);
+        tellChangedSessionId(key.cookie(), oldId, true, true);
     }
 
     private Object read(String name, boolean track) {
@@ -213,7 +213,7 @@ final class KlatchSession extends StandardSession {
 
     @Override
     public String getId() {
-        return view().state.key.id();
+        return getIdInternal();
     }
 
     @Override
@@ -223,7 +223,7 @@ final class KlatchSession extends StandardSession {
 
     @Override
     public String toString() {
-        return "KlatchSession[" + getId() + "]";
+        return "KlatchSession[" + view().state.key.id() + "]";
     }
 
     @Override
@@ -273,7 +273,8 @@ final class KlatchSession extends StandardSession {
         }
         Object note = read(INTERNAL + name, true);
         Exchange exchange = view().exchange;
-        return getId().equals(note) && exchange != null ? exchange.requestedCookie(getIdInternal()) : note;
+        String hash = view().state.key.id();
+        return hash.equals(note) && exchange != null ? exchange.requestedCookie(getIdInternal()) : note;
     }
 
     @Override

@@ -68,6 +68,7 @@ final class View {
             return load(after, false);
         }
         if (reply.isGone()) {
+            replaced = reply.json().containsKey("replaced");
             return false;
         }
         proof = reply.orThrow().proof();

@@ -44,7 +44,7 @@ final class Browser {
                 "Cookie", cookies.entrySet().stream().map(Object::toString).collect(Collectors.joining("; ")));
         for (String header : setCookies(connection)) {
             String[] parts = header.split("[=;]");
-            cookies.put(parts[0], parts[1]);
+            cookies.compute(parts[0], (name, old) -> header.contains(" 1970 ") ? null : parts[1]);
         }
         return connection;
     }

@@ -67,7 +67,7 @@ abstract class ClusterFixture {
     }
 
     String id(Server server) throws IOException {
-        return browser.ask(server, request -> request.getSession(false).getId());
+        return browser.ask(server, request -> Server.hash(request.getSession(false)));
     }
 
     @SuppressWarnings("unchecked")

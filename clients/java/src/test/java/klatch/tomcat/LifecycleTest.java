@@ -131,7 +131,7 @@ class LifecycleTest extends ClusterFixture {
     record Bound() implements HttpSessionBindingListener, Serializable {
         @Override
         public void valueUnbound(HttpSessionBindingEvent event) {
-            Server.EVENTS.add(event.getSession().getId() + " unbound");
+            Server.EVENTS.add(Server.hash(event.getSession()) + " unbound");
         }
     }
 
@@ -208,7 +208,7 @@ class LifecycleTest extends ClusterFixture {
     void boundValueAloneSubscribes() throws Exception {
         String url = a.url + "/other/";
         String id = browser.send("GET", url, (request, response) -> response.getWriter()
-                        .print(request.getSession().getId()))
+                        .print(Server.hash(request.getSession())))
                 .body();
         assertFalse(api("GET", "/v1/sessions/" + id).contains("listener"));
         browser.send("GET", url, (request, response) -> request.getSession().setAttribute("bound", new Bound()));

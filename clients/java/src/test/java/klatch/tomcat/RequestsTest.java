@@ -88,13 +88,44 @@ class RequestsTest extends ClusterFixture {
     }
 
     @Test
-    void failoverChangesTheRouteButNotTheId() throws Exception {
+    void idIsTheCookieAndFailoverChangesOnlyItsRoute() throws Exception {
         String id = browser.ask(a, request -> request.getSession().getId());
         String cookie = browser.cookies.get("JSESSIONID");
         assertTrue(cookie.endsWith(".a"));
-        assertEquals(id, id(b));
+        assertEquals(cookie, id);
+        assertEquals(id.replace(".a", ".b"), browser.ask(b, request -> request.getSession()
+                .getId()));
         assertEquals(cookie.replace(".a", ".b"), browser.cookies.get("JSESSIONID"));
         assertEquals(List.of(), browser.visit(b, NOTHING).setCookies());
+    }
+
+    @ParameterizedTest
+    @ValueSource(booleans = {true, false})
+    void versionCookieEndsWithItsSession(boolean logout) throws Exception {
+        browser.set(a, "x", 1);
+        assertTrue(browser.cookies.containsKey("JSESSIONID.v"));
+        if (logout) {
+            browser.change(a, HttpSession::invalidate);
+        } else {
+            api("DELETE", "/v1/sessions/" + id(a));
+            browser.visit(b, NOTHING);
+        }
+        assertNull(browser.cookies.get("JSESSIONID.v"));
+        assertEquals(List.of(), browser.visit(b, NOTHING).setCookies());
+    }
+
+    @Test
+    void versionCookieOfAConcurrentLoginStays() throws Exception {
+        browser.visit(a, (request, response) -> {
+            request.getSession();
+            request.login("ann", "secret");
+        });
+        Browser late = browser.copy();
+        browser.visit(a, (request, response) -> {
+            request.logout();
+            request.login("bob", "secret");
+        });
+        assertEquals(List.of(), late.visit(a, NOTHING).setCookies());
     }
 
     @Test

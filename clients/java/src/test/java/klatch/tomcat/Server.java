@@ -4,6 +4,7 @@ import jakarta.servlet.ServletException;
 import jakarta.servlet.http.HttpServlet;
 import jakarta.servlet.http.HttpServletRequest;
 import jakarta.servlet.http.HttpServletResponse;
+import jakarta.servlet.http.HttpSession;
 import jakarta.servlet.http.HttpSessionEvent;
 import jakarta.servlet.http.HttpSessionListener;
 import java.nio.file.Path;
@@ -44,6 +45,12 @@ final class Server implements AutoCloseable {
         return name;
     }
 
+    /** Returns the ID by which klatch knows a session. */
+    static String hash(HttpSession session) {
+        String id = session.getId();
+        return id.contains(".") ? Key.hash(id.substring(0, id.indexOf('.'))) : id;
+    }
+
     Server(Path directory, String route, String nodes) throws LifecycleException {
         tomcat.setBaseDir(directory.resolve(route).toString());
         tomcat.setPort(0);
@@ -59,7 +66,7 @@ final class Server implements AutoCloseable {
         ((StandardContext) manager.getContext()).addApplicationLifecycleListener(new HttpSessionListener() {
             @Override
             public void sessionDestroyed(HttpSessionEvent event) {
-                EVENTS.add(event.getSession().getId() + " destroyed with "
+                EVENTS.add(hash(event.getSession()) + " destroyed with "
                         + event.getSession().getAttribute("x"));
             }
         });
@@ -77,7 +84,7 @@ final class Server implements AutoCloseable {
         context.addErrorPage(errorPage);
 
         var paths = new SecurityCollection();
-        paths.addPattern("/private");
+        paths.addPattern("/private/*");
         var constraint = new SecurityConstraint();
         constraint.addCollection(paths);
         constraint.addAuthRole("customer");
@@ -89,6 +96,7 @@ final class Server implements AutoCloseable {
         klatch.setNodes(nodes);
         klatch.setTimeout(60);
         klatch.setLockPaths("/locked");
+        klatch.setRequestUriIgnorePattern("/assets/.*|.*\\.css");
         klatch.setUserAttribute("user");
         klatch.setSerialFilter("!java.util.UUID");
         klatch.setSessionAttributeNameFilter("(?!local).*");

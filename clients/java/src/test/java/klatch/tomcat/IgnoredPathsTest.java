@@ -1,0 +1,56 @@
+package klatch.tomcat;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertNull;
+
+import java.util.List;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.CsvSource;
+
+class IgnoredPathsTest extends ClusterFixture {
+    @Test
+    void makeNoCallAndSetNoCookie() throws Exception {
+        browser.set(a, "x", "kept");
+        int sessions = b.manager.getActiveSessions();
+        Client working = b.manager.client;
+        b.manager.client = null;
+        try {
+            var page = browser.send("GET", b.url + "/assets/logo", (request, response) -> {
+                assertNull(request.getRequestedSessionId());
+                assertNull(request.getSession(false));
+                request.getSession().setAttribute("x", "temporary");
+                request.login("ann", "secret");
+                response.flushBuffer();
+                response.getWriter().print(request.getSession().getAttribute("x"));
+            });
+            assertEquals(new Browser.Page(200, "temporary", List.of()), page);
+        } finally {
+            b.manager.client = working;
+        }
+        assertEquals(sessions, b.manager.getActiveSessions());
+        assertEquals("kept", browser.get(b, "x"));
+    }
+
+    @ParameterizedTest
+    @CsvSource({
+        "/private/a.css, /login null",
+        "/private/a%2ecss, /login null",
+        "/private/a.css;x, /login null",
+        "/private;.css, /private ann",
+        "/private?.css, /private ann",
+        "/assets/../private, /private ann",
+        "/assets/%2e%2e/private, /private ann",
+        "/assets/..;/private, /private ann",
+        "//assets/.//../private, /private ann"
+    })
+    void neverBypassAuthentication(String uri, String loggedIn) throws Exception {
+        Server.Handler print = (request, response) ->
+                response.getWriter().print(request.getServletPath() + " " + request.getRemoteUser());
+        assertEquals(
+                "/login null", new Browser().send("GET", a.url + uri, print).body());
+        browser.set(a, "x", 1);
+        browser.visit(a, (request, response) -> request.login("ann", "secret"));
+        assertEquals(new Browser.Page(200, loggedIn, List.of()), browser.send("GET", a.url + uri, print));
+    }
+}
