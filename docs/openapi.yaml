@@ -237,6 +237,33 @@ paths:
         required: true
         content: { application/json: { schema: { $ref: "#/components/schemas/Attributes" } } }
       responses: *changeResponses
+  /v1/members:
+    get:
+      operationId: listMembers
+      security: [{ token: [read] }]
+      summary: List the live nodes that serve this API
+      description: For discovery; see docs/reference/clients.md. During a store outage, it is the last known list.
+      responses:
+        "200":
+          description: The nodes. Loopback addresses are listed only to callers on the same host.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [members]
+                properties:
+                  members:
+                    type: array
+                    items:
+                      type: object
+                      required: [name, id, address]
+                      properties:
+                        name: { type: string }
+                        id: { type: string, description: What the node's `/readyz` must return. }
+                        address: { type: string, description: "`HOST:PORT`" }
+                        serverName: { type: string, description: The name to verify its TLS certificate for. }
+        "400": { $ref: "#/components/responses/Problem" }
+        "503": { $ref: "#/components/responses/Problem" }
   /v1/listeners/{name}/claims:
     parameters:
       - { name: name, in: path, required: true, schema: { type: string } }
@@ -1398,6 +1425,7 @@ components:
       type: object
       required: [node, ready, state, problems]
       properties:
+        id: { type: string, description: Identifies this node of this cluster once it has reached its store. }
         node: { type: string }
         ready: { type: boolean }
         state: { type: string }
@@ -1434,5 +1462,6 @@ components:
         status: { type: integer }
         detail: { type: string }
         replaced: { type: boolean, description: A login has just replaced the cookie. Do not create a session. }
+        clusterWide: { type: boolean, description: Every node would refuse. Do not try another. }
         currentVersion: { $ref: "#/components/schemas/Version" }
         document: { type: string, description: The document whose condition failed. }

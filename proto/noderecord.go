@@ -6,6 +6,13 @@ type NodeRecord struct {
 	Address     string // advertised IP:port; encrypted if the store is
 	// PublicKey is the Ed25519 key that authenticates this incarnation's streams; encrypted if the store is.
 	PublicKey string
+	API       APIEndpoint // each field is encrypted if the store is
+}
+
+// APIEndpoint is where clients reach a node's HTTP API.
+type APIEndpoint struct {
+	Address    string // host:port; empty if the node does not serve the API
+	ServerName string // the name to verify its TLS certificate for; empty if that is the host
 }
 
 // NodeIndex lists the names of all nodes that may have a [NodeRecord].
@@ -45,10 +52,18 @@ func DecodeNodeRecord(p []byte) (NodeRecord, error) {
 }
 
 func (r *NodeRecord) wire(c *Codec) {
-	c.Record(nodeSchema, nodeRecordFields, 0)
+	extra := 0
+	if r.API != (APIEndpoint{}) {
+		extra = 2
+	}
+	c.Record(nodeSchema, nodeRecordFields, extra)
 	c.Uint(&r.Incarnation)
 	c.String(&r.Address)
 	c.String(&r.PublicKey)
+	if c.appended(2) {
+		c.String(&r.API.Address)
+		c.String(&r.API.ServerName)
+	}
 }
 
 // Encode returns the msgpack encoding.

@@ -172,7 +172,7 @@ func (h *host) newAPI(members node.Membership) *api.API {
 	return api.New(api.Options{
 		Service: h.Admin, Routes: routes, Keys: members.Keys, Buffers: h.Buffers, AdmitWrite: h.Node.AdmitWrite,
 		PublicHosts: h.namedHosts("http", h.Tenants.Has), AdminHosts: h.AdminHosts,
-		Metrics: prometheus.Handler(h.writeMetrics),
+		Topology: h.Node, Metrics: prometheus.Handler(h.writeMetrics),
 	})
 }
 

@@ -72,7 +72,7 @@ func TestOperationsRequireScope(t *testing.T) {
 		"admin:blog")
 	headers["wrong"], headers["none"] = "Bearer x", ""
 	headers["basic"] = strings.Replace(headers["admin"], "Bearer", "Basic", 1)
-	a := New(Options{Metrics: http.NotFoundHandler(), Service: &admin.Service{
+	a := New(Options{Topology: alone{}, Metrics: http.NotFoundHandler(), Service: &admin.Service{
 		Tenants: sites{"shop": {Name: "shop"}, "blog": {Name: "blog"}},
 		Guard:   guard, Node: &fakeNode{}, Logger: zap.NewNop(),
 	}})
@@ -132,7 +132,7 @@ func TestHealthNeedsNoToken(t *testing.T) {
 // A single-tenant caller must not be able to enumerate other tenants.
 func TestAuthorizationHidesUnknownTenants(t *testing.T) {
 	guard, headers := callers(t, "read:shop", "read")
-	a := New(Options{Metrics: http.NotFoundHandler(), Service: &admin.Service{
+	a := New(Options{Topology: alone{}, Metrics: http.NotFoundHandler(), Service: &admin.Service{
 		Tenants: sites{"blog": {Name: "blog"}},
 		Guard:   guard, Node: &fakeNode{}, Logger: zap.NewNop(),
 	}})
@@ -156,7 +156,7 @@ func TestEventStreamClosesOnTokenRevocation(t *testing.T) {
 		guard, headers := callers(t, "read:shop")
 		log := events.New(proto.Sender{Node: "n1", Incarnation: 1}, time.Now)
 		defer log.Close()
-		a := New(Options{Metrics: http.NotFoundHandler(), Service: &admin.Service{
+		a := New(Options{Topology: alone{}, Metrics: http.NotFoundHandler(), Service: &admin.Service{
 			Tenants: sites{"shop": {Name: "shop", Space: "shop"}}, Guard: guard, Events: log,
 			Node: &fakeNode{}, Logger: zap.NewNop(),
 		}})

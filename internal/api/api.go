@@ -29,8 +29,9 @@ const (
 
 // Options configures an [API]. All fields except PublicHosts, AdminHosts, Routes and Buffers are required.
 type Options struct {
-	Service *admin.Service
-	Keys    *keyring.Rotation
+	Service  *admin.Service
+	Topology Topology
+	Keys     *keyring.Rotation
 	// PublicHosts and AdminHosts report whether the listener accepts a Host header. They protect listeners that require
 	// no token; see inbound.LocalOnly. A nil function accepts every host.
 	PublicHosts, AdminHosts func(host string) bool

@@ -53,7 +53,9 @@ func (c Call) respond(w http.ResponseWriter, h Handler) {
 	case errors.Is(err, errEncoding):
 		http.Error(w, "internal error", http.StatusInternalServerError)
 	case err != nil:
-		problem.Of(err).Write(w)
+		p := problem.Of(err)
+		p.ClusterWide = c.api.isClusterWide(p)
+		p.Write(w)
 	}
 }
 

@@ -66,6 +66,7 @@ var samples = map[string][]string{
 	"POST /v1/cluster/drain":  {""},
 	"POST /v1/cluster/remove": {`{"name":"n2"}`},
 	"GET /healthz":            {""},
+	"GET /v1/members":         {""},
 	"GET /readyz":             {""},
 }
 

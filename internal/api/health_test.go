@@ -24,7 +24,7 @@ func TestReadiness(t *testing.T) {
 // With a bare "option httpchk", HAProxy's health check is OPTIONS / without a Host header.
 func TestReadinessServesHAProxyDefaultCheck(t *testing.T) {
 	r := newRig(t)
-	own := New(Options{Service: &admin.Service{
+	own := New(Options{Topology: alone{}, Service: &admin.Service{
 		Node: r.node,
 	}}).WithProbes("", r.node.Ready, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.WriteHeader(http.StatusTeapot)

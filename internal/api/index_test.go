@@ -14,7 +14,7 @@ import (
 
 // The API must be discoverable from its address alone, without a token.
 func TestIndexListsResources(t *testing.T) {
-	a := New(Options{Metrics: http.NotFoundHandler(), Service: &admin.Service{
+	a := New(Options{Topology: alone{}, Metrics: http.NotFoundHandler(), Service: &admin.Service{
 		Logger: zap.NewNop(), Guard: access.NewGuard(zap.NewNop()),
 	}})
 	w := httptest.NewRecorder()

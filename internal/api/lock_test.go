@@ -145,7 +145,7 @@ func onVirtualTime(
 		if err != nil {
 			t.Fatal(err)
 		}
-		api := New(Options{Service: &admin.Service{
+		api := New(Options{Topology: alone{}, Service: &admin.Service{
 			Tenants: only{&Tenant{Sessions: *manager}}, Guard: access.NewGuard(zap.NewNop()), Node: &fakeNode{},
 			Logger: zap.NewNop(),
 		}})

@@ -26,6 +26,7 @@ type Operation struct {
 	repeatable bool       // it accepts Idempotency-Key, which all other writes reject
 	recorded   bool       // with that header, it writes an idempotency record; see applyOnce
 	byCookie   bool       // the Klatch-Session header identifies the session
+	unlimited  bool       // it does not count towards the tenant's limits and traffic
 	writes     proto.Kind // if set, it is shed on arrival while the store cannot keep up with such writes
 	logout     logout
 }
@@ -82,6 +83,12 @@ func ofChange(handle Handler, parameters ...string) Operation {
 // withCookie adapts an operation on /v1/sessions/{id} to /v1/session.
 func (op Operation) withCookie() Operation {
 	op.byCookie = true
+	return op
+}
+
+// withoutLimits declares a cheap operation that idle clients poll. They would otherwise use up a small rate limit.
+func (op Operation) withoutLimits() Operation {
+	op.unlimited = true
 	return op
 }
 
@@ -161,6 +168,9 @@ func (c Call) serveTenant(op Operation, find finder) (err error) {
 	}
 	if err := c.authorize(op.scope, c.tenant.Name); err != nil {
 		return err
+	}
+	if op.unlimited {
+		return op.run(c)
 	}
 	traffic.Of(c.W, c.tenant.Traffic)
 	limiter, err := c.admit(op)

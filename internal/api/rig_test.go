@@ -19,6 +19,7 @@ import (
 	"klatch/internal/document"
 	"klatch/internal/events"
 	"klatch/internal/http/sessionhttp"
+	"klatch/internal/node"
 	"klatch/internal/purge"
 	"klatch/internal/record"
 	"klatch/internal/sessiondb"
@@ -129,7 +130,7 @@ func newRigOn(t *testing.T, records store.Store, writer uint64) *rig {
 		Make:    func(*tenant.Site[Tenant]) Tenant { return Tenant{} },
 	})
 	t.Cleanup(registry.Close)
-	r.api = New(Options{Metrics: http.NotFoundHandler(), Service: &admin.Service{
+	r.api = New(Options{Topology: alone{}, Metrics: http.NotFoundHandler(), Service: &admin.Service{
 		Tenants: served, Registry: registry, Events: events.New(proto.Sender{Node: "n1", Incarnation: 1}, time.Now),
 		Purges: register, Announce: r.announce, Node: r.node, Problems: r.problems, Cluster: members{},
 		Guard: access.NewGuard(zap.NewNop()), Logger: zap.NewNop(),
@@ -208,3 +209,13 @@ type only struct{ *Tenant }
 
 func (o only) ByHost(string) (*Tenant, error) { return o.Tenant, nil }
 func (o only) ByName(string) (*Tenant, error) { return o.Tenant, nil }
+
+// alone is the Topology of a healthy node without peers.
+type alone struct{}
+
+func (alone) ID() string           { return "1" }
+func (alone) InSharedOutage() bool { return false }
+
+func (alone) APIMembers(string) ([]node.APIMember, bool) {
+	return []node.APIMember{{Name: "n1", ID: "1", Address: "127.0.0.1:7070"}}, true
+}

@@ -32,6 +32,8 @@ func tenantRoutes() Routes {
 		"PUT /v1/documents/{id}":    repeatable(Call.putDocument, "ttl").writing(proto.KindDocument),
 		"DELETE /v1/documents/{id}": repeatable(Call.deleteDocument),
 
+		"GET /v1/members": ofTenant(access.Read, Call.getMembers).withoutLimits(),
+
 		"POST /v1/transactions": repeatable(Call.transact).writing(proto.KindDocument),
 		"GET /v1/events":        ofTenant(access.Read, Call.getEvents, "topic"),
 		"POST /v1/purge":        repeatable(Call.purge),

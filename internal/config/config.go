@@ -33,14 +33,15 @@ var ErrInvalid = errors.New("invalid configuration")
 
 // Config is a node's configuration. Start from [Default]. The fields are documented by the help texts in settings.go.
 type Config struct {
-	Name       string
-	HTTP       string
-	Admin      string
-	App        string
-	DrainGrace time.Duration
-	LogLevel   zapcore.Level // minimum log level; the caller of Start applies it to the logger
-	LogFormat  string
-	AccessLog  string // none, combined or json
+	Name          string
+	HTTP          string
+	HTTPAdvertise string
+	Admin         string
+	App           string
+	DrainGrace    time.Duration
+	LogLevel      zapcore.Level // minimum log level; the caller of Start applies it to the logger
+	LogFormat     string
+	AccessLog     string // none, combined or json
 
 	Memory      uint64
 	BufferBytes int64 // the part of Memory for requests and responses in flight

@@ -29,6 +29,9 @@ func (c *Config) coreGroups() []setting.Group {
 					"is auto)"},
 			{Key: "http", Default: "127.0.0.1:" + defaultHTTPPort, Common: true, Value: setting.Address(&c.HTTP),
 				Help: "listen `address` of the application API"},
+			{Key: "http-advertise", Needs: []string{"http"}, Value: Dialable(&c.HTTPAdvertise),
+				Help: "`address` at which clients that discover this node reach its API, such as web1.example:7070 " +
+					"(default: --http, with the IP address of --advertise in place of 0.0.0.0)"},
 			{Key: "admin", Default: "127.0.0.1:7071", Common: true, Value: setting.Address(&c.Admin),
 				Help: "listen `address` of the console, the admin API and the metrics"},
 			{Key: "app", Value: setting.Address(&c.App),

@@ -16,6 +16,7 @@ import (
 
 	"klatch/internal/config/setting"
 	"klatch/internal/http/sessionhttp"
+	"klatch/proto"
 )
 
 // advertised accepts an address that peers can dial. An empty value selects the gossip address.
@@ -91,4 +92,21 @@ func pathPrefix(field *string) setting.Value {
 	return setting.ValidText(field, "a path such as /.klatch", func(text string) bool {
 		return text == "" || len(text) > 1 && path.Clean("/"+text) == text && !strings.ContainsAny(text, "?#% ")
 	})
+}
+
+// Dialable accepts a host and port that clients can connect to, or an empty value.
+func Dialable(field *string) setting.Value {
+	accepts := fmt.Sprintf("host:port in at most %d bytes, such as web1.example:7000", proto.MaxEndpointBytes)
+	asIs := func(text string) (string, error) { return text, nil }
+	return setting.ValueOf(field, accepts, asIs, func(text string) bool { return text == "" || isDialable(text) })
+}
+
+func isDialable(address string) bool {
+	host, port, err := net.SplitHostPort(address)
+	if err != nil || host == "" || strings.ContainsAny(host, " \t\r\n") || len(address) > proto.MaxEndpointBytes {
+		return false
+	}
+	ip, _ := netip.ParseAddr(host) // it may be a name
+	number, err := strconv.ParseUint(port, 10, 16)
+	return err == nil && number != 0 && !ip.IsUnspecified()
 }

@@ -162,6 +162,7 @@ func (n *Node) startLiveness() {
 		Self:        n.self,
 		Address:     n.cluster.Address(),
 		PublicKey:   n.cluster.PublicKey(),
+		API:         n.apiEndpoint(),
 		Keys:        n.storage.keys.get,
 		Incarnation: n.cluster.Incarnation,
 		Report:      n.cluster.Present,

@@ -23,6 +23,13 @@ func (s *services) checkIsolation() {
 			"start the nodes with --near.prefer=availability", strings.Join(writers, ", "))
 }
 
+// InSharedOutage reports whether the store fails for every node, so that a client gains nothing by trying another.
+func (n *Node) InSharedOutage() bool {
+	ready, _ := n.Ready()
+	// A partitioned node has no live peers to compare with, and stays ready if it prefers availability.
+	return ready && n.storage.observed.InSharedOutage() && len(n.cluster.PossibleWriters()) == 0
+}
+
 // isStoreImpaired reports whether the store fails or stalls for writes, or for some keys.
 func (s *services) isStoreImpaired() bool {
 	has := s.problems.Has

@@ -314,3 +314,25 @@ func TestOutageOfZeroServesNothingBeyondMaxAge(t *testing.T) {
 		n.wantServed(kinds, false)
 	})
 }
+
+func TestOutageIsSharedOnlyIfEveryNodeFails(t *testing.T) {
+	t.Parallel()
+	for name, happens := range map[string]func(r *outageRig){
+		"one node":     func(r *outageRig) { r.disconnect(r.n3) },
+		"two of three": func(r *outageRig) { r.disconnect(r.n2, r.n3) },
+		"partition":    (*outageRig).isolate,
+		"all":          func(r *outageRig) { r.disconnect(r.nodes...) },
+	} {
+		inOutageRigs(t, name, false, true, func(r *outageRig) {
+			happens(r)
+			for began := time.Now(); time.Since(began) < 30*time.Second; time.Sleep(50 * time.Millisecond) {
+				after := time.Since(began)
+				may := name == "all" && after >= 2*time.Second
+				must := may && after >= 7*time.Second
+				if got := r.n3.running().InSharedOutage(); got && !may || !got && must {
+					r.t.Fatalf("InSharedOutage() after %v = %v, want %v", after, got, !got)
+				}
+			}
+		})
+	}
+}

@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"fmt"
+	"net/netip"
 	"time"
 
 	"go.uber.org/zap"
@@ -37,6 +38,8 @@ type Servers interface {
 	Serve(Membership) error
 	// Address returns the bound address of a listener, or an empty string.
 	Address(setting string) string
+	// Endpoint returns where clients reach the API. gossip is the IP address at which peers reach the node, if any.
+	Endpoint(gossip netip.Addr) proto.APIEndpoint
 	// Shutdown closes the listeners and waits for in-flight requests until ctx is done. It is always called after Bind,
 	// even if startup fails.
 	Shutdown(ctx context.Context) error
@@ -151,4 +154,5 @@ func (noServers) Init(*Parts) error                                        { ret
 func (noServers) Start() error                                             { return nil }
 func (noServers) Serve(Membership) error                                   { return nil }
 func (noServers) Address(string) string                                    { return "" }
+func (noServers) Endpoint(netip.Addr) proto.APIEndpoint                    { return proto.APIEndpoint{} }
 func (noServers) Shutdown(context.Context) error                           { return nil }

@@ -1,16 +1,9 @@
 package redis
 
 import (
-	"fmt"
-	"net"
-	"net/netip"
-	"strconv"
-	"strings"
-
 	"klatch/internal/config"
 	"klatch/internal/config/setting"
 	"klatch/internal/record/quota"
-	"klatch/proto"
 )
 
 // protectedKeys matches the default key names of PHP, Express, Flask, Rack, Spring, Symfony, Django, scs, redistore and
@@ -32,7 +25,7 @@ func (s *settings) Groups() []setting.Group {
 	return []setting.Group{{Topic: "redis", Title: "Redis protocol", Settings: []setting.Setting{
 		{Key: "redis.listen", Short: "redis", Common: true, Value: setting.Address(&s.listen),
 			Help: "listen `address` for Redis clients, such as 127.0.0.1:6380"},
-		{Key: "redis.advertise", Needs: []string{"redis.listen"}, Value: dialable(&s.advertise),
+		{Key: "redis.advertise", Needs: []string{"redis.listen"}, Value: config.Dialable(&s.advertise),
 			Help: "`address` that Sentinel clients are given for this node, for NAT or TLS host names"},
 		{Key: "redis.maxmemory", Default: "512MiB", PerTenant: true, MustAgree: true,
 			Value: setting.Size(&s.maxMemory, 0, setting.Unbounded),
@@ -58,21 +51,4 @@ func (s *settings) Listeners() []config.Listener {
 func (s *settings) SetQuotas(limits *quota.Limits) {
 	limits.Cache = s.maxMemory
 	limits.Policy = s.policy
-}
-
-// dialable accepts a host and port that clients can connect to, or an empty value.
-func dialable(field *string) setting.Value {
-	accepts := fmt.Sprintf("host:port in at most %d bytes, such as web1.example:6380", proto.MaxEndpointBytes)
-	asIs := func(text string) (string, error) { return text, nil }
-	return setting.ValueOf(field, accepts, asIs, func(text string) bool { return text == "" || isDialable(text) })
-}
-
-func isDialable(address string) bool {
-	host, port, err := net.SplitHostPort(address)
-	if err != nil || host == "" || strings.ContainsAny(host, " \t\r\n") || len(address) > proto.MaxEndpointBytes {
-		return false
-	}
-	ip, _ := netip.ParseAddr(host) // it may be a name
-	number, err := strconv.ParseUint(port, 10, 16)
-	return err == nil && number != 0 && !ip.IsUnspecified()
 }

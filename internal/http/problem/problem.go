@@ -28,6 +28,8 @@ type Problem struct {
 	Current  proto.Version // stored version, if a precondition failed
 	Document string        // ID of the document whose precondition failed
 	Replaced bool          // a login has just replaced the cookie, so a new session would overwrite its successor
+	// ClusterWide means that every node would refuse the request, so clients do not retry it.
+	ClusterWide bool
 	// RetryAfter is the Retry-After header value in seconds. Zero omits the header.
 	RetryAfter int
 }
@@ -65,6 +67,9 @@ func (p Problem) Write(w http.ResponseWriter) {
 	}
 	if p.Replaced {
 		body["replaced"] = true
+	}
+	if p.ClusterWide {
+		body["clusterWide"] = true
 	}
 	if p.RetryAfter > 0 {
 		w.Header().Set("Retry-After", strconv.Itoa(p.RetryAfter))

@@ -49,6 +49,10 @@ func (m *Monitor) check(began time.Time) error {
 	if m.missed(index, alive) {
 		m.opts.Missed()
 	}
+	select {
+	case m.alive <- slices.Clone(alive):
+	default: // the next check tries again
+	}
 	m.opts.Report(began, alive)
 	m.opts.Unreachable(unreachable)
 	if m.opts.Listed != nil {

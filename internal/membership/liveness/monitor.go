@@ -47,13 +47,15 @@ var indexKey = proto.NodeIndexKey(proto.DefaultTenant)
 
 func nodeKey(name string) proto.Key { return proto.NodeKey(proto.DefaultTenant, name) }
 
-// Options configure a [Monitor]. All fields except PublicKey, Keys, Listed, Full, Paused and Unsettled are required.
+// Options configure a [Monitor]. PublicKey, API, Keys, Listed, Full, Paused and Unsettled are optional.
 type Options struct {
 	Store   store.Store
 	Self    proto.Sender // this node
 	Address string       // this node's cluster address
 	// PublicKey is published in this node's record, where its peers find it with [PublicKey].
 	PublicKey ed25519.PublicKey
+	// API returns the endpoint that this node publishes in its record. It is nil if the node does not serve the API.
+	API func() proto.APIEndpoint
 	// Keys returns the keys that encrypt and authenticate the addresses and public keys in the records. The rest of a
 	// record is plaintext, so that a node counts as alive whichever keys it has.
 	Keys Keys
@@ -107,6 +109,9 @@ type Monitor struct {
 	attempt atomic.Pointer[attempt] // the one in flight, or else the next
 	wake    chan struct{}           // starts the next attempt early
 
+	alive     chan []proto.Sender // passes the result of a check to followEndpoints
+	endpoints atomic.Pointer[[]Endpoint]
+
 	// writing is a lock held while this node writes its record, so that no write follows Leave. It also guards gone. It
 	// is a channel because a blocked mutex would stop the synctest clock while the store is slow.
 	writing chan struct{}
@@ -137,12 +142,16 @@ func Start(opts Options) *Monitor {
 		opts:    opts,
 		ready:   make(chan struct{}),
 		wake:    make(chan struct{}, 1),
+		alive:   make(chan []proto.Sender, 1),
 		writing: make(chan struct{}, 1),
 		seen:    map[string]*observed{},
 	}
 	m.ctx, m.cancel = context.WithCancel(context.Background())
 	m.attempt.Store(newAttempt())
 	m.tasks.Go(m.run)
+	if opts.API != nil {
+		m.tasks.Go(m.followEndpoints)
+	}
 	return m
 }
 

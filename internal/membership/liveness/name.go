@@ -31,6 +31,11 @@ func (m *Monitor) write(now time.Time) (store.CAS, error) {
 			Address:     string(keys.Seal(key, []byte(m.opts.Address))),
 			PublicKey:   string(keys.Seal(key, m.opts.PublicKey)),
 		}
+		if m.opts.API != nil {
+			api := m.opts.API()
+			record.API.Address = string(keys.Seal(key, []byte(api.Address)))
+			record.API.ServerName = string(keys.Seal(key, []byte(api.ServerName)))
+		}
 		opts := store.PutOptions{CAS: cas, TTL: recordTTL, Durability: store.Relaxed} // the next renewal restores it
 		return m.opts.Store.Put(ctx, key, record.Encode(), opts)
 	}
@@ -97,14 +102,17 @@ func (k Keys) get() encryption.Keys {
 	return k()
 }
 
-// decode decodes a node's record. It leaves the public key empty unless it can be decrypted, and the address unless it
-// can be decrypted and is an IP:port.
+// decode decodes a node's record. It leaves a field empty unless it can be decrypted, and the address unless it is an
+// IP:port.
 func (k Keys) decode(name string, value []byte) (proto.NodeRecord, error) {
 	record, err := proto.DecodeNodeRecord(value)
-	text, _ := k.get().Open(nodeKey(name), []byte(record.Address))
-	publicKey, _ := k.get().Open(nodeKey(name), []byte(record.PublicKey))
-	record.Address, record.PublicKey = "", string(publicKey)
-	if address, err := netip.ParseAddrPort(string(text)); err == nil {
+	for _, field := range []*string{&record.Address, &record.PublicKey, &record.API.Address, &record.API.ServerName} {
+		text, _ := k.get().Open(nodeKey(name), []byte(*field))
+		*field = string(text)
+	}
+	address, invalid := netip.ParseAddrPort(record.Address)
+	record.Address = ""
+	if invalid == nil {
 		record.Address = address.String()
 	}
 	return record, err

@@ -48,6 +48,8 @@ type Report struct {
 	Median time.Duration // cost of a write and a read; outlier.Failure if they failed or were not measured
 	Worst  time.Duration
 	Rate   int64 // successful client operations in the last second
+
+	Failing bool // a circuit breaker is open
 }
 
 // Peers are the other nodes that use the store.
@@ -63,6 +65,7 @@ type trial struct {
 	until  atomic.Int64 // probe until this time, in Unix nanoseconds
 	proven atomic.Int64 // start of the last fast write, in Unix nanoseconds
 	report atomic.Pointer[Report]
+	shared atomic.Bool // see InSharedOutage
 
 	reads, writes, failures atomic.Int64 // cumulative client operations
 }
@@ -124,6 +127,7 @@ type comparison struct {
 	rotated  time.Time // when first last changed
 	withheld time.Time // since when readiness is withheld ahead of an episode, or zero
 	episode  *episode  // nil unless this node is degraded
+	outage   *outage   // nil unless a circuit breaker is open
 
 	mu      sync.Mutex // guards reports
 	reports map[string]received
@@ -148,11 +152,11 @@ type episode struct {
 
 // step runs once per interval. late means that the process was paused or short of CPU time.
 func (c *comparison) step(ctx context.Context, late bool) {
-	now, outage := time.Now(), c.openCause()
+	now, cause := time.Now(), c.openCause()
 	cost := c.meter.Read()
-	if outage != nil {
+	if cause != nil {
 		cost = outlier.Failure
-		c.cause.Store(&outage)
+		c.cause.Store(&cause)
 		c.meter.Reset() // the circuit breaker probes from here on, and detects recovery first
 	}
 	c.measured.Add(cost)
@@ -176,13 +180,15 @@ func (c *comparison) step(ctx context.Context, late bool) {
 	done := c.load()
 	c.trial.report.Store(&Report{
 		Ready: c.episode == nil && c.withheld.IsZero(), Median: median, Worst: worst, Rate: done.reads + done.writes,
+		Failing: cause != nil,
 	})
+	c.trial.shared.Store(c.isShared(now, cause != nil, names))
 
 	suspect := c.episode != nil || c.own.Peak() >= slow
 	if suspect {
 		c.requestReports(ctx, peers, now)
 	}
-	if (suspect || c.due()) && outage == nil && len(names) > 0 && c.meter.InFlight() < probeKeys/2 {
+	if (suspect || c.due()) && cause == nil && len(names) > 0 && c.meter.InFlight() < probeKeys/2 {
 		c.runProbes(ctx)
 	}
 }

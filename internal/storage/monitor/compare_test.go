@@ -331,3 +331,26 @@ func TestCompareAddsNoWritesWhileHealthy(t *testing.T) {
 		}
 	})
 }
+
+func TestSharedOutageNeedsEveryPeer(t *testing.T) {
+	for _, name := range []string{"refused", "hung", "writes hang", "full disk"} {
+		for _, count := range []int{1, 3, 2*maxPeers + 2} {
+			simulate(t, 1, count, func(t *testing.T, nodes []*simNode, _ func(*simNode, time.Duration)) {
+				check := func(when string, want bool) {
+					time.Sleep(20 * time.Second)
+					if got := nodes[0].observed.InSharedOutage(); got != want {
+						t.Errorf("%s, %d nodes, %s: got shared = %v, want %v", name, count, when, got, want)
+					}
+				}
+				for _, n := range nodes[:count-1] {
+					n.fault.Store(new(linkFaults[name]))
+				}
+				check("the last works", false)
+				nodes[count-1].fault.Store(new(linkFaults[name]))
+				check("all fail", true)
+				nodes[count-1].fault.Store(nil)
+				check("the last has recovered", false)
+			})
+		}
+	}
+}

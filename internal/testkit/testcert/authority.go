@@ -9,6 +9,7 @@ import (
 	"crypto/x509/pkix"
 	"encoding/pem"
 	"math/big"
+	"net"
 	"os"
 	"path/filepath"
 	"testing"
@@ -42,11 +43,18 @@ func New(t testing.TB) *Authority {
 func (a *Authority) Issue(t testing.TB, cert, key string, end time.Time, name string, hosts ...string) {
 	t.Helper()
 	own := newKey(t)
-	write(t, cert, "CERTIFICATE", a.sign(t, &x509.Certificate{
-		SerialNumber: big.NewInt(time.Now().UnixNano()), Subject: pkix.Name{CommonName: name},
-		DNSNames: hosts, NotAfter: end,
+	template := &x509.Certificate{
+		SerialNumber: big.NewInt(time.Now().UnixNano()), Subject: pkix.Name{CommonName: name}, NotAfter: end,
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
-	}, own))
+	}
+	for _, host := range hosts {
+		if ip := net.ParseIP(host); ip != nil {
+			template.IPAddresses = append(template.IPAddresses, ip)
+		} else {
+			template.DNSNames = append(template.DNSNames, host)
+		}
+	}
+	write(t, cert, "CERTIFICATE", a.sign(t, template, own))
 	der, err := x509.MarshalECPrivateKey(own)
 	if err != nil {
 		t.Fatal(err)
