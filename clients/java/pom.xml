@@ -12,9 +12,28 @@
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
     <tomcat10.version>10.1.48</tomcat10.version>
     <tomcat11.version>11.0.13</tomcat11.version>
+    <spring-boot.version>3.5.7</spring-boot.version>
   </properties>
 
   <dependencies>
+    <!-- These two are inside the jar. Keep META-INF/NOTICE in step. -->
+    <dependency>
+      <groupId>org.apache.httpcomponents.core5</groupId>
+      <artifactId>httpcore5</artifactId>
+      <version>5.3.6</version>
+    </dependency>
+    <dependency>
+      <groupId>com.google.code.gson</groupId>
+      <artifactId>gson</artifactId>
+      <version>2.13.2</version>
+      <exclusions>
+        <exclusion>
+          <groupId>*</groupId>
+          <artifactId>*</artifactId>
+        </exclusion>
+      </exclusions>
+    </dependency>
+
     <dependency>
       <groupId>org.apache.tomcat.embed</groupId>
       <artifactId>tomcat-embed-core</artifactId>
@@ -24,9 +43,35 @@
     <dependency>
       <groupId>org.springframework.boot</groupId>
       <artifactId>spring-boot-autoconfigure</artifactId>
-      <version>3.5.7</version>
+      <version>${spring-boot.version}</version>
       <scope>provided</scope>
     </dependency>
+    <dependency>
+      <groupId>org.springframework.boot</groupId>
+      <artifactId>spring-boot-actuator</artifactId>
+      <version>${spring-boot.version}</version>
+      <scope>provided</scope>
+    </dependency>
+    <!-- Spring Boot 4 has moved the health API here. -->
+    <dependency>
+      <groupId>org.springframework.boot</groupId>
+      <artifactId>spring-boot-health</artifactId>
+      <version>4.0.0</version>
+      <scope>provided</scope>
+      <exclusions>
+        <exclusion>
+          <groupId>*</groupId>
+          <artifactId>*</artifactId>
+        </exclusion>
+      </exclusions>
+    </dependency>
+    <dependency>
+      <groupId>io.micrometer</groupId>
+      <artifactId>micrometer-core</artifactId>
+      <version>1.15.5</version>
+      <scope>provided</scope>
+    </dependency>
+
     <dependency>
       <groupId>org.junit.jupiter</groupId>
       <artifactId>junit-jupiter</artifactId>
@@ -48,6 +93,51 @@
       <plugin>
         <artifactId>maven-jar-plugin</artifactId>
         <version>3.4.2</version>
+        <configuration>
+          <!-- Otherwise a second build would shade the shaded jar. -->
+          <forceCreation>true</forceCreation>
+        </configuration>
+      </plugin>
+      <plugin>
+        <artifactId>maven-shade-plugin</artifactId>
+        <version>3.6.1</version>
+        <configuration>
+          <relocations>
+            <relocation>
+              <pattern>org.apache.hc</pattern>
+              <shadedPattern>klatch.shaded.hc</shadedPattern>
+            </relocation>
+            <relocation>
+              <pattern>com.google.gson</pattern>
+              <shadedPattern>klatch.shaded.gson</shadedPattern>
+            </relocation>
+          </relocations>
+          <!-- META-INF/maven stays, so that vulnerability scanners see the libraries. -->
+          <filters>
+            <filter>
+              <artifact>org.apache.httpcomponents.core5:*</artifact>
+              <includes>
+                <include>org/**</include>
+                <include>META-INF/LICENSE</include>
+                <include>META-INF/maven/**</include>
+              </includes>
+            </filter>
+            <filter>
+              <artifact>com.google.code.gson:*</artifact>
+              <includes>
+                <include>com/**</include>
+                <include>META-INF/maven/**</include>
+              </includes>
+            </filter>
+          </filters>
+        </configuration>
+        <executions>
+          <execution>
+            <goals>
+              <goal>shade</goal>
+            </goals>
+          </execution>
+        </executions>
       </plugin>
       <plugin>
         <artifactId>maven-install-plugin</artifactId>
@@ -71,6 +161,7 @@
             </goals>
             <configuration>
               <reportNameSuffix>tomcat-11</reportNameSuffix>
+              <excludedGroups>any-tomcat</excludedGroups>
               <systemPropertyVariables>
                 <tomcat.version>${tomcat11.version}</tomcat.version>
               </systemPropertyVariables>

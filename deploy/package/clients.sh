@@ -17,6 +17,6 @@ for directory in java/src/main/resources/META-INF node python; do
 done
 
 mvn -B -q -f "$work/java" package -Dmaven.test.skip -Dproject.build.outputTimestamp="$SOURCE_DATE_EPOCH"
-cp "$work"/java/target/*.jar "$out"
+cp "$work"/java/target/klatch-*.jar "$out"
 npm pack --loglevel warn --pack-destination "$out" "$work/node" >/dev/null
 bin/python/bin/python -m pip -q wheel --no-index --no-deps --no-build-isolation --wheel-dir "$out" "$work/python"

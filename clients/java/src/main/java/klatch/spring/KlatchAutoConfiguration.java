@@ -10,20 +10,30 @@ import org.springframework.boot.context.properties.bind.Binder;
 import org.springframework.boot.web.server.WebServerFactory;
 import org.springframework.boot.web.server.WebServerFactoryCustomizer;
 import org.springframework.context.annotation.Bean;
+import org.springframework.context.annotation.Condition;
+import org.springframework.context.annotation.ConditionContext;
+import org.springframework.context.annotation.Conditional;
+import org.springframework.context.annotation.Import;
 import org.springframework.core.env.Environment;
+import org.springframework.core.type.AnnotatedTypeMetadata;
 import org.springframework.util.ReflectionUtils;
 
 /** Installs a {@link KlatchManager} in Spring Boot's Tomcat if the property {@code klatch.nodes} is set. */
 @AutoConfiguration
 @ConditionalOnWebApplication(type = ConditionalOnWebApplication.Type.SERVLET)
+@Conditional(KlatchAutoConfiguration.Enabled.class)
+@Import({Actuator.Boot3.class, Actuator.Boot4.class, Actuator.Metrics.class})
 public class KlatchAutoConfiguration {
+    static final class Enabled implements Condition {
+        @Override
+        public boolean matches(ConditionContext context, AnnotatedTypeMetadata metadata) {
+            return !list(Binder.get(context.getEnvironment()), "klatch.nodes").isBlank();
+        }
+    }
+
     @Bean
-    WebServerFactoryCustomizer<WebServerFactory> klatchSessions(Environment environment) {
-        Binder binder = Binder.get(environment);
+    WebServerFactoryCustomizer<WebServerFactory> klatchSessions(Klatch klatch) {
         return factory -> {
-            if (list(binder, "klatch.nodes").isBlank()) {
-                return;
-            }
             // The factory's class is in different packages in Spring Boot 3 and 4.
             var add = ReflectionUtils.findMethod(factory.getClass(), "addContextLifecycleListeners", (Class<?>[]) null);
             if (add == null) {
@@ -31,11 +41,16 @@ public class KlatchAutoConfiguration {
             }
             LifecycleListener installer = event -> {
                 if (event.getType().equals(Lifecycle.BEFORE_START_EVENT)) {
-                    ((Context) event.getLifecycle()).setManager(newManager(binder));
+                    ((Context) event.getLifecycle()).setManager(klatch.manager);
                 }
             };
             ReflectionUtils.invokeMethod(add, factory, (Object) new LifecycleListener[] {installer});
         };
+    }
+
+    @Bean
+    Klatch klatch(Environment environment) {
+        return new Klatch(newManager(Binder.get(environment)));
     }
 
     private static KlatchManager newManager(Binder binder) {
@@ -46,6 +61,7 @@ public class KlatchAutoConfiguration {
         binder.bind("klatch.application", String.class).ifBound(manager::setApplication);
         binder.bind("klatch.token", String.class).ifBound(manager::setToken);
         binder.bind("klatch.ca", String.class).ifBound(manager::setCa);
+        binder.bind("klatch.discovery", String.class).ifBound(manager::setDiscovery);
         binder.bind("klatch.timeout", Integer.class).ifBound(manager::setTimeout);
         binder.bind("klatch.route", String.class).ifBound(manager::setRoute);
         binder.bind("klatch.user-attribute", String.class).ifBound(manager::setUserAttribute);

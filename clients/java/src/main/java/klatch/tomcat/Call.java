@@ -2,36 +2,54 @@ package klatch.tomcat;
 
 import static java.nio.charset.StandardCharsets.UTF_8;
 
+import com.google.gson.Gson;
+import com.google.gson.GsonBuilder;
 import java.io.ByteArrayOutputStream;
 import java.nio.ByteBuffer;
 import java.util.ArrayList;
 import java.util.HashMap;
+import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Objects;
 import java.util.UUID;
+import java.util.concurrent.TimeUnit;
+import java.util.regex.Pattern;
+import org.apache.hc.core5.http.ClassicHttpRequest;
+import org.apache.hc.core5.http.io.entity.ByteArrayEntity;
+import org.apache.hc.core5.http.message.BasicClassicHttpRequest;
 
-/** A request to klatch. Every attempt sends the same bytes. */
+/** One operation of the API. Its attempts differ only in their address, and in how long they wait for a lock. */
 final class Call {
     static final String MEDIA_TYPE = "application/vnd.klatch.session";
+    private static final Pattern WAITING_PATHS = Pattern.compile("/v1/session(s/[^/]+)?/(lock|save|rotate)(\\?.*)?");
+    private static final Gson GSON =
+            new GsonBuilder().serializeNulls().disableHtmlEscaping().create();
 
-    final StringBuilder head = new StringBuilder(512);
-    byte[] body = {};
-    /** Selects the first node, so that all servers use the one that has cached the session. */
-    int affinity;
-    /** How long klatch may wait for a lock, which does not count against the timeouts. */
-    int waitMillis;
+    private final String method;
+    private final String path;
+    private final Map<String, Object> headers = new LinkedHashMap<>();
+    private Map<String, Object> json;
+    private byte[] body = {};
+    private String affinity;
+    private boolean write;
+    private boolean logout;
 
+    /** Creates a call such as "GET /v1/session". The session's secret may be null. */
     Call(String methodAndPath, String secret) {
-        head.append(methodAndPath).append(" HTTP/1.1\r\n");
+        int space = methodAndPath.indexOf(' ');
+        method = methodAndPath.substring(0, space);
+        path = methodAndPath.substring(space + 1);
+        write = !method.equals("GET");
+        affinity = Objects.toString(secret, "");
         header("Accept", MEDIA_TYPE);
         header("Klatch-Session", secret);
-        affinity = secret == null ? 0 : secret.chars().sum();
     }
 
-    /** Adds a header, unless the value is null. */
+    /** Sets a header, unless the value is null. */
     Call header(String name, Object value) {
         if (value != null) {
-            head.append(name).append(": ").append(value).append("\r\n");
+            headers.put(name, value);
         }
         return this;
     }
@@ -40,7 +58,43 @@ final class Call {
         return header("Klatch-After", version == 0 ? null : version);
     }
 
+    /** Sets the key that selects the node, so that all servers use the same cache. The default is the secret. */
+    Call affinity(String key) {
+        affinity = key;
+        return this;
+    }
+
+    String affinity() {
+        return affinity;
+    }
+
+    /** Marks a logout or a revocation, which is attempted even in an outage. */
+    Call logout() {
+        logout = true;
+        return this;
+    }
+
+    boolean isLogout() {
+        return logout;
+    }
+
+    /** Marks a POST that may succeed without a write, and so does not show whether writes work. */
+    Call readOnly() {
+        write = false;
+        return this;
+    }
+
+    boolean isWrite() {
+        return write;
+    }
+
+    /** Reports whether the node would wait for another request's lock. */
+    boolean mayWait() {
+        return method.equals("POST") && WAITING_PATHS.matcher(path).matches();
+    }
+
     Call json(Map<String, Object> fields) {
+        json = fields;
         body = line(fields);
         return header("Content-Type", "application/json");
     }
@@ -54,9 +108,10 @@ final class Call {
         values.forEach((name, value) -> {
             if (value == Attribute.REMOVED) {
                 removed.add(name);
-            } else if (value instanceof ByteBuffer bytes) {
-                binary.put(name, List.of(trailer.size(), bytes.capacity()));
-                trailer.writeBytes(bytes.array());
+            } else if (value instanceof ByteBuffer) {
+                byte[] bytes = ((ByteBuffer) value).array();
+                binary.put(name, List.of(trailer.size(), bytes.length));
+                trailer.writeBytes(bytes);
             } else {
                 readable.put(name, value);
             }
@@ -73,7 +128,42 @@ final class Call {
         return header("Content-Type", MEDIA_TYPE);
     }
 
+    /** Returns the request of one attempt. The authorization may be null. */
+    ClassicHttpRequest request(Endpoint endpoint, String authorization, long waitNanos) {
+        String target = endpoint.pathPrefix + path;
+        byte[] content = body;
+        long millis = TimeUnit.NANOSECONDS.toMillis(waitNanos);
+        String wait = millis > 0 ? millis + "ms" : "0s";
+        if (mayWait() && path.contains("/lock")) {
+            var fields = new HashMap<>(json);
+            fields.put("wait", wait);
+            content = line(fields);
+        } else if (mayWait()) {
+            target += (path.contains("?") ? "&wait=" : "?wait=") + wait;
+        }
+        var request = new BasicClassicHttpRequest(method, null, null, target);
+        request.addHeader("Host", endpoint.authority);
+        headers.forEach(request::addHeader);
+        if (authorization != null) {
+            request.addHeader("Authorization", authorization);
+        }
+        if (!method.equals("GET")) {
+            request.addHeader("Content-Length", content.length);
+            request.setEntity(new ByteArrayEntity(content, null));
+        }
+        return request;
+    }
+
     private static byte[] line(Map<String, Object> fields) {
-        return Json.write(new StringBuilder(), fields).append('\n').toString().getBytes(UTF_8);
+        String text = GSON.toJson(fields);
+        var line = new StringBuilder(text.length() + 1);
+        int copied = 0;
+        for (int i = 0; i < text.length(); i++) {
+            if (Character.isSurrogate(text.charAt(i))) { // Gson leaves them, but UTF-8 cannot encode an unpaired one
+                line.append(text, copied, i).append("\\u").append(Integer.toHexString(text.charAt(i)));
+                copied = i + 1;
+            }
+        }
+        return line.append(text.substring(copied)).append('\n').toString().getBytes(UTF_8);
     }
 }

@@ -7,11 +7,6 @@ import java.util.concurrent.TimeUnit;
 /** A request's cluster-wide lock on a session. It renews itself until it is released. */
 final class ClusterLock {
     private static final String TTL = "5s";
-    /** Longer than the TTL, so that a failed holder causes only a delay. */
-    private static final int WAIT_MILLIS = 13_000;
-    /** A frozen node looks like one that waits for the lock, so the first wait is short. */
-    private static final int FIRST_WAIT_MILLIS = 2000;
-
     private static final int RENEW_MILLIS = 1500;
 
     final String token;
@@ -20,16 +15,8 @@ final class ClusterLock {
 
     /** Waits for the lock, and reads at least the given version. */
     static Reply acquire(Client client, Key key, long version) {
-        Reply reply = client.send(newCall(key, FIRST_WAIT_MILLIS).after(version));
-        return reply.isError("session-locked")
-                ? client.send(newCall(key, WAIT_MILLIS).after(version))
-                : reply;
-    }
-
-    private static Call newCall(Key key, int waitMillis) {
-        var call = new Call("POST /v1/session/lock", key.secret());
-        call.waitMillis = waitMillis;
-        return call.json(Map.of("ttl", TTL, "wait", waitMillis + "ms"));
+        var call = new Call("POST /v1/session/lock", key.secret()).json(Map.of("ttl", TTL));
+        return client.send(call.after(version));
     }
 
     ClusterLock(KlatchManager manager, Key key, String token) {

@@ -266,7 +266,9 @@ final class Exchange implements AsyncListener {
         if (failure == null) {
             return;
         }
-        manager.getContext().getLogger().warn(failure.getMessage(), failure.getCause());
+        if (!failure.isLogged()) {
+            manager.getContext().getLogger().warn(failure.getMessage(), failure.getCause());
+        }
         if (response.isCommitted()) {
             abort();
             return;

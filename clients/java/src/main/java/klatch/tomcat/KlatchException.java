@@ -5,10 +5,22 @@ public final class KlatchException extends RuntimeException {
     private static final long serialVersionUID = 1;
 
     private final int status;
+    private boolean logged;
 
     KlatchException(int status, String message, Throwable cause) {
         super(message, cause);
         this.status = status;
+    }
+
+    /** Returns an exception for an outage, which the client logs once for all requests. */
+    static KlatchException logged(int status, String message) {
+        var e = new KlatchException(status, message, null);
+        e.logged = true;
+        return e;
+    }
+
+    boolean isLogged() {
+        return logged;
     }
 
     /** {@return the status for the browser: 503 for an outage, 409 for a conflict, and otherwise 500} */

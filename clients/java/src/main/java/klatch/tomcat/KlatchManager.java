@@ -1,7 +1,5 @@
 package klatch.tomcat;
 
-import java.io.IOException;
-import java.security.GeneralSecurityException;
 import java.security.SecureRandom;
 import java.util.Comparator;
 import java.util.HexFormat;
@@ -33,15 +31,12 @@ public final class KlatchManager extends ManagerBase {
     private static final int RENEWAL_THREADS = 8;
 
     private final SecureRandom random = new SecureRandom();
+    private final ClientSettings clientSettings = new ClientSettings();
 
-    private String nodes;
-    private String token;
-    private String ca;
     private String route;
     private String application;
     private String serialFilter;
     private List<String> lockPaths = List.of();
-    private int timeout = 10;
     private String requestUriIgnorePattern;
     private Pattern ignoredUris;
     private int cacheSize = 10_000;
@@ -52,6 +47,7 @@ public final class KlatchManager extends ManagerBase {
     Listeners listeners;
     ScheduledThreadPoolExecutor renewals;
     private KlatchValve valve;
+    private HealthRegistration jmx;
     private String secretSuffix;
 
     /** Creates a manager with the default settings. */
@@ -61,22 +57,32 @@ public final class KlatchManager extends ManagerBase {
 
     /** Sets the nodes' URLs, separated by commas. The default is $KLATCH_NODES, or else http://127.0.0.1:7070. */
     public void setNodes(String nodes) {
-        this.nodes = nodes;
+        clientSettings.nodes = nodes;
     }
 
     /** Sets the API token, which must allow writes. The default is $KLATCH_TOKEN. */
     public void setToken(String token) {
-        this.token = token;
+        clientSettings.token = token;
     }
 
     /** Sets a PEM file with the certificates to trust. The default is $KLATCH_CA, or else the JVM's trust store. */
     public void setCa(String ca) {
-        this.ca = ca;
+        clientSettings.ca = ca;
     }
 
     /** Sets for how many seconds a call is retried. The default is 10. */
     public void setTimeout(int timeout) {
-        this.timeout = timeout;
+        clientSettings.timeoutSeconds = timeout;
+    }
+
+    /** Sets whether to use the members that nodes does not name. The default is $KLATCH_DISCOVERY, or else "true". */
+    public void setDiscovery(String discovery) {
+        clientSettings.discovery = discovery;
+    }
+
+    /** Returns the state of the connection to the cluster, or null before the first start. */
+    public ClientHealth getHealth() {
+        return client;
     }
 
     /** Sets the path prefixes within the application, separated by commas, whose requests lock their session. */
@@ -132,14 +138,9 @@ public final class KlatchManager extends ManagerBase {
         }
         try {
             ignoredUris = requestUriIgnorePattern == null ? null : Pattern.compile(requestUriIgnorePattern);
-            List<String> urls = split(firstSet(nodes, System.getenv("KLATCH_NODES"), "http://127.0.0.1:7070"));
-            client = new Client(
-                    urls,
-                    firstSet(token, System.getenv("KLATCH_TOKEN")),
-                    firstSet(ca, System.getenv("KLATCH_CA")),
-                    timeout);
             codec = new Codec(getContext(), Objects.toString(firstSet(serialFilter), ""));
-        } catch (IOException | GeneralSecurityException | IllegalArgumentException e) {
+            client = new Client(clientSettings, getContext().getLogger());
+        } catch (IllegalArgumentException e) {
             throw new LifecycleException("klatch: " + e.getMessage(), e);
         }
         userAttribute = firstSet(userAttribute, "SPRING_SECURITY_CONTEXT");
@@ -151,6 +152,7 @@ public final class KlatchManager extends ManagerBase {
         renewals = new ScheduledThreadPoolExecutor(
                 RENEWAL_THREADS, new TaskThreadFactory("klatch-lock-", true, Thread.NORM_PRIORITY));
         renewals.setRemoveOnCancelPolicy(true);
+        jmx = new HealthRegistration(getContext(), client);
         valve = new KlatchValve(this);
         synchronized (host.getPipeline()) { // applications may start in parallel
             valve.setNext(host.getPipeline().getBasic()); // addValve would expose it to requests before linking it
@@ -169,7 +171,8 @@ public final class KlatchManager extends ManagerBase {
             }
             valve = null;
             renewals.shutdownNow();
-            client.closeIf(connection -> true);
+            jmx.close();
+            client.close();
         }
         sessions.clear();
         super.stopInternal();
@@ -247,7 +250,6 @@ public final class KlatchManager extends ManagerBase {
                 cached.session.evictIfUnused();
             }
         }
-        client.closeIf(connection -> !connection.isReusable());
         listeners.poll();
     }
 

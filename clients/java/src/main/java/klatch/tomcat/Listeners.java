@@ -56,17 +56,17 @@ final class Listeners {
             Map<String, Object> batch;
             do {
                 batch = manager.client
-                        .send(new Call("POST " + path, null))
+                        .send(new Call("POST " + path, null).affinity(name).readOnly())
                         .orThrow()
                         .json();
                 for (Object item : (List<?>) batch.get("claims")) {
-                    Map<String, Object> claim = Json.object(item);
-                    deliver(new Snapshot(Json.object(claim.get("session")), null));
+                    Map<String, Object> claim = Reply.object(item);
+                    deliver(new Snapshot(Reply.object(claim.get("session")), null));
                     acknowledge((String) claim.get("receipt"));
                 }
             } while (batch.get("more").equals(true) && System.nanoTime() - lastPoll < POLL_NANOS);
         } catch (KlatchException e) {
-            if (expected) {
+            if (expected && !e.isLogged()) {
                 manager.getContext().getLogger().warn("Cannot receive ended sessions. " + e.getMessage());
             }
         }
@@ -82,7 +82,9 @@ final class Listeners {
     }
 
     private void acknowledge(String receipt) {
-        manager.client.send(new Call("DELETE " + path + "/" + receipt, null)).orThrow();
+        manager.client
+                .send(new Call("DELETE " + path + "/" + receipt, null).affinity(name))
+                .orThrow();
     }
 
     private void deliver(Snapshot last) {

@@ -2,26 +2,105 @@ package klatch.tomcat;
 
 import static java.nio.charset.StandardCharsets.UTF_8;
 
+import com.google.gson.GsonBuilder;
+import com.google.gson.JsonParseException;
+import com.google.gson.ToNumberPolicy;
+import com.google.gson.TypeAdapter;
+import com.google.gson.stream.JsonReader;
+import java.io.IOException;
+import java.io.StringReader;
 import java.nio.ByteBuffer;
 import java.util.Map;
+import java.util.Objects;
+import org.apache.hc.core5.http.ClassicHttpResponse;
+import org.apache.hc.core5.http.Header;
 
-/** A response of klatch. The trailer follows the JSON, and holds the binary attributes. */
-record Reply(int status, String proof, String receipt, Map<String, Object> json, ByteBuffer trailer) {
-    static Reply parse(int status, Map<String, String> headers, byte[] body) {
-        String type = headers.getOrDefault("content-type", "");
-        int end = type.contains("json") ? body.length : 0;
-        if (type.equals(Call.MEDIA_TYPE) && body.length > 0) {
-            do {
-                end++;
-            } while (body[end - 1] != '\n');
+/** A response of klatch. Its JSON consists of Map, List, String, BigDecimal, Boolean and null. */
+final class Reply {
+    private static final TypeAdapter<Object> JSON = new GsonBuilder()
+            .setObjectToNumberStrategy(ToNumberPolicy.BIG_DECIMAL)
+            .create()
+            .getAdapter(Object.class);
+    /** More than any session or batch of claims. A learned address may belong to something that never stops sending. */
+    private static final int MAX_BYTES = 64 << 20;
+
+    private final int status;
+    private final String proof;
+    private final String receipt;
+    private final Map<String, Object> json;
+    /** Whether this is a success that cannot be from klatch, such as a maintenance page. */
+    private final boolean lacksJson;
+    /** What follows the JSON: the binary attributes. */
+    private final ByteBuffer trailer;
+
+    /** Reads the whole body. It throws IOException if that is incomplete or malformed. */
+    Reply(ClassicHttpResponse response) throws IOException {
+        status = response.getCode();
+        proof = header(response, "Klatch-Proof");
+        receipt = header(response, "Klatch-Receipt");
+        byte[] body = response.getEntity() == null
+                ? new byte[0]
+                : response.getEntity().getContent().readNBytes(MAX_BYTES);
+        if (status < 200 || body.length == MAX_BYTES) {
+            throw new IOException("not a response of klatch");
         }
-        Map<String, Object> json = end == 0 ? Map.of() : Json.parse(new String(body, 0, end, UTF_8));
-        return new Reply(
-                status,
-                headers.get("klatch-proof"),
-                headers.get("klatch-receipt"),
-                json,
-                ByteBuffer.wrap(body).position(end).slice());
+        int end = jsonLength(Objects.toString(header(response, "Content-Type"), ""), body);
+        lacksJson = end == 0 && status < 300 && response.getEntity() != null;
+        json = end == 0 ? Map.of() : parse(new String(body, 0, end, UTF_8));
+        trailer = ByteBuffer.wrap(body).position(end).slice();
+    }
+
+    private static String header(ClassicHttpResponse response, String name) {
+        Header header = response.getFirstHeader(name);
+        return header == null ? null : header.getValue();
+    }
+
+    private static int jsonLength(String type, byte[] body) {
+        if (!type.equals(Call.MEDIA_TYPE)) {
+            return type.contains("json") ? body.length : 0;
+        }
+        for (int i = 0; i < body.length; i++) {
+            if (body[i] == '\n') {
+                return i + 1;
+            }
+        }
+        return body.length;
+    }
+
+    static Map<String, Object> parse(String text) throws IOException {
+        var reader = new JsonReader(new StringReader(text));
+        reader.setNestingLimit(Integer.MAX_VALUE); // the node limits it, and this parser does not recurse
+        try {
+            return object(JSON.read(reader));
+        } catch (JsonParseException | ClassCastException e) {
+            throw new IOException("the response is not a JSON object", e);
+        }
+    }
+
+    /** Casts a JSON value to an object. A missing one is empty. */
+    @SuppressWarnings("unchecked")
+    static Map<String, Object> object(Object value) {
+        return value == null ? Map.of() : (Map<String, Object>) value;
+    }
+
+    int status() {
+        return status;
+    }
+
+    String proof() {
+        return proof;
+    }
+
+    String receipt() {
+        return receipt;
+    }
+
+    Map<String, Object> json() {
+        return json;
+    }
+
+    Snapshot session() {
+        return new Snapshot(object(json.getOrDefault("session", json)), trailer);
     }
 
     boolean isError(String name) {
@@ -38,7 +117,32 @@ record Reply(int status, String proof, String receipt, Map<String, Object> json,
         return isError("store-partial");
     }
 
-    boolean isRetryable() {
+    /** Reports whether every node would refuse the call. */
+    boolean isClusterWide() {
+        return Boolean.TRUE.equals(json.get("clusterWide"));
+    }
+
+    /** Reports whether the node works, and may serve the call a little later. */
+    boolean isBusy() {
+        return !isClusterWide() && (status == 429 || isError("overloaded") || isError("request-running"));
+    }
+
+    /** Reports whether the node has a fault that another one may not have. */
+    boolean blamesNode() {
+        return lacksJson || (isUnavailable() && !isClusterWide() && !isPartialOutage() && !isBusy());
+    }
+
+    /** Reports whether the node refuses the token or the host. */
+    boolean isDenied() {
+        return status == 401 || status == 403 || status == 421;
+    }
+
+    /** Reports whether the error is about the cluster or the settings, and not about this one session. */
+    boolean isFailure() {
+        return isUnavailable() || isDenied() || status == 507;
+    }
+
+    private boolean isUnavailable() {
         return status == 429 || (status >= 500 && status != 501 && status != 507 && !isGone());
     }
 
@@ -51,13 +155,12 @@ record Reply(int status, String proof, String receipt, Map<String, Object> json,
         if (status < 300 || status == 304) {
             return this;
         }
-        if (isError("session-locked") || isPartialOutage()) {
+        if (isFailure()) {
+            throw KlatchException.logged(isUnavailable() ? 503 : 500, describe());
+        }
+        if (isError("session-locked")) {
             throw new KlatchException(503, describe(), null);
         }
         throw new KlatchException(status == 409 || isGone() ? 409 : 500, describe(), null);
-    }
-
-    Snapshot session() {
-        return new Snapshot(Json.object(json.getOrDefault("session", json)), trailer);
     }
 }

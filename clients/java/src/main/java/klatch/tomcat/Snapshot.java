@@ -22,8 +22,8 @@ record Snapshot(Map<String, Object> json, ByteBuffer trailer) {
 
     /** Returns the attributes, as encoded by {@link Codec}. */
     Map<String, Object> attributes() {
-        var attributes = new HashMap<>(Json.object(json.get("attributes")));
-        Json.object(json.get("binary")).forEach((name, location) -> {
+        var attributes = new HashMap<>(Reply.object(json.get("attributes")));
+        Reply.object(json.get("binary")).forEach((name, location) -> {
             var offset = (Number) ((List<?>) location).get(0);
             var length = (Number) ((List<?>) location).get(1);
             byte[] bytes = new byte[length.intValue()];

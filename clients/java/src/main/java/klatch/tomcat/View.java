@@ -212,6 +212,9 @@ final class View {
         boolean newKey = storedKey != state.key;
         boolean locked = clusterLock != null && clusterLock.isHeld();
         Call call = newCall(user != null, locked && last);
+        if ("".equals(user)) {
+            call.logout();
+        }
         call.header("Klatch-Proof", proof);
         call.header("Klatch-Lock", locked ? clusterLock.token : null);
         synchronized (session.lock) {
@@ -244,8 +247,7 @@ final class View {
             return new Call("POST /v1/session/rotate", old.secret());
         }
         var call = new Call("POST /v1/sessions", old == null || exchange.found ? null : old.secret());
-        call.affinity = state.key.secret().chars().sum();
-        return call;
+        return call.affinity(state.key.secret());
     }
 
     private Map<String, Object> fields(Set<Attribute> changed, String user) {
@@ -285,7 +287,7 @@ final class View {
         boolean first = true;
         if (storedKey != null) {
             var call = new Call("DELETE /v1/session?handled", storedKey.secret()).header("Klatch-Proof", proof);
-            Reply reply = manager.client.send(call);
+            Reply reply = manager.client.send(call.logout());
             if (reply.isGone()) {
                 first = !state.hasListener; // otherwise it is queued, even if an attempt of this call has ended it
             } else {

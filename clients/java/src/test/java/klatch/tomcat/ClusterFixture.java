@@ -62,6 +62,13 @@ abstract class ClusterFixture {
         b.close();
     }
 
+    static Client client(String nodes, int timeoutSeconds) {
+        var settings = new ClientSettings();
+        settings.nodes = nodes;
+        settings.timeoutSeconds = timeoutSeconds;
+        return new Client(settings, a.manager.getContext().getLogger());
+    }
+
     static String api(String method, String path) throws IOException {
         return new Browser().send(method, node + path, NOTHING).body();
     }

@@ -192,9 +192,8 @@ class LifecycleTest extends ClusterFixture {
         var logout = browser.hold(a, session -> {}, HttpSession::invalidate);
         Client real = a.manager.client;
         stub.start();
-        try {
-            String url = "http://127.0.0.1:" + stub.getAddress().getPort();
-            a.manager.client = new Client(List.of(url), null, null, 60);
+        try (Client stubbed = client("http://127.0.0.1:" + stub.getAddress().getPort(), 60)) {
+            a.manager.client = stubbed;
             assertEquals(200, logout.call().status());
         } finally {
             a.manager.client = real;

@@ -55,9 +55,9 @@ class RequestsTest extends ClusterFixture {
     void outageIs503AndChangesNothing(String how) throws Exception {
         browser.set(a, "x", "old");
         Client working = a.manager.client;
-        try {
+        try (Client dead = client(DEAD_NODE, 1)) {
             var save = browser.visit(a, (request, response) -> {
-                a.manager.client = new Client(List.of(DEAD_NODE), null, null, 60);
+                a.manager.client = dead;
                 request.getSession().setAttribute("x", "new");
                 switch (how) {
                     case "logout" -> request.getSession().invalidate();

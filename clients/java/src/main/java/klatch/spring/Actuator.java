@@ -1,0 +1,96 @@
+package klatch.spring;
+
+import io.micrometer.core.instrument.FunctionCounter;
+import io.micrometer.core.instrument.Gauge;
+import io.micrometer.core.instrument.binder.MeterBinder;
+import java.util.Map;
+import java.util.function.ToDoubleFunction;
+import klatch.tomcat.ClientHealth;
+import klatch.tomcat.KlatchManager;
+import org.springframework.boot.actuate.health.Health;
+import org.springframework.boot.actuate.health.HealthIndicator;
+import org.springframework.boot.autoconfigure.condition.ConditionalOnClass;
+import org.springframework.boot.autoconfigure.condition.ConditionalOnProperty;
+import org.springframework.context.annotation.Bean;
+
+/** Reports {@link ClientHealth} through Spring Boot's Actuator and Micrometer, if the application has them. */
+final class Actuator {
+    private Actuator() {}
+
+    /**
+     * An outage is not DOWN, which would fail /actuator/health: many liveness checks use that, and a restart would not
+     * help. Spring Boot leaves a status that it does not know out of the overall one.
+     */
+    private static String status(ClientHealth health) {
+        if (health == null) {
+            return "UNKNOWN";
+        }
+        return health.isAvailable() ? "UP" : "UNAVAILABLE";
+    }
+
+    private static Map<String, Object> details(ClientHealth health) {
+        if (health == null) {
+            return Map.of();
+        }
+        return Map.of(
+                "available", health.isAvailable(),
+                "nodes", health.getNodes(),
+                "calls", health.getCalls(),
+                "retries", health.getRetries(),
+                "failures", health.getFailures());
+    }
+
+    @ConditionalOnClass(name = "org.springframework.boot.actuate.health.HealthIndicator")
+    @ConditionalOnProperty(name = "management.health.klatch.enabled", matchIfMissing = true)
+    static class Boot3 {
+        @Bean
+        HealthIndicator klatchHealthIndicator(Klatch klatch) {
+            return () -> {
+                ClientHealth health = klatch.manager.getHealth();
+                return Health.status(status(health))
+                        .withDetails(details(health))
+                        .build();
+            };
+        }
+    }
+
+    @ConditionalOnClass(name = "org.springframework.boot.health.contributor.HealthIndicator")
+    @ConditionalOnProperty(name = "management.health.klatch.enabled", matchIfMissing = true)
+    static class Boot4 {
+        @Bean
+        org.springframework.boot.health.contributor.HealthIndicator klatchHealthContributor(Klatch klatch) {
+            return () -> {
+                ClientHealth health = klatch.manager.getHealth();
+                return org.springframework.boot.health.contributor.Health.status(status(health))
+                        .withDetails(details(health))
+                        .build();
+            };
+        }
+    }
+
+    @ConditionalOnClass(name = "io.micrometer.core.instrument.binder.MeterBinder")
+    static class Metrics {
+        @Bean
+        MeterBinder klatchMetrics(Klatch klatch) {
+            KlatchManager manager = klatch.manager;
+            return registry -> {
+                Gauge.builder("klatch.client.available", manager, read(health -> health.isAvailable() ? 1 : 0))
+                        .description("Whether some node is ready")
+                        .register(registry);
+                FunctionCounter.builder("klatch.client.calls", manager, read(ClientHealth::getCalls))
+                        .description("Calls to the cluster")
+                        .register(registry);
+                FunctionCounter.builder("klatch.client.retries", manager, read(ClientHealth::getRetries))
+                        .description("Attempts that followed a failed one")
+                        .register(registry);
+                FunctionCounter.builder("klatch.client.failures", manager, read(ClientHealth::getFailures))
+                        .description("Calls that the cluster did not serve")
+                        .register(registry);
+            };
+        }
+
+        private static ToDoubleFunction<KlatchManager> read(ToDoubleFunction<ClientHealth> value) {
+            return manager -> manager.getHealth() == null ? 0 : value.applyAsDouble(manager.getHealth());
+        }
+    }
+}

@@ -1,0 +1,135 @@
+package klatch.tomcat;
+
+import static java.nio.charset.StandardCharsets.UTF_8;
+
+import java.net.InetAddress;
+import java.net.InetSocketAddress;
+import java.net.NetworkInterface;
+import java.net.SocketException;
+import java.security.MessageDigest;
+import java.security.NoSuchAlgorithmException;
+import java.util.Arrays;
+import java.util.Comparator;
+import java.util.List;
+import java.util.Locale;
+import java.util.Objects;
+import org.apache.hc.core5.net.Host;
+
+/** An IP address with a port, its connections, and what probes and attempts have shown about it. It is thread-safe. */
+final class Address {
+    static final int MAX_CONNECTIONS = 64;
+
+    /** The result of the last probe, from best to worst. */
+    enum Readiness {
+        READY,
+        UNKNOWN,
+        NOT_READY,
+        UNREACHABLE;
+
+        @Override
+        public String toString() {
+            return name().toLowerCase(Locale.ROOT).replace('_', '-');
+        }
+    }
+
+    final Endpoint endpoint;
+    final InetSocketAddress socketAddress;
+    final ConnectionPool ordinary;
+    /** For attempts that wait for a lock, so that they cannot starve its holder. */
+    final ConnectionPool waiting;
+
+    final ConnectionPool probes;
+
+    volatile Readiness readiness = Readiness.UNKNOWN;
+    /** Why the address is not ready. */
+    volatile String cause;
+    /** Whether an attempt has failed since the last probe. */
+    volatile boolean suspect;
+    /** Whether a learned address has proved to be the listed member, and has accepted the token. */
+    volatile boolean verified;
+
+    private final String text;
+    private final boolean local;
+    private volatile String id;
+    private volatile String name;
+
+    Address(Endpoint endpoint, InetSocketAddress socketAddress, Background background) {
+        this.endpoint = endpoint;
+        this.socketAddress = socketAddress;
+        ordinary = new ConnectionPool(endpoint, socketAddress, background, MAX_CONNECTIONS);
+        waiting = new ConnectionPool(endpoint, socketAddress, background, MAX_CONNECTIONS);
+        probes = new ConnectionPool(endpoint, socketAddress, background, 1);
+        text = new Host(socketAddress.getAddress().getHostAddress(), socketAddress.getPort()).toString();
+        local = isLocal(socketAddress.getAddress());
+        id = text;
+    }
+
+    private static boolean isLocal(InetAddress ip) {
+        try {
+            return ip.isLoopbackAddress() || NetworkInterface.getByInetAddress(ip) != null;
+        } catch (SocketException e) {
+            return false; // it only loses its preference
+        }
+    }
+
+    /** Returns the address that a call with the given key prefers, or null if there is none. */
+    static Address best(List<Address> addresses, String key) {
+        Comparator<Address> order = Comparator.<Address, Readiness>comparing(address -> address.readiness)
+                .thenComparing(address -> address.suspect)
+                .thenComparing(address -> !address.local)
+                .thenComparing(address -> address.weight(key), (a, b) -> Arrays.compareUnsigned(b, a))
+                .thenComparing(address -> !address.endpoint.isLearned());
+        return addresses.stream().min(order).orElse(null); // unlike sorting, this tolerates concurrent probes
+    }
+
+    /** Returns the weight for rendezvous hashing. */
+    private byte[] weight(String key) {
+        try {
+            return MessageDigest.getInstance("SHA-256").digest((id + key).getBytes(UTF_8));
+        } catch (NoSuchAlgorithmException e) {
+            throw new AssertionError("Every JVM has SHA-256", e);
+        }
+    }
+
+    /** Notes which node has responded to a probe. */
+    void identify(Reply probe) {
+        id = Objects.toString(probe.json().get("id"), text);
+        name = Objects.toString(probe.json().get("node"), name);
+    }
+
+    boolean isSameNode(Address other) {
+        return id.equals(other.id);
+    }
+
+    /** Reports whether the address may get calls, and with them the token. */
+    boolean isTrusted() {
+        return verified || !endpoint.isLearned();
+    }
+
+    boolean isReady() {
+        return readiness == Readiness.READY;
+    }
+
+    boolean isUnreachable() {
+        return readiness == Readiness.UNREACHABLE;
+    }
+
+    /** Closes the calls' connections that have been unused for at least the given time. */
+    void closeIdle(long nanos) {
+        ordinary.closeIdle(nanos);
+        waiting.closeIdle(nanos);
+    }
+
+    List<ConnectionPool> pools() {
+        return List.of(ordinary, waiting, probes);
+    }
+
+    NodeHealth health() {
+        return new NodeHealth(name, text, readiness.toString(), endpoint.isLearned());
+    }
+
+    @Override
+    public String toString() {
+        return name == null ? text : name + " (" + text + ")";
+    }
+}

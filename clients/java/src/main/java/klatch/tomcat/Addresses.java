@@ -1,0 +1,100 @@
+package klatch.tomcat;
+
+import java.net.InetAddress;
+import java.net.InetSocketAddress;
+import java.util.ArrayList;
+import java.util.LinkedHashMap;
+import java.util.List;
+import java.util.Map;
+
+/** The current endpoints, and one {@link Address} for each place that they resolve to. It is thread-safe. */
+final class Addresses {
+    private final Background background;
+    /** The last successful lookups. Configured endpoints come first, so an address that is also listed is theirs. */
+    private final Map<Endpoint, List<InetAddress>> lookups = new LinkedHashMap<>();
+
+    private volatile Map<InetSocketAddress, Address> current = Map.of();
+    private boolean closed;
+
+    Addresses(List<Endpoint> configured, Background background) {
+        this.background = background;
+        configured.forEach(endpoint -> lookups.put(endpoint, List.of()));
+    }
+
+    List<Address> all() {
+        return new ArrayList<>(current.values());
+    }
+
+    /** Returns a new list of the addresses that may get calls, without the unreachable ones unless all are. */
+    List<Address> usable() {
+        List<Address> trusted = all();
+        trusted.removeIf(address -> !address.isTrusted());
+        var reachable = new ArrayList<>(trusted);
+        reachable.removeIf(Address::isUnreachable);
+        return reachable.isEmpty() ? trusted : reachable;
+    }
+
+    boolean anyReady() {
+        return usable().stream().anyMatch(Address::isReady);
+    }
+
+    synchronized List<Endpoint> endpoints() {
+        return new ArrayList<>(lookups.keySet());
+    }
+
+    synchronized List<Address> of(Endpoint endpoint) {
+        var found = new ArrayList<Address>();
+        for (InetAddress ip : lookups.getOrDefault(endpoint, List.of())) {
+            found.add(current.get(new InetSocketAddress(ip, endpoint.port)));
+        }
+        return found;
+    }
+
+    synchronized void resolved(Endpoint endpoint, List<InetAddress> ips) {
+        if (!ips.equals(lookups.replace(endpoint, ips))) {
+            update();
+        }
+    }
+
+    /** Replaces the learned endpoints, and returns the new ones. */
+    synchronized List<Endpoint> learn(List<Endpoint> members) {
+        var added = new ArrayList<Endpoint>();
+        for (Endpoint member : members) {
+            if (!closed && lookups.putIfAbsent(member, List.of()) == null) {
+                added.add(member);
+            }
+        }
+        lookups.keySet().removeIf(endpoint -> endpoint.isLearned() && !members.contains(endpoint));
+        update();
+        return added;
+    }
+
+    /** Forgets all addresses, and ends the requests in flight. */
+    synchronized void close() {
+        List<Address> last = all();
+        closed = true;
+        lookups.clear();
+        update();
+        last.forEach(address -> address.pools().forEach(ConnectionPool::abort));
+    }
+
+    private void update() {
+        var next = new LinkedHashMap<InetSocketAddress, Address>();
+        lookups.forEach((endpoint, ips) -> {
+            for (InetAddress ip : ips) {
+                next.computeIfAbsent(new InetSocketAddress(ip, endpoint.port), place -> keepOrCreate(endpoint, place));
+            }
+        });
+        for (Address old : current.values()) {
+            if (next.get(old.socketAddress) != old) {
+                old.pools().forEach(ConnectionPool::retire);
+            }
+        }
+        current = next;
+    }
+
+    private Address keepOrCreate(Endpoint endpoint, InetSocketAddress place) {
+        Address known = current.get(place);
+        return known != null && known.endpoint.equals(endpoint) ? known : new Address(endpoint, place, background);
+    }
+}

@@ -1,0 +1,170 @@
+package klatch.tomcat;
+
+import java.io.IOException;
+import java.io.InterruptedIOException;
+import java.util.HashSet;
+import java.util.List;
+import java.util.Set;
+import java.util.concurrent.ThreadLocalRandom;
+import java.util.concurrent.TimeUnit;
+
+/** The attempts of one call: which address gets the next one, and when to give up. */
+final class Attempts {
+    static final long ATTEMPT_NANOS = TimeUnit.SECONDS.toNanos(3);
+    private static final long MIN_BACKOFF_NANOS = TimeUnit.MILLISECONDS.toNanos(50);
+    private static final long MAX_BACKOFF_NANOS = TimeUnit.SECONDS.toNanos(1);
+    /** Longer than a lock's TTL, so that a failed holder causes only a delay. */
+    private static final long LOCK_WAIT_NANOS = TimeUnit.SECONDS.toNanos(13);
+
+    final long began = System.nanoTime();
+
+    private final Client client;
+    private final Call call;
+    private final Set<Address> tried = new HashSet<>();
+    private long deadline;
+    private long lockWaitLeft;
+    private long backoff = MIN_BACKOFF_NANOS;
+    private int count;
+    private boolean foundLocked;
+    private String lastFailure = "No name in nodes has been resolved";
+
+    Attempts(Client client, Call call) {
+        this.client = client;
+        this.call = call;
+        deadline = began + client.timeoutNanos;
+        lockWaitLeft = call.mayWait() ? LOCK_WAIT_NANOS : 0;
+    }
+
+    /** Returns the first reply that a retry would not change, or throws KlatchException. */
+    Reply run() {
+        do {
+            List<Address> untried = client.addresses.usable();
+            untried.removeAll(tried);
+            Address address = Address.best(untried, call.affinity());
+            if (address == null) {
+                tried.clear();
+                backOff();
+                continue;
+            }
+            if (address.isUnreachable() && !call.isLogout() && client.outage.isTotal()) {
+                lastFailure = address + ": " + address.cause;
+                break;
+            }
+            Reply reply = attempt(address);
+            if (reply != null) {
+                return reply.isPartialOutage() ? tryAnotherNode(address, reply) : reply;
+            }
+        } while (mayRetry());
+        throw KlatchException.logged(503, "No klatch node is available. " + lastFailure);
+    }
+
+    boolean hasTimedOut() {
+        return System.nanoTime() - deadline >= 0;
+    }
+
+    private boolean mayRetry() {
+        if (hasTimedOut() || isCancelled() || client.outage.isTotal()) {
+            return false;
+        }
+        return !call.isWrite() || call.isLogout() || !client.outage.affectsWrites();
+    }
+
+    private boolean isCancelled() {
+        return client.isClosed() || Thread.currentThread().isInterrupted();
+    }
+
+    /** Another node may reach the store's server that the first one cannot. */
+    private Reply tryAnotherNode(Address first, Reply refusal) {
+        List<Address> others = client.addresses.usable();
+        others.removeIf(first::isSameNode);
+        if (others.isEmpty() || refusal.isClusterWide() || !mayRetry()) {
+            return refusal;
+        }
+        Reply reply = attempt(Address.best(others, call.affinity()));
+        return reply == null ? refusal : reply;
+    }
+
+    /** Returns the address's reply, or null if the call should be retried. */
+    private Reply attempt(Address address) {
+        tried.add(address);
+        count++;
+        if (count > 1) {
+            client.retries.increment();
+        }
+        try {
+            Reply reply = send(address);
+            while (reply.status() == 423 && lockWaitLeft > 0 && !isCancelled()) {
+                reply = waitForLock(address);
+            }
+            if (reply.isDenied() && address.endpoint.isLearned()) {
+                throw new IOException(reply.describe());
+            } else if (reply.blamesNode()) {
+                blame(address, reply.describe());
+            } else if (reply.isBusy()) {
+                lastFailure = address + ": " + reply.describe();
+                backOff();
+            } else {
+                return reply;
+            }
+        } catch (InterruptedIOException e) {
+            blame(address, e.getMessage());
+        } catch (IOException e) {
+            address.verified = false; // something else may be listening there by now
+            blame(address, e.getMessage());
+        }
+        return null;
+    }
+
+    private void blame(Address address, String cause) {
+        lastFailure = address + ": " + cause;
+        address.suspect = true;
+        address.closeIdle(0); // a load balancer then picks a node again
+    }
+
+    private Reply send(Address address) throws IOException {
+        return address.ordinary.send(call.request(address.endpoint, client.authorization, 0), attemptDeadline());
+    }
+
+    /** Repeats a request that has found the session locked. The wait does not count against the timeout. */
+    private Reply waitForLock(Address address) throws IOException {
+        if (!foundLocked) {
+            foundLocked = true;
+            deadline += LOCK_WAIT_NANOS;
+        }
+        long start = System.nanoTime();
+        long wait = Math.min(lockWaitLeft, deadline - start);
+        var request = call.request(address.endpoint, client.authorization, wait);
+        Reply reply = address.waiting.trySend(request, start + wait + ATTEMPT_NANOS);
+        if (reply == null) {
+            sleep(wait);
+            lockWaitLeft -= System.nanoTime() - start;
+            return send(address);
+        }
+        if (reply.status() == 423) {
+            lockWaitLeft = 0;
+        }
+        return reply;
+    }
+
+    private long attemptDeadline() {
+        long now = System.nanoTime();
+        return now + Math.min(ATTEMPT_NANOS, deadline - now);
+    }
+
+    private void backOff() {
+        if (mayRetry()) {
+            sleep(deadline - System.nanoTime());
+        }
+    }
+
+    /** Sleeps for the next backoff, with jitter. */
+    private void sleep(long maxNanos) {
+        long nanos = backoff - ThreadLocalRandom.current().nextLong(backoff / 2);
+        backoff = Math.min(2 * backoff, MAX_BACKOFF_NANOS);
+        try {
+            TimeUnit.NANOSECONDS.sleep(Math.min(nanos, maxNanos));
+        } catch (InterruptedException e) {
+            Thread.currentThread().interrupt();
+        }
+    }
+}

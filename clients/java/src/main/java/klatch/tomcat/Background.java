@@ -1,0 +1,72 @@
+package klatch.tomcat;
+
+import java.util.Set;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.Future;
+import java.util.concurrent.ScheduledThreadPoolExecutor;
+import java.util.concurrent.SynchronousQueue;
+import java.util.concurrent.ThreadPoolExecutor;
+import java.util.concurrent.ThreadPoolExecutor.DiscardPolicy;
+import java.util.concurrent.TimeUnit;
+
+/** The threads of one {@link Client}. Tasks that arrive after {@link #close} are dropped. */
+final class Background {
+    private final ScheduledThreadPoolExecutor timer =
+            new ScheduledThreadPoolExecutor(1, Background::newThread, new DiscardPolicy());
+    private final ThreadPoolExecutor workers = new ThreadPoolExecutor(
+            0,
+            Integer.MAX_VALUE,
+            10,
+            TimeUnit.SECONDS,
+            new SynchronousQueue<>(),
+            Background::newThread,
+            new DiscardPolicy());
+    private final Set<Object> running = ConcurrentHashMap.newKeySet();
+
+    Background() {
+        timer.setRemoveOnCancelPolicy(true);
+    }
+
+    /** Returns a thread that inherits neither the application's class loader nor its thread locals. */
+    private static Thread newThread(Runnable task) {
+        var thread = new Thread(null, task, "klatch-client", 0, false);
+        thread.setContextClassLoader(Background.class.getClassLoader());
+        thread.setDaemon(true);
+        return thread;
+    }
+
+    /** Starts a task that may block, unless one with an equal key is running. The keys thus bound the threads. */
+    void run(Object key, Runnable task) {
+        if (running.add(key)) {
+            workers.execute(() -> {
+                try {
+                    task.run();
+                } finally {
+                    running.remove(key);
+                }
+            });
+        }
+    }
+
+    /** Runs a task, which must not block, when System.nanoTime() reaches the deadline. */
+    Future<?> at(long deadline, Runnable task) {
+        return timer.schedule(task, deadline - System.nanoTime(), TimeUnit.NANOSECONDS);
+    }
+
+    /** Runs a task, which must not block, now and then periodically. */
+    void every(long nanos, Runnable task) {
+        timer.scheduleWithFixedDelay(task, 0, nanos, TimeUnit.NANOSECONDS);
+    }
+
+    /** Waits for the threads, but not for long, because a DNS lookup cannot be interrupted. */
+    void close() {
+        timer.shutdown(); // the deadlines of attempts in flight still apply
+        workers.shutdownNow();
+        try {
+            workers.awaitTermination(1, TimeUnit.SECONDS);
+            timer.awaitTermination(1, TimeUnit.SECONDS);
+        } catch (InterruptedException e) {
+            Thread.currentThread().interrupt();
+        }
+    }
+}

@@ -1,0 +1,105 @@
+package klatch.tomcat;
+
+import java.net.UnknownHostException;
+import java.util.ArrayList;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.WeakHashMap;
+import java.util.concurrent.TimeUnit;
+import klatch.tomcat.Address.Readiness;
+import org.apache.juli.logging.Log;
+
+/** Logs changes instead of requests. It is thread-safe. */
+final class ClientLog {
+    private static final long RECOVERY_NANOS = TimeUnit.SECONDS.toNanos(10);
+
+    private final Log log;
+    private final Addresses addresses;
+    private final List<Endpoint> configured;
+    private final Map<Endpoint, String> lookupFailures = new HashMap<>();
+    private final Map<Address, Boolean> wasReady = new WeakHashMap<>();
+    private boolean started;
+    private volatile boolean failing;
+    private long lastFailure;
+
+    ClientLog(Log log, Addresses addresses) {
+        this.log = log;
+        this.addresses = addresses;
+        this.configured = addresses.endpoints();
+    }
+
+    synchronized void lookupFailed(Endpoint endpoint, UnknownHostException e) {
+        if (!started) {
+            lookupFailures.put(endpoint, "cannot resolve " + e.getMessage());
+            logStart();
+        }
+    }
+
+    synchronized void probed(Address address) {
+        boolean ready = address.isReady();
+        boolean neverUsed = address.endpoint.isLearned() && !ready && !wasReady.containsKey(address);
+        if (neverUsed || !addresses.all().contains(address)) {
+            return;
+        }
+        boolean changed = Boolean.valueOf(!ready).equals(wasReady.put(address, ready));
+        if (!started) {
+            logStart();
+        } else if (changed && ready) {
+            log.info("klatch: node " + address + " is ready again");
+        } else if (changed) {
+            log.warn("klatch: node " + address + " is " + (address.isUnreachable() ? "unreachable: " : "not ready: ")
+                    + address.cause);
+        }
+    }
+
+    /** Logs the first line, if every configured URL has a result by now. */
+    private void logStart() {
+        var problems = new ArrayList<String>();
+        for (Endpoint endpoint : configured) {
+            List<Address> resolved = addresses.of(endpoint);
+            if ((resolved.isEmpty() && !lookupFailures.containsKey(endpoint))
+                    || resolved.stream().anyMatch(address -> address.readiness == Readiness.UNKNOWN)) {
+                return;
+            }
+            if (resolved.stream().noneMatch(Address::isReady)) {
+                problems.add(
+                        endpoint + ": " + (resolved.isEmpty() ? lookupFailures.get(endpoint) : resolved.get(0).cause));
+            }
+        }
+        started = true;
+        List<Address> ready = addresses.all();
+        ready.removeIf(address -> !address.isReady());
+        String line = ready.isEmpty() ? "klatch: no node is ready" : "klatch: ready nodes: " + ready;
+        if (problems.isEmpty()) {
+            log.info(line);
+        } else {
+            log.warn(line + "; " + String.join("; ", problems));
+        }
+    }
+
+    void discoveryFailed(Address source, Exception e) {
+        log.debug("klatch: cannot list the members at " + source, e);
+    }
+
+    synchronized void callFailed(String cause) {
+        lastFailure = System.nanoTime();
+        if (!failing) {
+            failing = true;
+            log.warn("klatch: calls are failing. " + cause);
+        }
+    }
+
+    void callSucceeded() {
+        if (failing) {
+            logRecovery();
+        }
+    }
+
+    private synchronized void logRecovery() {
+        if (failing && System.nanoTime() - lastFailure >= RECOVERY_NANOS) {
+            failing = false;
+            log.info("klatch: calls succeed again");
+        }
+    }
+}

@@ -1,0 +1,93 @@
+package klatch.tomcat;
+
+import java.io.FileInputStream;
+import java.io.IOException;
+import java.security.GeneralSecurityException;
+import java.security.KeyStore;
+import java.security.cert.CertificateFactory;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.concurrent.TimeUnit;
+import javax.net.ssl.SSLContext;
+import javax.net.ssl.SSLSocketFactory;
+import javax.net.ssl.TrustManagerFactory;
+
+/**
+ * The settings of a {@link Client}. A null or blank field falls back on the environment. The methods return the
+ * effective values, and throw IllegalArgumentException for invalid ones.
+ */
+final class ClientSettings {
+    String nodes;
+    String token;
+    String ca;
+    String discovery;
+    int timeoutSeconds = 10;
+
+    List<Endpoint> endpoints() {
+        var endpoints = new ArrayList<Endpoint>();
+        for (String url :
+                valueOf(nodes, "KLATCH_NODES", "http://127.0.0.1:7070").split(",")) {
+            endpoints.add(new Endpoint(url.strip(), this::tls));
+        }
+        if (endpoints.isEmpty()) {
+            throw new IllegalArgumentException("nodes needs a URL");
+        }
+        return endpoints;
+    }
+
+    /** Returns the value of the Authorization header, or null. */
+    String authorization() {
+        String value = valueOf(token, "KLATCH_TOKEN", null);
+        if (value != null && !value.matches("\\p{Graph}+")) {
+            throw new IllegalArgumentException("token must be printable ASCII without spaces");
+        }
+        return value == null ? null : "Bearer " + value;
+    }
+
+    boolean discovers() {
+        String value = valueOf(discovery, "KLATCH_DISCOVERY", "true");
+        if (!value.matches("(?i)true|false")) {
+            throw new IllegalArgumentException("discovery must be true or false, not \"" + value + "\"");
+        }
+        return Boolean.parseBoolean(value);
+    }
+
+    long timeoutNanos() {
+        if (timeoutSeconds < 1) {
+            throw new IllegalArgumentException("timeout must be at least 1 second");
+        }
+        return TimeUnit.SECONDS.toNanos(timeoutSeconds);
+    }
+
+    private SSLSocketFactory tls() {
+        String file = valueOf(ca, "KLATCH_CA", null);
+        try {
+            return (file == null ? SSLContext.getDefault() : trusting(file)).getSocketFactory();
+        } catch (IOException | GeneralSecurityException e) {
+            throw new IllegalArgumentException("ca: " + e.getMessage(), e);
+        }
+    }
+
+    private static SSLContext trusting(String file) throws IOException, GeneralSecurityException {
+        var roots = KeyStore.getInstance(KeyStore.getDefaultType());
+        roots.load(null, null);
+        try (var in = new FileInputStream(file)) {
+            for (var certificate : CertificateFactory.getInstance("X.509").generateCertificates(in)) {
+                roots.setCertificateEntry("root" + roots.size(), certificate);
+            }
+        }
+        if (roots.size() == 0) {
+            throw new IOException(file + " has no certificate");
+        }
+        var trust = TrustManagerFactory.getInstance(TrustManagerFactory.getDefaultAlgorithm());
+        trust.init(roots);
+        var context = SSLContext.getInstance("TLS");
+        context.init(null, trust.getTrustManagers(), null);
+        return context;
+    }
+
+    private static String valueOf(String setting, String variable, String otherwise) {
+        String value = setting == null || setting.isBlank() ? System.getenv(variable) : setting;
+        return value == null || value.isBlank() ? otherwise : value.strip();
+    }
+}

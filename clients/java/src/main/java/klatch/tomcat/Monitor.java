@@ -1,0 +1,140 @@
+package klatch.tomcat;
+
+import java.io.IOException;
+import java.net.InetAddress;
+import java.net.UnknownHostException;
+import java.util.ArrayList;
+import java.util.Comparator;
+import java.util.List;
+import java.util.concurrent.TimeUnit;
+import klatch.tomcat.Address.Readiness;
+
+/** Resolves names, probes addresses and discovers members. Each step has its own thread, so none waits for another. */
+final class Monitor {
+    static final long INTERVAL_NANOS = TimeUnit.SECONDS.toNanos(2);
+    private static final long IDLE_NANOS = TimeUnit.SECONDS.toNanos(30);
+
+    /** Looks up all IP addresses of a host. */
+    interface Resolver {
+        InetAddress[] resolve(String host) throws UnknownHostException;
+    }
+
+    private final Client client;
+    private final Resolver resolver;
+    private final boolean discovery;
+    private volatile boolean discovered;
+
+    Monitor(Client client, Resolver resolver, boolean discovery) {
+        this.client = client;
+        this.resolver = resolver;
+        this.discovery = discovery;
+    }
+
+    /** Starts one round, without blocking. */
+    void refresh() {
+        for (Address address : client.addresses.all()) {
+            address.closeIdle(IDLE_NANOS);
+            startProbe(address);
+        }
+        client.addresses.endpoints().forEach(this::startLookup);
+        startDiscovery();
+    }
+
+    private void startLookup(Endpoint endpoint) {
+        client.background.run(endpoint, () -> lookUp(endpoint));
+    }
+
+    private void lookUp(Endpoint endpoint) {
+        long began = System.nanoTime();
+        try {
+            client.addresses.resolved(endpoint, List.of(resolver.resolve(endpoint.host)));
+        } catch (UnknownHostException e) {
+            client.outage.probed(began, client.addresses::anyReady);
+            client.log.lookupFailed(endpoint, e);
+        }
+        for (Address address : client.addresses.of(endpoint)) {
+            if (address.readiness == Readiness.UNKNOWN) {
+                startProbe(address);
+            }
+        }
+    }
+
+    private void startProbe(Address address) {
+        client.background.run(address, () -> probe(address));
+    }
+
+    private void probe(Address address) {
+        long began = System.nanoTime();
+        try {
+            address.readiness = askReadiness(address);
+        } catch (IOException e) {
+            address.cause = e.getMessage();
+            address.verified = false;
+            address.readiness = Readiness.UNREACHABLE;
+            address.closeIdle(0);
+            address.waiting.abort(); // to a waiter, a frozen node looks like a lock that is still held
+        }
+        address.suspect = false;
+        if (!address.isReady()) {
+            address.probes.closeIdle(0); // a load balancer then picks a node again
+        }
+        client.outage.probed(began, client.addresses::anyReady);
+        client.log.probed(address);
+        if (!discovered && address.isReady()) {
+            startDiscovery();
+        }
+    }
+
+    /** Probes an address, and verifies it if that is due. It throws IOException if the address is unreachable. */
+    private Readiness askReadiness(Address address) throws IOException {
+        Reply reply = get("/readyz", address, address.probes, null);
+        if (reply.status() != 200 && reply.status() != 503) {
+            throw new IOException(reply.describe());
+        }
+        if (address.endpoint.isLearned()
+                && !address.endpoint.memberId.equals(reply.json().get("id"))) {
+            throw new IOException("it is not the listed member");
+        }
+        address.identify(reply);
+        if (!address.isTrusted()) {
+            Reply members = get("/v1/members", address, address.probes, client.authorization);
+            address.verified = members.status() == 200;
+            if (!address.verified && reply.status() == 200) {
+                throw new IOException(members.describe());
+            }
+        }
+        address.cause = String.valueOf(reply.json().getOrDefault("state", "status " + reply.status()));
+        return reply.status() == 200 ? Readiness.READY : Readiness.NOT_READY;
+    }
+
+    private void startDiscovery() {
+        if (!discovery) {
+            return;
+        }
+        client.addresses.usable().stream()
+                .filter(address -> !address.isUnreachable())
+                .min(Comparator.<Address, Readiness>comparing(address -> address.readiness)
+                        .thenComparing(address -> address.endpoint.isLearned()))
+                .ifPresent(source -> client.background.run(List.of("members", source), () -> discover(source)));
+    }
+
+    private void discover(Address source) {
+        try {
+            Reply reply = get("/v1/members", source, source.ordinary, client.authorization);
+            var members = new ArrayList<Endpoint>();
+            for (Object member : (List<?>) reply.orThrow().json().get("members")) {
+                members.add(new Endpoint(Reply.object(member), source.endpoint));
+            }
+            client.addresses.learn(members).forEach(this::startLookup);
+        } catch (IOException | RuntimeException e) {
+            client.log.discoveryFailed(source, e);
+        }
+        discovered = true;
+    }
+
+    private static Reply get(String path, Address address, ConnectionPool pool, String authorization)
+            throws IOException {
+        var request = new Call("GET " + path, null).request(address.endpoint, authorization, 0);
+        return pool.send(request, System.nanoTime() + Attempts.ATTEMPT_NANOS);
+    }
+}

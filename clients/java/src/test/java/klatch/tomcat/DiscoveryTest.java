@@ -1,0 +1,165 @@
+package klatch.tomcat;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertNull;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import java.net.InetAddress;
+import java.net.InetSocketAddress;
+import java.net.UnknownHostException;
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.security.KeyStore;
+import java.util.List;
+import java.util.Map;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.TimeUnit;
+import javax.net.ssl.KeyManagerFactory;
+import javax.net.ssl.SSLContext;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.io.TempDir;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.ValueSource;
+
+class DiscoveryTest extends FakeCluster {
+    @Test
+    void outlivesItsSeedAndKeepsTheTenant() throws Exception {
+        FakeNode seed = node("a");
+        FakeNode second = node("b");
+        seed.members = List.of(seed.member(), second.member());
+        second.members = seed.members;
+        resolver = host -> InetAddress.getAllByName("127.0.0.1");
+        start("http://my_shop.test:" + seed.port() + "/prefix/");
+        awaitState(second, "ready");
+        assertEquals("/prefix/readyz", seed.probes.get(0).target());
+        seed.close();
+        FakeNode third = node("d");
+        third.members = List.of(second.member(), third.member());
+        second.members = third.members;
+        awaitState(third, "ready");
+
+        client.send(read()).orThrow();
+        assertEquals("/v1/session", third.calls.get(0).target());
+        assertEquals("my_shop.test:" + seed.port(), third.calls.get(0).headers().getFirst("Host"));
+        assertEquals("Bearer token", third.calls.get(0).headers().getFirst("Authorization"));
+        assertEquals(
+                List.of(false, true, true),
+                client.getNodes().stream().map(NodeHealth::isLearned).toList());
+    }
+
+    @Test
+    void strangerGetsNoTokenAndCausesNoNoise() throws Exception {
+        FakeNode seed = node("a");
+        FakeNode stranger = node("d");
+        seed.members = List.of(stranger.member());
+        stranger.id = "b";
+        connect(seed);
+        awaitProbes(stranger);
+        client.send(read()).orThrow();
+        assertEquals(0, stranger.calls.size() + stranger.listings.size());
+        assertNull(stranger.probes.get(0).headers().get("Authorization"));
+        assertEquals(List.of("klatch: ready nodes: [a (" + seed.address() + ")]"), log);
+    }
+
+    @ParameterizedTest
+    @ValueSource(ints = {401, 403, 421})
+    void memberThatDeniesACallMustBeVerifiedAgain(int status) throws Exception {
+        FakeNode seed = node("a");
+        FakeNode member = node("d");
+        seed.members = List.of(member.member());
+        connect(seed);
+        awaitState(member, "ready");
+        member.listingStatus = status;
+        member.handler = request -> FakeNode.error(status, "denied", false);
+        client.send(read()).orThrow();
+        awaitProbes(member);
+        client.send(read()).orThrow();
+        assertEquals(1, member.calls.size());
+    }
+
+    @Test
+    void avoidsAndLogsANodeThatIsNotReady() throws Exception {
+        FakeNode preferred = node("d");
+        connect(preferred, node("a"));
+        preferred.probeStatus = 503;
+        awaitProbes(preferred);
+        client.send(read()).orThrow();
+        assertEquals(List.of(), preferred.calls);
+        preferred.probeStatus = 200;
+        awaitProbes(preferred);
+        String node = "klatch: node d (" + preferred.address() + ") is ";
+        assertEquals(List.of(node + "not ready: status 503", node + "ready again"), log.subList(1, log.size()));
+    }
+
+    @Test
+    void followsDnsAndSurvivesItsFailure() throws Exception {
+        FakeNode node = node("a");
+        InetAddress dead = InetAddress.getByName("::1");
+        resolver = host -> new InetAddress[] {dead};
+        start("http://klatch.test:" + node.port());
+        await(() -> !log.isEmpty());
+        assertTrue(log.get(0).startsWith("klatch: no node is ready; http://klatch.test"), log.get(0));
+        resolver = host -> new InetAddress[] {dead, InetAddress.getByName("127.0.0.1")};
+        client.send(read()).orThrow();
+        resolver = host -> {
+            throw new UnknownHostException(host);
+        };
+        awaitProbes(node);
+        assertEquals(2, client.getNodes().size());
+    }
+
+    @Test
+    void slowNameHoldsUpNothing() throws Exception {
+        FakeNode node = node("a");
+        var slow = new CompletableFuture<InetAddress[]>();
+        resolver = host -> host.equals("slow.test") ? slow.join() : InetAddress.getAllByName(host);
+        start("http://slow.test,http://" + node.address());
+        client.send(read()).orThrow();
+        awaitProbes(node);
+        slow.complete(new InetAddress[0]);
+    }
+
+    @Test
+    void prefersThisHostWhileItIsHealthy() {
+        var endpoint = new Endpoint("http://klatch.test", null);
+        var sidecar = new Address(endpoint, new InetSocketAddress("127.0.0.1", 1), null);
+        var remote = new Address(endpoint, new InetSocketAddress("203.0.113.77", 1), null);
+        for (int key = 0; key < 40; key++) {
+            sidecar.suspect = key % 2 == 0;
+            assertEquals(sidecar.suspect ? remote : sidecar, Address.best(List.of(remote, sidecar), "key" + key));
+        }
+    }
+
+    @Test
+    void verifiesEachCertificateForItsOwnName(@TempDir Path directory) throws Exception {
+        useCertificate(directory, "dns:seed.test,dns:member.test");
+        FakeNode seed = node("a");
+        FakeNode named = node("b");
+        FakeNode unnamed = node("d");
+        seed.members =
+                List.of(Map.of("id", "b", "address", named.address(), "serverName", "member.test"), unnamed.member());
+        resolver = host -> InetAddress.getAllByName("127.0.0.1");
+        interval = TimeUnit.SECONDS.toNanos(1);
+        start("https://seed.test:" + seed.port());
+        awaitState(named, "ready");
+        awaitState(unnamed, "unreachable");
+        assertEquals(List.of(), unnamed.probes);
+    }
+
+    private void useCertificate(Path directory, String names) throws Exception {
+        Path file = directory.resolve("node.p12");
+        var keytool =
+                new ProcessBuilder(System.getProperty("java.home") + "/bin/keytool", "-keystore", file.toString());
+        String arguments = "-genkeypair -keyalg EC -alias node -dname CN=node -storepass secret -ext san=" + names;
+        keytool.command().addAll(List.of(arguments.split(" ")));
+        assertEquals(0, keytool.start().waitFor());
+        var store = KeyStore.getInstance(file.toFile(), "secret".toCharArray());
+        var keys = KeyManagerFactory.getInstance(KeyManagerFactory.getDefaultAlgorithm());
+        keys.init(store, "secret".toCharArray());
+        tls = SSLContext.getInstance("TLS");
+        tls.init(keys.getKeyManagers(), null, null);
+        settings.ca = Files.write(
+                        directory.resolve("ca"), store.getCertificate("node").getEncoded())
+                .toString();
+    }
+}

@@ -1,0 +1,96 @@
+package klatch.tomcat;
+
+import java.io.IOException;
+import java.lang.reflect.Proxy;
+import java.net.InetAddress;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.Map;
+import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.concurrent.ExecutorService;
+import java.util.concurrent.Executors;
+import java.util.concurrent.TimeUnit;
+import java.util.function.BooleanSupplier;
+import java.util.stream.Collectors;
+import java.util.stream.Stream;
+import javax.net.ssl.SSLContext;
+import org.apache.juli.logging.Log;
+import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.Tag;
+import org.junit.jupiter.api.Timeout;
+
+/** A client with fake nodes. For the key "secret", the IDs sort as d, b, a, c. */
+@Tag("any-tomcat")
+@Timeout(120)
+abstract class FakeCluster {
+    final ClientSettings settings = new ClientSettings();
+    final List<String> log = new CopyOnWriteArrayList<>();
+    final ExecutorService threads = Executors.newCachedThreadPool();
+    volatile Monitor.Resolver resolver = InetAddress::getAllByName;
+    long interval = TimeUnit.MILLISECONDS.toNanos(20);
+    SSLContext tls;
+    Client client;
+
+    private final List<FakeNode> nodes = new ArrayList<>();
+
+    FakeCluster() {
+        settings.token = "token";
+        settings.timeoutSeconds = 60;
+    }
+
+    FakeNode node(String id) throws IOException {
+        var node = new FakeNode(id, tls);
+        nodes.add(node);
+        return node;
+    }
+
+    void start(String urls) {
+        settings.nodes = urls;
+        Object logger = Proxy.newProxyInstance(
+                Log.class.getClassLoader(),
+                new Class<?>[] {Log.class},
+                (proxy, method, arguments) -> method.getName().equals("debug") || log.add((String) arguments[0]));
+        client = new Client(settings, (Log) logger, host -> resolver.resolve(host), interval);
+    }
+
+    /** Starts the client, and waits for its first probes. */
+    void connect(FakeNode... seeds) throws InterruptedException {
+        start(Stream.of(seeds).map(node -> "http://" + node.address()).collect(Collectors.joining(",")));
+        await(() -> !log.isEmpty());
+    }
+
+    @AfterEach
+    void stop() {
+        threads.shutdownNow();
+        if (client != null) {
+            client.close();
+        }
+        nodes.forEach(FakeNode::close);
+    }
+
+    static Call read() {
+        return new Call("GET /v1/session", "secret");
+    }
+
+    static Call save() {
+        return new Call("POST /v1/session/save", "secret").change(Map.of(), Map.of());
+    }
+
+    void awaitState(FakeNode node, String state) throws InterruptedException {
+        await(() -> client.getNodes().stream()
+                .anyMatch(health -> health.getAddress().equals(node.address())
+                        && health.getState().equals(state)));
+    }
+
+    static void awaitProbes(FakeNode node) throws InterruptedException {
+        int before = node.probes.size();
+        await(() -> node.probes.size() >= before + 3);
+    }
+
+    /** Waits until the condition holds, or the test times out. */
+    static void await(BooleanSupplier condition) throws InterruptedException {
+        while (!condition.getAsBoolean()) {
+            Thread.sleep(5);
+        }
+    }
+}
