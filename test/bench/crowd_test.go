@@ -91,7 +91,7 @@ func (c *crowd) visit(client, node, user int) error {
 }
 
 // logins logs anonymous visitors in on the first node for one turn, as users whom it has not cached.
-func (c *crowd) logins(b *testing.B) sample {
+func (c *crowd) logins(b *testing.B, build build) sample {
 	const visitors = 2000
 	added := make([]string, visitors-len(c.anonymous))
 	generate(b, loadgen.Workload{Clients: clients, Total: len(added)}, func(client, n int) error {
@@ -99,6 +99,7 @@ func (c *crowd) logins(b *testing.B) sample {
 	})
 	c.anonymous = append(c.anonymous, added...)
 	turn := loadgen.Workload{Clients: clients, Total: visitors, Duration: turnTime}
+	defer startProfile(b, build, c.cluster[0])()
 	got := generate(b, turn, func(client, n int) error {
 		cookie := c.anonymous[n]
 		c.anonymous[n] = ""

@@ -19,7 +19,7 @@ import (
 	"klatch/internal/testkit/testcluster"
 )
 
-var profiles = flag.String("profiles", "", "absolute `directory` to which Speed writes a CPU profile of each turn")
+var profiles = flag.String("profiles", "", "absolute `directory` for CPU profiles of Speed, and of logins in Network")
 
 // BenchmarkSpeed measures cache hits against nginx, and session reads and saves through the HTTP API. In a cluster, the
 // first node takes the load, and the CPU time is that of all nodes.
