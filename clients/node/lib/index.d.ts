@@ -2,7 +2,7 @@ import type { Request, RequestHandler } from "express";
 import { Store, type SessionData, type SessionOptions } from "express-session";
 
 export interface KlatchStoreOptions {
-  /** The nodes' URLs, as an array or separated by commas. Default: `KLATCH_NODES`, or `http://127.0.0.1:7070`. */
+  /** The cluster's URLs, as an array or separated by commas. Default: `KLATCH_NODES`, or `http://127.0.0.1:7070`. */
   nodes?: string | readonly string[];
   /** An API token with the scope `write`. Default: `KLATCH_TOKEN`. */
   token?: string;
@@ -10,12 +10,34 @@ export interface KlatchStoreOptions {
   ca?: string;
   /** How many milliseconds to keep trying the nodes. Default: 10,000. */
   timeout?: number;
+  /** Whether to use the members that `nodes` does not name. Default: `KLATCH_DISCOVERY`, or true. */
+  discovery?: boolean;
+  /** Receives a line at startup, and whenever a node fails or returns. Default: standard error. */
+  logger?: { info(message: string): void; warn(message: string): void };
   /** Path prefixes, such as `/cart`, below which a session's requests run one at a time. */
   lockPaths?: readonly string[];
   /** Returns the logged-in user. Default: what Passport has serialized, or its `id` or `_id`. */
   user?: (session: Partial<SessionData>) => string | number | null | undefined;
   /** Receives the errors of streamed responses, which error handlers cannot replace. Default: `console.error`. */
   onError?: (error: Error, req: Request) => void;
+}
+
+export interface KlatchHealth {
+  /** Whether some node is ready. */
+  available: boolean;
+  /** `address` is an IP address with a port. A `learned` one comes from discovery. */
+  nodes: {
+    name: string;
+    address: string;
+    state: "ready" | "unknown" | "not-ready" | "unreachable";
+    learned: boolean;
+  }[];
+  /** The operations of the API since the store was created. */
+  calls: number;
+  /** The attempts that followed a failed one. */
+  retries: number;
+  /** The calls that failed, not counting conflicts and missing or locked sessions. */
+  failures: number;
 }
 
 export interface UserSession {
@@ -37,6 +59,10 @@ export class KlatchStore extends Store {
   logoutEverywhere(user: string | number): Promise<void>;
   /** Ends the other sessions of the request's user, and gives this one a new ID. */
   logoutOthers(req: Request): Promise<void>;
+  /** Reports the nodes and counters, without making a call. Keep it out of liveness checks. */
+  health(): KlatchHealth;
+  /** Stops the probes and closes the connections. Calls in flight finish. A process can exit without this. */
+  close(): void;
 
   get(id: string, callback: (error: Error | null, session?: SessionData | null) => void): void;
   /** Sends only the changes if `session` came from `get`. */

@@ -69,16 +69,25 @@ class KlatchStore extends expressSession.Store {
   }
 
   async sessionsOf(user) {
-    const { body } = await this.#client.call("GET", userPath(user));
+    const { body } = await this.#client.call("GET", userPath(user), { affinity: String(user) });
     return body.sessions;
   }
 
   async logoutEverywhere(user) {
-    await this.#client.call("DELETE", userPath(user), { headers: { "Idempotency-Key": crypto.randomUUID() } });
+    const headers = { "Idempotency-Key": crypto.randomUUID() };
+    await this.#client.call("DELETE", userPath(user), { headers, affinity: String(user), logout: true });
   }
 
   async logoutOthers(req) {
     await req.sessionStore.logoutOthers();
+  }
+
+  health() {
+    return this.#client.health();
+  }
+
+  close() {
+    this.#client.close();
   }
 
   async #get(id, version) {

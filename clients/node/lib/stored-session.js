@@ -6,10 +6,7 @@ const { KlatchError } = require("./client.js");
 
 const SECRET = /^[\w-]{22,128}$/;
 
-// Waiters outlast the lock of a holder that has died, so that its death costs them a delay but no error.
 const LOCK_TTL_MS = 5_000;
-const LOCK_WAIT_MS = 13_000;
-const FIRST_LOCK_WAIT_MS = 2_000; // short, because a frozen node looks like one that waits for the lock
 const LOCK_RENEWAL_MS = 1_500;
 
 /** A session in klatch, as one request last read or wrote it. express-session's ID is the session's secret. */
@@ -49,11 +46,7 @@ class StoredSession {
   /** Locks and reads the session. The lock is renewed until it is released, or until `abandoned` returns true. */
   async lock(abandoned) {
     const ttl = `${LOCK_TTL_MS}ms`;
-    const acquire = (wait) => this.#find("POST", "/v1/session/lock", { body: { ttl, wait: `${wait}ms` }, wait });
-    const response = await acquire(FIRST_LOCK_WAIT_MS).catch((error) => {
-      if (error.code !== "session-locked") throw error;
-      return acquire(LOCK_WAIT_MS);
-    });
+    const response = await this.#find("POST", "/v1/session/lock", { body: { ttl } });
     if (!response) return this.read(); // a replaced session may still be readable
     this.#remember(response.proof, response.body.session);
     this.#lockToken = response.body.token;
@@ -112,7 +105,7 @@ class StoredSession {
 
   /** Ends the session and its lock. */
   async delete() {
-    if (this.secret) await this.#call("DELETE", "/v1/session");
+    if (this.secret) await this.#call("DELETE", "/v1/session", { logout: true });
     this.#forgetLock();
   }
 
@@ -136,13 +129,13 @@ class StoredSession {
     this.written = true;
   }
 
-  #call(method, path, { headers = {}, body, wait } = {}) {
+  #call(method, path, { headers = {}, body, logout = body?.user === "" || body?.logoutOthers } = {}) {
     if (this.secret) headers["Klatch-Session"] = this.secret;
     if (this.version) headers["Klatch-After"] = this.version;
     if (this.#proof) headers["Klatch-Proof"] = this.#proof;
     if (this.#lockToken) headers["Klatch-Lock"] = this.#lockToken;
     const affinity = this.exists ? this.secret : (body?.secret ?? this.secret);
-    return this.#client.call(method, path, { headers, body, wait, affinity });
+    return this.#client.call(method, path, { headers, body, logout, affinity });
   }
 
   #remember(proof, { version, attributes, replaced = false, seen }) {

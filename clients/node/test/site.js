@@ -51,7 +51,8 @@ async function startSite(t, node, { express = require("express"), session, befor
   const site = { calls: [], errors: [], handlers: [], fault: () => {} };
   const proxy = await listen(t, async (req, res) => {
     const { method, url, headers, socket } = req;
-    const call = { line: `${method} ${url}`, headers, socket };
+    if (url === "/readyz") return res.end("{}");
+    const call = { line: `${method} ${url.replace(/.wait=\w+$/, "")}`, headers, socket };
     try {
       call.body = await text(req);
       site.calls.push(call);
@@ -64,7 +65,14 @@ async function startSite(t, node, { express = require("express"), session, befor
       res.destroy(); // a call in the background has outlived the test
     }
   });
-  site.store = new KlatchStore({ nodes: proxy, onError: (error) => site.errors.push(error), ...options });
+  site.store = new KlatchStore({
+    nodes: proxy,
+    discovery: false,
+    logger: { info() {}, warn() {} },
+    onError: (error) => site.errors.push(error),
+    ...options,
+  });
+  t.after(() => site.store.close());
   site.middleware = site.store.middleware({ secret: "secret", ...session });
 
   const passport = new Passport();

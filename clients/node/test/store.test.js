@@ -3,7 +3,7 @@
 const assert = require("node:assert/strict");
 const { after, before, test } = require("node:test");
 const { KlatchStore } = require("connect-klatch");
-const { invoke, listen, login, logout, send, set, startNode, startSite } = require("./site.js");
+const { invoke, login, logout, send, set, startNode, startSite } = require("./site.js");
 
 let node;
 before(async () => (node = await startNode()));
@@ -150,21 +150,6 @@ test("writes are retried when their response is lost", async (t) => {
   assert.deepEqual([seen.size, site.errors], [10, []]);
 });
 
-test("nodes that refuse, reset, fail or hang are skipped and then avoided", async (t) => {
-  t.mock.method(performance, "now", () => 1);
-  const faults = [
-    (req, res) => res.destroy(),
-    (req, res) => res.writeHead(503).end(),
-    (req, res) => res.writeHead(200, { "Content-Length": 9 }).write("{", () => res.destroy()),
-    () => {},
-  ].map((fault) => t.mock.fn(fault));
-  const nodes = ["http://127.0.0.1:1", ...(await Promise.all(faults.map((fault) => listen(t, fault)))), node.url];
-  const store = new KlatchStore({ nodes });
-  assert.deepEqual(await store.sessionsOf("nobody"), []);
-  assert.deepEqual(await store.sessionsOf("nobody"), []);
-  for (const fault of faults) assert.equal(fault.mock.callCount(), 1);
-});
-
 test("a failed read is an error, never a new session", async (t) => {
   const browser = (await startSite(t, node)).browser();
   await browser.visit(set({ a: 1 }));
@@ -180,25 +165,6 @@ test("a failed read is an error, never a new session", async (t) => {
     assert.deepEqual([response.status, response.headers["set-cookie"]], [want, undefined]);
   }
   assert.deepEqual(await browser.values(), { a: 1 });
-});
-
-test("a long wait for a lock follows a short one", async (t) => {
-  const browser = (await startSite(t, node)).browser();
-  await browser.visit(set({ a: 1 }));
-  const url = await listen(t, (req, res) => res.writeHead(423).end('{"type":"urn:klatch:error:session-locked"}'));
-  const site = await startSite(t, { url }, { lockPaths: ["/"] });
-  const { status } = await site.browser(browser.cookies).visit();
-  const waits = new Set(site.calls.map(({ body }) => JSON.parse(body).wait));
-  assert.deepEqual([status, ...waits], [503, "2000ms", "13000ms"]);
-});
-
-test("the time to wait for a lock does not prolong an outage", async (t) => {
-  const browser = (await startSite(t, node)).browser();
-  await browser.visit(set({ a: 1 }));
-  const site = await startSite(t, node, { lockPaths: ["/"], timeout: 1 });
-  site.fault = () => 503;
-  const { status } = await site.browser(browser.cookies).visit();
-  assert.deepEqual([status, site.calls.length], [503, 1]);
 });
 
 test("the version cookie has the session cookie's attributes, and may be forged", async (t) => {

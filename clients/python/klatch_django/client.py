@@ -1,51 +1,37 @@
-"""Calls to the HTTP API, with failover and retries."""
+"""A client of the HTTP API, as specified in docs/reference/clients.md."""
 
-import json
-import ssl
+import math
+import threading
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from typing import Any
 
-from .transport import Node, Response
+from django.views.decorators.debug import sensitive_variables
 
-ATTEMPT_TIMEOUT = 3.0
-FAILURE_MEMORY = 5.0  # a node that has failed is tried last for this long
-SILENCE_MEMORY = 30.0  # longer after a read has timed out, because each probe of a frozen node blocks a worker
+from .call import Call, Operation, to_json
+from .cluster import Cluster, Settings, logger
+from .errors import KlatchError, SessionGone
+from .pool import Response
+
+__all__ = ["Client", "KlatchError", "Response", "SessionGone", "to_json"]
+
+LOCK_WAIT = 13.0  # outlasts the lock of a holder that has died, which then costs a delay but no error
 PARTIAL_MEMORY = 60.0  # a partial outage of the store is assumed to last this long
-RETRY_PAUSE = 0.1
-
-to_json = json.JSONEncoder(separators=(",", ":"), allow_nan=False).encode
-
-
-class KlatchError(Exception):
-    """A failed call. name is the API's error type, and status is the one for the application's own response."""
-
-    def __init__(self, name: str, detail: str, status: int, replaced: bool = False) -> None:
-        super().__init__(name, detail, status)
-        self.name = name
-        self.detail = detail
-        self.status = status
-        self.replaced = replaced  # a login has just replaced the session
-
-    def __str__(self) -> str:
-        return f"{self.name}: {self.detail}"
-
-
-class SessionGone(KlatchError):
-    """The session has ended, or has never existed."""
+RECOVERY_TIME = 10.0  # without a failure, after which a success is logged
 
 
 class Client:
-    """A thread-safe client of a cluster."""
+    """A thread-safe client. Its owner starts and closes its cluster."""
 
-    def __init__(self, urls: Sequence[str], token: str | None, ca: str | None, timeout: float) -> None:
-        token = (token or "").strip()
-        if not token.isprintable():
-            raise ValueError("the token must be a single line")
-        self._authorization = f"Authorization: Bearer {token}\r\n" if token else ""
-        self._nodes = [Node(url, ca) for url in urls]
-        self._timeout = timeout
+    def __init__(self, settings: Settings) -> None:
+        self.cluster = Cluster(settings)
+        self._timeout = settings.timeout
+        self._lock = threading.Lock()
+        self._counters = {"calls": 0, "retries": 0, "failures": 0}
         self._partial_until = 0.0
+        self._last_failure = math.inf  # finite while the log says that calls fail
+        self._last_write = -math.inf  # that succeeded
+        self._writes_fail_until = 0.0
 
     def can_store(self, secret: str) -> bool:
         """Return False if the secret maps to a store server that is down. It makes a call only in such an outage."""
@@ -56,78 +42,72 @@ class Client:
                 return error.name != "store-partial"
         return True
 
+    @sensitive_variables()
     def call(
-        self, route: str, key: str, headers: Mapping[str, str | None], body: object = None, wait: float = 0
+        self,
+        route: str,
+        key: str,
+        headers: Mapping[str, str | None],
+        body: object = None,
+        wait: float | None = None,
+        logout: bool = False,
     ) -> Response:
-        """Send a request, such as "GET /v1/session", until a node has handled it. Raise KlatchError on failure.
+        """Send an idempotent request, such as "GET /v1/session", until a node decides it. Raise KlatchError on failure.
 
-        key selects the first node to try. wait extends the timeouts. The caller must have validated the headers.
+        Calls with the same key prefer the same node, which then has the session cached. wait is how many seconds a
+        lock, save or rotation may wait for the session's lock. A logout is attempted even in an outage. The caller must
+        have validated the headers.
         """
-        fields = self._authorization + "".join([f"{name}: {value}\r\n" for name, value in headers.items() if value])
-        content = ""
-        if body is not None:
-            content = to_json(body)  # ASCII
-            fields += f"Content-Type: application/json\r\nContent-Length: {len(content)}\r\n"
-        deadline = time.monotonic() + self._timeout
-        wait_left = wait  # extends the deadline only by the time that attempts really take
-        failures: dict[str, object] = {}
-        refusals = 0  # in a row
-        partial_failures = 0
-        while True:
-            for node in self._nodes_for(key):
-                began = time.monotonic()
-                left = deadline - began
-                if left <= 0 or refusals >= 2 * len(self._nodes):
-                    self._partial_until = 0
-                    raise KlatchError("unavailable", "; ".join(f"{host}: {why}" for host, why in failures.items()), 503)
-                request = f"{route} HTTP/1.1\r\nHost: {node.host}\r\n{fields}\r\n{content}".encode()
-                if node.avoid_until:
-                    node.avoid_until = began + FAILURE_MEMORY  # one call probes for all
-                try:
-                    response = node.send(request, min(left + wait_left, ATTEMPT_TIMEOUT + wait))
-                except OSError as error:
-                    failures[node.host] = error
-                else:
-                    node.avoid_until = 0
-                    if response.status < 300:
-                        return response
-                    failure = _error_of(response)
-                    if not _is_temporary(response.status):
-                        raise failure
-                    failures[node.host] = failure
-                    if failure.name == "store-partial":
-                        partial_failures += 1
-                        if partial_failures == 1 and len(self._nodes) > 1:
-                            continue  # another node may reach that server
-                        self._partial_until = time.monotonic() + PARTIAL_MEMORY
-                        raise failure
-                silent = isinstance(failures[node.host], TimeoutError) and (wait or body is None)
-                node.avoid_until = time.monotonic() + (SILENCE_MEMORY if silent else FAILURE_MEMORY)
-                waited = min(wait_left, time.monotonic() - began)
-                wait_left -= waited
-                deadline += waited
-                refused = isinstance(failures[node.host], ConnectionRefusedError | ssl.SSLCertVerificationError)
-                refusals = refusals + 1 if refused else 0
-            time.sleep(RETRY_PAUSE)
+        write = not route.startswith("GET ")
 
-    def _nodes_for(self, key: str) -> list[Node]:
-        """Order the nodes so that all application servers prefer the same one, which has the session cached."""
-        first = sum(key.encode()) % len(self._nodes)
-        now = time.monotonic()
-        return sorted(self._nodes[first:] + self._nodes[:first], key=lambda node: node.avoid_until > now)
+        def may_retry() -> bool:
+            return not write or logout or time.monotonic() >= self._writes_fail_until
 
+        call = Call(
+            self.cluster, Operation(route, key, headers, body, wait or LOCK_WAIT, logout), self._timeout, may_retry
+        )
+        try:
+            response = call.run()
+        except KlatchError as error:
+            if error.status >= 500 and error.name != "session-locked":
+                self._record_failure(call, write, error)
+            raise
+        finally:
+            with self._lock:
+                self._counters["calls"] += 1
+                self._counters["retries"] += call.retries
+        self._record_success(write)
+        return response
 
-def _is_temporary(status: int) -> bool:
-    return status == 429 or (status >= 500 and status != 507)
+    def health(self) -> dict[str, Any]:
+        nodes = [
+            {"name": address.name, "address": address.endpoint, "state": address.state, "learned": address.learned}
+            for address in self.cluster.addresses
+        ]
+        return {"available": self.cluster.available, "nodes": nodes, **self._counters}
 
+    def _record_success(self, write: bool) -> None:
+        with self._lock:
+            now = time.monotonic()
+            if write:
+                self._last_write = now
+                self._writes_fail_until = 0
+            if now - self._last_failure < RECOVERY_TIME:
+                return
+            self._last_failure = math.inf
+        logger.info("klatch: calls succeed again")
 
-def _error_of(response: Response) -> KlatchError:
-    try:
-        problem: dict[str, Any] = json.loads(response.body)
-        name = str(problem["type"]).removeprefix("urn:klatch:error:")
-    except (ValueError, KeyError, TypeError):
-        return KlatchError("unexpected-response", f"status {response.status}: {response.body[:100]!r}", 500)
-    detail = problem.get("detail", "")
-    if name in ("session-gone", "session-corrupt"):
-        return SessionGone(name, detail, 409, problem.get("replaced", False))
-    return KlatchError(name, detail, {409: 409, 423: 503, 503: 503}.get(response.status, 500))
+    def _record_failure(self, call: Call, write: bool, error: KlatchError) -> None:
+        with self._lock:
+            now = time.monotonic()
+            self._counters["failures"] += 1
+            if write and (now < self._writes_fail_until or (call.timed_out and self._last_write < call.began)):
+                self._writes_fail_until = now + self._timeout
+            if error.name == "store-partial":
+                self._partial_until = now + PARTIAL_MEMORY
+            elif error.name == "unavailable":
+                self._partial_until = 0  # or can_store would double the time that a request takes to fail
+            first = self._last_failure == math.inf
+            self._last_failure = now
+        if first:
+            logger.error("klatch: calls are failing: %s", str(error))

@@ -1,7 +1,9 @@
-"""The KLATCH setting."""
+"""The KLATCH setting, and the client of this process."""
 
+import atexit
 import functools
 import os
+import re
 from typing import Any
 
 from django.conf import settings
@@ -11,6 +13,11 @@ from django.dispatch import receiver
 from django.utils.module_loading import import_string
 
 from .client import Client
+from .cluster import Settings
+
+SETTLE_TIMEOUT = 0.25
+
+_clients: dict[int, Client] = {}  # by process ID
 
 
 @functools.cache
@@ -21,6 +28,7 @@ def get_options() -> dict[str, Any]:
         "TOKEN": os.environ.get("KLATCH_TOKEN"),
         "CA": os.environ.get("KLATCH_CA"),
         "TIMEOUT": 10,
+        "DISCOVERY": {"true": True, "false": False}.get((os.environ.get("KLATCH_DISCOVERY") or "true").lower()),
         "LOCK_PATHS": [],
         "USER": lambda attributes: attributes.get("_auth_user_id"),
     }
@@ -33,6 +41,11 @@ def get_options() -> dict[str, Any]:
         raise ImproperlyConfigured("KLATCH['LOCK_PATHS'] must be a list of path prefixes, such as ['/cart']")
     if not isinstance(options["TIMEOUT"], int | float) or options["TIMEOUT"] <= 0:
         raise ImproperlyConfigured("KLATCH['TIMEOUT'] must be a positive number of seconds")
+    if not isinstance(options["DISCOVERY"], bool):
+        raise ImproperlyConfigured("KLATCH['DISCOVERY'] and KLATCH_DISCOVERY must be true or false")
+    options["TOKEN"] = (options["TOKEN"] or "").strip()
+    if not re.fullmatch("[!-~]*", options["TOKEN"]):
+        raise ImproperlyConfigured("KLATCH['TOKEN'] must be the single line that klatch token new prints")
     if isinstance(options["USER"], str):
         options["USER"] = import_string(options["USER"])
     return options
@@ -40,14 +53,28 @@ def get_options() -> dict[str, Any]:
 
 def get_client() -> Client:
     """Return the client of this process. A forked worker gets its own, so that it shares no connection."""
-    return _client_of(os.getpid())
+    pid = os.getpid()
+    if pid not in _clients:
+        client = _new_client()
+        if _clients.setdefault(pid, client) is client:  # atomic, where a lock could be held during a fork
+            client.cluster.start()
+    return _clients[pid]
 
 
-@functools.lru_cache(maxsize=1)
-def _client_of(pid: int) -> Client:
+def health() -> dict[str, Any]:
+    """Return this process's view of the cluster without making a call: available, nodes, calls, retries and failures.
+
+    Keep it out of liveness checks, because restarting the application does not end an outage.
+    """
+    return get_client().health()
+
+
+def _new_client() -> Client:
     options = get_options()
     try:
-        return Client(options["NODES"], options["TOKEN"], options["CA"], options["TIMEOUT"])
+        return Client(
+            Settings(options["NODES"], options["TOKEN"], options["CA"], options["TIMEOUT"], options["DISCOVERY"])
+        )
     except ValueError as error:
         raise ImproperlyConfigured(f"KLATCH: {error}") from error
     except OSError as error:
@@ -58,4 +85,25 @@ def _client_of(pid: int) -> Client:
 def _reset(setting: str, **kwargs: Any) -> None:
     if setting == "KLATCH":
         get_options.cache_clear()
-        _client_of.cache_clear()
+        if client := _clients.pop(os.getpid(), None):
+            client.cluster.close()
+
+
+def _settle() -> None:
+    """Let lookups and probes finish, so that no thread holds a lock of libc or OpenSSL during a fork or the exit.
+
+    One that takes longer is waiting for the network.
+    """
+    if client := _clients.get(os.getpid()):
+        client.cluster.settle(SETTLE_TIMEOUT)
+
+
+@atexit.register
+def _close() -> None:
+    if client := _clients.get(os.getpid()):
+        client.cluster.close()
+        _settle()
+
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(before=_settle)

@@ -7,14 +7,10 @@ import secrets
 import threading
 from typing import Any
 
-from .client import KlatchError, SessionGone
+from .client import KlatchError, Response, SessionGone
 from .conf import get_client
-from .transport import Response
 
-# A waiter outlasts the lock of an application server that has died.
 LOCK_TTL = 5
-LOCK_WAIT = 13
-FIRST_LOCK_WAIT = 2  # short, because a frozen node looks like one that waits for the lock
 LOCK_RENEWAL = 1.5
 
 _SECRET = re.compile(r"[A-Za-z0-9_-]{22,128}")
@@ -47,17 +43,13 @@ class RemoteSession:
         else:
             self._accept(json.loads(response.body), response.proof)
 
-    def lock(self, wait: int = FIRST_LOCK_WAIT) -> None:
+    def lock(self) -> None:
         """Fetch the state, and hold the session's lock until unlock is called."""
         if not self.secret:
             return
-        terms = {"ttl": f"{LOCK_TTL}s", "wait": f"{wait}s"}
         try:
-            response = self._call("POST /v1/session/lock", terms, wait)
+            response = self._call("POST /v1/session/lock", {"ttl": f"{LOCK_TTL}s"})
         except KlatchError as error:
-            if error.name == "session-locked" and wait < LOCK_WAIT:
-                self.lock(LOCK_WAIT)
-                return
             if not isinstance(error, SessionGone) and error.name != "session-replaced":
                 raise
             self.read()  # there is nothing that this request could change
@@ -97,7 +89,8 @@ class RemoteSession:
             route = "POST /v1/sessions"
             if self.deleted:
                 del headers["Klatch-Session"]
-        response = get_client().call(route, self.secret or change["secret"], headers, change)
+        logout = change.get("user") == "" or "logoutOthers" in change
+        response = get_client().call(route, self.secret or change["secret"], headers, change, logout=logout)
         self._accept(json.loads(response.body), response.proof)
         self.written = True
         if "secret" in change:
@@ -110,14 +103,14 @@ class RemoteSession:
     def delete(self) -> None:
         """End the session and its lock."""
         if self.secret:
-            self._call("DELETE /v1/session")
+            self._call("DELETE /v1/session", logout=True)
         self.state = {}
         self.deleted = True
         self.lock_token = None
         self._proof = None
 
-    def _call(self, route: str, body: object = None, wait: float = 0) -> Response:
-        return get_client().call(route, self.secret or "", self._headers(), body, wait)
+    def _call(self, route: str, body: object = None, logout: bool = False) -> Response:
+        return get_client().call(route, self.secret or "", self._headers(), body, logout=logout)
 
     def _headers(self) -> dict[str, str | None]:
         return {

@@ -29,7 +29,7 @@ class SessionEnded(KlatchError, UpdateError):
 def logout_everywhere(user: object) -> None:
     """End all sessions of a user, given by primary key or by the name that KLATCH["USER"] returns."""
     name = str(getattr(user, "pk", user))
-    get_client().call(f"DELETE /v1/users/{quote(name, safe='')}/sessions", name, {})
+    get_client().call(f"DELETE /v1/users/{quote(name, safe='')}/sessions", name, {}, logout=True)
 
 
 class SessionStore(SessionBase):

@@ -75,9 +75,9 @@ def recorded_calls():
     calls = []
     original = client.Client.call
 
-    def record(self, route, key, headers, body=None, wait=0):
+    def record(self, route, key, headers, body=None, *args, **kwargs):
         calls.append((route, headers, body))
-        return original(self, route, key, headers, body, wait)
+        return original(self, route, key, headers, body, *args, **kwargs)
 
     with mock.patch.object(client.Client, "call", record):
         yield calls

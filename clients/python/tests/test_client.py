@@ -1,127 +1,402 @@
-"""Connections and their failures. The scenario suite in test/applications also covers TLS and tokens."""
+"""The rules of docs/reference/clients.md. For the key of these calls, the nodes sort as d, b, a, c."""
 
 import os
+import queue
 import socket
+import ssl
+import subprocess
+import sys
+import tempfile
+import threading
+import time
 import warnings
+from concurrent.futures import ThreadPoolExecutor
+from types import SimpleNamespace
 from unittest import mock
 
 from django.core.exceptions import ImproperlyConfigured
 from django.test import SimpleTestCase
+from django.views.debug import ExceptionReporter
 
-from klatch_django import SessionMiddleware
-from klatch_django.conf import get_client
-from klatch_django.transport import Connection, Node, Response
+from klatch_django import KlatchError, SessionMiddleware, health
+from klatch_django.client import Client
+from klatch_django.cluster import Settings, sort_addresses
+from klatch_django.pool import Pool
 
 from . import NODE
-from .browser import Browser, load, login, put, recorded_calls
+from .browser import Browser, load, login, put
+from .fake_nodes import Clock, FakeNode, close_after, hang, ok, problem, reset, respond
+
+TOKEN = "t0ken"
+
+unavailable = problem(503, "store-unavailable")
+locked = problem(423, "session-locked")
 
 
-def outage():
-    return mock.patch.object(Node, "send", side_effect=ConnectionRefusedError)
+class FakeClusterCase(SimpleTestCase):
+    """The client's clock moves only when it backs off or the test says so, and the test starts each round."""
+
+    def setUp(self):
+        self.enterContext(self.settings(KLATCH={}))  # closes the client of earlier tests
+        self.clock = Clock()
+        for module in ("call", "client", "cluster"):
+            self.enterContext(mock.patch(f"klatch_django.{module}.time", self.clock))
+
+    def node(self, name, *script, tls=None):
+        node = self.enterContext(FakeNode(name, script, tls))
+        self.addCleanup(node.shutdown)
+        return node
+
+    def connect(self, *nodes, ca=None, timeout=10, discovery=True):
+        self.klatch = Client(Settings([str(node) for node in nodes], TOKEN, ca, timeout, discovery))
+        self.addCleanup(self.klatch.cluster.close)
+        self.round()
+
+    def round(self, seconds=0):
+        self.clock.now += seconds
+        self.klatch.cluster.refresh()
+        self.klatch.cluster.settle(60)
+
+    def fake_dns(self, *ips):
+        """Return a mock that gives the addresses of seed.test."""
+        lookup = mock.Mock(return_value=ips)
+        original = socket.getaddrinfo
+
+        def getaddrinfo(host, *args, **kwargs):
+            return [original(ip, *args, **kwargs)[0] for ip in (lookup() if host == "seed.test" else [host])]
+
+        self.enterContext(mock.patch("socket.getaddrinfo", getaddrinfo))
+        return lookup
+
+    def read(self):
+        return self.klatch.call("GET /v1/session", "secret", {})
+
+    def save(self):
+        return self.klatch.call("POST /v1/session/save", "secret", {"Idempotency-Key": "key"}, {})
+
+    def lock(self):
+        return self.klatch.call("POST /v1/session/lock", "secret", {}, {})
+
+    def logout(self):
+        return self.klatch.call("POST /v1/session/rotate", "secret", {}, {}, logout=True)
+
+    def states(self):
+        return [f"{node['name']} {node['state']}" for node in self.klatch.health()["nodes"]]
+
+    def failed_attempts(self, node, call):
+        node.calls.clear()
+        self.assertRaisesMessage(KlatchError, "unavailable", call)
+        return len(node.calls)
 
 
-@mock.patch("klatch_django.client.RETRY_PAUSE", 0)
-class FailureTests(SimpleTestCase):
-    def test_dead_node_is_skipped(self):
-        for nodes in (["http://127.0.0.1:1", NODE], [NODE, "http://127.0.0.1:1"]):
-            with self.settings(KLATCH={"NODES": nodes}):
-                self.assertEqual(get_client().call("GET /readyz", "key", {}).status, 200)
+class CallTests(FakeClusterCase):
+    def test_failed_node_is_skipped_until_its_next_probe(self):
+        whole = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{}"
+        cut = [close_after(whole[:i]) for i in range(len(whole))]
+        a, b = self.node("a"), self.node("b")
+        for i, fault in enumerate([*cut, hang, unavailable, respond(502), close_after(b"-ERR unknown command\r\n")]):
+            with self.subTest(fault=i):
+                b.script = [fault, ok]
+                b.calls.clear()
+                self.connect("http://127.0.0.1:1", a, b)
+                self.save()
+                self.assertEqual(a.calls.pop().headers["Idempotency-Key"], "key")
+                self.save()
+                self.assertEqual(len(b.calls), 1)
+                self.round()
+                self.save()
+                counters = [self.klatch.health()[name] for name in ("calls", "retries", "failures")]
+                self.assertEqual([b.connections, *counters], [2, 3, 1, 0])
+                self.klatch.cluster.close()
 
-    def test_silent_node_times_out(self):
-        with socket.create_server(("127.0.0.1", 0)) as silent:
-            url = f"http://127.0.0.1:{silent.getsockname()[1]}"
-            with self.settings(KLATCH={"NODES": [url], "TIMEOUT": 0.05}):
-                Browser().visit(put(a=1), want=503)
-
-    def test_frozen_node_delays_few_requests_briefly(self):
-        browser = Browser(a=1)
-        original = Node.send
-        delays = []
-
-        def send(node, request, timeout):
-            if node.host != "frozen":
-                return original(node, request, 60)
-            delays.append((clock.monotonic(), timeout))
-            if len(delays) == 2:
-                browser.visit(load)  # while this request probes
-            raise TimeoutError
-
-        nodes = [NODE]
-        nodes.insert(sum(browser.key.encode()) % 2, "http://frozen")
-        with (
-            self.settings(KLATCH={"NODES": nodes}),
-            mock.patch("klatch_django.client.time") as clock,
-            mock.patch.object(Node, "send", send),
+    def test_refusal_is_retried_only_if_that_can_help(self):
+        a, b, c = map(self.node, "abc")
+        self.connect(a, b, c)
+        for step, want in (
+            (problem(503, "store-unavailable", clusterWide=True), (503, 1)),
+            (problem(429, "too-many-requests", clusterWide=True), (503, 1)),
+            (problem(503, "store-partial"), (503, 2)),
+            (problem(500, "session-corrupt"), (409, 1)),
+            *[(respond(status), (500, 1)) for status in (307, 401, 404, 501, 507)],
+            *[(step, (200, 5)) for step in (respond(429), problem(503, "overloaded"), problem(409, "request-running"))],
         ):
-            for now in (0, 20, 40):
-                clock.monotonic.return_value = now
-                browser.visit(load, path="/locked")
-        self.assertEqual(delays, [(0, 5), (40, 5)])
+            a.script = b.script = c.script = [step] * 4 + [ok, ok]
+            try:
+                status = self.save().status
+            except KlatchError as error:
+                status = error.status
+            self.assertEqual((status, 6 - len(a.script)), want)
+        self.assertEqual(b.connections, 1)
 
-    def test_long_wait_for_a_lock_follows_a_short_one(self):
-        browser = Browser(a=1)
-        locked = Response(423, None, b'{"type":"urn:klatch:error:session-locked"}')
-        with mock.patch.object(Node, "send", return_value=locked), recorded_calls() as calls:
-            browser.visit(path="/locked", want=503)
-        self.assertEqual([body["wait"] for _, _, body in calls], ["2s", "13s"])
+    def test_failure_closes_the_idle_connections(self):
+        node = self.node("a", lambda request: self.read() and ok(request), ok, unavailable, ok)
+        self.connect(node)
+        self.read()
+        self.read()
+        self.assertEqual(node.connections, 3)
+
+    def test_idle_connection_is_closed(self):
+        node = self.node("a")
+        with mock.patch("klatch_django.pool.time", self.clock):
+            self.connect(node)
+            for seconds, want in ((0, 1), (29, 1), (30, 2)):
+                self.round(seconds)
+                self.read()
+                self.assertEqual(node.connections, want)
 
     def test_wait_for_a_lock_does_not_prolong_an_outage(self):
-        browser = Browser(a=1)
-        with mock.patch("klatch_django.client.time") as clock, outage() as send:
-            clock.monotonic = lambda: clock.sleep.call_count  # each pause takes a second
-            send.side_effect = lambda *args: Response(503, None, b"")
-            browser.visit(path="/locked", want=503)
-        self.assertEqual(clock.monotonic(), 10)
+        self.connect(self.node("a", unavailable))
+        with mock.patch("klatch_django.call._random.uniform", min):
+            self.assertRaises(KlatchError, self.lock)
+        self.assertEqual([*self.clock.pauses[:7], self.clock.now], [0.025, 0.05, 0.1, 0.2, 0.4, 0.5, 0.5, 10])
 
+    def test_dripping_response_times_out(self):
+        for start in (b"HTTP/1.1 200 OK\r\nName:", b"HTTP/1.1 200 OK\r\n\r\n{"):
+
+            def drip(request, start=start):
+                request.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+                request.socket.sendall(start)
+                for _ in range(1000):
+                    request.socket.sendall(b" ")
+                    time.sleep(0.002)
+                reset(request)
+
+            self.connect(self.node("a", drip), timeout=0.1)
+            self.assertRaisesMessage(KlatchError, "no response in time", self.read)
+
+    def test_calls_fail_fast_once_no_node_has_been_ready_for_the_timeout(self):
+        node = self.node("a", unavailable)
+        self.connect(node)
+        node.probe = respond(503)
+        for seconds in (0, 5, 4.99):
+            self.round(seconds)
+        self.assertEqual(self.failed_attempts(node, self.read), 1, "a call in flight")
+        self.assertEqual(self.failed_attempts(node, self.read), 1)
+        node.probe = reset
+        self.round()
+        self.assertEqual(self.failed_attempts(node, self.read), 0)
+        self.assertEqual(self.failed_attempts(node, self.logout), 1)
+        self.clock.now += 11  # as in a suspended process
+        self.assertGreater(self.failed_attempts(node, self.read), 1)
+        for seconds in (0, 6, 6):
+            self.round(seconds)
+        node.probe = ok
+        self.round()
+        self.assertGreater(self.failed_attempts(node, self.read), 1)
+
+    def test_only_reads_and_logouts_are_retried_after_a_write_has_timed_out(self):
+        node = self.node("a")
+        self.connect(node)
+        for recover, script in ((self.save, [ok]), (self.logout, [unavailable, ok]), (lambda: self.round(10), [])):
+            self.clock.now += 1
+            node.script = [unavailable]
+            self.assertGreater(self.failed_attempts(node, self.save), 1)
+            node.script = [unavailable, ok, unavailable]
+            self.read()
+            self.assertEqual(self.failed_attempts(node, self.save), 1)
+            node.script = script
+            recover()
+        node.script = [unavailable, ok]
+        self.save()
+
+    def test_call_waits_only_after_423_and_survives_the_loss_of_its_node(self):
+        def after(seconds, step):
+            return lambda request: self.clock.sleep(seconds) or step(request)
+
+        node = self.node("a", locked, after(13, locked), locked, ok)
+        self.connect(node)
+        self.assertRaisesMessage(KlatchError, "session-locked", self.lock)
+        self.save()
+        waits = [call.body.get("wait") or call.path.split("?")[1] for call in node.calls]
+        self.assertEqual(waits, ["0s", "13000ms", "wait=0s", "wait=13000ms"])
+        node.script = [locked, after(16, reset), locked, ok]
+        self.lock()
+        self.assertEqual(self.klatch.health()["failures"], 0)
+
+    @mock.patch("klatch_django.address.MAX_CONNECTIONS", 2)
+    def test_connections_are_bounded_and_waiters_have_their_own(self):
+        waiting = queue.Queue()
+        node = self.node("a", lambda request: locked(request) if request.body["wait"] == "0s" else waiting.put(request))
+        self.connect(node)
+        with ThreadPoolExecutor(20) as threads:
+            waiters = [threads.submit(self.lock) for _ in range(2)]
+            requests = [waiting.get(timeout=60) for _ in waiters]
+            self.assertRaisesMessage(KlatchError, "session-locked", self.lock)  # it polls
+            node.script = [ok]
+            list(threads.map(lambda _: self.save(), range(40)))
+            for request in requests:
+                ok(request)
+        self.assertEqual([waiter.result().status for waiter in waiters], [200, 200])
+        self.assertLessEqual(node.connections, 4)
+
+
+class ClusterTests(FakeClusterCase):
+    def test_addresses_sort_by_health_host_hash_and_origin(self):
+        def address(id, rank=0, local=False, learned=False):
+            return SimpleNamespace(id=id, rank=rank, local=local, learned=learned)
+
+        want = [address("c", local=True), address("d", learned=True), *map(address, "dbac"), address("d", 1, True)]
+        self.assertEqual(sort_addresses(want[::-1], "secret"), want)
+
+    def test_seed_leads_to_its_successors_which_get_its_host_but_not_its_path(self):
+        a, b, c = map(self.node, "abc")
+        a.members = [a.member, b.member]
+        self.connect(f"{a}/prefix/")
+        self.assertEqual([*self.states(), a.requests[0].path], ["a ready", "b ready", "/prefix/readyz"])
+        a.probe = reset
+        b.list = unavailable
+        self.round()
+        self.assertEqual(self.states(), ["a unreachable", "b ready"])
+        b.list = respond(200, {"members": [c.member]})
+        self.round()
+        self.read()
+        self.assertEqual(self.states(), ["a unreachable", "c ready"])
+        self.assertEqual({request.headers["Host"] for request in c.requests}, {a.address})
+        got = [(request.path, request.headers["Authorization"]) for request in c.requests]
+        self.assertEqual(
+            got, [("/readyz", None), ("/v1/members", f"Bearer {TOKEN}"), ("/v1/session", f"Bearer {TOKEN}")]
+        )
+
+    def test_no_members_are_listed_without_discovery(self):
+        node = self.node("a")
+        self.connect(node, discovery=False)
+        self.assertEqual([request.path for request in node.requests], ["/readyz"])
+
+    def test_learned_address_gets_calls_only_while_it_is_verified(self):
+        a, b, stranger = map(self.node, "abx")
+        a.members = b.members = [b.member, stranger.member | {"id": "d"}]
+        self.connect(a)
+        with self.assertNoLogs("klatch"):
+            for fault in (reset, respond(401), respond(403), respond(421)):
+                a.script = [unavailable, unavailable, ok]
+                b.script = [fault]
+                self.read()
+                self.assertEqual(len(b.calls), 1)
+                b.calls.clear()
+                self.round()
+        self.read()
+        b.list = respond(401)
+        self.round()
+        self.read()
+        self.assertEqual(len(b.calls), 1)
+        got = {(request.path, request.headers["Authorization"]) for request in stranger.requests}
+        self.assertEqual(got, {("/readyz", None)})
+
+    def test_name_keeps_all_its_addresses_while_lookups_fail_or_hang(self):
+        node = self.node("a")
+        lookup = self.fake_dns("::1")
+        self.connect(f"http://seed.test:{node.server_port}")
+        lookup.side_effect = [["::1", "127.0.0.1"], socket.gaierror()]
+        self.round()
+        self.round()
+        done = threading.Event()
+        lookup.side_effect = lambda: done.wait() and []
+        self.klatch.cluster.refresh()
+        self.klatch.cluster.refresh()
+        self.read()
+        addresses = [entry["address"] for entry in self.klatch.health()["nodes"]]
+        done.set()
+        self.klatch.cluster.settle(60)
+        self.assertEqual(addresses, [node.address, f"[::1]:{node.server_port}"])
+        self.assertEqual((lookup.call_count, node.calls[0].headers["Host"]), (4, f"seed.test:{node.server_port}"))
+
+    def test_certificate_of_a_member_is_verified_for_its_own_name(self):
+        directory = self.enterContext(tempfile.TemporaryDirectory())
+        command = "openssl req -x509 -newkey ed25519 -nodes -keyout key -out cert -subj /CN=test -addext"
+        names = "subjectAltName=DNS:seed.test,DNS:b.test"
+        subprocess.run([*command.split(), names], cwd=directory, check=True, capture_output=True)
+        tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        tls.load_cert_chain(f"{directory}/cert", f"{directory}/key")
+        a, b, c, d = (self.node(name, tls=tls) for name in "abcd")
+        a.members = [b.member | {"serverName": "b.test"}, c.member | {"serverName": "c.test"}, d.member]
+        self.fake_dns("127.0.0.1")
+        self.connect(f"https://seed.test:{a.server_port}", ca=f"{directory}/cert")
+        self.read()
+        self.assertEqual(self.states(), ["a ready", "b ready", "c unreachable", "d unreachable"])
+        self.assertEqual(b.calls[0].headers["Host"], f"seed.test:{a.server_port}")
+        with self.assertLogs("klatch") as log:
+            self.connect(f"https://seed.test:{a.server_port}")
+        self.assertIn("certificate verify failed", log.output[0])
+
+    def test_log_has_changes_and_no_token(self):
+        node = self.node("a", lambda request: respond(502, dict(request.headers))(request))
+        ready = node.probe
+        with self.assertLogs("klatch") as log:
+            self.connect(node)
+            node.probe = respond(503, {"node": "a", "state": "draining"})
+            for _ in range(2):
+                self.round()
+                try:
+                    self.read()
+                except KlatchError:
+                    self.assertNotIn(TOKEN, str(ExceptionReporter(None, *sys.exc_info()).get_traceback_data()))
+            node.probe = ready
+            node.script = [ok]
+            for _ in range(3):
+                self.round(6)
+                self.read()
+        want = [
+            "klatch: ready nodes: a",
+            "klatch: node a is not ready: draining",
+            "klatch: calls are failing: unavailable: a: unexpected response with status 502",
+            "klatch: node a is ready",
+            "klatch: calls succeed again",
+        ]
+        self.assertEqual([record.message.replace(f" ({node.address})", "") for record in log.records], want)
+
+    def test_script_ignores_proxies_and_exits_although_a_probe_hangs(self):
+        node = self.node("a")
+        node.probe = hang
+        script = (
+            "import django.conf; django.conf.settings.configure(); from klatch_django import address, conf;"
+            "address.PROBE_TIMEOUT = 3600; conf.get_client().call('GET /', '', {})"
+        )
+        env = {"KLATCH_NODES": str(node), "http_proxy": "http://127.0.0.1:1"}
+        result = subprocess.run([sys.executable, "-c", script], env=env, capture_output=True, timeout=120)
+        self.assertEqual((result.returncode, result.stderr), (0, b""))
+
+
+class RealNodeTests(SimpleTestCase):
     def test_write_with_a_lost_response_is_repeated(self):
         lost = set()
-        original = Connection.exchange
+        original = Pool.send
 
-        def lose_once(connection, request, timeout):
-            response = original(connection, request, timeout)
-            if b"Idempotency-Key" in request and request not in lost:
-                lost.add(request)
+        def lose_once(pool, request, *args):
+            response = original(pool, request, *args)
+            key = request.headers.get("Idempotency-Key")
+            if key and key not in lost:
+                lost.add(key)
                 raise TimeoutError
             return response
 
-        with mock.patch.object(Connection, "exchange", lose_once):
+        with mock.patch.object(Pool, "send", lose_once):
             browser = Browser(a=1)
             browser.visit(put(b=2), path="/locked")
             browser.visit(login(1), path="/locked")
         self.assertEqual((len(lost), browser.read()), (3, {"a": 1, "b": 2}))
 
-
-class ConnectionTests(SimpleTestCase):
-    def test_connection_is_reused_but_not_after_a_fork(self):
+    def test_forked_process_has_its_own_client(self):
         browser = Browser(a=1)
-        with mock.patch("socket.create_connection", wraps=socket.create_connection) as connect:
-            with warnings.catch_warnings(action="ignore"):  # about the thread that reads the node's log
-                child = os.fork()
-            if child == 0:
-                try:
-                    browser.visit(put(a=2))
-                finally:
-                    os._exit(connect.call_count)
-            self.assertEqual(os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]), 1)
-            self.assertEqual((browser.read(), connect.call_count), ({"a": 2}, 0))
-
-    def test_response_may_be_split_but_not_cut(self):
-        def receive(*parts):
-            return Connection(mock.Mock(recv=mock.Mock(side_effect=parts))).exchange(b"", 1)
-
-        data = b"HTTP/1.1 200 OK\r\ncontent-length: 6\r\nKlatch-Proof: p\r\n\r\n{\r\n\r\n}"
-        for i in range(1, len(data)):
-            self.assertEqual(receive(data[:i], data[i:]), (200, "p", b"{\r\n\r\n}"))
-            self.assertRaises(OSError, receive, data[:i], b"")
+        with warnings.catch_warnings(action="ignore"):  # about threads
+            child = os.fork()
+        if child == 0:
+            try:
+                browser.visit(put(a=2))
+            finally:
+                os._exit(health()["calls"])
+        self.assertEqual(os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]), 2)
+        self.assertEqual(browser.read(), {"a": 2})
 
     def test_wrong_settings_fail_at_startup(self):
         for options, message in (
             ({"NODE": []}, "unknown keys"),
             ({"NODES": NODE}, "list of URLs"),
             ({"NODES": ["127.0.0.1:7070"]}, "http://HOST:PORT"),
+            ({"NODES": ["http://user:password@klatch"]}, "http://HOST:PORT"),
             ({"NODES": ["https://klatch"], "CA": "missing.pem"}, "missing.pem"),
             ({"TOKEN": "a\nb"}, "single line"),
             ({"TIMEOUT": "1s"}, "seconds"),
+            ({"DISCOVERY": "no"}, "true or false"),
             ({"LOCK_PATHS": "/cart"}, "path prefixes"),
         ):
             with self.settings(KLATCH=options), self.assertRaisesMessage(ImproperlyConfigured, message):

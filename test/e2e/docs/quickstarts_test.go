@@ -153,6 +153,10 @@ func TestQuickStartNodeJS(t *testing.T) {
 		p.wantContains(p.sh("cat node_modules/"+name+"/package.json"), `"version": "`+major+".")
 	}
 	p.sh("tar -xz --strip-components=1 -C node_modules/connect-klatch -f " + p.find(install, `(".+")\n$`))
+	const manifest = `require("./node_modules/connect-klatch/package.json")`
+	for name := range strings.FieldsSeq(p.sh(`node -p 'Object.keys(` + manifest + `.dependencies).join(" ")'`)) {
+		p.sh(fmt.Sprintf("ln -s '%s/clients/node/node_modules/%s' node_modules", p.root, name))
+	}
 	p.save("js", "app.mjs")
 	p.run(p.next("sh"))
 	p.restart()
@@ -179,7 +183,7 @@ func TestQuickStartPython(t *testing.T) {
 	p := open(t, "docs/getting-started/python.md")
 	p.serve(p.next("sh"))
 	p.enter("app")
-	// There is no network here, so Django and setuptools come from make tools. pip builds in place, hence the copy.
+	// There is no network here, so the dependencies come from make tools. pip builds in place, hence the copy.
 	p.sh(fmt.Sprintf("cp -r '%s/clients/python' ../client", p.root))
 	p.sh(fmt.Sprintf("export PATH='%s/bin/python/bin':$PATH PYTHONPATH=$PWD/packages", p.root))
 	setup := p.replace(p.next("sh"), "python3 -m venv .venv && . .venv/bin/activate\n", "")

@@ -1,0 +1,132 @@
+"use strict";
+
+const timers = require("node:timers/promises");
+const { KlatchError, errorOf, problemOf } = require("./errors.js");
+
+const ATTEMPT_MS = 3_000;
+const FIRST_BACKOFF_MS = 50;
+const MAX_BACKOFF_MS = 1_000;
+
+/** The attempts of one call. */
+class Call {
+  retries = 0;
+  timedOut = false;
+  #cluster;
+  #request;
+  #mayRetry;
+  #deadline;
+  #backoff = FIRST_BACKOFF_MS;
+  #tried = new Set();
+  #cause; // of the last attempt's failure
+  #partial; // the error, once a node has missed a server of the store
+  #locked = false; // a node has responded with 423
+  #waitLeft;
+
+  constructor(cluster, request, timeout, mayRetry) {
+    this.#cluster = cluster;
+    this.#request = request;
+    this.#mayRetry = mayRetry;
+    this.#deadline = performance.now() + timeout;
+    this.#waitLeft = waitingOperation(request) ? request.wait : 0;
+  }
+
+  /** Returns the successful response, or throws a KlatchError. */
+  async run() {
+    for (;;) {
+      const address = this.#choose();
+      if (address) {
+        const response = await this.#attempt(address);
+        if (response) return response;
+      } else {
+        this.#tried.clear();
+        await this.#backOff();
+      }
+    }
+  }
+
+  /** Returns the best address that has not been tried, if any. It throws if the call must end. */
+  #choose() {
+    const address = this.#cluster.candidates(this.#request.affinity).find((other) => !this.#tried.has(other));
+    if (this.#partial && !address) throw this.#partial;
+    this.timedOut = performance.now() >= this.#deadline;
+    if (!this.timedOut && !this.#failsFast(address)) return address;
+    const cause = this.#cause ?? (this.#cluster.problems().join("; ") || "no response in time");
+    throw this.#partial ?? new KlatchError(503, "unavailable", `no node is available: ${cause}`);
+  }
+
+  #failsFast(address) {
+    if (this.#cause) return this.#cluster.down || !this.#mayRetry();
+    return this.#cluster.down && (!address || (address.state === "unreachable" && !this.#request.logout));
+  }
+
+  /** Returns the successful response, or nothing if the call goes on. */
+  async #attempt(address) {
+    const began = performance.now();
+    const left = this.#deadline - began;
+    // After a failure, an ordinary attempt comes first, because a hung node looks like one that waits.
+    const waiting = this.#locked && !this.#cause && address.canWait;
+    const wait = waiting ? Math.min(this.#waitLeft, left) : 0;
+    const request = encode(this.#request, wait);
+    if (this.#cause) this.retries++;
+    this.#tried.add(address);
+    let response;
+    try {
+      response = await address.send(request, Math.min(ATTEMPT_MS + wait, left), waiting);
+    } catch (error) {
+      if (this.#partial) throw this.#partial;
+      this.#cause = `${address}: ${error.message}`;
+      return;
+    }
+    if (response.status < 300) return response;
+
+    const problem = problemOf(response);
+    this.#cause = `${address}: ${problem.detail}`;
+    if (problem.clusterWide) throw errorOf(problem);
+    if (problem.code === "store-partial" && !this.#partial) {
+      this.#partial = errorOf(problem); // another node may reach that server
+    } else if (problem.status === 423) {
+      this.#tried.delete(address);
+      await this.#prepareWait(problem, began);
+    } else if (problem.status === 429 || problem.code === "overloaded" || problem.code === "request-running") {
+      if (this.#partial) throw this.#partial;
+      if (!this.#failsFast(address)) await this.#backOff();
+    } else {
+      throw errorOf(problem);
+    }
+  }
+
+  /** Handles 423. Only such attempts use up the waiting time, so that a waiter survives the loss of its node. */
+  async #prepareWait(problem, began) {
+    this.#cause = undefined;
+    if (performance.now() - began >= this.#waitLeft) throw errorOf(problem);
+    if (this.#locked) await this.#backOff();
+    else this.#deadline += this.#waitLeft;
+    this.#locked = true;
+    this.#waitLeft = Math.max(0, this.#waitLeft - (performance.now() - began));
+  }
+
+  async #backOff() {
+    const pause = Math.min(this.#backoff * (1 - Math.random() / 2), this.#deadline - performance.now());
+    this.#backoff = Math.min(2 * this.#backoff, MAX_BACKOFF_MS);
+    if (pause > 0) await timers.setTimeout(Math.ceil(pause) + 1); // a timer may fire a millisecond early
+  }
+}
+
+/** Returns the name of the operation if it is one that waits for the session's lock. */
+function waitingOperation({ method, path }) {
+  return method === "POST" && /^\/v1\/sessions?\/(?:[^/]+\/)?(lock|save|rotate)(?:$|\?)/.exec(path)?.[1];
+}
+
+/** Returns the HTTP request of an attempt that may wait for the session's lock for `ms`. */
+function encode({ method, path, headers, body }, ms) {
+  const operation = waitingOperation({ method, path });
+  if (operation) {
+    const duration = ms > 0 ? `${Math.ceil(ms)}ms` : "0s";
+    if (operation === "lock") body = { ...body, wait: duration };
+    else path += `${path.includes("?") ? "&" : "?"}wait=${duration}`;
+  }
+  if (!body) return { method, path, headers };
+  return { method, path, headers: { ...headers, "Content-Type": "application/json" }, body: JSON.stringify(body) };
+}
+
+module.exports = { Call };

@@ -1,0 +1,217 @@
+"use strict";
+
+const { hash } = require("node:crypto");
+const dns = require("node:dns/promises");
+const { isIP } = require("node:net");
+const { Address, endpointOf, textOf } = require("./address.js");
+
+const ROUND_MS = 2_000;
+const STALE_MS = 10_000; // without any result, after which an outage is no longer assumed
+
+/** The addresses of a cluster. It resolves, probes and discovers them in the background. */
+class Cluster {
+  addresses = [];
+  #settings;
+  #configured; // targets, from the URLs
+  #learned = []; // targets, from the list of members
+  #inFlight = new Set(); // the targets and addresses whose lookup or probe is running
+  #checked = new WeakSet(); // those that have had one
+  #lost = new WeakSet(); // the addresses that were logged as no longer ready
+  #discoveryDue = false;
+  #announced = false;
+  #downSince = Infinity;
+  #lastResult = -Infinity;
+  #timer;
+  #closed = false;
+
+  constructor(settings) {
+    this.#settings = settings;
+    this.#configured = settings.urls.map(targetOfUrl);
+    this.#updateAddresses();
+    this.refresh();
+    this.#schedule();
+  }
+
+  get available() {
+    return this.addresses.some((address) => address.ready);
+  }
+
+  /** Whether no address has been ready for the timeout. */
+  get down() {
+    const now = performance.now();
+    return now - this.#downSince >= this.#settings.timeout && now - this.#lastResult < STALE_MS;
+  }
+
+  /** Returns the addresses that a call may try, the best first. Unreachable ones count only if there is no other. */
+  candidates(key) {
+    const usable = this.addresses.filter((address) => address.usable);
+    const reachable = usable.filter((address) => address.state !== "unreachable");
+    return sortAddresses(reachable.length > 0 ? reachable : usable, key);
+  }
+
+  /** Describes each URL that has no ready address. */
+  problems() {
+    return this.#configured.flatMap((target) => {
+      const own = this.addresses.filter((address) => address.target === target);
+      if (own.some((address) => address.ready)) return [];
+      return `${target.key}: ${own[0]?.cause ?? target.cause ?? "no result yet"}`;
+    });
+  }
+
+  /** Starts a round of lookups and probes. */
+  refresh() {
+    this.#discoveryDue = this.#settings.discovery;
+    this.#trackOutage(performance.now()); // a lookup may hang for longer than the timeout
+    for (const target of [...this.#configured, ...this.#learned]) this.#start(target, this.#resolve);
+    for (const address of this.addresses) this.#start(address, this.#probe);
+  }
+
+  /** Whether a lookup or probe is in flight. */
+  get busy() {
+    return this.#inFlight.size > 0;
+  }
+
+  close() {
+    this.#closed = true;
+    clearTimeout(this.#timer);
+    for (const address of this.addresses) address.close();
+  }
+
+  // All clients of a process have their rounds together, which leaves a pause in which the process can exit.
+  #schedule() {
+    const now = performance.now();
+    const next = (Math.round(now / ROUND_MS) + 1) * ROUND_MS;
+    this.#timer = setTimeout(() => {
+      this.refresh();
+      this.#schedule();
+    }, next - now).unref();
+  }
+
+  async #start(subject, step) {
+    if (this.#closed || this.#inFlight.has(subject)) return;
+    this.#inFlight.add(subject);
+    await step.call(this, subject);
+    this.#inFlight.delete(subject);
+    this.#checked.add(subject);
+    this.#announce();
+  }
+
+  async #resolve(target) {
+    if (isIP(target.hostname)) return;
+    try {
+      const results = await dns.lookup(target.hostname, { all: true });
+      target.ips = new Set(results.map(({ address }) => address));
+    } catch (error) {
+      target.cause = error.message;
+    }
+    this.#updateAddresses();
+  }
+
+  async #probe(address) {
+    const began = performance.now();
+    const wasReady = address.state === "ready";
+    await address.probe();
+    if (this.#closed || !this.addresses.includes(address)) return;
+    this.#trackOutage(began);
+    if (this.#announced && address.ready !== wasReady) this.#logChange(address);
+    // The first of the best addresses to respond lists the members, so that a slow one delays nothing.
+    if (this.#discoveryDue && this.#isBestSource(address)) await this.#discover(address);
+  }
+
+  #isBestSource(address) {
+    const isBetter = (other) => other.usable && (other.rank - address.rank || other.learned - address.learned) < 0;
+    return address.state !== "unreachable" && !this.addresses.some(isBetter);
+  }
+
+  async #discover(source) {
+    this.#discoveryDue = false;
+    try {
+      const listed = (await source.members()).map((member) => targetOfMember(member, source.target));
+      this.#learned = listed.map((target) => this.#learned.find(({ key }) => key === target.key) ?? target);
+    } catch {
+      this.#discoveryDue = true; // the last list stays, and calls report a rejected token
+      return;
+    }
+    this.#updateAddresses();
+    for (const target of this.#learned) if (!this.#checked.has(target)) this.#start(target, this.#resolve);
+  }
+
+  #updateAddresses() {
+    if (this.#closed) return;
+    const previous = this.addresses;
+    this.addresses = [];
+    for (const target of [...this.#configured, ...this.#learned]) {
+      for (const ip of target.ips) {
+        const endpoint = endpointOf(ip, target.port);
+        if (target.learned && this.addresses.some((other) => !other.learned && other.endpoint === endpoint)) continue;
+        const known = previous.find((address) => address.target === target && address.endpoint === endpoint);
+        this.addresses.push(known ?? new Address(target, ip, this.#settings));
+      }
+    }
+    for (const address of previous) if (!this.addresses.includes(address)) address.close();
+    for (const address of this.addresses) if (!previous.includes(address)) this.#start(address, this.#probe);
+  }
+
+  #trackOutage(began) {
+    const now = performance.now();
+    if (this.available) this.#downSince = Infinity;
+    else if (now - Math.min(began, this.#lastResult) >= STALE_MS) this.#downSince = now;
+    else if (this.#downSince === Infinity) this.#downSince = began;
+    this.#lastResult = now;
+  }
+
+  #announce() {
+    if (this.#announced || this.#closed) return;
+    if (![...this.#configured, ...this.addresses].every((subject) => this.#checked.has(subject))) return;
+    this.#announced = true;
+    const ready = this.addresses.filter((address) => address.ready).join(", ");
+    const problems = this.problems();
+    const line = [`klatch: ready nodes: ${ready || "none"}`, ...problems].join("; ");
+    this.#settings.logger[problems.length > 0 ? "warn" : "info"](line);
+  }
+
+  #logChange(address) {
+    const { logger } = this.#settings;
+    if (!address.ready) {
+      this.#lost.add(address);
+      logger.warn(`klatch: node ${address} is ${address.state.replace("-", " ")}: ${address.cause}`);
+    } else if (this.#lost.has(address) || !address.learned) {
+      logger.info(`klatch: node ${address} is ready`);
+    }
+  }
+}
+
+/** Returns a target: a host to resolve, and how to talk to its addresses. `host` is the value of the Host header. */
+function targetOfUrl(url) {
+  const hostname = url.hostname.replace(/^\[|\]$/g, "");
+  const path = url.pathname.replace(/\/+$/, "");
+  return {
+    key: url.origin + path,
+    learned: false,
+    protocol: url.protocol,
+    hostname,
+    port: Number(url.port || (url.protocol === "https:" ? 443 : 80)),
+    host: url.host,
+    path,
+    serverName: hostname,
+    ips: new Set(isIP(hostname) ? [hostname] : []),
+  };
+}
+
+function targetOfMember({ name, id, address, serverName }, { protocol, host }) {
+  if (!textOf(id) || !textOf(address)) throw new TypeError("a member needs an id and an address");
+  const target = targetOfUrl(new URL(`${protocol}//${address}`));
+  serverName = textOf(serverName) ?? target.hostname;
+  const key = `${id} ${address} ${serverName}`;
+  return { ...target, key, learned: true, name: textOf(name), id, host, path: "", serverName };
+}
+
+/** Sorts by health, then this host first, then by rendezvous hash, then learned first. */
+function sortAddresses(addresses, key) {
+  if (addresses.length < 2) return addresses;
+  const scores = new Map(addresses.map((address) => [address, hash("sha256", (address.id ?? address.endpoint) + key)]));
+  const byScore = (a, b) => (scores.get(a) < scores.get(b)) - (scores.get(a) > scores.get(b));
+  return addresses.sort((a, b) => a.rank - b.rank || b.local - a.local || byScore(a, b) || b.learned - a.learned);
+}
+
+module.exports = { Cluster, sortAddresses };

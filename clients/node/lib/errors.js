@@ -1,0 +1,37 @@
+"use strict";
+
+/** A failed session operation. Express responds with its `status` and `headers`. */
+class KlatchError extends Error {
+  name = "KlatchError";
+
+  constructor(status, code, message, problem) {
+    super(`klatch: ${message}`);
+    this.status = status;
+    this.code = code;
+    this.problem = problem; // the node's problem details, if any
+    this.headers = status === 503 ? { "Retry-After": "1" } : {};
+  }
+}
+
+/** Returns the problem details of an error response. Any other body is dropped, because it might echo the token. */
+function problemOf({ status, body }) {
+  const code = typeof body?.type === "string" && /^urn:klatch:error:(.+)/.exec(body.type)?.[1];
+  if (!code) return { status, code: "unexpected-response", detail: `unexpected response with status ${status}` };
+  return { ...body, status, code, detail: typeof body.detail === "string" ? body.detail : code };
+}
+
+/** Translates a problem. Its status is not passed on, because a rejected token is not the visitor's fault. */
+function errorOf(problem) {
+  const { status, code, detail, replaced } = problem;
+  if (code === "session-gone" || code === "session-corrupt") {
+    return new KlatchError(409, replaced ? "session-replaced" : "session-gone", detail, problem);
+  }
+  if (status === 409 || code === "conflict") return new KlatchError(409, code, detail, problem);
+  return new KlatchError([423, 429, 503].includes(status) ? 503 : 500, code, detail, problem);
+}
+
+function checkOption(valid, message) {
+  if (!valid) throw new TypeError(`klatch: ${message}`);
+}
+
+module.exports = { KlatchError, checkOption, errorOf, problemOf };

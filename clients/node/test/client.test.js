@@ -1,0 +1,338 @@
+"use strict";
+
+// The rules of docs/reference/clients.md. For the key of these calls, the nodes sort as d, b, a, c.
+
+const assert = require("node:assert/strict");
+const { execFile, execFileSync } = require("node:child_process");
+const dns = require("node:dns/promises");
+const { mkdtempSync, readFileSync, rmSync } = require("node:fs");
+const { tmpdir } = require("node:os");
+const { test } = require("node:test");
+const { inspect, promisify } = require("node:util");
+const { Client } = require("../lib/client.js");
+const { sortAddresses } = require("../lib/cluster.js");
+const { startTimer } = require("../lib/pool.js");
+const { connect, fakeNode, hang, json, ok, problem, reset, until } = require("./fake-nodes.js");
+
+const unavailable = problem(503, "store-unavailable");
+const locked = problem(423, "session-locked");
+const sockets = (requests) => new Set(requests.map(({ socket }) => socket)).size;
+
+/** Returns how many attempts reach the node during a call that must fail. */
+async function failedAttempts(node, call) {
+  node.calls.length = 0;
+  await assert.rejects(call(), { status: 503 });
+  return node.calls.length;
+}
+
+test("invalid settings fail at once, without being quoted", () => {
+  for (const [name, value] of Object.entries({
+    nodes: "http://a:hidden@b",
+    discovery: "no",
+    logger: {},
+    ca: "package.json",
+  })) {
+    assert.throws(() => new Client({ [name]: value }), new RegExp(`klatch: ${name} (?!.*hidden)`));
+  }
+});
+
+test("addresses sort by health, host, hash and origin", () => {
+  const want = [
+    { id: "c", local: true },
+    { id: "d", learned: true },
+    ...[..."dbac"].map((id) => ({ id })),
+    { id: "d", local: true, rank: 1 },
+  ].map((address) => ({ rank: 0, local: false, learned: false, ...address }));
+  assert.deepEqual(sortAddresses(want.toReversed(), "secret"), want);
+});
+
+for (const [name, fault] of Object.entries({
+  resets: reset,
+  hangs: hang,
+  "loses the store": unavailable,
+  "is a failing proxy": json(502),
+  "sends no JSON": (res) => res.end("<html>"),
+  "cuts its response off": (res) => res.writeHead(200, { "Content-Length": 9 }).write("{", () => res.destroy()),
+  "does not speak HTTP": (res) => res.socket.end("-ERR unknown command\r\n"),
+})) {
+  test(`a node that ${name} is skipped until its next probe`, async (t) => {
+    const [a, b] = [await fakeNode(t, "a"), await fakeNode(t, "b", { script: [fault, ok] })];
+    const { client, save, round } = await connect(t, ["http://127.0.0.1:1", a, b]);
+    await save({ headers: { "Idempotency-Key": "key" } });
+    await save();
+    assert.deepEqual([b.calls.length, a.calls[0].headers["idempotency-key"]], [1, "key"]);
+    await round();
+    await save();
+    const { calls, retries, failures } = client.health();
+    assert.deepEqual([sockets(b.calls), calls, retries, failures], [2, 3, 1, 0]);
+  });
+}
+
+test("a refusal is retried only if that can help, and keeps the connection", async (t) => {
+  const nodes = await Promise.all([..."abc"].map((id) => fakeNode(t, id)));
+  const { client, save } = await connect(t, nodes);
+  for (const [step, want] of [
+    [problem(503, "store-unavailable", { clusterWide: true }), [503, 1]],
+    [problem(429, "too-many-requests", { clusterWide: true }), [503, 1]],
+    [problem(503, "store-partial"), [503, 2]],
+    [problem(500, "session-corrupt"), [409, 1]],
+    ...[401, 404, 501, 507].map((status) => [json(status), [500, 1]]),
+    [(res) => res.writeHead(307, { Location: "/" }).end(), [500, 1]],
+    ...[json(429), problem(503, "overloaded"), problem(409, "request-running")].map((step) => [step, [200, 5]]),
+  ]) {
+    let attempts = 0;
+    for (const node of nodes) node.script = [(res) => (++attempts < 5 ? step : ok)(res)];
+    const { status } = await save().catch((error) => error);
+    assert.deepEqual([status, attempts], want);
+  }
+  assert.deepEqual([sockets(nodes[1].calls), client.inPartialOutage], [1, true]);
+});
+
+test("a failure closes the idle connections, so that a balancer picks again", async (t) => {
+  const node = await fakeNode(t, "a", { script: [ok, ok, unavailable, ok] });
+  const { read } = await connect(t, [node]);
+  await Promise.all([read(), read()]);
+  await read();
+  assert.equal(sockets(node.calls), 3);
+});
+
+test("retries back off until the timeout, which the time to wait for a lock does not prolong", async (t) => {
+  const rig = await connect(t, [await fakeNode(t, "a", { script: [unavailable] })]);
+  t.mock.method(Math, "random", () => 1);
+  await assert.rejects(rig.lock(), { status: 503, code: "unavailable" });
+  assert.deepEqual(
+    [...rig.pauses.slice(0, 7), rig.now].map((ms) => ms - 1),
+    [25, 50, 100, 200, 400, 500, 500, 10_000],
+  );
+});
+
+test("a dripping response times out", async (t) => {
+  const drip = (res) => res.write(" ", (error) => error || setTimeout(drip, 5, res));
+  const { read } = await connect(t, [await fakeNode(t, "a", { script: [drip] })], { timeout: 25 });
+  await assert.rejects(read(), /no response in time/);
+});
+
+test("a blocked event loop gets to read its sockets before a timeout", async (t) => {
+  const expire = t.mock.fn();
+  const stop = startTimer(20, expire, { ref: true });
+  const later = new Promise((resolve) => setTimeout(resolve, 21));
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 30);
+  await later;
+  stop();
+  assert.equal(expire.mock.callCount(), 0);
+});
+
+test("calls fail fast once no node has been ready for the timeout", async (t) => {
+  const node = await fakeNode(t, "a", { script: [unavailable] });
+  const rig = await connect(t, [node]);
+  node.probe = json(503, {});
+  for (const ms of [0, 5_000, 4_990]) await rig.round(ms);
+  assert.equal(await failedAttempts(node, rig.read), 1, "a call in flight");
+  assert.equal(await failedAttempts(node, rig.read), 1);
+  node.probe = reset;
+  await rig.round();
+  assert.equal(await failedAttempts(node, rig.read), 0);
+  assert.equal(await failedAttempts(node, () => rig.save({ logout: true })), 1);
+  rig.now += 10_000; // as in a suspended process
+  assert.ok((await failedAttempts(node, rig.read)) > 1);
+  for (const ms of [0, 5_000, 5_000]) await rig.round(ms);
+  node.probe = ok;
+  await rig.round();
+  assert.ok((await failedAttempts(node, rig.read)) > 1);
+});
+
+test("after a write has timed out, only reads and logouts are retried", async (t) => {
+  const node = await fakeNode(t, "a");
+  const rig = await connect(t, [node]);
+  for (const [recover, script] of [
+    [rig.save, [ok]],
+    [() => rig.save({ logout: true }), [unavailable, ok]],
+    [() => (rig.now += 10_000), []],
+  ]) {
+    rig.now++;
+    node.script = [unavailable];
+    assert.ok((await failedAttempts(node, rig.save)) > 1);
+    node.script = [unavailable, ok, unavailable];
+    await rig.read();
+    assert.equal(await failedAttempts(node, rig.save), 1);
+    node.script = script;
+    await recover();
+  }
+  node.script = [unavailable, ok];
+  await rig.save();
+});
+
+test("a call waits for a lock only after 423, and survives the loss of its node", async (t) => {
+  const node = await fakeNode(t, "a");
+  const rig = await connect(t, [node]);
+  const after = (ms, step) => (res) => {
+    rig.now += ms;
+    step(res);
+  };
+  node.script = [locked, after(13_000, locked), locked, ok];
+  await assert.rejects(rig.lock(), { status: 503, code: "session-locked" });
+  await rig.save();
+  const waits = node.calls.map(({ url, body }) => JSON.parse(body).wait ?? url.split("?")[1]);
+  assert.deepEqual(waits, ["0s", "13000ms", "wait=0s", "wait=13000ms"]);
+  node.script = [locked, after(16_000, reset), locked, ok];
+  await rig.lock();
+  assert.equal(rig.client.health().failures, 0);
+});
+
+test("900 simultaneous calls share 64 connections", async (t) => {
+  const node = await fakeNode(t, "a");
+  const { read } = await connect(t, [node]);
+  t.mock.timers.enable({ apis: ["setTimeout"] }); // no attempt times out on a slow machine
+  await Promise.all(Array.from({ length: 900 }, read));
+  t.mock.timers.reset();
+  assert.equal(sockets(node.calls), 64);
+});
+
+test("waiters have their own 64 connections", async (t) => {
+  const waiting = [];
+  const node = await fakeNode(t, "a", {
+    script: [(res, { body }) => (body.includes('"0s"') ? locked(res) : waiting.push(res))],
+  });
+  const rig = await connect(t, [node]);
+  let released = false;
+  rig.onPause = () => until(() => released);
+  const waiters = Array.from({ length: 70 }, () => rig.lock());
+  await until(() => waiting.length + rig.pauses.length === 70);
+  node.script = [ok];
+  await rig.save();
+  released = true;
+  waiting.forEach(ok);
+  await Promise.all(waiters);
+  assert.equal(waiting.length, 64);
+});
+
+test("one seed leads to its successors, which get its Host but not its path", async (t) => {
+  const [a, b, c] = await Promise.all([..."abc"].map((id) => fakeNode(t, id)));
+  a.members = [a.member, b.member];
+  const { read, round, states } = await connect(t, [`${a.url}/prefix/`], { token: "token" });
+  assert.deepEqual([...states(), a.requests[0].url], ["a ready", "b ready", "/prefix/readyz"]);
+  a.stop();
+  b.list = unavailable;
+  await round();
+  assert.deepEqual(states(), ["a unreachable", "b ready"]);
+  b.list = json(200, { members: [c.member] });
+  await round();
+  await read();
+  assert.deepEqual(states(), ["a unreachable", "c ready"]);
+  assert.deepEqual(
+    c.requests.map(({ url, headers }) => [url, headers.host, headers.authorization]),
+    [
+      ["/readyz", a.member.address, undefined],
+      ["/v1/members", a.member.address, "Bearer token"],
+      ["/v1/session", a.member.address, "Bearer token"],
+    ],
+  );
+});
+
+test("without discovery, no members are listed", async (t) => {
+  const node = await fakeNode(t, "a");
+  await connect(t, [node], { discovery: false });
+  assert.deepEqual(
+    node.requests.map(({ url }) => url),
+    ["/readyz"],
+  );
+});
+
+test("a learned address gets calls only while it is verified", async (t) => {
+  const [a, b, stranger] = await Promise.all(["a", "b", "x"].map((id) => fakeNode(t, id)));
+  a.members = b.members = [b.member, { ...stranger.member, id: "d" }];
+  const { read, round, log } = await connect(t, [a], { token: "token" });
+  for (const fault of [reset, json(401), json(403), json(421)]) {
+    a.script = [unavailable, unavailable, ok];
+    b.script = [fault];
+    await read();
+    assert.equal(b.calls.splice(0).length, 1);
+    await round();
+  }
+  assert.equal(log.length, 1);
+  await read();
+  b.list = json(401);
+  await round();
+  await read();
+  assert.equal(b.calls.length, 1);
+  assert.ok(stranger.requests.every(({ url, headers }) => url === "/readyz" && !headers.authorization));
+});
+
+test("a name has all its addresses, and keeps them while lookups fail or hang", async (t) => {
+  const node = await fakeNode(t, "a");
+  const { mock } = t.mock.method(dns, "lookup", async () => [{ address: "::1" }]);
+  const { client, read, refresh, round } = await connect(t, [`http://klatch.test:${node.port}`]);
+  mock.mockImplementation(async () => [{ address: "::1" }, { address: "127.0.0.1" }]);
+  await round();
+  mock.mockImplementation(() => Promise.reject(new Error("no such host")));
+  await round();
+  mock.mockImplementation(() => new Promise(hang));
+  refresh();
+  refresh();
+  await read();
+  assert.deepEqual(
+    client.health().nodes.map(({ address }) => address),
+    [`[::1]:${node.port}`, node.member.address],
+  );
+  assert.deepEqual([mock.callCount(), node.calls[0].headers.host], [4, `klatch.test:${node.port}`]);
+});
+
+test("a member's certificate is verified for its own name, not for the Host", async (t) => {
+  const directory = mkdtempSync(`${tmpdir()}/klatch-`);
+  t.after(() => rmSync(directory, { recursive: true }));
+  const command = "req -x509 -newkey ed25519 -nodes -keyout key -out cert -subj /CN=test -addext";
+  execFileSync("openssl", [...command.split(" "), "subjectAltName=DNS:seed.test,DNS:b.test"], {
+    cwd: directory,
+    stdio: "pipe",
+  });
+  const tls = { key: readFileSync(`${directory}/key`), cert: readFileSync(`${directory}/cert`) };
+  const [a, b, c, d] = await Promise.all([..."abcd"].map((id) => fakeNode(t, id, { tls })));
+  a.members = [{ ...b.member, serverName: "b.test" }, { ...c.member, serverName: "c.test" }, d.member];
+  t.mock.method(dns, "lookup", async () => [{ address: "127.0.0.1" }]);
+  const { read, states } = await connect(t, [`https://seed.test:${a.port}`], { ca: `${directory}/cert` });
+  await read();
+  assert.deepEqual(states(), ["a ready", "b ready", "c unreachable", "d unreachable"]);
+  assert.deepEqual([b.calls[0].socket.servername, b.calls[0].headers.host], ["b.test", `seed.test:${a.port}`]);
+});
+
+test("the log has changes, and no token", async (t) => {
+  const node = await fakeNode(t, "a", { script: [(res, { headers }) => json(502, headers)(res)] });
+  const { read, round, log } = await connect(t, [node], { token: "hidden" });
+  const ready = node.probe;
+  node.probe = json(503, { node: "a", state: "draining" });
+  for (let i = 0; i < 2; i++) {
+    await round();
+    await assert.rejects(read(), (error) => !inspect(error).includes("hidden"));
+  }
+  node.probe = ready;
+  node.script = [ok];
+  for (let i = 0; i < 3; i++) await round(5_000).then(read);
+  assert.deepEqual(
+    log.map((line) => line.replace(` (${node.member.address})`, "")),
+    [
+      "klatch: ready nodes: a",
+      "klatch: node a is not ready: draining",
+      "klatch: calls are failing: no node is available: a: unexpected response with status 502",
+      "klatch: node a is ready",
+      "klatch: calls succeed again",
+    ],
+  );
+});
+
+test("close lets calls finish, and leaves no connection", async (t) => {
+  const node = await fakeNode(t, "a");
+  const { client, read } = await connect(t, [node]);
+  await Promise.all([read(), client.close()]);
+  await until(() => node.requests.every(({ socket }) => socket.destroyed));
+});
+
+test("a script ignores proxies, and exits after its last call although a probe hangs", async (t) => {
+  const node = await fakeNode(t, "a", { script: [unavailable, ok] });
+  node.probe = hang;
+  const script = `
+    const client = new (require(${JSON.stringify(require.resolve("../lib/client.js"))}).Client)({});
+    client.call("GET", "/").then(() => setImmediate(() => console.log(process.getActiveResourcesInfo().join())));`;
+  const env = { KLATCH_NODES: node.url, http_proxy: "http://127.0.0.1:1", NODE_USE_ENV_PROXY: "1" };
+  const { stdout } = await promisify(execFile)(process.execPath, ["-e", script], { env });
+  assert.match(stdout, /^(?!.*(TCP|Timeout)).*\n$/);
+});

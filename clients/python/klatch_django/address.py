@@ -1,0 +1,214 @@
+"""Where a node may be, what is known about it, and the connections to it."""
+
+import dataclasses
+import ipaddress
+import re
+import socket
+import ssl
+from typing import Any, Self
+from urllib.parse import urlsplit
+
+from urllib3.connection import HTTPConnection, HTTPSConnection
+
+from .errors import Problem
+from .pool import Pool, Request, Response
+
+MAX_CONNECTIONS = 64
+PROBE_TIMEOUT = 3.0
+MAX_PROBE_BYTES = 1 << 20
+
+_STATES = ("ready", "unknown", "not-ready", "unreachable")  # the best first
+_REJECTIONS = (401, 403, 421)  # of the token or the host
+_URL = re.compile(r"https?://[\w.:%\[\]-]+(/[\w.~%/-]*)?", re.ASCII | re.IGNORECASE)
+
+
+@dataclasses.dataclass(eq=False)
+class Target:
+    """A URL or a member: a host to resolve, and how to talk to its addresses."""
+
+    key: str
+    scheme: str
+    hostname: str
+    port: int
+    host: str  # the value of the Host header
+    path: str
+    server_name: str
+    ips: list[str]
+    learned: bool = False
+    id: str = ""
+    name: str = ""
+    cause: str = "no result yet"  # why it has no address
+
+    @classmethod
+    def of_url(cls, url: str) -> Self:
+        """Parse a URL, or raise ValueError."""
+        parts = urlsplit(url)
+        if not _URL.fullmatch(url) or not parts.hostname:
+            raise ValueError("the URL of a node must have the form http://HOST:PORT or https://HOST:PORT")
+        port = parts.port or (443 if parts.scheme == "https" else 80)
+        ips = [parts.hostname] if is_ip(parts.hostname) else []
+        return cls(url, parts.scheme, parts.hostname, port, parts.netloc, parts.path.rstrip("/"), parts.hostname, ips)
+
+    def member(self, fields: Any) -> Self:
+        """Parse a member that this target has listed, or raise ValueError."""
+        if not isinstance(fields, dict) or not _text(fields, "id"):
+            raise ValueError("a member needs an id")
+        target = self.of_url(f"{self.scheme}://{_text(fields, 'address')}")
+        server_name = _text(fields, "serverName") or target.hostname
+        return dataclasses.replace(
+            target,
+            key=f"{fields['id']} {fields['address']} {server_name}",
+            host=self.host,
+            path="",
+            server_name=server_name,
+            learned=True,
+            id=fields["id"],
+            name=_text(fields, "name"),
+        )
+
+
+class Address:
+    """An IP address with a port. Any number of threads may send, while one probes."""
+
+    def __init__(self, target: Target, ip: str, token: str, tls: ssl.SSLContext | None) -> None:
+        self.target = target
+        self.ip = ip
+        self.learned = target.learned
+        self.id = target.id
+        self.name = target.name
+        self.endpoint = f"[{ip}]:{target.port}" if ":" in ip else f"{ip}:{target.port}"
+        self.local = _is_local(ip, target.port)
+        self.state = "unknown"
+        self.cause = "no result yet"  # why it is not ready
+        self.suspect = False
+        self._verified = False
+        self._tls = tls
+        self._headers = {"Host": target.host} | ({"Authorization": f"Bearer {token}"} if token else {})
+        self._ordinary = Pool(self._connection, MAX_CONNECTIONS)
+        self._waiters = Pool(self._connection, MAX_CONNECTIONS)
+        self._probes = Pool(self._connection, 1, MAX_PROBE_BYTES)
+
+    def __str__(self) -> str:
+        return f"{self.name} ({self.endpoint})" if self.name else self.endpoint
+
+    @property
+    def usable(self) -> bool:
+        """Whether the address may get calls, and so the token."""
+        return not self.learned or self._verified
+
+    @property
+    def ready(self) -> bool:
+        return self.usable and self.state == "ready"
+
+    @property
+    def rank(self) -> tuple[int, bool]:
+        """A key that orders addresses by health, the best first."""
+        return _STATES.index(self.state), self.suspect
+
+    @property
+    def can_wait(self) -> bool:
+        """Whether a connection is free to wait for a lock."""
+        return not self._waiters.full
+
+    def send(self, request: Request, timeout: float, waiting: bool) -> Response:
+        """Make one attempt. Raise OSError if the address has failed, so that another address might succeed."""
+        pool = self._waiters if waiting else self._ordinary
+        request = request._replace(path=self.target.path + request.path, headers={**self._headers, **request.headers})
+        try:
+            response = pool.send(request, timeout, lambda received: not self._is_failure(received))
+        except OSError as error:
+            self._fail(distrust=not isinstance(error, TimeoutError))
+            raise
+        if self._is_failure(response):
+            self._fail(distrust=response.status in _REJECTIONS)
+            raise OSError(Problem.of(response).detail)
+        return response
+
+    def probe(self) -> None:
+        """Update the state, and verify a learned address."""
+        try:
+            response = self._get("/readyz", {"Host": self.target.host})
+            fields = response.fields()
+            if response.status not in (200, 503):
+                raise OSError(Problem.of(response).detail)
+            if self.learned and fields.get("id") != self.id:
+                raise OSError("it does not respond as the listed node")
+            if not self.usable:
+                self.members()
+                self._verified = True
+        except OSError as error:
+            self._verified = False
+            self.cause = str(error)
+            self.state = "unreachable"
+        else:
+            self.id = _text(fields, "id")
+            self.name = _text(fields, "node")
+            self.cause = _text(fields, "state") or f"status {response.status}"
+            self.state = "ready" if response.status == 200 else "not-ready"
+        self.suspect = False
+
+    def members(self) -> list[Any]:
+        """Return the members that this node lists, or raise OSError."""
+        response = self._get("/v1/members", self._headers)
+        members = response.fields().get("members")
+        if response.status != 200 or not isinstance(members, list):
+            raise OSError(Problem.of(response).detail)
+        return members
+
+    def close_idle(self, min_age: float = 0) -> None:
+        self._ordinary.close_idle(min_age)
+        self._waiters.close_idle(min_age)
+
+    def close(self) -> None:
+        for pool in (self._ordinary, self._waiters, self._probes):
+            pool.close()
+
+    def _connection(self) -> HTTPConnection:
+        target = self.target
+        if target.scheme == "http":
+            return HTTPConnection(self.ip, target.port)
+        return HTTPSConnection(self.ip, target.port, ssl_context=self._tls, server_hostname=target.server_name)
+
+    def _get(self, path: str, headers: dict[str, str]) -> Response:
+        request = Request("GET", self.target.path + path, headers)
+        return self._probes.send(request, PROBE_TIMEOUT, lambda response: response.status == 200)
+
+    def _is_failure(self, response: Response) -> bool:
+        if response.status < 300:  # http.client takes a response that is cut off in its headers for an empty one
+            return response.status != 204 and not response.body.startswith(b"{")
+        if response.status < 500:
+            return self.learned and response.status in _REJECTIONS
+        problem = Problem.of(response)
+        if problem.cluster_wide or problem.status in (501, 507):
+            return False
+        return problem.name not in ("overloaded", "session-corrupt", "store-partial")
+
+    def _fail(self, distrust: bool) -> None:
+        self.suspect = True
+        if distrust:
+            self._verified = False
+        self.close_idle()
+
+
+def is_ip(host: str) -> bool:
+    try:
+        ipaddress.ip_address(host)
+    except ValueError:
+        return False
+    return True
+
+
+def _is_local(ip: str, port: int) -> bool:
+    """Report whether this host can send from ip, since Python cannot list the interfaces. No packet is sent."""
+    try:
+        with socket.socket(socket.AF_INET6 if ":" in ip else socket.AF_INET, socket.SOCK_DGRAM) as sock:
+            sock.bind((ip, 0))
+            sock.connect((ip, port))  # with ip_nonlocal_bind, any bind succeeds
+    except OSError:
+        return False
+    return True
+
+
+def _text(fields: dict[str, Any], name: str) -> str:
+    value = fields.get(name)
+    return value if isinstance(value, str) else ""

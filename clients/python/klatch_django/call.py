@@ -1,0 +1,151 @@
+"""The attempts of one call."""
+
+import json
+import math
+import random
+import re
+import time
+from collections.abc import Callable, Mapping
+from typing import Any, NamedTuple
+
+from .address import Address
+from .cluster import Cluster
+from .errors import KlatchError, Problem
+from .pool import Request, Response
+
+ATTEMPT_TIMEOUT = 3.0
+FIRST_BACKOFF = 0.05
+MAX_BACKOFF = 1.0
+
+to_json = json.JSONEncoder(separators=(",", ":"), allow_nan=False).encode
+
+_WAITING_ROUTE = re.compile(r"POST /v1/sessions?/(?:[^/]+/)?(lock|save|rotate)(?:$|\?)")  # these wait for the lock
+
+_random = random.SystemRandom()  # leaves the application's seeded generator alone
+
+
+class Operation(NamedTuple):
+    """The arguments of Client.call."""
+
+    route: str
+    key: str
+    headers: Mapping[str, str | None]
+    body: Any
+    wait: float
+    logout: bool
+
+    def encode(self, wait: float) -> Request:
+        """Return the request of an attempt that may wait that many seconds for the session's lock."""
+        method, path = self.route.split(" ")
+        headers = {name: value for name, value in self.headers.items() if value}
+        body = self.body
+        if match := _WAITING_ROUTE.match(self.route):
+            duration = f"{math.ceil(wait * 1000)}ms" if wait > 0 else "0s"
+            if match[1] == "lock":
+                body = body | {"wait": duration}
+            else:
+                path += f"{'&' if '?' in path else '?'}wait={duration}"
+        if body is None:
+            return Request(method, path, headers)
+        return Request(method, path, headers | {"Content-Type": "application/json"}, to_json(body).encode())
+
+
+class Call:
+    """The attempts of one operation."""
+
+    def __init__(self, cluster: Cluster, operation: Operation, timeout: float, may_retry: Callable[[], bool]) -> None:
+        self.began = time.monotonic()
+        self.retries = 0
+        self.timed_out = False
+        self._cluster = cluster
+        self._operation = operation
+        self._may_retry = may_retry
+        self._deadline = self.began + timeout
+        self._backoff = FIRST_BACKOFF
+        self._tried: set[Address] = set()
+        self._cause = ""  # of the last attempt's failure
+        self._partial: KlatchError | None = None  # once a node has missed a server of the store
+        self._locked = False  # a node has responded with 423
+        self._wait_left = operation.wait if _WAITING_ROUTE.match(operation.route) else 0
+
+    def run(self) -> Response:
+        """Return the successful response, or raise KlatchError."""
+        while True:
+            address = self._choose()
+            if not address:
+                self._tried.clear()
+                self._back_off()
+            elif response := self._attempt(address):
+                return response
+
+    def _choose(self) -> Address | None:
+        """Return the best address that has not been tried, if any. Raise KlatchError if the call must end."""
+        candidates = self._cluster.candidates(self._operation.key)
+        address = next((other for other in candidates if other not in self._tried), None)
+        if self._partial and not address:
+            raise self._partial
+        self.timed_out = time.monotonic() >= self._deadline
+        if not self.timed_out and not self._fails_fast(address):
+            return address
+        cause = self._cause or "; ".join(self._cluster.problems()) or "no response in time"
+        raise self._partial or KlatchError("unavailable", cause, 503)
+
+    def _fails_fast(self, address: Address | None) -> bool:
+        if self._cause:
+            return self._cluster.down or not self._may_retry()
+        return self._cluster.down and (not address or (address.state == "unreachable" and not self._operation.logout))
+
+    def _attempt(self, address: Address) -> Response | None:
+        """Return the successful response, or None if the call goes on."""
+        began = time.monotonic()
+        left = self._deadline - began
+        # After a failure, an ordinary attempt comes first, because a hung node looks like one that waits.
+        waiting = self._locked and not self._cause and address.can_wait
+        wait = min(self._wait_left, left) if waiting else 0
+        if self._cause:
+            self.retries += 1
+        self._tried.add(address)
+        try:
+            response = address.send(self._operation.encode(wait), min(ATTEMPT_TIMEOUT + wait, left), waiting)
+        except OSError as error:
+            if self._partial:
+                raise self._partial from None
+            self._cause = f"{address}: {error}"
+            return None
+        if response.status < 300:
+            return response
+
+        problem = Problem.of(response)
+        self._cause = f"{address}: {problem.detail}"
+        if problem.cluster_wide:
+            raise problem.error()
+        if problem.name == "store-partial" and not self._partial:
+            self._partial = problem.error()  # another node may reach that server
+        elif problem.status == 423:
+            self._tried.remove(address)
+            self._prepare_wait(problem, began)
+        elif problem.status == 429 or problem.name in ("overloaded", "request-running"):
+            if self._partial:
+                raise self._partial
+            if not self._fails_fast(address):
+                self._back_off()
+        else:
+            raise problem.error()
+        return None
+
+    def _prepare_wait(self, problem: Problem, began: float) -> None:
+        """Handle 423. Only such attempts use up the waiting time, so that a waiter survives the loss of its node."""
+        self._cause = ""
+        if time.monotonic() - began >= self._wait_left:
+            raise problem.error()
+        if self._locked:
+            self._back_off()
+        else:
+            self._deadline += self._wait_left
+        self._locked = True
+        self._wait_left = max(0, self._wait_left - (time.monotonic() - began))
+
+    def _back_off(self) -> None:
+        pause = min(self._backoff * _random.uniform(0.5, 1), self._deadline - time.monotonic())
+        self._backoff = min(2 * self._backoff, MAX_BACKOFF)
+        time.sleep(max(0, pause))

@@ -1,0 +1,239 @@
+"""The addresses of a cluster, which background threads resolve, probe and discover."""
+
+import dataclasses
+import hashlib
+import logging
+import math
+import os
+import socket
+import ssl
+import threading
+import time
+import weakref
+from collections.abc import Callable, Sequence
+from typing import Any
+
+from .address import Address, Target, is_ip
+from .pool import MAX_IDLE_TIME
+
+ROUND_INTERVAL = 2.0
+STALE_AFTER = 10.0  # without any result for this long, an outage is no longer assumed
+
+logger = logging.getLogger("klatch")
+
+
+@dataclasses.dataclass(frozen=True)
+class Settings:
+    urls: Sequence[str]
+    token: str = dataclasses.field(repr=False)
+    ca: str | None
+    timeout: float
+    discovery: bool
+
+
+class Cluster:
+    """The addresses of a cluster. It is thread-safe, and calls take no lock, because its lists are only replaced."""
+
+    def __init__(self, settings: Settings) -> None:
+        self.addresses: list[Address] = []
+        self._settings = settings
+        self._configured = [Target.of_url(url.strip()) for url in settings.urls]
+        self._learned: list[Target] = []
+        secure = settings.ca or any(target.scheme == "https" for target in self._configured)
+        self._tls = ssl.create_default_context(cafile=settings.ca or None) if secure else None
+        self._lock = threading.Lock()
+        self._in_flight: set[Target | Address] = set()  # whose lookup or probe is running
+        self._finished = threading.Condition(self._lock)
+        self._checked: weakref.WeakSet[Target | Address] = weakref.WeakSet()  # those that have had one
+        self._lost: weakref.WeakSet[Address] = weakref.WeakSet()  # those that were logged as no longer ready
+        self._discovery_due = settings.discovery
+        self._announced = False
+        self._down_since = math.inf
+        self._last_result = -math.inf
+        self._closed = threading.Event()
+
+    @property
+    def available(self) -> bool:
+        return any(address.ready for address in self.addresses)
+
+    @property
+    def down(self) -> bool:
+        """Whether no address has been ready for the timeout."""
+        now = time.monotonic()
+        return now - self._down_since >= self._settings.timeout and now - self._last_result < STALE_AFTER
+
+    def candidates(self, key: str) -> list[Address]:
+        """Return the addresses that a call may try, the best first. Unreachable ones count only if all are."""
+        usable = [address for address in self.addresses if address.usable]
+        reachable = [address for address in usable if address.state != "unreachable"]
+        return sort_addresses(reachable or usable, key)
+
+    def problems(self) -> list[str]:
+        """Describe each URL that has no ready address."""
+        problems = []
+        for target in self._configured:
+            own = [address for address in self.addresses if address.target is target]
+            if not any(address.ready for address in own):
+                problems.append(f"{target.key}: {own[0].cause if own else target.cause}")
+        return problems
+
+    def start(self) -> None:
+        """Begin the rounds. Their threads are daemons, so they do not keep the process alive."""
+        self.refresh()
+        threading.Thread(target=self._run, args=[os.getpid()], name="klatch-cluster", daemon=True).start()
+
+    def refresh(self) -> None:
+        """Start a round of lookups and probes."""
+        with self._lock:
+            self._discovery_due = self._settings.discovery
+            self._track_outage(time.monotonic())  # a lookup may hang for longer than the timeout
+            self._update_addresses()
+            for target in self._configured + self._learned:
+                self._start_lookup(target)
+            for address in self.addresses:
+                self._start(address, self._probe)
+        for address in self.addresses:
+            address.close_idle(MAX_IDLE_TIME)
+
+    def settle(self, timeout: float) -> None:
+        """Wait until no lookup or probe is in flight, for at most timeout seconds."""
+        with self._lock:
+            self._finished.wait_for(lambda: not self._in_flight, timeout)
+
+    def close(self) -> None:
+        """End the rounds, and stop keeping connections."""
+        with self._lock:
+            self._closed.set()
+        for address in self.addresses:
+            address.close()
+
+    def _run(self, pid: int) -> None:
+        while not self._closed.wait(ROUND_INTERVAL) and os.getpid() == pid:  # gevent's threads survive a fork
+            self.refresh()
+
+    def _run_step(self, subject: Target | Address, step: Callable[[Any], None]) -> None:
+        try:
+            step(subject)
+            self._checked.add(subject)
+            self._announce()
+        finally:
+            with self._lock:
+                self._in_flight.remove(subject)
+                self._finished.notify_all()
+
+    def _resolve(self, target: Target) -> None:
+        try:
+            results = socket.getaddrinfo(target.hostname, target.port, type=socket.SOCK_STREAM)
+        except (OSError, UnicodeError) as error:
+            target.cause = str(error)
+            return
+        with self._lock:
+            target.ips = sorted({sockaddr[0] for *_, sockaddr in results})
+            self._update_addresses()
+
+    def _probe(self, address: Address) -> None:
+        began = time.monotonic()
+        was_ready = address.state == "ready"
+        address.probe()
+        with self._lock:
+            if self._closed.is_set() or address not in self.addresses:
+                return
+            self._track_outage(began)
+            # The first of the best addresses to respond lists the members, so that a slow one delays nothing.
+            discover = self._discovery_due and self._is_best_source(address)
+            if discover:
+                self._discovery_due = False
+        if self._announced and (address.state == "ready") != was_ready:
+            self._log_change(address)
+        if discover:
+            self._discover(address)
+
+    def _is_best_source(self, address: Address) -> bool:
+        best = min(((other.rank, other.learned) for other in self.addresses if other.usable), default=None)
+        return address.usable and address.state != "unreachable" and (address.rank, address.learned) == best
+
+    def _discover(self, source: Address) -> None:
+        try:
+            listed = [source.target.member(fields) for fields in source.members()]
+        except (OSError, ValueError):
+            self._discovery_due = True  # the last list stays, and calls report a rejected token
+            return
+        with self._lock:
+            known = {target.key: target for target in self._learned}
+            self._learned = [known.get(target.key, target) for target in listed]
+            self._update_addresses()
+            for target in self._learned:
+                if target.key not in known:
+                    self._start_lookup(target)
+
+    def _announce(self) -> None:
+        with self._lock:
+            checked = all(subject in self._checked for subject in [*self._configured, *self.addresses])
+            if self._announced or self._closed.is_set() or not checked:
+                return
+            self._announced = True
+        ready = ", ".join(str(address) for address in self.addresses if address.ready)
+        problems = self.problems()
+        level = logging.WARNING if problems else logging.INFO
+        logger.log(level, "klatch: ready nodes: %s", "; ".join([ready or "none", *problems]))
+
+    def _log_change(self, address: Address) -> None:
+        if address.state != "ready":
+            self._lost.add(address)
+            logger.warning("klatch: node %s is %s: %s", str(address), address.state.replace("-", " "), address.cause)
+        elif address in self._lost or not address.learned:
+            logger.info("klatch: node %s is ready", str(address))
+
+    # The remaining methods need the lock.
+
+    def _start_lookup(self, target: Target) -> None:
+        if is_ip(target.hostname):
+            self._checked.add(target)
+        else:
+            self._start(target, self._resolve)
+
+    def _start(self, subject: Target | Address, step: Callable[[Any], None]) -> None:
+        if self._closed.is_set() or subject in self._in_flight:
+            return
+        try:
+            threading.Thread(target=self._run_step, args=[subject, step], name="klatch-probe", daemon=True).start()
+        except RuntimeError:
+            return  # the process is exiting, or is out of threads until a later round
+        self._in_flight.add(subject)
+
+    def _update_addresses(self) -> None:
+        if self._closed.is_set():
+            return
+        previous = {(address.target, address.ip): address for address in self.addresses}
+        configured = {(ip, target.port) for target in self._configured for ip in target.ips}
+        self.addresses = [
+            previous.pop((target, ip), None) or Address(target, ip, self._settings.token, self._tls)
+            for target in self._configured + self._learned
+            for ip in target.ips
+            if not target.learned or (ip, target.port) not in configured
+        ]
+        for address in previous.values():
+            address.close()
+        for address in self.addresses:
+            if address not in self._checked:
+                self._start(address, self._probe)
+
+    def _track_outage(self, began: float) -> None:
+        now = time.monotonic()
+        if self.available:
+            self._down_since = math.inf
+        elif now - min(began, self._last_result) >= STALE_AFTER:
+            self._down_since = now
+        elif self._down_since == math.inf:
+            self._down_since = began
+        self._last_result = now
+
+
+def sort_addresses(addresses: list[Address], key: str) -> list[Address]:
+    """Sort by health, then this host first, then by rendezvous hash, then learned first."""
+
+    def order(address: Address) -> tuple[object, ...]:
+        score = hashlib.sha256(((address.id or address.endpoint) + key).encode()).digest()
+        return address.rank, not address.local, -int.from_bytes(score), not address.learned
+
+    return sorted(addresses, key=order)

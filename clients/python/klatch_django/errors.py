@@ -1,0 +1,51 @@
+"""The errors of calls."""
+
+from typing import NamedTuple, Self
+
+from .pool import Response
+
+_PREFIX = "urn:klatch:error:"
+
+
+class KlatchError(Exception):
+    """A failed call. name is the API's error type, and status is the one for the application's own response."""
+
+    def __init__(self, name: str, detail: str, status: int, replaced: bool = False) -> None:
+        super().__init__(name, detail, status)
+        self.name = name
+        self.detail = detail
+        self.status = status
+        self.replaced = replaced  # a login has just replaced the session
+
+    def __str__(self) -> str:
+        return f"{self.name}: {self.detail}"
+
+
+class SessionGone(KlatchError):
+    """The session has ended, or has never existed."""
+
+
+class Problem(NamedTuple):
+    """The details of an error response."""
+
+    status: int
+    name: str
+    detail: str
+    cluster_wide: bool = False
+    replaced: bool = False
+
+    @classmethod
+    def of(cls, response: Response) -> Self:
+        """Parse a response. A body that is not klatch's is dropped, because it might echo the token."""
+        fields = response.fields()
+        if not str(fields.get("type")).startswith(_PREFIX):
+            return cls(response.status, "unexpected-response", f"unexpected response with status {response.status}")
+        name = fields["type"].removeprefix(_PREFIX)
+        detail = fields.get("detail", name)
+        return cls(response.status, name, detail, fields.get("clusterWide", False), fields.get("replaced", False))
+
+    def error(self) -> KlatchError:
+        """Return the exception. The status is not passed on, because a rejected token is not the visitor's fault."""
+        if self.name in ("session-gone", "session-corrupt"):
+            return SessionGone(self.name, self.detail, 409, self.replaced)
+        return KlatchError(self.name, self.detail, {409: 409, 423: 503, 429: 503, 503: 503}.get(self.status, 500))
