@@ -9,7 +9,7 @@ tier=$1
 
 packages=(
 	gcc libc6-dev postgresql pgbouncer nginx-light       # make test, make test-race
-	openjdk-17-jdk-headless maven haproxy python3-redis  # make test-clients, make smoke
+	openjdk-17-jdk-headless maven haproxy openssl python3-redis  # make test-clients, make smoke
 )
 [ "$tier" = gate ] || packages+=(
 	apache2-bin caddy prometheus chromium curl nftables iproute2          # make e2e, make clients
