@@ -50,19 +50,20 @@ type requestState struct {
 	late     atomic.Bool // the handler tried to modify the session after the response started
 
 	// mu guards the fields below. It is held during a load or save, so concurrent changes are ordered around it.
-	mu      sync.Mutex
-	session *sessiondb.Session // nil if the visitor has none
-	visited *sessiondb.Session // the session identified by the request's cookie
-	ended   *sessiondb.Session // the logged-out session, to be deleted by the next save
-	lease   *sessiondb.Lease   // the session lock, if held
-	lockErr error              // why the lock was lost; returned by the next save
-	login   *sessiondb.Login   // if set, the next save rotates the secret
-	persist bool               // the handler has called Remember(true)
-	wrote   bool               // the response needs a new cookie
-	used    bool               // the handler accessed the session, so the response may be personalized
-	over    bool               // the response has started
-	active  bool               // the request resets the idle timeout: it has used or locked the session
-	lastUse time.Time          // arrival time, advanced while the request is in flight
+	mu         sync.Mutex
+	session    *sessiondb.Session // nil if the visitor has none
+	visited    *sessiondb.Session // the session identified by the request's cookie
+	ended      *sessiondb.Session // the logged-out session, to be deleted by the next save
+	endedProof string             // its proof, which the request's next session takes over
+	lease      *sessiondb.Lease   // the session lock, if held
+	lockErr    error              // why the lock was lost; returned by the next save
+	login      *sessiondb.Login   // if set, the next save rotates the secret
+	persist    bool               // the handler has called Remember(true)
+	wrote      bool               // the response needs a new cookie
+	used       bool               // the handler accessed the session, so the response may be personalized
+	over       bool               // the response has started
+	active     bool               // the request resets the idle timeout: it has used or locked the session
+	lastUse    time.Time          // arrival time, advanced while the request is in flight
 
 	spare        *sessiondb.Session // memory for the session of the first cookie; nil once it has been loaded
 	ticked       bool               // Tick has run, so the request is slow if it runs again
@@ -84,6 +85,15 @@ func From(r *http.Request) *Current { return FromContext(r.Context()) }
 // FromContext is like [From] for code that has only the request's context, such as a GraphQL resolver. It also
 // accepts a *gin.Context, but only until the handler returns: Gin then reuses it for other visitors' requests.
 func FromContext(ctx context.Context) *Current {
+	if c := findCurrent(ctx); c != nil {
+		return c
+	}
+	warnNoMiddleware()
+	return &Current{}
+}
+
+// findCurrent returns the session of the request that ctx belongs to, or nil.
+func findCurrent(ctx context.Context) *Current {
 	if c, ok := ctx.Value(contextKey{}).(*Current); ok {
 		return c
 	}
@@ -92,8 +102,7 @@ func FromContext(ctx context.Context) *Current {
 			return c
 		}
 	}
-	warnNoMiddleware()
-	return &Current{}
+	return nil
 }
 
 // warnNoMiddleware logs a one-time warning, because methods such as Add cannot return an error. It uses the default
@@ -149,12 +158,15 @@ func (cur *Current) Remember(persistent bool) error {
 }
 
 // Login binds the session to user, replaces its secret and ID to prevent session fixation, and saves it. The session
-// of an anonymous visitor or of the same user keeps its values, even if it was revoked during this request. The
+// of an anonymous visitor or of the same user keeps its values, even if this request has revoked it. The
 // absolute timeout starts again. Set any new values before calling Login, so that one save covers both.
 //
 // If a different user is logged in, Login deletes that user's session and starts an empty one, with the default
 // timeouts and a non-persistent cookie. Only this request's unsaved changes apply to it: Set, SetTimeouts and Remember
 // as called, and Add and Append starting from nothing.
+//
+// If the request has loaded a session of user, and another request has since logged out of it or revoked it, Login
+// returns [ErrLoggedOut]. Otherwise a handler that merely renews its login would undo that logout.
 //
 // Login returns [ErrInvalid] if user is empty or longer than 256 bytes, and otherwise fails like [Current.Save].
 func (cur *Current) Login(ctx context.Context, user string) error {
@@ -208,7 +220,7 @@ func (cur *Current) LogoutEverywhere(ctx context.Context) error {
 			return err
 		}
 		// Unconfirmed nodes can be ignored: within three seconds they validate every read against the store.
-		if _, err := c.db.Users().RevokeAll(ctx, user); err != nil {
+		if _, err := c.db.Users().RevokeAllFor(ctx, user, c.proof()); err != nil {
 			return err
 		}
 	}
@@ -310,7 +322,7 @@ func (c *requestState) edit(change func(*sessiondb.Session)) error {
 	c.access(c.context())
 	err := c.loadErr // a new session would replace the visitor's cookie
 	if c.session == nil && !c.over && err == nil {
-		c.session, err = c.db.StartVisit(sessiondb.Draft{Replaces: c.cookieID()})
+		c.session, err = c.db.StartVisit(sessiondb.Draft{Replaces: c.cookieID(), Proof: c.endedProof})
 	}
 	s, over := c.session, c.over
 	c.mu.Unlock()
@@ -340,8 +352,19 @@ func (c *requestState) rotate(login sessiondb.Login) error {
 func (c *requestState) end() {
 	if c.session != nil && c.session.Saved() {
 		c.ended = c.session
+		c.endedProof = c.session.Proof()
 	}
 	c.session, c.login = nil, nil
+}
+
+// proof returns the proof of what the request has read so far. It does not load the session.
+func (c *requestState) proof() string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.session == nil {
+		return c.endedProof
+	}
+	return c.session.Proof()
 }
 
 // beforeResponse calls do with c.mu held, or returns ErrLate if the response has started.

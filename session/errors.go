@@ -21,6 +21,10 @@ var (
 	// the new cookie with the response to that request. ErrReplaced wraps ErrGone.
 	ErrReplaced = sessiondb.ErrReplaced
 
+	// ErrLoggedOut means that a login would undo a logout: after the request had loaded its session, another request
+	// logged that user out or revoked the user's sessions. ErrLoggedOut wraps ErrGone.
+	ErrLoggedOut = sessiondb.ErrLoggedOut
+
 	// ErrConflict means that a concurrent request changed the same key and the save could not be merged, as with the
 	// setting session.conflict=strict, or after a concurrent login.
 	ErrConflict = sessiondb.ErrConflict
@@ -68,7 +72,7 @@ func Status(err error) int {
 	case errors.Is(err, sessiondb.ErrCorrupt), errors.Is(err, ErrNoMiddleware), errors.Is(err, ErrLate),
 		errors.Is(err, sessionhttp.ErrTenantRequired):
 		return http.StatusInternalServerError
-	case errors.Is(err, ErrReplaced) && !errors.Is(err, ErrNotFound):
+	case errors.Is(err, ErrReplaced) && !errors.Is(err, ErrNotFound), errors.Is(err, ErrLoggedOut):
 		return http.StatusConflict
 	case errors.Is(err, ErrNotFound), errors.Is(err, ErrGone):
 		return http.StatusNotFound

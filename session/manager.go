@@ -193,12 +193,19 @@ func (m *Manager) Devices(ctx context.Context, user string) ([]Device, error) {
 
 // RevokeAll atomically ends all sessions of user, for example after a password change. Later logins are not affected.
 // Like [Manager.Delete], it returns once no node can serve them.
+//
+// Requests in flight that have loaded one of these sessions cannot log in as user again. The exception is the request
+// whose context is ctx, so that a password change can keep its caller logged in.
 func (m *Manager) RevokeAll(ctx context.Context, user string) error {
 	db, err := TenantsOf(m).OfContext(ctx)
 	if err != nil {
 		return err
 	}
-	unconfirmed, err := db.Users().RevokeAll(ctx, user)
+	proof := ""
+	if caller := findCurrent(ctx); caller != nil {
+		proof = stateOf(caller).proof()
+	}
+	unconfirmed, err := db.Users().RevokeAllFor(ctx, user, proof)
 	if err != nil {
 		return err
 	}

@@ -2,6 +2,7 @@ package api
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"iter"
@@ -32,6 +33,9 @@ type change struct {
 	Label        string           `json:"label"`
 	Remember     *bool            `json:"remember"`
 	Secret       sessiondb.Secret `json:"secret"`
+	WeakSecret   sessiondb.Secret `json:"weakSecret"` // readChange moves it to Secret
+	KeepSecret   bool             `json:"keepSecret"`
+	Login        bool             `json:"login"`
 	LogoutOthers bool             `json:"logoutOthers"`
 
 	// The bodies of PATCH, add and append, which the JSON form cannot express.
@@ -62,9 +66,8 @@ func (c Call) readChange() (*change, error) {
 			return nil, err
 		}
 	}
-	if ch.Secret != "" && (!ch.Secret.Valid() || ch.Secret == c.cookie.Secret) {
-		return nil, problem.BadRequest(`Field "secret": send 128 or more fresh random bits, ` +
-			`as 22 to 128 letters, digits, "-" and "_". Never take it from a cookie.`)
+	if err := cmp.Or(ch.resolveSecret(c.cookie.Secret), ch.checkLogin(c.Request.Pattern)); err != nil {
+		return nil, err
 	}
 	if ch.binary, err = ch.Binary.slice(trailer); err != nil {
 		return nil, err
@@ -76,6 +79,34 @@ func (c Call) readChange() (*change, error) {
 		err = c.api.AdmitWrite(c.tenant.Space, proto.KindUser)
 	}
 	return ch, err
+}
+
+// resolveSecret validates the new secret, if there is one, and leaves it in ch.Secret. old is that of the cookie.
+func (ch *change) resolveSecret(old sessiondb.Secret) error {
+	valid := ch.Secret.Valid()
+	if ch.WeakSecret != "" {
+		if ch.Secret != "" || !ch.WeakSecret.Valid() {
+			return problem.BadRequest(`Field "weakSecret" takes the place of "secret", and has the same form.`)
+		}
+		ch.Secret = ch.WeakSecret.Weak()
+		valid = true
+	}
+	if ch.Secret != "" && (!valid || ch.Secret == old) {
+		return problem.BadRequest(`Field "secret": send 128 or more fresh random bits, ` +
+			`as 22 to 128 letters, digits, "-" and "_". Never take it from a cookie.`)
+	}
+	return nil
+}
+
+// checkLogin rejects the options of a login that do not apply to the route with the given pattern.
+func (ch *change) checkLogin(pattern string) error {
+	switch {
+	case ch.Login && (pattern != rotatePath || ch.User != nil || ch.LogoutOthers):
+		return problem.BadRequest(`Field "login" belongs to POST %s, without "user" and "logoutOthers".`, rotatePath)
+	case ch.KeepSecret && (pattern != savePath || ch.User == nil):
+		return problem.BadRequest(`Field "keepSecret" belongs to POST %s, with "user".`, savePath)
+	}
+	return nil
 }
 
 // slice returns the parts of trailer whose offsets and lengths are in a.

@@ -12,24 +12,38 @@ import (
 const (
 	// sessionHeader is the request header that carries the value of the browser's session cookie.
 	sessionHeader = "Klatch-Session"
+	// weakSessionHeader takes its place for a session that was created with "weakSecret".
+	weakSessionHeader = "Klatch-Weak-Session"
 	// setCookieHeader is a response header whose value the caller must forward to the browser as Set-Cookie.
 	setCookieHeader = "Klatch-Set-Cookie"
-	// proofHeader goes from a response with a session to the later writes of the same web request. It shows that the
-	// request began before a concurrent login.
+	// proofHeader goes from a response with a session to the later calls of the same web request. It shows that the
+	// request began before a concurrent login or logout.
 	proofHeader = "Klatch-Proof"
 )
 
-const rotatePath = "/v1/session/rotate"
+const (
+	rotatePath = "/v1/session/rotate"
+	savePath   = "/v1/session/save"
+)
+
+// parseCookie returns the cookie in the request's headers, or false if there is no well-formed one.
+func (c Call) parseCookie() (sessiondb.Token, bool) {
+	if weak := c.Request.Header.Get(weakSessionHeader); weak != "" {
+		return sessiondb.Token{Secret: sessiondb.Secret(weak).Weak()}, true
+	}
+	return sessiondb.ParseToken(c.Request.Header.Get(sessionHeader))
+}
 
 // readCookie identifies the session by the Klatch-Session header, and sets the path value "id" accordingly.
 func (c *Call) readCookie() error {
 	value := c.Request.Header.Get(sessionHeader)
-	if value == "" {
+	var ok bool
+	c.cookie, ok = c.parseCookie()
+	if !ok && value == "" {
 		return problem.BadRequest("Header %s is missing: send the value of the browser's session cookie.",
 			sessionHeader)
 	}
-	var ok bool
-	if c.cookie, ok = sessiondb.ParseToken(value); !ok {
+	if !ok {
 		if c.Request.Pattern != rotatePath {
 			return sessiondb.ErrNotFound // not 400: a browser may send any cookie
 		}
@@ -80,6 +94,7 @@ func (c Call) login(ch *change, save loginFunc) error {
 	login := sessiondb.Login{
 		Request: req, User: ch.user(), Label: ch.Label, Secret: ch.Secret,
 		Unbind: ch.unbinds(), LogoutOthers: ch.LogoutOthers,
+		Unnamed: ch.Login, KeepSecret: ch.KeepSecret && !ch.unbinds(),
 	}
 	unconfirmed, err := save(c.Context(), s, login)
 	if err != nil {
@@ -117,14 +132,13 @@ func (c Call) writeSaved(body sessionBody) error {
 	return c.writeSession(http.StatusOK, body)
 }
 
-// setProof sends the proof for later writes, unless s is read-only.
-func (c Call) setProof(s *sessiondb.Session) {
-	if proof := s.Proof(); proof != "" {
-		c.SetHeader(proofHeader, proof)
-	}
-}
+// setProof sends the proof for the later calls of the web request.
+func (c Call) setProof(s *sessiondb.Session) { c.SetHeader(proofHeader, s.Proof()) }
 
-// setCookie sends the cookie for s, or a deletion cookie if s is nil.
+// setCookie sends the cookie for s, or a deletion cookie if s is nil. A weak secret has no cookie.
 func (c Call) setCookie(s *sessiondb.Session) {
+	if s != nil && s.Token().Secret.IsWeak() {
+		return
+	}
 	c.SetHeader(setCookieHeader, c.tenant.Policy.Cookie(c.Request, s).String())
 }

@@ -38,6 +38,7 @@ func (c Call) acquireLock() error {
 	id := c.Request.PathValue("id")
 	token, s, err := c.tenant.Sessions.Locker().AcquireForClient(c.Context(), id, sessiondb.LeaseOptions{
 		TTL: time.Duration(body.TTL), Wait: time.Duration(body.Wait), After: load.After, Proof: load.Proof,
+		Passive: load.Passive,
 	})
 	if err != nil {
 		return err
@@ -65,7 +66,11 @@ func (c Call) renewLock() error {
 	if err != nil {
 		return err
 	}
-	err = c.tenant.Sessions.Locker().Renew(c.Context(), c.Request.PathValue("id"), token, time.Duration(body.TTL))
+	opts := sessiondb.LeaseOptions{TTL: time.Duration(body.TTL)}
+	if opts.Passive, err = boolParameter(c.Request.URL.Query(), "passive"); err != nil {
+		return err
+	}
+	err = c.tenant.Sessions.Locker().Renew(c.Context(), c.Request.PathValue("id"), token, opts)
 	if err != nil {
 		return err
 	}

@@ -47,8 +47,8 @@ func tenantRoutes() Routes {
 		"POST %s/save":   ofChange(Call.saveSession, ofWrite...).writing(proto.KindSession).loggingOut(ifAsked),
 		"POST %s/add":    repeatable(Call.addToSession, ofWrite...).writing(proto.KindSession),
 		"POST %s/append": repeatable(Call.appendToSession, ofWrite...).writing(proto.KindSession),
-		"POST %s/lock":   ofTenant(access.Write, Call.acquireLock),
-		"PUT %s/lock":    ofTenant(access.Write, Call.renewLock),
+		"POST %s/lock":   ofTenant(access.Write, Call.acquireLock, "passive"),
+		"PUT %s/lock":    ofTenant(access.Write, Call.renewLock, "passive"),
 		"DELETE %s/lock": ofTenant(access.Write, Call.releaseLock),
 	}) {
 		all[fmt.Sprintf(pattern, "/v1/sessions/{id}")] = op

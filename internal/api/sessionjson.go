@@ -141,7 +141,7 @@ func (b sessionBody) appendMetadata(text []byte) []byte {
 	if listener := b.Listener(); listener != "" {
 		field("listener", listener)
 	}
-	if b.secret != "" {
+	if b.secret != "" && !b.secret.IsWeak() {
 		field("secret", string(b.secret))
 	}
 	if b.previous != 0 {

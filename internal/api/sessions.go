@@ -54,7 +54,7 @@ func (c Call) readAttributes() (attributes, error) {
 }
 
 func (c Call) createSession() error {
-	c.cookie, _ = sessiondb.ParseToken(c.Request.Header.Get(sessionHeader)) // optional
+	c.cookie, _ = c.parseCookie() // optional
 	ch, err := c.readChange()
 	if err != nil {
 		return err
@@ -66,6 +66,7 @@ func (c Call) createSession() error {
 		return err
 	}
 	draft := sessiondb.Draft{Secret: ch.Secret, Request: ch.request, User: ch.user(), Label: ch.Label}
+	draft.Proof = c.Request.Header.Get(proofHeader)
 	if c.cookie.Secret != "" {
 		draft.Replaces = c.cookie.Secret.ID()
 	}

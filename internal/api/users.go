@@ -31,7 +31,8 @@ func (c Call) getDevices() error {
 }
 
 func (c Call) revokeAll() error {
-	unconfirmed, err := c.tenant.Sessions.Users().RevokeAll(c.Context(), c.Request.PathValue("name"))
+	proof := c.Request.Header.Get(proofHeader)
+	unconfirmed, err := c.tenant.Sessions.Users().RevokeAllFor(c.Context(), c.Request.PathValue("name"), proof)
 	if err != nil {
 		return err
 	}

@@ -20,6 +20,8 @@ type Draft struct {
 	Request string
 	// Replaces is the ID in the request's cookie. If that still has a session, a draft with a User ends it.
 	Replaces string
+	// Proof is that of the session that the request had before, if any. A login is checked against it.
+	Proof string
 
 	Attributes map[string]Value
 	Idle       time.Duration // idle timeout: at least a second, or Never. Default Settings.Idle
@@ -51,7 +53,10 @@ func (m *Manager) Start(draft Draft) (*Session, error) {
 	timeouts{idle: draft.Idle, absolute: draft.Absolute}.applyTo(record)
 	record.User = draft.User
 	record.Attributes = proto.Attributes{}.With(draft.Attributes, nil)
-	return &Session{state: state{id: secret.ID(), secret: secret, access: mayBind, record: record, draft: &draft}}, nil
+	return &Session{state: state{
+		id: secret.ID(), secret: secret, access: mayBind, origin: parseOrigin(draft.Proof),
+		record: record, draft: &draft,
+	}}, nil
 }
 
 // maxDraws limits the search for a secret on a writable shard, which therefore costs at most five of its 160 bits.

@@ -13,6 +13,7 @@ var (
 	ErrNotFound       = errors.New("session not found")
 	ErrGone           = errors.New("session expired or deleted")
 	ErrReplaced       = fmt.Errorf("%w: a concurrent request replaced its ID", ErrGone)
+	ErrLoggedOut      = fmt.Errorf("%w: a concurrent request logged the user out", ErrGone)
 	ErrConflict       = errors.New("session write conflict")
 	ErrTooLarge       = errors.New("session too large")
 	ErrInvalid        = errors.New("invalid session")

@@ -441,7 +441,7 @@ func TestClientLeaseWorksOnAnyNode(t *testing.T) {
 		go func() { next <- n.acquire(2, id) }()
 		for i := range 4 {
 			time.Sleep(700 * time.Millisecond)
-			if err := n.all[i%3].Locker().Renew(t.Context(), id, token, time.Second); err != nil {
+			if err := n.all[i%3].Locker().Renew(t.Context(), id, token, LeaseOptions{TTL: time.Second}); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -212,13 +212,13 @@ func stopBackground(m *Manager) {
 	m.sessions.cleanups.Close()
 }
 
-func TestListenerReceivesChangeOfUserUnderTheSameID(t *testing.T) {
+func TestListenerReceivesSessionOnceAfterChangeOfUserInPlace(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		s := n.createListened(Draft{User: "ann", Attributes: withStep("ann")})
 		s.Set("step", Bytes([]byte("bob")))
 		n.succeed(nil, s.SetListener("shop"))
 		n.succeed(n.all[0].SetUser(t.Context(), s, Login{User: "bob"}))
-		n.expectEnded("after the change", map[string]string{s.ID(): "ann"})
+		n.expectEnded("after the change", nil)
 		time.Sleep(2 * s.Idle())
 		n.expectEnded("after the expiry", map[string]string{s.ID(): "bob"})
 	})

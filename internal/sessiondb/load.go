@@ -82,5 +82,6 @@ func (m *Manager) loadInto(ctx context.Context, s *Session, id string, opts Load
 	if !live {
 		s.Hide()
 	}
+	s.noteRead(opts.Proof)
 	return s, nil
 }

@@ -145,6 +145,7 @@ func (k Locker) lockedView(
 	}
 	s := view(locked)
 	s.access = accessTo(locked.Value, 0, opts.Proof)
+	s.noteRead(opts.Proof)
 	return s, nil
 }
 
@@ -194,17 +195,17 @@ func (k Locker) AcquireForClient(
 	return token, s, nil
 }
 
-// Renew extends a client lease to ttl from now, or 30 s if ttl is zero. It returns ErrLockLost if the lease is no
-// longer held.
-func (k Locker) Renew(ctx context.Context, id string, token proto.Version, ttl time.Duration) error {
-	ttl, err := clientTTL(ttl)
+// Renew extends a client lease. Of opts, it uses TTL and Passive. It returns ErrLockLost if the lease is no longer
+// held.
+func (k Locker) Renew(ctx context.Context, id string, token proto.Version, opts LeaseOptions) error {
+	ttl, err := clientTTL(opts.TTL)
 	if err != nil {
 		return err
 	}
 	if !ValidID(id) {
 		return ErrNotFound
 	}
-	return k.changeLease(ctx, k.key(id), token, k.renewal(ttl, false))
+	return k.changeLease(ctx, k.key(id), token, k.renewal(ttl, opts.Passive))
 }
 
 // Release releases a client lease. It returns ErrLockLost if the lease is no longer held.

@@ -20,7 +20,8 @@ import (
 // compromised. A login then creates a separate session from the old state, so a user who repeats a login after a lost
 // response is logged in and keeps their values. A mere rotation returns ErrReplaced.
 //
-// After a change of user, a logout or expiry, the new session has only the unsaved changes in s.
+// After a change of user, a logout or expiry, the new session has only the unsaved changes in s. A login that
+// would undo another request's logout returns ErrLoggedOut; see rules_origin.go.
 //
 // Rotate returns ErrInvalid if s was loaded by ID and has no secret; see [Session.Authenticate]. Other errors are as
 // for Commit.
@@ -31,8 +32,8 @@ func (m *Manager) Rotate(ctx context.Context, s *Session, login Login) (unconfir
 	return m.transit(ctx, s, &transition{request: request{Login: login}})
 }
 
-// SetUser is like a login that keeps the secret. It returns ErrNotFresh unless the same request has issued that secret.
-// login.Unbind works with any secret.
+// SetUser is like a login that keeps the secret and the values. It returns ErrNotFresh unless the same request has
+// issued that secret, or login has KeepSecret or Unbind.
 func (m *Manager) SetUser(ctx context.Context, s *Session, login Login) (unconfirmed []string, err error) {
 	return m.transit(ctx, s, &transition{request: request{Login: login}, inPlace: true})
 }
@@ -70,7 +71,9 @@ func (m *Manager) transit(ctx context.Context, s *Session, t *transition) (uncon
 	}
 	next := view(saved)
 	next.secret = secret
-	if !t.inPlace || t.User != "" || t.view.access == mayBind { // the retry of a bind may have an outdated proof
+	next.origin = t.nextOrigin(saved.Value, cmp.Or(t.view.origin.request, newRequestID()))
+	provedFresh := t.User != "" && !t.KeepSecret // although the retry of a bind has an outdated proof
+	if !t.inPlace || provedFresh || t.view.access == mayBind {
 		next.access = mayBind
 	}
 	if saved.Value.Lease != nil {
@@ -162,6 +165,9 @@ func (m *Manager) readForTransition(ctx context.Context, t *transition, level Le
 		}
 	}
 
+	if read.origin, err = m.readOrigin(ctx, t, read.chain); err != nil {
+		return read, err
+	}
 	users := m.Users()
 	user, previous := t.userNames(read.chain)
 	var userErr, epochErr error
@@ -178,6 +184,19 @@ func (m *Manager) readForTransition(ctx context.Context, t *transition, level Le
 	}
 	read.previousUser, err = users.get(ctx, previous, level)
 	return read, err
+}
+
+// readOrigin returns the chain of a login's origin. That is nearly always old, the chain of its cookie.
+func (m *Manager) readOrigin(ctx context.Context, t *transition, old chain) (chain, error) {
+	id := t.view.origin.id
+	if id == "" || id == t.oldID() || !t.authenticates() {
+		return old, nil
+	}
+	read, err := m.sessions.readChain(ctx, m.key(id), Latest)
+	if errors.Is(err, ErrNotFound) {
+		return nil, nil
+	}
+	return read.chain, err
 }
 
 // cleanUp ends the sessions that a committed transition has displaced. It is best effort: a session over the limit

@@ -47,6 +47,8 @@ type Login struct {
 	Secret Secret // as in Draft
 	// Unnamed marks a login with an empty User, for applications that name the user later or never.
 	Unnamed bool
+	// KeepSecret lets SetUser bind User to a secret from a cookie, which an attacker may have planted.
+	KeepSecret bool
 	// Remember makes the new cookie persistent. Otherwise it is like the old one, unless the session starts over.
 	Remember bool
 	// LogoutOthers also revokes the user's other sessions, and grants the old secret no grace period.

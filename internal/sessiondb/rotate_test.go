@@ -344,7 +344,7 @@ func TestClientLeaseOutlivesOldID(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if err := n.all[2].Locker().Renew(t.Context(), old, token, time.Minute); err != nil {
+		if err := n.all[2].Locker().Renew(t.Context(), old, token, LeaseOptions{TTL: time.Minute}); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(3 * rotateGrace)

@@ -44,6 +44,7 @@ type snapshot struct {
 
 	// The remaining fields are read only for a transition.
 	epoch        proto.Version   // the tenant's
+	origin       chain           // the records of the origin of a login
 	taken        *storedRevision // the record that already has the new ID
 	user         *storedUser     // the user that the session is to have
 	previousUser *storedUser     // the user that it leaves

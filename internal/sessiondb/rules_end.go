@@ -26,8 +26,13 @@ type deletion struct {
 func (r commonRules) delete(read snapshot, d deletion) (plan, error) {
 	own := read.chain[0]
 	target := read.chain.last()
-	if accessTo(own.Value, d.began, d.Proof) == mayRead {
+	early := accessTo(own.Value, d.began, d.Proof) != mayRead
+	if !early {
 		target = own
+	}
+	by := parseOrigin(d.Proof)
+	if target.Value.isTombstone() && early && d.Proof != "" {
+		return r.deleteAgain(target, by), nil
 	}
 	if target.Value.isTombstone() {
 		return plan{unchanged: target, repeated: true}, nil
@@ -37,15 +42,42 @@ func (r commonRules) delete(read snapshot, d deletion) (plan, error) {
 	}
 	if read.starved && d.IfMatch == 0 { // whoever has stolen the session must not be able to hold off its end
 		target = &storedRevision{Value: target.Value, CAS: store.Any}
+		by = origin{} // the write may replace the tombstone of another logout
 	}
 	p := plan{quiet: true} // the caller has the peers confirm
-	tombstone := r.tombstone(target.Value)
+	tombstone := r.logoutTombstone(target.Value, by)
 	if d.Handled && tombstone.Notice != nil {
 		tombstone.Notice.Claimed = r.clock.Next(0)
 		p.receipt = newRevision(target.Value.key, tombstone).receipt()
 	}
 	r.end(&p, target, tombstone, proto.Destroyed)
 	return p, nil
+}
+
+// deleteAgain notes the logout of a request whose session has already ended, so that no other request can undo it.
+func (r commonRules) deleteAgain(entry *storedRevision, by origin) plan {
+	first := entry.Value.DeletedBy
+	if first == by.deleter() || first == otherRequests {
+		return plan{unchanged: entry, repeated: true}
+	}
+	next := r.nextRecord(entry)
+	next.DeletedBy = otherRequests
+	if first == 0 {
+		next.DeletedBy = by.deleter()
+	}
+	p := r.replace(entry, next)
+	p.repeated = true
+	return p
+}
+
+// logoutTombstone is like tombstone for a request's logout.
+func (r commonRules) logoutTombstone(last *revision, by origin) *proto.Session {
+	tombstone := r.tombstone(last)
+	tombstone.DeletedBy = by.deleter()
+	if last.End != nil { // the tombstone of an alias does not show what becomes of the session
+		tombstone.DeletedBy = otherRequests
+	}
+	return tombstone
 }
 
 // reap ends a session that has expired, is not of its tenant's epoch or, unless revoker is nil, was revoked. The
@@ -90,9 +122,13 @@ func (r commonRules) tombstone(last *revision) *proto.Session {
 		Created: last.Created, LastAccess: last.LastAccess, LoginAge: last.LoginAge,
 		Nonce: last.Nonce, Unbound: last.Unbound, Parent: last.Parent, Request: last.Request, End: &end,
 	}
-	if last.End != nil { // an alias keeps its place in the chain, for the logouts that are in flight
+	tombstone.DeletedBy = last.DeletedBy
+	// The record keeps its place in the chain, for the logins and logouts that are in flight.
+	if last.Grace != nil {
+		tombstone.Grace = &proto.Grace{Cleared: true}
+	}
+	if last.End != nil {
 		end = *last.End
-		tombstone.Grace = last.Grace
 	}
 	end.Deleted = true
 	if last.listened() {

@@ -2,7 +2,6 @@ package sessiondb
 
 import (
 	"cmp"
-	"strconv"
 	"time"
 
 	"klatch/proto"
@@ -141,19 +140,6 @@ func (r *revision) lastState() *Session {
 	last.End = nil
 	last.Notice = nil
 	return view(&storedRevision{Value: newRevision(sessionKey(r.key.Tenant, r.Notice.Session), last)})
-}
-
-// endInPlace queues a session whose ID goes on with another user. Its notice needs a tombstone under an unused ID.
-func (r commonRules) endInPlace(p *plan, last *revision, nonce uint64) {
-	if !last.listened() {
-		return
-	}
-	tombstone := r.tombstone(last)
-	r.stamp(tombstone)
-	id := Secret(last.key.ID + strconv.FormatUint(nonce, 10)).ID()
-	write := r.newWrite(sessionKey(last.key.Tenant, id), nil, tombstone)
-	r.put(p, write)
-	p.reminders = append(p.reminders, r.reminderOf(write.Value))
 }
 
 // claim reserves a tombstone's notice for claimTimeout.

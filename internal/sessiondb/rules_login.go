@@ -65,9 +65,15 @@ func (r rules) transition(read snapshot, t *transition) (plan, error) {
 	case read.taken != nil:
 		return r.repeatTransition(read, t)
 	case t.inPlace && current && hasSaved(old[0].Value.Session, t.ID):
+		if old[0].Value.User != t.User { // the retry must not gain access to the next user's session
+			return plan{}, ErrGone
+		}
 		p := plan{unchanged: old[0], repeated: true}
 		r.confirm(&p, t.key)
 		return p, nil
+	}
+	if err := t.checkOrigin(read); err != nil {
+		return plan{}, err
 	}
 	next, startsOver, err := inherit(read, t)
 	if err != nil {
@@ -83,6 +89,9 @@ func (r rules) transition(read snapshot, t *transition) (plan, error) {
 	}
 	if err != nil {
 		return plan{}, err
+	}
+	if startsOver && t.User == "" && !made.cleared && t.view.accessTo(old[0].Value) != mayRead {
+		return plan{}, old[0].Value.gone() // the user is among the values, which are gone
 	}
 	if current && read.starved && t.lock.token == 0 {
 		return plan{}, ErrLocked // take the lock, since a login is slower than the saves that it competes with
@@ -114,9 +123,6 @@ func (r rules) transition(read snapshot, t *transition) (plan, error) {
 		r.confirm(&p, t.key)
 	} else if len(old) > 0 {
 		r.retire(&p, old, next, t)
-	}
-	if t.inPlace && startsOver {
-		r.endInPlace(&p, base.Value, t.nonce)
 	}
 	if previous := read.previousUser; previous != nil {
 		if user := unlist(previous.Value, t.view.id); user != nil {
@@ -163,26 +169,28 @@ func inherit(read snapshot, t *transition) (next *proto.Session, startsOver bool
 	own := old[0].Value
 	early := view.accessTo(own) != mayRead
 	revoked := own.isTombstone() && own.User != "" && own.TenantEpoch == read.epoch
+	submittedTwice := t.KeepSecret && t.User == own.User
 	next = own.Clone()
 	switch {
-	case !isLogin && (own.End != nil || !early):
+	case !isLogin && (own.End != nil || !early && !submittedTwice):
 		return nil, false, own.gone()
-	case t.inPlace && t.User != "" && view.access != mayBind:
+	case t.inPlace && own.User != "" && cmp.Or(read.previousUser, read.user).Value.revokes(own.UserEpoch):
+		return nil, false, ErrGone // a revoked secret never comes back
+	case t.inPlace && t.User != "" && view.access != mayBind && !t.KeepSecret:
 		return nil, false, ErrNotFresh
 	case own.End == nil:
 		if err := cmp.Or(checkVersion(next, t.IfMatch), checkLease(next, t.lock, read)); err != nil {
 			return nil, false, err
 		}
-	case old.live(), revoked && early && t.User != "":
+	case old.live(), revoked && early && t.logsInAs(own.User):
 		next.End = nil
 		next.Notice = nil
-	case early && t.User == "": // the user is among the values, which are gone
-		return nil, false, own.gone()
+		next.DeletedBy = 0
 	default:
 		return next, true, nil
 	}
 	otherUser := own.User != "" && t.User != "" && t.User != own.User
-	return next, otherUser, nil
+	return next, otherUser && !t.inPlace, nil
 }
 
 // startOver returns an empty record that has only the lock and the history of old.
@@ -191,8 +199,6 @@ func (r rules) startOver(old *proto.Session, nonce uint64) *proto.Session {
 	next.Version, next.Changed = old.Version, old.Changed
 	next.Writes = old.Writes
 	next.Lease = old.Lease
-	next.TenantEpoch = old.TenantEpoch
-	next.Parent, next.Request = old.Parent, old.Request
 	return next
 }
 
@@ -207,6 +213,8 @@ func (r rules) issue(next *proto.Session, old chain, t *transition, startsOver b
 	}
 	next.Grace = nil
 	switch {
+	case t.resumes(old) && !t.LogoutOthers:
+		next.Grace = &proto.Grace{Cleared: true}
 	case startsOver, t.LogoutOthers, t.view.base == nil:
 	case t.isCurrent(old):
 		next.Grace = &proto.Grace{Until: r.now.Add(rotateGrace)}
@@ -229,17 +237,28 @@ func (r rules) revise(next *proto.Session, made edit, t *transition) {
 	if t.authenticates() {
 		next.LoginAge = max(r.now.Sub(next.Created), 0).Truncate(time.Millisecond)
 	}
-	if t.Unbind && next.User != "" {
-		next.User = ""
-		next.Unbound = r.clock.Next(0)
-		next.Nonce = t.nonce
-		next.Grace = nil
+	if (t.Unbind || t.inPlace) && next.User != t.User {
+		r.changeUser(next, t)
 	}
 	if made.cleared { // including what an attacker with the old secret has saved since the request's read
 		next.Attributes = proto.Attributes{}
 	}
 	made.applyTo(next)
 	made.protect(next, r.now)
+}
+
+// changeUser gives next another user, or none, and shuts out the requests that have read the session before. Otherwise
+// a slow "the second factor is verified" would reach the next user.
+func (r rules) changeUser(next *proto.Session, t *transition) {
+	switch {
+	case next.User != "":
+		next.Grace = nil
+	case next.Grace != nil && t.view.access != mayBind: // otherwise this completes the login that has rotated the ID
+		next.Grace = &proto.Grace{Cleared: true}
+	}
+	next.User = t.User
+	next.Unbound = r.clock.Next(next.Unbound)
+	next.Nonce = t.nonce
 }
 
 // list binds next to its user, if it has one, and puts it on the user's list in place of its old ID.
@@ -249,7 +268,7 @@ func (r rules) list(p *plan, next *proto.Session, read snapshot, t *transition) 
 		return nil
 	}
 	known := read.user.Value
-	if t.User == "" && t.view.base != nil && known.revokes(next.UserEpoch) { // only a login escapes a revocation
+	if !t.logsInAs(next.User) && t.view.base != nil && known.revokes(next.UserEpoch) {
 		return ErrGone
 	}
 	own := proto.UserSession{ID: t.key.ID, Label: t.Label, Bound: r.now, Parent: next.Parent}
@@ -264,7 +283,7 @@ func (r rules) list(p *plan, next *proto.Session, read snapshot, t *transition) 
 	user := known.Clone()
 	switch {
 	case t.LogoutOthers || known.lost:
-		user = r.revoke(known)
+		user = r.revoke(known, origin{})
 		user.Sessions = []proto.UserSession{own}
 	case i >= 0 && !t.authenticates():
 		user.Sessions[i] = own
@@ -301,6 +320,9 @@ func (r rules) retire(p *plan, old chain, next *proto.Session, t *transition) {
 	if p.logsOut && next.Grace == nil { // no request can read them, and no quota would limit their duplicates
 		retired.Attributes = proto.Attributes{}
 	}
+	if t.Unnamed && t.isCurrent(old) && next.Grace != nil && next.Grace.Cleared {
+		retired.Attributes = proto.Attributes{} // for all that klatch knows, this is a logout
+	}
 	if len(old) > 1 {
 		p.lockedID = old.last().Value.key.ID
 	}
@@ -309,23 +331,29 @@ func (r rules) retire(p *plan, old chain, next *proto.Session, t *transition) {
 		end.Deleted = true
 		tombstone := r.tombstone(own)
 		tombstone.End = end
+		if own.User != next.User {
+			tombstone.DeletedBy = t.view.origin.deleter()
+		}
 		r.end(p, entry, tombstone, proto.Destroyed)
 	case t.isCurrent(old):
 		r.put(p, r.newWrite(own.key, entry, retired, proto.Event{
 			Key: own.key, Cause: proto.Rotated, Version: retired.Version, Previous: own.Changed, User: own.User,
 		}))
-	case next.Grace != nil: // a repeated login
+	case next.Grace != nil && !own.isTombstone(): // a repeated login
 		end.At, end.Until = own.End.At, own.End.Until
 		r.put(p, r.newWrite(own.key, entry, retired))
 	case own.isTombstone() && !own.replaced():
 		end.At = own.End.At
 		end.Deleted = true
+		if next.Grace != nil { // see resumes
+			retired.DeletedBy = 0
+		}
 		r.put(p, r.newWrite(own.key, entry, retired))
 	case p.startsOver && old.live(): // a change of user includes a logout
 		if t.view.accessTo(own) != mayRead {
 			entry = old.last()
 		}
-		r.end(p, entry, r.tombstone(entry.Value), proto.Destroyed)
+		r.end(p, entry, r.logoutTombstone(entry.Value, t.view.origin), proto.Destroyed)
 	default:
 		return
 	}

@@ -7,6 +7,7 @@ import (
 	"encoding/base64"
 	"encoding/binary"
 	"slices"
+	"strings"
 	"time"
 
 	"klatch/proto"
@@ -137,8 +138,9 @@ func accessTo(r *revision, began proto.Version, proof string) access {
 	if proof == "" && (r.End == nil || began < r.End.At) {
 		return maySave
 	}
+	granted, _, _ := strings.Cut(proof, ".")
 	for _, a := range []access{maySave, mayBind} {
-		if subtle.ConstantTimeCompare([]byte(proof), []byte(a.proof(r.Nonce))) == 1 {
+		if subtle.ConstantTimeCompare([]byte(granted), []byte(a.proof(r.Nonce))) == 1 {
 			return a
 		}
 	}

@@ -36,11 +36,16 @@ type userWrite struct {
 // revokes reports whether a session that logged in under epoch is revoked.
 func (u *userRecord) revokes(epoch uint64) bool { return u.lost || u.Epoch != epoch }
 
-// revoke returns the record that revokes all sessions of a user.
-func (r commonRules) revoke(old *userRecord) *proto.User {
+// revoke returns the record that revokes all sessions of a user. by is the origin of the calling request, if that has
+// read this user. It stays exempt unless another revocation has come first.
+func (r commonRules) revoke(old *userRecord, by origin) *proto.User {
 	next := old.Clone()
 	next.Epoch = uint64(r.clock.Next(proto.Version(old.Epoch)))
 	next.Sessions = nil
+	next.RevokedBy = 0
+	if !by.revokedIn(old) {
+		next.RevokedBy = by.request
+	}
 	return next
 }
 

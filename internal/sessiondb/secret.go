@@ -6,6 +6,7 @@ import (
 	"encoding/base64"
 	"encoding/binary"
 	"strconv"
+	"strings"
 )
 
 // Secret is a session's credential. Only the client holds it, in its cookie; the store, logs and URLs use the session
@@ -52,6 +53,16 @@ func (s Secret) Valid() bool {
 	const shortest, longest = 22, 128 // 22 characters hold 128 bits
 	return len(s) >= shortest && len(s) <= longest && isBase64URL(string(s))
 }
+
+// weakMark starts a weak secret. No cookie and no header can contain it.
+const weakMark = "\x00"
+
+// Weak returns the counterpart of s in a namespace that no cookie reaches. It is for frameworks that sign their
+// cookies, and therefore allow session IDs that can be guessed.
+func (s Secret) Weak() Secret { return weakMark + s }
+
+// IsWeak reports whether s is a result of [Secret.Weak].
+func (s Secret) IsWeak() bool { return strings.HasPrefix(string(s), weakMark) }
 
 // ValidID reports whether s is a well-formed session ID.
 func ValidID(s string) bool { return len(s) == idChars && isBase64URL(s) }

@@ -39,6 +39,7 @@ type state struct {
 	id     string
 	secret Secret // empty if the session was loaded by ID
 	access access
+	origin origin
 	hidden bool            // see Hide
 	record *proto.Session  // the visible revision; shared and immutable
 	base   *storedRevision // the stored revision; nil if never saved
@@ -418,15 +419,4 @@ func (s *Session) Keys() []string {
 		names = append(names, name)
 	}
 	return names
-}
-
-// Proof returns a value with which a later call for the same request gets this view's access; see [LoadOptions.Proof].
-// It is empty if the view is read-only. It cannot be derived from the cookie.
-func (s *Session) Proof() string {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.access == mayRead {
-		return ""
-	}
-	return s.access.proof(s.record.Nonce)
 }

@@ -92,6 +92,16 @@ func (u UserIndex) Devices(ctx context.Context, name string) ([]Device, error) {
 // unknown user it writes nothing. Later logins are not affected. RevokeAll waits up to one second for all live nodes to
 // confirm, and returns the names of those that did not; see [Manager.Delete].
 func (u UserIndex) RevokeAll(ctx context.Context, name string) (unconfirmed []string, err error) {
+	return u.RevokeAllFor(ctx, name, "")
+}
+
+// RevokeAllFor is like RevokeAll on behalf of the request with the given proof. Of the requests that have read the
+// user, only that one can log in again.
+func (u UserIndex) RevokeAllFor(ctx context.Context, name, proof string) (unconfirmed []string, err error) {
+	caller := parseOrigin(proof)
+	if !caller.hasUser(name) {
+		caller = origin{}
+	}
 	ctx, cancel := record.Detach(ForLogout(ctx))
 	defer cancel()
 	var ended []proto.UserSession
@@ -102,7 +112,7 @@ func (u UserIndex) RevokeAll(ctx context.Context, name string) (unconfirmed []st
 		if attempts > starvedAfter { // whoever has stolen a session must not be able to hold off its end
 			return nil
 		}
-		return u.sessions.rules().revoke(old)
+		return u.sessions.rules().revoke(old, caller)
 	})
 	if errors.Is(err, store.ErrNoSpace) || err == nil && attempts > starvedAfter {
 		version = 0

@@ -33,7 +33,10 @@ func (m *Manager) StartVisit(draft Draft) (*Session, error) {
 func (m *Manager) Open(ctx context.Context, token Token, opts LoadOptions) (*Session, error) {
 	s, err := m.LoadCookie(ctx, new(Session), token, opts)
 	if errors.Is(err, ErrNotFound) {
-		return m.Start(Draft{Replaces: token.Secret.ID()})
+		return m.Start(Draft{Replaces: token.Secret.ID(), Proof: opts.Proof})
+	}
+	if err == nil {
+		s.origin = parseOrigin(opts.Proof) // the application does not see this read
 	}
 	return s, err
 }
@@ -48,7 +51,7 @@ func (m *Manager) LoadCookie(ctx context.Context, spare *Session, token Token, o
 		return nil, err
 	}
 	if opts.Began != 0 && max(opts.Began, token.Version) < s.base.Value.Unbound {
-		s.access = mayRead // as if the request had loaded the session before that logout
+		s.access = mayRead // as if the request had loaded the session before that change of user
 	}
 	s.secret, s.remember = token.Secret, token.Remember
 	return s, nil

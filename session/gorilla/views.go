@@ -41,5 +41,3 @@ func (v *views) put(of *sessions.Session, now *view) {
 		runtime.AddCleanup(of, func(key weak.Pointer[sessions.Session]) { v.all.Delete(key) }, key)
 	}
 }
-
-func (v *views) delete(of *sessions.Session) { v.all.Delete(weak.Make(of)) }

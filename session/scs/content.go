@@ -25,6 +25,25 @@ func (c content) equal(other content) bool {
 	return c.deadline.Equal(other.deadline) && maps.EqualFunc(c.values, other.values, reflect.DeepEqual)
 }
 
+// includes reports whether c has all values of other.
+func (c content) includes(other content) bool {
+	for name, value := range other.values {
+		if !reflect.DeepEqual(c.values[name], value) {
+			return false
+		}
+	}
+	return true
+}
+
+// without returns c without the keys of other.
+func (c content) without(other content) content {
+	c.values = maps.Clone(c.values)
+	for name := range other.values {
+		delete(c.values, name)
+	}
+	return c
+}
+
 // mergeInto returns newest with the changes applied that turn base into c.
 func (c content) mergeInto(newest, base content) content {
 	merged := content{deadline: newest.deadline, values: map[string]any{}}

@@ -20,10 +20,12 @@ type requests struct {
 type loadedSession struct {
 	token   string
 	content []byte // never modified, because the store shares these bytes
+	proof   string
+	deleted bool // by this request
 }
 
-// remember records the state of a session that a request has loaded or saved.
-func (r *requests) remember(ctx context.Context, token string, content []byte) {
+// remember records the state of a session that a request has loaded, saved or deleted.
+func (r *requests) remember(ctx context.Context, session loadedSession) {
 	request := ctx.Done()
 	if request == nil {
 		return
@@ -34,11 +36,11 @@ func (r *requests) remember(ctx context.Context, token string, content []byte) {
 		r.loaded = map[<-chan struct{}][]loadedSession{}
 	}
 	known, begun := r.loaded[request]
-	known = slices.DeleteFunc(known, func(g loadedSession) bool { return g.token == token })
+	known = slices.DeleteFunc(known, func(g loadedSession) bool { return g.token == session.token })
 	if len(known) == maxLoaded {
 		known = slices.Delete(known, 0, 1)
 	}
-	r.loaded[request] = append(known, loadedSession{token: token, content: content})
+	r.loaded[request] = append(known, session)
 	if !begun {
 		context.AfterFunc(ctx, func() {
 			r.mu.Lock()
@@ -49,13 +51,25 @@ func (r *requests) remember(ctx context.Context, token string, content []byte) {
 }
 
 // lookup returns the state that the request last loaded or saved.
-func (r *requests) lookup(ctx context.Context, token string) (content []byte, found bool) {
+func (r *requests) lookup(ctx context.Context, token string) (_ loadedSession, found bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, g := range r.loaded[ctx.Done()] {
 		if g.token == token {
-			return g.content, true
+			return g, true
 		}
 	}
-	return nil, false
+	return loadedSession{token: token}, false
+}
+
+// lastDeleted returns the last session that the request has loaded and then deleted.
+func (r *requests) lastDeleted(ctx context.Context) (_ loadedSession, found bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, g := range slices.Backward(r.loaded[ctx.Done()]) {
+		if g.deleted {
+			return g, true
+		}
+	}
+	return loadedSession{}, false
 }

@@ -94,6 +94,9 @@ func (s *Store) FindCtx(ctx context.Context, token string) (b []byte, found bool
 	if err != nil {
 		return nil, false, err
 	}
+	if sessiondb.Secret(token).IsWeak() { // an application may take the token from anywhere, not only from a cookie
+		return nil, false, nil
+	}
 	loaded, err := db.Load(ctx, sessiondb.Secret(token).ID(), sessiondb.LoadOptions{Level: s.level})
 	if errors.Is(err, session.ErrNotFound) {
 		return nil, false, nil
@@ -105,7 +108,7 @@ func (s *Store) FindCtx(ctx context.Context, token string) (b []byte, found bool
 	if !found {
 		return nil, false, nil
 	}
-	s.requests.remember(ctx, token, stored.Data)
+	s.requests.remember(ctx, loadedSession{token: token, content: stored.Data, proof: loaded.Proof()})
 	s.keepAlive(ctx, token, stored.Data, time.Until(loaded.Created().Add(loaded.Absolute())))
 	return bytes.Clone(stored.Data), true, nil // a codec may modify its input
 }
@@ -119,8 +122,13 @@ func (s *Store) DeleteCtx(ctx context.Context, token string) error {
 	if err != nil {
 		return err
 	}
-	if _, err := db.Delete(ctx, idOf(token)); err != nil {
+	known, found := s.requests.lookup(ctx, token)
+	if _, err := db.DeleteWith(ctx, idOf(token), sessiondb.DeleteOptions{Proof: known.proof}); err != nil {
 		return fmt.Errorf("deleting the session: %w", err)
+	}
+	if found {
+		known.deleted = true
+		s.requests.remember(ctx, known)
 	}
 	return nil
 }
@@ -140,10 +148,11 @@ func (s *Store) CommitCtx(ctx context.Context, token string, b []byte, expiry ti
 	if err != nil {
 		return err
 	}
-	loaded, found := s.requests.lookup(ctx, token)
+	known, found := s.requests.lookup(ctx, token)
+	loaded := known.content
 	found = found || strings.HasPrefix(token, idMark)
 	if !found {
-		err = s.create(ctx, token, b, expiry, ours.deadline)
+		known.proof, err = s.create(ctx, token, ours, expiry)
 	}
 	if found || errors.Is(err, session.ErrConflict) {
 		err = s.update(ctx, token, loaded, ours, expiry)
@@ -156,26 +165,62 @@ func (s *Store) CommitCtx(ctx context.Context, token string, b []byte, expiry ti
 	if err != nil {
 		return err
 	}
-	s.requests.remember(ctx, token, b)
+	known.content = b
+	s.requests.remember(ctx, known)
 	return nil
 }
 
-// create saves a new session. It fails with session.ErrConflict if one exists for token.
-func (s *Store) create(ctx context.Context, token string, b []byte, expiry, deadline time.Time) error {
+// create saves a new session and returns its proof. It fails with session.ErrConflict if one exists for token.
+//
+// RenewToken reaches the store as a delete and a create with the old values, any of which may stand for the user. If
+// another request has deleted the old session too, that may have been a logout, so only new keys are saved.
+func (s *Store) create(ctx context.Context, token string, ours content, expiry time.Time) (proof string, err error) {
+	draft := sessiondb.Draft{Secret: sessiondb.Secret(token)}
+	previous, renews := s.requests.lastDeleted(ctx)
+	if !renews {
+		return s.insert(ctx, draft, ours, expiry)
+	}
+	old, err := s.decode(previous.content)
+	if err != nil {
+		return "", err
+	}
+	renewal := draft
+	renewal.Proof = previous.proof
+	if ours.includes(old) { // so this request is no logout, and others may still renew the old token
+		renewal.Replaces = idOf(previous.token)
+	}
+	proof, err = s.insert(ctx, renewal, ours, expiry)
+	added := ours.without(old)
+	onlyCopies := len(added.values) == 0 && len(ours.values) > 0
+	if errors.Is(err, session.ErrLoggedOut) && !onlyCopies {
+		return s.insert(ctx, draft, added, expiry)
+	}
+	return proof, err
+}
+
+// insert saves a draft with the given content, and returns its proof.
+func (s *Store) insert(ctx context.Context, draft sessiondb.Draft, c content, expiry time.Time) (string, error) {
 	db, err := s.tenants.OfContext(ctx)
 	if err != nil {
-		return err
+		return "", err
 	}
-	made, err := db.Start(sessiondb.Draft{Secret: sessiondb.Secret(token), Idle: session.Never})
+	b, err := s.codec.Encode(c.deadline, c.values)
 	if err != nil {
-		return err
+		return "", fmt.Errorf("encoding the session: %w", err)
 	}
-	_, latest := timeouts(made.Created(), expiry, deadline)
-	if err := made.SetTimeouts(0, latest); err != nil {
-		return err
+	made, err := db.Start(draft)
+	if err != nil {
+		return "", err
+	}
+	_, latest := timeouts(made.Created(), expiry, c.deadline)
+	if err := made.SetTimeouts(session.Never, latest); err != nil {
+		return "", err
 	}
 	made.Set(contentName, sessiondb.Bytes(b))
-	return db.Commit(ctx, made, sessiondb.Request{Conflict: sessiondb.Strict})
+	if _, err := db.Rotate(ctx, made, sessiondb.Login{Unnamed: draft.Proof != "", Secret: draft.Secret}); err != nil {
+		return "", err
+	}
+	return made.Proof(), nil
 }
 
 // update performs a three-way merge: it applies the difference between loaded and ours to the latest state. If loaded

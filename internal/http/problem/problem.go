@@ -171,6 +171,10 @@ func Of(err error) Problem {
 		return New(http.StatusConflict, "rotation-required", "The secret predates the login",
 			"Only the request that created or rotated a session may bind a user to it, with the Klatch-Proof that it "+
 				"got then. No changes were made. Send the user to POST /v1/session/rotate.")
+	case errors.Is(err, sessiondb.ErrLoggedOut):
+		return New(status, "session-logged-out", "The user has been logged out",
+			"Since this web request read its session, another has logged the user out or changed the user. "+
+				"No changes were made. Do not retry or create a session: that would undo the logout.")
 	case errors.Is(err, sessiondb.ErrReplaced) && errors.Is(err, sessiondb.ErrNotFound):
 		p := New(http.StatusNotFound, "session-gone", "No such session",
 			"A login has just replaced the cookie. Do not create a session: it would overwrite the new cookie.")

@@ -170,7 +170,6 @@ func (h *remoteHandler) perform(s step) result {
 		h.absent = true
 		h.unlock()
 		h.cookie = ""
-		h.proof = ""
 		h.view = sessionBody{}
 		return got
 	case revoke:
@@ -320,6 +319,9 @@ func bodyOf(s step) object {
 	body := object{}
 	if s.user != "" || s.op == unbind {
 		body["user"] = s.user
+	}
+	if s.keepSecret {
+		body["keepSecret"] = true
 	}
 	if s.op == logoutOthers {
 		body["logoutOthers"] = true

@@ -79,10 +79,30 @@ type secret struct {
 	replaced time.Time // when a login or rotation gave the browser a newer cookie
 	next     *secret   // the successor, until the link is cut
 	later    []change  // made by the login, or under a newer secret
+
+	logouts []*request // that have logged out of it; nil stands for anything else that is final
+}
+
+// knowledge is what a request has learned from its session, and what others have done about that since.
+type knowledge struct {
+	secret  *secret // nil if the request has seen no session
+	user    string
+	revoked bool // by another request, or by the operator
+	changed bool // another request has changed the user of secret in place
 }
 
 // live reports whether s is the current secret of a session.
 func (s *secret) live() bool { return s != nil && !s.ended }
+
+// isOld reports whether s has a successor, and nobody has logged out with s.
+func (s *secret) isOld() bool { return s.next != nil && !s.closed }
+
+// close ends s, or its grace period, by a logout.
+func (s *secret) close(by *request) {
+	s.ended = true
+	s.closed = true
+	s.logouts = append(s.logouts, by)
+}
 
 // head returns the live secret that s is or is linked to, or nil.
 func (s *secret) head() *secret {
@@ -122,12 +142,40 @@ type request struct {
 	cookie *secret // what the browser sent, or nil
 
 	secret    *secret // the cookie, until the request logs out or is issued another
-	early     bool    // secret was live when the request began, and no user has been unbound since
-	unbound   bool    // another request has unbound the user since this one began
+	early     bool    // secret was live when the request began, and its user has not changed since
+	unbound   bool    // another request has changed the user in place since this one began
 	loaded    bool
 	absent    bool  // the handler has been told that the visitor has no session
 	view      state // what the handler sees
 	loggedOut bool
+	knows     knowledge
+}
+
+// learn notes that r sees its session. It never forgets a user for another.
+func (r *request) learn() {
+	if r.knows.user == "" || r.knows.user == r.secret.user {
+		r.knows = knowledge{secret: r.secret, user: r.secret.user}
+	}
+}
+
+// glance notes the first read of r.
+func (r *request) glance() {
+	if r.knows.secret == nil && !r.loaded && r.mayRead() {
+		r.learn()
+	}
+}
+
+// undoesLogout reports whether r must not log in as user.
+func (r *request) undoesLogout(user string) bool {
+	k := r.knows
+	if k.changed && (k.secret.user != user || k.secret.head() == nil) {
+		return true
+	}
+	loggedOut := k.revoked
+	for s := k.secret; s != nil; s = s.next {
+		loggedOut = loggedOut || slices.ContainsFunc(s.logouts, func(by *request) bool { return by != r })
+	}
+	return loggedOut && k.user == user
 }
 
 // issued reports whether the request's secret is one that it has made.
@@ -222,6 +270,7 @@ func (m *model) load(r *request) {
 	if r.loaded {
 		return
 	}
+	r.glance()
 	r.absent = !r.early && !r.overlapsLogin()
 	if r.mayRead() {
 		r.view = r.secret.state
@@ -294,16 +343,20 @@ func (m *model) noteWrite(s *secret, c change) {
 	}
 }
 
-// login issues a secret for user, whatever has become of the old one.
+// login issues a secret for user, even if the old one has ended.
 func (m *model) login(r *request, user string, c change) status {
 	old := r.secret
 	known := r.mayRead() || r.early && old.revoked
 	keep := known && (old.user == "" || old.user == user)
 	// A repeated login takes over the grace period, unless a client needs the old secret to release its lock.
 	repeated := keep && old.next.live() && old.next.user == user && !old.next.lockedRemotely(r)
-	if !m.makeRoom(r, user, r.replaces()) {
+	if r.undoesLogout(user) || !m.makeRoom(r, user, r.replaces()) {
 		return conflict
 	}
+	// A request's own logout and login are together a rotation that keeps nothing.
+	left := r.knows.secret
+	resumes := r.knows.user == user && left == r.replaces() && len(left.logouts) > 0 &&
+		left.replaced.IsZero() && !left.revoked
 	m.markReplaced(r.replaces())
 	content := m.empty()
 	if keep {
@@ -315,6 +368,10 @@ func (m *model) login(r *request, user string, c change) status {
 	s := m.issue(r, content.rotatedWith(c))
 	if old.live() || repeated {
 		m.link(old, s, c)
+	}
+	if resumes {
+		left.logouts = nil
+		left.next = s
 	}
 	return ok
 }
@@ -328,54 +385,74 @@ func (m *model) rotate(r *request, c change) status {
 	s := m.issue(r, old.rotatedWith(c))
 	s.loggedIn = old.loggedIn
 	s.rank = old.rank
+	if r.knows.secret == old {
+		r.knows.secret = s
+	}
 	m.link(old, s, c)
 	m.markReplaced(old)
 	return ok
 }
 
-// bind is a login without a new secret. It is safe only if nobody but r can know the secret.
-func (m *model) bind(r *request, user string) status {
+// bind is a login without a new secret. If others can know the secret, the handler has to insist on keeping it.
+func (m *model) bind(r *request, user string, keepSecret bool) status {
 	s := r.secret
-	if !s.live() || !r.early {
+	switch {
+	case r.undoesLogout(user):
+		return conflict
+	case !s.live(), !r.early && (!keepSecret || s.user != user):
 		return r.refusal()
-	}
-	if !r.issued() || !m.makeRoom(r, user, s.parent) {
+	case !r.issued() && !keepSecret, !m.makeRoom(r, user, s.parent):
 		return conflict
 	}
-	if s.user != "" && s.user != user {
-		s.state = m.empty()
-		m.unlink(s)
-	}
-	s.user = user
+	m.setUser(r, user)
 	m.noteLogin(s)
-	r.view = s.state
 	return ok
 }
 
 // unbind is a logout that keeps the secret and the values.
 func (m *model) unbind(r *request) status {
-	s := r.secret
-	if !s.live() || !r.early {
+	if !r.secret.live() || !r.early {
 		return r.refusal()
 	}
-	s.user = ""
-	m.unlink(s)
+	m.setUser(r, "")
+	return ok
+}
+
+// setUser sets the user in place. After a change, no other request in flight can write to the session.
+func (m *model) setUser(r *request, user string) {
+	s := r.secret
+	if s.user != user {
+		m.shutOutOthers(r)
+	}
+	s.user = user
+	r.view = s.state
+	r.early = true
+	r.knows.changed = r.knows.changed && r.knows.secret != s
+	r.learn()
+}
+
+func (m *model) shutOutOthers(r *request) {
+	s := r.secret
+	if s.user != "" {
+		m.unlink(s)
+	} else if !r.issued() { // otherwise the rotation and the bind are one login, with its grace period
+		m.noteWrite(s, change{clear: true})
+	}
 	for _, other := range m.inFlight {
 		if other != r && other.secret == s {
 			other.unbound = true
 			other.early = other.early && !other.loaded // otherwise when it loads
 		}
+		other.knows.changed = other.knows.changed || other.knows.secret == s
 	}
-	r.view = s.state
-	return ok
 }
 
 func (m *model) logout(r *request) {
 	m.end(r)
 	if r.remote { // the handler sends no cookie from now on
 		r.cookie = nil
-	} else if r.cookie != nil {
-		r.cookie.closed = true
+	} else if r.cookie != nil && r.cookie != r.secret && r.cookie.isOld() {
+		r.cookie.close(nil)
 	}
 	r.secret = nil
 	r.early = false
@@ -390,11 +467,14 @@ func (m *model) logoutOthers(r *request) status {
 		return refusal
 	}
 	m.unlink(r.secret)
-	m.revoke(r.secret.user, r.secret)
+	m.revoke(r, r.secret.user, r.secret)
 	return ok
 }
 
-func (m *model) revoke(user string, except *secret) {
+func (m *model) revoke(by *request, user string, except *secret) {
+	for _, r := range m.inFlight {
+		r.knows.revoked = r.knows.revoked || r != by && r.knows.user == user
+	}
 	for _, s := range m.devices(user) {
 		if s != except {
 			s.ended = true
@@ -405,6 +485,9 @@ func (m *model) revoke(user string, except *secret) {
 
 // logoutAll ends every session. Unlike after a revocation, no request gets to keep the values.
 func (m *model) logoutAll() {
+	for _, r := range m.inFlight {
+		r.knows.revoked = true
+	}
 	for _, s := range m.secrets {
 		s.ended = true
 		s.revoked = false
@@ -435,7 +518,7 @@ func (m *model) makeRoom(r *request, user string, origin *secret) bool {
 		if repeated < 0 && m.refuse {
 			return false
 		}
-		others[max(repeated, 0)].ended = true
+		others[max(repeated, 0)].close(nil)
 	}
 	for i, s := range others {
 		s.origin = origins[i]
@@ -497,6 +580,7 @@ func (m *model) issue(r *request, content state) *secret {
 	r.early = true
 	r.absent = false
 	r.view = content
+	r.learn()
 	return s
 }
 
@@ -518,6 +602,7 @@ func (m *model) unlink(s *secret) {
 	for _, older := range m.secrets {
 		if older.next == s {
 			older.next = nil
+			older.logouts = append(older.logouts, nil)
 		}
 	}
 }
@@ -534,6 +619,10 @@ func (m *model) end(r *request) {
 	for r.early && s.next != nil {
 		s = s.next
 	}
-	s.ended = true
-	s.closed = true
+	switch {
+	case s.isOld():
+		s.close(nil)
+	case s.live() || r.early:
+		s.close(r)
+	}
 }

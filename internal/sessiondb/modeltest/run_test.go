@@ -232,6 +232,9 @@ func (w *world) stepRequest(s step) error {
 	if len(v.results) == 0 && w.mayWait(v, s) {
 		w.logf("%s: waits for the lock", s)
 		w.waiter = v
+		if s.op != begin {
+			v.glance()
+		}
 		if !v.remote && s.change.clear {
 			w.model.load(&v.request) // Clear has read the keys already
 		}
@@ -282,7 +285,7 @@ func (w *world) possible(v *visit, s step) bool {
 	case rotate:
 		return v.remote && v.secret != nil
 	case bind:
-		return v.remote && v.secret != nil && v.view.user != s.user
+		return v.remote && v.secret != nil
 	case unbind:
 		return v.remote && v.view.user != ""
 	case logoutOthers:
@@ -355,7 +358,7 @@ func (w *world) predict(r *request, s step) status {
 	switch s.op {
 	case begin:
 		if w.exclusive && m.lock(r) != ok && r.remote {
-			r.early = false // it reads instead, and gets no proof
+			r.early = false // it reads instead, which is too late for a save
 			r.loaded = false
 			m.load(r)
 		}
@@ -370,7 +373,7 @@ func (w *world) predict(r *request, s step) status {
 	case rotate:
 		want = m.rotate(r, s.change)
 	case bind:
-		want = m.bind(r, s.user)
+		want = m.bind(r, s.user, s.keepSecret)
 	case unbind:
 		want = m.unbind(r)
 	case logout:
@@ -378,7 +381,7 @@ func (w *world) predict(r *request, s step) status {
 	case logoutOthers:
 		want = m.logoutOthers(r)
 	case revoke:
-		m.revoke(s.user, nil)
+		m.revoke(r, s.user, nil)
 	}
 	if want != ok || s.op.unlocks() {
 		m.unlock(r)

@@ -70,6 +70,8 @@ type step struct {
 	entry   entry
 	node    int
 	retry   bool // a handler with its own secrets loses the response to its write, and repeats it
+
+	keepSecret bool // a bind accepts a secret from the cookie
 }
 
 func (s step) String() string {
@@ -77,6 +79,8 @@ func (s step) String() string {
 	switch s.op {
 	case wait:
 		text += s.wait.String()
+	case bind:
+		text += fmt.Sprintf("keepSecret=%t", s.keepSecret)
 	case begin:
 		text = fmt.Sprintf("begins from %s on n%d through %s", s.browser, s.node+1, s.entry)
 	}
@@ -188,6 +192,7 @@ func (g generator) request(number int, through entry, ops []op) []step {
 	if g.oneIn(3) {
 		steps = append(steps, step{op: load})
 	}
+	keepSecret := g.oneIn(2)
 	unbound := false // the retry of an unbind cannot prove that its request has made the secret
 	for range pick(g, 0, 1, 1, 1, 2, 3) {
 		s := step{op: pick(g, ops...)}
@@ -197,10 +202,11 @@ func (g generator) request(number int, through entry, ops []op) []step {
 		if s.op == save || (s.op == login || s.op == rotate) && g.oneIn(2) {
 			s.change = g.change()
 		}
-		if s.op == bind && !g.oneIn(4) {
+		s.keepSecret = s.op == bind && keepSecret
+		if s.op == bind && g.oneIn(4) == keepSecret {
 			steps = append(steps, step{op: rotate})
 		}
-		if s.op == bind && unbound {
+		if s.op == bind && unbound && !keepSecret {
 			continue
 		}
 		unbound = unbound || s.op == unbind

@@ -1,0 +1,67 @@
+package sessiondb
+
+import (
+	"encoding/base64"
+	"encoding/binary"
+	"math/rand/v2"
+	"strings"
+
+	"klatch/proto"
+)
+
+// A proof carries what klatch knows about a request from one call to the next: ACCESS.ORIGIN. Either part may be empty.
+// The origin needs no signature. Only the application has it, which may log in whomever it likes.
+
+// originBytes is the size of an encoded origin: five numbers and an ID.
+const originBytes = 5*8 + idChars
+
+// Proof returns a value with which a later call for the same request gets this view's access, and is refused a login
+// that would undo a logout; see [LoadOptions.Proof]. It cannot be derived from the cookie.
+func (s *Session) Proof() string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	granted := ""
+	if s.access != mayRead {
+		granted = s.access.proof(s.record.Nonce)
+	}
+	o := s.origin
+	if o.id == "" {
+		return granted
+	}
+	raw := make([]byte, 0, originBytes)
+	for _, n := range []uint64{o.request, o.user, o.userEpoch, uint64(o.tenantEpoch), uint64(o.unbound)} {
+		raw = binary.BigEndian.AppendUint64(raw, n)
+	}
+	return granted + "." + base64.RawURLEncoding.EncodeToString(append(raw, o.id...))
+}
+
+// parseOrigin returns the origin in a proof, or zero if there is none.
+func parseOrigin(proof string) origin {
+	_, text, found := strings.Cut(proof, ".")
+	if !found {
+		return origin{}
+	}
+	raw, err := base64.RawURLEncoding.DecodeString(text)
+	if err != nil || len(raw) != originBytes {
+		return origin{}
+	}
+	number := func(i int) uint64 { return binary.BigEndian.Uint64(raw[8*i:]) }
+	o := origin{
+		request: number(0), user: number(1), userEpoch: number(2),
+		tenantEpoch: proto.Version(number(3)), unbound: proto.Version(number(4)), id: string(raw[originBytes-idChars:]),
+	}
+	if o.request <= otherRequests || !ValidID(o.id) {
+		return origin{}
+	}
+	return o
+}
+
+// noteRead sets the origin of a view that has just been loaded: that of the request's proof, or else its own session.
+func (s *state) noteRead(proof string) {
+	s.origin = parseOrigin(proof)
+	if s.origin.id == "" && !s.hidden {
+		s.origin = originAt(s.base.Value, newRequestID())
+	}
+}
+
+func newRequestID() uint64 { return max(rand.Uint64(), otherRequests+1) }

@@ -1,0 +1,129 @@
+package sessiondb
+
+import (
+	"hash/fnv"
+
+	"klatch/proto"
+)
+
+// This file holds the rule that makes a logout final.
+//
+// A thief's request reads Ann's session. Ann logs out everywhere. The request then refreshes its login, as Passport's
+// req.login(req.user) does, and would get a new session without a password. klatch cannot tell that from a real login,
+// so it refuses both if the request has read the user before the logout.
+//
+// A request may undo its own logout, because frameworks delete the session before a login, and a password change
+// revokes all sessions but keeps its caller logged in. So a tombstone and a user's record name the request that has
+// ended the session, as long as that is the only one.
+
+// origin is the session from which a request knows its user. The request keeps it when that session ends. It is zero if
+// the request has seen no session.
+type origin struct {
+	request     uint64 // random, and greater than otherRequests
+	id          string
+	user        uint64 // see hashUser
+	userEpoch   uint64
+	tenantEpoch proto.Version
+	unbound     proto.Version
+}
+
+// otherRequests stands for unknown or several requests in a tombstone.
+const otherRequests = 1
+
+// originAt returns the origin of a request that sees r.
+func originAt(r *revision, request uint64) origin {
+	return origin{
+		request: request, id: r.key.ID, user: hashUser(r.User),
+		userEpoch: r.UserEpoch, tenantEpoch: r.TenantEpoch, unbound: r.Unbound,
+	}
+}
+
+// hashUser keeps proofs short. It runs on every read, and need not be secure: a collision only refuses a login.
+func hashUser(name string) uint64 {
+	if name == "" {
+		return 0
+	}
+	hash := fnv.New64a()
+	hash.Write([]byte(name))
+	return hash.Sum64()
+}
+
+// hasUser reports whether the request has read that user, or no user if name is empty.
+func (o origin) hasUser(name string) bool { return o.user == hashUser(name) }
+
+// deleter returns the DeletedBy of the request's logout.
+func (o origin) deleter() uint64 { return max(o.request, otherRequests) }
+
+// revokedIn reports whether another request has revoked the user that this one has read.
+func (o origin) revokedIn(user *userRecord) bool {
+	return user.revokes(o.userEpoch) && user.RevokedBy != o.request
+}
+
+// loggedOutIn reports whether another request has logged out of the session. records is the chain of o.id.
+func (o origin) loggedOutIn(records chain) bool {
+	if len(records) == 0 { // nothing says that it has merely expired
+		return true
+	}
+	for _, r := range records {
+		if by := r.Value.DeletedBy; by != 0 && by != o.request {
+			return true
+		}
+	}
+	last := records.last().Value
+	return last.replaced() && !last.isTombstone() // a logout has cut the link to the successor
+}
+
+// checkOrigin returns ErrLoggedOut if a login would undo what another request has done since this one read its session.
+// A revocation cannot slip in after the check, because the login also writes the user's record.
+func (t *transition) checkOrigin(read snapshot) error {
+	o := t.view.origin
+	if o.id == "" || !t.authenticates() {
+		return nil
+	}
+	if len(read.origin) > 0 && read.origin[0].Value.Unbound != o.unbound { // the user has changed in place
+		submittedTwice := t.User != "" && t.User == read.origin[0].Value.User && read.origin.live()
+		if !submittedTwice {
+			return ErrLoggedOut
+		}
+	}
+	if t.User != "" && !o.hasUser(t.User) { // without a name, any value may stand for the user
+		return nil
+	}
+	user, _ := t.userNames(read.chain)
+	revoked := user != "" && o.hasUser(user) && o.revokedIn(read.user.Value)
+	if revoked || read.epoch > o.tenantEpoch || o.loggedOutIn(read.origin) {
+		return ErrLoggedOut
+	}
+	return nil
+}
+
+// logsInAs reports whether t is a login for a session of user, which checkOrigin may let outlast a revocation.
+func (t *transition) logsInAs(user string) bool {
+	return t.User != "" || t.Unnamed && t.view.origin.hasUser(user)
+}
+
+// resumes reports whether the request has deleted its session only to log in again as the same user. Both steps
+// together count as a rotation: a logout in flight ends the new session, and a second such login succeeds.
+func (t *transition) resumes(old chain) bool {
+	o := t.view.origin
+	if len(old) == 0 || o.id != t.oldID() || !t.authenticates() || !o.hasUser(t.User) {
+		return false
+	}
+	own := old[0].Value
+	revoked := own.User != ""
+	return own.DeletedBy == o.request && !own.replaced() && !revoked
+}
+
+// nextOrigin returns the request's origin once t has resulted in saved. A detour through an anonymous session, or
+// another user's, does not make the request forget the user that it has read.
+func (t *transition) nextOrigin(saved *revision, request uint64) origin {
+	o := t.view.origin
+	switch {
+	case o.hasUser(""), o.hasUser(saved.User):
+		return originAt(saved, request)
+	case o.id == t.view.id && (t.inPlace || !t.authenticates()): // so the session was live, and goes on as saved
+		o.id = saved.key.ID
+		o.unbound = saved.Unbound
+	}
+	return o
+}
