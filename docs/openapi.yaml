@@ -74,6 +74,7 @@ paths:
           in: header
           description: The browser's cookie. With `user`, its session ends. Without, 409 if a login has replaced it.
           schema: { type: string }
+        - $ref: "#/components/parameters/Proof"
         - $ref: "#/components/parameters/IdempotencyKey"
         - $ref: "#/components/parameters/Confirm"
         - $ref: "#/components/parameters/Prefer"
@@ -113,6 +114,7 @@ paths:
         - $ref: "#/components/parameters/Consistency"
         - $ref: "#/components/parameters/Passive"
         - $ref: "#/components/parameters/After"
+        - $ref: "#/components/parameters/Proof"
         - { name: If-None-Match, in: header, schema: { type: string } }
       responses:
         "200":
@@ -294,6 +296,10 @@ paths:
                 type: object
                 properties:
                   more: { type: boolean, description: Whether to call again at once. }
+                  gone:
+                    type: array
+                    items: { type: string }
+                    description: Those of `sessions` that are missing, or have ended and cannot be claimed now.
                   claims:
                     type: array
                     items:
@@ -346,8 +352,11 @@ paths:
       operationId: deleteUserSessions
       security: [{ token: [write] }]
       summary: Revoke all of a user's sessions on all nodes
-      description: Costs one write regardless of the number of sessions. Later logins are unaffected.
+      description: |
+        Costs one write regardless of the number of sessions. Later logins are unaffected. Of the web requests that have
+        read one of the sessions, only the one whose proof comes with this call can log in as the user again.
       parameters:
+        - $ref: "#/components/parameters/Proof"
         - $ref: "#/components/parameters/Confirm"
         - $ref: "#/components/parameters/IdempotencyKey"
       responses:
@@ -367,6 +376,7 @@ paths:
         Blocks while another client holds the lock. The lock expires after `ttl` unless renewed. Other clients can still
         read and delete the session.
       parameters:
+        - $ref: "#/components/parameters/Passive"
         - $ref: "#/components/parameters/After"
         - $ref: "#/components/parameters/Proof"
       requestBody:
@@ -399,6 +409,7 @@ paths:
       security: [{ token: [write] }]
       summary: Renew a lock on any node
       parameters:
+        - $ref: "#/components/parameters/Passive"
         - $ref: "#/components/parameters/HeldLock"
       requestBody:
         content:
@@ -465,7 +476,8 @@ paths:
         Call this at every login to prevent session fixation, with the name in `user`. A login succeeds even if the old
         session has ended. It starts empty then, or if the session had a different user. The new secret is returned only
         in `Klatch-Set-Cookie`. For ten seconds, the old cookie can read the previous state, and can save with the
-        `Klatch-Proof` of a read that preceded the rotation.
+        `Klatch-Proof` of a read that preceded the rotation. A login that would undo another request's logout fails with
+        409 `session-logged-out`.
       parameters:
         - $ref: "#/components/parameters/IdempotencyKey"
         - $ref: "#/components/parameters/IfMatch"
@@ -1196,7 +1208,9 @@ components:
       name: Klatch-Session
       in: header
       required: true
-      description: The value of the browser's session cookie.
+      description: |
+        The value of the browser's session cookie. To name a session by its `weakSecret`, send that in the header
+        `Klatch-Weak-Session` instead.
       schema: { type: string }
     HeldLock:
       name: Klatch-Lock
@@ -1228,8 +1242,8 @@ components:
       schema: { type: string }
     Proof:
       description: |
-        Send it with the later writes of the same web request, so that they can succeed after a concurrent login. Absent
-        if the session is read-only.
+        Send it with the later calls of the same web request, also after deleting the session. They can then succeed
+        after a concurrent login, and cannot undo a concurrent logout.
       schema: { type: string }
     SetCookie:
       description: |
@@ -1400,14 +1414,25 @@ components:
           type: string
           maxLength: 256
           description: |
-            An empty name unbinds the user. A save needs `Klatch-Session`, and for any other name the proof from
-            this web request's create or rotate, or fails with 409 `rotation-required`. `.` and `..` are invalid.
+            An empty name unbinds the user. A save needs `Klatch-Session`, and for any other name `keepSecret` or the
+            proof from this web request's create or rotate, or fails with 409 `rotation-required`. `.` and `..` are
+            invalid.
+        keepSecret:
+          type: boolean
+          description: For a save with `user`. Accepts a secret from a cookie, at the risk of session fixation.
+        login:
+          type: boolean
+          description: For rotate without `user`. Applies the rules for a login, although the user is not named.
         label: { $ref: "#/components/schemas/Label" }
         remember: { $ref: "#/components/schemas/Remember" }
         secret:
           type: string
           pattern: "^[A-Za-z0-9_-]{22,128}$"
           description: For create and rotate. At least 128 fresh random bits, never taken from a cookie.
+        weakSecret:
+          type: string
+          pattern: "^[A-Za-z0-9_-]{22,128}$"
+          description: Like `secret`, for a guessable ID from a signed cookie. No `Klatch-Session` can name the session.
         listener: { type: string, pattern: "^[A-Za-z0-9_-]{1,64}$", description: Receives the session when it ends. }
         logoutOthers: { type: boolean, description: For rotate. Ends the user's other sessions and the grace period. }
     WithBinary:

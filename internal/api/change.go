@@ -162,7 +162,7 @@ func (c Call) apply(ch *change, s *sessiondb.Session) error {
 	if ch.Clear {
 		s.Replace(nil)
 	}
-	if err := patchDeleting(ch.Delete).mergeInto(s, deleteOnly, held); err != nil {
+	if err := patchDeleting(ch.Delete, ch.Merge).mergeInto(s, deleteOnly, held); err != nil {
 		return err
 	}
 	for name, text := range ch.Attributes {
@@ -228,23 +228,39 @@ func (p *memberPath) UnmarshalJSON(text []byte) error {
 	return nil
 }
 
-// patchDeleting returns a merge patch that has null at each path.
-func patchDeleting(paths []memberPath) attributes {
+// patchDeleting returns a merge patch that has null at each path. A member that merged sets again gets a placeholder
+// instead, so that it keeps its position in its object.
+func patchDeleting(paths []memberPath, merged attributes) attributes {
 	patch := attributes{}
 	for name, group := range groupPaths(slices.SortedFunc(slices.Values(paths), slices.Compare), 0) {
-		patch[name] = appendDeleting(nil, group, 1)
+		var nested jsonValue
+		if len(group[0]) > 1 && isObject(merged[name]) {
+			nested = parseValue(merged[name])
+		}
+		patch[name] = appendDeleting(nil, group, 1, nested)
 	}
 	return patch
 }
 
-// appendDeleting appends the part of that patch for sorted paths whose first depth names are the same.
-func appendDeleting(text []byte, paths []memberPath, depth int) []byte {
+// appendDeleting appends the part of that patch for sorted paths whose first depth names are the same. merged is the
+// value that is set at those names, if any.
+func appendDeleting(text []byte, paths []memberPath, depth int, merged jsonValue) []byte {
 	if len(paths[0]) == depth { // the shortest path includes the others
+		if merged.raw != "" {
+			return append(text, '0')
+		}
 		return append(text, "null"...)
+	}
+	members := map[string]jsonValue{}
+	byName := func(path memberPath, name string) int { return cmp.Compare(path[depth], name) }
+	for name, value := range merged.members {
+		if _, deleted := slices.BinarySearchFunc(paths, name.Str, byName); deleted {
+			members[name.Str] = value
+		}
 	}
 	text = append(text, '{')
 	for name, group := range groupPaths(paths, depth) {
-		text = appendDeleting(appendName(text, name), group, depth+1)
+		text = appendDeleting(appendName(text, name), group, depth+1, members[name])
 	}
 	return append(text, '}')
 }

@@ -38,6 +38,8 @@ func expectSame(t *testing.T, first, again testResponse) {
 		for _, name := range []string{"Date", "Content-Length"} {
 			header.Del(name)
 		}
+		access, _, _ := strings.Cut(header.Get(proofHeader), ".") // the rest identifies the request
+		header.Set(proofHeader, access)
 		return fmt.Sprint(a.status, header, a.text)
 	}
 	if of(first) != of(again) {

@@ -3,6 +3,8 @@ package api
 import (
 	"fmt"
 	"net/http"
+	"strconv"
+	"strings"
 	"time"
 
 	"klatch/internal/sessiondb"
@@ -24,6 +26,8 @@ func (c Call) claimEnded() error {
 	c.held = c.newReservation()
 	defer c.held.Release()
 	opts := sessiondb.ClaimOptions{Sessions: body.Sessions, HeadStart: time.Duration(body.HeadStart), Memory: c.held}
+	var gone []string
+	opts.Gone = func(id string) { gone = append(gone, strconv.Quote(id)) }
 	claims, more, err := c.tenant.Sessions.Listeners().Claim(c.Context(), c.Request.PathValue("name"), opts)
 	if err != nil {
 		return err
@@ -36,6 +40,9 @@ func (c Call) claimEnded() error {
 		text = fmt.Appendf(text, `{"receipt":"%s","session":`, claim.Receipt)
 		text = sessionBody{Session: claim.Session}.appendTo(text)
 		text[len(text)-1] = '}' // in place of the newline
+	}
+	if body.Sessions != nil {
+		text = fmt.Appendf(text, `],"gone":[%s`, strings.Join(gone, ","))
 	}
 	return c.writeEncoded(http.StatusOK, fmt.Appendf(text, `],"more":%t}`, more))
 }

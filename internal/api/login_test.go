@@ -19,7 +19,7 @@ func TestLoginAfterRevocationKeepsMembersAndListener(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
 		_, old := r.create(`{"user":"ann","listener":"shop","attributes":{"o":{"a":1,"b":2}}}`)
-		r.expect(204, "DELETE", "/v1/users/ann/sessions", "")
+		r.expect(204, "DELETE", "/v1/users/ann/sessions", "", old.echo(proofHeader))
 		got := r.expect(200, "POST", rotate, `{"user":"ann","delete":[["o","a"]],"merge":{"o":{"c":3}}}`,
 			old.issued(), old.echo(proofHeader))
 		r.expectAttributes(got.issued(), `{"o":{"b":2,"c":3}}`)
@@ -78,10 +78,10 @@ func TestRotateUnbindsUser(t *testing.T) {
 	r.expectAttributes(got.issued(), `{"n":1}`)
 }
 
-func TestBindingAnotherUserNotifiesListener(t *testing.T) {
+func TestLoginOfAnotherUserNotifiesListener(t *testing.T) {
 	r := newRig(t)
 	_, old := r.create(`{"user":"ann","listener":"shop"}`)
-	r.expect(200, "POST", save, `{"user":"bob"}`, old.issued(), old.echo(proofHeader))
+	r.expect(200, "POST", rotate, `{"user":"bob"}`, old.issued(), old.echo(proofHeader))
 	got := r.expect(200, "POST", "/v1/listeners/shop/claims", "").text
 	if gjson.Get(got, "claims.#.session.user").Raw != `["ann"]` {
 		t.Errorf("claimed %s, want the session of ann", got)

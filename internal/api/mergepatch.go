@@ -20,7 +20,7 @@ type mergeMode int
 const (
 	setAndDelete mergeMode = iota // RFC 7396: null removes a member, and any other value replaces it
 	setOnly                       // null is a value like any other
-	deleteOnly                    // null removes a member, and no object is created to hold it
+	deleteOnly                    // null removes a member, and no member or object is created
 	existingOnly                  // every member must already be an object, or the merge fails with ErrConflict
 )
 
@@ -110,7 +110,7 @@ func appendMerged(text []byte, target, patch jsonValue, at level) (_ []byte, err
 		switch {
 		case at.mode == existingOnly && m.patch.raw != "" && !m.old.isObject():
 			return nil, sessiondb.ErrConflict
-		case at.mode == deleteOnly && m.patch.isObject() && !m.old.isObject():
+		case at.mode == deleteOnly && (m.old.raw == "" || m.patch.isObject() && !m.old.isObject()):
 			m.patch = jsonValue{}
 		}
 		if m.patch.raw == "null" && at.mode != setOnly || m.patch.raw == "" && m.old.raw == "" {

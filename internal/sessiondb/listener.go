@@ -52,6 +52,9 @@ type Claim struct {
 type ClaimOptions struct {
 	// Sessions, unless nil, are the IDs of the only sessions to claim, if they have ended. At most 1,000.
 	Sessions []string
+	// Gone, if set, is called for each of Sessions that is missing, or has ended and is not available to the caller.
+	// The calls are not concurrent.
+	Gone func(id string)
 	// HeadStart leaves a session alone for this long after its end, so that a consumer that has it in memory can name
 	// it in Sessions first. At most 10 minutes.
 	HeadStart time.Duration
@@ -216,6 +219,7 @@ func (c *consumer) claimNamed(ctx context.Context) (more bool, err error) {
 		}
 		reads.Go(func() error {
 			err := c.listeners.inspect(ctx, id, record.Session, func(entry *storedRevision) error {
+				c.reportIfGone(id, entry.Value)
 				_, err := c.tryClaim(ctx, entry)
 				return err
 			})
@@ -228,12 +232,28 @@ func (c *consumer) claimNamed(ctx context.Context) (more bool, err error) {
 	return false, reads.Wait()
 }
 
+// reportIfGone calls opts.Gone if a session and its grace period are over, and there is nothing to claim.
+func (c *consumer) reportIfGone(id string, found *revision) {
+	rules := c.listeners.sessions.rules()
+	over := found == nil || found.End != nil && found.Expired(rules.now)
+	if c.opts.Gone != nil && over && !c.mayClaim(rules, found) {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.opts.Gone(id)
+	}
+}
+
+// mayClaim reports whether a record, which may be nil, is available to the consumer.
+func (c *consumer) mayClaim(rules commonRules, found *revision) bool {
+	return rules.awaits(found, c.listener) && !rules.now.Before(found.claimableAt(c.opts.HeadStart))
+}
+
 // tryClaim claims a session if it can be claimed and there is room for it. It returns the resulting record.
 func (c *consumer) tryClaim(ctx context.Context, entry *storedRevision) (*storedRevision, error) {
 	sessions := c.listeners.sessions
 	rules := sessions.rules()
 	found := entry.Value
-	if !rules.awaits(found, c.listener) || rules.now.Before(found.claimableAt(c.opts.HeadStart)) || !c.take(found) {
+	if !c.mayClaim(rules, found) || !c.take(found) {
 		return entry, nil
 	}
 	claimed, err := sessions.commit(ctx, Latest, rules.claim(entry), false)

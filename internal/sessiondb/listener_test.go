@@ -124,7 +124,7 @@ func TestListenerReceivesEachEndOnce(t *testing.T) {
 				n.succeed(m.LogoutAll(ctx))
 				time.Sleep(time.Second)
 			case 4: // a password change
-				n.revokeAll(0, "ann")
+				n.succeed(m.Users().RevokeAllFor(ctx, "ann", s.Proof()))
 				time.Sleep(time.Second)
 				n.succeed(m.Rotate(ctx, s, Login{User: "ann", LogoutOthers: true}))
 				expect("after the revocation", want)

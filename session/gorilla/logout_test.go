@@ -48,6 +48,39 @@ func TestSaveAfterDestroyStartsUnrelatedSession(t *testing.T) {
 	}
 }
 
+func TestNewIDDoesNotUndoLogout(t *testing.T) {
+	store := gorilla.New(klatchtest.Open(t).Sessions(), oldKey)
+	for _, test := range []struct{ loggedOut, destroys, clears, refused bool }{
+		{destroys: true},
+		{loggedOut: true, refused: true},
+		{loggedOut: true, destroys: true, refused: true},
+		{loggedOut: true, destroys: true, clears: true},
+	} {
+		r, w := request(t, save(t, store)), httptest.NewRecorder()
+		destroy := func(s *sessions.Session) {
+			s.Options.MaxAge = -1
+			if err := s.Save(r, w); err != nil {
+				t.Fatal(err)
+			}
+			*s.Options = *store.Options
+		}
+		slow, _ := store.New(r, cookieName)
+		if other, _ := store.New(r, cookieName); test.loggedOut {
+			destroy(other)
+		}
+		if test.destroys {
+			destroy(slow)
+		}
+		if test.clears {
+			clear(slow.Values)
+		}
+		slow.ID = ""
+		if err := slow.Save(r, w); errors.Is(err, session.ErrLoggedOut) != test.refused || err != nil && !test.refused {
+			t.Errorf("Save() = %v, want %+v", err, test)
+		}
+	}
+}
+
 // unconfirmed is a store whose writes are visible, but not confirmed as durable.
 type unconfirmed struct{ store.Store }
 

@@ -171,7 +171,7 @@ func (s *Store) Save(r *http.Request, w http.ResponseWriter, saved *sessions.Ses
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), saveTimeout)
 	defer cancel()
 	if saved.Options.MaxAge < 0 {
-		if err := s.destroy(ctx, tenant, r, saved); err != nil {
+		if err := s.destroy(ctx, tenant.DB, r, saved); err != nil {
 			return fmt.Errorf("deleting the session: %w", err)
 		}
 		setCookie(w, r, saved, "")
@@ -212,6 +212,13 @@ func (s *Store) open(ctx context.Context, tenant *sessionhttp.Binding, saved *se
 	switch known := s.views.get(saved); {
 	case known != nil && known.failed != nil:
 		return nil, known.failed
+	case known != nil && known.destroyed:
+		var draft sessiondb.Draft
+		if known.sharesValueWith(saved.Values) { // which may be the user, whom another request may have logged out
+			draft.Proof = known.session.Proof()
+		}
+		begun, err := tenant.DB.Start(draft)
+		return newView(tenant, begun), err
 	case known != nil:
 		return known, nil
 	case saved.ID == "":
@@ -234,19 +241,16 @@ func (s *Store) open(ctx context.Context, tenant *sessionhttp.Binding, saved *se
 // destroy deletes the session and those of all other cookies of its name. Otherwise another cookie would keep the user
 // logged in.
 func (s *Store) destroy(
-	ctx context.Context, tenant *sessionhttp.Binding, r *http.Request, saved *sessions.Session,
+	ctx context.Context, db *sessiondb.Manager, r *http.Request, saved *sessions.Session,
 ) (err error) {
-	db := tenant.DB
-	proof := ""
 	switch known := s.views.get(saved); {
 	case known != nil && known.failed != nil:
 		if !errors.Is(known.failed, store.ErrOverloaded) { // which does not affect the deletes below
 			return known.failed
 		}
 	case known != nil:
-		proof = known.session.Proof()
 		if view := known.session; view.Saved() {
-			_, err = db.DeleteWith(ctx, view.ID(), sessiondb.DeleteOptions{Proof: proof})
+			_, err = db.DeleteWith(ctx, view.ID(), sessiondb.DeleteOptions{Proof: view.Proof()})
 		}
 	case saved.ID != "":
 		_, err = db.Delete(ctx, saved.ID)
@@ -257,17 +261,11 @@ func (s *Store) destroy(
 			_, err = db.Delete(ctx, token.Secret.ID())
 		}
 	}
-	if err != nil {
-		return err
+	if err == nil {
+		saved.ID = ""
+		s.views.markDestroyed(saved)
 	}
-	// The handler still has the values. With the proof, saving them again cannot undo another request's logout.
-	next, err := db.Start(sessiondb.Draft{Proof: proof})
-	if err != nil {
-		return err
-	}
-	saved.ID = ""
-	s.views.put(saved, newView(tenant, next))
-	return nil
+	return err
 }
 
 // cookie returns the encoded cookie value, or "" if the session has ended or has a new secret. A request that overlaps

@@ -17,6 +17,8 @@ type view struct {
 	space   string            // of the session's tenant
 	seen    map[string][]byte // the encoded values that the handler has loaded or saved, by attribute name
 	failed  error             // the load error, if any
+
+	destroyed bool // by this request, whose next save starts a new session
 }
 
 func newView(tenant *sessionhttp.Binding, of *sessiondb.Session) *view {
@@ -39,5 +41,13 @@ func (v *views) put(of *sessions.Session, now *view) {
 	key := weak.Make(of)
 	if _, known := v.all.Swap(key, now); !known {
 		runtime.AddCleanup(of, func(key weak.Pointer[sessions.Session]) { v.all.Delete(key) }, key)
+	}
+}
+
+func (v *views) markDestroyed(of *sessions.Session) {
+	if known := v.get(of); known != nil && known.failed == nil {
+		known.destroyed = true
+	} else {
+		v.all.Delete(weak.Make(of))
 	}
 }

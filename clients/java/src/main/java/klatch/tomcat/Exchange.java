@@ -240,11 +240,11 @@ final class Exchange implements AsyncListener {
     /** Keeps a slow request's new route from replacing the cookie of a login that has overtaken it. */
     private boolean isStillCurrent(Key key) {
         try {
-            return System.nanoTime() - loadedAt < RECHECK_NANOS
-                    || manager.client
-                                    .send(new Call("GET /v1/session?passive", key.secret()))
-                                    .proof()
-                            != null;
+            if (System.nanoTime() - loadedAt < RECHECK_NANOS) {
+                return true;
+            }
+            Reply reply = manager.client.send(new Call("GET /v1/session?passive", key.secret()));
+            return !reply.orThrow().json().containsKey("replaced");
         } catch (KlatchException e) {
             return false; // the next request changes the route
         }
