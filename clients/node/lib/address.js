@@ -23,6 +23,7 @@ class Address {
   cause; // why it is not ready
   suspect = false;
   #verified = false;
+  #closed = false;
   #authorization;
   #ordinary;
   #waiters;
@@ -105,9 +106,11 @@ class Address {
       this.state = status === 200 ? "ready" : "not-ready";
       this.cause = textOf(body?.state) ?? `status ${status}`;
     } catch (error) {
-      this.#verified = false;
+      if (this.#closed) return; // that has ended the probe
       this.state = "unreachable";
       this.cause = error.message;
+      this.#fail({ distrust: true });
+      this.#waiters.abort(); // to them, a hung node looks like a lock that is still held
     }
     this.suspect = false;
   }
@@ -120,6 +123,7 @@ class Address {
   }
 
   close() {
+    this.#closed = true;
     for (const pool of [this.#ordinary, this.#waiters, this.#probes]) pool.close();
   }
 

@@ -84,6 +84,7 @@ class Call {
     if (problem.clusterWide) throw errorOf(problem);
     if (problem.code === "store-partial" && !this.#partial) {
       this.#partial = errorOf(problem); // another node may reach that server
+      for (const other of this.#cluster.addresses) if (other.id && other.id === address.id) this.#tried.add(other);
     } else if (problem.status === 423) {
       this.#tried.delete(address);
       await this.#prepareWait(problem, began);

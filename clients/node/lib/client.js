@@ -6,7 +6,7 @@ const { validateHeaderValue } = require("node:http");
 const { createSecureContext } = require("node:tls");
 const { Call } = require("./call.js");
 const { Cluster } = require("./cluster.js");
-const { KlatchError, checkOption } = require("./errors.js");
+const { KlatchError, checkOption, isFailure } = require("./errors.js");
 
 const LOCK_WAIT_MS = 13_000; // outlasts the lock of a holder that has died, which then costs a delay but no error
 const PARTIAL_MS = 60_000; // how long a partial outage of the store is assumed to last
@@ -52,7 +52,7 @@ class Client {
       this.#recordSuccess(write);
       return response;
     } catch (error) {
-      if (error.status >= 500 && error.code !== "session-locked") {
+      if (isFailure(error)) {
         if (write) this.#recordFailedWrite(call, began);
         this.#recordFailure(error);
       }

@@ -6,6 +6,7 @@ const { isIP } = require("node:net");
 const { Address, endpointOf, textOf } = require("./address.js");
 
 const ROUND_MS = 2_000;
+const MAX_LOST = 100;
 const STALE_MS = 10_000; // without any result, after which an outage is no longer assumed
 
 /** The addresses of a cluster. It resolves, probes and discovers them in the background. */
@@ -16,7 +17,7 @@ class Cluster {
   #learned = []; // targets, from the list of members
   #inFlight = new Set(); // the targets and addresses whose lookup or probe is running
   #checked = new WeakSet(); // those that have had one
-  #lost = new WeakSet(); // the addresses that were logged as no longer ready
+  #lost = []; // the IDs of the last nodes that were logged as no longer ready, which may leave the list and return
   #discoveryDue = false;
   #announced = false;
   #downSince = Infinity;
@@ -173,9 +174,9 @@ class Cluster {
   #logChange(address) {
     const { logger } = this.#settings;
     if (!address.ready) {
-      this.#lost.add(address);
+      this.#lost = [...this.#lost, address.id].slice(-MAX_LOST);
       logger.warn(`klatch: node ${address} is ${address.state.replace("-", " ")}: ${address.cause}`);
-    } else if (this.#lost.has(address) || !address.learned) {
+    } else if (this.#lost.includes(address.id) || !address.learned) {
       logger.info(`klatch: node ${address} is ready`);
     }
   }

@@ -30,8 +30,13 @@ function errorOf(problem) {
   return new KlatchError([423, 429, 503].includes(status) ? 503 : 500, code, detail, problem);
 }
 
+/** Reports whether an error is about the cluster or the settings, and not about one session. The client logs those. */
+function isFailure({ code, problem }) {
+  return code === "unavailable" || [401, 403, 421, 429, 503, 507].includes(problem?.status);
+}
+
 function checkOption(valid, message) {
   if (!valid) throw new TypeError(`klatch: ${message}`);
 }
 
-module.exports = { KlatchError, checkOption, errorOf, problemOf };
+module.exports = { KlatchError, checkOption, errorOf, isFailure, problemOf };

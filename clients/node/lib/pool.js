@@ -57,11 +57,16 @@ class Pool {
     for (const connection of this.#idle.splice(0)) connection.close();
   }
 
+  /** Fails the requests in flight. */
+  abort() {
+    for (const connection of this.#busy) connection.close();
+  }
+
   /** Stops keeping connections. Requests in flight finish, unless they run in the background. */
   close() {
     this.#closed = true;
     this.closeIdle();
-    if (this.#options.background) for (const connection of this.#busy) connection.close();
+    if (this.#options.background) this.abort();
   }
 
   #release(connection, reusable) {
@@ -115,7 +120,7 @@ class Connection {
   }
 
   close() {
-    this.#client.destroy(() => {});
+    this.#client.destroy(new Error("the connection was closed"), () => {});
     this.#socket?.destroy(); // undici would wait for the handshake
   }
 }

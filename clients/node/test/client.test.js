@@ -85,7 +85,7 @@ test("a refusal is retried only if that can help, and keeps the connection", asy
     const { status } = await save().catch((error) => error);
     assert.deepEqual([status, attempts], want);
   }
-  assert.deepEqual([sockets(nodes[1].calls), client.inPartialOutage], [1, true]);
+  assert.deepEqual([sockets(nodes[1].calls), client.inPartialOutage, client.health().failures], [1, true, 5]);
 });
 
 test("a failure closes the idle connections, so that a balancer picks again", async (t) => {
@@ -177,6 +177,38 @@ test("a call waits for a lock only after 423, and survives the loss of its node"
   node.script = [locked, after(16_000, reset), locked, ok];
   await rig.lock();
   assert.equal(rig.client.health().failures, 0);
+});
+
+test("a waiter leaves a node that a probe finds unreachable", async (t) => {
+  const [a, b] = [await fakeNode(t, "a"), await fakeNode(t, "b", { script: [locked, hang] })];
+  const { lock, round } = await connect(t, [a, b]);
+  const waiter = lock({ wait: 3_600_000 });
+  await until(() => b.calls.length === 2);
+  b.probe = reset;
+  await Promise.all([round(), waiter]);
+});
+
+test("store-partial is not retried on another address of the same node", async (t) => {
+  const script = [problem(503, "store-partial")];
+  const { save } = await connect(t, [
+    await fakeNode(t, "b", { script }),
+    await fakeNode(t, "b", { script }),
+    await fakeNode(t, "a"),
+  ]);
+  await save();
+});
+
+test("the return of a member is logged although it has left the list", async (t) => {
+  const [a, b] = [await fakeNode(t, "a"), await fakeNode(t, "b")];
+  a.members = [b.member];
+  const { round, log } = await connect(t, [a]);
+  for ([a.members, b.probe] of [
+    [[b.member], reset],
+    [[], reset],
+    [[b.member], b.probe],
+  ])
+    await round();
+  assert.equal(log.at(-1), `klatch: node b (${b.member.address}) is ready`);
 });
 
 test("900 simultaneous calls share 64 connections", async (t) => {

@@ -137,9 +137,10 @@ class Address:
                 self.members()
                 self._verified = True
         except OSError as error:
-            self._verified = False
+            self._fail(distrust=True)
             self.cause = str(error)
             self.state = "unreachable"
+            self._waiters.abort()  # to them, a hung node looks like a lock that is still held
         else:
             self.id = _text(fields, "id")
             self.name = _text(fields, "node")

@@ -57,6 +57,7 @@ class Call:
         self.began = time.monotonic()
         self.retries = 0
         self.timed_out = False
+        self.status = 0  # of the last error response
         self._cluster = cluster
         self._operation = operation
         self._may_retry = may_retry
@@ -115,12 +116,14 @@ class Call:
         if response.status < 300:
             return response
 
+        self.status = response.status
         problem = Problem.of(response)
         self._cause = f"{address}: {problem.detail}"
         if problem.cluster_wide:
             raise problem.error()
         if problem.name == "store-partial" and not self._partial:
             self._partial = problem.error()  # another node may reach that server
+            self._tried.update(other for other in self._cluster.addresses if other.id and other.id == address.id)
         elif problem.status == 423:
             self._tried.remove(address)
             self._prepare_wait(problem, began)

@@ -19,6 +19,8 @@ LOCK_WAIT = 13.0  # outlasts the lock of a holder that has died, which then cost
 PARTIAL_MEMORY = 60.0  # a partial outage of the store is assumed to last this long
 RECOVERY_TIME = 10.0  # without a failure, after which a success is logged
 
+_FAILURES = (401, 403, 421, 429, 503, 507)  # about the cluster or the settings, and not about one session
+
 
 class Client:
     """A thread-safe client. Its owner starts and closes its cluster."""
@@ -69,7 +71,7 @@ class Client:
         try:
             response = call.run()
         except KlatchError as error:
-            if error.status >= 500 and error.name != "session-locked":
+            if error.name == "unavailable" or call.status in _FAILURES:
                 self._record_failure(call, write, error)
             raise
         finally:

@@ -17,6 +17,7 @@ from .address import Address, Target, is_ip
 from .pool import MAX_IDLE_TIME
 
 ROUND_INTERVAL = 2.0
+MAX_LOST = 100
 STALE_AFTER = 10.0  # without any result for this long, an outage is no longer assumed
 
 logger = logging.getLogger("klatch")
@@ -45,7 +46,7 @@ class Cluster:
         self._in_flight: set[Target | Address] = set()  # whose lookup or probe is running
         self._finished = threading.Condition(self._lock)
         self._checked: weakref.WeakSet[Target | Address] = weakref.WeakSet()  # those that have had one
-        self._lost: weakref.WeakSet[Address] = weakref.WeakSet()  # those that were logged as no longer ready
+        self._lost: list[str] = []  # the IDs of the last nodes that were logged as no longer ready
         self._discovery_due = settings.discovery
         self._announced = False
         self._down_since = math.inf
@@ -179,9 +180,10 @@ class Cluster:
 
     def _log_change(self, address: Address) -> None:
         if address.state != "ready":
-            self._lost.add(address)
+            with self._lock:
+                self._lost = [*self._lost, address.id][-MAX_LOST:]
             logger.warning("klatch: node %s is %s: %s", str(address), address.state.replace("-", " "), address.cause)
-        elif address in self._lost or not address.learned:
+        elif address.id in self._lost or not address.learned:
             logger.info("klatch: node %s is ready", str(address))
 
     # The remaining methods need the lock.

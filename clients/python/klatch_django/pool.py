@@ -1,5 +1,6 @@
 """Bounded sets of connections, with one deadline for a whole request."""
 
+import contextlib
 import functools
 import http.client
 import io
@@ -46,6 +47,7 @@ class Pool:
         self._slots = threading.Semaphore(size)
         self._lock = threading.Lock()
         self._idle: dict[HTTPConnection, float] = {}  # with the time of their last use, the most recent last
+        self._busy: set[HTTPConnection] = set()
         self._closed = False
 
     @property
@@ -65,6 +67,7 @@ class Pool:
         try:
             with self._lock:
                 connection = self._idle.popitem()[0] if self._idle else self._connect()
+                self._busy.add(connection)
             response = self._exchange(connection, request, deadline)
             reusable = keep(response)
             return response
@@ -90,6 +93,13 @@ class Pool:
         for connection in old:
             connection.close()
 
+    def abort(self) -> None:
+        """Fail the requests in flight."""
+        with self._lock:
+            for sock in filter(None, [connection.sock for connection in self._busy]):
+                with contextlib.suppress(OSError):  # it is closed already
+                    socket.socket.shutdown(sock, socket.SHUT_RDWR)  # SSLSocket's own would first turn encryption off
+
     def close(self) -> None:
         """Stop keeping connections. Requests in flight finish."""
         self._closed = True
@@ -97,6 +107,7 @@ class Pool:
 
     def _put_back(self, connection: HTTPConnection, reusable: bool) -> None:
         with self._lock:
+            self._busy.discard(connection)
             if reusable and not self._closed:
                 self._idle[connection] = time.monotonic()
                 return

@@ -126,7 +126,7 @@ class CallTests(FakeClusterCase):
             except KlatchError as error:
                 status = error.status
             self.assertEqual((status, 6 - len(a.script)), want)
-        self.assertEqual(b.connections, 1)
+        self.assertEqual((b.connections, self.klatch.health()["failures"]), (1, 5))
 
     def test_failure_closes_the_idle_connections(self):
         node = self.node("a", lambda request: self.read() and ok(request), ok, unavailable, ok)
@@ -212,6 +212,22 @@ class CallTests(FakeClusterCase):
         node.script = [locked, after(16, reset), locked, ok]
         self.lock()
         self.assertEqual(self.klatch.health()["failures"], 0)
+
+    def test_waiter_leaves_a_node_that_a_probe_finds_unreachable(self):
+        def fail_probe(request):
+            b.probe = reset
+            self.round()
+            ok(request)  # too late
+
+        a, b = self.node("a"), self.node("b", locked, fail_probe)
+        self.connect(a, b)
+        self.lock()
+        self.assertEqual(len(a.calls), 1)
+
+    def test_store_partial_is_not_retried_on_another_address_of_the_same_node(self):
+        partial = problem(503, "store-partial")
+        self.connect(self.node("b", partial), self.node("b", partial), self.node("a"))
+        self.save()
 
     @mock.patch("klatch_django.address.MAX_CONNECTIONS", 2)
     def test_connections_are_bounded_and_waiters_have_their_own(self):
@@ -343,6 +359,17 @@ class ClusterTests(FakeClusterCase):
             "klatch: calls succeed again",
         ]
         self.assertEqual([record.message.replace(f" ({node.address})", "") for record in log.records], want)
+
+    def test_return_of_a_member_is_logged_although_it_has_left_the_list(self):
+        a, b = map(self.node, "ab")
+        a.members = [b.member]
+        self.connect(a)
+        with self.assertLogs("klatch") as log:
+            for members, probe in (([b.member], reset), ([], reset), ([b.member], b.probe)):
+                a.members = members
+                b.probe = probe
+                self.round()
+        self.assertEqual(log.records[-1].message, f"klatch: node b ({b.address}) is ready")
 
     def test_script_ignores_proxies_and_exits_although_a_probe_hangs(self):
         node = self.node("a")
