@@ -24,7 +24,7 @@ final class Attempts {
     private long deadline;
     private long lockWaitLeft;
     private long backoff = MIN_BACKOFF_NANOS;
-    private int count;
+    private boolean failed;
     private boolean foundLocked;
     private String lastFailure = "No name in nodes has been resolved";
 
@@ -87,14 +87,20 @@ final class Attempts {
     /** Returns the address's reply, or null if the call should be retried. */
     private Reply attempt(Address address) {
         tried.add(address);
-        count++;
-        if (count > 1) {
+        if (failed) {
             client.retries.increment();
         }
+        failed = true;
         try {
             Reply reply = send(address);
-            while (reply.status() == 423 && lockWaitLeft > 0 && !isCancelled()) {
-                reply = waitForLock(address);
+            if (reply.status() == 423 && lockWaitLeft > 0) {
+                reply = waitForLock(address, reply);
+            }
+            if (reply.status() == 423 && lockWaitLeft > 0) {
+                lastFailure = reply.describe();
+                failed = false;
+                tried.clear();
+                return null;
             }
             if (reply.isDenied() && address.endpoint.isLearned()) {
                 throw new IOException(reply.describe());
@@ -126,7 +132,7 @@ final class Attempts {
     }
 
     /** Repeats a request that has found the session locked. The wait does not count against the timeout. */
-    private Reply waitForLock(Address address) throws IOException {
+    private Reply waitForLock(Address address, Reply locked) throws IOException {
         if (!foundLocked) {
             foundLocked = true;
             deadline += LOCK_WAIT_NANOS;
@@ -135,15 +141,12 @@ final class Attempts {
         long wait = Math.min(lockWaitLeft, deadline - start);
         var request = call.request(address.endpoint, client.authorization, wait);
         Reply reply = address.waiting.trySend(request, start + wait + ATTEMPT_NANOS);
-        if (reply == null) {
-            sleep(wait);
-            lockWaitLeft -= System.nanoTime() - start;
-            return send(address);
+        if (reply != null && reply.status() != 423) {
+            return reply;
         }
-        if (reply.status() == 423) {
-            lockWaitLeft = 0;
-        }
-        return reply;
+        sleep(start + wait - System.nanoTime()); // time is left if no connection was free, or the node is stopping
+        lockWaitLeft = start + wait - System.nanoTime();
+        return locked;
     }
 
     private long attemptDeadline() {

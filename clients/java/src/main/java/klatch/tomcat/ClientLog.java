@@ -3,9 +3,9 @@ package klatch.tomcat;
 import java.net.UnknownHostException;
 import java.util.ArrayList;
 import java.util.HashMap;
+import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
-import java.util.WeakHashMap;
 import java.util.concurrent.TimeUnit;
 import klatch.tomcat.Address.Readiness;
 import org.apache.juli.logging.Log;
@@ -13,12 +13,15 @@ import org.apache.juli.logging.Log;
 /** Logs changes instead of requests. It is thread-safe. */
 final class ClientLog {
     private static final long RECOVERY_NANOS = TimeUnit.SECONDS.toNanos(10);
+    private static final int MAX_NODES = 10_000;
 
     private final Log log;
     private final Addresses addresses;
     private final List<Endpoint> configured;
     private final Map<Endpoint, String> lookupFailures = new HashMap<>();
-    private final Map<Address, Boolean> wasReady = new WeakHashMap<>();
+    /** By member ID or configured address, because a failed member leaves the list, and may return elsewhere. */
+    private final Map<Object, Boolean> wasReady = new LinkedHashMap<>(16, 0.75f, true);
+
     private boolean started;
     private volatile boolean failing;
     private long lastFailure;
@@ -37,12 +40,19 @@ final class ClientLog {
     }
 
     synchronized void probed(Address address) {
-        boolean ready = address.isReady();
-        boolean neverUsed = address.endpoint.isLearned() && !ready && !wasReady.containsKey(address);
+        // A member's name may have several addresses, of which it listens on one.
+        boolean ready = address.endpoint.isLearned()
+                ? addresses.of(address.endpoint).stream().anyMatch(Address::isReady)
+                : address.isReady();
+        Object node = address.endpoint.isLearned() ? address.endpoint.memberId : address.socketAddress;
+        boolean neverUsed = address.endpoint.isLearned() && !ready && !wasReady.containsKey(node);
         if (neverUsed || !addresses.all().contains(address)) {
             return;
         }
-        boolean changed = Boolean.valueOf(!ready).equals(wasReady.put(address, ready));
+        boolean changed = Boolean.valueOf(!ready).equals(wasReady.put(node, ready));
+        if (wasReady.size() > MAX_NODES) {
+            wasReady.remove(wasReady.keySet().iterator().next());
+        }
         if (!started) {
             logStart();
         } else if (changed && ready) {
@@ -86,7 +96,7 @@ final class ClientLog {
         lastFailure = System.nanoTime();
         if (!failing) {
             failing = true;
-            log.warn("klatch: calls are failing. " + cause);
+            log.warn("klatch: calls are failing: " + cause);
         }
     }
 

@@ -30,6 +30,9 @@ final class Endpoint {
 
     /** Parses a configured URL, or throws IllegalArgumentException. */
     Endpoint(String url, Supplier<SSLSocketFactory> trust) {
+        if (url.contains("@")) {
+            throw new IllegalArgumentException("nodes: a URL must not have a user or a password; use token");
+        }
         Matcher parts = URL.matcher(url);
         if (!parts.matches()) {
             throw new IllegalArgumentException("nodes: \"" + url + "\" is not a URL like http://127.0.0.1:7070");

@@ -32,6 +32,7 @@ final class Monitor {
 
     /** Starts one round, without blocking. */
     void refresh() {
+        client.outage.probed(System.nanoTime(), client.addresses::anyReady); // a lookup may never return
         for (Address address : client.addresses.all()) {
             address.closeIdle(IDLE_NANOS);
             startProbe(address);
@@ -45,11 +46,9 @@ final class Monitor {
     }
 
     private void lookUp(Endpoint endpoint) {
-        long began = System.nanoTime();
         try {
             client.addresses.resolved(endpoint, List.of(resolver.resolve(endpoint.host)));
         } catch (UnknownHostException e) {
-            client.outage.probed(began, client.addresses::anyReady);
             client.log.lookupFailed(endpoint, e);
         }
         for (Address address : client.addresses.of(endpoint)) {

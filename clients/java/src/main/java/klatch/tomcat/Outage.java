@@ -27,7 +27,7 @@ final class Outage {
         lastWriteSuccess = lastResult;
     }
 
-    /** Notes the end of a probe, or of a failed lookup. */
+    /** Notes the end of a probe, or the start of a round. */
     synchronized void probed(long began, BooleanSupplier anyReady) {
         long now = clock.getAsLong();
         if (now - lastResult >= STALE_NANOS) {

@@ -162,11 +162,11 @@ class ClientTest extends FakeCluster {
     @Test
     void saveWaitsOnlyAfterFindingTheSessionLocked() throws Exception {
         FakeNode node = node("a");
-        node.handler = request -> LOCKED;
+        node.handler = request -> node.calls.size() < 3 ? LOCKED : OK; // a stopping node ends a wait early
         connect(node);
-        assertEquals(423, client.send(save()).status());
+        assertEquals(200, client.send(save()).status());
         assertEquals(
-                List.of("/v1/session/save?wait=0s", "/v1/session/save?wait=13000ms"),
+                List.of("/v1/session/save?wait=0s", "/v1/session/save?wait=13000ms", "/v1/session/save?wait=0s"),
                 node.calls.stream().map(FakeNode.Request::target).toList());
     }
 
@@ -228,6 +228,12 @@ class ClientTest extends FakeCluster {
         client.close();
         assertThrows(ExecutionException.class, waiter::get);
         await(() -> own.stream().noneMatch(Thread::isAlive));
+    }
+
+    @Test
+    void errorDoesNotQuoteAPassword() {
+        var e = assertThrows(IllegalArgumentException.class, () -> start("http://ann:secret@web1"));
+        assertFalse(e.getMessage().contains("secret"), e.getMessage());
     }
 
     @Test

@@ -120,6 +120,32 @@ class DiscoveryTest extends FakeCluster {
     }
 
     @Test
+    void firstLookupThatHangsIsAnOutage() throws Exception {
+        var slow = new CompletableFuture<InetAddress[]>();
+        resolver = host -> slow.join();
+        settings.timeoutSeconds = 1;
+        start("http://slow.test");
+        await(client.outage::isTotal);
+        slow.complete(new InetAddress[0]);
+    }
+
+    @Test
+    void logsTheReturnOfAMemberThatHadLeftTheList() throws Exception {
+        FakeNode seed = node("a");
+        FakeNode member = node("b");
+        connect(seed);
+        seed.members = List.of(member.member());
+        awaitProbes(member);
+        member.probeStatus = 503;
+        await(() -> log.size() == 2);
+        seed.members = List.of();
+        await(() -> client.getNodes().size() == 1);
+        member.probeStatus = 200;
+        seed.members = List.of(member.member());
+        await(() -> log.size() == 3);
+    }
+
+    @Test
     void prefersThisHostWhileItIsHealthy() {
         var endpoint = new Endpoint("http://klatch.test", null);
         var sidecar = new Address(endpoint, new InetSocketAddress("127.0.0.1", 1), null);
