@@ -132,6 +132,7 @@ func (c *requestState) discard(err error) {
 	case c.session == nil:
 	case !c.session.Discard():
 		c.session = nil
+	case errors.Is(err, ErrLoggedOut) && !c.db.Rotated(c.context(), c.session): // that was an earlier session
 	case errors.Is(err, ErrGone):
 		c.session.Hide()
 	}

@@ -59,6 +59,10 @@ func TestRareScenariosAgreeWithTheModel(t *testing.T) {
 			start(2, clientAPI), do(2, rotate),
 			{op: bind, request: 2, user: "bob"}, {op: bind, request: 2, user: "ann"},
 		}},
+		"a refused login keeps the session that the request has started": {1, []step{
+			start(2, middleware), start(3, middleware), do(3, load), revokeAll,
+			do(3, logout), write(3, save, set("b")), logIn(3, nothing), do(3, respond),
+		}},
 		"a login clears a revoked session": {1, []step{
 			start(2, middleware), revokeAll, logIn(2, change{clear: true}),
 		}},
