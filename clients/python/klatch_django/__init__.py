@@ -2,7 +2,20 @@
 
 from .client import KlatchError
 from .conf import health
+from .database import import_sessions
 from .middleware import SessionMiddleware
-from .store import SessionStore, logout_everywhere
+from .store import SessionStore
+from .users import UserSession, end_session, logout_everywhere, logout_others, sessions_of
 
-__all__ = ["KlatchError", "SessionMiddleware", "SessionStore", "health", "logout_everywhere"]
+__all__ = [
+    "KlatchError",
+    "SessionMiddleware",
+    "SessionStore",
+    "UserSession",
+    "end_session",
+    "health",
+    "import_sessions",
+    "logout_everywhere",
+    "logout_others",
+    "sessions_of",
+]

@@ -51,6 +51,12 @@ def get_options() -> dict[str, Any]:
     return options
 
 
+def user_of(data: dict[str, Any]) -> str:
+    """Return the name of the user who is logged in to a session, or an empty string."""
+    name = get_options()["USER"](data)
+    return "" if name is None else str(name)
+
+
 def get_client() -> Client:
     """Return the client of this process. A forked worker gets its own, so that it shares no connection."""
     pid = os.getpid()

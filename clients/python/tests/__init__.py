@@ -11,6 +11,7 @@ from pathlib import Path
 
 import django
 from django.conf import settings
+from django.core.management import call_command
 
 
 def start_node(*flags):
@@ -31,16 +32,25 @@ def start_node(*flags):
     raise RuntimeError(f"the node has exited: {log}")
 
 
+SEQUENCES = int(os.environ.get("SEQUENCES") or 30)  # the size of the generated tests
 NODE = start_node()
 
 settings.configure(
     SECRET_KEY="only for tests",
     ALLOWED_HOSTS=["*"],
     ROOT_URLCONF="tests.browser",
-    INSTALLED_APPS=["django.contrib.auth", "django.contrib.contenttypes", "django.contrib.sessions", "sessions_tests"],
+    INSTALLED_APPS=[
+        "django.contrib.auth",
+        "django.contrib.contenttypes",
+        "django.contrib.sessions",
+        "klatch_django",
+        "sessions_tests",
+    ],
+    DATABASES={"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": ":memory:"}},
     MIDDLEWARE=["klatch_django.SessionMiddleware"],
     SESSION_ENGINE="klatch_django",
     KLATCH={"NODES": [NODE], "LOCK_PATHS": ["/locked"]},
 )
 django.setup()
+call_command("migrate", verbosity=0)
 logging.getLogger("klatch").addHandler(logging.NullHandler())

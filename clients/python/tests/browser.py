@@ -11,13 +11,23 @@ from django.urls import re_path
 
 from klatch_django import client
 
-auth.user_logged_in.disconnect(dispatch_uid="update_last_login")  # there is no table of users
+auth.user_logged_in.disconnect(dispatch_uid="update_last_login")  # most tests do not save their users
 
 
 def run_steps(request):
     for step in request.META["steps"]:
         step(request)
     return HttpResponse()
+
+
+def handler400(request, exception):
+    return HttpResponse("our page for 400", status=400)
+
+
+def handler500(request):
+    if request.path == "/personal":
+        load(request)
+    return HttpResponse("our page for 500", status=500)
 
 
 urlpatterns = [re_path("", run_steps)]
@@ -42,7 +52,7 @@ class Browser(Client):
         return {key: value for key, value in session.items() if not key.startswith("_")}
 
     def state(self):
-        return self.visit(load).wsgi_request.session.remote.state
+        return self.visit(load).wsgi_request.session.remote.state or {}
 
     def copy(self):
         other = Browser()

@@ -400,7 +400,7 @@ class RealNodeTests(SimpleTestCase):
             browser = Browser(a=1)
             browser.visit(put(b=2), path="/locked")
             browser.visit(login(1), path="/locked")
-        self.assertEqual((len(lost), browser.read()), (3, {"a": 1, "b": 2}))
+        self.assertEqual((len(lost), browser.read()), (4, {"a": 1, "b": 2}))
 
     def test_forked_process_has_its_own_client(self):
         browser = Browser(a=1)

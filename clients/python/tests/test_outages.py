@@ -6,7 +6,7 @@ from unittest import mock
 from django.contrib.auth import logout
 from django.test import SimpleTestCase
 
-from klatch_django import KlatchError
+from klatch_django import KlatchError, SessionStore
 from klatch_django.client import Client
 
 from .browser import Browser, call, load, login, put
@@ -54,3 +54,24 @@ class OutageTests(SimpleTestCase):
         thief = browser.copy()
         browser.visit(fail_to_load, call("flush"))
         self.assertEqual((browser.key, thief.read()), ("", {}))
+
+    def test_errors_use_the_pages_of_the_site(self):
+        browser = Browser(a=1)
+        with outage():
+            for step, path in ((load, "/"), (call("clear"), "/"), (load, "/locked")):
+                response = browser.visit(step, path=path, want=503)
+                self.assertEqual((response.text, response["Retry-After"]), ("our page for 500", "1"))
+        response = browser.visit(load, browser.meanwhile(login(1), put(a=2)), put(a=3), want=409)
+        self.assertEqual(response.text, "our page for 400")
+
+    def test_error_page_that_needs_the_session_makes_no_second_call(self):
+        browser = Browser(a=1)
+        with outage() as calls:
+            self.assertIn("Server Error", browser.visit(load, path="/personal", want=503).text)
+        self.assertEqual(calls.call_count, 1)
+
+    def test_socket_outlasts_an_outage(self):
+        session = SessionStore(Browser(a=1).key)
+        with outage(), self.assertRaises(KlatchError):
+            session.get("a")
+        self.assertEqual(session.get("a"), 1)

@@ -1,17 +1,19 @@
 import asyncio
 import contextlib
-import pickle
+import itertools
 import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
 from datetime import timedelta
 from unittest import mock
 
 from django.contrib.auth import alogin, logout
 from django.contrib.auth.models import User
+from django.contrib.sessions.backends.base import UpdateError
 from django.http import HttpResponse
 from django.test import AsyncRequestFactory, SimpleTestCase, override_settings
 
-from klatch_django import KlatchError, SessionMiddleware, logout_everywhere
+from klatch_django import KlatchError, SessionMiddleware, SessionStore, logout_everywhere, store
 from klatch_django.conf import get_client
 from klatch_django.remote import RemoteSession
 
@@ -19,13 +21,9 @@ from . import NODE, start_node
 from .browser import Browser, call, load, login, put, recorded_calls
 
 
-class Pickle:
-    dumps = staticmethod(pickle.dumps)
-    loads = staticmethod(pickle.loads)
-
-
 def append(request):
     request.session["list"].append(1)
+    request.session.modified = True
 
 
 def copy_back(request):
@@ -43,12 +41,11 @@ class SavingTests(SimpleTestCase):
         browser = Browser(list=[1.0], object={"b": None, "a": 1})
         browser.visit(login(1))
         version = browser.state()["version"]
-        for every in (False, True):
-            with self.settings(SESSION_SAVE_EVERY_REQUEST=every), recorded_calls() as calls:
-                response = browser.visit(load)
-            [(route, headers, _)] = calls
-            self.assertEqual((route, headers["Klatch-After"]), ("GET /v1/session", version))
-            self.assertEqual((response.cookies, response["Vary"]), ({}, "Cookie"))
+        with recorded_calls() as calls:
+            response = browser.visit(load)
+        [(route, headers, _)] = calls
+        self.assertEqual((route, headers["Klatch-After"]), ("GET /v1/session?passive", version))
+        self.assertEqual((response.cookies, response["Vary"]), ({}, "Cookie"))
 
     def test_visitor_without_a_session_costs_no_call(self):
         with recorded_calls() as calls:
@@ -78,21 +75,46 @@ class SavingTests(SimpleTestCase):
         for value in (None, 2**80, 1.0, "é\ud800\0<", {"b": None, "a": {}}, {"$base64": "?"}, "x" * 300_000):
             self.assertEqual(repr(Browser(ü=value).read()), repr({"ü": value}))
 
-    def test_unserializable_change_in_place_fails_only_where_django_would_save(self):
-        def decorate(request):
-            request.session["cart"]["product"] = object()
+    def test_change_in_place_is_saved_only_when_django_would(self):
+        def discount(request):
+            request.session["cart"]["price"] *= 0.5
 
-        browser = Browser(cart={}, list=[])
-        with self.assertLogs("klatch"):
-            browser.visit(decorate, append)
-        for step in (put(a=1), call("save")):
-            with self.assertRaises(TypeError):
-                browser.visit(decorate, step)
-        self.assertEqual(browser.read(), {"cart": {}, "list": [1]})
+        browser = Browser(cart={"price": 100})
+        browser.visit(discount)
+        browser.visit(lambda request: request.session["cart"].update(product=object()))
+        self.assertEqual(browser.read(), {"cart": {"price": 100}})
+        browser.visit(discount, put(a=1))
+        self.assertEqual(browser.read(), {"cart": {"price": 50}, "a": 1})
+
+    def test_concurrent_writes_to_different_keys_are_kept(self):
+        def write(key):
+            browser.copy().visit(load, lambda request: loaded.wait(60), put(**{key: 1}))
+
+        browser = Browser(k0=0)
+        keys = [f"k{i}" for i in range(20)]
+        loaded = threading.Barrier(len(keys))
+        with ThreadPoolExecutor(len(keys)) as pool:
+            list(pool.map(write, keys))
+        self.assertEqual(browser.read(), dict.fromkeys(keys, 1))
+
+    def test_save_without_a_version_cookie_is_confirmed(self):
+        browser = Browser(a=1)
+        with recorded_calls() as calls:
+            browser.visit(put(a=2), call("save"))
+        self.assertEqual(
+            [route for route, _, _ in calls[1:]], ["POST /v1/session/save?confirm", "POST /v1/session/save"]
+        )
+
+    def test_application_may_choose_any_key(self):
+        session = SessionStore("short:key")
+        session.save(must_create=True)
+        session["a"] = 1
+        session.save()
+        self.assertEqual(SessionStore("short:key").load(), {"a": 1})
 
     def test_custom_serializer(self):
         browser = Browser(unsigned="x")
-        with self.settings(SESSION_SERIALIZER=f"{__name__}.Pickle"), self.assertLogs("klatch"):
+        with self.settings(SESSION_SERIALIZER="tests.operations.Pickle"), self.assertLogs("django.security"):
             browser.visit(put(list=[{2}]))
             browser.visit(append)
             self.assertEqual(browser.read(), {"list": [{2}, 1]})
@@ -105,11 +127,12 @@ class SavingTests(SimpleTestCase):
     def test_failed_view_saves_nothing(self):
         browser = Browser(a=1)
         with self.assertRaises(ZeroDivisionError):
-            browser.visit(put(a=2), login(1), crash)
+            browser.visit(put(a=2), crash)
         self.assertEqual(browser.read(), {"a": 1})
 
     def test_oversized_session_is_an_error(self):
-        Browser(a=1).visit(put(a="x" * 1_100_000), want=500)
+        with self.assertRaisesMessage(KlatchError, "too-large"):
+            Browser(a=1).visit(put(a="x" * 1_100_000))
 
     def test_key_from_a_cookie_is_never_adopted(self):
         for forged in ("a" * 32, "too-short", "a" * 32 + "\r\nX: y", "é" * 32):
@@ -127,35 +150,86 @@ class SavingTests(SimpleTestCase):
         browser = Browser(a=1)
         for expiry, idle, max_age in ((900, 900, 900), (0, 1209600, ""), (None, 1209600, 1209600)):
             browser.visit(call("set_expiry", timedelta(hours=5, minutes=30)))
-            self.assertRegex(browser.state()["absolute"], "^5h")
+            self.assertRegex(browser.state()["idle"], "^5h")
             browser.visit(call("set_expiry", expiry))
             state = browser.state()
             self.assertEqual((state["idleSeconds"], state["absolute"]), (idle, "never"))
             self.assertEqual(browser.cookies["sessionid"]["max-age"], max_age)
 
-    @override_settings(SESSION_SAVE_EVERY_REQUEST=True)
-    def test_cookie_is_renewed_only_when_it_has_aged(self):
+    @override_settings(SESSION_COOKIE_AGE=1)
+    def test_reads_do_not_keep_a_session_alive(self):
         browser = Browser(a=1)
-        self.assertNotIn("sessionid", browser.visit(put(a=2)).cookies)
-        browser.cookies["sessionid.v"] = "1.1"
-        self.assertIn("sessionid", browser.visit().cookies)
+        key = browser.key
+        for _ in range(100):
+            browser.visit(load)
+            browser.visit(load, path="/locked")
+            if not SessionStore(key).load():
+                return
+            time.sleep(0.05)
+        self.fail("the session has not expired")
+
+    @override_settings(SESSION_SAVE_EVERY_REQUEST=True)
+    def test_saving_every_request_spares_one_that_overlaps_a_login(self):
+        browser = Browser(a=1)
+        late = browser.copy()
+        browser.visit(login(1))
+        self.assertEqual(late.visit(load).cookies, {})
 
 
 class LoginTests(SimpleTestCase):
-    def test_login_rotates_and_binds(self):
+    def test_login_binds_and_changes_the_key_only_when_django_asks(self):
         browser = Browser(cart=1)
-        for user, kept in ((1, {"cart": 1}), (1, {"cart": 1}), (2, {})):
+        for user, kept, same_key in ((1, {"cart": 1}, False), (1, {"cart": 1}, True), (2, {}, False)):
             before = browser.key
             browser.visit(login(user))
-            self.assertNotEqual(browser.key, before)
+            self.assertEqual(browser.key == before, same_key)
             self.assertEqual((browser.state()["user"], browser.read()), (str(user), kept))
+
+    def test_login_can_be_submitted_twice_or_repeated(self):
+        starts = [[], [put(a=1)], [login(1)], [login(2)]]
+        views = [[login(1)], [login(1), call("cycle_key")], [login(1), call("set_expiry", 600)]]
+        for start, view, overlaps in itertools.product(starts, views, (True, False)):
+            with self.subTest(start=starts.index(start), view=views.index(view), overlaps=overlaps):
+                browser = Browser()
+                browser.visit(*start)
+                other = browser.copy().meanwhile(*view)
+                browser.visit(*([load, other] if overlaps else [other]), *view)
+                self.assertEqual(browser.state()["user"], "1")
+
+    def test_slow_request_cannot_log_in_again_after_a_logout(self):
+        logouts = [logout, call("clear"), lambda request: logout_everywhere(5)]
+        for way, first in itertools.product(logouts, ("keys", "cycle_key", "flush", "clear", "create")):
+            with self.subTest(way=logouts.index(way), first=first):
+                browser = Browser()
+                browser.visit(login(5))
+                browser.visit(load, browser.meanwhile(way), call(first), login(5), want=400)
+                self.assertFalse(browser.state().get("user"))
+
+    def test_slow_save_does_not_reach_the_next_user(self):
+        store._warn_of_fixation.cache_clear()
+        browser = Browser(a=1)
+        key = browser.key
+        with self.assertLogs("klatch") as logs:
+            for user in ("1", "2"):
+                browser.visit(load, browser.meanwhile(put(_auth_user_id=user)), put(otp_ok=True), want=400)
+                self.assertEqual((browser.key, browser.state()["user"], browser.read()), (key, user, {"a": 1}))
+        [warning] = logs.output
+        self.assertIn("session fixation", warning)
+
+    def test_replaced_key_cannot_be_cycled_to_outlast_its_grace_period(self):
+        browser = Browser()
+        browser.visit(login(1))
+        thief = browser.copy()
+        browser.visit(call("cycle_key"))
+        for method in ("cycle_key", "create"):
+            self.assertEqual(thief.visit(load, call(method), want=400).cookies, {})
 
     def test_every_way_to_log_out_unbinds(self):
         for way in (logout, call("clear"), call("pop", "_auth_user_id"), call("delete")):
             for before, after in ((load, load), (load, put(a=1)), (call("cycle_key"), load)):
                 browser = Browser()
                 browser.visit(login(1))
-                browser.visit(before, way, after)
+                browser.get("/", steps=[before, way, after])  # as in Django, a save after delete() gets 400
                 self.assertFalse(browser.state().get("user"))
                 self.assertNotIn("_auth_user_id", browser.state().get("attributes", {}))
 
@@ -164,7 +238,8 @@ class LoginTests(SimpleTestCase):
             browser = Browser(a=1)
             browser.visit(login(1))
             thief = browser.copy()
-            browser.visit(load, browser.meanwhile(logout), step, want=409)
+            with contextlib.suppress(UpdateError):  # from save()
+                browser.visit(load, browser.meanwhile(logout), step, want=400)
             self.assertEqual((browser.key, thief.read()), ("", {}))
 
     def test_only_a_logout_with_a_replaced_cookie_deletes_the_newer_one(self):
@@ -181,7 +256,7 @@ class LoginTests(SimpleTestCase):
             browser.visit(login(1))
             browser.visit(load, step)
             self.assertEqual((browser.state()["user"], browser.read()), ("1", {"a": 1}))
-            browser.visit(load, browser.meanwhile(logout), step, want=409)
+            browser.visit(load, browser.meanwhile(logout), step, want=400)
             self.assertEqual(browser.read(), {})
 
     def test_request_that_overlaps_a_login_saves_without_cookies(self):
@@ -198,12 +273,15 @@ class LoginTests(SimpleTestCase):
         browser = Browser(a=1)
         attacker = browser.copy()
         browser.visit(login(1))
-        attacker.visit(put(a=2), want=409)
+        attacker.visit(put(a=2), want=400)
         attacker.visit(logout)
         self.assertEqual(browser.read(), {"a": 1})
 
     def test_other_devices_are_logged_out(self):
-        for steps in ([call("logout_others")], [lambda request: logout_everywhere(3), login(3)]):
+        def revoke(request):
+            logout_everywhere(3)
+
+        for steps in ([call("logout_others")], [revoke, login(3)], [revoke, call("cycle_key")]):
             here, there = Browser(a=1), Browser(a=1)
             here.visit(login(3))
             there.visit(login(3))
@@ -264,8 +342,8 @@ class LockTests(SimpleTestCase):
         renewed = threading.Event()
         original = RemoteSession._call
 
-        def observe(remote, route, *args):
-            response = original(remote, route, *args)
+        def observe(remote, route, *args, **options):
+            response = original(remote, route, *args, **options)
             if route.startswith("PUT"):
                 renewed.set()
             return response

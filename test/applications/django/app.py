@@ -123,8 +123,10 @@ def change(session, method, resource, query):
             session[name] = query.get("value") or random_text(max(16, len(str(session.get(name, "")))))
         case "PUT", "list":
             session.setdefault("list", []).append(query["value"])
+            session.modified = True
         case "PUT", "object":
             session.setdefault("object", {})[query["name"]] = query["value"]
+            session.modified = True
         case "DELETE", "app":
             session.flush()
 

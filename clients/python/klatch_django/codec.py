@@ -1,0 +1,96 @@
+"""Conversion between a session's dictionary and klatch's attributes.
+
+Each item is one attribute, so that concurrent requests can change different items. With Django's default serializer, it
+is plain JSON, which the console can show. Anything else is signed, because a custom serializer may run code on loading.
+"""
+
+import contextlib
+import hashlib
+import json
+from typing import Any
+
+from django.core.signing import BadSignature, JSONSerializer, Signer
+
+from .client import to_json
+
+# This attribute ties a session to SECRET_KEY. As in the database engine, a new key ends all sessions, and an
+# application cannot use those of another.
+SIGNATURE = "$signature"
+
+_SIGNED = "$signed"  # the only member of an object that wraps a signed item
+_MAX_NAME_BYTES = 256
+
+# Attributes in an immutable form, which reveals later changes in place: a string as it is, and anything else as JSON.
+Snapshot = dict[str, str | bytes]
+
+
+class Codec:
+    """Encodes and decodes sessions with one serializer."""
+
+    def __init__(self, serializer: type) -> None:
+        self._serializer = serializer
+        self._signer = Signer(salt="klatch_django")
+
+    def name(self, key: Any) -> str:
+        """Return the name of the attribute for a key of the session."""
+        if not isinstance(key, str):  # JSON turns 1 into "1"
+            serializer = self._serializer()
+            [key] = serializer.loads(serializer.dumps({key: None}))
+        return key if _is_valid_name(key) else "$" + hashlib.sha256(ascii(key).encode()).hexdigest()
+
+    def encode(self, data: dict[Any, Any]) -> Snapshot:
+        """Return the attributes for a session. Raise what the serializer raises."""
+        snapshot = {self.name(key): self._encode_item(key, value) for key, value in data.items()}
+        snapshot[SIGNATURE] = self._signer.sign_object({}, self._serializer)
+        return snapshot
+
+    def decode(self, attributes: dict[str, Any]) -> dict[Any, Any]:
+        """Return the session. Raise BadSignature, or what the serializer raises."""
+        if SIGNATURE not in attributes:
+            raise BadSignature("the session is not from Django")
+        data: dict[Any, Any] = {}
+        for name, value in attributes.items():
+            if name == SIGNATURE:
+                self._signer.unsign_object(value, self._serializer)
+            elif _looks_signed(value):
+                data |= self._signer.unsign_object(value[_SIGNED], self._serializer)
+            else:
+                data[name] = value
+        return data
+
+    def _encode_item(self, key: Any, value: Any) -> str | bytes:
+        if self._serializer is JSONSerializer and _is_valid_name(key) and not _looks_signed(value):
+            with contextlib.suppress(ValueError):  # Django allows NaN, but JSON does not
+                return value if type(value) is str else to_json(value).encode()
+        return to_json({_SIGNED: self._signer.sign_object({key: value}, self._serializer)}).encode()
+
+
+def diff(before: Snapshot | None, after: Snapshot, always: set[str]) -> dict[str, Any]:
+    """Return the API's change from before to after, which also sets or deletes the names in always.
+
+    If before is None, the change replaces all attributes.
+    """
+    if before is None:
+        return diff({}, after, set()) | {"clear": True}
+    return {
+        "delete": sorted((before.keys() | always) - after.keys()),
+        "attributes": {
+            name: json.loads(value) if isinstance(value, bytes) else value
+            for name, value in after.items()
+            if name in always or value != before.get(name)
+        },
+    }
+
+
+def _is_valid_name(key: Any) -> bool:
+    return (
+        isinstance(key, str)
+        and key.isprintable()
+        and "\N{REPLACEMENT CHARACTER}" not in key
+        and not key.startswith("$")
+        and len(key.encode()) <= _MAX_NAME_BYTES
+    )
+
+
+def _looks_signed(value: Any) -> bool:
+    return isinstance(value, dict) and _SIGNED in value

@@ -1,0 +1,123 @@
+"""Listing and ending a user's sessions.
+
+A user is a model instance, its primary key, or the name that KLATCH["USER"] returns. The functions raise KlatchError if
+a call fails. So that tests need no node, they also work with Django's database engines, by reading the whole table.
+"""
+
+import hashlib
+import json
+from dataclasses import dataclass
+from datetime import datetime
+from importlib import import_module
+from urllib.parse import quote
+
+from django.conf import settings
+from django.contrib.sessions.backends.base import SessionBase
+from django.http import HttpRequest
+from django.utils.http import urlsafe_base64_encode
+
+from .conf import get_client, user_of
+from .database import live_rows
+from .middleware import current_request
+from .remote import RemoteSession, secret_of
+from .store import SessionStore
+
+
+@dataclass(frozen=True)
+class UserSession:
+    """One of a user's sessions. The times are None with a database engine, which does not record them."""
+
+    id: str  # for end_session; it does not work as a cookie, so a page may show it
+    current: bool  # whether it is the session of the request being handled
+    logged_in: datetime | None = None
+    last_saved: datetime | None = None
+
+
+def sessions_of(user: object) -> list[UserSession]:
+    """Return a user's sessions, oldest first."""
+    name = _name_of(user)
+    key = getattr(_current_session(), "session_key", None)
+    own = key and _id_of(key)
+    if not _uses_klatch():
+        return [UserSession(session_id, session_id == own) for session_id in _in_database(name)]
+    response = get_client().call(f"GET {_path_of(name)}", name, {})
+    return [
+        UserSession(
+            id=listed["id"],
+            current=listed["id"] == own,
+            logged_in=datetime.fromisoformat(listed["bound"]),
+            last_saved=datetime.fromisoformat(listed["lastAccess"]),
+        )
+        for listed in json.loads(response.body)["sessions"]
+    ]
+
+
+def end_session(user: object, session_id: str) -> bool:
+    """End a session from sessions_of. Return False if the user has no such session, so the ID may come from a form."""
+    name = _name_of(user)
+    listed = next((session for session in sessions_of(name) if session.id == session_id), None)
+    if listed is None:
+        return False
+    if listed.current:
+        _current_session().flush()
+    elif _uses_klatch():
+        get_client().call(f"DELETE /v1/sessions/{listed.id}?confirm", name, {}, logout=True)
+    else:
+        _in_database(name)[listed.id].delete()
+    return True
+
+
+def logout_everywhere(user: object) -> None:
+    """End all sessions of a user. Of the user's requests in flight, only the calling one can log in again."""
+    name = _name_of(user)
+    if not _uses_klatch():
+        for session in _in_database(name).values():
+            session.delete()
+        return
+    caller = getattr(_current_session(), "remote", None) or RemoteSession(None)
+    get_client().call(f"DELETE {_path_of(name)}", name, {"Klatch-Proof": caller.proof}, logout=True)
+    if caller.user == name:
+        caller.revoked = True
+
+
+def logout_others(request: HttpRequest) -> None:
+    """End the other sessions of the request's user, and cycle the key of its own."""
+    if isinstance(request.session, SessionStore):
+        request.session.logout_others()
+        return
+    if name := user_of(dict(request.session.items())):
+        logout_everywhere(name)
+    request.session.cycle_key()
+
+
+def _name_of(user: object) -> str:
+    value = getattr(user, "pk", user)
+    if value is None or value == "":
+        raise ValueError(f"{user!r} is not a user: pass a saved user, its primary key, or its name in klatch")
+    return user._meta.pk.value_to_string(user) if hasattr(user, "_meta") else str(value)  # as login() does
+
+
+def _path_of(name: str) -> str:
+    return f"/v1/users/{quote(name, safe='')}/sessions"
+
+
+def _id_of(key: str) -> str:
+    return urlsafe_base64_encode(hashlib.sha256(secret_of(key).encode()).digest()[:20])
+
+
+def _current_session() -> SessionBase | None:
+    return getattr(current_request.get(), "session", None)
+
+
+def _uses_klatch() -> bool:
+    return issubclass(import_module(settings.SESSION_ENGINE).SessionStore, SessionStore)
+
+
+def _in_database(name: str) -> dict[str, SessionBase]:
+    """Return a user's sessions by ID."""
+    store = import_module(settings.SESSION_ENGINE).SessionStore
+    return {
+        _id_of(row.session_key): store(row.session_key)
+        for row in live_rows(store)
+        if user_of(store().decode(row.session_data)) == name
+    }

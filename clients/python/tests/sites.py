@@ -1,0 +1,197 @@
+"""One site on either engine, with two browsers and a simulated clock, for the differential test."""
+
+import contextlib
+import json
+from datetime import UTC, datetime, timedelta
+from importlib import import_module
+from unittest import mock
+
+from asgiref.sync import async_to_sync, sync_to_async
+from django.contrib.sessions import middleware
+from django.contrib.sessions.backends import db
+from django.contrib.sessions.exceptions import SessionInterrupted
+from django.db import transaction
+from django.http import HttpRequest, HttpResponse, StreamingHttpResponse
+from django.test import RequestFactory, override_settings
+
+import klatch_django
+from klatch_django.client import Client
+
+from .operations import perform
+
+
+class Site(contextlib.ExitStack):
+    """Its steps return what the application or the browser sees, with keys numbered in the order of appearance."""
+
+    def __enter__(self):
+        self.now = datetime(2030, 1, 1, tzinfo=UTC)
+        self.keys = []
+        self.jars = [{}, {}]  # they ignore Max-Age, like someone who has copied a cookie
+        self.store = import_module(self.engine).SessionStore
+        self.configure({"SESSION_ENGINE": self.engine, "SESSION_COOKIE_AGE": 3000})
+        self.enter_context(mock.patch("django.utils.timezone.now", lambda: self.now))
+        self.enter_context(transaction.atomic())
+        self.callback(transaction.set_rollback, True)
+        return self
+
+    def configure(self, options):
+        self.enter_context(override_settings(**options))
+
+    def wait(self, seconds):
+        self.now += timedelta(seconds=seconds)
+
+    def copy_cookies(self, browser):
+        self.jars[1 - browser] = dict(self.jars[browser])
+
+    def request(self, browser, handler, status=200, path="/", is_async=False):
+        return self._send(
+            browser, lambda request: HttpResponse(self._run(request, handler), status=status), path, is_async
+        )
+
+    def stream(self, browser, handler, after_headers):
+        def view(request):
+            def body(start):
+                yield start
+                yield self._run(request, after_headers)
+
+            return StreamingHttpResponse(body(self._run(request, handler)))
+
+        return self._send(browser, view)
+
+    def socket(self, browser, messages):
+        """Like Channels, keep one session object for all messages, and save it after each."""
+        request = HttpRequest()
+        request.session = self.store(self.jars[browser].get("sessionid"))
+        return [self._run(request, [*message, ("save", True)]) for message in messages]
+
+    def worker(self, index, handler):
+        """Use a live session, or else a new one, outside any request."""
+        live = [key for key in self.keys if self.store().exists(key)]
+        request = HttpRequest()
+        request.session = self.store(live[index] if index < len(live) else None)
+        return self._run(request, handler)
+
+    def overlap(self, before, meanwhile, after):
+        """Send a request from the first browser, and a second one in the middle of it."""
+
+        def view(request):
+            self._run(request, before)
+            self.request(0, meanwhile)
+            return HttpResponse(self._run(request, after))
+
+        self._send(0, view)
+
+    def contents(self):
+        """Return the data of the live sessions."""
+        return {i: self.store(key).load() for i, key in enumerate(self.keys) if self.store().exists(key)}
+
+    def finish_step(self):
+        return {i: sorted(map(repr, data.items())) for i, data in self.contents().items()}
+
+    def _send(self, browser, view, path="/", is_async=False):
+        jar = self.jars[browser]
+        request = RequestFactory().get(path)
+        request.COOKIES = dict(jar)
+        handle = async_to_sync(self.middleware(sync_to_async(view))) if is_async else self.middleware(view)
+        try:
+            response = handle(request)
+        except (SessionInterrupted, TypeError) as error:
+            return type(error).__name__
+        for name, cookie in response.cookies.items():
+            jar[name] = cookie.value
+            if not cookie.value:
+                del jar[name]
+        if cookie := response.cookies.get("sessionid"):
+            cookie = dict(cookie, value=self._number(cookie.value), expires=bool(cookie["expires"]))
+        return response.status_code, response.get("Vary"), cookie, response.getvalue().decode().splitlines()
+
+    def _run(self, request, handler):
+        session = request.session
+        lines = []
+        for operation in handler:
+            try:
+                result = perform(request, *operation)
+            except Exception as error:
+                result = type(error).__name__
+            state = (self._number(session.session_key), session.accessed, session.modified)
+            lines.append(f"{operation[0]}: {result!a} {state}\n")
+        return "".join(lines)
+
+    def _number(self, key):
+        if not key:
+            return None
+        key = key.removesuffix("-forgotten")
+        if key not in self.keys:
+            self.keys.append(key)
+        return self.keys.index(key)
+
+
+class KlatchSite(Site):
+    """The node's clock cannot be set, so this applies the node's rule: every call that is not passive renews."""
+
+    engine = "klatch_django"
+    middleware = klatch_django.SessionMiddleware
+
+    def __enter__(self):
+        self.deadlines = {}
+        self.rotated = set()
+        original = Client.call
+
+        def call(client, route, key, headers, body=None, *args, **options):
+            response = original(client, route, key, headers, body, *args, **options)
+            if response.body and "passive" not in route:
+                state = json.loads(response.body)
+                idle = timedelta(seconds=state.get("session", state)["idleSeconds"])
+                self.deadlines[(body or {}).get("secret", key)] = self.now + idle
+            if route.endswith("rotate"):
+                self.rotated.add(key)
+            return response
+
+        self.enter_context(mock.patch.object(Client, "call", call))
+        return super().__enter__()
+
+    def finish_step(self):
+        for key, deadline in list(self.deadlines.items()):
+            if deadline <= self.now + timedelta(seconds=1):
+                self.store().delete(key)
+                del self.deadlines[key]
+        for jar in self.jars:  # the grace period passes
+            if jar.get("sessionid") in self.rotated:
+                jar["sessionid"] += "-forgotten"
+        return super().finish_step()
+
+
+class DatabaseSite(Site):
+    engine = __name__
+    middleware = middleware.SessionMiddleware
+
+    def finish_step(self):
+        self.store.clear_expired()
+        return super().finish_step()
+
+
+class SessionStore(db.SessionStore):
+    """The database engine, with the documented differences."""
+
+    def __init__(self, session_key=None):
+        super().__init__(session_key)
+        self.dead_cookie = None if self.exists(session_key) else session_key
+
+    def save(self, must_create=False):
+        if not must_create and self.session_key and self.session_key == self.dead_cookie:
+            self._session_key = None  # in place of UpdateError
+        super().save(must_create)
+
+    async def asave(self, must_create=False):
+        await sync_to_async(self.save)(must_create)
+
+    def create(self):
+        key = self.session_key
+        try:
+            super().create()
+        except TypeError:
+            self._session_key = key  # in place of a key that names no session
+            raise
+
+    async def acreate(self):
+        await sync_to_async(self.create)()
