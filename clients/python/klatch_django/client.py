@@ -23,7 +23,7 @@ _FAILURES = (401, 403, 421, 429, 503, 507)  # about the cluster or the settings,
 
 
 class Client:
-    """A thread-safe client. Its owner starts and closes its cluster."""
+    """A thread-safe client. It has no threads or connections until it is used."""
 
     def __init__(self, settings: Settings) -> None:
         self.cluster = Cluster(settings)
@@ -60,6 +60,7 @@ class Client:
         lock, save or rotation may wait for the session's lock. A logout is attempted even in an outage. The caller must
         have validated the headers.
         """
+        self.cluster.start()
         write = not route.startswith("GET ")
 
         def may_retry() -> bool:
@@ -82,6 +83,7 @@ class Client:
         return response
 
     def health(self) -> dict[str, Any]:
+        self.cluster.start()
         nodes = [
             {"name": address.name, "address": address.endpoint, "state": address.state, "learned": address.learned}
             for address in self.cluster.addresses

@@ -51,6 +51,7 @@ class Cluster:
         self._announced = False
         self._down_since = math.inf
         self._last_result = -math.inf
+        self._started = False
         self._closed = threading.Event()
 
     @property
@@ -79,9 +80,15 @@ class Cluster:
         return problems
 
     def start(self) -> None:
-        """Begin the rounds. Their threads are daemons, so they do not keep the process alive."""
+        """Begin the rounds, unless they have begun. Their threads are daemons, which let the process exit."""
+        if self._started:
+            return
+        with self._lock:
+            if self._started:
+                return
+            threading.Thread(target=self._run, args=[os.getpid()], name="klatch-cluster", daemon=True).start()
+            self._started = True
         self.refresh()
-        threading.Thread(target=self._run, args=[os.getpid()], name="klatch-cluster", daemon=True).start()
 
     def refresh(self) -> None:
         """Start a round of lookups and probes."""

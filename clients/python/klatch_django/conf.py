@@ -8,7 +8,7 @@ from typing import Any
 
 from django.conf import settings
 from django.core.exceptions import ImproperlyConfigured
-from django.core.signals import setting_changed
+from django.core.signals import request_started, setting_changed
 from django.dispatch import receiver
 from django.utils.module_loading import import_string
 
@@ -61,9 +61,7 @@ def get_client() -> Client:
     """Return the client of this process. A forked worker gets its own, so that it shares no connection."""
     pid = os.getpid()
     if pid not in _clients:
-        client = _new_client()
-        if _clients.setdefault(pid, client) is client:  # atomic, where a lock could be held during a fork
-            client.cluster.start()
+        _clients.setdefault(pid, _new_client())  # atomic, where a lock could be held during a fork
     return _clients[pid]
 
 
@@ -87,6 +85,17 @@ def _new_client() -> Client:
         raise ImproperlyConfigured(f"KLATCH: cannot load the CA file {options['CA']}: {error}") from error
 
 
+@receiver(request_started)
+def _start(**kwargs: Any) -> None:
+    """Follow the cluster from a worker's first request on.
+
+    The process that loads the application may be about to fork, and a probe in flight could leave a lock of OpenSSL or
+    libc held in the child forever.
+    """
+    if _clients:  # the middleware has been loaded, here or in the parent
+        get_client().cluster.start()
+
+
 @receiver(setting_changed)
 def _reset(setting: str, **kwargs: Any) -> None:
     if setting == "KLATCH":
@@ -96,10 +105,7 @@ def _reset(setting: str, **kwargs: Any) -> None:
 
 
 def _settle() -> None:
-    """Let lookups and probes finish, so that no thread holds a lock of libc or OpenSSL during a fork or the exit.
-
-    One that takes longer is waiting for the network.
-    """
+    """Give lookups and probes a moment to leave libc and OpenSSL, before the process forks or exits."""
     if client := _clients.get(os.getpid()):
         client.cluster.settle(SETTLE_TIMEOUT)
 

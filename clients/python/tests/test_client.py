@@ -20,7 +20,7 @@ from django.views.debug import ExceptionReporter
 
 from klatch_django import KlatchError, SessionMiddleware, health
 from klatch_django.client import Client
-from klatch_django.cluster import Settings, sort_addresses
+from klatch_django.cluster import Cluster, Settings, sort_addresses
 from klatch_django.pool import Pool
 
 from . import NODE
@@ -38,6 +38,7 @@ class FakeClusterCase(SimpleTestCase):
 
     def setUp(self):
         self.enterContext(self.settings(KLATCH={}))  # closes the client of earlier tests
+        self.enterContext(mock.patch.object(Cluster, "start"))
         self.clock = Clock()
         for module in ("call", "client", "cluster"):
             self.enterContext(mock.patch(f"klatch_django.{module}.time", self.clock))
@@ -401,6 +402,17 @@ class RealNodeTests(SimpleTestCase):
             browser.visit(put(b=2), path="/locked")
             browser.visit(login(1), path="/locked")
         self.assertEqual((len(lost), browser.read()), (4, {"a": 1, "b": 2}))
+
+    def test_threads_start_with_the_first_request_and_not_before_a_server_forks(self):
+        def names():
+            return [thread.name for thread in set(threading.enumerate()) - before]
+
+        before = set(threading.enumerate())
+        with self.settings(KLATCH={"NODES": [NODE]}):
+            SessionMiddleware(load)
+            self.assertEqual(names(), [])
+            self.client.get("/", steps=[])
+            self.assertIn("klatch-cluster", names())
 
     def test_forked_process_has_its_own_client(self):
         browser = Browser(a=1)
