@@ -71,18 +71,23 @@ class Address {
     return !this.#waiters.full;
   }
 
+  health() {
+    const { name = "", endpoint, state, learned, cause = "" } = this;
+    return { name, address: endpoint, state, learned, cause: state === "ready" ? "" : cause };
+  }
+
   toString() {
     return this.name ? `${this.name} (${this.endpoint})` : this.endpoint;
   }
 
   /** Makes one attempt. It throws if the address has failed, so that another address might succeed. */
-  async send({ method, path, headers, body }, timeout, waiting) {
+  async send({ method, path, headers, body }, { timeout, deadline, waiting }) {
     const pool = waiting ? this.#waiters : this.#ordinary;
     headers = { ...headers, Authorization: this.#authorization };
     const request = { method, path: this.target.path + path, headers, body };
     let response;
     try {
-      response = await pool.send(request, timeout, (received) => !this.#isFailure(received));
+      response = await pool.send(request, { timeout, deadline, keep: (received) => !this.#isFailure(received) });
     } catch (error) {
       this.#fail({ distrust: !(error instanceof TimeoutError) });
       throw error;
@@ -129,7 +134,7 @@ class Address {
 
   #get(path, headers) {
     const request = { method: "GET", path: this.target.path + path, headers };
-    return this.#probes.send(request, PROBE_MS, ({ status }) => status === 200);
+    return this.#probes.send(request, { timeout: PROBE_MS, keep: ({ status }) => status === 200 });
   }
 
   #isFailure(response) {

@@ -62,16 +62,15 @@ class Call {
   /** Returns the successful response, or nothing if the call goes on. */
   async #attempt(address) {
     const began = performance.now();
-    const left = this.#deadline - began;
     // After a failure, an ordinary attempt comes first, because a hung node looks like one that waits.
     const waiting = this.#locked && !this.#cause && address.canWait;
-    const wait = waiting ? Math.min(this.#waitLeft, left) : 0;
+    const wait = waiting ? Math.min(this.#waitLeft, this.#deadline - began) : 0;
     const request = encode(this.#request, wait);
     if (this.#cause) this.retries++;
     this.#tried.add(address);
     let response;
     try {
-      response = await address.send(request, Math.min(ATTEMPT_MS + wait, left), waiting);
+      response = await address.send(request, { timeout: ATTEMPT_MS + wait, deadline: this.#deadline, waiting });
     } catch (error) {
       if (this.#partial) throw this.#partial;
       this.#cause = `${address}: ${error.message}`;

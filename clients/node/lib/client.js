@@ -64,12 +64,7 @@ class Client {
 
   health() {
     const { available, addresses } = this.cluster;
-    const nodes = addresses.map(({ name = "", endpoint, state, learned }) => ({
-      name,
-      address: endpoint,
-      state,
-      learned,
-    }));
+    const nodes = addresses.map((address) => address.health());
     return { available, nodes, ...this.#counters };
   }
 

@@ -31,6 +31,8 @@ export interface KlatchHealth {
     address: string;
     state: "ready" | "unknown" | "not-ready" | "unreachable";
     learned: boolean;
+    /** Why the address is not ready, or empty. */
+    cause: string;
   }[];
   /** The operations of the API since the store was created. */
   calls: number;

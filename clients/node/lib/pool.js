@@ -28,21 +28,32 @@ class Pool {
     return this.#busy.size >= this.#options.size;
   }
 
-  /** Returns the response within `timeout` milliseconds. Its connection is reused only if `keep(response)` is true. */
-  async send(request, timeout, keep) {
+  /**
+   * Returns the response. Its connection is reused only if `keep(response)` is true.
+   *
+   * The wait for a connection and the request have `timeout` milliseconds each, up to the `deadline`. If they shared
+   * them, a long queue would start requests with no time left, and each of those would cost a connection.
+   */
+  async send(request, { timeout, deadline = Infinity, keep }) {
     let connection, start, stopTimer;
     let reusable = false;
     try {
       const response = await new Promise((resolve, reject) => {
-        const expire = () => reject(new TimeoutError("no response in time"));
-        stopTimer = startTimer(timeout, expire, { ref: !this.#options.background });
+        const expect = (what) => {
+          const ms = Math.max(1, Math.min(timeout, deadline - performance.now()));
+          const expire = () => reject(new TimeoutError(`no ${what} in time`));
+          stopTimer?.();
+          stopTimer = startTimer(ms, expire, { ref: !this.#options.background });
+        };
         start = () => {
+          expect("response");
           connection = this.#idle.pop() ?? new Connection(this.#options);
           this.#busy.add(connection);
           connection.send(request, resolve, reject);
         };
-        if (this.full) this.#queue.add(start);
-        else start();
+        if (!this.full) return start();
+        expect("free connection");
+        this.#queue.add(start);
       });
       reusable = keep(response);
       return response;

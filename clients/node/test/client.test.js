@@ -9,9 +9,10 @@ const { mkdtempSync, readFileSync, rmSync } = require("node:fs");
 const { tmpdir } = require("node:os");
 const { test } = require("node:test");
 const { inspect, promisify } = require("node:util");
+const { buildConnector } = require("undici");
 const { Client } = require("../lib/client.js");
 const { sortAddresses } = require("../lib/cluster.js");
-const { startTimer } = require("../lib/pool.js");
+const { Pool, startTimer } = require("../lib/pool.js");
 const { connect, fakeNode, hang, json, ok, problem, reset, until } = require("./fake-nodes.js");
 
 const unavailable = problem(503, "store-unavailable");
@@ -220,6 +221,19 @@ test("900 simultaneous calls share 64 connections", async (t) => {
   assert.equal(sockets(node.calls), 64);
 });
 
+test("the wait for a connection does not shorten the time to respond", async (t) => {
+  const node = await fakeNode(t, "a");
+  const pool = new Pool({ origin: node.url, connect: buildConnector({}), size: 1 });
+  t.mock.timers.enable({ apis: ["setTimeout"] });
+  node.script = [
+    (res) => {
+      for (let i = 0; i < 20; i++) t.mock.timers.tick(100);
+      ok(res);
+    },
+  ];
+  await Promise.all([1, 2].map(() => pool.send({ method: "GET", path: "/" }, { timeout: 3_000, keep: () => false })));
+});
+
 test("waiters have their own 64 connections", async (t) => {
   const waiting = [];
   const node = await fakeNode(t, "a", {
@@ -321,9 +335,10 @@ test("a member's certificate is verified for its own name, not for the Host", as
   const [a, b, c, d] = await Promise.all([..."abcd"].map((id) => fakeNode(t, id, { tls })));
   a.members = [{ ...b.member, serverName: "b.test" }, { ...c.member, serverName: "c.test" }, d.member];
   t.mock.method(dns, "lookup", async () => [{ address: "127.0.0.1" }]);
-  const { read, states } = await connect(t, [`https://seed.test:${a.port}`], { ca: `${directory}/cert` });
+  const { client, read, states } = await connect(t, [`https://seed.test:${a.port}`], { ca: `${directory}/cert` });
   await read();
   assert.deepEqual(states(), ["a ready", "b ready", "c unreachable", "d unreachable"]);
+  assert.match(client.health().nodes[2].cause, /c\.test.*altnames/);
   assert.deepEqual([b.calls[0].socket.servername, b.calls[0].headers.host], ["b.test", `seed.test:${a.port}`]);
 });
 

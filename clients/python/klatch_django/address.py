@@ -110,12 +110,22 @@ class Address:
         """Whether a connection is free to wait for a lock."""
         return not self._waiters.full
 
-    def send(self, request: Request, timeout: float, waiting: bool) -> Response:
+    def health(self) -> dict[str, Any]:
+        cause = "" if self.state in ("ready", "unknown") else self.cause
+        return {
+            "name": self.name,
+            "address": self.endpoint,
+            "state": self.state,
+            "learned": self.learned,
+            "cause": cause,
+        }
+
+    def send(self, request: Request, timeout: float, limit: float, waiting: bool) -> Response:
         """Make one attempt. Raise OSError if the address has failed, so that another address might succeed."""
         pool = self._waiters if waiting else self._ordinary
         request = request._replace(path=self.target.path + request.path, headers={**self._headers, **request.headers})
         try:
-            response = pool.send(request, timeout, lambda received: not self._is_failure(received))
+            response = pool.send(request, timeout, limit, lambda received: not self._is_failure(received))
         except OSError as error:
             self._fail(distrust=not isinstance(error, TimeoutError))
             raise
@@ -172,7 +182,7 @@ class Address:
 
     def _get(self, path: str, headers: dict[str, str]) -> Response:
         request = Request("GET", self.target.path + path, headers)
-        return self._probes.send(request, PROBE_TIMEOUT, lambda response: response.status == 200)
+        return self._probes.send(request, PROBE_TIMEOUT, PROBE_TIMEOUT, lambda response: response.status == 200)
 
     def _is_failure(self, response: Response) -> bool:
         if response.status < 300:  # http.client takes a response that is cut off in its headers for an empty one

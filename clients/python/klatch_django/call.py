@@ -107,7 +107,7 @@ class Call:
             self.retries += 1
         self._tried.add(address)
         try:
-            response = address.send(self._operation.encode(wait), min(ATTEMPT_TIMEOUT + wait, left), waiting)
+            response = address.send(self._operation.encode(wait), ATTEMPT_TIMEOUT + wait, left, waiting)
         except OSError as error:
             if self._partial:
                 raise self._partial from None

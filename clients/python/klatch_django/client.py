@@ -84,10 +84,7 @@ class Client:
 
     def health(self) -> dict[str, Any]:
         self.cluster.start()
-        nodes = [
-            {"name": address.name, "address": address.endpoint, "state": address.state, "learned": address.learned}
-            for address in self.cluster.addresses
-        ]
+        nodes = [address.health() for address in self.cluster.addresses]
         return {"available": self.cluster.available, "nodes": nodes, **self._counters}
 
     def _record_success(self, write: bool) -> None:

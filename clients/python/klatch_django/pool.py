@@ -57,10 +57,14 @@ class Pool:
         self._slots.release()
         return False
 
-    def send(self, request: Request, timeout: float, keep: Callable[[Response], bool]) -> Response:
-        """Return the response within timeout seconds, or raise OSError. keep says whether to reuse the connection."""
-        deadline = time.monotonic() + timeout
-        if not self._slots.acquire(timeout=timeout):
+    def send(self, request: Request, timeout: float, limit: float, keep: Callable[[Response], bool]) -> Response:
+        """Return the response within limit seconds, or raise OSError. keep says whether to reuse the connection.
+
+        The wait for a connection and the request have timeout seconds each. If they shared them, a long queue would
+        start requests with no time left, and each of those would cost a connection.
+        """
+        deadline = time.monotonic() + limit
+        if not self._slots.acquire(timeout=min(timeout, limit)):
             raise TimeoutError("no free connection in time")
         connection = None
         reusable = False  # or a late response would reach another request
@@ -68,7 +72,7 @@ class Pool:
             with self._lock:
                 connection = self._idle.popitem()[0] if self._idle else self._connect()
                 self._busy.add(connection)
-            response = self._exchange(connection, request, deadline)
+            response = self._exchange(connection, request, min(deadline, time.monotonic() + timeout))
             reusable = keep(response)
             return response
         except exceptions.NewConnectionError as error:  # a subclass of urllib3's TimeoutError

@@ -136,6 +136,15 @@ class CallTests(FakeClusterCase):
         self.read()
         self.assertEqual(node.connections, 3)
 
+    def test_wait_for_a_connection_does_not_shorten_the_time_to_respond(self):
+        self.connect(self.node("a"))
+        with (
+            mock.patch("klatch_django.pool.time", self.clock),
+            mock.patch.object(threading.Semaphore, "acquire", lambda _, timeout: self.clock.sleep(timeout) or True),
+        ):
+            self.read()
+        self.assertEqual(self.clock.pauses, [3])
+
     def test_idle_connection_is_closed(self):
         node = self.node("a")
         with mock.patch("klatch_django.pool.time", self.clock):
@@ -330,6 +339,7 @@ class ClusterTests(FakeClusterCase):
         self.connect(f"https://seed.test:{a.server_port}", ca=f"{directory}/cert")
         self.read()
         self.assertEqual(self.states(), ["a ready", "b ready", "c unreachable", "d unreachable"])
+        self.assertIn("not valid for 'c.test'", self.klatch.health()["nodes"][2]["cause"])
         self.assertEqual(b.calls[0].headers["Host"], f"seed.test:{a.server_port}")
         with self.assertLogs("klatch") as log:
             self.connect(f"https://seed.test:{a.server_port}")
