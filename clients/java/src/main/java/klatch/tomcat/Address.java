@@ -125,7 +125,7 @@ final class Address {
     }
 
     NodeHealth health() {
-        return new NodeHealth(name, text, readiness.toString(), endpoint.isLearned());
+        return new NodeHealth(name, text, readiness.toString(), isReady() ? null : cause, endpoint.isLearned());
     }
 
     @Override

@@ -1,6 +1,7 @@
 package klatch.tomcat;
 
 import java.io.IOException;
+import java.io.InterruptedIOException;
 import java.net.InetAddress;
 import java.net.UnknownHostException;
 import java.util.ArrayList;
@@ -86,7 +87,7 @@ final class Monitor {
 
     /** Probes an address, and verifies it if that is due. It throws IOException if the address is unreachable. */
     private Readiness askReadiness(Address address) throws IOException {
-        Reply reply = get("/readyz", address, address.probes, null);
+        Reply reply = sendProbe(address);
         if (reply.status() != 200 && reply.status() != 503) {
             throw new IOException(reply.describe());
         }
@@ -104,6 +105,19 @@ final class Monitor {
         }
         address.cause = String.valueOf(reply.json().getOrDefault("state", "status " + reply.status()));
         return reply.status() == 200 ? Readiness.READY : Readiness.NOT_READY;
+    }
+
+    /** Repeats a probe whose kept connection turns out to be closed, as after a load balancer's reload. */
+    private static Reply sendProbe(Address address) throws IOException {
+        try {
+            return get("/readyz", address, address.probes, null);
+        } catch (IOException e) {
+            if (!address.isReady() || e instanceof InterruptedIOException) {
+                throw e;
+            }
+            address.closeIdle(0);
+            return get("/readyz", address, address.probes, null);
+        }
     }
 
     private void startDiscovery() {

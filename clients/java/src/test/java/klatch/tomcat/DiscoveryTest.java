@@ -57,6 +57,7 @@ class DiscoveryTest extends FakeCluster {
         awaitProbes(stranger);
         client.send(read()).orThrow();
         assertEquals(0, stranger.calls.size() + stranger.listings.size());
+        assertEquals("it is not the listed member", client.getNodes().get(1).getCause());
         assertNull(stranger.probes.get(0).headers().get("Authorization"));
         assertEquals(List.of("klatch: ready nodes: [a (" + seed.address() + ")]"), log);
     }
@@ -89,6 +90,15 @@ class DiscoveryTest extends FakeCluster {
         awaitProbes(preferred);
         String node = "klatch: node d (" + preferred.address() + ") is ";
         assertEquals(List.of(node + "not ready: status 503", node + "ready again"), log.subList(1, log.size()));
+    }
+
+    @Test
+    void closedProbeConnectionIsNoFailure() throws Exception {
+        FakeNode node = node("a");
+        connect(node);
+        node.droppedPort = node.probes.get(0).port();
+        awaitProbes(node);
+        assertEquals(1, log.size(), log.toString());
     }
 
     @Test

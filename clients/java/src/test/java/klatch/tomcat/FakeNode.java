@@ -34,6 +34,7 @@ final class FakeNode implements AutoCloseable {
     final List<Request> calls = new CopyOnWriteArrayList<>();
     volatile String id;
     volatile int probeStatus = 200;
+    volatile int droppedPort;
     volatile int listingStatus = 200;
     volatile List<Map<String, String>> members = List.of();
     volatile Handler handler = request -> OK;
@@ -91,6 +92,9 @@ final class FakeNode implements AutoCloseable {
     private Response respond(Request request) throws Exception {
         if (request.target.endsWith("/readyz")) {
             probes.add(request);
+            if (request.port == droppedPort) {
+                throw new IOException("dropped");
+            }
             return new Response(probeStatus, Map.of("node", id, "id", id));
         }
         if (request.target.endsWith("/v1/members")) {
