@@ -26,11 +26,11 @@ type deletion struct {
 func (r commonRules) delete(read snapshot, d deletion) (plan, error) {
 	own := read.chain[0]
 	target := read.chain.last()
-	early := accessTo(own.Value, d.began, d.Proof) != mayRead
+	by := parseOrigin(d.Proof)
+	early := accessTo(own.Value, d.began, d.Proof) != mayRead || by.predatesUserOf(own.Value)
 	if !early {
 		target = own
 	}
-	by := parseOrigin(d.Proof)
 	if target.Value.isTombstone() && early && d.Proof != "" {
 		return r.deleteAgain(target, by), nil
 	}

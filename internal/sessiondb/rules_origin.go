@@ -51,6 +51,9 @@ func hashUser(name string) uint64 {
 // hasUser reports whether the request has read that user, or no user if name is empty.
 func (o origin) hasUser(name string) bool { return o.user == hashUser(name) }
 
+// predatesUserOf reports whether the request has read r before another changed its user in place.
+func (o origin) predatesUserOf(r *revision) bool { return o.id == r.key.ID && o.unbound != r.Unbound }
+
 // deleter returns the DeletedBy of the request's logout.
 func (o origin) deleter() uint64 { return max(o.request, otherRequests) }
 
@@ -80,7 +83,7 @@ func (t *transition) checkOrigin(read snapshot) error {
 	if o.id == "" || !t.authenticates() {
 		return nil
 	}
-	if len(read.origin) > 0 && read.origin[0].Value.Unbound != o.unbound { // the user has changed in place
+	if len(read.origin) > 0 && o.predatesUserOf(read.origin[0].Value) {
 		submittedTwice := t.User != "" && t.User == read.origin[0].Value.User && read.origin.live()
 		if !submittedTwice {
 			return ErrLoggedOut

@@ -616,13 +616,14 @@ func (m *model) markReplaced(s *secret) {
 // end ends the secret of r. Only an early request can thereby end the successor.
 func (m *model) end(r *request) {
 	s := r.secret
-	for r.early && s.next != nil {
+	early := r.early || r.knows.secret == s && r.knows.changed
+	for early && s.next != nil {
 		s = s.next
 	}
 	switch {
 	case s.isOld():
 		s.close(nil)
-	case s.live() || r.early:
+	case s.live() || early:
 		s.close(r)
 	}
 }

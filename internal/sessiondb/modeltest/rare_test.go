@@ -63,6 +63,9 @@ func TestRareScenariosAgreeWithTheModel(t *testing.T) {
 			start(2, middleware), start(3, middleware), do(3, load), revokeAll,
 			do(3, logout), write(3, save, set("b")), logIn(3, nothing), do(3, respond),
 		}},
+		"a logout counts although another request has unbound the user": {1, []step{
+			start(2, plainAPI), start(3, plainAPI), do(2, unbind), do(2, logout), do(3, logout), logIn(2, nothing),
+		}},
 		"a login clears a revoked session": {1, []step{
 			start(2, middleware), revokeAll, logIn(2, change{clear: true}),
 		}},
