@@ -50,11 +50,10 @@ func TestSaveAfterDestroyStartsUnrelatedSession(t *testing.T) {
 
 func TestNewIDDoesNotUndoLogout(t *testing.T) {
 	store := gorilla.New(klatchtest.Open(t).Sessions(), oldKey)
-	for _, test := range []struct{ loggedOut, destroys, clears, refused bool }{
+	for _, test := range []struct{ loggedOut, destroys, refused bool }{
 		{destroys: true},
 		{loggedOut: true, refused: true},
 		{loggedOut: true, destroys: true, refused: true},
-		{loggedOut: true, destroys: true, clears: true},
 	} {
 		r, w := request(t, save(t, store)), httptest.NewRecorder()
 		destroy := func(s *sessions.Session) {
@@ -70,9 +69,6 @@ func TestNewIDDoesNotUndoLogout(t *testing.T) {
 		}
 		if test.destroys {
 			destroy(slow)
-		}
-		if test.clears {
-			clear(slow.Values)
 		}
 		slow.ID = ""
 		if err := slow.Save(r, w); errors.Is(err, session.ErrLoggedOut) != test.refused || err != nil && !test.refused {

@@ -213,11 +213,8 @@ func (s *Store) open(ctx context.Context, tenant *sessionhttp.Binding, saved *se
 	case known != nil && known.failed != nil:
 		return nil, known.failed
 	case known != nil && known.destroyed:
-		var draft sessiondb.Draft
-		if known.sharesValueWith(saved.Values) { // which may be the user, whom another request may have logged out
-			draft.Proof = known.session.Proof()
-		}
-		begun, err := tenant.DB.Start(draft)
+		// The handler still knows the user, whom another request may have logged out.
+		begun, err := tenant.DB.Start(sessiondb.Draft{Proof: known.session.Proof()})
 		return newView(tenant, begun), err
 	case known != nil:
 		return known, nil

@@ -83,16 +83,6 @@ func (v *view) write(values map[any]any) error {
 	return nil
 }
 
-// sharesValueWith reports whether values has one that the handler has seen in this session.
-func (v *view) sharesValueWith(values map[any]any) bool {
-	for _, data := range v.seen {
-		if before, err := decode(data); err == nil && reflect.DeepEqual(before.Value, values[before.Key]) {
-			return true
-		}
-	}
-	return false
-}
-
 // sameDecoded reports whether a and b decode to equal values. Comparing before encoding is not enough, because gob is
 // lossy: it drops the monotonic clock reading of a time, for example.
 func sameDecoded(a, b []byte) bool {

@@ -35,13 +35,14 @@ func (c content) includes(other content) bool {
 	return true
 }
 
-// without returns c without the keys of other.
-func (c content) without(other content) content {
-	c.values = maps.Clone(c.values)
+// sharesKeyWith reports whether c and other have a key in common.
+func (c content) sharesKeyWith(other content) bool {
 	for name := range other.values {
-		delete(c.values, name)
+		if _, found := c.values[name]; found {
+			return true
+		}
 	}
-	return c
+	return false
 }
 
 // mergeInto returns newest with the changes applied that turn base into c.

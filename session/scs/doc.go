@@ -15,6 +15,6 @@
 // requests fail with klatch.ErrTenantRequired.
 //
 // If a session expires or is destroyed while a request is in flight, that request's commit fails with [session.ErrGone]
-// instead of resurrecting it. Nor does RenewToken undo another request's Destroy: the new session gets only the keys
-// that the old one lacked. If there are none, the commit fails with [session.ErrLoggedOut].
+// instead of resurrecting it. Nor does RenewToken undo another request's Destroy: that commit fails with
+// [session.ErrLoggedOut].
 package scs

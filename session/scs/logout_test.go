@@ -19,7 +19,8 @@ func TestRenewTokenDoesNotUndoLogout(t *testing.T) {
 		"b:destroy a:renew a:commit":                    "",
 		"a:renew b:destroy a:commit":                    "",
 		"a:renew a:commit b:destroy":                    "",
-		"b:destroy a:renew a:put a:commit":              "new",
+		"b:destroy a:renew a:put a:commit":              "",
+		"b:destroy a:destroy a:put a:commit":            "new",
 		"b:destroy b:put b:commit a:renew a:commit":     "",
 		"b:renew b:remove b:commit a:renew a:commit":    "",
 		"b:renew b:put b:commit a:renew a:put a:commit": "new user", // a login that is submitted twice

@@ -152,7 +152,7 @@ func (s *Store) CommitCtx(ctx context.Context, token string, b []byte, expiry ti
 	loaded := known.content
 	found = found || strings.HasPrefix(token, idMark)
 	if !found {
-		known.proof, err = s.create(ctx, token, ours, expiry)
+		known.proof, err = s.create(ctx, token, b, ours, expiry)
 	}
 	if found || errors.Is(err, session.ErrConflict) {
 		err = s.update(ctx, token, loaded, ours, expiry)
@@ -170,43 +170,37 @@ func (s *Store) CommitCtx(ctx context.Context, token string, b []byte, expiry ti
 	return nil
 }
 
-// create saves a new session and returns its proof. It fails with session.ErrConflict if one exists for token.
+// draft describes the session for a new token.
 //
 // RenewToken reaches the store as a delete and a create with the old values, any of which may stand for the user. If
-// another request has deleted the old session too, that may have been a logout, so only new keys are saved.
-func (s *Store) create(ctx context.Context, token string, ours content, expiry time.Time) (proof string, err error) {
+// another request has deleted the old session too, that may have been a logout, so the proof makes the create fail.
+func (s *Store) draft(ctx context.Context, token string, ours content) (sessiondb.Draft, error) {
 	draft := sessiondb.Draft{Secret: sessiondb.Secret(token)}
-	previous, renews := s.requests.lastDeleted(ctx)
-	if !renews {
-		return s.insert(ctx, draft, ours, expiry)
+	previous, found := s.requests.lastDeleted(ctx)
+	if !found {
+		return draft, nil
 	}
 	old, err := s.decode(previous.content)
-	if err != nil {
-		return "", err
+	if err != nil || !ours.sharesKeyWith(old) {
+		return draft, err
 	}
-	renewal := draft
-	renewal.Proof = previous.proof
+	draft.Proof = previous.proof
 	if ours.includes(old) { // so this request is no logout, and others may still renew the old token
-		renewal.Replaces = idOf(previous.token)
+		draft.Replaces = idOf(previous.token)
 	}
-	proof, err = s.insert(ctx, renewal, ours, expiry)
-	added := ours.without(old)
-	onlyCopies := len(added.values) == 0 && len(ours.values) > 0
-	if errors.Is(err, session.ErrLoggedOut) && !onlyCopies {
-		return s.insert(ctx, draft, added, expiry)
-	}
-	return proof, err
+	return draft, nil
 }
 
-// insert saves a draft with the given content, and returns its proof.
-func (s *Store) insert(ctx context.Context, draft sessiondb.Draft, c content, expiry time.Time) (string, error) {
+// create saves b, the encoding of c, as a new session and returns its proof. It fails with session.ErrConflict if one
+// exists for token.
+func (s *Store) create(ctx context.Context, token string, b []byte, c content, expiry time.Time) (string, error) {
 	db, err := s.tenants.OfContext(ctx)
 	if err != nil {
 		return "", err
 	}
-	b, err := s.codec.Encode(c.deadline, c.values)
+	draft, err := s.draft(ctx, token, c)
 	if err != nil {
-		return "", fmt.Errorf("encoding the session: %w", err)
+		return "", err
 	}
 	made, err := db.Start(draft)
 	if err != nil {
