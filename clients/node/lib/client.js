@@ -49,6 +49,7 @@ class Client {
     this.#counters.calls++;
     try {
       const response = await call.run();
+      this.cluster.callSucceeded();
       this.#recordSuccess(write);
       return response;
     } catch (error) {

@@ -50,6 +50,11 @@ class Cluster {
     return sortAddresses(reachable.length > 0 ? reachable : usable, key);
   }
 
+  /** Restarts the time until `down`, because a node may have returned before its next probe. */
+  callSucceeded() {
+    this.#downSince = Math.max(this.#downSince, performance.now());
+  }
+
   /** Describes each URL that has no ready address. */
   problems() {
     return this.#configured.flatMap((target) => {

@@ -142,6 +142,13 @@ test("calls fail fast once no node has been ready for the timeout", async (t) =>
   assert.ok((await failedAttempts(node, rig.read)) > 1);
 });
 
+test("a successful call postpones failing fast", async (t) => {
+  const node = await fakeNode(t, "a");
+  node.probe = reset;
+  const { read, round } = await connect(t, [node]);
+  for (let i = 0; i < 2; i++) await round(9_000).then(read);
+});
+
 test("after a write has timed out, only reads and logouts are retried", async (t) => {
   const node = await fakeNode(t, "a");
   const rig = await connect(t, [node]);

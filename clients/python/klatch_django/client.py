@@ -79,6 +79,7 @@ class Client:
             with self._lock:
                 self._counters["calls"] += 1
                 self._counters["retries"] += call.retries
+        self.cluster.call_succeeded()
         self._record_success(write)
         return response
 

@@ -33,7 +33,7 @@ class Settings:
 
 
 class Cluster:
-    """The addresses of a cluster. It is thread-safe, and calls take no lock, because its lists are only replaced."""
+    """The addresses of a cluster. It is thread-safe, and reads take no lock, because its lists are only replaced."""
 
     def __init__(self, settings: Settings) -> None:
         self.addresses: list[Address] = []
@@ -69,6 +69,12 @@ class Cluster:
         usable = [address for address in self.addresses if address.usable]
         reachable = [address for address in usable if address.state != "unreachable"]
         return sort_addresses(reachable or usable, key)
+
+    def call_succeeded(self) -> None:
+        """Restart the time until down, because a node may have returned before its next probe."""
+        if self._down_since < math.inf:
+            with self._lock:
+                self._down_since = max(self._down_since, time.monotonic())
 
     def problems(self) -> list[str]:
         """Describe each URL that has no ready address."""

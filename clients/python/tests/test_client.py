@@ -194,6 +194,14 @@ class CallTests(FakeClusterCase):
         self.round()
         self.assertGreater(self.failed_attempts(node, self.read), 1)
 
+    def test_successful_call_postpones_failing_fast(self):
+        node = self.node("a")
+        node.probe = reset
+        self.connect(node)
+        for _ in range(2):
+            self.round(9)
+            self.read()
+
     def test_only_reads_and_logouts_are_retried_after_a_write_has_timed_out(self):
         node = self.node("a")
         self.connect(node)
