@@ -4,7 +4,6 @@ import contextlib
 import logging
 import re
 from collections.abc import Callable
-from contextvars import ContextVar
 from http import HTTPStatus
 from typing import Any
 
@@ -20,13 +19,11 @@ from django.views import debug, defaults
 
 from .client import KlatchError
 from .conf import get_client, get_options, user_of
-from .store import SessionStore
+from .store import SessionStore, current_request
 
 _VERSION = re.compile(r"[0-9]{1,18}")
 
 logger = logging.getLogger("klatch")
-
-current_request: ContextVar[HttpRequest | None] = ContextVar("klatch_request", default=None)
 
 
 class SessionMiddleware(middleware.SessionMiddleware):
@@ -71,10 +68,10 @@ class SessionMiddleware(middleware.SessionMiddleware):
         if not isinstance(session, SessionStore):
             return
         session.in_request = True
+        request._klatch_remote = session.remote  # the application may replace request.session
         if version := _VERSION.fullmatch(request.COOKIES.get(_version_cookie(), "")):
             session.remote.version = version[0]
         if session.session_key and self._locks(request):
-            request._klatch_locked = session.remote  # the application may replace request.session
             try:
                 session.remote.lock()
             except KlatchError as error:
@@ -120,7 +117,7 @@ def _on_logout(request: HttpRequest | None = None, **kwargs: Any) -> None:
 
 
 def _unlock(request: HttpRequest) -> None:
-    if remote := getattr(request, "_klatch_locked", None):
+    if remote := getattr(request, "_klatch_remote", None):
         remote.unlock()
 
 

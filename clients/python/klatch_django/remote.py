@@ -146,9 +146,12 @@ class RemoteSession:
         self._deleted_at = time.monotonic()
         self._lock_token = None
 
-    def _issue(self, route: str, key: str, change: dict[str, Any], with_key: bool) -> None:
+    def forget_old_logout(self) -> None:
+        """Let a WebSocket log in again long after its logout, which the nodes would take for that of someone else."""
         if self._deleted_at is not None and time.monotonic() - self._deleted_at > LOGOUT_MEMORY:
-            self.proof = None  # a WebSocket can log in again long after its logout
+            self.proof = None
+
+    def _issue(self, route: str, key: str, change: dict[str, Any], with_key: bool) -> None:
         response = self._write(route, change | {"secret": secret_of(key)}, with_key)
         self._reset(key)
         self.issued = True

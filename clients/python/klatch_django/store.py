@@ -5,6 +5,7 @@ import functools
 import logging
 import math
 from collections.abc import Iterator
+from contextvars import ContextVar
 from datetime import datetime
 from typing import Any
 
@@ -12,6 +13,7 @@ from asgiref.sync import sync_to_async
 from django.contrib.auth import SESSION_KEY as USER_KEY
 from django.contrib.sessions.backends.base import VALID_KEY_CHARS, SessionBase, UpdateError
 from django.contrib.sessions.exceptions import SessionInterrupted
+from django.http import HttpRequest
 from django.utils import timezone
 from django.utils.crypto import get_random_string
 
@@ -25,6 +27,8 @@ MAX_IDLE = 10**9  # seconds; the API's limit
 MAX_DRAWS = 16  # of a key, while a server of the store is down
 
 logger = logging.getLogger("klatch")
+
+current_request: ContextVar[HttpRequest | None] = ContextVar("klatch_request", default=None)  # set by the middleware
 
 
 class SessionStore(SessionBase):
@@ -41,6 +45,7 @@ class SessionStore(SessionBase):
         self.error: KlatchError | None = None  # of the last operation
         self.in_request = False  # set by the middleware
         self.responding = False  # set by the middleware for its own save
+        self._known_key: str | None = None  # the last one that was read or written
         self._saved: Snapshot | None = None  # None if the next write replaces all attributes
         self._assigned: set[Any] = set()
 
@@ -54,6 +59,7 @@ class SessionStore(SessionBase):
         if data is None:
             self._session_key = None
             return {}
+        self._known_key = self.session_key
         if is_first:  # otherwise the application decides what becomes of the data
             snapshot = self._codec.encode(data)
             if snapshot[SIGNATURE] == self.remote.state["attributes"].get(SIGNATURE) and not self._is_corrupt(data):
@@ -73,9 +79,7 @@ class SessionStore(SessionBase):
 
     def save(self, must_create: bool = False) -> None:
         if not must_create:
-            self._get_session()
-            if self.session_key and (self.remote.state is None or self.remote.key != self.session_key):
-                self.load()  # clear() skips it, and a key from a cookie must never name a new session
+            self._ensure_loaded()
         if not self.session_key:
             self.create()
         elif must_create:
@@ -154,6 +158,11 @@ class SessionStore(SessionBase):
     def _codec(self) -> Codec:
         return Codec(self.serializer)
 
+    def _ensure_loaded(self) -> None:
+        self._get_session()
+        if self.session_key != self._known_key:
+            self.load()  # clear() skips it, and a key from a cookie must never name a new session
+
     def _read(self, again: bool) -> None:
         """Fetch the state, unless it has come with the lock."""
         if self.remote.key != self.session_key:  # the application has assigned _session_key
@@ -183,6 +192,7 @@ class SessionStore(SessionBase):
 
     def _create(self, key: str) -> None:
         self._get_session(no_load=True)
+        self._choose_proof()
         with self._calling(SessionInterrupted), self._writing(None) as change:
             if user := self._user_for_new_key():
                 change["user"] = user
@@ -200,9 +210,9 @@ class SessionStore(SessionBase):
             self.remote.save(change, final=self.responding)
 
     def _rotate(self, options: dict[str, bool]) -> None:
+        self._ensure_loaded()
+        self._choose_proof()
         user = self._user_for_new_key()
-        if self.session_key and self.remote.state is None:
-            self.load()  # clear() skips it
         before = self.remote.state
         keeps_values = before and self.remote.user in ("", user)
         with self._calling(SessionInterrupted), self._writing(self._saved if keeps_values else None) as change:
@@ -213,6 +223,14 @@ class SessionStore(SessionBase):
             self._saved = None  # the session had expired meanwhile, so the node has started an empty one
             self._update()
         self.modified = True
+
+    def _choose_proof(self) -> None:
+        """Before a new key, pick the proof by which the node sees whether a login would undo a logout."""
+        request = current_request.get()
+        if getattr(request, "session", None) is self and hasattr(request, "_klatch_remote"):
+            self.remote.proof = self.remote.proof or request._klatch_remote.proof
+        elif not self.in_request:
+            self.remote.forget_old_logout()
 
     def _user_for_new_key(self) -> str:
         user = user_of(self._session)
@@ -233,6 +251,7 @@ class SessionStore(SessionBase):
         else:
             yield diff(base, current, names)
         self._session_key = self.remote.key
+        self._known_key = self.remote.key
         self._saved = current
         self._assigned.clear()
 

@@ -18,9 +18,8 @@ from django.utils.http import urlsafe_base64_encode
 
 from .conf import get_client, user_of
 from .database import live_rows
-from .middleware import current_request
 from .remote import RemoteSession, secret_of
-from .store import SessionStore
+from .store import SessionStore, current_request
 
 
 @dataclass(frozen=True)

@@ -88,6 +88,8 @@ def perform(request, name, is_async, *args):
             return sorted(map(repr, call(session, name).items()))
         case "exists":
             return call(session, name, session.session_key)
+        case "save" if args == (True,) and session.session_key and not session.exists(session.session_key):
+            pass  # a documented difference: klatch does not use an ended key again
         case "mark_modified":
             session.modified = args[0]
         case "change_in_place":

@@ -173,14 +173,20 @@ class DatabaseSite(Site):
 class SessionStore(db.SessionStore):
     """The database engine, with the documented differences."""
 
-    def __init__(self, session_key=None):
-        super().__init__(session_key)
-        self.dead_cookie = None if self.exists(session_key) else session_key
+    known_key = None
+
+    def load(self):
+        self.known_key = self.session_key
+        return super().load()
+
+    async def aload(self):
+        return await sync_to_async(self.load)()
 
     def save(self, must_create=False):
-        if not must_create and self.session_key and self.session_key == self.dead_cookie:
+        if not must_create and self.session_key != self.known_key and not self.exists(self.session_key):
             self._session_key = None  # in place of UpdateError
         super().save(must_create)
+        self.known_key = self.session_key
 
     async def asave(self, must_create=False):
         await sync_to_async(self.save)(must_create)

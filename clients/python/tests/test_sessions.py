@@ -136,13 +136,14 @@ class SavingTests(SimpleTestCase):
 
     def test_key_from_a_cookie_is_never_adopted(self):
         for forged in ("a" * 32, "too-short", "a" * 32 + "\r\nX: y", "é" * 32):
-            for step in (load, call("clear"), call("save"), call("create"), login(1)):
+            steps = (load, call("clear"), call("save"), call("create"), login(1))
+            for step, path in itertools.product(steps, ("/", "/locked")):
                 browser = Browser()
                 _, quoted = browser.cookies.value_encode(forged)
                 for name in ("sessionid", "sessionid.v"):
                     browser.cookies[name] = ""
                     browser.cookies[name].set(name, "", quoted)  # only the quoted form may have control characters
-                browser.visit(step, put(a=1))
+                browser.visit(step, put(a=1), path=path)
                 self.assertNotIn(browser.key, ("", forged))
                 self.assertEqual(browser.read(), {"a": 1})
 
@@ -204,6 +205,16 @@ class LoginTests(SimpleTestCase):
                 browser.visit(login(5))
                 browser.visit(load, browser.meanwhile(way), call(first), login(5), want=400)
                 self.assertFalse(browser.state().get("user"))
+
+    def test_neither_time_nor_a_new_store_lets_a_request_undo_a_logout(self):
+        def replace(request):
+            request.session = SessionStore()
+
+        for step in (call("flush"), replace):
+            browser = Browser()
+            browser.visit(login(5))
+            with self.subTest(step=step.__name__), mock.patch("klatch_django.remote.LOGOUT_MEMORY", 0):
+                browser.visit(load, browser.meanwhile(logout), step, login(5), want=400)
 
     def test_slow_save_does_not_reach_the_next_user(self):
         store._warn_of_fixation.cache_clear()
