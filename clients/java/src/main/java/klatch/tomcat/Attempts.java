@@ -128,7 +128,7 @@ final class Attempts {
     }
 
     private Reply send(Address address) throws IOException {
-        return address.ordinary.send(call.request(address.endpoint, client.authorization, 0), attemptDeadline());
+        return address.ordinary.send(call.request(address.endpoint, client.authorization, 0), deadline);
     }
 
     /** Repeats a request that has found the session locked. The wait does not count against the timeout. */
@@ -147,11 +147,6 @@ final class Attempts {
         sleep(start + wait - System.nanoTime()); // time is left if no connection was free, or the node is stopping
         lockWaitLeft = start + wait - System.nanoTime();
         return locked;
-    }
-
-    private long attemptDeadline() {
-        long now = System.nanoTime();
-        return now + Math.min(ATTEMPT_NANOS, deadline - now);
     }
 
     private void backOff() {

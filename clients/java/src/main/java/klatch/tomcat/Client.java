@@ -60,8 +60,8 @@ final class Client implements ClientHealth, AutoCloseable {
             failed(call, attempts, reply.describe());
             return reply;
         }
-        if (call.isWrite() && reply.status() < 300) {
-            outage.writeSucceeded();
+        if (reply.status() < 300 || reply.status() == 304) {
+            outage.succeeded(call.isWrite());
         }
         log.callSucceeded();
         return reply;

@@ -50,24 +50,32 @@ final class ConnectionPool {
         this.permits = new Semaphore(size, true);
     }
 
-    /** Waits for a connection, and sends the request. It throws InterruptedIOException at the deadline. */
+    /**
+     * Waits for a connection, and sends the request. Each step has an attempt's time, within the deadline: a request that
+     * began with little time left would only waste its connection. A timeout is an InterruptedIOException.
+     */
     Reply send(ClassicHttpRequest request, long deadline) throws IOException {
-        Reply reply = trySend(request, deadline);
+        Reply reply = trySend(request, stepDeadline(deadline));
         if (reply != null) {
             return reply;
         }
         try {
-            if (!permits.tryAcquire(deadline - System.nanoTime(), TimeUnit.NANOSECONDS)) {
+            if (!permits.tryAcquire(stepDeadline(deadline) - System.nanoTime(), TimeUnit.NANOSECONDS)) {
                 throw new SocketTimeoutException("all connections are in use");
             }
         } catch (InterruptedException e) {
             Thread.currentThread().interrupt();
             throw new InterruptedIOException("interrupted");
         }
-        return sendWithPermit(request, deadline);
+        return sendWithPermit(request, stepDeadline(deadline));
     }
 
-    /** Like {@link #send}, but returns null if all connections are in use. */
+    private static long stepDeadline(long deadline) {
+        long now = System.nanoTime();
+        return now + Math.min(Attempts.ATTEMPT_NANOS, deadline - now);
+    }
+
+    /** Sends a request that may take until the deadline, or returns null if all connections are in use. */
     Reply trySend(ClassicHttpRequest request, long deadline) throws IOException {
         return !permits.hasQueuedThreads() && permits.tryAcquire() ? sendWithPermit(request, deadline) : null;
     }

@@ -45,9 +45,14 @@ final class Outage {
         return unready && now - unreadySince >= timeout && now - lastResult < STALE_NANOS;
     }
 
-    synchronized void writeSucceeded() {
-        writesFailing = false;
-        lastWriteSuccess = clock.getAsLong();
+    /** Notes a successful call, which may show a node's return before the next probe does. */
+    synchronized void succeeded(boolean write) {
+        long now = clock.getAsLong();
+        unreadySince = now;
+        if (write) {
+            writesFailing = false;
+            lastWriteSuccess = now;
+        }
     }
 
     synchronized void writeFailed(long began, boolean timedOut) {

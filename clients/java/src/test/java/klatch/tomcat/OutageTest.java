@@ -29,6 +29,14 @@ class OutageTest {
     }
 
     @Test
+    void successfulCallRestartsTheClock() {
+        assertFalse(isTotalAfterProbe(9, false));
+        outage.succeeded(false);
+        assertFalse(isTotalAfterProbe(9, false));
+        assertTrue(isTotalAfterProbe(1, false));
+    }
+
+    @Test
     void suspensionIsNoOutage() {
         assertFalse(isTotalAfterProbe(60, false));
         now += 60 * SECOND;
@@ -50,7 +58,7 @@ class OutageTest {
     @Test
     void oneFailingWriteAmongSuccessfulOnesIsNoOutage() {
         now += SECOND;
-        outage.writeSucceeded();
+        outage.succeeded(true);
         outage.writeFailed(0, true);
         assertFalse(outage.affectsWrites());
     }
