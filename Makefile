@@ -194,6 +194,11 @@ clients: jar bin/cbserver bin/applications/go bin/applications/java ## run one s
 	$(call need,apache2 caddy haproxy node clients/node/node_modules bin/python/installed)
 	$(E2E) -timeout 10m -run 'Test(Scenarios|PartialOutage)/$(value RUN)' ./applications $(ARGS)
 
+.PHONY: availability
+availability: jar bin/applications/go bin/applications/java ## break and replace nodes under the applications of all frameworks (RUN=postgres/Sidecar: only those)
+	$(call need,haproxy ip unshare node clients/node/node_modules bin/python/installed)
+	$(E2E) -timeout 15m -run 'TestAvailability/$(value RUN)' -v ./applications $(ARGS)
+
 .PHONY: smoke
 smoke: build jar bin/applications/java ## kill a node behind HAProxy, and try each client's framework, a Redis client and the proxy
 	$(call need,haproxy node clients/node/node_modules bin/python/installed)

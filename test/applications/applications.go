@@ -1,6 +1,7 @@
 package applications
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"os/exec"
@@ -34,7 +35,23 @@ type Server struct {
 	Name    string // n1 or n2
 	Address string // host:port
 	Route   string // Name if the load balancer is sticky, otherwise empty
+	Workers int    // the size of its thread pool, if it has one; 0 for a large pool
 }
+
+func (s *Server) host() string {
+	host, _, _ := strings.Cut(s.Address, ":")
+	return host
+}
+
+func (s *Server) waitReady() {
+	s.WaitUntil(func() error {
+		_, err := testcluster.Get(s.Address, "/readyz", "")
+		return err
+	})
+}
+
+// tomcatThreads is the default size of Tomcat's thread pool.
+const tomcatThreads = 200
 
 // Start starts two instances behind a load balancer, whose mode is "sticky" or "non-sticky". It returns them with the
 // URL of the load balancer. env is added to their environment.
@@ -54,10 +71,7 @@ func (a Application) Start(t testing.TB, mode string, env ...string) (servers []
 		addresses = append(addresses, s.Address)
 	}
 	for _, s := range servers {
-		s.WaitUntil(func() error {
-			_, err := testcluster.Get(s.Address, "/readyz", "")
-			return err
-		})
+		s.waitReady()
 	}
 	return servers, testcluster.StartBalancer(t, a.Balancer, addresses)[mode]
 }
@@ -89,6 +103,7 @@ func tomcatCommand(t testing.TB, s *Server) *exec.Cmd {
 
 	cmd := exec.Command("java", "-cp", home+"/bin/*", "-Dcatalina.home="+home, "-Dcatalina.base="+base,
 		"-Dlibraries="+find(t, clientJar), "-Dport="+testcluster.Port(s.Address), "-Droute="+s.Route,
+		"-Daddress="+s.host(), fmt.Sprint("-Dthreads=", cmp.Or(s.Workers, tomcatThreads)),
 		"org.apache.catalina.startup.Bootstrap")
 	cmd.Dir = base
 	return cmd
@@ -101,7 +116,8 @@ func springCommand(t testing.TB, s *Server) *exec.Cmd {
 	cmd := exec.Command("java", "-cp", strings.Join(classPath, ":"), "-Djava.io.tmpdir="+t.TempDir(),
 		"application.BootApplication")
 	cmd.Dir = find(t, "test/applications/spring")
-	cmd.Env = append(cmd.Environ(), "SERVER_PORT="+testcluster.Port(s.Address), "KLATCH_ROUTE="+s.Route)
+	cmd.Env = append(cmd.Environ(), "SERVER_PORT="+testcluster.Port(s.Address), "KLATCH_ROUTE="+s.Route,
+		"SERVER_ADDRESS="+s.host(), fmt.Sprint("SERVER_TOMCAT_THREADS_MAX=", cmp.Or(s.Workers, tomcatThreads)))
 	return cmd
 }
 
@@ -111,12 +127,13 @@ func expressCommand(t testing.TB, _ *Server) *exec.Cmd {
 	return cmd
 }
 
-// djangoCommand covers both of Django's interfaces: WSGI if the load balancer is sticky, and ASGI otherwise. Idle
-// connections stay open, since closing one races with the load balancer's next request.
+// djangoCommand covers both of Django's interfaces: WSGI if the load balancer is sticky or Workers is set, and ASGI
+// otherwise. Idle connections stay open, since closing one races with the load balancer's next request.
 func djangoCommand(t testing.TB, s *Server) *exec.Cmd {
 	cmd := exec.Command(testcluster.Binary(t, "python/bin/python"), "-m")
-	if s.Route != "" {
-		cmd.Args = append(cmd.Args, "gunicorn", "--threads=32", "--keep-alive=600", "--bind", s.Address, "app:wsgi")
+	if s.Route != "" || s.Workers > 0 {
+		cmd.Args = append(cmd.Args, "gunicorn", fmt.Sprint("--threads=", cmp.Or(s.Workers, 32)), "--keep-alive=600",
+			"--bind", s.Address, "app:wsgi")
 	} else {
 		cmd.Args = append(cmd.Args, "uvicorn", "--no-access-log", "--timeout-keep-alive=600",
 			"--port", testcluster.Port(s.Address), "app:asgi")

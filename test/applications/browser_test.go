@@ -21,7 +21,10 @@ import (
 )
 
 // transport closes idle connections before any server does, since that would race with the next request.
-var transport = &http.Transport{MaxIdleConnsPerHost: 32, IdleConnTimeout: 2 * time.Second}
+var transport = &http.Transport{DialContext: testcluster.Dial, MaxIdleConnsPerHost: 32, IdleConnTimeout: 2 * time.Second}
+
+// getAsset requests a page that needs no session.
+const getAsset = "GET /style.css"
 
 // cookieURL stands for all servers, since cookies are not isolated by port.
 var cookieURL = &url.URL{Scheme: "http", Host: "127.0.0.1"}

@@ -4,6 +4,8 @@ package applications
 
 import (
 	"bytes"
+	"crypto/sha256"
+	"encoding/json"
 	"fmt"
 	"maps"
 	"net/http"
@@ -171,4 +173,66 @@ func testRejectedToken(t *testing.T, s *site) {
 	b.want(http.StatusInternalServerError, "GET /app")
 	s.network.intercept(t, nil)
 	b.do("GET /app")
+}
+
+func testNoCallWithoutSession(t *testing.T, s *site) {
+	for _, b := range []browser{s.login(t), s.browser(t)} {
+		calls := s.network.record(func() {
+			response, err := b.send(getAsset, "")
+			read(response, err).want(t, http.StatusOK)
+			if cookies := response.Cookies(); s.mode != "sticky" && len(cookies) > 0 { // or Caddy sets its own
+				t.Errorf("%s set %v, want no cookie", getAsset, cookies)
+			}
+		})
+		if len(calls) > 0 {
+			t.Errorf("%s made %d calls, want none", getAsset, len(calls))
+		}
+	}
+}
+
+// All clients follow the same formula, so they pick the same node.
+func testRendezvousHashing(t *testing.T, s *site) {
+	var ids []string
+	for _, n := range s.nodes {
+		body, err := testcluster.Get(n.API, "/readyz", "")
+		check(t, err)
+		var readiness struct{ ID string }
+		check(t, json.Unmarshal(body, &readiness))
+		ids = append(ids, readiness.ID)
+	}
+	for range 10 {
+		b := s.visit(t)
+		calls := s.network.record(func() {
+			b.at(0).do("PUT /app")
+			b.at(1).do("PUT /locked/app")
+		})
+		secret := calls[0].header.Get("Klatch-Session")
+		want := slices.MaxFunc(ids, func(x, y string) int {
+			scoreX, scoreY := sha256.Sum256([]byte(x+secret)), sha256.Sum256([]byte(y+secret))
+			return bytes.Compare(scoreX[:], scoreY[:])
+		})
+		for _, c := range calls {
+			if got := ids[c.node]; got != want || got == "" {
+				t.Fatalf("a call for %s went to the node %q, want %q", secret, got, want)
+			}
+		}
+	}
+}
+
+// A leftover cookie would keep bypassing caches.
+func testVersionCookieIsDeleted(t *testing.T, s *site) {
+	wantVersion := func(b browser, when string, want bool) {
+		t.Helper()
+		cookies := b.jar.Cookies(cookieURL)
+		if slices.ContainsFunc(cookies, func(c *http.Cookie) bool { return strings.HasSuffix(c.Name, ".v") }) != want {
+			t.Errorf("%s, the cookies are %v; want a version cookie: %t", when, cookies, want)
+		}
+	}
+	b := s.login(t)
+	wantVersion(b, "after a login", true)
+	other := b.clone()
+	b.want(http.StatusOK, "DELETE /app")
+	wantVersion(b, "after the session has ended", false)
+	other.want(http.StatusNotFound, "GET /app")
+	wantVersion(other, "after the session was found missing", false)
 }

@@ -1,10 +1,11 @@
 // Package applications starts the same small web application in Go, Tomcat, Spring Boot, Express and Django. Its
-// tests run one suite of scenarios against each; run them with make clients.
+// tests run one suite of scenarios against each; run them with make clients. TestAvailability lets all of them
+// share a cluster and its faults; run it with make availability.
 //
 // An application listens on ADDRESS, and calls itself NAME. It has these routes, of which /app is compatible with
 // klatch bench sessions:
 //
-//	GET    /readyz                        uses no session
+//	GET    /readyz, /style.css            use no session
 //	POST   /app?attributes=N&size=BYTES   creates a session with the attributes a0, a1 and so on
 //	GET    /app[?name=]                   changes nothing
 //	PUT    /app[?name=&value=]            sets an attribute; a missing name or value is chosen at random

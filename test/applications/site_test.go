@@ -22,6 +22,10 @@ import (
 // strictHost is the host of a tenant that rejects conflicting writes, and a user's second login.
 const strictHost = "strict.test"
 
+// javaOptions turns off the optimizing compiler, which does not pay off in so short a run, and logs one line per record.
+const javaOptions = "JAVA_TOOL_OPTIONS=-XX:TieredStopAtLevel=1 -XX:+UseSerialGC -XX:-UsePerfData -Xmx256m " +
+	"-Djava.util.logging.SimpleFormatter.format='%1$tT %4$s %3$s: %5$s%6$s%n'"
+
 // site is a load balancer, two instances of an application, three nodes and PostgreSQL.
 type site struct {
 	application Application
@@ -65,8 +69,7 @@ func (s *site) start(t *testing.T, settings map[string]string) {
 	} else {
 		env = append(env, "KLATCH_NODES="+s.network.urls(), "KLATCH_TOKEN="+token, "KLATCH_CA="+s.network.ca.File)
 		env = append(env, "KLATCH_DISCOVERY=false") // the nodes' own addresses would bypass the network
-		// The optimizing compiler does not pay off in so short a run.
-		env = append(env, "JAVA_TOOL_OPTIONS=-XX:TieredStopAtLevel=1 -XX:+UseSerialGC -XX:-UsePerfData -Xmx256m")
+		env = append(env, javaOptions)
 	}
 	s.servers, s.url = s.application.Start(t, s.mode, env...)
 }
@@ -76,40 +79,46 @@ func (s *site) embedsNodes() bool { return s.application.Name == Go.Name }
 
 // startStore starts PostgreSQL, and returns the settings that select it.
 func (s *site) startStore(t *testing.T) map[string]string {
-	pgtest.Require(t)
-	store, err := pgtest.Start()
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(store.Close)
-	s.store = store
-	url, user, err := store.Database()
-	if err != nil {
-		t.Fatal(err)
-	}
+	s.store = startPostgres(t)
+	url, user, err := s.store.Database()
+	check(t, err)
 	return map[string]string{"store.url": url, "store.user": user}
+}
+
+func startPostgres(t *testing.T) *pgtest.Server {
+	pgtest.Require(t)
+	server, err := pgtest.Start()
+	check(t, err)
+	t.Cleanup(server.Close)
+	return server
+}
+
+// createTokens returns a token for an application, and the file for --api-tokens. The operator's token goes to each
+// node's Token, and to admin.token in the first node's directory.
+func createTokens(t *testing.T, nodes testcluster.Cluster) (token, file string) {
+	first := nodes[0]
+	file = filepath.Join(first.Dir, "tokens")
+	newToken := func(scope string) string {
+		cmd := first.Command("token", "new", scope, "--scope", scope, "--append-to", file)
+		return strings.TrimSpace(testcluster.Output(t, cmd))
+	}
+	admin := newToken("admin")
+	check(t, os.WriteFile(filepath.Join(first.Dir, "admin.token"), []byte(admin), 0o600))
+	for _, n := range nodes {
+		n.Token = admin
+	}
+	return newToken("write"), file
 }
 
 // startNodes starts the cluster, and returns a token for the application.
 func (s *site) startNodes(t *testing.T, settings map[string]string) (token string) {
 	s.nodes = testcluster.New(t, 3)
-	first := s.nodes[0]
-	tokens, adminFile := filepath.Join(first.Dir, "tokens"), filepath.Join(first.Dir, "admin.token")
-	newToken := func(scope string) string {
-		cmd := first.Command("token", "new", scope, "--scope", scope, "--append-to", tokens)
-		return strings.TrimSpace(testcluster.Output(t, cmd))
-	}
-	token, admin := newToken("write"), newToken("admin")
-	if err := os.WriteFile(adminFile, []byte(admin), 0o600); err != nil {
-		t.Fatal(err)
-	}
-
+	token, tokens := createTokens(t, s.nodes)
 	var env []string
 	for name, value := range settings {
 		env = append(env, "KLATCH_"+strings.NewReplacer(".", "_", "-", "_").Replace(strings.ToUpper(name))+"="+value)
 	}
 	for _, n := range s.nodes {
-		n.Token = admin
 		n.Env = env
 		n.Start("--api-tokens", tokens)
 	}
@@ -217,4 +226,12 @@ func (s *site) useStrictTenant(t *testing.T) {
 func (s *site) newUser() string {
 	s.users++
 	return fmt.Sprint(s.users)
+}
+
+// check ends the test if there is an error.
+func check(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
 }

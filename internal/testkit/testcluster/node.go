@@ -214,7 +214,7 @@ func Metric(t testing.TB, metrics, name string, labels ...string) (sum float64) 
 }
 
 // client keeps its connections, so that it still reaches a node that has no file descriptors left.
-var client = &http.Client{Transport: &http.Transport{DialContext: dial}, Timeout: Timeout}
+var client = &http.Client{Transport: &http.Transport{DialContext: Dial}, Timeout: Timeout}
 
 // Get returns the body of a response, whose status must be 200. The token may be empty.
 func Get(address, path, token string) ([]byte, error) {

@@ -234,7 +234,7 @@ func (p *Process) WaitUntil(check func() error) {
 func (p *Process) WaitListening(address string) {
 	p.t.Helper()
 	p.WaitUntil(func() error {
-		conn, err := dial(p.t.Context(), "tcp", address)
+		conn, err := Dial(p.t.Context(), "tcp", address)
 		if err != nil {
 			return err
 		}

@@ -6,8 +6,8 @@ import (
 	"klatch/internal/testkit/netns"
 )
 
-// dial also reaches addresses in the test's network namespaces.
-var dial = netns.Dial
+// Dial connects to an address, which may be in one of the test's network namespaces.
+var Dial = netns.Dial
 
 // confine puts a process in a group of its own, and stops it even if the test binary crashes. The signal is SIGTERM so
 // that a server such as nginx can stop its workers.

@@ -7,7 +7,8 @@ import (
 	"syscall"
 )
 
-var dial = new(net.Dialer).DialContext
+// Dial connects to an address.
+var Dial = new(net.Dialer).DialContext
 
 // confine does nothing. Only Linux has a parent-death signal, so the process stays in the group that Ctrl-C reaches.
 func confine(*syscall.SysProcAttr) {}

@@ -5,6 +5,7 @@ psycopg, DATABASE_URL and "python app.py migrate").
 """
 
 import json
+import logging
 import os
 import random
 import time
@@ -57,6 +58,10 @@ settings.configure(
     LOGGING_CONFIG=None,
     **session_settings(os.environ.get("SESSIONS") or "klatch"),
 )
+logging.basicConfig()
+logging.getLogger("klatch").setLevel(logging.INFO)
+# Django itself logs every 503.
+logging.getLogger("django.request").addFilter(lambda record: getattr(record, "status_code", None) != 503)
 wsgi = get_wsgi_application()
 asgi = get_asgi_application()
 auth.user_logged_in.disconnect(dispatch_uid="update_last_login")  # there is no table of users
@@ -164,6 +169,7 @@ urlpatterns = [
     re_path(r"^(?:locked/)?(app|list|object)$", serve),
     path("login", login),
     path("logout", logout),
+    path("style.css", lambda request: HttpResponse()),
     path("readyz", lambda request: HttpResponse()),
 ]
 

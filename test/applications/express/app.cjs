@@ -90,7 +90,7 @@ passport.serializeUser((user, done) => done(null, user.id));
 passport.deserializeUser((id, done) => done(null, { id }));
 
 const app = express();
-app.get("/readyz", (req, res) => res.end());
+app.get(["/readyz", "/style.css"], (req, res) => res.end());
 app.use((req, res, next) => {
   res.locals.came = microseconds();
   next();
@@ -106,6 +106,11 @@ app.post("/login", express.urlencoded(), passport.authenticate("local", { keepSe
   res.end();
 });
 app.post("/logout", (req, res, next) => req.logout((error) => (error ? next(error) : res.end())));
+// Express's default handler logs every error.
+app.use((error, req, res, next) => {
+  if (error.status !== 503 || res.headersSent) return next(error);
+  res.status(503).send(error.message);
+});
 
 const { hostname, port } = new URL(`http://${ADDRESS}`);
 const server = app.listen(port, hostname);

@@ -21,6 +21,7 @@ import (
 	"klatch"
 	"klatch/server"
 	"klatch/session"
+	_ "klatch/store/embedded"
 	_ "klatch/store/postgres"
 )
 
@@ -36,6 +37,7 @@ func main() {
 	}
 
 	pages := http.NewServeMux()
+	pages.HandleFunc("GET /style.css", func(http.ResponseWriter, *http.Request) {})
 	pages.HandleFunc("POST /login", login)
 	pages.HandleFunc("POST /logout", logout)
 	pages.Handle("POST /app", change(create))

@@ -34,7 +34,7 @@ public class BootApplication {
     return name -> User.withUsername(name).password("{noop}secret").roles("USER").build();
   }
 
-  @GetMapping("/readyz")
+  @GetMapping({"/readyz", "/style.css"})
   void ready() {}
 
   @RequestMapping({"/app", "/list", "/object", "/locked/*"})

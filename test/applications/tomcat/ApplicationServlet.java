@@ -13,7 +13,7 @@ public class ApplicationServlet extends HttpServlet {
   protected void service(HttpServletRequest request, HttpServletResponse response)
       throws IOException, ServletException {
     switch (request.getServletPath()) {
-      case "/readyz" -> {}
+      case "/readyz", "/style.css" -> {}
       case "/login" -> {
         request.getSession();
         request.login(request.getParameter("username"), request.getParameter("password"));

@@ -1,4 +1,4 @@
 <Context>
   <!-- The nodes, the token and the CA come from the environment. -->
-  <Manager className="klatch.tomcat.KlatchManager" lockPaths="/locked"/>
+  <Manager className="klatch.tomcat.KlatchManager" lockPaths="/locked" requestUriIgnorePattern="/style\.css"/>
 </Context>

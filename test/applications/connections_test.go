@@ -1,0 +1,108 @@
+//go:build e2e
+
+package applications
+
+import (
+	"bytes"
+	"encoding/json"
+	"io"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+)
+
+const (
+	maxConnections = 64  // of a process to one address, for ordinary attempts; lock waits have as many again
+	burst          = 150 // requests: more than both bounds together, and fewer than Tomcat has threads
+)
+
+// gauge counts the calls in flight to each address.
+type gauge struct {
+	mu       sync.Mutex
+	inFlight map[string]int
+	highest  int
+}
+
+func (g *gauge) add(r *http.Request, delta int) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.inFlight[r.Host] += delta
+	g.highest = max(g.highest, g.inFlight[r.Host])
+}
+
+func (g *gauge) wantBounded(t *testing.T) {
+	t.Helper()
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	t.Logf("%d requests used up to %d connections to one node", burst, g.highest)
+	if g.highest == 0 || g.highest > maxConnections {
+		t.Errorf("want 1 to %d", maxConnections)
+	}
+}
+
+// The nodes stall for a moment, so that the calls pile up.
+func testConnectionBound(t *testing.T, s *site) {
+	b := s.login(t).at(0)
+	calls := &gauge{inFlight: map[string]int{}}
+	stall := sync.OnceFunc(func() { time.Sleep(2 * time.Second) })
+	s.network.intercept(t, func(w http.ResponseWriter, r *http.Request, node http.Handler) {
+		calls.add(r, 1)
+		stall()
+		calls.add(r, -1)
+		node.ServeHTTP(w, r)
+	})
+	for _, p := range b.together(slices.Repeat([]string{"GET /app"}, burst)...) {
+		p.want(t, http.StatusOK)
+	}
+	calls.wantBounded(t)
+}
+
+// The holder of a lock can save, however many requests of its process wait for that lock.
+func testWaitersDoNotStarveHolder(t *testing.T, s *site) {
+	b := s.login(t).at(0)
+	holder := b.begin("PUT /locked/list?value=holder")
+	waits := &gauge{inFlight: map[string]int{}}
+	released := make(chan struct{})
+	s.network.intercept(t, func(w http.ResponseWriter, r *http.Request, node http.Handler) {
+		if waitsForLock(r) {
+			waits.add(r, 1)
+			<-released
+			waits.add(r, -1)
+		}
+		node.ServeHTTP(w, r)
+	})
+	waiters := make(chan []page)
+	go func() { waiters <- b.together(slices.Repeat([]string{"PUT /locked/list?value=waiter"}, burst)...) }()
+	time.Sleep(3 * time.Second) // how many will reach a node depends on the framework's threads
+	saved := holder.finish()
+	close(released)
+	pages := <-waiters
+	saved.want(t, http.StatusOK)
+	waits.wantBounded(t)
+
+	want := []string{"holder"}
+	for _, p := range pages {
+		if p.status == http.StatusOK { // on a slow machine, the last ones run out of waiting time
+			want = append(want, "waiter")
+		}
+	}
+	t.Logf("%d of %d waiters got the lock", len(want)-1, burst)
+	if got := b.latest().List; len(want) == 1 || !slices.Equal(got, want) {
+		t.Errorf("list = %v, want the holder, and then the %d successful waiters", got, len(want)-1)
+	}
+}
+
+// waitsForLock reports whether a call requests a lock with a waiting time.
+func waitsForLock(r *http.Request) bool {
+	body, _ := io.ReadAll(r.Body) // it is in memory
+	r.Body = io.NopCloser(bytes.NewReader(body))
+	var options struct{ Wait string }
+	if !strings.HasSuffix(r.URL.Path, "/lock") || json.Unmarshal(body, &options) != nil {
+		return false
+	}
+	wait, err := time.ParseDuration(options.Wait)
+	return err == nil && wait > 0
+}
