@@ -18,11 +18,10 @@ import (
 const faultDuration = 13 * time.Second
 
 // TestAvailability checks docs/reference/clients.md where users see it: through HAProxy, in applications with few
-// workers. The fleets start in turn, which takes all CPUs, and then run in parallel.
+// workers. The fleets run in turn, since together they overload two CPUs.
 func TestAvailability(t *testing.T) {
 	t.Run("postgres", func(t *testing.T) {
 		f := startFleet(t, &cluster{postgres: startPostgres(t)}, bySeed)
-		t.Parallel()
 		f.run("StoreOutage", testStoreOutage)
 		f.run("AllNodesHang", testAllNodesHang)
 		f.run("FalseAddresses", testFalseAddresses)
@@ -33,14 +32,12 @@ func TestAvailability(t *testing.T) {
 	})
 	t.Run("embedded-tls", func(t *testing.T) {
 		f := startFleet(t, &cluster{ca: testcert.New(t)}, bySeed)
-		t.Parallel()
 		f.run("Election", testElection)
 		f.run("ReplaceAllNodes", testReplaceAllNodes)
 		f.run("FalseAddresses", testFalseAddresses)
 	})
 	t.Run("addressing", func(t *testing.T) {
 		f := startFleet(t, &cluster{postgres: startPostgres(t)}, byList, bySeed, byDNS, byBalancer)
-		t.Parallel()
 		f.run("NodeFaults", testNodeFaults)
 		f.run("NewDNSRecord", testNewDNSRecord)
 	})

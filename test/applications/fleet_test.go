@@ -162,12 +162,14 @@ func (f *fleet) clientEnvironment(d *deployment) []string {
 	return env
 }
 
-// startFrontend puts the shipped HAProxy configuration in front of an application. Its health checks are less frequent,
-// since those of so many applications would take a whole CPU.
+// startFrontend puts the shipped HAProxy configuration in front of an application. The health checks of so many
+// applications would take a whole CPU, so they are less frequent, and the backends that get no requests have no server.
 func (f *fleet) startFrontend(t *testing.T, d *deployment) {
 	shipped, err := os.ReadFile(find(t, "deploy/haproxy/haproxy.cfg"))
 	check(t, err)
 	config := regexp.MustCompile(`.*\$NODE[23].*`).ReplaceAllString(string(shipped), "")
+	unused := regexp.MustCompile(`(?ms)^(backend (?:sticky_nodes|streams|logouts|fallback_streams) .*?)server node1.*?$`)
+	config = unused.ReplaceAllString(config, "$1")
 	config = strings.Replace(config, "inter 250ms", "inter 1s downinter 250ms", 1)
 	server, address := d.servers[0], f.address(d, 8200)
 	server.waitReady()

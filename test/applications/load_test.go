@@ -22,6 +22,10 @@ type result struct {
 	took  time.Duration
 }
 
+func (r result) String() string {
+	return fmt.Sprintf("at %s, after %s: %q", r.began.Format(time.StampMilli), r.took, r.summary)
+}
+
 func (b browser) measure(request string) result {
 	began := time.Now()
 	p := b.try(request)
@@ -56,12 +60,13 @@ func (rs results) String() string {
 func (rs results) wantSuccess(t *testing.T, name string) {
 	t.Helper()
 	t.Logf("%s: %s", name, rs)
+	if slow := rs.where(func(r result) bool { return r.took > 7*time.Second }); len(slow) > 0 {
+		t.Logf("%s: slow %s", name, slow[0])
+	}
 	if len(rs) == 0 {
 		t.Errorf("%s got no requests", name)
 	} else if failed := rs.failed(); len(failed) > 0 {
-		first := failed[0]
-		t.Errorf("%s: at %s, after %s: %q, want 200 and the same user",
-			name, first.began.Format(time.StampMilli), first.took, first.summary)
+		t.Errorf("%s: %s, want 200 and the same user", name, failed[0])
 	}
 }
 
