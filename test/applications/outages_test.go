@@ -15,10 +15,17 @@ import (
 	"klatch/internal/testkit/testcert"
 )
 
+// reconnect ends an outage of all nodes. It outlasts the clients' next probe, before which they may begin to fail fast
+// even though a call has succeeded.
+func (s *site) reconnect(t *testing.T) {
+	s.network.connect(t)
+	time.Sleep(3 * time.Second)
+}
+
 func testNodesDown(t *testing.T, s *site) {
 	b := s.login(t)
 	checkOutage(t, s, s.network.disconnect, func() {
-		defer s.network.connect(t)
+		defer s.reconnect(t)
 		b.want(http.StatusServiceUnavailable, "PUT /locked/app")
 	}, http.StatusServiceUnavailable)
 	b.do("PUT /locked/app")
@@ -30,7 +37,7 @@ func testInvalidCertificates(t *testing.T, s *site) {
 	s.network.proxies[1].listen(t, s.network.ca, "other.test", time.Hour)
 	s.network.proxies[2].listen(t, s.network.ca, "localhost", -time.Hour)
 	p := b.try("GET /app")
-	s.network.connect(t)
+	s.reconnect(t)
 	s.waitForRecovery(t)
 	p.want(t, http.StatusServiceUnavailable)
 	b.do("GET /app")
@@ -39,6 +46,7 @@ func testInvalidCertificates(t *testing.T, s *site) {
 // Reads may succeed, since the nodes serve from memory once they agree that the store is down.
 func testStoreDown(t *testing.T, s *site) {
 	restart := func() {
+		time.Sleep(5 * time.Second) // for so long, a node tries to complete a write that the crash has interrupted
 		if err := s.store.Restart(); err != nil {
 			t.Fatal(err)
 		}

@@ -128,7 +128,7 @@ func (s *site) startNodes(t *testing.T, settings map[string]string) (token strin
 	return token
 }
 
-// waitForRecovery waits until all servers save sessions. After a long outage, a client fails fast until its next probe.
+// waitForRecovery waits until all servers save sessions.
 func (s *site) waitForRecovery(t *testing.T) {
 	t.Helper()
 	for server := range s.servers {
