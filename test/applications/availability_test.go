@@ -79,12 +79,12 @@ func testStoreOutage(t *testing.T, f *fleet) {
 	readers, writers := f.newStream(t), f.newStream(t)
 	wantLogLines := f.watchLogs(t)
 	defer func() { check(t, f.postgres.Restart()) }()
+	f.postgres.Stop()
+	stopped := time.Now()
+	f.waitForMetric(t, 1, "klatch_problem", `problem="store-down"`)
 	var reported time.Time
 	var reads map[*deployment]results
 	saves := writers.while(t, "PUT /app", 1, func() {
-		f.postgres.Stop()
-		stopped := time.Now()
-		f.waitForMetric(t, 1, "klatch_problem", `problem="store-down"`)
 		reads = readers.while(t, "GET /app", 5, func() {
 			for _, m := range f.running() {
 				testkit.WaitFor(t, faultDuration, "a cluster-wide refusal", func() bool {
@@ -103,12 +103,15 @@ func testStoreOutage(t *testing.T, f *fleet) {
 	}
 	for _, d := range f.clients {
 		refused := saves[d].where(func(r result) bool { return r.began.Add(r.took).After(reported) })
-		calls := slices.DeleteFunc(f.callsOf(t, d, reported), func(l loggedCall) bool { return l.Method == http.MethodGet })
+		calls := slices.DeleteFunc(f.callsOf(t, d, reported), func(l loggedCall) bool {
+			return l.Method == http.MethodGet
+		})
 		t.Logf("%s: %d saves made %d calls", d.name, len(refused), len(calls))
-		if len(calls) == 0 || len(calls) > len(refused) {
+		if len(calls) < len(refused)/2 || len(calls) > len(refused) {
 			t.Errorf("%s: want one call per save", d.name)
 		}
-		if other := refused.where(func(r result) bool { return r.status != http.StatusServiceUnavailable }); len(other) > 0 {
+		other := refused.where(func(r result) bool { return r.status != http.StatusServiceUnavailable })
+		if len(other) > 0 {
 			t.Errorf("%s: %s, want 503", d.name, other[0].summary)
 		}
 	}
@@ -160,6 +163,14 @@ func testAllNodesHang(t *testing.T, f *fleet) {
 	for _, u := range readers {
 		u.site.waitForRecovery(t)
 		u.verify(t)
+	}
+	for _, d := range f.clients {
+		testkit.WaitFor(t, time.Minute, d.name+" to log the end of the outage", func() bool {
+			time.Sleep(100 * time.Millisecond)
+			d.visit(t)
+			log := d.servers[0].Log()
+			return strings.LastIndex(log, "calls succeed again") > strings.LastIndex(log, "calls are failing")
+		})
 	}
 }
 

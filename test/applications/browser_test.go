@@ -21,7 +21,9 @@ import (
 )
 
 // transport closes idle connections before any server does, since that would race with the next request.
-var transport = &http.Transport{DialContext: testcluster.Dial, MaxIdleConnsPerHost: 32, IdleConnTimeout: 2 * time.Second}
+var transport = &http.Transport{
+	DialContext: testcluster.Dial, MaxIdleConnsPerHost: 32, IdleConnTimeout: 2 * time.Second,
+}
 
 // getAsset requests a page that needs no session.
 const getAsset = "GET /style.css"

@@ -72,7 +72,8 @@ func startFleet(t *testing.T, c *cluster, addressings ...addressing) *fleet {
 	f.klatch(addTenant...)
 	for _, a := range addressings {
 		for _, application := range []Application{Tomcat, Spring, Express, Django} {
-			f.clients = append(f.clients, &deployment{site{application: application}, application.Name + "-" + a.name, a})
+			name := application.Name + "-" + a.name
+			f.clients = append(f.clients, &deployment{site{application: application}, name, a})
 		}
 	}
 	f.deployments = append(slices.Clone(f.clients), &deployment{site: site{application: Go}, name: Go.Name})
@@ -168,7 +169,7 @@ func (f *fleet) startFrontend(t *testing.T, d *deployment) {
 	shipped, err := os.ReadFile(find(t, "deploy/haproxy/haproxy.cfg"))
 	check(t, err)
 	config := regexp.MustCompile(`.*\$NODE[23].*`).ReplaceAllString(string(shipped), "")
-	unused := regexp.MustCompile(`(?ms)^(backend (?:sticky_nodes|streams|logouts|fallback_streams) .*?)server node1.*?$`)
+	unused := regexp.MustCompile(`(?ms)^(backend (sticky_nodes|logouts|\w*streams) .*?)server node1.*?$`)
 	config = unused.ReplaceAllString(config, "$1")
 	config = strings.Replace(config, "inter 250ms", "inter 1s downinter 250ms", 1)
 	server, address := d.servers[0], f.address(d, 8200)

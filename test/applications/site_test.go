@@ -22,7 +22,7 @@ import (
 // strictHost is the host of a tenant that rejects conflicting writes, and a user's second login.
 const strictHost = "strict.test"
 
-// javaOptions turns off the optimizing compiler, which does not pay off in so short a run, and logs one line per record.
+// javaOptions turns off the optimizing compiler, which does not pay off in a short run, and logs one line per record.
 const javaOptions = "JAVA_TOOL_OPTIONS=-XX:TieredStopAtLevel=1 -XX:+UseSerialGC -XX:-UsePerfData -Xmx256m " +
 	"-Djava.util.logging.SimpleFormatter.format='%1$tT %4$s %3$s: %5$s%6$s%n'"
 
