@@ -10,11 +10,12 @@ tier=$1
 packages=(
 	gcc libc6-dev postgresql pgbouncer nginx-light       # make test, make test-race
 	openjdk-17-jdk-headless maven haproxy openssl python3-redis  # make test-clients, make smoke
+	redis-server                                         # make test-clients
 )
 [ "$tier" = gate ] || packages+=(
 	apache2-bin caddy prometheus chromium curl nftables iproute2          # make e2e, make clients
 	e2fsprogs mount util-linux                                            # make faults
-	redis-server php-cli php-redis ruby ruby-redis-rack ruby-webrick      # Redis applications
+	php-cli php-redis ruby ruby-redis-rack ruby-webrick                   # Redis applications
 	python3-django python3-django-redis python3-flask-session
 	php-illuminate-{cache,container,redis} php-symfony-{cache,lock,rate-limiter} php-predis
 	dpkg-dev tcl python3-asgiref python3-sqlparse python3-tz              # upstream suites

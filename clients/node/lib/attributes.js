@@ -1,17 +1,19 @@
 "use strict";
 
-const { isDeepStrictEqual } = require("node:util");
+const { peek } = require("./assignments.js");
 
 // Deeper attributes are replaced as a whole, because klatch limits the depth of a merge.
 const MAX_DEPTH = 32;
 
+const NO_PATHS = new Map();
+
 /** Returns a session's values as JSON would restore them. Values that equal those in `known` are shared with it. */
-function toAttributes(session, known) {
+function toAttributes(session, known = {}) {
   const attributes = {};
   for (const name of Object.keys(session)) {
     if (name === "__proto__") continue; // express-session would not restore it
-    const value = name === "cookie" ? cookieOptions(session.cookie) : session[name];
-    if (Object.hasOwn(known, name) && isDeepStrictEqual(value, known[name])) {
+    const value = name === "cookie" ? cookieOptions(session.cookie, known.cookie) : session[name];
+    if (Object.hasOwn(known, name) && equal(value, known[name])) {
       attributes[name] = known[name];
     } else {
       const json = JSON.stringify(value);
@@ -21,85 +23,126 @@ function toAttributes(session, known) {
   return attributes;
 }
 
-/** Returns a copy of the attributes in the form that express-session expects from a store. */
-function toSession(attributes) {
-  const maxAge = attributes.cookie?.originalMaxAge ?? null;
-  const expires = maxAge === null ? null : new Date(Date.now() + maxAge);
-  const session = clone(attributes);
-  session.cookie = Object.assign({ originalMaxAge: maxAge, expires }, session.cookie);
-  return session;
+/**
+ * Leaves out what changes with time alone, so that saves do not conflict on the cookie: an expiry date that follows
+ * from originalMaxAge, and the milliseconds by which express-session lets originalMaxAge drift.
+ */
+function cookieOptions(cookie, known) {
+  const { expires, originalExpires, ...options } = cookie?.toJSON?.() ?? cookie ?? {};
+  if (!Number.isFinite(options.originalMaxAge)) {
+    options.expires = expires instanceof Date ? expires.toJSON() : expires;
+  } else if (Math.ceil(options.originalMaxAge / 1000) === Math.ceil(known?.originalMaxAge / 1000)) {
+    options.originalMaxAge = known.originalMaxAge;
+  }
+  return Object.fromEntries(Object.entries(options).filter(([, value]) => value !== undefined));
 }
 
-/** Leaves out what changes with time alone: the expiry date, and the milliseconds by which originalMaxAge drifts. */
-function cookieOptions(cookie) {
-  const { originalMaxAge } = cookie;
-  const options = {};
-  for (const [name, value] of Object.entries(cookie.data ?? cookie)) {
-    if (value !== undefined && name !== "expires" && name !== "originalMaxAge") options[name] = value;
-  }
-  if (Number.isFinite(originalMaxAge)) {
-    options.originalMaxAge = originalMaxAge > 0 ? Math.max(1, Math.round(originalMaxAge / 1000)) * 1000 : 0;
-  }
-  return options;
+/** Returns the names of the attributes that differ. */
+function changedNames(before, after) {
+  return Object.keys({ ...before, ...after }).filter((name) => !equal(member(after, name), member(before, name)));
 }
 
-/** Returns the change that turns the attributes `before` into `after`, or null if they are equal. */
-function diff(before, after) {
-  const change = { delete: [], attributes: {} };
-  change.merge = changedMembers(before, after, [], change.delete);
-  if (change.delete.length === 0 && Object.keys(change.merge).length === 0) return null;
-  for (const name of Object.keys(after)) {
-    if (after[name] !== before[name] && isDeeper(after[name], MAX_DEPTH)) {
-      change.delete = change.delete.filter((path) => path[0] !== name);
-      change.attributes[name] = after[name];
-      delete change.merge[name];
+/** Reports whether any attribute but the cookie differs, which is when express-session calls a session modified. */
+function isModified(before, after) {
+  return changedNames(before, after).some((name) => name !== "cookie");
+}
+
+/**
+ * Returns the change that turns the attributes `before` into `after`. It replaces the values at the `assigned` paths,
+ * even if they are equal, and merges other objects member by member.
+ */
+function diff(before, after, assigned) {
+  const change = { delete: deletedNames(before, after).map((name) => [name]), attributes: {}, merge: {}, require: {} };
+  const tree = toTree(assigned);
+  for (const [name, value] of Object.entries(after)) {
+    const old = member(before, name);
+    const paths = tree.get(name);
+    if (!paths && equal(value, old)) continue;
+    const base = old === undefined ? {} : old;
+    if (name === "cookie" || !canMerge(base, value, paths) || isDeeper(value, MAX_DEPTH)) {
+      change.attributes[name] = value;
+    } else {
+      const nested = diffMembers(base, value, paths, [name], change.delete);
+      // Another request may have removed an object, as in a logout. A write into it must not bring a part of it back.
+      if (old && !isEmpty(nested.merge)) change.require[name] = nested.require;
+      if (!old || !isEmpty(nested.merge)) change.merge[name] = nested.merge;
     }
   }
-  // Another request may have removed an object, as in a logout. A write into it must not bring a part of it back.
-  change.require = commonObjects(before, change.merge);
   return change;
 }
 
-/** Returns the nested objects that both arguments have, without their other members. */
-function commonObjects(a, b) {
-  const names = Object.keys(b).filter((name) => Object.hasOwn(a, name) && isObject(a[name]) && isObject(b[name]));
-  return Object.fromEntries(names.map((name) => [name, commonObjects(a[name], b[name])]));
-}
-
-/** Returns the members of `after` that differ, recursively, and adds the paths of those that it lacks to `deleted`. */
-function changedMembers(before, after, path, deleted) {
-  const changed = Object.create(null);
-  for (const name of Object.keys(before)) {
-    if (!Object.hasOwn(after, name)) deleted.push([...path, name]);
-  }
-  for (const name of Object.keys(after)) {
-    const old = Object.hasOwn(before, name) ? before[name] : undefined;
-    if (old === after[name]) continue;
-    if (isObject(old) && isObject(after[name])) {
-      const nested = changedMembers(old, after[name], [...path, name], deleted);
-      if (Object.keys(nested).length > 0) changed[name] = nested;
-    } else if (!isDeepStrictEqual(old, after[name])) {
-      changed[name] = after[name];
+/** Returns the members to merge and the objects that they require, and adds the paths to delete first to `deleted`. */
+function diffMembers(before, after, tree = NO_PATHS, parent, deleted) {
+  const change = { merge: Object.create(null), require: Object.create(null) };
+  for (const name of deletedNames(before, after)) deleted.push([...parent, name]);
+  for (const [name, value] of Object.entries(after)) {
+    const old = member(before, name);
+    const paths = tree.get(name);
+    if (!paths && equal(value, old)) continue;
+    if (canMerge(old, value, paths)) {
+      const nested = diffMembers(old, value, paths, [...parent, name], deleted);
+      if (isEmpty(nested.merge)) continue;
+      change.merge[name] = nested.merge;
+      change.require[name] = nested.require;
+    } else {
+      if (isObject(value)) deleted.push([...parent, name]);
+      change.merge[name] = value;
     }
   }
-  return changed;
+  return change;
+}
+
+/** A merge cannot reorder members, so an object whose order has changed is replaced. */
+function canMerge(before, after, paths) {
+  if (paths?.assigned || !isObject(before) || !isObject(after)) return false;
+  const merged = Object.keys({ ...before, ...after }).filter((name) => Object.hasOwn(after, name));
+  return equal(merged, Object.keys(after));
+}
+
+/** Returns nested maps of the paths' names. The map at the end of a path is marked `assigned`. */
+function toTree(paths) {
+  const root = new Map();
+  for (const path of paths) {
+    let node = root;
+    for (const name of path) {
+      if (!node.has(name)) node.set(name, new Map());
+      node = node.get(name);
+    }
+    node.assigned = true;
+  }
+  return root;
+}
+
+function deletedNames(before, after) {
+  return Object.keys(before).filter((name) => !Object.hasOwn(after, name));
+}
+
+/** Reports whether a value has the same members as a JSON value, in the same order. */
+function equal(value, json) {
+  if (value === json) return true;
+  if (!value || !json || typeof json !== "object") return false;
+  if (Object.getPrototypeOf(value) !== Object.getPrototypeOf(json)) return false;
+  value = peek(value);
+  if (Array.isArray(json)) return value.length === json.length && json.every((item, i) => equal(value[i], item));
+  const names = Object.keys(value);
+  const known = Object.keys(json);
+  return names.length === known.length && known.every((name, i) => name === names[i] && equal(value[name], json[name]));
+}
+
+function member(object, name) {
+  return Object.hasOwn(object, name) ? object[name] : undefined;
 }
 
 function isDeeper(value, depth) {
-  return isObject(value) && (depth === 0 || Object.values(value).some((member) => isDeeper(member, depth - 1)));
+  return isObject(value) && (depth === 0 || Object.values(value).some((nested) => isDeeper(nested, depth - 1)));
 }
 
-/** Copies a JSON value. Unlike structuredClone, it shares the strings, which makes comparing them later free. */
-function clone(value) {
-  if (Array.isArray(value)) return value.map(clone);
-  if (!isObject(value)) return value;
-  const copy = { ...value };
-  for (const name of Object.keys(copy)) copy[name] = clone(copy[name]);
-  return copy;
+function isEmpty(object) {
+  return Object.keys(object).length === 0;
 }
 
 function isObject(value) {
   return typeof value === "object" && value !== null && !Array.isArray(value);
 }
 
-module.exports = { diff, toAttributes, toSession };
+module.exports = { changedNames, deletedNames, diff, equal, isEmpty, isModified, isObject, toAttributes };

@@ -1,5 +1,5 @@
 import type { Request, RequestHandler } from "express";
-import { Store, type SessionData, type SessionOptions } from "express-session";
+import { MemoryStore as ExpressMemoryStore, Store, type SessionData, type SessionOptions } from "express-session";
 
 export interface KlatchStoreOptions {
   /** The cluster's URLs, as an array or separated by commas. Default: `KLATCH_NODES`, or `http://127.0.0.1:7070`. */
@@ -14,8 +14,10 @@ export interface KlatchStoreOptions {
   discovery?: boolean;
   /** Receives a line at startup, and whenever a node fails or returns. Default: standard error. */
   logger?: { info(message: string): void; warn(message: string): void };
-  /** Path prefixes, such as `/cart`, below which a session's requests run one at a time. */
+  /** Path prefixes, such as `/cart`, below which a session's requests run one at a time. Needs the middleware. */
   lockPaths?: readonly string[];
+  /** The idle timeout in seconds of sessions whose cookie has no expiry date. Default: 86,400. */
+  ttl?: number;
   /** Returns the logged-in user. Default: what Passport has serialized, or its `id` or `_id`. */
   user?: (session: Partial<SessionData>) => string | number | null | undefined;
   /** Receives the errors of streamed responses, which error handlers cannot replace. Default: `console.error`. */
@@ -48,29 +50,58 @@ export interface UserSession {
   /** The time of the login, in RFC 3339 format. */
   bound: string;
   lastAccess: string;
+  /** Whether this is the session of the request that was passed to `sessionsOf`. */
+  current: boolean;
+}
+
+export interface ImportResult {
+  imported: number;
+  /** The sessions that have expired, or that klatch already has. */
+  skipped: number;
+  /** One error for each session that could not be read or stored, for example because it is too large. */
+  errors: Error[];
 }
 
 /** An express-session store that keeps sessions in klatch. */
 export class KlatchStore extends Store {
   constructor(options?: KlatchStoreOptions);
-  /** Takes the place of `session(options)`. `resave` has no effect, and `saveUninitialized` defaults to false. */
-  middleware(options: Omit<SessionOptions, "store">): RequestHandler;
+  /** Takes the place of `session({ store, ...options })`, and adds locks and saving before the headers. */
+  middleware(options: SessionOptions): RequestHandler;
   /** Lists a user's sessions. */
-  sessionsOf(user: string | number): Promise<UserSession[]>;
-  /** Ends all of a user's sessions. */
-  logoutEverywhere(user: string | number): Promise<void>;
-  /** Ends the other sessions of the request's user, and gives this one a new ID. */
+  sessionsOf(user: string | number, req?: { session: object }): Promise<UserSession[]>;
+  /** Ends the session with this public ID. Resolves to false if the user has no such session. */
+  logoutSession(user: string | number, id: string): Promise<boolean>;
+  /** Ends all of a user's sessions. Of that user's requests in flight, only `req` can then log the user in again. */
+  logoutEverywhere(user: string | number, req?: { session: object }): Promise<void>;
+  /** Ends the other sessions of the request's user, and replaces `req.session` with a copy that has a new ID. */
   logoutOthers(req: Request): Promise<void>;
+  /** Copies the sessions of a store that has `ids` or `all`. It overwrites nothing, and rejects in an outage. */
+  importFrom(source: Store): Promise<ImportResult>;
   /** Reports the nodes and counters, without making a call. Keep it out of liveness checks. */
   health(): KlatchHealth;
   /** Stops the probes and closes the connections. Calls in flight finish. A process can exit without this. */
   close(): void;
 
+  /** Does not reset the idle timeout. */
   get(id: string, callback: (error: Error | null, session?: SessionData | null) => void): void;
   /** Sends only the changes if `session` came from `get`. */
   set(id: string, session: SessionData, callback?: (error: Error | null) => void): void;
+  /** Takes a session ID, or a public ID from `sessionsOf`. */
   destroy(id: string, callback?: (error: Error | null) => void): void;
   touch(id: string, session: SessionData, callback?: (error: Error | null) => void): void;
+}
+
+/** express-session's MemoryStore with the methods that KlatchStore adds, for tests. It neither merges nor locks. */
+export class MemoryStore extends ExpressMemoryStore {
+  /** Only `user` has an effect. */
+  constructor(options?: KlatchStoreOptions);
+  middleware: KlatchStore["middleware"];
+  sessionsOf: KlatchStore["sessionsOf"];
+  logoutSession: KlatchStore["logoutSession"];
+  logoutEverywhere: KlatchStore["logoutEverywhere"];
+  logoutOthers: KlatchStore["logoutOthers"];
+  health: KlatchStore["health"];
+  close: KlatchStore["close"];
 }
 
 /** A failed session operation. */

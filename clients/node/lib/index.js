@@ -1,85 +1,161 @@
 "use strict";
 
+const { randomUUID } = require("node:crypto");
 const querystring = require("node:querystring");
 const expressSession = require("express-session");
-const { toAttributes, toSession } = require("./attributes.js");
-const { Client, KlatchError, checkOption } = require("./client.js");
+const { watch } = require("./assignments.js");
+const { toAttributes } = require("./attributes.js");
+const { Client } = require("./client.js");
+const { KlatchError, checkOption } = require("./errors.js");
+const { Exchange } = require("./exchange.js");
 const { Ids } = require("./ids.js");
-const { RequestStore, toCallback } = require("./request-store.js");
+const { importSessions } = require("./import.js");
+const { MemoryStore } = require("./memory-store.js");
+const { holdResponse } = require("./response.js");
 const { StoredSession } = require("./stored-session.js");
+const { userFinder, userName } = require("./users.js");
+const { Visit } = require("./visit.js");
 
-/** An express-session store that keeps sessions in klatch. index.d.ts documents its options and methods. */
+const PUBLIC_ID = /^[\w-]{27}$/;
+
+/**
+ * An express-session store that keeps sessions in klatch. index.d.ts documents its options and methods.
+ *
+ * A store is passed only IDs and objects, but klatch must know what a request has read. So this class finds the Visit
+ * behind each call, and leaves the rest to it.
+ */
 class KlatchStore extends expressSession.Store {
   #client;
   #config;
   #ids;
-  #sources = new WeakMap(); // the StoredSession behind each result of get
+  #generate;
+  #origins = new WeakMap(); // for each session object: its ID, its Visit, and the read that it came from
+  #requests = new WeakMap(); // for each request: itself, its Visit, and its Exchange if the middleware handles it
+  #caller; // one of those, during a synchronous call on behalf of that request
 
-  constructor({ lockPaths = [], user = passportUser, onError = (error) => console.error(error), ...connection } = {}) {
+  constructor({ lockPaths = [], user, ttl = 86_400, onError = (error) => console.error(error), ...connection } = {}) {
     super();
-    checkOption(typeof user === "function" && typeof onError === "function", "user and onError must be functions");
+    checkOption(typeof onError === "function", "onError must be a function");
+    checkOption(Number.isInteger(ttl) && ttl > 0, "ttl must be a positive number of seconds");
+    const warn = oncePerText((text) => this.#client.logger.warn(`klatch: ${text}`));
+    const locks = pathMatcher(lockPaths);
+    const userOf = userFinder(user, warn);
     this.#client = new Client(connection);
     this.#ids = new Ids(this.#client);
-    const userOf = (attributes) => userName(user(attributes));
-    this.#config = {
-      store: this,
-      client: this.#client,
-      read: this.#get.bind(this),
-      sources: this.#sources,
-      locks: pathMatcher(lockPaths),
-      userOf,
-      onError,
+    this.#config = { client: this.#client, locks, hasLocks: lockPaths.length > 0, ttl, userOf, warn, onError };
+  }
+
+  middleware({ key = "connect.sid", name = key, store = this, ...others } = {}) {
+    const genid = others.genid ?? (() => this.#ids.next());
+    const session = expressSession({ ...others, name, genid, store });
+    if (store !== this) return session;
+    const { resave = true, saveUninitialized = true, rolling, unset } = others;
+    const options = { name, resave, saveUninitialized, rolling, unset };
+    const config = { ...this.#config, options, versionCookie: `${name}.v` };
+    return (req, res, next) => {
+      if (req.session) return next();
+      const exchange = new Exchange(config, req, res);
+      const request = { req, visit: exchange.visit, exchange };
+      this.#requests.set(req, request);
+      this.#callAs({ opening: exchange }, () => exchange.handle(session, next));
     };
   }
 
-  // express-session assigns this when it is given the store directly, which would lose most of the guarantees.
-  set generate(_) {
-    throw new TypeError("klatch: replace session({ store, ...options }) with store.middleware(options)");
+  get generate() {
+    return this.#generate;
   }
 
-  middleware({ key = "connect.sid", name = key, saveUninitialized = false, store, ...others } = {}) {
-    const options = { ...others, name, saveUninitialized, resave: false };
-    options.genid ??= () => this.#ids.next();
-    expressSession({ ...options, store: new expressSession.Store() }); // reports invalid options now
-    const config = { ...this.#config, options, versionCookie: `${name}.v` };
-    return (req, res, next) => new RequestStore(config, req, res).handle(next);
-  }
-
-  get(id, callback) {
-    toCallback(this.#get(id), callback);
-  }
-
-  set(id, session, callback) {
-    toCallback(this.#set(id, session), callback);
-  }
-
-  destroy(id, callback) {
-    toCallback(new StoredSession(this.#client, id).delete(), callback);
-  }
-
-  // The middleware never calls this, because its read has already reset the idle timeout.
-  touch(id, session, callback) {
-    toCallback(new StoredSession(this.#client, id).read(), callback);
+  /** express-session assigns the function that gives a request a new session. */
+  set generate(generate) {
+    this.#generate = (req) => {
+      const { visit } = this.#attach(req);
+      generate(req);
+      this.#track(req.session, { id: req.sessionID, visit });
+    };
   }
 
   createSession(req, data) {
-    const session = super.createSession(req, data);
-    this.#sources.set(session, this.#sources.get(data));
+    const { visit } = this.#attach(req);
+    const session = super.createSession(req, { ...data });
+    const origin = this.#origins.get(data);
+    if (origin?.stored && origin.id === req.sessionID) visit.adopt(origin.stored);
+    this.#track(session, { id: req.sessionID, visit, stored: visit.stored });
     return session;
   }
 
-  async sessionsOf(user) {
-    const { body } = await this.#client.call("GET", userPath(user), { affinity: String(user) });
-    return body.sessions;
+  get(id, callback) {
+    return toCallback(this.#get(id, this.#caller), callback);
   }
 
-  async logoutEverywhere(user) {
-    const headers = { "Idempotency-Key": crypto.randomUUID() };
-    await this.#client.call("DELETE", userPath(user), { headers, affinity: String(user), logout: true });
+  set(id, session, callback) {
+    const origin = this.#origins.get(session);
+    if (origin?.id !== id) {
+      const proof = this.#caller?.req?.sessionID === id ? this.#caller.visit.stored.proof : undefined;
+      return toCallback(this.#newVisit().overwrite(id, session, proof), callback);
+    }
+    // express-session saves again below the error page of a refused login. A second error would reset the connection.
+    const reported = origin.visit.failure?.status === 409 && this.#responseOf(this.#caller?.req)?.statusCode >= 400;
+    return toCallback(reported ? Promise.resolve() : origin.visit.save(id, session, origin.stored), callback);
+  }
+
+  touch(id, session, callback) {
+    const origin = this.#origins.get(session);
+    const isStored = origin?.visit.stored.id === id;
+    return toCallback((isStored ? origin.visit : this.#newVisit(id)).touch(session), callback);
+  }
+
+  destroy(id, callback) {
+    const { req, visit } = this.#caller ?? {};
+    const isOwn = visit && (id === req.sessionID || id === visit.stored.id);
+    return toCallback(isOwn ? visit.destroy(id) : this.#destroy(id), callback);
+  }
+
+  regenerate(req, callback) {
+    const { visit, exchange } = this.#attach(req);
+    const willSave = this.#responseOf(req)?.headersSent === false;
+    if (willSave && !exchange) this.#saveBeforeResponse(req, visit);
+    toCallback(
+      visit.regenerate(req, () => this.generate(req), willSave),
+      callback,
+    );
+  }
+
+  async sessionsOf(user, req) {
+    const { body } = await this.#callUser("GET", user);
+    const currentId = this.#visitOf(req)?.stored.publicId;
+    return body.sessions.map((session) => ({ ...session, current: session.id === currentId }));
+  }
+
+  async logoutSession(user, id) {
+    const found = (await this.sessionsOf(user)).some((session) => session.id === id);
+    if (found) await this.#destroyByPublicId(id);
+    return found;
+  }
+
+  async logoutEverywhere(user, req = this.#caller?.req) {
+    const visit = this.#visitOf(req);
+    await visit?.pending;
+    const stored = visit?.stored;
+    const headers = { "Idempotency-Key": randomUUID(), ...(stored?.proof && { "Klatch-Proof": stored.proof }) };
+    await this.#callUser("DELETE", user, { headers, logout: true });
+    if (stored?.user === userName(user)) stored.markEnded();
   }
 
   async logoutOthers(req) {
-    await req.sessionStore.logoutOthers();
+    const visit = this.#requests.get(req)?.visit;
+    checkOption(visit, "logoutOthers needs a request that express-session has handled");
+    const previous = req.session;
+    if (!previous || !this.#config.userOf(toAttributes(previous))) return;
+    if (this.#responseOf(req)?.headersSent) {
+      throw new KlatchError(500, "headers-sent", "call logoutOthers before the response starts");
+    }
+    if (visit.stored.id !== previous.id) await visit.save(previous.id, previous);
+    await visit.regenerate(req, () => this.generate(req), true);
+    await visit.save(req.sessionID, Object.assign(req.session, previous), undefined, { logoutOthers: true });
+  }
+
+  importFrom(source) {
+    return importSessions(this.#config, source);
   }
 
   health() {
@@ -90,49 +166,127 @@ class KlatchStore extends expressSession.Store {
     this.#client.close();
   }
 
-  async #get(id, version) {
-    const stored = new StoredSession(this.#client, id, version);
-    await stored.read();
+  async #get(id, { opening, req, visit = this.#newVisit() } = {}) {
+    const ongoing = this.#responseOf(req)?.writableEnded === false;
+    const stored = await (opening ? opening.open(id) : visit.peek(id, ongoing));
     if (!stored.exists) return null;
-    const session = toSession(stored.attributes);
-    this.#sources.set(session, stored);
-    return session;
+    const data = stored.toSession(opening?.cookieTime);
+    const origin = { id, visit: new Visit(this.#config, stored), stored };
+    if (opening) this.#origins.set(data, origin);
+    else this.#track(data, origin);
+    if (!this.#generate) onCopy(data, (copy) => this.#track(copy, origin));
+    return data;
   }
 
-  async #set(id, session) {
-    const { userOf } = this.#config;
-    let stored = this.#sources.get(session);
-    if (stored?.secret !== id) {
-      stored = new StoredSession(this.#client, id);
-      await stored.read();
+  async #destroy(id) {
+    await new StoredSession(this.#client, id).delete();
+    if (PUBLIC_ID.test(id)) await this.#destroyByPublicId(id);
+  }
+
+  #destroyByPublicId(id) {
+    return this.#client.call("DELETE", `/v1/sessions/${id}?confirm`, { affinity: id, logout: true });
+  }
+
+  #callUser(method, user, options) {
+    const name = userName(user);
+    return this.#client.call(method, `/v1/users/${encodeURIComponent(name)}/sessions`, { affinity: name, ...options });
+  }
+
+  /** Ends a regenerated ID before the response starts. If a save fails, express-session repeats it and reports that. */
+  #saveBeforeResponse(req, visit) {
+    async function save() {
+      await visit.pending;
+      if (req.session) await visit.save(req.sessionID, req.session).catch(() => {});
+      if (visit.regenerated && !visit.failure) await visit.destroy(req.sessionID);
     }
-    const attributes = toAttributes(session, stored.attributes);
-    if (!stored.exists) {
-      if (session instanceof expressSession.Session)
-        throw new KlatchError(409, "session-gone", "the session has ended");
-      return new StoredSession(this.#client).create(id, attributes, userOf(attributes));
+    const prepare = () => (visit.pending || visit.regenerated) && !visit.failure && save();
+    holdResponse(req.res, prepare, (error) => this.#config.onError(error, req));
+  }
+
+  /** Returns a request's entry, and makes the calls to `req.sessionStore` identify the request. */
+  #attach(req) {
+    let request = this.#requests.get(req);
+    if (!request) {
+      request = { req, visit: this.#newVisit(req.sessionID) };
+      this.#requests.set(req, request);
+      if (this.#config.hasLocks && req.res) this.#config.warn("lockPaths has no effect without store.middleware");
     }
-    if (userOf(attributes) !== userOf(stored.attributes)) {
-      throw new KlatchError(409, "rotation-required", "only a session's own request can change its user");
+    if (req.sessionStore === this) {
+      req.sessionStore = new Proxy(this, {
+        get: (store, name) => {
+          const value = store[name];
+          if (typeof value !== "function" || name === "constructor") return value;
+          return (...args) => this.#callAs(request, () => value.apply(store, args));
+        },
+        set: (store, name, value) => Reflect.set(store, name, value),
+      });
     }
-    return stored.save(attributes);
+    return request;
+  }
+
+  #callAs(caller, action) {
+    const outer = this.#caller;
+    this.#caller = caller;
+    try {
+      return action();
+    } finally {
+      this.#caller = outer;
+    }
+  }
+
+  #track(session, origin) {
+    this.#origins.set(session, origin);
+    watch(session);
+  }
+
+  #responseOf(req) {
+    const exchange = this.#requests.get(req)?.exchange;
+    return exchange ? exchange.response : req?.res;
+  }
+
+  #visitOf(req) {
+    return (this.#requests.get(req) ?? this.#origins.get(req?.session))?.visit;
+  }
+
+  #newVisit(id) {
+    return new Visit(this.#config, new StoredSession(this.#client, id));
   }
 }
 
-function passportUser({ passport }) {
-  return passport?.user?.id ?? passport?.user?._id ?? passport?.user;
+/**
+ * Reports the session object into which a framework without createSession, such as @fastify/session, copies `data`. It
+ * copies inherited properties too, and serializes the copy at once in order to detect changes.
+ */
+function onCopy(data, listener) {
+  Object.setPrototypeOf(data, {
+    toJSON() {
+      if (Object.hasOwn(this, "toJSON")) {
+        delete this.toJSON;
+        listener(this);
+      }
+      return this;
+    },
+  });
 }
 
-function userName(user) {
-  if (!user && user !== 0) return undefined;
-  const valid = typeof user === "string" || typeof user === "number";
-  checkOption(valid, "a user must be a string or a number; the option user can select one from the session");
-  return String(user);
+/**
+ * Calls back outside the promise chain, which would catch the callback's exceptions. Without a callback, it returns the
+ * promise, as connect-redis does.
+ */
+function toCallback(promise, callback) {
+  promise.then(
+    (value) => callback && process.nextTick(callback, null, value),
+    (error) => callback && process.nextTick(callback, error),
+  );
+  return callback ? undefined : promise;
 }
 
-function userPath(user) {
-  checkOption(userName(user), "the user is missing");
-  return `/v1/users/${encodeURIComponent(user)}/sessions`;
+function oncePerText(log) {
+  const logged = new Set();
+  return (text) => {
+    if (!logged.has(text)) log(text);
+    logged.add(text);
+  };
 }
 
 /** Returns a test for requests below the paths. It matches every spelling that Express may route to the same handler. */
@@ -148,4 +302,4 @@ function pathMatcher(paths) {
   };
 }
 
-module.exports = { KlatchError, KlatchStore };
+module.exports = { KlatchError, KlatchStore, MemoryStore };

@@ -9,10 +9,14 @@ const CONTENT_HEADER = /^(content-(?!security)|transfer-encoding|location|set-co
 // Emitting it here is not enough, because middleware such as compression moves the listeners to its own stream.
 const HIGH_WATER_MARK = 64 * 1024;
 
+// How long a route may go on streaming after its save has failed, and how much, for the error handlers to respond.
+const DISCARD_MS = 1_000;
+const DISCARD_LENGTH = 16 * 1024 * 1024;
+
 /**
  * Calls `prepare({ status, last })` before the response starts and before it ends, and holds the output back while the
- * promise that it may return is pending. If that is rejected, the application's error handlers respond instead. They
- * cannot while the route may still be writing, so a plain error replaces a stream, or aborts it if it has started.
+ * promise that it may return is pending. If that is rejected, the application's error handlers respond instead, once
+ * the route has ended its output. A plain error replaces an endless stream, and one that has started is aborted.
  */
 function holdResponse(res, prepare, onError) {
   const original = {};
@@ -20,6 +24,9 @@ function holdResponse(res, prepare, onError) {
   let held = null; // the calls that wait
   let heldLength = 0;
   let failure = null;
+  let onEnd = null; // set while the route's output is discarded
+  let source;
+  res.on("pipe", (stream) => (source = stream));
 
   for (const method of ["writeHead", "flushHeaders", "write", "end"]) {
     original[method] = res[method];
@@ -29,6 +36,7 @@ function holdResponse(res, prepare, onError) {
   function intercept(method, args) {
     if (failure) {
       if (typeof args.at(-1) === "function") process.nextTick(args.at(-1), failure);
+      if (method === "end") onEnd?.();
     } else if (held) {
       held.push([method, args]);
     } else {
@@ -41,6 +49,7 @@ function holdResponse(res, prepare, onError) {
     }
     if (method !== "write") return res;
     heldLength += args[0].length;
+    if (onEnd) return heldLength < DISCARD_LENGTH;
     return !failure && heldLength < HIGH_WATER_MARK;
   }
 
@@ -63,15 +72,33 @@ function holdResponse(res, prepare, onError) {
       });
       original[method].apply(res, args);
     } catch (error) {
-      fail(error, method === "end");
-      intercept(method, args);
+      failure = error;
+      return fail(error, await discard([[method, args], ...calls]));
     }
     for (const call of calls) intercept(...call);
     if (heldLength >= HIGH_WATER_MARK && !failure && !res.writableNeedDrain) res.emit("drain");
   }
 
+  /** Drops the route's output, and reports whether it has ended. Until then, it would mix with an error page. */
+  async function discard(calls) {
+    const { _header } = res;
+    let timer;
+    const ended = new Promise((resolve) => {
+      onEnd = () => resolve(true);
+      timer = setTimeout(resolve, _header ? 0 : DISCARD_MS, false);
+    });
+    res._header ||= "held";
+    for (const call of calls) intercept(...call);
+    res.emit("drain");
+    source?.resume?.(); // compression has moved its listener
+    return ended.finally(() => {
+      clearTimeout(timer);
+      onEnd = null;
+      res._header = _header;
+    });
+  }
+
   function fail(error, complete) {
-    failure = error;
     if (res.headersSent) {
       res.destroy();
     } else {

@@ -1,46 +1,74 @@
 "use strict";
 
-const { randomUUID } = require("node:crypto");
-const { diff } = require("./attributes.js");
-const { KlatchError } = require("./client.js");
+const { createHash, randomUUID } = require("node:crypto");
+const { watchedCopy } = require("./assignments.js");
 
-const SECRET = /^[\w-]{22,128}$/;
+// What express-session and crypto.randomUUID generate. Any other ID may rely on the cookie's signature to be secret.
+const RANDOM_ID = /^((?=.*[a-z])(?=.*[A-Z])[\w-]{32}|[\da-f]{8}-[\da-f]{4}-4[\da-f]{3}-[\da-f]{4}-[\da-f]{12})$/;
 
 const LOCK_TTL_MS = 5_000;
 const LOCK_RENEWAL_MS = 1_500;
 
-/** A session in klatch, as one request last read or wrote it. express-session's ID is the session's secret. */
-class StoredSession {
-  secret; // also if the session has ended, because klatch may know what replaced it
-  version;
-  attributes = {};
-  exists = false;
-  missing = false; // the browser's session has ended, as opposed to a read that has failed
-  replaced = false; // a concurrent login has given the browser a newer cookie
-  written = false;
-  #client;
-  #proof; // that this request began before such a login
-  #seen; // what the request read, for session.conflict=strict
-  #lockToken;
-  #renewal;
+const MAX_IDLE_SECONDS = 100 * 365 * 86_400;
 
-  constructor(client, secret, version) {
+/** A session in klatch, as one request last read or wrote it. Its methods are the calls of the HTTP API. */
+class StoredSession {
+  id; // express-session's; it stays when the session ends, because klatch may know what has replaced it
+  publicId;
+  version;
+  proof; // tells klatch what the request has read, and when
+  user = "";
+  idle; // the timeout in seconds
+  expires; // the cookie's expiry time as the application was given it, or last saved it
+  attributes = {};
+  assigned = []; // the paths that were assigned since the attributes were read or written
+  exists = false;
+  ended = false; // by this request
+  replaced = false; // a concurrent login has given the browser a newer cookie
+  #client;
+  #lastAccess;
+  #seen; // what the request read, for session.conflict=strict
+  #lock = {};
+
+  constructor(client, id, version) {
     this.#client = client;
-    this.secret = SECRET.test(secret) ? secret : undefined;
+    this.id = id;
     this.version = version;
   }
 
-  /** Reads the session, if it exists. */
+  /** Returns an instance for another read by the same request, which shares the lock. */
+  fork() {
+    const fork = new StoredSession(this.#client, this.id, this.version);
+    fork.#lock = this.#lock;
+    return fork;
+  }
+
+  /** Returns the attributes as express-session expects them. `cookieTime` is when the browser got its cookie. */
+  toSession(cookieTime) {
+    const { cookie, ...values } = this.attributes;
+    const session = watchedCopy({ cookie: null, ...values });
+    session.cookie = { originalMaxAge: null, expires: null, ...cookie };
+    if (Number.isFinite(cookie?.originalMaxAge)) {
+      const left = cookieTime + cookie.originalMaxAge - Date.now();
+      const limit = cookie.originalMaxAge - 1; // so that even an immediate touch changes the date
+      this.expires = Date.now() + Math.trunc(Math.min(left > 0 ? left : this.#timeLeft(), limit));
+      session.cookie.expires = new Date(this.expires).toJSON();
+    }
+    return session;
+  }
+
+  /** Reads the session, if it exists, and resets its idle timeout. */
   async read() {
     const response = await this.#find("GET", "/v1/session");
     if (response) this.#remember(response.proof, response.body);
+    if (this.replaced && !this.attributes.cookie) this.exists = false; // a regenerate has left nothing behind
   }
 
-  /** Continues from a later read. */
-  adopt(later) {
-    if (later.secret !== this.secret) this.unlock();
-    this.secret = later.secret;
-    this.#remember(later.#proof, { ...later, seen: later.#seen });
+  /** Reads the session like a stock store: the idle timeout keeps running, and a replaced ID has no session. */
+  async peek() {
+    const response = await this.#find("GET", "/v1/session?passive");
+    if (response && !response.body.replaced) this.#remember(response.proof, response.body);
+    this.replaced = false;
   }
 
   /** Locks and reads the session. The lock is renewed until it is released, or until `abandoned` returns true. */
@@ -49,68 +77,61 @@ class StoredSession {
     const response = await this.#find("POST", "/v1/session/lock", { body: { ttl } });
     if (!response) return this.read(); // a replaced session may still be readable
     this.#remember(response.proof, response.body.session);
-    this.#lockToken = response.body.token;
-    this.#renewal = setInterval(() => {
-      if (abandoned()) return clearInterval(this.#renewal);
+    this.#lock.token = response.body.token;
+    this.#lock.renewal = setInterval(() => {
+      if (abandoned()) return clearInterval(this.#lock.renewal);
       this.#call("PUT", "/v1/session/lock", { body: { ttl } }).catch(() => {}); // the save reports a lost lock
     }, LOCK_RENEWAL_MS).unref();
   }
 
   /** Releases the lock, if any, in the background. */
   unlock() {
-    if (this.#lockToken) this.#call("DELETE", "/v1/session/lock").catch(() => {}); // the lock then expires
+    if (this.#lock.token) this.#call("DELETE", "/v1/session/lock").catch(() => {}); // the lock then expires
     this.#forgetLock();
   }
 
-  /** Reports whether the secret is still the session's current one, and catches up with its version. */
-  async isCurrent() {
-    const response = await this.#find("GET", "/v1/session?passive");
+  /** Resets the idle timeout, and reports whether the ID is still the session's current one. */
+  async touch() {
+    const response = await this.#find("GET", "/v1/session");
     if (response) this.version = response.body.version;
     return Boolean(response) && !response.body.replaced;
   }
 
-  /** Fails if another request has since removed one of these attributes, or has ended the session. */
-  async checkStillSet(names) {
-    const wereSet = names.filter((name) => this.attributes[name]);
-    if (wereSet.length === 0) return;
-    const { body } = await this.#call("GET", "/v1/session?consistency=latest");
-    const removed = wereSet.find((name) => !body.attributes[name]);
-    if (removed) throw new KlatchError(409, "conflict", `another request has removed ${removed} from the session`);
+  /** Inserts a session under `id`. It fails with `session-exists` if that ID is taken, or has recently ended. */
+  create(id, attributes, fields, query) {
+    return this.#write("/v1/sessions", id, attributes, { ...fields, attributes, ...credential(id).field }, query);
   }
 
-  /** Inserts a new session. */
-  async create(secret, attributes, user) {
-    if (this.replaced) throw new KlatchError(409, "session-replaced", "a concurrent login has replaced the session");
-    await this.#write("/v1/sessions", { secret, attributes, user, idle: idleTimeout(attributes) }, attributes);
+  /** Applies a change that results in `attributes`. It fails if the session has ended. */
+  save(attributes, change, query) {
+    return this.#write("/v1/session/save", this.id, attributes, { ...change, seen: this.#seen }, query);
   }
 
-  /** Sends what has changed. It fails if the session has ended. */
-  async save(attributes, { release = false } = {}) {
-    const change = diff(this.attributes, attributes);
-    if (!change) return;
-    if (idleTimeout(attributes) !== idleTimeout(this.attributes)) change.idle = idleTimeout(attributes);
-    await this.#write("/v1/session/save", { ...change, seen: this.#seen }, attributes, release);
-  }
-
-  /** Replaces the secret; with a `user`, that is a login. Concurrent changes survive only with `keep`. */
-  async rotate(secret, attributes, { keep, user, logoutOthers }) {
-    const change = keep ? { ...diff(this.attributes, attributes) } : { clear: true, attributes };
-    // klatch starts an empty session if the old one has ended meanwhile, so a login always sends these two,
-    // and requires nothing.
-    change.attributes = { ...change.attributes, cookie: attributes.cookie, passport: attributes.passport };
-    if (user) delete change.require;
-    const body = { ...change, secret, user, logoutOthers, seen: this.#seen, idle: idleTimeout(attributes) };
-    await this.#write("/v1/session/rotate", body, attributes, true);
+  /** Moves the session to `id`, and releases its lock. */
+  rotate(id, attributes, fields, query) {
+    const body = { ...fields, attributes, ...credential(id).field, seen: this.#seen };
+    return this.#write("/v1/session/rotate", id, attributes, body, { ...query, release: true });
   }
 
   /** Ends the session and its lock. */
   async delete() {
-    if (this.secret) await this.#call("DELETE", "/v1/session", { logout: true });
+    if (this.id) await this.#call("DELETE", "/v1/session", { logout: true });
+    this.markEnded();
+  }
+
+  markEnded() {
+    this.exists = false;
+    this.ended = true;
     this.#forgetLock();
   }
 
+  /** klatch records an access only once per tenth of the timeout, so a session may have that much longer. */
+  #timeLeft() {
+    const idle = this.idle * 1000;
+    return Math.max(1000, Math.min(idle, Date.parse(this.#lastAccess) + 1.1 * idle - Date.now()));
+  }
+
   async #find(method, path, options) {
-    if (!this.secret) return null;
     try {
       return await this.#call(method, path, options);
     } catch (error) {
@@ -120,41 +141,63 @@ class StoredSession {
     }
   }
 
-  async #write(path, body, attributes, release) {
-    const headers = { "Idempotency-Key": randomUUID(), Prefer: "return=minimal" };
-    const response = await this.#call("POST", release && this.#lockToken ? `${path}?release` : path, { headers, body });
+  async #write(path, id, attributes, { idle, ...body }, { release, wait, ...query } = {}) {
+    if (idle) body.idle = `${Math.min(idle, MAX_IDLE_SECONDS)}s`;
+    query.release = release && Boolean(this.#lock.token);
+    const search = new URLSearchParams(Object.entries(query).filter(([, value]) => value)).toString();
+    const response = await this.#call("POST", search ? `${path}?${search}` : path, {
+      headers: { "Idempotency-Key": randomUUID(), Prefer: "return=minimal" },
+      body,
+      wait,
+      affinity: this.exists ? this.id : id,
+      logout: body.user === "" || body.logoutOthers,
+    });
     if (release) this.#forgetLock();
-    this.#remember(response.proof, { ...response.body, attributes });
-    this.secret = body.secret ?? this.secret;
-    this.written = true;
+    // Like the attributes, the timeout stays as this request knows it, so that it does not undo another's change.
+    this.#remember(response.proof, { ...response.body, attributes, idleSeconds: idle ?? this.idle });
+    this.id = id;
   }
 
-  #call(method, path, { headers = {}, body, logout = body?.user === "" || body?.logoutOthers } = {}) {
-    if (this.secret) headers["Klatch-Session"] = this.secret;
+  #call(method, path, options) {
+    const headers = { ...options?.headers, ...(this.id && credential(this.id).header) };
     if (this.version) headers["Klatch-After"] = this.version;
-    if (this.#proof) headers["Klatch-Proof"] = this.#proof;
-    if (this.#lockToken) headers["Klatch-Lock"] = this.#lockToken;
-    const affinity = this.exists ? this.secret : (body?.secret ?? this.secret);
-    return this.#client.call(method, path, { headers, body, logout, affinity });
+    if (this.proof) headers["Klatch-Proof"] = this.proof;
+    if (this.#lock.token) headers["Klatch-Lock"] = this.#lock.token;
+    return this.#client.call(method, path, { affinity: this.id, ...options, headers });
   }
 
-  #remember(proof, { version, attributes, replaced = false, seen }) {
-    this.version = version;
-    this.attributes = attributes;
+  #remember(proof, session) {
+    this.publicId = session.id;
+    this.version = session.version;
+    this.proof = proof ?? this.proof;
+    this.user = session.user;
+    this.idle = session.idleSeconds;
+    this.attributes = session.attributes;
     this.exists = true;
-    this.replaced = replaced;
-    this.#proof = proof;
-    this.#seen = seen;
+    this.ended = false;
+    this.replaced = Boolean(session.replaced);
+    this.#lastAccess = session.lastAccess;
+    this.#seen = session.seen;
   }
 
   #forgetLock() {
-    clearInterval(this.#renewal);
-    this.#lockToken = undefined;
+    clearInterval(this.#lock.renewal);
+    this.#lock.token = undefined;
   }
 }
 
-function idleTimeout({ cookie }) {
-  return cookie?.originalMaxAge ? `${cookie.originalMaxAge / 1000}s` : "default";
+/** Returns the header and the field that name a session. No other client's cookie can name one with a weak secret. */
+function credential(id) {
+  if (RANDOM_ID.test(id)) return { header: { "Klatch-Session": id }, field: { secret: id } };
+  const hash = createHash("sha256").update(String(id)).digest("base64url");
+  return { header: { "Klatch-Weak-Session": hash }, field: { weakSecret: hash } };
 }
 
-module.exports = { StoredSession };
+/** Returns when a session's cookie expires, and the seconds until then. For a cookie without a date, these are `ttl`. */
+function lifetimeOf({ cookie }, ttl) {
+  const expires = cookie?.expires ? new Date(cookie.expires).getTime() : NaN;
+  const idle = Number.isNaN(expires) ? ttl : Math.ceil((expires - Date.now()) / 1000);
+  return { expires, idle: Math.min(idle, MAX_IDLE_SECONDS) };
+}
+
+module.exports = { StoredSession, credential, lifetimeOf };

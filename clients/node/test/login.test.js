@@ -2,17 +2,11 @@
 
 const assert = require("node:assert/strict");
 const { after, before, test } = require("node:test");
-const { invoke, login, logout, set, startNode, startSite } = require("./site.js");
+const { copyToNewId, invoke, login, logout, set, startNode, startSite } = require("./site.js");
 
 let node;
 before(async () => (node = await startNode()));
 after(() => node.stop());
-
-async function copyToNewId(req) {
-  const old = req.session;
-  await invoke(old, "regenerate");
-  Object.assign(req.session, old);
-}
 
 test("Passport's users can be listed and logged out", async (t) => {
   const site = await startSite(t, node);
@@ -32,19 +26,49 @@ test("Passport's users can be listed and logged out", async (t) => {
     await site.store.logoutEverywhere(name);
     assert.deepEqual(await laptop.values(), {});
   }
-  assert.match((await site.browser().visit(login({ mail: "ann" }))).body, /the option user/);
 });
 
-test("a login without regenerate still gets a new ID", async (t) => {
+test("a user that cannot be named logs in, with one warning", async (t) => {
+  for (const [user, options] of [[{ mail: "ann" }], ["a".repeat(300)], [".."], ["ann", { user: (s) => s.no.id }]]) {
+    const site = await startSite(t, node, options);
+    const browser = site.browser();
+    for (const step of [login(user), login(user)]) await browser.visit(step);
+    assert.deepEqual(await browser.values(), { user });
+    assert.equal(site.warnings.filter((text) => text.includes("the option user")).length, 1);
+  }
+});
+
+test("a login without regenerate keeps its ID and its object, with one warning", async (t) => {
   const site = await startSite(t, node, { user: (session) => session.userId });
   const browser = site.browser();
-  await browser.visit(set({ cart: 1 }));
-  const attacker = site.browser(browser.cookies);
-  await browser.visit(set({ userId: "plain" }));
-  assert.deepEqual(await browser.values(), { cart: 1, userId: "plain" });
-  assert.equal((await attacker.values()).userId, undefined);
-  assert.equal((await attacker.visit(set({ cart: 2 }))).status, 409);
+  let id;
+  for (const userId of ["first", "second"]) {
+    await browser.visit(set({ cart: 1 }));
+    await browser.visit(async ({ session, sessionID }) => {
+      id = sessionID;
+      session.userId = userId;
+      await invoke(session, "save");
+      session.needsOtp = true;
+    });
+    assert.deepEqual(await browser.values(), { cart: 1, userId, needsOtp: true });
+    await invoke(site.store, "destroy", id);
+    assert.deepEqual(await browser.values(), {});
+  }
+  assert.equal(site.warnings.filter((text) => text.includes("fixation")).length, 1);
+});
 
+test("a logout does not wait until a lock is released", async (t) => {
+  const site = await startSite(t, node, { lockPaths: ["/locked"] });
+  const browser = site.browser();
+  await browser.visit(login("locked"));
+  const holder = await site.browser(browser.cookies).begin(set({ a: 1 }), "/locked");
+  assert.deepEqual([(await browser.visit(logout)).status, (await holder()).status], [200, 409]);
+});
+
+test("a logout in place keeps the values", async (t) => {
+  const site = await startSite(t, node, { user: (session) => session.userId });
+  const browser = site.browser();
+  await browser.visit(set({ cart: 1, userId: "plain" }));
   await browser.visit(set({ userId: null }));
   assert.deepEqual(await browser.values(), { cart: 1, userId: null });
   assert.deepEqual(await site.store.sessionsOf("plain"), []);
@@ -131,6 +155,24 @@ test("a slow request does not undo the logout of a user that klatch does not kno
   }
 });
 
+test("regenerate ends the session even if the new one cannot be saved", async (t) => {
+  for (const plain of [false, true]) {
+    const site = await startSite(t, node, { plain });
+    site.fault = ({ body }) => body.includes("refused") && 507;
+    for (const value of ["refused", 1n]) {
+      const browser = site.browser();
+      await browser.visit(set({ userId: 1 }));
+      const thief = site.browser(browser.cookies);
+      await browser.visit(async (req, res) => {
+        await invoke(req.session, "regenerate");
+        req.session.value = value;
+        res.end();
+      });
+      assert.deepEqual(await thief.values(), {});
+    }
+  }
+});
+
 test("regenerate ends the session even after the response", async (t) => {
   const browser = (await startSite(t, node)).browser();
   await browser.visit(login("late"));
@@ -145,10 +187,16 @@ test("a password change can log out everywhere and log in again", async (t) => {
   const browser = site.browser();
   for (const step of [set({ cart: 1 }), login("bob"), copyToNewId]) await browser.visit(step);
   await browser.visit(async (req) => {
-    await site.store.logoutEverywhere("bob");
+    await site.store.logoutEverywhere("bob", req);
     await login("bob")(req);
   });
   assert.deepEqual(await browser.values(), { cart: 1, user: "bob" });
+  await browser.visit(async (req) => {
+    await logout(req);
+    await site.store.logoutEverywhere("bob", req);
+    await login("bob")(req);
+  });
+  assert.deepEqual(await browser.values(), { user: "bob" });
 });
 
 test("a change of user ends the old session, and its cookie starts no new one", async (t) => {

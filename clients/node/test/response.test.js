@@ -54,15 +54,23 @@ for (const [setup, options] of Object.entries({
       site.fault = ({ line }) => line.startsWith("POST") && 507;
       site.errorHandler = (error, res) => setImmediate(() => res.send(error.name));
       const { status, body, headers } = await browser.visit(count);
-      const streamed = options.after || ["file", "pipe", "writeHead", "flushHeaders"].includes(name);
-      const want = streamed ? [500, "Internal Server Error\n", 1] : [500, "KlatchError", 0];
-      assert.deepEqual([status, body, site.errors.length], want);
+      assert.deepEqual([status, body, site.errors], [500, "KlatchError", []]);
       assert.equal(headers.location ?? headers["set-cookie"], undefined);
       assert.equal(headers["access-control-allow-origin"], "*");
       assert.deepEqual(await browser.values(), { count: 1 });
     });
   }
 }
+
+test("a plain error replaces a stream that does not end", async (t) => {
+  const site = await startSite(t, node);
+  site.fault = () => 507;
+  const { status, body } = await site.browser().visit((req, res) => {
+    req.session.a = 1;
+    res.write("data: saved\n\n");
+  });
+  assert.deepEqual([status, body, site.errors.length], [500, "Internal Server Error\n", 1]);
+});
 
 test("an outage during the save is a 503, unless the application responds with its own error", async (t) => {
   const browser = (await startSite(t, node, { nodes: "http://127.0.0.1:1" })).browser();

@@ -2,13 +2,16 @@
 
 const { spawn } = require("node:child_process");
 const { once } = require("node:events");
+const { mkdtempSync, rmSync } = require("node:fs");
 const http = require("node:http");
+const { tmpdir } = require("node:os");
 const path = require("node:path");
 const { createInterface } = require("node:readline");
 const { text } = require("node:stream/consumers");
 const { promisify } = require("node:util");
 const { createGunzip } = require("node:zlib");
 const { KlatchStore } = require("connect-klatch");
+const expressSession = require("express-session");
 const { Passport } = require("passport");
 
 const BINARY = process.env.KLATCH_BINARY || path.join(__dirname, "../../../bin/klatch");
@@ -30,6 +33,24 @@ function startNode(...flags) {
   });
 }
 
+/** Starts a Redis server, and returns a client and a function that stops both. */
+async function startRedis() {
+  const directory = mkdtempSync(path.join(tmpdir(), "redis-"));
+  const socket = path.join(directory, "socket");
+  const child = spawn("redis-server", ["--port", "0", "--unixsocket", socket, "--save", ""], { cwd: directory });
+  process.on("exit", () => child.kill("SIGKILL"));
+  await once(child, "spawn");
+  for await (const line of createInterface(child.stdout)) if (/ready to accept/i.test(line)) break;
+  const client = require("redis").createClient({ socket: { path: socket, reconnectStrategy: false } });
+  await client.connect();
+  function stop() {
+    client.destroy();
+    child.kill("SIGKILL");
+    rmSync(directory, { recursive: true });
+  }
+  return { client, stop };
+}
+
 async function listen(t, handler) {
   const server = http.createServer({ keepAliveTimeout: 0 }, handler).listen(0, "127.0.0.1");
   await once(server, "listening");
@@ -46,9 +67,11 @@ async function send(url, options, body) {
 /**
  * Starts an application whose requests run the handlers that the test passes to `visit`. A proxy records its calls to
  * the node in `calls`. `fault(call)` may return a status to respond with, or "drop" to lose the node's response.
+ * A `plain` site uses `session({ store })` instead of the middleware.
  */
-async function startSite(t, node, { express = require("express"), session, before = [], after = [], ...options } = {}) {
-  const site = { calls: [], errors: [], handlers: [], fault: () => {} };
+async function startSite(t, node, settings = {}) {
+  const { express = require("express"), plain, store, session, before = [], after = [], ...options } = settings;
+  const site = { calls: [], errors: [], warnings: [], handlers: [], fault: () => {} };
   const proxy = await listen(t, async (req, res) => {
     const { method, url, headers, socket } = req;
     if (url === "/readyz") return res.end("{}");
@@ -65,21 +88,28 @@ async function startSite(t, node, { express = require("express"), session, befor
       res.destroy(); // a call in the background has outlived the test
     }
   });
-  site.store = new KlatchStore({
-    nodes: proxy,
-    discovery: false,
-    logger: { info() {}, warn() {} },
-    onError: (error) => site.errors.push(error),
-    ...options,
-  });
-  t.after(() => site.store.close());
-  site.middleware = site.store.middleware({ secret: "secret", ...session });
+  site.store =
+    store ??
+    new KlatchStore({
+      nodes: proxy,
+      discovery: false,
+      logger: { info() {}, warn: (text) => site.warnings.push(text) },
+      onError: (error) => site.errors.push(error),
+      ...options,
+    });
+  t.after(() => site.store.close?.());
+  site.configure = (changes) => {
+    const all = { secret: "secret", resave: false, saveUninitialized: false, ...changes };
+    site.middleware = plain ? expressSession({ ...all, store: site.store }) : site.store.middleware(all);
+  };
+  site.configure(session);
 
   const passport = new Passport();
   passport.serializeUser((user, done) => done(null, user));
   passport.deserializeUser((user, done) => done(null, user));
   const app = express().set("env", "test").set("trust proxy", true);
-  app.use(...before, site.middleware, passport.session(), ...after, async (req, res, next) => {
+  const sessions = (req, res, next) => site.middleware(req, res, next);
+  app.use(...before, sessions, passport.session(), ...after, async (req, res, next) => {
     try {
       const handler = site.handlers[req.get("Handler")];
       await handler(req, res, next);
@@ -88,6 +118,8 @@ async function startSite(t, node, { express = require("express"), session, befor
       next(error);
     }
   });
+  // express-session reports a failed save after the headers, whereupon Express would reset the connection.
+  if (plain) app.use((error, req, res, next) => res.headersSent || next(error));
   app.use((error, req, res, next) => (site.errorHandler ? site.errorHandler(error, res) : next(error)));
   site.url = await listen(t, app);
   site.browser = (cookies) => new Browser(site, cookies);
@@ -151,4 +183,10 @@ const login =
     invoke(req, "login", user, { keepSessionInfo });
 const logout = (req) => invoke(req, "logout");
 
-module.exports = { invoke, listen, login, logout, send, set, startNode, startSite };
+async function copyToNewId(req) {
+  const old = req.session;
+  await invoke(old, "regenerate");
+  Object.assign(req.session, old);
+}
+
+module.exports = { copyToNewId, invoke, listen, login, logout, send, set, startNode, startRedis, startSite };

@@ -9,8 +9,6 @@ let node;
 before(async () => (node = await startNode()));
 after(() => node.stop());
 
-const times = (count, action) => Promise.all(Array.from({ length: count }, (_, i) => action(i)));
-
 test("import and require give the same class", async () => {
   assert.equal((await import("connect-klatch")).KlatchStore, KlatchStore);
 });
@@ -23,12 +21,11 @@ test("mistakes in the configuration fail at startup", () => {
     timeout: "5s",
     lockPaths: ["/a/*"],
     user: "id",
+    ttl: 0,
   };
   for (const [name, value] of Object.entries(mistakes)) {
     assert.throws(() => new KlatchStore({ [name]: value }), new RegExp(`klatch: .*${name}`));
   }
-  const options = { store: new KlatchStore(), secret: "s", resave: false, saveUninitialized: false };
-  assert.throws(() => require("express-session")(options), /store\.middleware/);
 });
 
 test("a read is one call, and a write sends only the change", async (t) => {
@@ -77,14 +74,6 @@ test("any value can be changed into any other", async (t) => {
     assert.deepEqual(await browser.values(), JSON.parse(JSON.stringify({ ...values })));
   }
   assert.equal({}.polluted, undefined);
-});
-
-test("concurrent changes to a nested object are merged", async (t) => {
-  const browser = (await startSite(t, node)).browser();
-  await browser.visit(set({ shop: {} }));
-  const requests = await times(20, (i) => browser.begin(({ session }) => ((session.shop.cart ??= {})[i] = i)));
-  await Promise.all(requests.map((finish) => finish()));
-  assert.equal(Object.keys((await browser.values()).shop.cart).length, 20);
 });
 
 test("with session.conflict=strict, the second change to an attribute fails", async (t) => {
@@ -147,7 +136,7 @@ test("writes are retried when their response is lost", async (t) => {
     assert.deepEqual(await browser.values(), { a: 1, b: 1, user: "ann" });
     assert.equal((await browser.visit(logout, path)).status, 200);
   }
-  assert.deepEqual([seen.size, site.errors], [10, []]);
+  assert.deepEqual([seen.size, site.errors], [12, []]);
 });
 
 test("a failed read is an error, never a new session", async (t) => {
@@ -207,8 +196,8 @@ test("cookie.maxAge is the idle timeout", async (t) => {
   const headers = {};
   await browser.visit(set({ a: 1 }));
   for (const [maxAge, want] of [
-    [86_400_000, 86_400],
-    [null, 1_800],
+    [3_600_000, 3_600],
+    [null, 86_400],
     [0, undefined],
   ]) {
     await browser.visit((req) => {
@@ -225,11 +214,11 @@ test("a WebSocket can reload and save its session", async (t) => {
   await browser.visit(set({ a: 1 }));
   const req = { url: "/", headers: { cookie: browser.cookieHeader } };
   await invoke(site, "middleware", req, {});
-  await browser.visit(set({ a: 2 }));
+  await browser.visit(set({ a: 2, passport: { user: "ann" } }));
   await invoke(req.session, "reload");
   req.session.b = req.session.a;
   await invoke(req.session, "save");
-  assert.deepEqual(await browser.values(), { a: 2, b: 2 });
+  assert.deepEqual(await browser.values(), { a: 2, b: 2, user: "ann" });
 });
 
 test("reading the session again writes nothing back", async (t) => {
@@ -253,8 +242,9 @@ test("the store works outside requests", async () => {
   const second = await invoke(store, "load", id);
   await invoke(store, "set", id, Object.assign(first, { a: 1 }));
   await invoke(Object.assign(second, { b: 1 }), "save");
-  assert.deepEqual(await invoke(store, "get", id), { ...first, b: 1 });
-  await assert.rejects(invoke(store, "set", id, { passport: { user: "ann" } }), { code: "rotation-required" });
+  assert.deepEqual({ ...(await invoke(store, "get", id)) }, { ...first, b: 1 });
+  await invoke(store, "set", id, { passport: { user: id } });
+  assert.equal((await store.sessionsOf(id)).length, 1);
   await invoke(store, "destroy", id);
   await assert.rejects(invoke(store, "set", id, Object.assign(first, { a: 2 })), { code: "session-gone" });
   assert.equal(await invoke(store, "get", id), null);

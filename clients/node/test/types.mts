@@ -1,6 +1,7 @@
 // npm run lint compiles this file to check the declarations.
-import { KlatchError, KlatchStore } from "connect-klatch";
+import { KlatchError, KlatchStore, MemoryStore } from "connect-klatch";
 import express from "express";
+import session from "express-session";
 
 declare module "express-session" {
   interface SessionData {
@@ -18,8 +19,12 @@ express()
   .use(store.middleware({ secret: "secret", cookie: { maxAge: 60_000 } }))
   .post("/password", async (req, res) => {
     await store.logoutOthers(req);
-    res.json(await store.sessionsOf(req.session.userId!));
+    res.json(await store.sessionsOf(req.session.userId!, req));
   });
+
+session({ store, secret: "secret" });
+new MemoryStore().middleware({ secret: "secret" });
+await store.importFrom(new MemoryStore());
 
 // @ts-expect-error: the secret is required
 store.middleware({});

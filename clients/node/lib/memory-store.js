@@ -1,0 +1,67 @@
+"use strict";
+
+const { createHash } = require("node:crypto");
+const { promisify } = require("node:util");
+const expressSession = require("express-session");
+const { userFinder, userName } = require("./users.js");
+
+/** express-session's MemoryStore with the methods that KlatchStore adds, for tests without a node. */
+class MemoryStore extends expressSession.MemoryStore {
+  #userOf;
+
+  constructor({ user } = {}) {
+    super();
+    this.#userOf = userFinder(user, () => {});
+  }
+
+  middleware(options) {
+    return expressSession({ ...options, store: options?.store ?? this });
+  }
+
+  async sessionsOf(user, req) {
+    const now = new Date().toJSON();
+    const ids = await this.#idsOf(user);
+    return ids.map((id) => ({ id: publicId(id), bound: now, lastAccess: now, current: id === req?.sessionID }));
+  }
+
+  async logoutSession(user, id) {
+    const found = (await this.#idsOf(user)).find((candidate) => publicId(candidate) === id);
+    if (found) this.destroy(found);
+    return Boolean(found);
+  }
+
+  async logoutEverywhere(user) {
+    for (const id of await this.#idsOf(user)) this.destroy(id);
+  }
+
+  async logoutOthers(req) {
+    const previous = req.session;
+    const user = this.#userOf(JSON.parse(JSON.stringify(previous ?? {})));
+    if (!user) return;
+    await this.logoutEverywhere(user);
+    this.generate(req);
+    this.set(req.sessionID, Object.assign(req.session, previous));
+  }
+
+  destroy(id, callback) {
+    super.destroy(Object.keys(this.sessions).find((candidate) => publicId(candidate) === id) ?? id, callback);
+  }
+
+  health() {
+    return { available: true, nodes: [], calls: 0, retries: 0, failures: 0 };
+  }
+
+  close() {}
+
+  async #idsOf(user) {
+    const name = userName(user);
+    const sessions = await promisify(this.all).call(this);
+    return Object.keys(sessions).filter((id) => this.#userOf(sessions[id]) === name);
+  }
+}
+
+function publicId(id) {
+  return createHash("sha256").update(id).digest().toString("base64url", 0, 20);
+}
+
+module.exports = { MemoryStore };

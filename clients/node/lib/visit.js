@@ -1,0 +1,249 @@
+"use strict";
+
+const { takeAssignments } = require("./assignments.js");
+const { changedNames, deletedNames, diff, isEmpty, isModified, isObject, toAttributes } = require("./attributes.js");
+const { KlatchError } = require("./errors.js");
+const { StoredSession, lifetimeOf } = require("./stored-session.js");
+
+const LOGOUT_WAIT_MS = 1_000; // for another request's lock
+
+const FIXATION =
+  "a user has logged in without a new session ID, which allows session fixation; call req.session.regenerate first";
+
+/** What one request, socket or background job does with its session. It picks the call for each operation. */
+class Visit {
+  stored; // the session as it was last read or written
+  pending = null; // settles when the operations in flight have ended
+  failure; // of the last operation
+  regenerated; // the session object that regenerate has replaced, until klatch has been told
+  saved = false; // save was called
+  written = false; // a call has changed the session
+  rotated = false; // klatch counts the ID in the browser's cookie as replaced
+  canSetCookie = true;
+  confirm = true; // writes wait for the other nodes, because no cookie carries their version
+  release = false; // the next write is the last one, and releases the lock
+  #config;
+  #issuedIds = new Set();
+  #formerIds = new Set();
+  #loggedOut = false;
+  #hadUser = false;
+
+  constructor(config, stored) {
+    this.#config = config;
+    this.stored = stored;
+  }
+
+  /**
+   * Reads any session, after the operations in flight. An `ongoing` request still counts as having read its user, since
+   * it may have kept `req.user`. A socket starts afresh with each read.
+   */
+  async peek(id, ongoing) {
+    await this.pending;
+    const own = id === this.stored.id;
+    const stored = own ? this.stored.fork() : new StoredSession(this.#config.client, id);
+    if (own && ongoing && this.#hadUser) stored.proof = this.stored.proof;
+    if (!(own && this.regenerated)) await stored.peek();
+    return stored;
+  }
+
+  /** Continues from a later read, which discards the unsaved changes. */
+  adopt(stored) {
+    if (stored.id !== this.stored.id) this.stored.unlock();
+    this.stored = stored;
+    this.#hadUser ||= Boolean(stored.user);
+    this.failure = undefined;
+  }
+
+  /** Saves a watched session, as it is now. `stored` is the read that it came from, if it is not new. */
+  async save(id, session, stored, { logoutOthers } = {}) {
+    const state = this.#capture(session, stored ?? this.stored);
+    const assigned = takeAssignments(session);
+    this.saved = true;
+    await this.#enqueue(async () => {
+      if (this.#formerIds.has(id)) throw new KlatchError(409, "session-gone", "the session has been regenerated");
+      if (stored?.id !== id) stored = this.stored;
+      if (stored.id === id && (stored.exists || stored.ended)) {
+        stored.assigned = stored.assigned.concat(assigned);
+        await this.#update(stored, state);
+      } else {
+        await this.#issue(id, state, logoutOthers);
+      }
+    });
+  }
+
+  /** Stores an object that did not come from a read, in place of whatever `id` has. */
+  async overwrite(id, session, proof) {
+    this.stored.proof = proof;
+    await this.#issue(id, this.#capture(session, this.stored));
+  }
+
+  /** Lets the session live until its cookie expires. A session that has ended stays so, without an error. */
+  touch(session) {
+    const lifetime = lifetimeOf(session, this.#config.ttl);
+    return this.#enqueue(() => this.#touch(this.stored, lifetime));
+  }
+
+  /** Ends the request's session. Its `id` may be a new one that has not been saved. */
+  destroy(id) {
+    return this.#enqueue(async () => {
+      if (id === this.stored.id || this.regenerated) await this.#delete(this.stored);
+      else await new StoredSession(this.#config.client, id).delete();
+    });
+  }
+
+  /**
+   * Calls `generate` to replace a request's session. If a save is certain to follow, the old ID is left to it: one
+   * atomic rotation then ends the old ID and starts the new one, so that no logout can fall between the two.
+   */
+  regenerate({ session, sessionID }, generate, willSave) {
+    return this.#enqueue(async () => {
+      if (this.stored.exists && this.stored.id !== sessionID && !this.regenerated) return generate(); // never saved
+      try {
+        if (this.stored.exists && (!willSave || this.#loggedOut)) await this.#delete(this.stored);
+      } finally {
+        this.regenerated = session ?? {};
+        generate();
+      }
+    });
+  }
+
+  #capture(session, stored) {
+    const attributes = toAttributes(session, stored.attributes);
+    const { userOf, ttl } = this.#config;
+    return { attributes, user: userOf(attributes), cookie: session.cookie, ...lifetimeOf(session, ttl) };
+  }
+
+  /** Runs an operation after the earlier ones, since applications do not always wait for the callbacks. */
+  #enqueue(operation) {
+    const result = this.pending ? this.pending.then(operation) : operation();
+    const settle = (error) => {
+      this.failure = error;
+      if (this.pending === pending) this.pending = null;
+    };
+    const pending = result.then(() => settle(), settle);
+    this.pending = pending;
+    return result;
+  }
+
+  /** Saves a session under the ID that it has. */
+  async #update(stored, state, whole = Boolean(this.regenerated)) {
+    const { attributes, user, idle, expires } = state;
+    const passive = expires === stored.expires;
+    if (idle <= 0 && !passive) return this.#delete(stored);
+    const userChanged = user !== this.#config.userOf(stored.attributes);
+    const binds = user && user !== stored.user;
+    if (!binds && !whole && changedNames(stored.attributes, attributes).length === 0) return this.#touch(stored, state);
+
+    // What other requests have saved for one user must not reach the next.
+    const change =
+      whole || userChanged ? { clear: true, attributes } : diff(stored.attributes, attributes, stored.assigned);
+    if (!passive && idle !== stored.idle) change.idle = idle;
+    if (binds) Object.assign(change, { user, keepSecret: true });
+    if (binds && userChanged && !this.#issuedIds.has(stored.id)) this.#config.warn(FIXATION);
+    const query = { passive, confirm: this.confirm, release: this.release };
+    if (userChanged && !user) {
+      await this.#unbind(stored, attributes, change, query);
+    } else {
+      await stored.save(attributes, change, query).catch(async (error) => {
+        const onlyDeletes = !change.clear && isEmpty(change.attributes) && isEmpty(change.merge);
+        if (error.code !== "session-gone" || !onlyDeletes) throw error;
+        if (await stored.fork().touch()) throw error; // otherwise the values are gone anyway, as in a second logout
+      });
+    }
+    this.#didWrite(stored, expires);
+  }
+
+  /** Logs out in place. If a lock, a login or anything else prevents that, it ends the session instead. */
+  async #unbind(stored, attributes, change, query) {
+    this.#loggedOut = true;
+    try {
+      await stored.save(attributes, { ...change, user: "" }, { ...query, wait: LOGOUT_WAIT_MS });
+    } catch (error) {
+      await this.#delete(stored);
+      if (error.status === 500) throw error;
+    }
+  }
+
+  /** Saves a session under a new ID. */
+  async #issue(id, state, logoutOthers) {
+    const { attributes, user, idle } = state;
+    const { stored, regenerated } = this;
+    const oldId = stored.id;
+    if (regenerated && stored.exists && (idle <= 0 || (stored.user && !user))) await this.#delete(stored);
+    if (idle <= 0) return new StoredSession(this.#config.client, id).delete();
+
+    this.#issuedIds.add(id);
+    const rotates = stored.exists ? regenerated : user && oldId && oldId !== id && this.canSetCookie;
+    if (rotates) {
+      try {
+        await stored.rotate(id, attributes, this.#rotation(state, logoutOthers), { confirm: this.confirm });
+        this.rotated = true;
+      } catch (error) {
+        if (error.code === "session-logged-out" && !isModified({}, attributes)) return; // a second logout
+        if (!user && error.status !== 409) await this.#delete(stored); // the regenerate may be a logout
+        throw error;
+      }
+    } else {
+      // The browser's dead cookie lets klatch refuse a session whose cookie would overwrite that of a login.
+      const namesOld = !this.confirm && !regenerated && !stored.exists && oldId !== id;
+      await this.#create(id, state, namesOld ? oldId : undefined);
+    }
+    if (regenerated && oldId !== id) this.#formerIds.add(oldId);
+    this.#loggedOut = false;
+    this.#didWrite(this.stored, state.expires);
+  }
+
+  /** Concurrent changes survive only the login of a session that was copied whole, as with keepSessionInfo. */
+  #rotation({ attributes, user, idle, cookie }, logoutOthers) {
+    const before = this.stored.attributes;
+    const copied = this.stored.exists && cookie === this.regenerated.cookie;
+    if (user) {
+      const rest = copied ? { delete: deletedNames(before, attributes) } : { clear: true };
+      return { idle, ...rest, ...(logoutOthers && user === this.stored.user ? {} : { user }), logoutOthers };
+    }
+    const objects = Object.keys(attributes).filter((name) => isObject(attributes[name]) && isObject(before[name]));
+    const required = copied ? objects.filter((name) => name !== "cookie") : []; // a logout may have removed one
+    return { idle, clear: true, login: true, require: Object.fromEntries(required.map((name) => [name, {}])) };
+  }
+
+  async #create(id, state, oldId) {
+    let stored = new StoredSession(this.#config.client, oldId);
+    stored.proof = this.stored.proof;
+    try {
+      await stored.create(id, state.attributes, { user: state.user, idle: state.idle }, { confirm: this.confirm });
+    } catch (error) {
+      if (error.code !== "session-exists") throw error;
+      stored = new StoredSession(this.#config.client, id);
+      stored.proof = this.stored.proof;
+      await stored.peek();
+      if (!stored.exists) throw new KlatchError(409, "session-gone", "the ID of an ended session cannot be reused");
+      await this.#update(stored, state, true);
+    }
+    this.adopt(stored);
+  }
+
+  async #touch(stored, { expires, idle }) {
+    if (expires === stored.expires || stored.ended) return;
+    if (idle <= 0) return this.#delete(stored);
+    try {
+      await (idle === stored.idle ? stored.touch() : stored.save(stored.attributes, { idle }, { confirm: true }));
+      stored.expires = expires;
+    } catch (error) {
+      if (error.status !== 409) throw error;
+    }
+  }
+
+  async #delete(stored) {
+    await stored.delete();
+    this.regenerated = undefined;
+  }
+
+  #didWrite(stored, expires) {
+    stored.assigned = [];
+    stored.expires = expires;
+    this.regenerated = undefined;
+    this.written = true;
+  }
+}
+
+module.exports = { Visit };

@@ -1,0 +1,185 @@
+"use strict";
+
+// Pairs of requests that have both read the session before either changes it.
+
+const assert = require("node:assert/strict");
+const { after, before, test } = require("node:test");
+const { Random, forEachSeed } = require("./random.js");
+const { copyToNewId, invoke, login, logout, set, startNode, startSite } = require("./site.js");
+
+let node;
+before(async () => (node = await startNode()));
+after(() => node.stop());
+
+const json = (value) => JSON.parse(JSON.stringify({ value })).value;
+const valueAt = (object, path) => path.reduce((parent, name) => parent?.[name], object);
+const destroy = (req) => invoke(req.session, "destroy");
+const regenerate = (req) => invoke(req.session, "regenerate");
+const save = (req) => invoke(req.session, "save");
+
+function inOrder(...steps) {
+  return async (req) => {
+    for (const step of steps) await step(req);
+  };
+}
+
+// Each function lets both requests respond.
+const orders = {
+  "logout first": async (end, slow) => [await end(), await slow()],
+  "logout last": async (end, slow) => [await slow(), await end()].reverse(),
+  together: (end, slow) => Promise.all([end(), slow()]),
+};
+
+for (const plain of [false, true]) {
+  const mode = plain ? "session({ store })" : "middleware";
+
+  test(`${mode}: all that the later request assigns is kept, or none of it`, async (t) => {
+    const site = await startSite(t, node, { plain, nodes: node.url });
+    await forEachSeed(t, async (t, seed) => {
+      const r = new Random(seed);
+      const browser = site.browser();
+      await browser.visit(set({ a: { a: 0, b: { a: 1, b: r.value() }, c: r.value() }, b: r.value(), c: 0 }));
+      let want;
+      let error;
+      async function assign(req) {
+        const paths = [["changed"]];
+        req.session.changed = r.below(2 ** 32);
+        for (let i = 0; i < 4; i++) {
+          const path = [];
+          const object = r.objectIn(req.session, path);
+          const name = r.name();
+          const value = json(r.flip() ? object[name] : r.value()) ?? null;
+          const isContainer = path.length === 0 && !(name in object) && JSON.stringify(value) === "{}";
+          object[name] = value;
+          if (!isContainer) paths.push([...path, name]);
+        }
+        want = paths.map((path) => [path, json(valueAt(req.session, path))]);
+        error = await save(req).catch((error) => error);
+      }
+      const later = await browser.begin(assign);
+      await browser.visit(assign);
+      const earlier = await browser.values();
+      await later();
+      const got = await browser.values();
+      if (error) return assert.deepEqual([error.code, got], ["conflict", earlier]);
+      for (const [path, value] of want) assert.deepEqual(valueAt(got, path), value, `at ${path}`);
+    });
+  });
+
+  test(`${mode}: no request undoes a logout`, async (t) => {
+    const site = await startSite(t, node, { plain, nodes: node.url, session: { unset: "destroy", rolling: true } });
+    await forEachSeed(t, async (t, seed) => {
+      const r = new Random(seed);
+      const user = `${plain}-${seed}`;
+      const ends = {
+        logout,
+        destroy,
+        regenerate,
+        unset: (req) => (req.session = null),
+        inPlace: (req) => delete req.session.passport,
+        viaStore: (req) => invoke(req.sessionStore, "destroy", req.sessionID),
+        everywhere: () => site.store.logoutEverywhere(user),
+      };
+      const slowSteps = {
+        write: set({ a: 1, passport: { user } }),
+        copyToNewId,
+        login: login(user, r.flip()),
+        logoutAndLogin: inOrder(logout, login(user)),
+        saveAndBind: inOrder(regenerate, save, set({ passport: { user } })),
+        reloadAndLogin: inOrder((req) => invoke(req.session, "reload").catch(() => {}), login(user)),
+        changePassword: inOrder((req) => site.store.logoutEverywhere(user, req), login(user)),
+      };
+      const [end, slow, drawn] = [ends, slowSteps, orders].map((choices) => r.pick(Object.keys(choices)));
+      // A request that itself logs out before the other does has ended the session that the other one names.
+      const order = ["logoutAndLogin", "saveAndBind", "changePassword"].includes(slow) ? "logout first" : drawn;
+      const browser = site.browser();
+      await browser.visit(login(user));
+      const thief = site.browser(browser.cookies);
+      const [ended] = await orders[order](await browser.begin(ends[end]), await thief.begin(slowSteps[slow]));
+      const users = [(await browser.values()).user, (await thief.values()).user];
+      const got = [ended.status, users, await site.store.sessionsOf(user)];
+      assert.deepEqual(got, [200, [undefined, undefined], []], `${end}, ${slow}, ${order}: ${JSON.stringify(got)}`);
+    });
+  });
+
+  test(`${mode}: without user, regenerate does not undo a destroy`, async (t) => {
+    const site = await startSite(t, node, { plain, nodes: node.url });
+    for (const order of [...Object.values(orders), ...Array(19).fill(orders.together)]) {
+      const browser = site.browser();
+      await browser.visit(set({ userId: 1 }));
+      await order(await browser.begin(destroy), await browser.begin(copyToNewId));
+      assert.deepEqual(await browser.values(), {});
+    }
+  });
+
+  test(`${mode}: a login can be submitted twice, or repeated after a lost response`, async (t) => {
+    for (const user of [undefined, (session) => session.userId]) {
+      const site = await startSite(t, node, { plain, user });
+      for (const step of [set({ userId: "twice" }), inOrder(regenerate, set({ userId: "twice" }))]) {
+        const first = site.browser();
+        await first.visit(set({ cart: 1 }));
+        const [second, third] = [site.browser(first.cookies), site.browser(first.cookies)];
+        const responses = await orders.together(await first.begin(step), await second.begin(step));
+        for (const { status } of [...responses, await third.visit(step)]) assert.equal(status, 200);
+        for (const browser of [first, second, third]) assert.equal((await browser.values()).userId, "twice");
+      }
+    }
+  });
+
+  test(`${mode}: what a slow request saves for one user does not reach the next`, async (t) => {
+    const site = await startSite(t, node, { plain, user: (session) => session.userId });
+    for (const order of Object.values(orders)) {
+      const browser = site.browser();
+      await browser.visit(set({ userId: "mallory" }));
+      await order(await browser.begin(set({ userId: "victim" })), await browser.begin(set({ otpOk: true })));
+      assert.deepEqual(await browser.values(), { userId: "victim" });
+    }
+  });
+
+  test(`${mode}: after a change of user, neither a copy nor a deletion is saved`, async (t) => {
+    const site = await startSite(t, node, { plain, user: (session) => session.userId });
+    for (const step of [
+      (req) => invoke(req.sessionStore, "set", req.sessionID, { ...req.session }),
+      inOrder(set({ admin: undefined }), save),
+    ]) {
+      const browser = site.browser();
+      await browser.visit(set({ userId: "copied", admin: true }));
+      const slow = await browser.begin(step);
+      await browser.visit(set({ userId: undefined }));
+      assert.deepEqual([(await slow()).status, await browser.values()], [409, { admin: true }]);
+    }
+  });
+
+  test(`${mode}: an assigned object replaces another`, async (t) => {
+    const site = await startSite(t, node, { plain });
+    for (const initial of [{ id: 1, role: "viewer" }, undefined]) {
+      const assign = (org) => (req) => {
+        Object.assign(req.session, { org, orgId: org.id, role: org.role });
+        req.session.nested.org = org;
+      };
+      const browser = site.browser();
+      await browser.visit(set({ orgId: initial?.id, role: initial?.role, org: initial, nested: { org: initial } }));
+      const org = { id: 3, role: "viewer" };
+      const slow = await browser.begin(assign(org));
+      await browser.visit(assign({ id: 2, role: "owner", billing: true }));
+      await slow();
+      assert.deepEqual(await browser.values(), { orgId: 3, role: "viewer", org, nested: { org } });
+    }
+  });
+
+  test(`${mode}: 20 writes to different keys are all kept`, async (t) => {
+    const browser = (await startSite(t, node, { plain })).browser();
+    await browser.visit(set({ shop: { cart: {} } }));
+    const add = (i) => (req) => {
+      for (const parent of [req.session, req.session.shop]) {
+        parent.cart = parent.cart ?? {};
+        parent.cart[i] = { count: 1 };
+      }
+      req.session[i] = i;
+    };
+    const requests = await Promise.all(Array.from({ length: 20 }, (_, i) => browser.begin(add(i))));
+    await Promise.all(requests.map((finish) => finish()));
+    const { cart, shop, ...others } = await browser.values();
+    for (const object of [cart, shop.cart, others]) assert.equal(Object.keys(object).length, 20);
+  });
+}

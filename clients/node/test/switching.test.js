@@ -1,0 +1,197 @@
+"use strict";
+
+const assert = require("node:assert/strict");
+const { createHash } = require("node:crypto");
+const { readFileSync } = require("node:fs");
+const path = require("node:path");
+const { after, before, test } = require("node:test");
+const { inspect } = require("node:util");
+const { KlatchStore, MemoryStore } = require("connect-klatch");
+const { RedisStore } = require("connect-redis");
+const { invoke, login, send, set, startNode, startRedis, startSite } = require("./site.js");
+
+let node;
+before(async () => (node = await startNode()));
+after(() => node.stop());
+
+function newStore(t) {
+  const store = new KlatchStore({ nodes: node.url, user: ({ userId }) => userId, logger: { info() {}, warn() {} } });
+  t.after(() => store.close());
+  return store;
+}
+
+async function idleSeconds(id) {
+  const { body } = await send(`${node.url}/v1/session?passive`, { headers: { "Klatch-Session": id } });
+  return JSON.parse(body).idleSeconds;
+}
+
+test("imported users stay logged in, and can be logged out", async (t) => {
+  const count = Number(process.env.SEQUENCES ?? 30);
+  const { client, stop } = await startRedis();
+  t.after(stop);
+  const session = { cookie: { maxAge: 50_000_000 } };
+  const old = await startSite(t, node, { store: new RedisStore({ client }), plain: true, session });
+  const site = await startSite(t, node, { nodes: node.url, session });
+  const browsers = Array.from({ length: count }, () => old.browser());
+  for (const [i, browser] of browsers.entries()) await browser.visit(login(`imported-${i}`));
+
+  // Reads extend a key without updating its cookie.
+  const [id] = await old.store.ids();
+  const touched = await old.store.get(id);
+  touched.cookie.expires = new Date(0);
+  await client.setEx(`sess:${id}`, 10_000, JSON.stringify(touched));
+  await client.set("sess:corrupt", "{");
+
+  const { imported, errors } = await site.store.importFrom(old.store);
+  assert.deepEqual([imported, errors.length], [count, 1]);
+  assert.equal(Math.ceil((await idleSeconds(id)) / 1000), 10);
+  assert.equal((await site.store.importFrom(old.store)).skipped, count);
+  for (const [i, { cookies }] of browsers.entries()) {
+    const browser = site.browser(cookies);
+    assert.deepEqual(await browser.values(), { user: `imported-${i}` });
+    if (browser.cookieHeader.includes(id)) assert.equal(await idleSeconds(id), 50_000);
+    await site.store.logoutEverywhere(`imported-${i}`);
+    assert.deepEqual(await browser.values(), {});
+  }
+});
+
+test("the import reads any store that lists its IDs", async (t) => {
+  const store = newStore(t);
+  const old = new MemoryStore();
+  await invoke(old, "set", "short:1", { cookie: {}, userId: "listed" });
+  assert.deepEqual(await store.importFrom(old), { imported: 1, skipped: 0, errors: [] });
+  assert.equal((await store.get("short:1")).userId, "listed");
+  await assert.rejects(store.importFrom({ all: (done) => done(null, [{}]) }), /without their IDs/);
+});
+
+for (const [mode, options] of Object.entries({
+  middleware: {},
+  "session({ store })": { plain: true },
+  MemoryStore: { store: new MemoryStore() },
+})) {
+  test(`${mode}: a user's devices can be listed and logged out`, async (t) => {
+    const { store, browser } = await startSite(t, node, options);
+    const [laptop, phone] = [browser(), browser()];
+    await laptop.visit(login(mode));
+    for (const end of [
+      (req, id) => store.logoutSession(mode, id),
+      (req, id) => invoke(store, "destroy", id),
+      (req) => store.logoutOthers(req),
+      (req) => store.logoutEverywhere(mode, req).then(() => login(mode)(req)),
+    ]) {
+      await phone.visit(login(mode));
+      const { status, body } = await laptop.visit(async (req) => {
+        const [other, ...more] = (await store.sessionsOf(mode, req)).filter(({ current }) => !current);
+        assert.deepEqual([more, await store.logoutSession("another user", other.id)], [[], false]);
+        await end(req, other.id);
+      });
+      assert.equal(status, 200, body);
+      assert.deepEqual([await laptop.values(), await phone.values()], [{ user: mode }, {}]);
+    }
+  });
+}
+
+test("the middleware uses another store if it is given one", async (t) => {
+  const site = await startSite(t, node, { session: { store: new MemoryStore() } });
+  const browser = site.browser();
+  await browser.visit(login("ann"));
+  assert.deepEqual([await browser.values(), site.calls], [{ user: "ann" }, []]);
+});
+
+test("any genid works, but no other client's cookie names its sessions", async (t) => {
+  for (const id of ["shop:1", "x".repeat(21), "1".padStart(32, "0"), "é ".repeat(100)]) {
+    const browser = (await startSite(t, node, { session: { genid: () => id } })).browser();
+    await browser.visit(login("weak"));
+    assert.deepEqual(await browser.values(), { user: "weak" });
+    for (const guess of [encodeURI(id), createHash("sha256").update(id).digest("base64url")]) {
+      assert.equal((await send(`${node.url}/v1/session`, { headers: { "Klatch-Session": guess } })).status, 404);
+    }
+  }
+});
+
+test("values can be compared, cloned and printed", async (t) => {
+  const browser = (await startSite(t, node)).browser();
+  const cart = { items: [{ tea: 1 }] };
+  await browser.visit(set({ cart }));
+  const { status, body } = await browser.visit(({ session }) => {
+    assert.deepEqual([session.cart, structuredClone(session.cart), inspect(session.cart)], [cart, cart, inspect(cart)]);
+  });
+  assert.equal(status, 200, body);
+});
+
+test("without the version cookie, saves wait for the other nodes", async (t) => {
+  for (const plain of [false, true]) {
+    const site = await startSite(t, node, { plain });
+    const browser = site.browser();
+    for (const step of [set({ a: 1 }), set({ a: 2 }), login("ann")]) await browser.visit(step);
+    const confirmed = site.calls.filter(({ body }) => body).map(({ line }) => line.includes("confirm"));
+    assert.deepEqual([confirmed, browser.cookies.has("connect.sid.v")], [[plain, plain, plain], !plain]);
+  }
+});
+
+const frameworkOptions = { secret: "s".repeat(32), resave: false, saveUninitialized: false };
+
+// Each starts an application that passes its requests to `handle`, and returns its URL.
+const frameworks = {
+  async "@fastify/session"(t, store, handle) {
+    const app = require("fastify")({ forceCloseConnections: true });
+    app.register(require("@fastify/cookie"));
+    app.register(require("@fastify/session"), { ...frameworkOptions, store, cookie: { secure: false, maxAge: 1e7 } });
+    app.get("/", handle);
+    t.after(() => app.close());
+    return app.listen({ host: "127.0.0.1", port: 0 });
+  },
+  async "nestjs-session"(t, store, handle) {
+    const { Controller, Get, Module, Req } = require("@nestjs/common");
+    class Pages {
+      page(req) {
+        return handle(req);
+      }
+    }
+    class App {}
+    Req()(Pages.prototype, "page", 0);
+    Get()(Pages.prototype, "page", Object.getOwnPropertyDescriptor(Pages.prototype, "page"));
+    Controller()(Pages);
+    const sessions = require("nestjs-session").SessionModule.forRoot({ session: { ...frameworkOptions, store } });
+    Module({ imports: [sessions], controllers: [Pages] })(App);
+    const app = await require("@nestjs/core").NestFactory.create(App, { logger: false, forceCloseConnections: true });
+    t.after(() => app.close());
+    await app.listen(0, "127.0.0.1");
+    return app.getUrl();
+  },
+};
+
+for (const [name, start] of Object.entries(frameworks)) {
+  test(`${name} merges changes and binds users`, async (t) => {
+    const store = newStore(t);
+    const site = await startSite(t, node, { store: new MemoryStore() }); // only for its browsers
+    site.url = await start(t, store, async (req) => {
+      await site.handlers[req.headers.handler](req);
+      return { ...req.session, cookie: undefined };
+    });
+    const browser = site.browser();
+    await browser.visit(async (req) => {
+      await invoke(req.session, "regenerate");
+      Object.assign(req.session, { userId: name, cart: {}, role: "viewer" });
+    });
+    const slow = await browser.begin((req) => {
+      req.session.cart.tea = 1;
+      req.session.role = "viewer";
+      (req.session.seen ??= {}).tea = 1;
+    });
+    await browser.visit(set({ cart: { pen: 1 }, seen: { pen: 1 }, role: "owner" }));
+    await slow();
+    const both = { pen: 1, tea: 1 };
+    assert.deepEqual(await browser.values(), { userId: name, cart: both, seen: both, role: "viewer" });
+
+    const late = await browser.begin((req) => assert.rejects(invoke(set({ a: 1 })(req), "save")));
+    await store.logoutEverywhere(name);
+    await late();
+    assert.deepEqual(await browser.values(), {});
+  });
+}
+
+test("the package has the project's license", () => {
+  const read = (directory) => readFileSync(path.join(__dirname, directory, "LICENSE"), "utf8");
+  assert.equal(read(".."), read("../../.."));
+});
