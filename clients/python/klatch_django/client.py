@@ -51,7 +51,7 @@ class Client:
         key: str,
         headers: Mapping[str, str | None],
         body: object = None,
-        wait: float | None = None,
+        wait: float = LOCK_WAIT,
         logout: bool = False,
     ) -> Response:
         """Send an idempotent request, such as "GET /v1/session", until a node decides it. Raise KlatchError on failure.
@@ -66,9 +66,7 @@ class Client:
         def may_retry() -> bool:
             return not write or logout or time.monotonic() >= self._writes_fail_until
 
-        call = Call(
-            self.cluster, Operation(route, key, headers, body, wait or LOCK_WAIT, logout), self._timeout, may_retry
-        )
+        call = Call(self.cluster, Operation(route, key, headers, body, wait, logout), self._timeout, may_retry)
         try:
             response = call.run()
         except KlatchError as error:

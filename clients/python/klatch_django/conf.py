@@ -2,6 +2,7 @@
 
 import atexit
 import functools
+import hashlib
 import os
 import re
 from typing import Any
@@ -54,7 +55,14 @@ def get_options() -> dict[str, Any]:
 def user_of(data: dict[str, Any]) -> str:
     """Return the name of the user who is logged in to a session, or an empty string."""
     name = get_options()["USER"](data)
-    return "" if name is None else str(name)
+    return "" if name is None else valid_user(str(name))
+
+
+def valid_user(name: str) -> str:
+    """Return name, or its hash if the API would refuse it. Such a user can then still log in, and be logged out."""
+    if len(name.encode()) > 256 or name in (".", ".."):
+        return "sha256:" + hashlib.sha256(name.encode()).hexdigest()
+    return name
 
 
 def get_client() -> Client:

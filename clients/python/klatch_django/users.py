@@ -16,7 +16,7 @@ from django.contrib.sessions.backends.base import SessionBase
 from django.http import HttpRequest
 from django.utils.http import urlsafe_base64_encode
 
-from .conf import get_client, user_of
+from .conf import get_client, user_of, valid_user
 from .database import live_rows
 from .remote import RemoteSession, secret_of
 from .store import SessionStore, current_request
@@ -93,7 +93,9 @@ def _name_of(user: object) -> str:
     value = getattr(user, "pk", user)
     if value is None or value == "":
         raise ValueError(f"{user!r} is not a user: pass a saved user, its primary key, or its name in klatch")
-    return user._meta.pk.value_to_string(user) if hasattr(user, "_meta") else str(value)  # as login() does
+    if hasattr(user, "_meta"):
+        value = user._meta.pk.value_to_string(user)  # as login() does
+    return valid_user(str(value))
 
 
 def _path_of(name: str) -> str:

@@ -301,10 +301,11 @@ class LoginTests(SimpleTestCase):
 
     @override_settings(KLATCH={"NODES": [NODE], "USER": lambda attributes: attributes.get("name")})
     def test_custom_user(self):
-        browser = Browser(a=1)
-        browser.visit(put(name="a/b é"))
-        logout_everywhere("a/b é")
-        self.assertEqual(browser.read(), {})
+        for name in ("a/b é", "..", "é" * 200):
+            browser = Browser(a=1)
+            browser.visit(put(name=name))
+            logout_everywhere(name)
+            self.assertEqual(browser.read(), {})
 
     def test_policies_of_the_node_apply(self):
         node = start_node("--session.conflict=strict", "--session.per-user=1", "--session.over-limit=refuse")
@@ -320,7 +321,7 @@ class LoginTests(SimpleTestCase):
 
 def is_locked(key):
     try:
-        get_client().call("POST /v1/session/lock", key, {"Klatch-Session": key}, {"wait": "0s"})
+        get_client().call("POST /v1/session/lock", key, {"Klatch-Session": key}, {}, wait=0)
     except KlatchError as error:
         if error.name != "session-locked":
             raise
