@@ -73,6 +73,18 @@
     </dependency>
 
     <dependency>
+      <groupId>org.apache.tomcat.embed</groupId>
+      <artifactId>tomcat-embed-websocket</artifactId>
+      <version>${tomcat10.version}</version>
+      <scope>test</scope>
+    </dependency>
+    <dependency>
+      <groupId>org.apache.shiro</groupId>
+      <artifactId>shiro-core</artifactId>
+      <version>2.0.5</version>
+      <scope>test</scope>
+    </dependency>
+    <dependency>
       <groupId>org.junit.jupiter</groupId>
       <artifactId>junit-jupiter</artifactId>
       <version>5.12.2</version>
@@ -165,11 +177,11 @@
               <systemPropertyVariables>
                 <tomcat.version>${tomcat11.version}</tomcat.version>
               </systemPropertyVariables>
-              <classpathDependencyExcludes>org.apache.tomcat.embed:tomcat-embed-core</classpathDependencyExcludes>
+              <classpathDependencyExcludes>org.apache.tomcat.embed:*</classpathDependencyExcludes>
               <additionalClasspathDependencies>
                 <dependency>
                   <groupId>org.apache.tomcat.embed</groupId>
-                  <artifactId>tomcat-embed-core</artifactId>
+                  <artifactId>tomcat-embed-websocket</artifactId>
                   <version>${tomcat11.version}</version>
                 </dependency>
               </additionalClasspathDependencies>

@@ -32,7 +32,7 @@ final class Attempts {
         this.client = client;
         this.call = call;
         deadline = began + client.timeoutNanos;
-        lockWaitLeft = call.mayWait() ? LOCK_WAIT_NANOS : 0;
+        lockWaitLeft = call.waitsForLock() ? LOCK_WAIT_NANOS : 0;
     }
 
     /** Returns the first reply that a retry would not change, or throws KlatchException. */

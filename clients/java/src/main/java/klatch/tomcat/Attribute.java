@@ -1,89 +1,123 @@
 package klatch.tomcat;
 
-import jakarta.servlet.http.HttpSessionActivationListener;
-import jakarta.servlet.http.HttpSessionEvent;
-
-/** One attribute of a {@link State}. It is guarded by the session's lock. */
+/**
+ * One attribute of a {@link State}, on its way from {@link #value} through {@link #encoded} and {@link #sending} to
+ * {@link #stored}. It is guarded by the session's lock.
+ */
 final class Attribute {
-    /** The pending change of a removed attribute. */
+    /** The encoded form of an attribute that klatch does not have. */
     static final Object REMOVED = new Object();
 
     final String name;
-    /** The encoded value in klatch, or null. */
+
+    boolean decoded;
+    /** What the application sees, once it is decoded. Null means absent. */
+    Object value;
+    /** Whether the manager's filters keep the value in this JVM. */
+    boolean excluded;
+
+    /** The latest encoding of the value. */
+    Object encoded;
+    /** The user that this encoding names, or "". */
+    String user = "";
+    /** The encoding in the save that is in flight, or null. */
+    Object sending;
+    /** The encoding in klatch. */
     Object stored;
-    /** The encoded value that has yet to be saved, or null. */
-    Object pending;
     /** The version in which this server last saved the attribute. */
     long savedIn;
 
-    private boolean decoded;
-    private Object value;
-    /** The last encoding of a mutable value. Deserializing can change it, so comparing with stored would not do. */
+    /** Whether it was set while no request could save it. */
+    boolean unattended;
+    /** Whether another server has changed it. The state then has another object, and only running requests use this. */
+    boolean superseded;
+    /** Whether it has changes that a failed request had no right to make, such as one that has lost its lock. */
+    boolean rejected;
+
+    /** How the stored value encodes after decoding, which changes details such as a HashMap's capacity. */
     private Object baseline;
+    /** The number of the encoding. One that began later has seen more, even if it finishes first. */
+    private long encoding;
 
     Attribute(String name, Object stored) {
         this.name = name;
         this.stored = stored;
+        this.encoded = stored;
+        this.decoded = stored == REMOVED;
     }
 
+    /** Returns an attribute with the same object. */
     Attribute copy() {
         var copy = new Attribute(name, stored);
-        copy.pending = pending;
         copy.decoded = decoded;
         copy.value = value;
+        copy.excluded = excluded;
+        copy.encoded = encoded;
+        copy.user = user;
         copy.baseline = baseline;
+        copy.encoding = encoding;
+        copy.unattended = unattended;
         return copy;
     }
 
-    /** Returns the value, and decodes it on first use. */
-    Object get(KlatchSession session) {
-        if (!decoded) {
-            decoded = true;
-            value = session.klatch.codec.decode(name, stored);
-            if (value instanceof HttpSessionActivationListener listener) {
-                listener.sessionDidActivate(new HttpSessionEvent(session.getSession()));
-            }
-            baseline = Codec.isMutable(value) ? Codec.encode(name, value) : null;
-        }
-        return value;
+    /** Returns an attribute with the stored value, or with the same object if only this JVM has it. */
+    Attribute reverted() {
+        return isLocal() ? copy() : new Attribute(name, stored);
     }
 
-    /** Replaces the value, or removes it if the new one is null. */
-    void set(Object newValue) {
+    void set(Object newValue, boolean isExcluded) {
         decoded = true;
         value = newValue;
+        excluded = isExcluded;
+    }
+
+    /** Takes the result of decoding, unless there is a value by now. */
+    void setDecoded(Object newValue, Object newBaseline, String newUser) {
+        if (!decoded) {
+            set(newValue, false);
+            baseline = newBaseline == REMOVED ? null : deduplicate(newBaseline);
+            user = newUser;
+        }
+    }
+
+    /** Takes the result of encoding, unless there is a later one. */
+    void setEncoded(long number, Object newEncoded, String newUser) {
+        if (number > encoding) {
+            encoding = number;
+            encoded = deduplicate(newEncoded);
+            user = newUser;
+        }
+    }
+
+    private Object deduplicate(Object form) {
+        if (form != null && form.equals(baseline)) {
+            return baseline;
+        }
+        return stored.equals(form) ? stored : form;
+    }
+
+    boolean isEncodedAfter(long number) {
+        return encoding > number;
+    }
+
+    void saved(long version) {
+        stored = sending;
         baseline = null;
-        if (!Codec.isMutable(value)) {
-            pending = value == null ? REMOVED : Codec.encode(name, value);
-        }
-    }
-
-    /** Returns the value if the application may have changed it in place, and otherwise null. */
-    Object mutableValue() {
-        return Codec.isMutable(value) ? value : null;
-    }
-
-    /** Compares a new encoding of the mutable value with the last one. */
-    void compare(Object mutableValue, Object encoded) {
-        if (mutableValue == value && !encoded.equals(baseline)) {
-            baseline = encoded;
-            pending = encoded;
-        }
-    }
-
-    void saved(Object sent, long version) {
-        stored = sent == REMOVED ? null : sent;
         savedIn = version;
-        if (pending == sent) {
-            pending = null;
-        }
     }
 
     boolean exists() {
-        return (decoded ? value : stored) != null;
+        return !decoded || value != null;
     }
 
+    /** Reports whether only this JVM has the value, because it is excluded or not serializable. */
+    boolean isLocal() {
+        return value != null && encoding > 0 && encoded == REMOVED && stored == REMOVED;
+    }
+
+    /** Reports whether klatch lacks the latest encoding, or will after the save in flight. */
     boolean isUnsaved() {
-        return pending != null || (baseline == null && Codec.isMutable(value));
+        boolean isStored = encoded.equals(stored) || encoded.equals(baseline);
+        return !isStored || (sending != null && !sending.equals(encoded));
     }
 }

@@ -34,6 +34,7 @@ final class Call {
     private String affinity;
     private boolean write;
     private boolean logout;
+    private boolean waits = true;
 
     /** Creates a call such as "GET /v1/session". The session's secret may be null. */
     Call(String methodAndPath, String secret) {
@@ -86,6 +87,16 @@ final class Call {
 
     boolean isWrite() {
         return write;
+    }
+
+    /** Makes the call return 423 at once if another request has the lock. */
+    Call withoutWaiting() {
+        waits = false;
+        return this;
+    }
+
+    boolean waitsForLock() {
+        return waits && mayWait();
     }
 
     /** Reports whether the node would wait for another request's lock. */

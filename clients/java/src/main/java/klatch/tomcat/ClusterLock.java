@@ -10,20 +10,28 @@ final class ClusterLock {
     private static final int RENEW_MILLIS = 1500;
 
     final String token;
+    /** The session's key. The lock outlasts a change of ID. */
+    volatile Key key;
+
     private final KlatchManager manager;
+    private final Credentials credentials;
     private final Future<?> renewal;
 
-    /** Waits for the lock, and reads at least the given version. */
-    static Reply acquire(Client client, Key key, long version) {
-        var call = new Call("POST /v1/session/lock", key.secret()).json(Map.of("ttl", TTL));
-        return client.send(call.after(version));
+    /** Returns the call that waits for the lock, and reads the session. */
+    static Call acquisition(Key key) {
+        return new Call("POST /v1/session/lock", key.secret()).json(Map.of("ttl", TTL));
     }
 
-    ClusterLock(KlatchManager manager, Key key, String token) {
+    ClusterLock(KlatchManager manager, Credentials credentials, Key key, String token) {
         this.manager = manager;
+        this.credentials = credentials;
+        this.key = key;
         this.token = token;
-        Runnable renew = () -> send(new Call("PUT /v1/session/lock", key.secret()).json(Map.of("ttl", TTL)));
-        renewal = manager.renewals.scheduleWithFixedDelay(renew, RENEW_MILLIS, RENEW_MILLIS, TimeUnit.MILLISECONDS);
+        renewal = manager.timers.scheduleWithFixedDelay(this::renew, RENEW_MILLIS, RENEW_MILLIS, TimeUnit.MILLISECONDS);
+    }
+
+    private void renew() {
+        send(new Call("PUT /v1/session/lock", key.secret()).json(Map.of("ttl", TTL)));
     }
 
     /** Stops the renewals of a lock that klatch has released. */
@@ -31,21 +39,15 @@ final class ClusterLock {
         renewal.cancel(false);
     }
 
-    boolean isHeld() {
-        return !renewal.isCancelled();
-    }
-
-    void release(Key key) {
-        if (isHeld()) {
-            forget();
-            send(new Call("DELETE /v1/session/lock", key.secret()));
-        }
+    void release() {
+        forget();
+        send(new Call("DELETE /v1/session/lock", key.secret()));
     }
 
     /** Ignores failures: the lock then expires, and klatch refuses the saves that depend on it. */
     private void send(Call call) {
         try {
-            manager.client.send(call.header("Klatch-Lock", token));
+            manager.client.send(call.header("Klatch-Lock", token).header("Klatch-Proof", credentials.proof));
         } catch (KlatchException e) {
             manager.getContext().getLogger().debug("Cannot renew or release a session lock", e);
         }

@@ -3,6 +3,8 @@ package klatch.tomcat;
 import java.io.IOException;
 import java.lang.reflect.Field;
 import java.nio.ByteBuffer;
+import java.util.concurrent.TimeUnit;
+import org.apache.catalina.util.ServerInfo;
 import org.apache.coyote.ActionCode;
 import org.apache.coyote.ActionHook;
 import org.apache.coyote.OutputBuffer;
@@ -15,29 +17,77 @@ import org.apache.coyote.Response;
  * container's own code bypasses it. So this class stands between the response and the connector.
  */
 final class CommitHook implements ActionHook, OutputBuffer {
-    private static final Field HOOK = field("hook");
-    private static final Field BUFFER = field("outputBuffer");
+    /** How long output is dropped after the body was replaced. Then writes fail, so that an endless stream stops. */
+    private static final long DISCARD_NANOS = TimeUnit.SECONDS.toNanos(1);
 
+    private final Fields fields;
     private final Response response;
     private final Runnable action;
     private final ActionHook hook;
     private final OutputBuffer buffer;
+    private volatile Long replacedAt;
 
-    CommitHook(Response response, Runnable action) {
+    /** The private fields of Tomcat that the hook replaces. */
+    static final class Fields {
+        private final Field hook;
+        private final Field buffer;
+
+        /** Throws IllegalArgumentException if this Tomcat's response class lacks them. */
+        Fields(Class<?> response) {
+            hook = find(response, "hook", ActionHook.class);
+            buffer = find(response, "outputBuffer", OutputBuffer.class);
+        }
+
+        private static Field find(Class<?> owner, String name, Class<?> type) {
+            for (Field field : owner.getDeclaredFields()) {
+                if (field.getName().equals(name) && field.getType() == type && field.trySetAccessible()) {
+                    return field;
+                }
+            }
+            throw new IllegalArgumentException(String.format(
+                    "the field %s.%s is missing or not accessible in %s. Use Tomcat 9, 10.1 or 11, on the class path",
+                    owner.getName(), name, ServerInfo.getServerInfo()));
+        }
+    }
+
+    CommitHook(Fields fields, Response response, Runnable action) {
+        this.fields = fields;
         this.response = response;
         this.action = action;
-        hook = (ActionHook) swap(HOOK, this);
-        buffer = (OutputBuffer) swap(BUFFER, this);
+        hook = (ActionHook) swap(fields.hook, this);
+        buffer = (OutputBuffer) swap(fields.buffer, this);
     }
 
     void remove() {
-        swap(HOOK, hook);
-        swap(BUFFER, buffer);
+        swap(fields.hook, hook);
+        swap(fields.buffer, buffer);
+    }
+
+    /**
+     * Sends the headers with this body, in place of the application's. An exception would do that too, but Tomcat would
+     * log it for every request of an outage.
+     */
+    void replaceBody(byte[] body) {
+        replacedAt = System.nanoTime();
+        response.setContentLength(body.length);
+        hook.action(ActionCode.COMMIT, response);
+        response.setCommitted(true);
+        try {
+            buffer.doWrite(ByteBuffer.wrap(body));
+            hook.action(ActionCode.CLIENT_FLUSH, null);
+        } catch (IOException e) {
+            hook.action(ActionCode.CLOSE_NOW, e);
+        }
+    }
+
+    boolean hasReplacedBody() {
+        return replacedAt != null;
     }
 
     @Override
     public void action(ActionCode code, Object parameter) {
-        if (code == ActionCode.CLOSE || (code == ActionCode.COMMIT && !response.isCommitted())) {
+        boolean sends = code == ActionCode.CLOSE || (code == ActionCode.COMMIT && !response.isCommitted());
+        if (sends && !hasReplacedBody()) {
             action.run();
         }
         hook.action(code, parameter);
@@ -48,7 +98,15 @@ final class CommitHook implements ActionHook, OutputBuffer {
         if (!response.isCommitted()) { // AJP would commit without the hook
             action(ActionCode.COMMIT, response);
         }
-        return buffer.doWrite(chunk);
+        if (!hasReplacedBody()) {
+            return buffer.doWrite(chunk);
+        }
+        if (System.nanoTime() - replacedAt > DISCARD_NANOS) {
+            throw new IOException("The response was replaced, because the session could not be saved");
+        }
+        int length = chunk.remaining();
+        chunk.position(chunk.limit());
+        return length;
     }
 
     @Override
@@ -63,16 +121,6 @@ final class CommitHook implements ActionHook, OutputBuffer {
             return old;
         } catch (IllegalAccessException e) {
             throw new AssertionError("The field was made accessible", e);
-        }
-    }
-
-    private static Field field(String name) {
-        try {
-            Field field = Response.class.getDeclaredField(name);
-            field.setAccessible(true);
-            return field;
-        } catch (NoSuchFieldException e) {
-            throw new IllegalStateException("klatch needs Tomcat 10.1 or 11", e);
         }
     }
 }

@@ -1,65 +1,55 @@
 package klatch.tomcat;
 
+import static java.nio.charset.StandardCharsets.UTF_8;
+
 import jakarta.servlet.AsyncEvent;
 import jakarta.servlet.AsyncListener;
 import jakarta.servlet.RequestDispatcher;
-import jakarta.servlet.http.Cookie;
+import jakarta.servlet.http.HttpServletResponse;
 import java.io.IOException;
-import java.util.ArrayList;
-import java.util.List;
+import java.util.HashSet;
 import java.util.Objects;
+import java.util.Set;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicBoolean;
-import java.util.regex.Pattern;
+import org.apache.catalina.Session;
 import org.apache.catalina.connector.Request;
 import org.apache.catalina.connector.Response;
-import org.apache.catalina.core.ApplicationSessionCookieConfig;
-import org.apache.catalina.util.SessionConfig;
 import org.apache.coyote.ActionCode;
 
 /** One request and its response. It loads the session first, and saves it before the browser can see the response. */
 final class Exchange implements AsyncListener {
     private static final ThreadLocal<Exchange> CURRENT = new ThreadLocal<>();
-    private static final String VERSION_SUFFIX = ".v";
-    private static final Pattern VERSION = Pattern.compile("[0-9]{1,18}");
-    /** A browser also sends the cookies of the applications at shorter paths. */
-    private static final int MAX_COOKIES = 3;
+    private static final String FAILURE_TEXT = "The session could not be loaded or saved.\r\n";
     /** A cookie can be this late on the network anyway. */
     private static final long RECHECK_NANOS = TimeUnit.MILLISECONDS.toNanos(100);
 
     final KlatchManager manager;
-    /** The key in the request's cookie, or null. */
-    Key requestedKey;
-    /** Whether klatch had a session with that key. */
-    boolean found;
-    /** Whether the request runs without the browser's session. */
+    final Credentials credentials = new Credentials();
+    /** Whether the request runs without the browser's session. Any that it starts ends with it. */
     final boolean ignored;
 
     private final Request request;
     private final Response response;
-    private final String cookieName;
+    private final SessionCookies cookies;
     private final CommitHook hook;
     private final AtomicBoolean finished = new AtomicBoolean();
-    private boolean replaced;
+    /** The keys that it has tried to load. */
+    private final Set<Key> tried = new HashSet<>();
+    /** Whether a session was missing because of a login, to which the browser's cookies may belong by now. */
+    private boolean overtaken;
+
     private long loadedAt;
-    private volatile View view;
+    private volatile StoredSession stored;
     private volatile KlatchException failure;
 
     Exchange(KlatchManager manager, Request request, Response response) {
         this.manager = manager;
         this.request = request;
         this.response = response;
-        cookieName = SessionConfig.getSessionCookieName(manager.getContext());
         ignored = manager.ignores(request.getDecodedRequestURI());
-        hook = new CommitHook(response.getCoyoteResponse(), () -> {
-            save(false);
-            if (failure != null && !response.isCommitted()) {
-                throw failure;
-            }
-            if (failure != null) {
-                abort();
-            }
-        });
+        cookies = new SessionCookies(manager.getContext(), request, response);
+        hook = new CommitHook(manager.responseFields, response.getCoyoteResponse(), this::beforeSending);
     }
 
     /** Returns the exchange that the calling thread works for, or null if that is unknown. */
@@ -71,95 +61,113 @@ final class Exchange implements AsyncListener {
         CURRENT.set(exchange);
     }
 
+    /** Returns the Klatch-Proof of the calling thread's request, or null. */
+    static String currentProof() {
+        return current() == null ? null : current().credentials.proof;
+    }
+
     /** Loads the request's session, if it has one, and reports whether the request may proceed. */
     boolean load() {
         if (ignored) {
             request.recycleSessionInfo();
-        }
-        String requested = request.getRequestedSessionId();
-        if (requested == null) {
             return true;
         }
-        long after = 0;
-        for (String version : cookies(cookieName + VERSION_SUFFIX)) {
-            if (after == 0 && VERSION.matcher(version).matches()) {
-                after = Long.parseLong(version);
-            }
-        }
         try {
-            for (String cookie : request.isRequestedSessionIdFromCookie() ? cookies(cookieName) : List.of(requested)) {
-                found = found || load(cookie, after);
+            for (String id : cookies.requestedIds()) {
+                if (stored == null && load(manager.keyOf(id))) {
+                    request.setRequestedSessionId(id);
+                }
             }
+            followRequest();
         } catch (RuntimeException e) {
             fail(e);
         }
         return failure == null;
     }
 
-    private boolean load(String cookie, long after) {
-        Key key = manager.keyOf(cookie);
-        if (key == null) {
+    private boolean load(Key key) {
+        if (key == null || !tried.add(key)) {
             return false;
         }
-        view = manager.open(key, this);
-        if (!view.load(after, manager.locks(request.getDecodedRequestURI()))) {
-            requestedKey = Objects.requireNonNullElse(requestedKey, key);
-            replaced |= view.replaced;
-            manager.evict(key, view.session);
-            view.close(false);
-            view = null;
+        stored = manager.cache.open(key, this);
+        KlatchSession session = stored.session;
+        if (!stored.load(cookies.version(), manager.locks(request.getDecodedRequestURI()))) {
+            credentials.requestedKey = Objects.requireNonNullElse(credentials.requestedKey, key);
+            overtaken |= stored.replaced;
+            stored.close(false);
+            stored = null;
+            manager.listeners.foundMissing(session, key);
             return false;
         }
-        requestedKey = key;
+        credentials.requestedKey = key;
         loadedAt = System.nanoTime();
-        request.setRequestedSessionId(cookie);
-        request.getSessionInternal(false); // the request keeps it, for other threads too
+        stored.join();
         return true;
     }
 
-    private List<String> cookies(String name) {
-        var values = new ArrayList<String>();
-        for (Cookie cookie : Objects.requireNonNullElse(request.getCookies(), new Cookie[0])) {
-            if (cookie.getName().equals(name) && values.size() < MAX_COOKIES) {
-                values.add(cookie.getValue());
-            }
+    /** Makes the request keep its session for other threads, and adopts one that a thread or a valve has created. */
+    private void followRequest() {
+        Session session = request.getSessionInternal(false);
+        if (session instanceof KlatchSession && (stored == null || stored.session != session)) {
+            adopt((KlatchSession) session);
         }
-        return values;
     }
 
+    /** Returns the session with a key, or null. The request's own session needs no further call. */
     KlatchSession find(Key key) {
-        return view != null && view.state.key.equals(key) ? view.session : null;
+        if (ignored || failure != null) {
+            return null;
+        }
+        boolean requested = tried.contains(key) || key.equals(manager.keyOf(request.getRequestedSessionId()));
+        try {
+            if (stored == null && requested) {
+                load(key); // a later valve may have chosen it
+            }
+        } catch (KlatchException e) {
+            fail(e);
+            throw e;
+        }
+        if (stored != null && stored.view.state.key.equals(key)) {
+            return stored.session.isValid() ? stored.session : null;
+        }
+        return requested ? null : manager.cache.load(key);
     }
 
     /** Continues with a session that the request has created. */
     void adopt(KlatchSession session) {
-        if (view != null) {
-            view.close(true);
+        if (stored != null) {
+            stored.close(true);
         }
-        view = session.open(this);
+        stored = new StoredSession(session, this);
+        stored.join();
     }
 
     String requestedCookie(String otherwise) {
         return Objects.requireNonNullElse(request.getRequestedSessionId(), otherwise);
     }
 
-    boolean isAsync() {
-        return request.getAsyncContextInternal() != null;
+    /** Reports whether other threads are working on the response. An event stream or a download does not count. */
+    boolean isPendingAsync() {
+        return request.getAsyncContextInternal() != null && !isCommitted();
     }
 
     boolean isCommitted() {
         return response.isCommitted();
     }
 
-    void changeSessionId() {
-        if (response.isCommitted()) {
-            throw new KlatchException(500, "A login needs a new cookie, but the response is committed", null);
-        }
-        request.changeSessionId();
+    void fail(RuntimeException e) {
+        failure = e instanceof KlatchException ? (KlatchException) e : new KlatchException(500, e.toString(), e);
     }
 
-    void fail(RuntimeException e) {
-        failure = e instanceof KlatchException known ? known : new KlatchException(500, e.toString(), e);
+    private void beforeSending() {
+        save(false);
+        if (failure != null && response.isCommitted()) {
+            abort();
+        } else if (failure != null) {
+            response.getCoyoteResponse().reset();
+            setFailureHeaders();
+            hook.replaceBody(FAILURE_TEXT.getBytes(UTF_8));
+        }
     }
 
     private void save(boolean last) {
@@ -168,83 +176,57 @@ final class Exchange implements AsyncListener {
         }
         Exchange outer = current();
         setCurrent(this);
-        ClassLoader loader = Thread.currentThread().getContextClassLoader();
         try {
-            Thread.currentThread()
-                    .setContextClassLoader(manager.getContext().getLoader().getClassLoader());
-            if (request.getSessionInternal(false) instanceof KlatchSession session
-                    && (view == null || view.session != session)) {
-                adopt(session); // another thread has created it
-            }
-            if (ignored) {
-                withhold(cookieName);
-                if (last && view != null) {
-                    view.session.expire();
+            manager.runInApplication(() -> {
+                followRequest();
+                if (hasSession() && !ignored) {
+                    stored.save(last);
                 }
-            } else if (view == null || view.ended) {
-                boolean obsolete = view != null || (requestedKey != null && !replaced);
-                if (obsolete && !cookies(cookieName + VERSION_SUFFIX).isEmpty()) {
-                    setVersionCookie("");
-                }
-            } else {
-                view.save(last);
-                if (!response.isCommitted() && !view.replaced) {
+                if (!response.isCommitted()) {
                     setCookies();
                 }
-            }
+            });
         } catch (RuntimeException e) {
             fail(e);
         } finally {
-            Thread.currentThread().setContextClassLoader(loader);
             setCurrent(outer);
         }
     }
 
+    private boolean hasSession() {
+        return stored != null && stored.session.isValid();
+    }
+
     private void setCookies() {
-        Key key = view.state.key;
-        boolean rerouted = manager.getJvmRoute() != null && !key.cookie().equals(request.getRequestedSessionId());
-        if (rerouted && !view.fresh && isStillCurrent(key)) {
-            request.changeSessionId(key.cookie());
-        }
-        long version = view.savedVersion();
-        if (version != 0) {
-            setVersionCookie(Long.toString(version));
-        }
-    }
-
-    /** Sets the version cookie, or deletes it if the value is empty. */
-    private void setVersionCookie(String value) {
-        if (response.isCommitted() || !manager.getContext().getCookies()) {
-            return;
-        }
-        Cookie cookie =
-                ApplicationSessionCookieConfig.createSessionCookie(manager.getContext(), value, request.isSecure());
-        if (value.isEmpty()) {
-            cookie.setMaxAge(0);
-        }
-        // Renaming the header keeps the attributes that a CookieProcessor adds to the session cookie.
-        String rest = response.generateCookieString(cookie).substring(cookieName.length());
-        response.getCoyoteResponse().addHeader("Set-Cookie", cookieName + VERSION_SUFFIX + rest);
-    }
-
-    private void withhold(String name) {
-        var headers = response.getCoyoteResponse().getMimeHeaders();
-        for (int i = headers.size() - 1; i >= 0; i--) {
-            if (headers.getName(i).equalsIgnoreCase("Set-Cookie")
-                    && headers.getValue(i).toString().startsWith(name + "=")) {
-                headers.removeHeader(i);
+        if (ignored) {
+            cookies.withhold();
+        } else if (!hasSession()) {
+            if (credentials.deletedKey != null || (stored == null && credentials.requestedKey != null && !overtaken)) {
+                cookies.deleteVersion();
+            }
+            if (stored != null && credentials.deletedKey == null && credentials.proof != null) {
+                cookies.withhold(); // another request has ended it, and may have logged in since
+            }
+        } else if (!stored.replaced) {
+            Key key = stored.view.state.key;
+            boolean rerouted = manager.getJvmRoute() != null && !key.cookie().equals(request.getRequestedSessionId());
+            if (rerouted && key.equals(credentials.requestedKey) && isStillCurrent(key)) {
+                request.changeSessionId(key.cookie());
+            }
+            if (stored.savedVersion() != 0) {
+                cookies.setVersion(stored.savedVersion());
             }
         }
     }
 
     /** Keeps a slow request's new route from replacing the cookie of a login that has overtaken it. */
     private boolean isStillCurrent(Key key) {
+        if (System.nanoTime() - loadedAt < RECHECK_NANOS) {
+            return true;
+        }
         try {
-            if (System.nanoTime() - loadedAt < RECHECK_NANOS) {
-                return true;
-            }
             Reply reply = manager.client.send(new Call("GET /v1/session?passive", key.secret()));
-            return !reply.orThrow().json().containsKey("replaced");
+            return !reply.orThrow().session().isReplaced();
         } catch (KlatchException e) {
             return false; // the next request changes the route
         }
@@ -259,30 +241,49 @@ final class Exchange implements AsyncListener {
         try {
             save(true);
         } finally {
-            if (view != null) {
-                view.close(failure != null);
-            }
+            close();
         }
         if (failure == null) {
             return;
         }
-        if (!failure.isLogged()) {
-            manager.getContext().getLogger().warn(failure.getMessage(), failure.getCause());
-        }
-        if (response.isCommitted()) {
+        manager.report(failure);
+        if (hook.hasReplacedBody()) {
+            response.setSuspended(true); // drops what is left in the buffers
+        } else if (response.isCommitted()) {
             abort();
-            return;
+        } else {
+            // The application's error pages may need the session, so they are not used.
+            request.removeAttribute(RequestDispatcher.ERROR_EXCEPTION);
+            response.setSuspended(false);
+            response.reset();
+            setFailureHeaders();
+            response.getOutputStream().print(FAILURE_TEXT);
         }
-        // The application's error pages may need the session, so they are not used.
-        request.removeAttribute(RequestDispatcher.ERROR_EXCEPTION);
-        response.setSuspended(false);
-        response.reset();
-        response.setStatus(failure.getStatus());
+    }
+
+    private void close() {
+        if (stored != null) {
+            KlatchSession session = stored.session;
+            if (response.getStatus() == HttpServletResponse.SC_SWITCHING_PROTOCOLS) {
+                session.socketIds.add(session.key().cookie());
+            }
+            stored.close(failure != null);
+            if (stored.view.state.storedKey == null) { // ignored, or its creation has failed
+                manager.listeners.end(session, true);
+            }
+        }
+        if (failure != null || !hasSession()) {
+            request.setRequestedSessionId(null); // or the access log would look it up again
+        }
+    }
+
+    private void setFailureHeaders() {
+        var head = response.getCoyoteResponse();
+        head.setStatus(failure.getStatus());
+        head.setContentType("text/plain");
         if (failure.getStatus() == 503) {
-            response.setHeader("Retry-After", "1");
+            head.setHeader("Retry-After", "1");
         }
-        response.setContentType("text/plain");
-        response.getOutputStream().println("The session could not be loaded or saved.");
     }
 
     private void abort() {

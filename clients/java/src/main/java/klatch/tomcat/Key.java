@@ -7,14 +7,18 @@ import java.security.NoSuchAlgorithmException;
 import java.util.Arrays;
 import java.util.Base64;
 
-/**
- * The names of a session.
- *
- * @param cookie the value of the session cookie, with this server's route
- * @param secret the credential for klatch, which ends with a hash of the application's name, if it has one
- * @param id the hash of the secret, by which the console and the listeners know the session
- */
-record Key(String cookie, String secret, String id) {
+/** The names of a session. */
+final class Key {
+    private final String cookie;
+    private final String secret;
+    private final String id;
+
+    Key(String cookie, String secret, String id) {
+        this.cookie = cookie;
+        this.secret = secret;
+        this.id = id;
+    }
+
     static String hash(String text) {
         try {
             byte[] digest = MessageDigest.getInstance("SHA-256").digest(text.getBytes(UTF_8));
@@ -22,6 +26,31 @@ record Key(String cookie, String secret, String id) {
         } catch (NoSuchAlgorithmException e) {
             throw new AssertionError("Every JVM has SHA-256", e);
         }
+    }
+
+    /** Returns the value of the session cookie, with this server's route. */
+    String cookie() {
+        return cookie;
+    }
+
+    /** Returns the credential for klatch, which ends with a hash of the application's name, if it has one. */
+    String secret() {
+        return secret;
+    }
+
+    /** Returns the hash of the secret, by which the console and the logs know the session. */
+    String id() {
+        return id;
+    }
+
+    @Override
+    public boolean equals(Object other) {
+        return other instanceof Key && ((Key) other).id.equals(id);
+    }
+
+    @Override
+    public int hashCode() {
+        return id.hashCode();
     }
 
     @Override

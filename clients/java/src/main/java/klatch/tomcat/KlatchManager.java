@@ -1,19 +1,20 @@
 package klatch.tomcat;
 
-import java.security.SecureRandom;
-import java.util.Comparator;
-import java.util.HexFormat;
+import java.util.ArrayList;
 import java.util.List;
 import java.util.Objects;
 import java.util.concurrent.ScheduledThreadPoolExecutor;
 import java.util.concurrent.TimeUnit;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
+import java.util.stream.Collectors;
 import org.apache.catalina.Container;
 import org.apache.catalina.LifecycleException;
 import org.apache.catalina.LifecycleState;
 import org.apache.catalina.Pipeline;
 import org.apache.catalina.Session;
+import org.apache.catalina.connector.CoyoteAdapter;
+import org.apache.catalina.connector.Request;
 import org.apache.catalina.session.ManagerBase;
 import org.apache.tomcat.util.threads.TaskThreadFactory;
 
@@ -27,10 +28,11 @@ import org.apache.tomcat.util.threads.TaskThreadFactory;
  */
 public final class KlatchManager extends ManagerBase {
     private static final int MAX_DRAWS = 16;
-    private static final Pattern COOKIE = Pattern.compile("([0-9A-F]{32})([^.]*)(\\..*)?");
-    private static final int RENEWAL_THREADS = 8;
+    private static final Pattern COOKIE = Pattern.compile("([0-9A-F]{32,100})([^.]*)(\\..*)?");
+    private static final int TIMER_THREADS = 8;
 
-    private final SecureRandom random = new SecureRandom();
+    final SessionCache cache = new SessionCache(this, sessions);
+    private final List<String> invalidAttributes = new ArrayList<>();
     private final ClientSettings clientSettings = new ClientSettings();
 
     private String route;
@@ -40,12 +42,15 @@ public final class KlatchManager extends ManagerBase {
     private String requestUriIgnorePattern;
     private Pattern ignoredUris;
     private int cacheSize = 10_000;
-    String userAttribute;
+    private String userAttribute;
 
     Client client;
-    Codec codec;
+    Decoder decoder;
+    UserAttributes users;
+    Warnings warnings;
+    CommitHook.Fields responseFields;
     Listeners listeners;
-    ScheduledThreadPoolExecutor renewals;
+    ScheduledThreadPoolExecutor timers;
     private KlatchValve valve;
     private HealthRegistration jmx;
     private String secretSuffix;
@@ -89,7 +94,7 @@ public final class KlatchManager extends ManagerBase {
     public void setLockPaths(String paths) {
         lockPaths = split(firstSet(paths)).stream()
                 .map(path -> path.replaceFirst("/\\*?$", "") + "/")
-                .toList();
+                .collect(Collectors.toList());
     }
 
     /**
@@ -110,7 +115,7 @@ public final class KlatchManager extends ManagerBase {
         this.application = application;
     }
 
-    /** Sets the attribute that names the user, ahead of the container's principal. The default is Spring Security's. */
+    /** Sets the attribute that names the user, in place of Spring Security's and Shiro's. */
     public void setUserAttribute(String userAttribute) {
         this.userAttribute = userAttribute;
     }
@@ -125,6 +130,14 @@ public final class KlatchManager extends ManagerBase {
         this.cacheSize = cacheSize;
     }
 
+    /** Makes the start fail. Tomcat calls this for each attribute of the element that no setter accepts. */
+    public boolean setProperty(String name, String value) {
+        if (!name.equals("className")) {
+            invalidAttributes.add(name);
+        }
+        return true;
+    }
+
     @Override
     public String getJvmRoute() {
         return route == null ? firstSet(super.getJvmRoute()) : route;
@@ -133,25 +146,22 @@ public final class KlatchManager extends ManagerBase {
     @Override
     protected void startInternal() throws LifecycleException {
         super.startInternal();
-        if (lockPaths.stream().anyMatch(path -> !path.startsWith("/") || path.contains("*"))) {
-            throw new LifecycleException("klatch: lockPaths must be prefixes such as /cart, not " + lockPaths);
-        }
         try {
-            ignoredUris = requestUriIgnorePattern == null ? null : Pattern.compile(requestUriIgnorePattern);
-            codec = new Codec(getContext(), Objects.toString(firstSet(serialFilter), ""));
+            applySettings();
             client = new Client(clientSettings, getContext().getLogger());
         } catch (IllegalArgumentException e) {
             throw new LifecycleException("klatch: " + e.getMessage(), e);
         }
-        userAttribute = firstSet(userAttribute, "SPRING_SECURITY_CONTEXT");
         Container host = getContext().getParent();
         String hostName = host.getName().equalsIgnoreCase(getEngine().getDefaultHost()) ? "" : host.getName();
         String name = firstSet(application, hostName + getContext().getPath());
         secretSuffix = name == null ? "" : "-" + Key.hash(name);
         listeners = new Listeners(this, "tomcat" + secretSuffix);
-        renewals = new ScheduledThreadPoolExecutor(
-                RENEWAL_THREADS, new TaskThreadFactory("klatch-lock-", true, Thread.NORM_PRIORITY));
-        renewals.setRemoveOnCancelPolicy(true);
+        timers = new ScheduledThreadPoolExecutor(
+                TIMER_THREADS, new TaskThreadFactory("klatch-session-", true, Thread.NORM_PRIORITY));
+        timers.setRemoveOnCancelPolicy(true);
+        timers.scheduleWithFixedDelay(
+                listeners::checkWebSockets, WebSockets.CHECK_SECONDS, WebSockets.CHECK_SECONDS, TimeUnit.SECONDS);
         jmx = new HealthRegistration(getContext(), client);
         valve = new KlatchValve(this);
         synchronized (host.getPipeline()) { // applications may start in parallel
@@ -159,6 +169,30 @@ public final class KlatchManager extends ManagerBase {
             host.getPipeline().addValve(valve);
         }
         setState(LifecycleState.STARTING);
+    }
+
+    private void applySettings() {
+        Compatibility.check(this);
+        Compatibility.require(
+                invalidAttributes.isEmpty(), "unknown or invalid attributes of <Manager>: " + invalidAttributes);
+        Compatibility.require(cacheSize >= 0, "cacheSize must not be negative");
+        Compatibility.require(
+                lockPaths.stream().allMatch(path -> path.startsWith("/") && !path.contains("*")),
+                "lockPaths must be prefixes such as /cart, not " + lockPaths);
+        String user = firstSet(userAttribute);
+        Compatibility.require(
+                user == null || willAttributeDistribute(user, null),
+                "sessionAttributeNameFilter must include userAttribute");
+        try {
+            ignoredUris = requestUriIgnorePattern == null ? null : Pattern.compile(requestUriIgnorePattern);
+        } catch (IllegalArgumentException e) {
+            throw new IllegalArgumentException("requestUriIgnorePattern: " + e.getMessage(), e);
+        }
+        responseFields = new CommitHook.Fields(org.apache.coyote.Response.class);
+        warnings = new Warnings(getContext().getLogger());
+        users = new UserAttributes(user, warnings);
+        decoder = new Decoder(
+                this, Objects.toString(firstSet(serialFilter), ""), getSessionAttributeValueClassNamePattern());
     }
 
     @Override
@@ -170,11 +204,11 @@ public final class KlatchManager extends ManagerBase {
                 pipeline.removeValve(valve);
             }
             valve = null;
-            renewals.shutdownNow();
+            cache.close();
+            timers.shutdownNow();
             jmx.close();
             client.close();
         }
-        sessions.clear();
         super.stopInternal();
     }
 
@@ -186,37 +220,46 @@ public final class KlatchManager extends ManagerBase {
     @Override
     public void unload() {}
 
-    /** Returns the session with the given cookie value, if a running request has loaded it. */
+    /**
+     * Returns the session with the given cookie value, or null. That takes a call, except for a request's own session.
+     *
+     * @throws KlatchException if the call fails. Tomcat would take an IOException for "no session".
+     */
     @Override
     public Session findSession(String cookie) {
         Key key = keyOf(cookie);
+        if (key == null || !getState().isAvailable()) {
+            return null;
+        }
         Exchange exchange = Exchange.current();
         if (exchange != null && exchange.manager == this) {
             return exchange.find(key);
         }
-        var session = key == null ? null : (KlatchSession) sessions.get(key.cookie());
-        return session != null && session.isInUse() && session.getCreationTimeInternal() != 0 ? session : null;
+        return isChoosingContext() ? cache.get(key) : cache.load(key);
     }
 
-    /** Starts a session, which is saved with the request. It ignores the proposed ID, which comes from a cookie. */
+    /**
+     * Reports whether the connector is choosing among a request's cookies or an application's versions. It asks which
+     * has the session in memory. It does so for ignored paths too, and the valve checks its choice.
+     */
+    private static boolean isChoosingContext() {
+        return StackWalker.getInstance().walk(frames -> frames.map(StackWalker.StackFrame::getClassName)
+                .filter(name -> !name.equals(KlatchManager.class.getName()) && !name.equals(Request.class.getName()))
+                .limit(1)
+                .anyMatch(CoyoteAdapter.class.getName()::equals));
+    }
+
+    /** Starts a session, which is saved with the request. Its ID is always new, whatever Tomcat proposes later. */
     @Override
-    public Session createSession(String proposedId) {
+    public Session createEmptySession() {
         Exchange exchange = Exchange.current();
         if (exchange != null && exchange.manager != this) {
             throw new IllegalStateException("klatch does not support sessions in a cross-context dispatch");
         }
-        var session = new KlatchSession(this, newKey());
-        View view = session.view();
-        view.storedKey = null;
-        view.fresh = true;
-        session.setNew(true);
-        session.setCreationTime(System.currentTimeMillis());
-        session.setMaxInactiveInterval(getContext().getSessionTimeout() * 60);
+        var session = new KlatchSession(this, new State(newKey(), null));
         if (exchange != null) {
             exchange.adopt(session);
         }
-        add(session);
-        session.tellNew();
         return session;
     }
 
@@ -239,35 +282,29 @@ public final class KlatchManager extends ManagerBase {
         if (!getState().isAvailable()) {
             return;
         }
-        record Cached(KlatchSession session, long idleMillis) {}
-        List<Cached> cache = sessions.values().stream()
-                .map(session -> new Cached((KlatchSession) session, session.getIdleTimeInternal()))
-                .sorted(Comparator.comparingLong(Cached::idleMillis).reversed())
-                .toList();
-        for (Cached cached : cache) {
-            long maxIdle = TimeUnit.SECONDS.toMillis(cached.session.getMaxInactiveInterval());
-            if (sessions.size() > cacheSize || (maxIdle > 0 && cached.idleMillis > maxIdle)) {
-                cached.session.evictIfUnused();
-            }
-        }
         listeners.poll();
+        cache.maintain(cacheSize);
     }
 
-    /** Returns a request's view of this JVM's one object for a session, which has yet to be loaded. */
-    View open(Key key, Exchange exchange) {
-        while (true) {
-            var session =
-                    (KlatchSession) sessions.computeIfAbsent(key.cookie(), absent -> new KlatchSession(this, key));
-            synchronized (session.lock) {
-                if (sessions.get(key.cookie()) == session) { // not evicted or rotated meanwhile
-                    return session.open(exchange);
-                }
-            }
+    /** Runs code that may call the application, with the application's class loader. */
+    void runInApplication(Runnable code) {
+        Thread thread = Thread.currentThread();
+        ClassLoader loader = thread.getContextClassLoader();
+        thread.setContextClassLoader(getContext().getLoader().getClassLoader());
+        try {
+            code.run();
+        } finally {
+            thread.setContextClassLoader(loader);
         }
     }
 
-    void evict(Key key, KlatchSession session) {
-        sessions.remove(key.cookie(), session);
+    /** Logs a failure. The client logs an outage once for all requests, and a conflict is no fault. */
+    void report(KlatchException e) {
+        if (e.isLogged() || e.getStatus() == 409) {
+            getContext().getLogger().debug(e.getMessage(), e.getCause());
+        } else {
+            getContext().getLogger().warn(e.getMessage(), e.getCause());
+        }
     }
 
     /** Returns the key for a cookie with any route, or null if the cookie is malformed or another application's. */
@@ -283,10 +320,8 @@ public final class KlatchManager extends ManagerBase {
 
     /** Returns a random key, if possible not on a server of the store that is down. */
     private Key newKey() {
-        byte[] bytes = new byte[16];
         for (int draws = 1; ; draws++) {
-            random.nextBytes(bytes);
-            Key key = keyOf(HexFormat.of().withUpperCase().formatHex(bytes) + secretSuffix);
+            Key key = keyOf(generateSessionId().split("\\.")[0] + secretSuffix);
             boolean temporary = Exchange.current() != null && Exchange.current().ignored;
             if (temporary || draws == MAX_DRAWS || client.canStore(key.secret())) {
                 return key;

@@ -1,65 +1,57 @@
 package klatch.tomcat;
 
+import jakarta.servlet.http.HttpSessionActivationListener;
+import jakarta.servlet.http.HttpSessionEvent;
 import java.io.Serializable;
 import java.security.Principal;
-import java.util.ArrayList;
-import java.util.Comparator;
 import java.util.List;
-import java.util.Objects;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
-import java.util.stream.Stream;
+import java.util.function.BiConsumer;
+import java.util.function.Predicate;
 import org.apache.catalina.authenticator.Constants;
 import org.apache.catalina.session.StandardSession;
 import org.apache.catalina.session.StandardSessionFacade;
 
 /**
  * The one object that stands for a session in this JVM. Its superclass checks arguments and calls listeners; the data
- * comes from the calling request's {@link View}.
+ * is in its {@link Views}.
  */
 @SuppressWarnings("serial") // only its attributes are serialized
 final class KlatchSession extends StandardSession {
-    /** The prefix of the attributes that hold Tomcat's own state. */
-    private static final String INTERNAL = "tomcat:";
-
-    private static final String PRINCIPAL = INTERNAL + "principal";
-    private static final String AUTH_TYPE = INTERNAL + "authType";
     private static final Set<String> SHARED_NOTES = Set.of(Constants.FORM_REQUEST_NOTE, Constants.SESSION_ID_NOTE);
 
     final KlatchManager klatch;
-    /** Guards the views, states and attributes. It is never held during I/O. */
+    /** Guards the views, states and attributes. It is never held during I/O, or while application code runs. */
     final Object lock = new Object();
 
-    private final List<View> views = new ArrayList<>();
-    /** The view of threads that use the session between requests. The next request takes it over. */
-    private View spare;
+    final Views views;
+    /** The IDs under which Tomcat has registered this session's WebSockets. */
+    final Set<String> socketIds = ConcurrentHashMap.newKeySet();
 
-    private State shared;
-
-    KlatchSession(KlatchManager manager, Key key) {
+    KlatchSession(KlatchManager manager, State state) {
         super(manager);
         klatch = manager;
-        shared = new State(key);
+        views = new Views(state);
         attributes = new Attributes();
         facade = new StandardSessionFacade(this);
         isValid = true;
     }
 
-    /** Begins a request's use of the session. */
-    View open(Exchange exchange) {
+    /** Returns the latest key, which a request from before a change of ID does not see. */
+    Key key() {
+        return views.state.key;
+    }
+
+    private State visibleState() {
         synchronized (lock) {
-            View view = spare == null ? new View(this, shared) : spare;
-            spare = null;
-            view.exchange = exchange;
-            views.add(view);
-            return view;
+            return views.visibleState();
         }
     }
 
-    void close(View view) {
-        views.remove(view);
-        if (views.isEmpty() && creationTime == 0) { // it could not be loaded
-            klatch.evict(shared.key, this);
+    List<Attribute> select(Predicate<Attribute> condition) {
+        synchronized (lock) {
+            return views.state.select(condition);
         }
     }
 
@@ -69,146 +61,155 @@ final class KlatchSession extends StandardSession {
         }
     }
 
+    /** Reports whether a request could go on with this object after a revocation, as one that changes a password does. */
+    boolean mayLogIn() {
+        synchronized (lock) {
+            return views.others(null).anyMatch(view -> view.running && !view.exchange.isCommitted());
+        }
+    }
+
+    /** Reports whether Tomcat is set to keep a session alive for as long as a request uses it. */
+    boolean checksActivity() {
+        return accessCount != null;
+    }
+
     void evictIfUnused() {
         synchronized (lock) {
             if (views.isEmpty()) {
-                klatch.evict(shared.key, this);
+                klatch.cache.remove(this);
             }
         }
     }
 
-    /** Returns the view of the calling thread's request. The application's own threads get the most fitting one. */
-    View view() {
-        Exchange current = Exchange.current();
-        synchronized (lock) {
-            for (View view : views) {
-                if (view.exchange == current) {
-                    return view;
-                }
-            }
-            if (views.isEmpty() && spare == null) {
-                spare = new View(this, shared);
-            }
-            // A thread that might belong to a request from before a login must not see the state after it.
-            return views.stream()
-                    .max(Comparator.comparing((View view) -> view.exchange.isAsync())
-                            .thenComparing(view -> !view.fresh)
-                            .thenComparing(view -> view.clusterLock != null))
-                    .orElse(spare);
-        }
-    }
-
-    /**
-     * Returns the view whose attributes the calling thread uses. The application's own threads get the locked or else
-     * the newest one, because an event stream or a long poll keeps objects that other servers have since replaced.
-     */
-    private View attributeView() {
-        View view = view();
-        if (view == spare || view.exchange == Exchange.current()) {
-            return view;
-        }
-        boolean streaming = view.exchange.isCommitted();
-        return viewsOf(view.state.key)
-                .filter(other -> streaming || other.clusterLock != null || other.state == view.state)
-                .max(Comparator.comparing((View other) -> other.clusterLock != null)
-                        .thenComparing(views::indexOf))
-                .orElseThrow();
-    }
-
-    Stream<View> viewsOf(Key key) {
-        return views.stream().filter(view -> view.state.key.equals(key));
+    /** Returns a session with only this one's key and times, which is enough to wait for its end. */
+    KlatchSession withoutAttributes() {
+        var state = new State(key(), key());
+        state.hasListener = views.state.hasListener;
+        state.attributes.put(Names.TIMEOUT, views.state.attribute(Names.TIMEOUT).reverted());
+        var session = new KlatchSession(klatch, state);
+        session.creationTime = creationTime;
+        session.lastAccessedTime = lastAccessedTime;
+        session.thisAccessedTime = thisAccessedTime;
+        return session;
     }
 
     void refresh(State state, Snapshot snapshot, long newestBefore) {
-        state.refresh(snapshot, newestBefore);
-        if (creationTime == 0) {
-            creationTime = snapshot.time("created");
+        synchronized (lock) {
+            if (state.refresh(snapshot, newestBefore)) { // otherwise this server's own times are more exact
+                lastAccessedTime = Math.max(lastAccessedTime, snapshot.time("lastAccess"));
+                thisAccessedTime = Math.max(thisAccessedTime, lastAccessedTime);
+            }
+            if (creationTime == 0) {
+                creationTime = snapshot.time("created");
+            }
         }
-        lastAccessedTime = Math.max(lastAccessedTime, snapshot.time("lastAccess"));
         if (state.hasListener) {
             klatch.listeners.subscribe();
         }
     }
 
-    /** Changes the ID. If other requests are using this object, it stays theirs, and later ones get another. */
+    /** Changes the ID. klatch learns of it with the next save. */
     void rotate(Key key) {
-        String oldId = getId();
+        State old;
         synchronized (lock) {
-            View view = view();
-            boolean alone = views.size() <= 1;
-            view.rotate(key, alone);
-            if (alone) {
-                klatch.evict(shared.key, this);
-                shared = view.state;
-                klatch.add(this);
-            }
+            old = views.visibleState();
+            replaceState(old, views.rotate(key));
         }
-        tellChangedSessionId(key.cookie(), oldId, true, true);
+        tellChangedSessionId(key.cookie(), old.key.cookie(), true, true);
     }
 
-    private Object read(String name, boolean track) {
-        synchronized (lock) {
-            View view = attributeView();
-            Attribute attribute = view.find(name);
-            Object value = attribute == null ? null : attribute.get(this);
-            if (value != null && track) {
-                use(view, attribute, Codec.isMutable(value));
-            }
-            return value;
+    /** Moves this object to another key, unless another request has already done that. */
+    void replaceState(State expected, State next) {
+        if (views.state == expected && isValid) {
+            klatch.cache.remove(this);
+            views.state = next;
+            klatch.cache.add(this);
         }
+    }
+
+    /** Returns a value that the caller does not change. */
+    Object peek(State state, String name) {
+        Attribute attribute;
+        synchronized (lock) {
+            attribute = state.attributes.get(name);
+        }
+        return attribute == null ? null : klatch.decoder.valueOf(attribute, state, this);
+    }
+
+    /** Returns a value that the caller may change in place. */
+    private Object read(String name) {
+        Attribute attribute;
+        synchronized (lock) {
+            attribute = views.find(name);
+        }
+        Object value = attribute == null ? null : klatch.decoder.valueOf(attribute, visibleState(), this);
+        synchronized (lock) {
+            if (!Values.isPlain(value) && attribute.decoded) {
+                views.use(attribute);
+            }
+        }
+        return value;
     }
 
     /** Sets an attribute, or removes it if the value is null, and returns the old value. */
     private Object write(String name, Object value) {
-        if (value != null && !(value instanceof Serializable)) {
-            throw new IllegalArgumentException(Codec.notSerializable(name, value.getClass()));
+        boolean excluded = value != null && !Names.isInternal(name) && exclude(Names.unescape(name), value);
+        if (value != null && klatch.users.isIdentifiedBy(name)) {
+            if (excluded) {
+                klatch.warnings.excludedUser(name);
+            } else if (!(value instanceof Serializable)) {
+                throw new IllegalArgumentException("Session attribute \"" + name + "\" names the user, so "
+                        + value.getClass().getName() + " must be serializable");
+            }
         }
+        Object old = peek(visibleState(), name);
         synchronized (lock) {
-            View view = view().holds(name, value) ? view() : attributeView();
-            Attribute attribute = view.find(name);
-            Object old = attribute == null ? null : attribute.get(this);
-            if (!isValid || (value == null && attribute == null)) {
-                return old;
+            Attribute attribute = views.find(name);
+            if (attribute != null && attribute.decoded) {
+                old = attribute.value; // of two concurrent calls, only one may unbind it
             }
-            // Frameworks set again what they have read, which must not undo another server's change.
-            if (value != old || !view.hasUsed(attribute)) {
-                attribute = view.state.attributes.computeIfAbsent(name, absent -> new Attribute(name, null));
-                attribute.set(value);
+            if (value != null || attribute != null) {
+                views.set(name, value, excluded);
             }
-            use(view, attribute, true);
             return old;
         }
     }
 
-    private void use(View view, Attribute attribute, boolean mayChange) {
-        view.use(attribute, mayChange);
-        if (view.exchange != Exchange.current()) { // the thread may work for any of the requests
-            for (View other : views) {
-                if (other.state == view.state) {
-                    other.use(attribute, mayChange);
-                }
+    /** Calls a method of a value, if that is an activation listener. */
+    void tell(Object value, BiConsumer<HttpSessionActivationListener, HttpSessionEvent> method) {
+        if (value instanceof HttpSessionActivationListener) {
+            try {
+                method.accept((HttpSessionActivationListener) value, new HttpSessionEvent(getSession()));
+            } catch (RuntimeException e) {
+                klatch.getContext().getLogger().error("A listener failed for " + this, e);
             }
         }
     }
 
-    boolean identifiesUser(String name) {
-        return name.equals(PRINCIPAL) || name.equals(klatch.userAttribute);
+    /** Tells the objects in memory that this server lets go of them. Those that only it has are removed. */
+    @Override
+    public void passivate() {
+        for (Attribute attribute : select(attribute -> attribute.decoded)) {
+            tell(attribute.value, HttpSessionActivationListener::sessionWillPassivate);
+        }
+        removeLocalValues();
     }
 
-    /** Returns the name of the logged-in user, or "". */
-    String user() {
-        Object user = read(klatch.userAttribute, false);
-        if (Codec.isMutable(user) && !(user instanceof Principal)) {
-            try { // Spring Security may be visible only to the application's class loader
-                user = user.getClass().getMethod("getAuthentication").invoke(user);
-            } catch (ReflectiveOperationException e) {
-                throw new KlatchException(500, "userAttribute must hold a string, a number or a Principal", e);
+    private void removeLocalValues() {
+        for (Attribute attribute : select(Attribute::isLocal)) {
+            try {
+                removeAttributeInternal(Names.unescape(attribute.name), true);
+            } catch (RuntimeException e) {
+                klatch.getContext().getLogger().error("A listener failed for " + this, e);
             }
         }
-        if (user == null) {
-            user = getPrincipal();
-        }
-        return Objects.toString(user instanceof Principal named ? named.getName() : user, "");
+    }
+
+    /** Saves what a valve ahead of the manager's, or an HttpSession.Accessor, has set. */
+    @Override
+    public void endAccess() {
+        super.endAccess();
+        klatch.cache.flush(this, false);
     }
 
     @Override
@@ -218,12 +219,12 @@ final class KlatchSession extends StandardSession {
 
     @Override
     public String getIdInternal() {
-        return view().state.key.cookie();
+        return visibleState().key.cookie();
     }
 
     @Override
     public String toString() {
-        return "KlatchSession[" + view().state.key.id() + "]";
+        return "KlatchSession[" + key().id() + "]";
     }
 
     @Override
@@ -233,37 +234,35 @@ final class KlatchSession extends StandardSession {
 
     @Override
     public int getMaxInactiveInterval() {
-        synchronized (lock) {
-            View view = view();
-            return Objects.requireNonNullElse(view.idleSeconds, view.state.idleSeconds);
-        }
+        Object seconds = read(Names.TIMEOUT);
+        return seconds instanceof Integer ? (Integer) seconds : 0;
     }
 
     @Override
     public void setMaxInactiveInterval(int seconds) {
-        if (Math.max(seconds, 0) != getMaxInactiveInterval()) {
-            view().idleSeconds = Math.max(seconds, 0);
+        if (!Integer.valueOf(seconds).equals(read(Names.TIMEOUT))) {
+            write(Names.TIMEOUT, seconds);
         }
     }
 
     @Override
     public Principal getPrincipal() {
-        return (Principal) read(PRINCIPAL, false);
+        return (Principal) peek(visibleState(), Names.PRINCIPAL);
     }
 
     @Override
     public void setPrincipal(Principal principal) {
-        write(PRINCIPAL, principal);
+        write(Names.PRINCIPAL, principal);
     }
 
     @Override
     public String getAuthType() {
-        return (String) read(AUTH_TYPE, false);
+        return (String) read(Names.AUTH_TYPE);
     }
 
     @Override
     public void setAuthType(String authType) {
-        write(AUTH_TYPE, authType);
+        write(Names.AUTH_TYPE, authType);
     }
 
     @Override
@@ -271,19 +270,18 @@ final class KlatchSession extends StandardSession {
         if (!SHARED_NOTES.contains(name)) {
             return super.getNote(name);
         }
-        Object note = read(INTERNAL + name, true);
-        Exchange exchange = view().exchange;
-        String hash = view().state.key.id();
-        return hash.equals(note) && exchange != null ? exchange.requestedCookie(getIdInternal()) : note;
+        Object note = read(Names.INTERNAL + name);
+        Exchange exchange = Exchange.current();
+        return visibleState().key.id().equals(note) && exchange != null ? exchange.requestedCookie(getId()) : note;
     }
 
     @Override
     public void setNote(String name, Object value) {
         if (name.equals(Constants.SESSION_ID_NOTE)) {
             // FORM login remembers the cookie, which must not be stored, and whose route may change.
-            write(INTERNAL + name, klatch.keyOf((String) value).id());
+            write(Names.INTERNAL + name, klatch.keyOf((String) value).id());
         } else if (SHARED_NOTES.contains(name)) {
-            write(INTERNAL + name, value);
+            write(Names.INTERNAL + name, value);
         } else {
             super.setNote(name, value);
         }
@@ -292,74 +290,111 @@ final class KlatchSession extends StandardSession {
     @Override
     public void removeNote(String name) {
         super.removeNote(name);
-        write(INTERNAL + name, null);
+        if (SHARED_NOTES.contains(name)) {
+            write(Names.INTERNAL + name, null);
+        }
     }
 
+    /** Ends the session in klatch, and then here. This monitor is Tomcat's own: applications have only the facade. */
     @Override
     public synchronized void expire(boolean notify) {
         if (!isValid || expiring) {
             return;
         }
-        View view = view();
-        boolean first;
+        State state = visibleState();
+        if (state.storedKey == null) {
+            end(notify);
+            return;
+        }
+        if (state.hasListener && !isInUse()) {
+            klatch.cache.refresh(this); // no request has loaded it, and the listeners need the last state
+        }
+        Reply reply = delete(state);
+        // If it was gone, it is queued for the listeners, even if an attempt of this call has ended it.
+        boolean queued = reply.isGone() && state.hasListener;
         try {
-            first = view.delete();
+            if (queued) {
+                klatch.listeners.check(List.of(this));
+            }
+            end(notify && !queued);
+        } finally {
+            if (reply.receipt() != null) {
+                klatch.listeners.acknowledge(reply.receipt());
+            }
+        }
+    }
+
+    private Reply delete(State state) {
+        View caller;
+        synchronized (lock) {
+            caller = views.caller();
+        }
+        // A logout by someone else, such as an administrator, must not count as the request's own.
+        boolean own = caller != null
+                && (caller.exchange == Exchange.current()
+                        || (Exchange.current() == null && caller.exchange.isPendingAsync()));
+        Credentials credentials = own ? caller.exchange.credentials : new Credentials();
+        try {
+            var call = new Call("DELETE /v1/session?handled", state.storedKey.secret());
+            Reply reply = klatch.client.send(
+                    call.header("Klatch-Proof", credentials.proof).logout());
+            credentials.deletedKey = state.storedKey;
+            return reply.isGone() ? reply : reply.orThrow();
         } catch (KlatchException e) {
             if (Exchange.current() != null) {
                 Exchange.current().fail(e);
             }
             throw e;
         }
-        principal = getPrincipal(); // for the JAAS logout
+    }
+
+    /** Ends the session in this JVM. Without notify, it cleans up only what no other server can. */
+    synchronized void end(boolean notify) {
+        if (!isValid || expiring) {
+            return;
+        }
         try {
-            super.expire(notify && first);
-        } finally {
-            if (view.receipt != null) {
-                klatch.listeners.tryAcknowledge(view.receipt);
+            if (notify) {
+                principal = getPrincipal(); // for the JAAS logout
+                super.expire(true);
+            } else {
+                isValid = false;
+                removeLocalValues();
             }
+        } finally {
+            klatch.cache.remove(this);
+            WebSockets.close(this);
         }
     }
 
-    /** The attributes as the superclass uses them. Those that the manager's filters exclude stay in this JVM. */
+    /** The application's attributes, with the four methods that the superclass uses. */
     private final class Attributes extends ConcurrentHashMap<String, Object> {
         @Override
         public Object get(Object name) {
-            Object local = super.get(name);
-            return local != null || isInternal(name) ? local : read((String) name, true);
+            return read(Names.escape((String) name));
         }
 
         @Override
         public Object put(String name, Object value) {
-            if (isInternal(name) || exclude(name, value)) {
-                return super.put(name, value);
-            }
-            Object old = write(name, value);
-            Object local = super.remove(name);
-            return local == null ? old : local;
+            return write(Names.escape(name), value);
         }
 
         @Override
         public Object remove(Object name) {
-            Object old = isInternal(name) ? null : write((String) name, null);
-            Object local = super.remove(name);
-            return local == null ? old : local;
+            return write(Names.escape((String) name), null);
         }
 
         @Override
         public KeySetView<String, Object> keySet() {
-            var all = new ConcurrentHashMap<>(this);
+            var all = new ConcurrentHashMap<String, Object>();
             synchronized (lock) {
-                attributeView().state.attributes.forEach((name, attribute) -> {
-                    if (attribute.exists() && !isInternal(name)) {
-                        all.put(name, attribute);
+                for (String name : views.visibleState().attributes.keySet()) {
+                    if (!Names.isInternal(name) && views.find(name).exists()) {
+                        all.put(Names.unescape(name), name);
                     }
-                });
+                }
             }
             return all.keySet();
-        }
-
-        private static boolean isInternal(Object name) {
-            return ((String) name).startsWith(INTERNAL);
         }
     }
 }

@@ -39,7 +39,7 @@ final class KlatchValve extends ValveBase {
                 getNext().invoke(request, response);
             }
         } catch (KlatchException e) {
-            exchange.fail(e); // thrown while Tomcat sent an error page; the connector would turn it into a 500
+            exchange.fail(e); // the connector would turn it into a 500
         } finally {
             Exchange.setCurrent(outer);
             if (!request.isAsync() && outer == null) {

@@ -2,26 +2,44 @@ package klatch.tomcat;
 
 import jakarta.servlet.http.HttpSessionAttributeListener;
 import jakarta.servlet.http.HttpSessionListener;
+import java.util.ArrayList;
 import java.util.Arrays;
+import java.util.Collection;
+import java.util.HashMap;
+import java.util.HashSet;
+import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
+import java.util.Set;
 import java.util.concurrent.TimeUnit;
 import java.util.stream.Stream;
 import org.apache.catalina.Context;
 
-/** Calls the application's listeners for the sessions that klatch has ended. klatch gives each to one server. */
+/**
+ * Finds the sessions that klatch has ended, and calls the application's listeners. klatch gives each to one server.
+ *
+ * <p>That should be a server that has the session in memory, because listeners often clean up a registry there. So each
+ * server asks for its own sessions by ID, and takes others only after a head start.
+ */
 final class Listeners {
     /** How often to poll without any sign of listeners. A server that has since died may have stored one. */
     private static final long QUIET_NANOS = TimeUnit.MINUTES.toNanos(10);
-    /** How long one poll may keep Tomcat's background thread. */
-    private static final long POLL_NANOS = TimeUnit.SECONDS.toNanos(10);
+    /** How long to keep Tomcat's background thread for the sessions of other servers. */
+    private static final long POLL_NANOS = TimeUnit.SECONDS.toNanos(3);
+    /** The most IDs that klatch accepts in a call. */
+    private static final int BATCH_SIZE = 1000;
+
+    /** Longer than the ten seconds between two runs of Tomcat's background thread. */
+    volatile String headStart = "15s";
 
     private final KlatchManager manager;
     private final String name;
     private final String path;
     private volatile boolean subscribed;
     private long lastPoll = System.nanoTime() - QUIET_NANOS;
+    /** Where the last turn through the sessions that are not due has stopped. */
+    private int turn;
 
     Listeners(KlatchManager manager, String name) {
         this.manager = manager;
@@ -29,13 +47,16 @@ final class Listeners {
         this.path = "/v1/listeners/" + name + "/claims";
     }
 
-    /** Reports whether the application listens to all sessions. Tomcat's WebSocket listener is always there. */
-    boolean areDeclared() {
-        Context context = manager.getContext();
+    static Stream<Object> declaredIn(Context context) {
         return Stream.of(context.getApplicationLifecycleListeners(), context.getApplicationEventListeners())
                 .filter(Objects::nonNull)
-                .flatMap(Arrays::stream)
-                .filter(listener -> !listener.getClass().getName().startsWith("org.apache.tomcat.websocket."))
+                .flatMap(Arrays::stream);
+    }
+
+    /** Reports whether the application listens to all sessions. */
+    boolean areDeclared() {
+        return declaredIn(manager.getContext())
+                .filter(listener -> !WebSockets.isCloser(listener))
                 .anyMatch(listener ->
                         listener instanceof HttpSessionListener || listener instanceof HttpSessionAttributeListener);
     }
@@ -46,57 +67,179 @@ final class Listeners {
         return name;
     }
 
-    void poll() {
-        boolean expected = subscribed || areDeclared();
-        if (!expected && System.nanoTime() - lastPoll < QUIET_NANOS) {
-            return;
+    /** Reports whether a session times out about now, unless another server has used it. */
+    private static boolean isDue(KlatchSession session) {
+        long timeout = TimeUnit.SECONDS.toMillis(session.getMaxInactiveInterval());
+        return timeout > 0 && session.getIdleTimeInternal() >= timeout && !isOverdue(session);
+    }
+
+    /** Reports whether a session would have timed out a while ago. klatch ends it up to a tenth late. */
+    static boolean isOverdue(KlatchSession session) {
+        long timeout = TimeUnit.SECONDS.toMillis(session.getMaxInactiveInterval());
+        return timeout > 0 && session.getIdleTimeInternal() > timeout + timeout / 10 + TimeUnit.MINUTES.toMillis(1);
+    }
+
+    /** Handles the end of this server's sessions, and then of those that no server has asked for. */
+    synchronized void poll() {
+        var own = new LinkedHashSet<>(manager.cache.select(Listeners::isDue));
+        // Any other may have been revoked. They take turns, so that the cost does not grow with their number.
+        List<KlatchSession> others =
+                manager.cache.select(session -> session.views.state.hasListener || SessionCache.isPinned(session));
+        for (int i = 0; i < Math.min(others.size(), BATCH_SIZE); i++) {
+            turn = (turn + 1) % others.size();
+            own.add(others.get(turn));
         }
-        lastPoll = System.nanoTime();
-        try {
-            Map<String, Object> batch;
-            do {
-                batch = manager.client
-                        .send(new Call("POST " + path, null).affinity(name).readOnly())
-                        .orThrow()
-                        .json();
-                for (Object item : (List<?>) batch.get("claims")) {
-                    Map<String, Object> claim = Reply.object(item);
-                    deliver(new Snapshot(Reply.object(claim.get("session")), null));
-                    acknowledge((String) claim.get("receipt"));
-                }
-            } while (batch.get("more").equals(true) && System.nanoTime() - lastPoll < POLL_NANOS);
-        } catch (KlatchException e) {
-            if (expected && !e.isLogged()) {
-                manager.getContext().getLogger().warn("Cannot receive ended sessions. " + e.getMessage());
+        own.removeIf(KlatchSession::mayLogIn);
+        if (check(own) && (subscribed || areDeclared() || System.nanoTime() - lastPoll >= QUIET_NANOS)) {
+            claimRest();
+        }
+    }
+
+    void checkWebSockets() {
+        check(manager.cache.select(session -> !session.socketIds.isEmpty()));
+    }
+
+    /** Handles a session that a request has found missing, so that its listeners run before those of a new one. */
+    void foundMissing(KlatchSession session, Key key) {
+        synchronized (session) { // of several such requests, the one with the claim must end it
+            State state = session.views.state;
+            if (!session.isValid() || !state.key.equals(key) || state.hasNewKey() || session.mayLogIn()) {
+                return;
+            }
+            if (state.hasListener) {
+                check(List.of(session));
+            } else {
+                end(session, false);
             }
         }
     }
 
-    /** Only logs a failure, because the logout itself has succeeded. */
-    void tryAcknowledge(String receipt) {
+    /** Ends those of the sessions that klatch has ended, and keeps none alive. It returns false after a failure. */
+    boolean check(Collection<KlatchSession> sessions) {
+        Map<String, KlatchSession> byId = byId(sessions);
+        var ids = new ArrayList<>(byId.keySet());
         try {
-            acknowledge(receipt);
+            for (int i = 0; i < ids.size(); i += BATCH_SIZE) {
+                checkBatch(new HashSet<>(ids.subList(i, Math.min(i + BATCH_SIZE, ids.size()))), byId);
+            }
+            return true;
         } catch (KlatchException e) {
-            manager.getContext().getLogger().warn("A session's listeners may run again. " + e.getMessage());
+            manager.report(e);
+            return false;
         }
     }
 
-    private void acknowledge(String receipt) {
-        manager.client
-                .send(new Call("DELETE " + path + "/" + receipt, null).affinity(name))
-                .orThrow();
+    private void checkBatch(Set<String> ids, Map<String, KlatchSession> byId) {
+        boolean more = true;
+        while (more && !ids.isEmpty()) {
+            Map<String, Object> batch = claim(Map.of("sessions", List.copyOf(ids)));
+            int before = ids.size();
+            for (Object id : (List<?>) batch.getOrDefault("gone", List.of())) {
+                KlatchSession session = byId.get(id);
+                if (ids.remove(id) && session.key().id().equals(id)) {
+                    endUnclaimed(session);
+                }
+            }
+            claimsOf(batch).forEach(claim -> ids.remove(deliver(claim, byId)));
+            more = batch.get("more").equals(true) && ids.size() < before;
+        }
     }
 
-    private void deliver(Snapshot last) {
-        String id = last.text("id");
-        var session = new KlatchSession(manager, new Key(id, null, id));
-        View view = session.view();
-        view.storedKey = null;
-        session.refresh(view.state, last, 0);
+    private void endUnclaimed(KlatchSession session) {
+        if (session.mayLogIn()) {
+            manager.runInApplication(() -> WebSockets.close(session));
+        } else {
+            end(session, false);
+        }
+    }
+
+    private void claimRest() {
+        lastPoll = System.nanoTime();
+        Map<String, KlatchSession> byId = byId(manager.cache.select(KlatchSession::isValid));
         try {
-            session.expire();
-        } catch (RuntimeException e) {
-            manager.getContext().getLogger().error("A listener failed for session " + id, e);
+            Map<String, Object> batch;
+            do {
+                batch = claim(Map.of("headStart", headStart));
+                claimsOf(batch).forEach(claim -> deliver(claim, byId));
+            } while (batch.get("more").equals(true) && System.nanoTime() - lastPoll < POLL_NANOS);
+        } catch (KlatchException e) {
+            manager.report(e);
+        }
+    }
+
+    /** Takes a session off the queue without calling the listeners. */
+    void dismiss(Key key) {
+        try {
+            claimsOf(claim(Map.of("sessions", List.of(key.id()))))
+                    .forEach(claim -> acknowledge((String) claim.get("receipt")));
+        } catch (KlatchException e) {
+            manager.report(e);
+        }
+    }
+
+    /** Completes a claim. After a failure, the session has still ended, but its listeners may run again. */
+    void acknowledge(String receipt) {
+        try {
+            manager.client
+                    .send(new Call("DELETE " + path + "/" + receipt, null).affinity(name))
+                    .orThrow();
+        } catch (KlatchException e) {
+            manager.report(e);
+        }
+    }
+
+    private Map<String, Object> claim(Map<String, Object> body) {
+        var call = new Call("POST " + path, null).json(body).affinity(name).readOnly();
+        return manager.client.send(call).orThrow().json();
+    }
+
+    private static Stream<Map<String, Object>> claimsOf(Map<String, Object> batch) {
+        return ((List<?>) batch.get("claims")).stream().map(Reply::object);
+    }
+
+    /** Indexes the sessions that klatch knows by their current key. */
+    private static Map<String, KlatchSession> byId(Collection<KlatchSession> sessions) {
+        var byId = new HashMap<String, KlatchSession>();
+        for (KlatchSession session : sessions) {
+            State state = session.views.state;
+            if (!state.hasNewKey()) {
+                byId.put(state.key.id(), session);
+            }
+        }
+        return byId;
+    }
+
+    /** Calls the listeners with a session's last state, and returns its ID. */
+    private String deliver(Map<String, Object> claim, Map<String, KlatchSession> byId) {
+        var last = new Snapshot(Reply.object(claim.get("session")), null);
+        String id = last.text("id");
+        KlatchSession known = byId.get(id);
+        boolean inMemory = known != null && known.key().id().equals(id);
+        if (!inMemory || !deliverTo(known, last)) {
+            Key key = inMemory ? known.key() : new Key(id, null, id);
+            deliverTo(new KlatchSession(manager, new State(key, null)), last);
+        }
+        acknowledge((String) claim.get("receipt"));
+        return id;
+    }
+
+    private boolean deliverTo(KlatchSession session, Snapshot last) {
+        synchronized (session) {
+            if (!session.isValid()) {
+                return false;
+            }
+            session.refresh(session.views.state, last, 0);
+            end(session, true);
+            return true;
+        }
+    }
+
+    /** Ends a session in this JVM, and logs the failure of a listener. */
+    void end(KlatchSession session, boolean notify) {
+        try {
+            manager.runInApplication(() -> session.end(notify));
+        } catch (RuntimeException | LinkageError e) {
+            manager.getContext().getLogger().error("A listener failed for " + session, e);
         }
     }
 }

@@ -1,13 +1,30 @@
 package klatch.tomcat;
 
+import java.math.BigDecimal;
 import java.nio.ByteBuffer;
 import java.time.Instant;
+import java.util.Base64;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Objects;
+import java.util.stream.Collectors;
 
 /** One version of a session, as klatch returned it. */
-record Snapshot(Map<String, Object> json, ByteBuffer trailer) {
+final class Snapshot {
+    private final Map<String, Object> json;
+    private final ByteBuffer trailer;
+
+    Snapshot(Map<String, Object> json, ByteBuffer trailer) {
+        this.json = json;
+        this.trailer = trailer;
+    }
+
+    /** Reports whether another request has changed the ID, so that the browser may have newer cookies. */
+    boolean isReplaced() {
+        return json.containsKey("replaced");
+    }
+
     String text(String field) {
         return (String) json.get(field);
     }
@@ -20,16 +37,49 @@ record Snapshot(Map<String, Object> json, ByteBuffer trailer) {
         return Instant.parse(text(field)).toEpochMilli();
     }
 
-    /** Returns the attributes, as encoded by {@link Codec}. */
+    /** Returns the attributes in the form that {@link Encoder} gives them. It is the inverse of {@link Change}. */
     Map<String, Object> attributes() {
         var attributes = new HashMap<>(Reply.object(json.get("attributes")));
-        Reply.object(json.get("binary")).forEach((name, location) -> {
-            var offset = (Number) ((List<?>) location).get(0);
-            var length = (Number) ((List<?>) location).get(1);
-            byte[] bytes = new byte[length.intValue()];
-            trailer.get(offset.intValue(), bytes);
-            attributes.put(name, ByteBuffer.wrap(bytes));
-        });
+        attributes.values().removeIf(Objects::isNull);
+        attributes.replaceAll((name, value) -> decodeBase64(value));
+        Reply.object(json.get("binary")).forEach((name, location) -> attributes.put(name, slice((List<?>) location)));
+        attributes.replaceAll((name, value) -> resolveGroup(value, attributes));
+        attributes.keySet().removeIf(name -> name.startsWith(Names.GROUP));
+        long idle = Math.min(number("idleSeconds"), Integer.MAX_VALUE);
+        if (idle > 0 || !attributes.containsKey(Names.TIMEOUT)) {
+            attributes.put(Names.TIMEOUT, BigDecimal.valueOf(idle));
+        }
         return attributes;
+    }
+
+    private ByteBuffer slice(List<?> location) {
+        int offset = ((Number) location.get(0)).intValue();
+        byte[] bytes = new byte[((Number) location.get(1)).intValue()];
+        trailer.duplicate().position(offset).get(bytes);
+        return ByteBuffer.wrap(bytes);
+    }
+
+    private static Object decodeBase64(Object value) {
+        Object text = tagged(value, "$base64");
+        try {
+            return text instanceof String ? ByteBuffer.wrap(Base64.getDecoder().decode((String) text)) : value;
+        } catch (IllegalArgumentException e) {
+            return value; // ordinary JSON, from another client
+        }
+    }
+
+    private static Object resolveGroup(Object value, Map<String, Object> attributes) {
+        Object members = tagged(value, Group.TAG);
+        if (!(members instanceof List)) {
+            return value;
+        }
+        List<String> names = ((List<?>) members).stream().map(String::valueOf).collect(Collectors.toList());
+        Object stream = attributes.get(Group.streamName(names));
+        return stream instanceof ByteBuffer ? new Group(names, (ByteBuffer) stream) : Attribute.REMOVED;
+    }
+
+    /** Returns the member of a JSON object that has only this one, and otherwise null. */
+    static Object tagged(Object value, String tag) {
+        return value instanceof Map && ((Map<?, ?>) value).size() == 1 ? ((Map<?, ?>) value).get(tag) : null;
     }
 }

@@ -2,6 +2,7 @@ package klatch.tomcat;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertNotNull;
+import static org.junit.jupiter.api.Assertions.assertNotSame;
 import static org.junit.jupiter.api.Assertions.assertNull;
 import static org.junit.jupiter.api.Assertions.assertSame;
 import static org.junit.jupiter.api.Assertions.assertThrows;
@@ -26,6 +27,7 @@ import java.util.concurrent.Future;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.concurrent.atomic.AtomicReference;
 import javax.management.BadAttributeValueExpException;
+import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.ValueSource;
@@ -128,8 +130,58 @@ class AttributesTest extends ClusterFixture {
         assertSame(session, browser.ask(a, HttpServletRequest::getSession));
         a.manager.setCacheSize(0);
         a.manager.processExpires();
-        assertEquals(0, a.manager.getActiveSessions());
+        assertNotSame(value, browser.get(a, "list"));
         assertEquals(value, browser.get(a, "list"));
+    }
+
+    @Test
+    void evictionLeavesNothingOfASessionWithoutListeners() throws Exception {
+        browser.send("GET", a.url + "/other/", (request, response) -> request.getSession());
+        a.other.setCacheSize(0);
+        a.other.processExpires();
+        assertEquals(0, a.other.getActiveSessions());
+    }
+
+    private static void setEqualValues(HttpSession session) {
+        session.setAttribute("charset", "UTF-8");
+        session.setAttribute("map", new HashMap<>(Map.of("k", 1)));
+        session.setMaxInactiveInterval(600);
+    }
+
+    @Test
+    void equalValuesAreSentOnlyWithAChange() throws Exception {
+        browser.change(a, AttributesTest::setEqualValues);
+        String version = browser.cookies.get("JSESSIONID.v");
+        browser.change(a, AttributesTest::setEqualValues);
+        browser.change(b, AttributesTest::setEqualValues);
+        assertEquals(version, browser.cookies.get("JSESSIONID.v"));
+
+        var slow = browser.hold(a, AttributesTest::setEqualValues, session -> session.setAttribute("x", 1));
+        browser.set(b, "charset", "other");
+        browser.set(b, "map", null);
+        slow.call();
+        assertEquals("UTF-8", browser.get(b, "charset"));
+        assertEquals(Map.of("k", 1), browser.get(b, "map"));
+    }
+
+    @ParameterizedTest
+    @ValueSource(strings = {"colors", "nested", "local"})
+    void valueThatCannotBeStoredStaysInThisJvm(String name) throws Exception {
+        Object value = name.equals("nested") ? new ArrayList<>(List.of(new Object())) : new Object();
+        browser.set(a, name, "stored");
+        browser.set(a, name, value);
+        browser.set(b, "x", 1);
+        browser.send("GET", a.url + "/locked", (request, response) -> request.changeSessionId());
+        a.manager.setCacheSize(0);
+        a.manager.processExpires();
+        assertSame(value, browser.get(a, name));
+        assertNull(browser.get(b, name));
+        assertEquals(name.equals("local") ? 0 : 1, logged('"' + name + "\" is not serializable"));
+    }
+
+    @AfterEach
+    void restoreTheContext() {
+        a.manager.getContext().setDistributable(false);
     }
 
     static final class Changed implements Serializable {
@@ -175,7 +227,8 @@ class AttributesTest extends ClusterFixture {
     }
 
     @Test
-    void unserializableValueFailsOnlyItsRequest() throws Exception {
+    void unserializableValueOfADistributableApplicationFailsOnlyItsRequest() throws Exception {
+        a.manager.getContext().setDistributable(true);
         browser.set(a, "list", new ArrayList<>());
         browser.change(a, s -> assertThrows(IllegalArgumentException.class, () -> s.setAttribute("x", new Object())));
         var page = browser.visit(a, (request, response) -> {

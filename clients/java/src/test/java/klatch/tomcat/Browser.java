@@ -24,12 +24,14 @@ import java.util.stream.Collectors;
 /** A cookie jar that sends requests, each with the code that the servlet is to run. */
 final class Browser {
     final Map<String, String> cookies = new ConcurrentHashMap<>();
+    final Map<String, String> headers = new ConcurrentHashMap<>();
 
     record Page(int status, String body, List<String> setCookies) {}
 
     Browser copy() {
         var copy = new Browser();
         copy.cookies.putAll(cookies);
+        copy.headers.putAll(headers);
         return copy;
     }
 
@@ -39,6 +41,7 @@ final class Browser {
         connection.setRequestMethod(method);
         connection.setReadTimeout(60_000);
         connection.setInstanceFollowRedirects(false);
+        headers.forEach(connection::setRequestProperty);
         connection.setRequestProperty("Handler", Server.register(handler));
         connection.setRequestProperty(
                 "Cookie", cookies.entrySet().stream().map(Object::toString).collect(Collectors.joining("; ")));
@@ -88,9 +91,13 @@ final class Browser {
 
     /** Starts a request, and holds it between two steps. Calling the result lets it finish. */
     Callable<Page> hold(Server server, Consumer<HttpSession> first, Consumer<HttpSession> second) throws Exception {
+        return hold(server.url + "/", first, second);
+    }
+
+    Callable<Page> hold(String url, Consumer<HttpSession> first, Consumer<HttpSession> second) throws Exception {
         var arrived = new CompletableFuture<Void>();
         var released = new CompletableFuture<Void>();
-        Future<Page> page = inBackground(() -> visit(server, (request, response) -> {
+        Future<Page> page = inBackground(() -> send("GET", url, (request, response) -> {
             HttpSession session = request.getSession(false);
             first.accept(session);
             arrived.complete(null);

@@ -5,10 +5,17 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import jakarta.servlet.http.HttpSession;
 import java.io.IOException;
+import java.io.ObjectOutputStream;
+import java.io.Serializable;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.util.List;
+import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.TimeUnit;
+import java.util.logging.Level;
+import java.util.logging.LogRecord;
+import java.util.logging.Logger;
+import java.util.logging.StreamHandler;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 import org.apache.catalina.util.ServerInfo;
@@ -23,10 +30,31 @@ abstract class ClusterFixture {
     static final String DEAD_NODE = "http://127.0.0.1:1";
     static final Server.Handler NOTHING = (request, response) -> {};
 
+    /** The warnings and errors of all servers since the start of the test class. */
+    static final List<String> LOG = new CopyOnWriteArrayList<>();
+
+    static {
+        Logger.getLogger("").addHandler(new StreamHandler() {
+            @Override
+            public void publish(LogRecord entry) {
+                if (entry.getLevel().intValue() >= Level.WARNING.intValue()) {
+                    LOG.add(entry.getMessage() + " " + entry.getThrown());
+                }
+            }
+        });
+    }
+
+    /** A value that fails the request that saves it. */
+    static final class Broken implements Serializable {
+        private void writeObject(ObjectOutputStream out) throws IOException {
+            throw new IOException("broken");
+        }
+    }
+
     static Server a;
     static Server b;
     private static Process klatch;
-    private static String node;
+    static String node;
 
     final Browser browser = new Browser();
 
@@ -51,6 +79,7 @@ abstract class ClusterFixture {
             assertFalse(klatch.waitFor(20, TimeUnit.MILLISECONDS), Files.readString(log));
         }
         node = "http://" + address.group(1);
+        LOG.clear();
         a = new Server(directory, "a", node + "," + DEAD_NODE);
         b = new Server(directory, "b", DEAD_NODE + "," + node);
     }
@@ -67,6 +96,10 @@ abstract class ClusterFixture {
         settings.nodes = nodes;
         settings.timeoutSeconds = timeoutSeconds;
         return new Client(settings, a.manager.getContext().getLogger());
+    }
+
+    static long logged(String text) {
+        return LOG.stream().filter(line -> line.contains(text)).count();
     }
 
     static String api(String method, String path) throws IOException {

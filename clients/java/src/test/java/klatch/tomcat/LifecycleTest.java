@@ -2,7 +2,6 @@ package klatch.tomcat;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
-import static org.junit.jupiter.api.Assertions.assertNotEquals;
 import static org.junit.jupiter.api.Assertions.assertNull;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
@@ -72,11 +71,12 @@ class LifecycleTest extends ClusterFixture {
     }
 
     @Test
-    void userIsNeverBoundToAnOldCookie() throws Exception {
+    void loginWithoutANewIdKeepsTheIdAndWarns() throws Exception {
         browser.set(a, "x", 1);
         String before = id(a);
         browser.set(a, "user", "cy");
-        assertNotEquals(before, id(b));
+        assertEquals(before, id(b));
+        assertTrue(logged("session fixation") > 0);
         assertTrue(isListed("cy"));
         browser.visit(b, (request, response) -> {
             request.getSession().invalidate();
@@ -122,7 +122,10 @@ class LifecycleTest extends ClusterFixture {
     @ValueSource(booleans = {true, false})
     void slowRequestDoesNotUndoLogoutThatKeepsTheSession(boolean sameServer) throws Exception {
         browser.set(a, "user", "gil");
-        var slow = browser.hold(a, session -> {}, session -> session.setAttribute("user", "gil"));
+        var slow = browser.hold(a, session -> {}, session -> {
+            session.setAttribute("user", "gil");
+            session.setAttribute("x", 1);
+        });
         browser.set(sameServer ? a : b, "user", null);
         assertEquals(409, slow.call().status());
         assertNull(browser.get(a, "user"));
@@ -203,6 +206,37 @@ class LifecycleTest extends ClusterFixture {
         assertEquals(claimed, calls.contains("/v1/listeners/tomcat/claims/r"));
     }
 
+    /** Like an entry of a registry in one JVM. */
+    static final class Registered implements HttpSessionBindingListener, Serializable {
+        @Override
+        public void valueUnbound(HttpSessionBindingEvent event) {
+            Server.EVENTS.add(
+                    Server.hash(event.getSession()) + " " + event.getSession().getId());
+        }
+    }
+
+    @ParameterizedTest
+    @ValueSource(ints = {0, 10_000})
+    void serverThatKnowsTheSessionHasAHeadStart(int cacheSize) throws Exception {
+        browser.set(a, "x", 1);
+        browser.set(a, "registered", new Registered());
+        String id = id(a);
+        a.manager.setCacheSize(cacheSize);
+        a.manager.processExpires();
+        api("DELETE", "/v1/sessions/" + id);
+        b.manager.processExpires();
+        assertEquals(
+                List.of("destroyed with 1", browser.cookies.get("JSESSIONID")), awaitEvents(id, a.manager, b.manager));
+    }
+
+    @Test
+    void localValueIsUnboundWhenAnotherServerEndsTheSession() throws Exception {
+        browser.set(a, "local", new Bound());
+        String id = id(a);
+        browser.change(b, HttpSession::invalidate);
+        assertEquals(List.of("destroyed with null", "unbound"), awaitEvents(id, a.manager, b.manager));
+    }
+
     @Test
     void boundValueAloneSubscribes() throws Exception {
         String url = a.url + "/other/";
@@ -212,6 +246,7 @@ class LifecycleTest extends ClusterFixture {
         assertFalse(api("GET", "/v1/sessions/" + id).contains("listener"));
         browser.send("GET", url, (request, response) -> request.getSession().setAttribute("bound", new Bound()));
         api("DELETE", "/v1/sessions/" + id);
+        b.other.listeners.headStart = "0s";
         assertEquals(List.of("unbound"), awaitEvents(id, b.other, a.other, a.manager));
     }
 }

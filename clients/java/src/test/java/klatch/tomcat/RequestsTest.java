@@ -54,6 +54,7 @@ class RequestsTest extends ClusterFixture {
     @ValueSource(strings = {"redirect", "flush", "close", "overflow", "logout", "async"})
     void outageIs503AndChangesNothing(String how) throws Exception {
         browser.set(a, "x", "old");
+        LOG.clear();
         Client working = a.manager.client;
         try (Client dead = client(DEAD_NODE, 1)) {
             var save = browser.visit(a, (request, response) -> {
@@ -68,6 +69,8 @@ class RequestsTest extends ClusterFixture {
             var read = browser.visit(a, (request, response) -> request.getSession());
             assertEquals(new Browser.Page(503, "The session could not be loaded or saved.\r\n", List.of()), save);
             assertEquals(save, read);
+            // invalidate() must throw, and Tomcat logs what the application does not catch.
+            assertEquals(how.equals("logout") ? 1 : 0, logged("KlatchException"), LOG::toString);
         } finally {
             a.manager.client = working;
         }
@@ -83,7 +86,7 @@ class RequestsTest extends ClusterFixture {
             list.add(value);
         };
         browser.visit(a, addLate.apply(1));
-        assertThrows(IOException.class, () -> browser.visit(a, addLate.apply(new Object())));
+        assertThrows(IOException.class, () -> browser.visit(a, addLate.apply(new Broken())));
         assertEquals(List.of(1), browser.get(b, "list"));
     }
 

@@ -22,6 +22,7 @@ import org.apache.tomcat.util.descriptor.web.ErrorPage;
 import org.apache.tomcat.util.descriptor.web.LoginConfig;
 import org.apache.tomcat.util.descriptor.web.SecurityCollection;
 import org.apache.tomcat.util.descriptor.web.SecurityConstraint;
+import org.apache.tomcat.websocket.server.WsSci;
 
 /** An embedded Tomcat with two applications, "" and "/other". Both protect /private with a FORM login. */
 final class Server implements AutoCloseable {
@@ -74,10 +75,15 @@ final class Server implements AutoCloseable {
         url = "http://127.0.0.1:" + tomcat.getConnector().getLocalPort();
     }
 
-    private KlatchManager addApplication(String path, String nodes) {
-        Context context = tomcat.addContext(path, null);
+    static void addServlet(Context context) {
         Tomcat.addServlet(context, "test", new Servlet()).setAsyncSupported(true);
         context.addServletMappingDecoded("/", "test");
+    }
+
+    private KlatchManager addApplication(String path, String nodes) {
+        Context context = tomcat.addContext(path, null);
+        addServlet(context);
+        context.addServletContainerInitializer(new WsSci(), null);
         var errorPage = new ErrorPage();
         errorPage.setErrorCode(418);
         errorPage.setLocation("/error");
@@ -97,7 +103,7 @@ final class Server implements AutoCloseable {
         klatch.setTimeout(60);
         klatch.setLockPaths("/locked");
         klatch.setRequestUriIgnorePattern("/assets/.*|.*\\.css");
-        klatch.setUserAttribute("user");
+        klatch.setUserAttribute(path.isEmpty() ? "user" : null);
         klatch.setSerialFilter("!java.util.UUID");
         klatch.setSessionAttributeNameFilter("(?!local).*");
         context.setManager(klatch);

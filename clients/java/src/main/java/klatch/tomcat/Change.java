@@ -1,0 +1,78 @@
+package klatch.tomcat;
+
+import jakarta.servlet.http.HttpSessionBindingListener;
+import java.util.Collection;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+
+/** The content of one create, save or rotate. It is built under the session's lock. */
+final class Change {
+    final Map<String, Object> fields = new HashMap<>();
+    /** The attributes as klatch stores them, or {@link Attribute#REMOVED}. */
+    final Map<String, Object> values = new HashMap<>();
+    /** The stored values that the change is meant to replace. */
+    final Map<String, Object> expected = new HashMap<>();
+
+    final String previousUser;
+    /** The user after the change, or "". */
+    final String user;
+
+    Change(KlatchManager manager, State state, Collection<Attribute> changed) {
+        previousUser = state.user;
+        boolean setsUser = changed.stream().anyMatch(attribute -> manager.users.isIdentifiedBy(attribute.name));
+        user = setsUser ? manager.users.of(state, changed) : previousUser;
+
+        if (state.hasNewKey()) {
+            fields.put("secret", state.key.secret());
+            fields.put("clear", state.storedKey == null);
+            put(Names.TIMEOUT, state.attribute(Names.TIMEOUT).encoded);
+        }
+        if (state.hasNewKey() && endsLogin()) {
+            // klatch starts an empty session for another user, but the Servlet API keeps the attributes.
+            state.attributes.forEach((name, attribute) -> put(name, attribute.stored));
+        }
+        changed.forEach(attribute -> expected.put(attribute.name, attribute.stored));
+        expected.values().forEach(this::deleteStreamIfReplaced);
+        changed.forEach(attribute -> put(attribute.name, attribute.encoded));
+
+        if (!user.equals(previousUser) || (state.hasNewKey() && !user.isEmpty())) {
+            fields.put("user", user);
+        } else if (state.hasNewKey() && state.storedKey != null) {
+            fields.put("login", true); // so that a double submit succeeds, and a concurrent logout wins
+        }
+        if (!state.hasNewKey() && !user.equals(previousUser) && !user.isEmpty()) {
+            fields.put("keepSecret", true);
+        }
+        boolean binds = changed.stream().anyMatch(attribute -> attribute.value instanceof HttpSessionBindingListener);
+        if (state.hasListener ? state.hasNewKey() : binds || manager.listeners.areDeclared()) {
+            fields.put("listener", manager.listeners.subscribe());
+        }
+    }
+
+    /** Reports whether the previous user is logged out, or replaced by another. */
+    boolean endsLogin() {
+        return !previousUser.isEmpty() && !previousUser.equals(user);
+    }
+
+    private void deleteStreamIfReplaced(Object stored) {
+        List<String> members = Group.membersOf(stored);
+        if (!members.isEmpty() && expected.keySet().containsAll(members)) {
+            values.put(Group.streamName(members), Attribute.REMOVED);
+        }
+    }
+
+    private void put(String name, Object encoded) {
+        if (encoded instanceof Group) {
+            var group = (Group) encoded;
+            values.put(name, Map.of(Group.TAG, group.names));
+            values.put(Group.streamName(group.names), group.bytes);
+        } else if (name.equals(Names.TIMEOUT) && encoded instanceof Number) {
+            int seconds = ((Number) encoded).intValue();
+            fields.put("idle", seconds > 0 ? seconds + "s" : "never");
+            values.put(name, seconds < 0 ? encoded : Attribute.REMOVED);
+        } else {
+            values.put(name, encoded);
+        }
+    }
+}

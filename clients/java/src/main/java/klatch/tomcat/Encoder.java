@@ -1,0 +1,183 @@
+package klatch.tomcat;
+
+import java.io.ByteArrayOutputStream;
+import java.io.IOException;
+import java.io.NotSerializableException;
+import java.io.ObjectOutputStream;
+import java.io.OutputStream;
+import java.math.BigDecimal;
+import java.nio.ByteBuffer;
+import java.util.ArrayList;
+import java.util.Collection;
+import java.util.ConcurrentModificationException;
+import java.util.HashMap;
+import java.util.IdentityHashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.Set;
+import java.util.TreeMap;
+import java.util.TreeSet;
+
+/**
+ * Converts some of a session's values to the form that klatch stores.
+ *
+ * <p>A string, boolean or number becomes JSON, and anything else is serialized into a ByteBuffer. If one value is or
+ * contains another, both become one {@link Group}. Null and what is not serializable become {@link Attribute#REMOVED}.
+ */
+final class Encoder {
+    private static final int MAX_ATTEMPTS = 10;
+    /** Spring's destruction callbacks all contain the same post-processors, which may well be copied. */
+    private static final String SPRING_CALLBACK = ".DESTRUCTION_CALLBACK.";
+
+    /** The result for each name, except those in {@link #failures}. */
+    final Map<String, Object> encoded = new HashMap<>();
+
+    final Map<String, KlatchException> failures = new HashMap<>();
+
+    private final KlatchManager manager;
+    private final Map<String, Object> values;
+    /** The objects in each serialized value. */
+    private final Map<String, List<Object>> contents = new TreeMap<>();
+    /** For each serialized value, its own name and those that it is linked with. */
+    private final Map<String, Set<String>> groups = new HashMap<>();
+
+    /** Encodes the values, which runs application code. */
+    Encoder(KlatchManager manager, Map<String, Object> values) {
+        this.manager = manager;
+        this.values = values;
+        values.forEach(this::encode);
+        if (contents.size() > 1) {
+            findLinks();
+            groups.values().stream()
+                    .filter(group -> group.size() > 1)
+                    .distinct()
+                    .forEach(this::encodeTogether);
+        }
+    }
+
+    private void encode(String name, Object value) {
+        if (value == null) {
+            encoded.put(name, Attribute.REMOVED);
+        } else if (!Values.isPlain(value)) {
+            encodeAlone(name);
+        } else if (value instanceof Integer) {
+            encoded.put(name, BigDecimal.valueOf((Integer) value));
+        } else if (value instanceof Number) {
+            encoded.put(name, Map.of(value.getClass().getSimpleName(), value.toString()));
+        } else {
+            encoded.put(name, value);
+        }
+    }
+
+    private void encodeAlone(String name) {
+        var objects = new ArrayList<Object>();
+        try {
+            encoded.put(name, serialize(List.of(name), objects));
+            contents.put(name, objects);
+            groups.put(name, new TreeSet<>(Set.of(name)));
+        } catch (NotSerializableException e) {
+            if (manager.getContext().getDistributable() || manager.users.isIdentifiedBy(name)) {
+                fail(name, e);
+            } else {
+                manager.warnings.notSerializable(name, e);
+                encoded.put(name, Attribute.REMOVED);
+            }
+        } catch (IOException | RuntimeException | StackOverflowError e) {
+            fail(name, e);
+        }
+    }
+
+    private void findLinks() {
+        var owners = new IdentityHashMap<Object, String>();
+        for (String name : contents.keySet()) {
+            if (!Names.isInternal(name) && Values.hasIdentity(values.get(name))) {
+                link(name, owners.put(values.get(name), name));
+            }
+        }
+        contents.forEach((name, objects) -> objects.forEach(object -> link(name, owners.get(object))));
+    }
+
+    private void link(String name, String other) {
+        Set<String> group = groups.get(name);
+        if (other != null && !Names.isInternal(name) && !group.contains(other)) {
+            group.addAll(groups.get(other));
+            group.forEach(member -> groups.put(member, group));
+        }
+    }
+
+    private void encodeTogether(Set<String> names) {
+        try {
+            var group = new Group(List.copyOf(names), serialize(names, new ArrayList<>()));
+            names.forEach(name -> encoded.put(name, group));
+        } catch (IOException | RuntimeException | StackOverflowError e) {
+            names.forEach(name -> fail(name, e));
+        }
+    }
+
+    /**
+     * Warns about objects that are inside several values without being an attribute. Most are constants, and storing
+     * those values together would make concurrent changes to them overwrite each other.
+     */
+    void warnAboutSharedObjects() {
+        if (contents.size() < 2) {
+            return;
+        }
+        var owners = new IdentityHashMap<Object, String>();
+        contents.forEach((name, objects) -> {
+            if (Names.isInternal(name) || name.contains(SPRING_CALLBACK)) {
+                return;
+            }
+            for (Object object : objects) {
+                String other = owners.putIfAbsent(object, name);
+                boolean split = other != null && !groups.get(name).contains(other);
+                if (split && Values.hasIdentity(object) && Values.looksMutable(object)) {
+                    manager.warnings.sharedObject(other, name, object.getClass());
+                    return;
+                }
+            }
+        });
+    }
+
+    private ByteBuffer serialize(Collection<String> names, List<Object> objects) throws IOException {
+        for (int attempt = 1; ; attempt++) {
+            var bytes = new ByteArrayOutputStream(1024);
+            try (var out = new RecordingStream(bytes, objects)) {
+                for (String name : names) {
+                    out.writeObject(values.get(name));
+                }
+                out.flush();
+                return ByteBuffer.wrap(bytes.toByteArray());
+            } catch (ConcurrentModificationException e) {
+                if (attempt == MAX_ATTEMPTS) {
+                    throw e;
+                }
+                objects.clear();
+            }
+        }
+    }
+
+    private void fail(String name, Throwable cause) {
+        encoded.remove(name);
+        failures.put(
+                name, new KlatchException(500, "Cannot serialize session attribute \"" + name + "\": " + cause, cause));
+    }
+
+    /** Lists the objects that it writes. */
+    private static final class RecordingStream extends ObjectOutputStream {
+        private final List<Object> objects;
+
+        RecordingStream(OutputStream out, List<Object> objects) throws IOException {
+            super(out);
+            this.objects = objects;
+            enableReplaceObject(true);
+        }
+
+        @Override
+        protected Object replaceObject(Object object) {
+            if (!Values.isPlain(object)) {
+                objects.add(object);
+            }
+            return object;
+        }
+    }
+}

@@ -1,0 +1,150 @@
+package klatch.tomcat;
+
+import java.util.Comparator;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.function.Predicate;
+import java.util.stream.Collectors;
+import org.apache.catalina.Session;
+
+/** The sessions that this server has in memory. It is thread-safe. */
+final class SessionCache {
+    private final KlatchManager manager;
+    /** The manager's map, by cookie. */
+    private final Map<String, Session> sessions;
+
+    SessionCache(KlatchManager manager, Map<String, Session> sessions) {
+        this.manager = manager;
+        this.sessions = sessions;
+    }
+
+    KlatchSession get(Key key) {
+        return (KlatchSession) sessions.get(key.cookie());
+    }
+
+    List<KlatchSession> select(Predicate<KlatchSession> condition) {
+        return sessions.values().stream()
+                .map(KlatchSession.class::cast)
+                .filter(condition)
+                .collect(Collectors.toList());
+    }
+
+    void add(KlatchSession session) {
+        sessions.putIfAbsent(session.key().cookie(), session);
+    }
+
+    void remove(KlatchSession session) {
+        sessions.remove(session.key().cookie(), session);
+    }
+
+    /** Begins a use of this JVM's one object for a session, which has yet to be loaded. */
+    StoredSession open(Key key, Exchange exchange) {
+        while (true) {
+            var session = (KlatchSession)
+                    sessions.computeIfAbsent(key.cookie(), absent -> new KlatchSession(manager, new State(key, key)));
+            synchronized (session.lock) {
+                if (get(key) == session) { // not evicted or rotated meanwhile
+                    return new StoredSession(session, exchange);
+                }
+            }
+        }
+    }
+
+    /** Returns a session after revalidating it, or null. It does not reset the idle timeout. */
+    KlatchSession load(Key key) {
+        StoredSession stored = open(key, null);
+        try {
+            if (stored.view.state.hasNewKey() || stored.load(0, false)) {
+                return stored.session;
+            }
+        } finally {
+            stored.close(false);
+        }
+        manager.listeners.foundMissing(stored.session, key);
+        return null;
+    }
+
+    /** Tries to bring a session up to date. */
+    void refresh(KlatchSession session) {
+        var stored = new StoredSession(session, null);
+        try {
+            stored.load(0, false);
+        } catch (KlatchException e) {
+            manager.report(e);
+        } finally {
+            stored.close(false);
+        }
+    }
+
+    /** Saves what was set outside requests, or all that has changed. It returns false if klatch is unavailable. */
+    boolean flush(KlatchSession session, boolean allObjects) {
+        if (!session.isValid()
+                || (!allObjects
+                        && session.select(attribute -> attribute.unattended).isEmpty())) {
+            return true;
+        }
+        var stored = new StoredSession(session, null);
+        try {
+            manager.runInApplication(() -> stored.flush(allObjects));
+            return true;
+        } catch (KlatchException e) {
+            manager.report(e);
+            return e.getStatus() != 503;
+        } finally {
+            stored.close(false);
+        }
+    }
+
+    /** Saves what was set outside requests, and evicts the sessions that have been idle longest. */
+    void maintain(int maxSize) {
+        var idleMillis = new HashMap<KlatchSession, Long>(); // they must not change during the sort
+        List<KlatchSession> loaded = select(session -> session.views.state.newest() != 0);
+        loaded.forEach(session -> idleMillis.put(session, session.getIdleTimeInternal()));
+        loaded.sort(Comparator.comparing(idleMillis::get));
+        boolean available = true;
+        for (int i = 0; i < loaded.size(); i++) {
+            KlatchSession session = loaded.get(i);
+            boolean evicts = (i >= maxSize || Listeners.isOverdue(session)) && !isPinned(session);
+            available = available && flush(session, evicts);
+            if (evicts) {
+                evict(session);
+            }
+        }
+        // A session that was created outside a request has no cookie, and nothing else would end it.
+        select(session -> session.views.state.storedKey == null && Listeners.isOverdue(session))
+                .forEach(KlatchSession::evictIfUnused);
+    }
+
+    /** Reports whether a session has something that only this object can clean up, so that it stays until its end. */
+    static boolean isPinned(KlatchSession session) {
+        return !session.socketIds.isEmpty()
+                || !session.select(Attribute::isLocal).isEmpty();
+    }
+
+    private void evict(KlatchSession session) {
+        synchronized (session.lock) {
+            if (session.isInUse()
+                    || isPinned(session)
+                    || !session.select(attribute -> attribute.unattended).isEmpty()) {
+                return;
+            }
+            if (session.views.state.hasListener) { // the listeners need its ID, of which klatch has only the hash
+                sessions.replace(session.key().cookie(), session, session.withoutAttributes());
+            } else {
+                remove(session);
+            }
+        }
+        session.passivate();
+    }
+
+    /** Saves and lets go of all sessions, which live on in klatch. */
+    void close() {
+        boolean available = true;
+        for (KlatchSession session : select(KlatchSession::isValid)) {
+            session.passivate();
+            available = available && flush(session, true);
+        }
+        sessions.clear();
+    }
+}

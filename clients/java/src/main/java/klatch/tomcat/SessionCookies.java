@@ -1,0 +1,102 @@
+package klatch.tomcat;
+
+import jakarta.servlet.SessionTrackingMode;
+import jakarta.servlet.http.Cookie;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.Objects;
+import java.util.regex.Pattern;
+import org.apache.catalina.Context;
+import org.apache.catalina.connector.Request;
+import org.apache.catalina.connector.Response;
+import org.apache.catalina.core.ApplicationSessionCookieConfig;
+import org.apache.catalina.util.SessionConfig;
+import org.apache.tomcat.util.http.MimeHeaders;
+
+/** The session cookie and the version cookie of one request and its response. */
+final class SessionCookies {
+    private static final Pattern VERSION = Pattern.compile("[0-9]{1,18}");
+    /** A browser also sends the cookies of the applications at shorter paths. */
+    private static final int MAX_COOKIES = 3;
+
+    private final Context context;
+    private final Request request;
+    private final Response response;
+    private final String name;
+    private final String versionName;
+
+    SessionCookies(Context context, Request request, Response response) {
+        this.context = context;
+        this.request = request;
+        this.response = response;
+        name = SessionConfig.getSessionCookieName(context);
+        versionName = name + ".v";
+    }
+
+    /** Returns the IDs that may name the request's session. */
+    List<String> requestedIds() {
+        String requested = request.getRequestedSessionId();
+        if (requested == null) {
+            return List.of();
+        }
+        List<String> ids = request.isRequestedSessionIdFromCookie() ? values(name) : new ArrayList<>();
+        if (!ids.contains(requested)) { // it is from the URL or from a valve
+            ids.add(requested);
+        }
+        return ids;
+    }
+
+    /** Returns the version of the browser's last write, or 0. */
+    long version() {
+        return values(versionName).stream()
+                .filter(VERSION.asMatchPredicate())
+                .mapToLong(Long::parseLong)
+                .findFirst()
+                .orElse(0);
+    }
+
+    void setVersion(long version) {
+        addVersion(newCookie(Long.toString(version)));
+    }
+
+    void deleteVersion() {
+        if (!values(versionName).isEmpty()) {
+            Cookie cookie = newCookie("");
+            cookie.setMaxAge(0);
+            addVersion(cookie);
+        }
+    }
+
+    /** Takes the session cookie out of the response. */
+    void withhold() {
+        MimeHeaders headers = response.getCoyoteResponse().getMimeHeaders();
+        for (int i = headers.size() - 1; i >= 0; i--) {
+            if (headers.getName(i).equalsIgnoreCase("Set-Cookie")
+                    && headers.getValue(i).toString().startsWith(name + "=")) {
+                headers.removeHeader(i);
+            }
+        }
+    }
+
+    private Cookie newCookie(String value) {
+        return ApplicationSessionCookieConfig.createSessionCookie(context, value, request.isSecure());
+    }
+
+    private void addVersion(Cookie cookie) {
+        if (context.getServletContext().getEffectiveSessionTrackingModes().contains(SessionTrackingMode.COOKIE)) {
+            // Renaming the header keeps the attributes that a CookieProcessor adds to the session cookie.
+            String rest = response.generateCookieString(cookie).substring(name.length());
+            response.getCoyoteResponse().addHeader("Set-Cookie", versionName + rest);
+        }
+    }
+
+    private List<String> values(String cookieName) {
+        var values = new ArrayList<String>();
+        for (Cookie cookie : Objects.requireNonNullElse(request.getCookies(), new Cookie[0])) {
+            if (cookie.getName().equals(cookieName) && values.size() < MAX_COOKIES) {
+                values.add(cookie.getValue());
+            }
+        }
+        return values;
+    }
+}

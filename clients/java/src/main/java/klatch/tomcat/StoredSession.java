@@ -1,0 +1,327 @@
+package klatch.tomcat;
+
+import java.util.List;
+import java.util.Map;
+import java.util.concurrent.TimeUnit;
+import java.util.stream.Collectors;
+import java.util.stream.Stream;
+
+/** The calls that one request, or one task of the manager, makes for one session. It must be closed. */
+final class StoredSession {
+    /** Bounds the cost of looking for overwritten attributes in a session with many concurrent saves. */
+    private static final long OVERWRITE_PAUSE_NANOS = TimeUnit.SECONDS.toNanos(10);
+
+    final KlatchSession session;
+    final View view;
+    /** Whether another request has changed the ID, so that the browser may have newer cookies. */
+    volatile boolean replaced;
+
+    private final KlatchManager manager;
+    private final Credentials credentials;
+    /** The last state that klatch has confirmed for this request, or null. */
+    private volatile State confirmed;
+
+    private volatile ClusterLock lock;
+    private volatile String seen;
+    private volatile long savedBefore;
+
+    /** Begins a use of the session. The exchange is null for the manager, whose calls keep no session alive. */
+    StoredSession(KlatchSession session, Exchange exchange) {
+        this.session = session;
+        this.manager = session.klatch;
+        this.credentials = exchange == null ? new Credentials() : exchange.credentials;
+        synchronized (session.lock) {
+            view = new View(session, session.views.state, exchange);
+            session.views.add(view);
+        }
+    }
+
+    /** Reads or revalidates the session, and reports whether it exists. */
+    boolean load(long after, boolean exclusive) {
+        State state = view.state;
+        long newest = state.newest();
+        long cached = state.version;
+        Call call = exclusive
+                ? ClusterLock.acquisition(state.key)
+                : new Call(view.exchange == null ? "GET /v1/session?passive" : "GET /v1/session", state.key.secret())
+                        .header("If-None-Match", cached == 0 ? null : "\"" + cached + "\"");
+        Reply reply = send(call.after(Math.max(after, newest)));
+        if (exclusive && reply.isError("session-replaced")) {
+            return load(after, false);
+        }
+        replaced = reply.session().isReplaced();
+        if (reply.isGone()) {
+            return false;
+        }
+        credentials.update(reply.orThrow());
+        if (exclusive) {
+            takeLock(reply);
+        }
+        synchronized (session.lock) {
+            if (reply.status() != 304) {
+                session.refresh(state, reply.session(), newest);
+            }
+            if (replaced) {
+                state.version = 0; // only a full response says so
+                view.state = state.fork(state.key); // its changes will be refused
+            }
+            view.exclusive = exclusive;
+            seen = state.seen;
+            savedBefore = view.state.lastSaved;
+        }
+        confirmed = state;
+        return true;
+    }
+
+    /** Hands a session that has been loaded or created to the request. */
+    void join() {
+        synchronized (session.lock) {
+            view.running = true;
+            view.adoptUnattended();
+        }
+    }
+
+    private void takeLock(Reply reply) {
+        State state = view.state;
+        lock = new ClusterLock(
+                manager, credentials, state.storedKey, (String) reply.json().get("token"));
+        List<State> holders;
+        synchronized (session.lock) {
+            holders = otherHolders().map(holder -> holder.state).collect(Collectors.toList());
+        }
+        holders.add(state);
+        for (State holder : holders) { // the response to the save that released the lock may still be on its way
+            holder.saving.lock();
+            holder.saving.unlock();
+        }
+        synchronized (session.lock) {
+            otherHolders().forEach(View::discard); // they have lost the lock
+        }
+    }
+
+    private Stream<View> otherHolders() {
+        return session.views.others(view).filter(other -> other.exclusive);
+    }
+
+    /** Returns the version that has this request's changes, or 0. Another request may have saved them. */
+    long savedVersion() {
+        long version = view.state.lastSaved;
+        return version == savedBefore ? 0 : version;
+    }
+
+    /** Saves the changes, if there are any. The last save also releases the lock. */
+    void save(boolean last) {
+        view.encode(last);
+        if (trySave(last, false)) {
+            return;
+        }
+        // A save that waited in klatch would be out of date by its turn, and would hold up the lock's holder here.
+        Reply reply = send(ClusterLock.acquisition(view.state.storedKey));
+        if (!reply.isGone() && reply.status() != 409) { // a login succeeds even then
+            takeLock(reply.orThrow());
+        }
+        view.encode(last);
+        trySave(true, true);
+        releaseLock();
+    }
+
+    /** Returns false if the save must wait for another request's lock, or if the manager's has lost a race. */
+    private boolean trySave(boolean release, boolean hasWaited) {
+        synchronized (session.lock) {
+            if (!view.hasChanges()) {
+                return true;
+            }
+        }
+        State state = view.state;
+        boolean mayWait = !hasWaited && lock == null && state.storedKey != null;
+        Key oldKey = state.storedKey;
+        List<Attribute> attributes = List.of();
+        Change change;
+        state.saving.lock();
+        try {
+            synchronized (session.lock) {
+                if (!view.hasChanges()) {
+                    return true;
+                }
+                if (mayWait && otherHolders().findAny().isPresent()) {
+                    return false;
+                }
+                attributes = view.beginSave();
+                change = new Change(manager, state, attributes);
+            }
+            Reply reply = write(change, release);
+            if (reply.status() == 412 || (mayWait && reply.isError("session-locked"))) {
+                return false;
+            }
+            saved(reply.orThrow(), attributes, release);
+        } finally {
+            synchronized (session.lock) {
+                attributes.forEach(attribute -> attribute.sending = null);
+            }
+            state.saving.unlock();
+        }
+        if (change.fields.containsKey("keepSecret") && state.key.equals(credentials.requestedKey)) {
+            manager.warnings.sessionFixation();
+        }
+        if (oldKey != null && !oldKey.equals(state.key) && !change.previousUser.isEmpty() && state.hasListener) {
+            // After a change of user or a revocation, klatch has ended a session that goes on for the application.
+            manager.listeners.dismiss(oldKey);
+        }
+        return true;
+    }
+
+    private Reply write(Change change, boolean release) {
+        State state = view.state;
+        if (seen != null) {
+            change.fields.put("seen", seen);
+        }
+        boolean checks = lock == null
+                && seen == null
+                && !state.hasNewKey()
+                && state.newest() != 0
+                && System.nanoTime() - state.nextOverwriteCheck >= 0
+                && change.expected.keySet().stream().anyMatch(manager.warnings::wouldReportOverwritten);
+        boolean yields = view.exchange == null && !state.hasNewKey();
+        if (checks || yields) {
+            Reply reply = send(newWrite(change, release).header("If-Match", "\"" + state.newest() + "\""));
+            if (reply.status() != 412 || yields) {
+                return reply;
+            }
+            state.nextOverwriteCheck = System.nanoTime() + OVERWRITE_PAUSE_NANOS;
+            warnAboutOverwrites(change);
+        }
+        return send(newWrite(change, release));
+    }
+
+    private Call newWrite(Change change, boolean release) {
+        State state = view.state;
+        String query = lock != null && release ? "?release" : "";
+        if (view.exchange == null) {
+            query = "?passive";
+        }
+        Key previous = credentials.previousKey();
+        Call call;
+        if (state.storedKey != null) {
+            String operation = state.hasNewKey() ? "rotate" : "save";
+            call = new Call("POST /v1/session/" + operation + query, state.storedKey.secret()).withoutWaiting();
+        } else if (previous != null && !change.user.isEmpty()) {
+            // Even a dead cookie tells klatch that two logins, or a login and a logout, come from one browser.
+            call = new Call("POST /v1/session/rotate", previous.secret());
+        } else {
+            boolean deadCookie = previous != null && credentials.proof == null;
+            call = new Call("POST /v1/sessions", deadCookie ? previous.secret() : null).affinity(state.key.secret());
+        }
+        if (change.endsLogin()) {
+            call.logout();
+        }
+        return call.header("Klatch-Lock", lock == null ? null : lock.token)
+                .after(state.newest())
+                .change(change.fields, change.values);
+    }
+
+    private void warnAboutOverwrites(Change change) {
+        Reply reply = send(new Call("GET /v1/session?passive", view.state.key.secret()));
+        if (reply.status() != 200) {
+            return; // the save reports it
+        }
+        Map<String, Object> latest = reply.session().attributes();
+        change.expected.forEach((name, expected) -> {
+            Object stored = latest.getOrDefault(name, Attribute.REMOVED);
+            if (!stored.equals(expected) && !stored.equals(change.values.get(name))) {
+                manager.warnings.overwritten(name);
+            }
+        });
+    }
+
+    private void saved(Reply reply, List<Attribute> attributes, boolean released) {
+        credentials.update(reply);
+        replaced = reply.session().isReplaced();
+        seen = reply.session().text("seen");
+        confirmed = view.state;
+        List<Attribute> overwritten;
+        synchronized (session.lock) {
+            view.state.saved(reply.session(), attributes);
+            view.saved();
+            view.exclusive &= !released;
+            overwritten = attributes.stream()
+                    .filter(attribute -> attribute.superseded)
+                    .collect(Collectors.toList());
+        }
+        overwritten.forEach(attribute -> manager.warnings.overwritten(attribute.name));
+        if (lock != null && released) {
+            lock.forget();
+            lock = null;
+        } else if (lock != null) {
+            lock.key = view.state.key;
+        }
+    }
+
+    /** Saves what has changed outside requests, unless another server has changed the same attribute. */
+    void flush(boolean allObjects) {
+        synchronized (session.lock) {
+            if (session.views.others(view).findAny().isPresent()) {
+                return;
+            }
+            view.adoptUnattended();
+            view.state
+                    .select(attribute -> allObjects && !Values.isPlain(attribute.value))
+                    .forEach(view::use);
+        }
+        try {
+            view.encode(true);
+            synchronized (session.lock) {
+                if (!view.hasChanges()) {
+                    return;
+                }
+            }
+            if (view.state.hasNewKey() || (load(0, false) && !replaced)) {
+                synchronized (session.lock) {
+                    view.forgetSuperseded();
+                }
+                boolean saved = trySave(true, false);
+                synchronized (session.lock) {
+                    if (!saved) {
+                        view.postpone();
+                    }
+                }
+            }
+        } catch (KlatchException e) {
+            synchronized (session.lock) {
+                if (e.getStatus() == 503) {
+                    view.postpone();
+                } else {
+                    view.discard();
+                }
+            }
+            throw e;
+        }
+    }
+
+    private Reply send(Call call) {
+        return manager.client.send(call.header("Klatch-Proof", credentials.proof));
+    }
+
+    private void releaseLock() {
+        if (lock != null) {
+            lock.release();
+            lock = null;
+        }
+    }
+
+    /** Ends the use. After a failure, its changes are discarded, and so is a change of ID. */
+    void close(boolean failed) {
+        synchronized (session.lock) {
+            if (failed) {
+                view.discard();
+            }
+            if (failed && confirmed != null && view.state.hasNewKey()) {
+                session.replaceState(view.state, confirmed);
+            }
+            session.views.remove(view);
+            if (session.getCreationTimeInternal() == 0) { // it could not be loaded
+                session.evictIfUnused();
+            }
+        }
+        releaseLock();
+    }
+}

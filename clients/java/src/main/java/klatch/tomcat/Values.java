@@ -1,0 +1,64 @@
+package klatch.tomcat;
+
+import java.lang.reflect.Modifier;
+import java.math.BigDecimal;
+import java.math.BigInteger;
+import java.util.Arrays;
+import java.util.BitSet;
+import java.util.Calendar;
+import java.util.Collection;
+import java.util.Date;
+import java.util.List;
+import java.util.Map;
+import java.util.function.Function;
+
+/** What the class of a value says about it. */
+final class Values {
+    /** The numbers that are stored with the name of their class, as in <code>{"Long":"7"}</code>. */
+    static final Map<Class<?>, Function<String, Object>> NUMBERS = Map.of(
+            Byte.class, Byte::valueOf,
+            Short.class, Short::valueOf,
+            Long.class, Long::valueOf,
+            Float.class, Float::valueOf,
+            Double.class, Double::valueOf,
+            BigInteger.class, BigInteger::new,
+            BigDecimal.class, BigDecimal::new);
+
+    private static final List<Class<?>> MUTABLE_JDK_TYPES =
+            List.of(Collection.class, Map.class, Date.class, Calendar.class, BitSet.class, Appendable.class);
+
+    private Values() {}
+
+    /** Reports whether a value is null, or is stored as JSON. Any other is serialized to find changes made in place. */
+    static boolean isPlain(Object value) {
+        return value == null
+                || value instanceof String
+                || value instanceof Boolean
+                || value instanceof Integer
+                || NUMBERS.containsKey(value.getClass());
+    }
+
+    /** Reports whether sharing a value differs from copying it. That is not so for an enum or a Locale. */
+    static boolean hasIdentity(Object value) {
+        if (isPlain(value) || value instanceof Enum) {
+            return false;
+        }
+        String type = value.getClass().getName();
+        if (!type.startsWith("java.") || type.startsWith("java.util.concurrent.")) {
+            return true;
+        }
+        return !type.startsWith("java.util.Collections$Empty")
+                && MUTABLE_JDK_TYPES.stream().anyMatch(mutable -> mutable.isInstance(value));
+    }
+
+    /** Reports whether a value that has an identity has serialized fields that can be assigned, or is a collection. */
+    static boolean looksMutable(Object value) {
+        int fixed = Modifier.FINAL | Modifier.STATIC | Modifier.TRANSIENT;
+        for (Class<?> type = value.getClass(); type != null; type = type.getSuperclass()) {
+            if (Arrays.stream(type.getDeclaredFields()).anyMatch(field -> (field.getModifiers() & fixed) == 0)) {
+                return true;
+            }
+        }
+        return value instanceof Collection || value instanceof Map;
+    }
+}

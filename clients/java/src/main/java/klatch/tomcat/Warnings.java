@@ -1,0 +1,83 @@
+package klatch.tomcat;
+
+import java.util.Set;
+import java.util.concurrent.ConcurrentHashMap;
+import org.apache.juli.logging.Log;
+
+/** Logs each warning about an application once. It is thread-safe. */
+final class Warnings {
+    /** Applications may generate the names of attributes. */
+    private static final int MAX_WARNINGS = 1000;
+
+    private final Set<String> logged = ConcurrentHashMap.newKeySet();
+    private final Log log;
+
+    Warnings(Log log) {
+        this.log = log;
+    }
+
+    void notSerializable(String name, Exception cause) {
+        once(
+                "serializable " + name,
+                "Session attribute \"%s\" is not serializable (%s). It stays in this JVM, "
+                        + "so other servers do not have it.",
+                name,
+                cause);
+    }
+
+    void unreadable(String name, Throwable cause) {
+        once("unreadable " + name, "Ignoring session attribute \"%s\", which cannot be read: %s", name, cause);
+    }
+
+    void sharedObject(String first, String second, Class<?> type) {
+        once(
+                "shared " + first + " " + second,
+                "Session attributes \"%s\" and \"%s\" share a %s, which becomes two objects on "
+                        + "other servers. If it changes, make it an attribute too.",
+                first,
+                second,
+                type.getName());
+    }
+
+    void overwritten(String name) {
+        once(
+                "overwritten " + name,
+                "Concurrent requests on two servers changed session attribute \"%s\", and one change is "
+                        + "lost. Use sticky routing, or list their paths in lockPaths.",
+                name);
+    }
+
+    boolean wouldReportOverwritten(String name) {
+        return logged.size() < MAX_WARNINGS && !logged.contains("overwritten " + name);
+    }
+
+    void unknownUser(String name, Class<?> type) {
+        once(
+                "user " + name,
+                "Session attribute \"%s\" names its user by a %s, so that user's sessions cannot be "
+                        + "listed or revoked. Use a string, a number, a UUID or a Principal.",
+                name,
+                type.getName());
+    }
+
+    void excludedUser(String name) {
+        once(
+                "user " + name,
+                "Session attribute \"%s\" names the user, but a filter excludes it, so that user's "
+                        + "sessions cannot be listed or revoked.",
+                name);
+    }
+
+    void sessionFixation() {
+        once(
+                "fixation",
+                "A user logged in without a new session ID, which allows session fixation. "
+                        + "Call request.changeSessionId() at each login.");
+    }
+
+    private void once(String topic, String format, Object... arguments) {
+        if (logged.size() < MAX_WARNINGS && logged.add(topic)) {
+            log.warn("klatch: " + String.format(format, arguments));
+        }
+    }
+}

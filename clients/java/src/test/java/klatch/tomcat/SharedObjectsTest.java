@@ -1,0 +1,220 @@
+package klatch.tomcat;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertSame;
+
+import jakarta.servlet.http.HttpServletRequest;
+import jakarta.servlet.http.HttpSession;
+import java.io.IOException;
+import java.io.ObjectOutputStream;
+import java.io.Serializable;
+import java.util.ArrayList;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Locale;
+import java.util.Map;
+import java.util.Random;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.Future;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicInteger;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.ValueSource;
+
+/** Requests that overlap on an object, and attributes that share one. */
+class SharedObjectsTest extends ClusterFixture {
+    /** Two fields that must agree. */
+    static final class Pair implements Serializable {
+        int left;
+        int right;
+        transient volatile Runnable afterWriting;
+
+        private void writeObject(ObjectOutputStream out) throws IOException {
+            out.defaultWriteObject();
+            Runnable once = afterWriting;
+            afterWriting = null;
+            if (once != null) {
+                once.run();
+            }
+        }
+
+        @Override
+        public String toString() {
+            return left + "=" + right;
+        }
+    }
+
+    private static Pair pair(HttpSession session) {
+        return (Pair) session.getAttribute("pair");
+    }
+
+    private String storedPair() throws IOException {
+        return browser.get(b, "pair").toString();
+    }
+
+    @Test
+    void readerDoesNotWaitForTheSessionsMonitor() throws Exception {
+        browser.set(a, "list", new ArrayList<>());
+        synchronized (browser.ask(a, HttpServletRequest::getSession)) {
+            assertEquals(List.of(), browser.get(a, "list"));
+        }
+    }
+
+    @Test
+    void serializingHoldsNoLock() throws Exception {
+        var pair = new Pair();
+        browser.set(a, "pair", pair);
+        var serializing = new CompletableFuture<Void>();
+        var resume = new CompletableFuture<Void>();
+        var writer = browser.hold(a, session -> pair(session).left++, session -> {
+            synchronized (session) {
+                pair(session).right++;
+            }
+        });
+        pair.afterWriting = () -> {
+            serializing.complete(null);
+            resume.join(); // like waiting for the monitor of a synchronized list
+        };
+        Future<Object> reader = Browser.inBackground(() -> browser.get(a, "pair"));
+        serializing.get();
+        assertEquals(200, writer.call().status());
+        resume.complete(null);
+        reader.get();
+        assertEquals("1=1", storedPair(), "the reader's older encoding must not win");
+    }
+
+    @ParameterizedTest
+    @ValueSource(ints = {0, 1})
+    void lastRequestRepairsAHalfMadeChange(int result) throws Exception {
+        browser.set(a, "pair", new Pair());
+        var writer = browser.hold(a, session -> pair(session).left++, session -> {
+            pair(session).left = result;
+            pair(session).right = result;
+        });
+        browser.get(a, "pair");
+        writer.call();
+        assertEquals(result + "=" + result, storedPair());
+    }
+
+    @ParameterizedTest
+    @ValueSource(booleans = {true, false})
+    void unlockedRequestNeverSavesAHoldersChanges(boolean holderFails) throws Exception {
+        var pair = new Pair();
+        browser.set(a, "pair", pair);
+        var earlier = browser.hold(a, SharedObjectsTest::pair, session -> {});
+        var later = browser.hold(a, SharedObjectsTest::pair, session -> {});
+        var holder = browser.hold(a.url + "/locked", session -> pair(session).left++, session -> {
+            pair(session).right++;
+            session.setAttribute("x", holderFails ? new Broken() : 1);
+        });
+        assertEquals("1=0", pair.toString(), "the holder has the live object");
+        assertEquals(200, earlier.call().status());
+        assertSame(pair, browser.get(a, "pair"));
+        assertEquals("0=0", storedPair());
+        assertEquals(holderFails ? 500 : 200, holder.call().status());
+        assertEquals(holderFails ? 409 : 200, later.call().status());
+        assertEquals(holderFails ? "0=0" : "1=1", storedPair());
+        assertEquals(storedPair(), browser.get(a, "pair").toString());
+    }
+
+    /** Without affinity, only locked requests change the pair, and unlocked ones read it and write something else. */
+    @ParameterizedTest
+    @ValueSource(booleans = {true, false})
+    void randomOverlapsLoseNothing(boolean sticky) throws Exception {
+        browser.set(a, "pair", new Pair());
+        var changes = new AtomicInteger();
+        var tabs = new ArrayList<Future<Object>>();
+        for (int tab = 0; tab < 6; tab++) {
+            var random = new Random(tab);
+            String own = "tab" + tab;
+            tabs.add(Browser.inBackground(() -> {
+                for (int i = 0; i < Integer.getInteger("sequences", 15); i++) {
+                    boolean locked = random.nextInt(3) == 0;
+                    String url = (sticky || random.nextBoolean() ? a : b).url + (locked ? "/locked" : "/");
+                    var page = browser.send("GET", url, (request, response) -> {
+                        Pair pair = pair(request.getSession());
+                        if (random.nextInt(4) == 0) {
+                            request.getSession().setAttribute(own, random.nextInt());
+                        }
+                        if (random.nextInt(4) == 0) {
+                            response.flushBuffer();
+                        }
+                        if (locked || (sticky && random.nextBoolean())) {
+                            synchronized (request.getSession()) {
+                                pair.left++;
+                                Thread.sleep(random.nextInt(2));
+                                pair.right++;
+                            }
+                            changes.incrementAndGet();
+                        }
+                    });
+                    assertEquals(200, page.status());
+                }
+                return null;
+            }));
+        }
+        for (var tab : tabs) {
+            tab.get();
+        }
+        assertEquals(changes + "=" + changes, storedPair());
+    }
+
+    @ParameterizedTest
+    @ValueSource(strings = {"/", "/locked"})
+    void linkedAttributesStayOneObject(String path) throws Exception {
+        browser.set(a, "list", new ArrayList<>());
+        browser.change(a, session -> session.setAttribute("order", new HashMap<>(Map.of("cart", list(session)))));
+        for (Server server : List.of(a, b, b, a)) {
+            browser.send("GET", server.url + path, (request, response) -> list(request.getSession())
+                    .add(1));
+        }
+        assertSame(browser.get(b, "list"), ((Map<?, ?>) browser.get(b, "order")).get("cart"));
+        browser.set(a, "list", null);
+        assertEquals(Map.of("cart", List.of(1, 1, 1, 1)), browser.get(b, "order"));
+        assertFalse(api("GET", "/v1/sessions/" + id(a)).contains("tomcat:linked"));
+    }
+
+    @Test
+    void sharedObjectThatIsNoAttributeWarnsByName() throws Exception {
+        browser.change(a, session -> {
+            var shared = new Pair();
+            session.setAttribute("first", new Object[] {shared, Locale.FRANCE, TimeUnit.DAYS});
+            session.setAttribute("second", new Object[] {shared});
+            session.setAttribute("third", new Object[] {Locale.FRANCE, TimeUnit.DAYS});
+        });
+        assertEquals(1, logged("\"first\" and \"second\" share"));
+        assertEquals(0, logged("\"third\""));
+    }
+
+    @Test
+    void overwriteWarnsOnceByName() throws Exception {
+        for (int i = 0; i < 2; i++) {
+            var tab = new Browser();
+            tab.set(a, "views", 0);
+            var slow = tab.hold(
+                    a, session -> session.setAttribute("alone", 1), session -> session.setAttribute("views", 1));
+            tab.set(b, "views", 2);
+            assertEquals(200, slow.call().status());
+            assertEquals(1, tab.get(b, "views"));
+            assertEquals(1, logged("changed session attribute \"views\""));
+        }
+        assertEquals(0, logged("\"alone\""));
+    }
+
+    @Test
+    void loginBesideAnotherRequestKeepsTheObjects() throws Exception {
+        var pair = new Pair();
+        var handle = new Object();
+        browser.set(a, "pair", pair);
+        browser.set(a, "handle", handle);
+        HttpSession before = browser.ask(a, HttpServletRequest::getSession);
+        var other = browser.hold(a, session -> session.getAttribute("handle"), session -> {});
+        browser.visit(a, (request, response) -> request.login("ann", "secret"));
+        assertEquals(200, other.call().status());
+        assertSame(before, browser.ask(a, HttpServletRequest::getSession));
+        assertSame(pair, browser.get(a, "pair"));
+        assertSame(handle, browser.get(a, "handle"));
+    }
+}
