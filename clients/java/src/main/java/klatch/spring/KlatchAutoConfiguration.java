@@ -4,6 +4,7 @@ import klatch.tomcat.KlatchManager;
 import org.apache.catalina.Context;
 import org.apache.catalina.Lifecycle;
 import org.apache.catalina.LifecycleListener;
+import org.apache.catalina.util.StandardSessionIdGenerator;
 import org.springframework.boot.autoconfigure.AutoConfiguration;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnWebApplication;
 import org.springframework.boot.context.properties.bind.Binder;
@@ -42,6 +43,7 @@ public class KlatchAutoConfiguration {
             LifecycleListener installer = event -> {
                 if (event.getType().equals(Lifecycle.BEFORE_START_EVENT)) {
                     ((Context) event.getLifecycle()).setManager(klatch.manager);
+                    klatch.manager.setSessionIdGenerator(new StandardSessionIdGenerator()); // in place of Boot's
                 }
             };
             ReflectionUtils.invokeMethod(add, factory, (Object) new LifecycleListener[] {installer});

@@ -180,6 +180,7 @@ final class Exchange implements AsyncListener {
             manager.runInApplication(() -> {
                 followRequest();
                 if (hasSession() && !ignored) {
+                    checkChangeOfId();
                     stored.save(last);
                 }
                 if (!response.isCommitted()) {
@@ -190,6 +191,16 @@ final class Exchange implements AsyncListener {
             fail(e);
         } finally {
             setCurrent(outer);
+        }
+    }
+
+    /** Refuses a new ID that a thread has made for another asynchronous request, which may have no right to it. */
+    private void checkChangeOfId() {
+        State state = stored.view.state;
+        boolean changed =
+                state.hasNewKey() && state.storedKey != null && state.storedKey.equals(credentials.requestedKey);
+        if (changed && !state.key.cookie().equals(request.getRequestedSessionId())) {
+            throw new KlatchException(409, "Another request has changed the session's ID", null);
         }
     }
 

@@ -302,14 +302,20 @@ final class KlatchSession extends StandardSession {
             return;
         }
         State state = visibleState();
-        if (state.storedKey == null) {
-            end(notify);
-            return;
-        }
         if (state.hasListener && !isInUse()) {
             klatch.cache.refresh(this); // no request has loaded it, and the listeners need the last state
         }
-        Reply reply = delete(state);
+        Reply reply;
+        state.saving.lock(); // a save in flight may create the session, or change its key
+        try {
+            reply = state.storedKey == null ? null : delete(state);
+        } finally {
+            state.saving.unlock();
+        }
+        if (reply == null) {
+            end(notify);
+            return;
+        }
         // If it was gone, it is queued for the listeners, even if an attempt of this call has ended it.
         boolean queued = reply.isGone() && state.hasListener;
         try {

@@ -274,7 +274,7 @@ final class StoredSession {
                     return;
                 }
             }
-            if (view.state.hasNewKey() || (load(0, false) && !replaced)) {
+            if (view.state.storedKey == null || (load(0, false) && !replaced)) {
                 synchronized (session.lock) {
                     view.forgetSuperseded();
                 }

@@ -53,7 +53,7 @@ final class Warnings {
 
     void unknownUser(String name, Class<?> type) {
         once(
-                "user " + name,
+                "user " + name + " " + type.getName(),
                 "Session attribute \"%s\" names its user by a %s, so that user's sessions cannot be "
                         + "listed or revoked. Use a string, a number, a UUID or a Principal.",
                 name,

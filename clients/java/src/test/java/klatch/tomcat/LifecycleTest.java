@@ -246,7 +246,7 @@ class LifecycleTest extends ClusterFixture {
         assertFalse(api("GET", "/v1/sessions/" + id).contains("listener"));
         browser.send("GET", url, (request, response) -> request.getSession().setAttribute("bound", new Bound()));
         api("DELETE", "/v1/sessions/" + id);
-        b.other.listeners.headStart = "0s";
+        b.other.listeners.headStart = "1ms";
         assertEquals(List.of("unbound"), awaitEvents(id, b.other, a.other, a.manager));
     }
 }

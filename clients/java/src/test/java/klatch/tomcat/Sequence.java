@@ -100,7 +100,8 @@ final class Sequence {
     }
 
     private void request() throws IOException {
-        String path = pick("/", "/", "/", "/locked", "/locked", "/rewritten", "/draining");
+        // After a rewrite, the crawler valve loses its session, and several would end in a random order.
+        String path = pick("/", "/", "/", "/locked", "/locked", crawler ? "/" : "/rewritten", "/draining");
         // Tomcat's crawler valve would race with the request's other thread.
         boolean async = random.nextInt(6) == 0 && !crawler;
         send(path, (request, response) -> {
@@ -236,7 +237,6 @@ final class Sequence {
         send("/", (request, response) -> request.getSession().setMaxInactiveInterval(1));
         Thread.sleep(1300);
         readAll();
-        manage("expire?path=/app&idle=0"); // a crawler may have left other sessions
     }
 
     /** Ends the session behind the application's back. */

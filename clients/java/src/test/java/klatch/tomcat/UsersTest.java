@@ -85,7 +85,7 @@ public class UsersTest extends ClusterFixture {
         assertEquals(1, browser.get(b, "x"));
         assertNull(thief.ask(a, request -> request.getSession(false)));
         assertTrue(api("GET", "/v1/users/ida/sessions").contains(id(a)));
-        b.manager.listeners.headStart = "0s";
+        b.manager.listeners.headStart = "1ms";
         b.manager.processExpires();
         String old = Key.hash(thief.cookies.get("JSESSIONID").replace(".a", ""));
         assertFalse(Server.EVENTS.contains(old + " destroyed with 1"), "its values are still bound");
