@@ -131,7 +131,8 @@ final class Sequence {
         session = request.getSession(random.nextInt(5) > 0);
         for (int left = random.nextInt(10); left > 0; left--) {
             Operation operation = pick(Operation.values());
-            String name = pick("a", "a", "b", "b", "c", "tomcat:principal", "", null);
+            // Tomcat unbinds in the order of a hash table, so these names must not collide in one.
+            String name = pick("a", "a", "b", "b", "c", "tomcat:authType", "", null);
             Object result;
             try {
                 result = apply(operation, name, request, response);
