@@ -96,7 +96,11 @@ final class Listeners {
     }
 
     void checkWebSockets() {
-        check(manager.cache.select(session -> !session.socketIds.isEmpty()));
+        try {
+            check(manager.cache.select(session -> !session.socketIds.isEmpty()));
+        } catch (RuntimeException | Error e) { // which would silently cancel the timer
+            manager.getContext().getLogger().error("Cannot check the sessions of WebSockets", e);
+        }
     }
 
     /** Handles a session that a request has found missing, so that its listeners run before those of a new one. */

@@ -60,6 +60,15 @@ final class Warnings {
                 type.getName());
     }
 
+    void invalidUser(String name) {
+        once(
+                "invalid user " + name,
+                "Session attribute \"%s\" names a user by \".\", \"..\" or more than %d bytes, so that "
+                        + "user's sessions cannot be listed or revoked.",
+                name,
+                UserAttributes.MAX_BYTES);
+    }
+
     void excludedUser(String name) {
         once(
                 "user " + name,
