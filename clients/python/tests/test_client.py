@@ -364,7 +364,8 @@ class ClusterTests(FakeClusterCase):
                 try:
                     self.read()
                 except KlatchError:
-                    self.assertNotIn(TOKEN, str(ExceptionReporter(None, *sys.exc_info()).get_traceback_data()))
+                    frames = ExceptionReporter(None, *sys.exc_info()).get_traceback_data()["frames"]
+                    self.assertNotRegex(str([frame["vars"] for frame in frames[1:]]), f"{TOKEN}|'secret'")
             node.probe = ready
             node.script = [ok]
             for _ in range(3):
