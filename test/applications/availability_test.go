@@ -164,14 +164,6 @@ func testAllNodesHang(t *testing.T, f *fleet) {
 		u.site.waitForRecovery(t)
 		u.verify(t)
 	}
-	for _, d := range f.clients {
-		testkit.WaitFor(t, time.Minute, d.name+" to log the end of the outage", func() bool {
-			time.Sleep(100 * time.Millisecond)
-			d.visit(t)
-			log := d.servers[0].Log()
-			return strings.LastIndex(log, "calls succeed again") > strings.LastIndex(log, "calls are failing")
-		})
-	}
 }
 
 func testElection(t *testing.T, f *fleet) {

@@ -219,6 +219,10 @@ func (f *fleet) run(name string, scenario func(*testing.T, *fleet)) {
 				if p := d.browser(t).try("POST /app"); p.status != http.StatusCreated {
 					return errors.New(d.name + ": " + p.summary)
 				}
+				log := d.servers[0].Log()
+				if strings.LastIndex(log, "calls are failing") > strings.LastIndex(log, "calls succeed again") {
+					return errors.New(d.name + " has not logged the end of the outage")
+				}
 				return nil
 			})
 		}
