@@ -16,6 +16,7 @@
 //	PUT    /locked/…                      does the same as without the prefix, and is configured to lock the session
 //	POST   /login                         takes a form with a username from 1 to 999, and the password "secret"
 //	POST   /logout                        logs out
+//	POST   /renew[?flush=1]               logs in again as the user that it has read, with flush in a new session
 //
 // Reading or changing a session that lacks a0 gives 404. Otherwise, the response is JSON:
 //

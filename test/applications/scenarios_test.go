@@ -35,6 +35,7 @@ var scenarios = []struct {
 	{name: "SlowReader", run: testSlowReader},
 	{name: "Login", run: testLogin},
 	{name: "SlowRequestAfterLogout", run: testSlowRequestAfterLogout},
+	{name: "RenewalAfterLogout", run: testRenewalAfterLogout},
 	{name: "LogoutEverywhere", run: testLogoutEverywhere},
 	{name: "LogoutAll", run: testLogoutAll},
 	{name: "PerUserLimit", run: testPerUserLimit},
@@ -249,6 +250,36 @@ func testSlowRequestAfterLogout(t *testing.T, s *site) {
 			b.wantLoggedOut()
 			thief.wantLoggedOut()
 			s.waitForSessions(t, b.user, 0)
+		}
+	}
+}
+
+// A request that has read the user can log in again without a password, but not after another request's logout.
+func testRenewalAfterLogout(t *testing.T, s *site) {
+	logouts := map[string]func(browser){
+		"same server":  func(b browser) { b.at(0).want(http.StatusOK, "POST /logout") },
+		"other server": func(b browser) { b.at(1).want(http.StatusOK, "POST /logout") },
+		"everywhere":   func(b browser) { s.klatch(b.t, "user", "logout", b.user) },
+	}
+	for _, query := range []string{"flush=", "flush=1"} {
+		for name, logout := range logouts {
+			t.Run(name+","+query, func(t *testing.T) {
+				b := s.login(t)
+				b.want(http.StatusOK, "POST /renew?"+query)
+				if p := b.want(http.StatusCreated, "POST /app"); p.User != b.user {
+					t.Fatalf("after a renewal: %s, want the user %q", p.summary, b.user)
+				}
+
+				thief := b.clone()
+				slow := thief.at(0).begin("POST /renew?" + query)
+				logout(b)
+				renewal := slow.finish()
+				if p := thief.try("POST /app"); p.User != "" {
+					t.Fatalf("after %s: %s, want no user", renewal.summary, p.summary)
+				}
+				renewal.want(t, http.StatusConflict, http.StatusBadRequest)
+				s.waitForSessions(t, b.user, 0)
+			})
 		}
 	}
 }

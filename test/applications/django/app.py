@@ -91,6 +91,16 @@ def logout(request):
     return HttpResponse()
 
 
+def renew(request):
+    user = auth.get_user(request)
+    if "gate" in request.GET:
+        wait_at_gate(request.GET["gate"])
+    if request.GET.get("flush"):
+        request.session.flush()
+    auth.login(request, user)
+    return HttpResponse()
+
+
 def serve(request, resource):
     session, query = request.session, request.GET
     came = now()
@@ -170,6 +180,7 @@ urlpatterns = [
     path("login", login),
     path("logout", logout),
     path("style.css", lambda request: HttpResponse()),
+    path("renew", renew),
     path("readyz", lambda request: HttpResponse()),
 ]
 

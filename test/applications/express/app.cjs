@@ -3,6 +3,7 @@
 
 const { randomBytes, randomInt } = require("node:crypto");
 const { setTimeout: sleep } = require("node:timers/promises");
+const { promisify } = require("node:util");
 const express = require("express");
 const passport = require("passport");
 const { Strategy } = require("passport-local");
@@ -103,6 +104,13 @@ app.put("{/locked}/app", route(set));
 app.put("{/locked}/list", route(append));
 app.put("{/locked}/object", route(setMember));
 app.post("/login", express.urlencoded(), passport.authenticate("local", { keepSessionInfo: true }), (req, res) => {
+  res.end();
+});
+app.post("/renew", async (req, res) => {
+  const { query, user } = req;
+  if (query.gate) await passGate(query.gate);
+  if (query.flush) await promisify(req.logout).call(req);
+  await promisify(req.login).call(req, user);
   res.end();
 });
 app.post("/logout", (req, res, next) => req.logout((error) => (error ? next(error) : res.end())));

@@ -40,6 +40,7 @@ func main() {
 	pages.HandleFunc("GET /style.css", func(http.ResponseWriter, *http.Request) {})
 	pages.HandleFunc("POST /login", login)
 	pages.HandleFunc("POST /logout", logout)
+	pages.HandleFunc("POST /renew", renew)
 	pages.Handle("POST /app", change(create))
 	pages.Handle("GET /app", change(func(*http.Request, *session.Current) error { return nil }))
 	pages.Handle("DELETE /app", change(func(r *http.Request, s *session.Current) error {
@@ -68,6 +69,18 @@ func login(w http.ResponseWriter, r *http.Request) {
 
 func logout(w http.ResponseWriter, r *http.Request) {
 	if err := session.From(r).Logout(r.Context()); err != nil {
+		http.Error(w, err.Error(), session.Status(err))
+	}
+}
+
+func renew(w http.ResponseWriter, r *http.Request) {
+	s := session.From(r)
+	user := s.User()
+	pass(r.FormValue("gate"))
+	if r.FormValue("flush") != "" {
+		logout(w, r)
+	}
+	if err := s.Login(r.Context(), user); err != nil {
 		http.Error(w, err.Error(), session.Status(err))
 	}
 }

@@ -6,6 +6,8 @@ import org.springframework.boot.SpringApplication;
 import org.springframework.boot.autoconfigure.SpringBootApplication;
 import org.springframework.context.annotation.Bean;
 import org.springframework.security.config.annotation.web.builders.HttpSecurity;
+import org.springframework.security.core.context.SecurityContextHolder;
+import org.springframework.security.core.context.SecurityContextImpl;
 import org.springframework.security.core.userdetails.User;
 import org.springframework.security.core.userdetails.UserDetailsService;
 import org.springframework.security.web.SecurityFilterChain;
@@ -36,6 +38,14 @@ public class BootApplication {
 
   @GetMapping({"/readyz", "/style.css"})
   void ready() {}
+
+  @RequestMapping("/renew")
+  void renew(HttpServletRequest request, HttpServletResponse response) throws Exception {
+    String name = "SPRING_SECURITY_CONTEXT";
+    // A copy, because a logout on this server empties the session's own context.
+    var context = new SecurityContextImpl(SecurityContextHolder.getContext().getAuthentication());
+    new Exchange(request, response).renewSession().setAttribute(name, context);
+  }
 
   @RequestMapping({"/app", "/list", "/object", "/locked/*"})
   void serve(HttpServletRequest request, HttpServletResponse response) throws Exception {

@@ -25,6 +25,12 @@ public class ApplicationServlet extends HttpServlet {
           session.invalidate();
         }
       }
+      case "/renew" -> {
+        String user = request.getRemoteUser();
+        new Exchange(request, response).renewSession();
+        request.logout();
+        request.login(user, "secret");
+      }
       default -> new Exchange(request, response).serve();
     }
   }

@@ -50,6 +50,18 @@ record Exchange(HttpServletRequest request, HttpServletResponse response) {
     respond(create ? HttpServletResponse.SC_CREATED : HttpServletResponse.SC_OK, body);
   }
 
+  /** Waits at the gate, and then gives the request a new session ID for a login. */
+  HttpSession renewSession() throws IOException {
+    pass(request.getParameter("gate"));
+    HttpSession old = request.getSession(false);
+    if (old != null && "1".equals(request.getParameter("flush"))) {
+      old.invalidate();
+    } else if (old != null) {
+      request.changeSessionId();
+    }
+    return request.getSession();
+  }
+
   private void change(HttpSession session) {
     String name = request.getParameter("name");
     String value = request.getParameter("value");
