@@ -18,7 +18,7 @@ info:
 
     **Tenants.** The public listener selects the tenant by host. The admin listener uses the `Klatch-Tenant` header and
     falls back to the default tenant. Requests over a tenant's limits receive 429 with `Retry-After`. If the nodes
-    reject unknown hosts, those receive 421.
+    reject unknown hosts, those receive 421. So does a request whose `Klatch-Member` header is not the node's `id`.
 
     **Formats.** Versions are decimal strings, because JavaScript numbers cannot represent 64-bit integers. Durations
     are strings such as `"30m"`, a number of seconds, or `"never"`. Timestamps use RFC 3339. Unknown query parameters
@@ -258,11 +258,12 @@ paths:
                     type: array
                     items:
                       type: object
-                      required: [name, id, address]
+                      required: [name, id, address, host]
                       properties:
                         name: { type: string }
                         id: { type: string, description: What the node's `/readyz` must return. }
                         address: { type: string, description: "`HOST:PORT`" }
+                        host: { type: string, description: The `Host` header with which this request arrived. }
                         serverName: { type: string, description: The name to verify its TLS certificate for. }
         "400": { $ref: "#/components/responses/Problem" }
         "503": { $ref: "#/components/responses/Problem" }

@@ -8,11 +8,19 @@ import (
 	"klatch/store"
 )
 
+const memberHeader = "Klatch-Member"
+
 // Topology is what clients need in order to choose a node. No method may block. *node.Node implements it.
 type Topology interface {
 	ID() string
 	APIMembers(client string) (members []node.APIMember, known bool)
 	InSharedOutage() bool
+}
+
+type listedMember struct {
+	node.APIMember
+	// Host selects the caller's tenant. The caller may not know it, because a proxy can rewrite the header.
+	Host string `json:"host"`
 }
 
 // getMembers lists the nodes that serve the API.
@@ -21,7 +29,21 @@ func (c Call) getMembers() error {
 	if !known {
 		return store.ErrUnavailable
 	}
-	return c.writeJSON(http.StatusOK, map[string]any{"members": members})
+	listed := make([]listedMember, len(members))
+	for i, m := range members {
+		listed[i] = listedMember{m, c.Request.Host}
+	}
+	return c.writeJSON(http.StatusOK, map[string]any{"members": listed})
+}
+
+// checkAddressee rejects a request that is meant for another node. A node of another cluster that has taken over the
+// address would otherwise report the client's sessions as gone.
+func (c Call) checkAddressee() error {
+	if id := c.Request.Header.Get(memberHeader); id != "" && id != c.api.Topology.ID() {
+		return problem.New(http.StatusMisdirectedRequest, "wrong-member", "This is another node",
+			"This node does not have the ID in Klatch-Member. No changes were made. Try another node.")
+	}
+	return nil
 }
 
 // isClusterWide reports whether a prompt retry would get the same temporary error from every node.

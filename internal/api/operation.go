@@ -135,6 +135,9 @@ func (c Call) dispatch(m methods, find finder) error {
 	if op.scope == access.Anyone {
 		return op.run(c)
 	}
+	if err := c.checkAddressee(); err != nil {
+		return err
+	}
 	var reason access.Reason
 	c.Caller, reason = c.api.Service.Guard.Identify(c.Request)
 	if reason != "" {

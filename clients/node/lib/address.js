@@ -83,7 +83,7 @@ class Address {
   /** Makes one attempt. It throws if the address has failed, so that another address might succeed. */
   async send({ method, path, headers, body }, { timeout, deadline, waiting }) {
     const pool = waiting ? this.#waiters : this.#ordinary;
-    headers = { ...headers, Authorization: this.#authorization };
+    headers = { ...headers, Authorization: this.#authorization, "Klatch-Member": this.target.id };
     const request = { method, path: this.target.path + path, headers, body };
     let response;
     try {
@@ -158,7 +158,7 @@ function connector({ protocol, port, serverName }, ip, secureContext) {
   const checkServerIdentity = (_, certificate) => tls.checkServerIdentity(serverName, certificate);
   // Node.js does not check the name when it resumes a TLS session.
   const connect = buildConnector({ secureContext, checkServerIdentity, maxCachedSessions: 0, timeout: 0 });
-  const servername = isIP(serverName) ? undefined : serverName;
+  const servername = isIP(serverName) ? undefined : serverName.replace(/\.$/, ""); // SNI forbids a final dot
   return (_, callback) => connect({ protocol, hostname: ip, port, servername }, callback);
 }
 

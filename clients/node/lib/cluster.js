@@ -132,7 +132,7 @@ class Cluster {
   async #discover(source) {
     this.#discoveryDue = false;
     try {
-      const listed = (await source.members()).map((member) => targetOfMember(member, source.target));
+      const listed = (await source.members()).flatMap((member) => targetOfMember(member, source.target) ?? []);
       this.#learned = listed.map((target) => this.#learned.find(({ key }) => key === target.key) ?? target);
     } catch {
       this.#discoveryDue = true; // the last list stays, and calls report a rejected token
@@ -204,9 +204,12 @@ function targetOfUrl(url) {
   };
 }
 
-function targetOfMember({ name, id, address, serverName }, { protocol, host }) {
-  if (!textOf(id) || !textOf(address)) throw new TypeError("a member needs an id and an address");
-  const target = targetOfUrl(new URL(`${protocol}//${address}`));
+/** Returns nothing for a malformed member, so that one node's wrong setting does not hide the others. */
+function targetOfMember({ name, id, address, serverName, host }, source) {
+  const url = `${source.protocol}//${address}`;
+  if (!textOf(id) || !textOf(address) || !URL.canParse(url)) return;
+  const target = targetOfUrl(new URL(url));
+  host = textOf(host) ?? source.host;
   serverName = textOf(serverName) ?? target.hostname;
   const key = `${id} ${address} ${serverName}`;
   return { ...target, key, learned: true, name: textOf(name), id, host, path: "", serverName };

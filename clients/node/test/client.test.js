@@ -206,6 +206,20 @@ test("store-partial is not retried on another address of the same node", async (
   await save();
 });
 
+test("a call names the member and its listed host, also beside a malformed member", async (t) => {
+  const [a, b] = [await fakeNode(t, "a"), await fakeNode(t, "b")];
+  a.members = [
+    { id: "c", address: "[ip:]:7070" },
+    { ...b.member, host: "shop.test" },
+  ];
+  b.script = [problem(421, "wrong-member")];
+  const { read } = await connect(t, [a]);
+  await read();
+  assert.equal(b.calls[0].headers.host, "shop.test");
+  assert.equal(b.calls[0].headers["klatch-member"], "b");
+  assert.equal(a.calls[0].headers["klatch-member"], undefined); // it may be a load balancer
+});
+
 test("the return of a member is logged although it has left the list", async (t) => {
   const [a, b] = [await fakeNode(t, "a"), await fakeNode(t, "b")];
   a.members = [b.member];
@@ -340,7 +354,7 @@ test("a member's certificate is verified for its own name, not for the Host", as
   });
   const tls = { key: readFileSync(`${directory}/key`), cert: readFileSync(`${directory}/cert`) };
   const [a, b, c, d] = await Promise.all([..."abcd"].map((id) => fakeNode(t, id, { tls })));
-  a.members = [{ ...b.member, serverName: "b.test" }, { ...c.member, serverName: "c.test" }, d.member];
+  a.members = [{ ...b.member, serverName: "b.test." }, { ...c.member, serverName: "c.test" }, d.member];
   t.mock.method(dns, "lookup", async () => [{ address: "127.0.0.1" }]);
   const { client, read, states } = await connect(t, [`https://seed.test:${a.port}`], { ca: `${directory}/cert` });
   await read();

@@ -58,7 +58,7 @@ class Target:
         return dataclasses.replace(
             target,
             key=f"{fields['id']} {fields['address']} {server_name}",
-            host=self.host,
+            host=_text(fields, "host") or self.host,
             path="",
             server_name=server_name,
             learned=True,
@@ -84,6 +84,8 @@ class Address:
         self._verified = False
         self._tls = tls
         self._headers = {"Host": target.host} | ({"Authorization": f"Bearer {token}"} if token else {})
+        if target.learned:
+            self._headers["Klatch-Member"] = target.id
         self._ordinary = Pool(self._connection, MAX_CONNECTIONS)
         self._waiters = Pool(self._connection, MAX_CONNECTIONS)
         self._probes = Pool(self._connection, 1, MAX_PROBE_BYTES)

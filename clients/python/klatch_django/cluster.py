@@ -1,5 +1,6 @@
 """The addresses of a cluster, which background threads resolve, probe and discover."""
 
+import contextlib
 import dataclasses
 import hashlib
 import logging
@@ -168,10 +169,14 @@ class Cluster:
 
     def _discover(self, source: Address) -> None:
         try:
-            listed = [source.target.member(fields) for fields in source.members()]
-        except (OSError, ValueError):
+            members = source.members()
+        except OSError:
             self._discovery_due = True  # the last list stays, and calls report a rejected token
             return
+        listed = []
+        for fields in members:
+            with contextlib.suppress(ValueError):  # one node's wrong setting must not hide the others
+                listed.append(source.target.member(fields))
         with self._lock:
             known = {target.key: target for target in self._learned}
             self._learned = [known.get(target.key, target) for target in listed]

@@ -6,6 +6,7 @@ import http.client
 import io
 import json
 import socket
+import ssl
 import threading
 import time
 from collections.abc import Callable, Mapping
@@ -125,7 +126,8 @@ class Pool:
         connection.timeout = _time_until(deadline)
         connection.response_class = functools.partial(_TimedResponse, deadline)
         method, path, headers, body = request
-        connection.request(method, path, body, headers, preload_content=False, decode_content=False)
+        with contextlib.suppress(ConnectionError, ssl.SSLEOFError):  # there may still be a response, such as 413
+            connection.request(method, path, body, headers, preload_content=False, decode_content=False)
         with connection.getresponse() as response:
             content = response.read(self._max_bytes)
             if self._max_bytes and response.read(1):

@@ -91,6 +91,11 @@ class FakeClusterCase(SimpleTestCase):
 
 
 class CallTests(FakeClusterCase):
+    def test_refusal_before_the_end_of_the_request_is_final(self):
+        self.connect(NODE)
+        with self.assertRaisesMessage(KlatchError, "too-large"):
+            self.klatch.call("POST /v1/sessions", "secret", {}, {"attributes": {"a": "x" * (16 << 20)}})
+
     def test_failed_node_is_skipped_until_its_next_probe(self):
         whole = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{}"
         cut = [close_after(whole[:i]) for i in range(len(whole))]
@@ -295,6 +300,15 @@ class ClusterTests(FakeClusterCase):
         node = self.node("a")
         self.connect(node, discovery=False)
         self.assertEqual([request.path for request in node.requests], ["/readyz"])
+
+    def test_call_names_the_member_and_its_listed_host_beside_a_malformed_member(self):
+        a, b = self.node("a"), self.node("b", problem(421, "wrong-member"))
+        a.members = [{"id": "c", "address": "${POD_IP}:7070"}, b.member | {"host": "shop.test"}]
+        self.connect(a)
+        self.read()
+        self.assertEqual(b.calls[0].headers["Host"], "shop.test")
+        self.assertEqual(b.calls[0].headers["Klatch-Member"], "b")
+        self.assertIsNone(a.calls[0].headers["Klatch-Member"])  # it may be a load balancer
 
     def test_learned_address_gets_calls_only_while_it_is_verified(self):
         a, b, stranger = map(self.node, "abx")

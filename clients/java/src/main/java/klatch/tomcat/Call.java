@@ -154,6 +154,9 @@ final class Call {
         }
         var request = new BasicClassicHttpRequest(method, null, null, target);
         request.addHeader("Host", endpoint.authority);
+        if (endpoint.isLearned()) {
+            request.addHeader("Klatch-Member", endpoint.memberId);
+        }
         headers.forEach(request::addHeader);
         if (authorization != null) {
             request.addHeader("Authorization", authorization);

@@ -52,7 +52,7 @@ final class Endpoint {
     Endpoint(Map<String, Object> member, Endpoint source) {
         text = (String) member.get("address");
         tls = source.tls;
-        authority = source.authority;
+        authority = (String) member.getOrDefault("host", source.authority);
         pathPrefix = "";
         URIAuthority address = parse(text);
         host = address.getHostName();

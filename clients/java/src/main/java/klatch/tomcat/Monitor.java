@@ -136,7 +136,11 @@ final class Monitor {
             Reply reply = get("/v1/members", source, source.ordinary, client.authorization);
             var members = new ArrayList<Endpoint>();
             for (Object member : (List<?>) reply.orThrow().json().get("members")) {
-                members.add(new Endpoint(Reply.object(member), source.endpoint));
+                try {
+                    members.add(new Endpoint(Reply.object(member), source.endpoint));
+                } catch (RuntimeException e) { // one node's wrong setting must not hide the others
+                    client.log.discoveryFailed(source, e);
+                }
             }
             client.addresses.learn(members).forEach(this::startLookup);
         } catch (IOException | RuntimeException e) {

@@ -48,6 +48,22 @@ class DiscoveryTest extends FakeCluster {
     }
 
     @Test
+    void callNamesTheMemberAndItsListedHostBesideAMalformedMember() throws Exception {
+        FakeNode seed = node("a");
+        FakeNode member = node("b");
+        seed.members = List.of(
+                Map.of("id", "c", "address", "[ip:]:7070"),
+                Map.of("id", "b", "address", member.address(), "host", "shop.test"));
+        member.handler = request -> FakeNode.error(421, "wrong-member", false);
+        connect(seed);
+        awaitState(member, "ready");
+        client.send(read()).orThrow();
+        assertEquals("shop.test", member.calls.get(0).headers().getFirst("Host"));
+        assertEquals("b", member.calls.get(0).headers().getFirst("Klatch-Member"));
+        assertNull(seed.calls.get(0).headers().get("Klatch-Member")); // it may be a load balancer
+    }
+
+    @Test
     void strangerGetsNoTokenAndCausesNoNoise() throws Exception {
         FakeNode seed = node("a");
         FakeNode stranger = node("d");
