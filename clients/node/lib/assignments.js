@@ -8,6 +8,7 @@ const { inspect } = require("node:util");
 
 const STATE = Symbol("state"); // of a property, kept on its getter
 const prototypes = new WeakMap(); // for each framework's class of sessions, a prototype that sees new properties
+const savedNames = new WeakMap(); // for each session, its properties when it was last read or saved
 
 /**
  * Returns a watched copy of a JSON object or array. Its members are copied when they are first read, because accessors
@@ -40,6 +41,7 @@ function watch(session) {
 
 /** Returns the paths that were assigned since the last call. Assigning the object that is there does not count. */
 function takeAssignments(object, parent = [], paths = []) {
+  if (parent.length === 0) savedNames.set(object, Object.keys(object));
   for (const name of Object.keys(object)) {
     if (name === "cookie" && parent.length === 0) continue;
     let state = stateOf(object, name);
@@ -90,7 +92,8 @@ function withToJSON(object) {
 /** `cart ??= {}` only makes room for members, so it is not recorded, and concurrent requests can each add their own. */
 function addProperty(target, name, value, session) {
   const added = Reflect.set(target, name, value, session);
-  if (added && isEmptyObject(value)) watchProperty(session, name, makeWatchable(value));
+  const wasDeleted = savedNames.get(session)?.includes(name);
+  if (added && !wasDeleted && isEmptyObject(value)) watchProperty(session, name, makeWatchable(value));
   return added;
 }
 

@@ -52,8 +52,9 @@ function isModified(before, after) {
  * even if they are equal, and merges other objects member by member.
  */
 function diff(before, after, assigned) {
-  const change = { delete: deletedNames(before, after).map((name) => [name]), attributes: {}, merge: {}, require: {} };
   const tree = toTree(assigned);
+  const deleted = deletedNames(before, after, tree).map((name) => [name]);
+  const change = { delete: deleted, attributes: {}, merge: {}, require: {} };
   for (const [name, value] of Object.entries(after)) {
     const old = member(before, name);
     const paths = tree.get(name);
@@ -74,7 +75,7 @@ function diff(before, after, assigned) {
 /** Returns the members to merge and the objects that they require, and adds the paths to delete first to `deleted`. */
 function diffMembers(before, after, tree = NO_PATHS, parent, deleted) {
   const change = { merge: Object.create(null), require: Object.create(null) };
-  for (const name of deletedNames(before, after)) deleted.push([...parent, name]);
+  for (const name of deletedNames(before, after, tree)) deleted.push([...parent, name]);
   for (const [name, value] of Object.entries(after)) {
     const old = member(before, name);
     const paths = tree.get(name);
@@ -113,8 +114,9 @@ function toTree(paths) {
   return root;
 }
 
-function deletedNames(before, after) {
-  return Object.keys(before).filter((name) => !Object.hasOwn(after, name));
+/** Assigning undefined counts even for a name that `before` lacks, because another request may have set it. */
+function deletedNames(before, after, tree = NO_PATHS) {
+  return [...new Set([...Object.keys(before), ...tree.keys()])].filter((name) => !Object.hasOwn(after, name));
 }
 
 /** Reports whether a value has the same members as a JSON value, in the same order. */

@@ -1,7 +1,7 @@
 "use strict";
 
 const { takeAssignments } = require("./assignments.js");
-const { changedNames, deletedNames, diff, isEmpty, isModified, isObject, toAttributes } = require("./attributes.js");
+const { changedNames, deletedNames, diff, isEmpty, isModified, toAttributes } = require("./attributes.js");
 const { KlatchError } = require("./errors.js");
 const { StoredSession, lifetimeOf } = require("./stored-session.js");
 
@@ -195,15 +195,10 @@ class Visit {
 
   /** Concurrent changes survive only the login of a session that was copied whole, as with keepSessionInfo. */
   #rotation({ attributes, user, idle, cookie }, logoutOthers) {
-    const before = this.stored.attributes;
+    if (!user) return { idle, clear: true, login: true };
     const copied = this.stored.exists && cookie === this.regenerated.cookie;
-    if (user) {
-      const rest = copied ? { delete: deletedNames(before, attributes) } : { clear: true };
-      return { idle, ...rest, ...(logoutOthers && user === this.stored.user ? {} : { user }), logoutOthers };
-    }
-    const objects = Object.keys(attributes).filter((name) => isObject(attributes[name]) && isObject(before[name]));
-    const required = copied ? objects.filter((name) => name !== "cookie") : []; // a logout may have removed one
-    return { idle, clear: true, login: true, require: Object.fromEntries(required.map((name) => [name, {}])) };
+    const rest = copied ? { delete: deletedNames(this.stored.attributes, attributes) } : { clear: true };
+    return { idle, ...rest, ...(logoutOthers && user === this.stored.user ? {} : { user }), logoutOthers };
   }
 
   async #create(id, state, oldId) {

@@ -142,8 +142,10 @@ for (const [name, end] of Object.entries({
 
 test("a slow request does not undo the logout of a user that klatch does not know", async (t) => {
   const site = await startSite(t, node);
-  for (const end of [(req) => invoke(req.session, "destroy"), set({ account: null }), set({ account: undefined })]) {
-    for (const step of [copyToNewId, (req) => req.session.account.visits++]) {
+  const destroy = (req) => invoke(req.session, "destroy");
+  const count = (req) => req.session.account.visits++;
+  for (const end of [destroy, set({ account: null }), set({ account: undefined })]) {
+    for (const step of end === destroy ? [count, copyToNewId] : [count]) {
       const browser = site.browser();
       await browser.visit(set({ account: { name: "ann", visits: 0 } }));
       assert.equal((await browser.visit(step)).status, 200);

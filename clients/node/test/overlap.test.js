@@ -66,6 +66,31 @@ for (const plain of [false, true]) {
     });
   });
 
+  test(`${mode}: a request can remove values that it has not read`, async (t) => {
+    const browser = (await startSite(t, node, { plain })).browser();
+    await browser.visit(set({ org: { id: 1 }, rights: {} }));
+    const later = await browser.begin(({ session }) => {
+      session.admin = undefined;
+      session.rights.write = undefined;
+      delete session.org;
+      session.org = {};
+      session.org.id = 3;
+    });
+    await browser.visit(set({ org: { id: 2, owner: true }, rights: { write: true }, admin: true }));
+    await later();
+    assert.deepEqual(await browser.values(), { org: { id: 3 }, rights: {} });
+  });
+
+  test(`${mode}: a login that names no user and keeps an object can be submitted twice`, async (t) => {
+    const browser = (await startSite(t, node, { plain })).browser();
+    const user = { nameID: "ann" };
+    await browser.visit(set({ cart: { tea: 1 } }));
+    const second = await browser.begin(login(user));
+    await browser.visit(login(user));
+    assert.equal((await second()).status, 200);
+    assert.deepEqual(await browser.values(), { cart: { tea: 1 }, user });
+  });
+
   test(`${mode}: no request undoes a logout`, async (t) => {
     const site = await startSite(t, node, { plain, nodes: node.url, session: { unset: "destroy", rolling: true } });
     await forEachSeed(t, async (t, seed) => {
