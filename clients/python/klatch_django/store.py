@@ -1,6 +1,7 @@
 """The session engine. It writes when Django's database engine would, but only what has changed."""
 
 import contextlib
+import copy
 import functools
 import logging
 import math
@@ -91,10 +92,17 @@ class SessionStore(SessionBase):
 
     def delete(self, session_key: str | None = None) -> None:
         key = self.session_key if session_key is None else session_key
-        if key and key == self.remote.key:
+        if not key:
+            return
+        own = getattr(current_request.get(), "session", None)
+        if isinstance(own, SessionStore) and own is not self and key == own.remote.key:
+            own.delete(key)  # with its proof, or the request could not log in again
+            if key == self.remote.key:
+                self.remote = copy.copy(own.remote)
+        elif key == self.remote.key:
             with self._calling(SessionInterrupted):
                 self.remote.delete()
-        elif key:
+        else:
             RemoteSession(key).delete()
 
     def cycle_key(self) -> None:

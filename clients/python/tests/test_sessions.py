@@ -216,6 +216,16 @@ class LoginTests(SimpleTestCase):
             with self.subTest(step=step.__name__), mock.patch("klatch_django.remote.LOGOUT_MEMORY", 0):
                 browser.visit(load, browser.meanwhile(logout), step, login(5), want=400)
 
+    def test_request_may_go_on_after_deleting_its_key_through_another_store(self):
+        def delete(request):  # as does a password change that ends all recorded sessions
+            SessionStore(request.session.session_key).delete()
+
+        browser = Browser(a=1)
+        browser.visit(load, delete, login(1))
+        browser.visit(load, delete, call("cycle_key"))
+        self.assertEqual((browser.read(), browser.state()["user"]), ({"a": 1}, "1"))
+        browser.visit(load, browser.meanwhile(load, logout), delete, call("cycle_key"), want=400)
+
     def test_slow_save_does_not_reach_the_next_user(self):
         store._warn_of_fixation.cache_clear()
         browser = Browser(a=1)
