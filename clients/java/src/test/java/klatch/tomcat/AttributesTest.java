@@ -151,10 +151,12 @@ class AttributesTest extends ClusterFixture {
     @Test
     void equalValuesAreSentOnlyWithAChange() throws Exception {
         browser.change(a, AttributesTest::setEqualValues);
-        String version = browser.cookies.get("JSESSIONID.v");
-        browser.change(a, AttributesTest::setEqualValues);
-        browser.change(b, AttributesTest::setEqualValues);
-        assertEquals(version, browser.cookies.get("JSESSIONID.v"));
+        for (Server server : List.of(a, b)) {
+            browser.visit(server, NOTHING); // changes the route
+            long calls = server.manager.getHealth().getCalls();
+            browser.change(server, AttributesTest::setEqualValues);
+            assertEquals(1, server.manager.getHealth().getCalls() - calls);
+        }
 
         var slow = browser.hold(a, AttributesTest::setEqualValues, session -> session.setAttribute("x", 1));
         browser.set(b, "charset", "other");

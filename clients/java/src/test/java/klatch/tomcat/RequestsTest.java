@@ -12,6 +12,10 @@ import jakarta.servlet.http.HttpServletRequest;
 import jakarta.servlet.http.HttpServletResponse;
 import jakarta.servlet.http.HttpSession;
 import java.io.IOException;
+import java.net.URI;
+import java.net.http.HttpClient;
+import java.net.http.HttpRequest;
+import java.net.http.HttpResponse;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
@@ -75,6 +79,25 @@ class RequestsTest extends ClusterFixture {
             a.manager.client = working;
         }
         assertEquals("old", browser.get(a, "x"));
+    }
+
+    @ParameterizedTest
+    @ValueSource(strings = {"HTTP_1_1", "HTTP_2"})
+    void failedSaveReplacesTheWholeResponse(HttpClient.Version version) throws Exception {
+        HttpClient http = HttpClient.newBuilder().version(version).build();
+        for (String how : List.of("overflow", "flush", "close", "redirect")) {
+            String handler = Server.register((request, response) -> {
+                request.getSession().setAttribute("x", new Broken());
+                commit(how, response);
+                response.getWriter().print("saved");
+            });
+            var request = HttpRequest.newBuilder(URI.create(a.url)).header("Handler", handler);
+            var response = http.send(request.build(), HttpResponse.BodyHandlers.ofString());
+            assertEquals(version, response.version());
+            assertEquals(500, response.statusCode());
+            assertEquals("The session could not be loaded or saved.\r\n", response.body());
+            assertEquals(List.of(), response.headers().allValues("Set-Cookie"));
+        }
     }
 
     @Test

@@ -18,6 +18,7 @@ import org.apache.catalina.LifecycleException;
 import org.apache.catalina.authenticator.FormAuthenticator;
 import org.apache.catalina.core.StandardContext;
 import org.apache.catalina.startup.Tomcat;
+import org.apache.coyote.http2.Http2Protocol;
 import org.apache.tomcat.util.descriptor.web.ErrorPage;
 import org.apache.tomcat.util.descriptor.web.LoginConfig;
 import org.apache.tomcat.util.descriptor.web.SecurityCollection;
@@ -56,6 +57,7 @@ final class Server implements AutoCloseable {
         tomcat.setBaseDir(directory.resolve(route).toString());
         tomcat.setPort(0);
         tomcat.getConnector().setProperty("address", "127.0.0.1");
+        tomcat.getConnector().addUpgradeProtocol(new Http2Protocol());
         tomcat.getEngine().setJvmRoute(route);
         tomcat.getEngine().setBackgroundProcessorDelay(-1); // the tests poll
         for (String user : List.of("ann", "bob")) {
