@@ -10,6 +10,16 @@ const STATE = Symbol("state"); // of a property, kept on its getter
 const prototypes = new WeakMap(); // for each framework's class of sessions, a prototype that sees new properties
 const savedNames = new WeakMap(); // for each session, its properties when it was last read or saved
 
+// Like an inherited method, it gives way to a member of the same name.
+const TO_JSON = {
+  configurable: true,
+  get: () => withoutAccessors,
+  set(value) {
+    delete this.toJSON;
+    defineValue(this, "toJSON", value);
+  },
+};
+
 /**
  * Returns a watched copy of a JSON object or array. Its members are copied when they are first read, because accessors
  * are slow to define, and most requests read little. Objects that the application adds are compared as JSON instead.
@@ -67,7 +77,7 @@ function watchProperty(object, name, value) {
   function set(next) {
     if (this !== object) {
       // A copy that has inherited or cloned this accessor gets its own value.
-      Object.defineProperty(this, name, { value: next, writable: true, enumerable: true, configurable: true });
+      defineValue(this, name, next);
       return;
     }
     state.assigned ||= next !== state.value || !isReference(next);
@@ -79,6 +89,10 @@ function watchProperty(object, name, value) {
   return state;
 }
 
+function defineValue(object, name, value) {
+  Object.defineProperty(object, name, { value, writable: true, enumerable: true, configurable: true });
+}
+
 function stateOf(object, name) {
   return Object.getOwnPropertyDescriptor(object, name)?.get?.[STATE];
 }
@@ -86,7 +100,7 @@ function stateOf(object, name) {
 /** express-session serializes every session to detect changes, which must not count as reading all of it. */
 function withToJSON(object) {
   if (Object.hasOwn(object, "toJSON")) return object;
-  return Object.defineProperty(object, "toJSON", { value: withoutAccessors, writable: true, configurable: true });
+  return Object.defineProperty(object, "toJSON", TO_JSON);
 }
 
 /** `cart ??= {}` only makes room for members, so it is not recorded, and concurrent requests can each add their own. */

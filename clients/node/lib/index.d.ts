@@ -71,7 +71,7 @@ export class KlatchStore extends Store {
   sessionsOf(user: string | number, req?: { session: object }): Promise<UserSession[]>;
   /** Ends the session with this public ID. Resolves to false if the user has no such session. */
   logoutSession(user: string | number, id: string): Promise<boolean>;
-  /** Ends all of a user's sessions. Of that user's requests in flight, only `req` can then log the user in again. */
+  /** Ends all of a user's sessions. Of that user's requests in flight, only the caller, `req`, can log in again. */
   logoutEverywhere(user: string | number, req?: { session: object }): Promise<void>;
   /** Ends the other sessions of the request's user, and replaces `req.session` with a copy that has a new ID. */
   logoutOthers(req: Request): Promise<void>;

@@ -1,5 +1,6 @@
 "use strict";
 
+const { AsyncLocalStorage } = require("node:async_hooks");
 const { randomUUID } = require("node:crypto");
 const querystring = require("node:querystring");
 const expressSession = require("express-session");
@@ -32,6 +33,7 @@ class KlatchStore extends expressSession.Store {
   #origins = new WeakMap(); // for each session object: its ID, its Visit, and the read that it came from
   #requests = new WeakMap(); // for each request: itself, its Visit, and its Exchange if the middleware handles it
   #caller; // one of those, during a synchronous call on behalf of that request
+  #context = new AsyncLocalStorage(); // one of those too, but callbacks can lose it, so it is only a fallback
 
   constructor({ lockPaths = [], user, ttl = 86_400, onError = (error) => console.error(error), ...connection } = {}) {
     super();
@@ -90,7 +92,8 @@ class KlatchStore extends expressSession.Store {
   set(id, session, callback) {
     const origin = this.#origins.get(session);
     if (origin?.id !== id) {
-      const proof = this.#caller?.req?.sessionID === id ? this.#caller.visit.stored.proof : undefined;
+      const { req, visit } = this.#currentRequest() ?? {};
+      const proof = req?.sessionID === id ? visit?.stored.proof : undefined;
       return toCallback(this.#newVisit().overwrite(id, session, proof), callback);
     }
     // express-session saves again below the error page of a refused login. A second error would reset the connection.
@@ -105,9 +108,7 @@ class KlatchStore extends expressSession.Store {
   }
 
   destroy(id, callback) {
-    const { req, visit } = this.#caller ?? {};
-    const isOwn = visit && (id === req.sessionID || id === visit.stored.id);
-    return toCallback(isOwn ? visit.destroy(id) : this.#destroy(id), callback);
+    return toCallback(this.#destroyOwn(id) ?? this.#destroy(id), callback);
   }
 
   regenerate(req, callback) {
@@ -128,11 +129,11 @@ class KlatchStore extends expressSession.Store {
 
   async logoutSession(user, id) {
     const found = (await this.sessionsOf(user)).some((session) => session.id === id);
-    if (found) await this.#destroyByPublicId(id);
+    if (found) await (this.#destroyOwn(id) ?? this.#destroyByPublicId(id));
     return found;
   }
 
-  async logoutEverywhere(user, req = this.#caller?.req) {
+  async logoutEverywhere(user, req = this.#currentRequest()?.req) {
     const visit = this.#visitOf(req);
     await visit?.pending;
     const stored = visit?.stored;
@@ -163,6 +164,7 @@ class KlatchStore extends expressSession.Store {
   }
 
   close() {
+    this.#context.disable();
     this.#client.close();
   }
 
@@ -176,6 +178,14 @@ class KlatchStore extends expressSession.Store {
     else this.#track(data, origin);
     if (!this.#generate) onCopy(data, (copy) => this.#track(copy, origin));
     return data;
+  }
+
+  /** Ends the current request's session as that request's own logout. Returns nothing if `id` names another. */
+  #destroyOwn(id) {
+    const { req, visit } = this.#currentRequest() ?? {};
+    if (!visit || !id) return undefined;
+    if (id === visit.stored.publicId) return visit.destroy(visit.stored.id);
+    return id === req.sessionID || id === visit.stored.id ? visit.destroy(id) : undefined;
   }
 
   async #destroy(id) {
@@ -212,6 +222,7 @@ class KlatchStore extends expressSession.Store {
       if (this.#config.hasLocks && req.res) this.#config.warn("lockPaths has no effect without store.middleware");
     }
     if (req.sessionStore === this) {
+      if (this.#responseOf(req)) this.#context.enterWith(request); // express-session is about to call the routes
       req.sessionStore = new Proxy(this, {
         get: (store, name) => {
           const value = store[name];
@@ -222,6 +233,12 @@ class KlatchStore extends expressSession.Store {
       });
     }
     return request;
+  }
+
+  /** A connection pool can keep the context of a request long after its response. */
+  #currentRequest() {
+    const request = this.#context.getStore();
+    return this.#caller ?? (this.#responseOf(request?.req)?.writableEnded === false ? request : undefined);
   }
 
   #callAs(caller, action) {

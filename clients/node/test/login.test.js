@@ -189,7 +189,7 @@ test("a password change can log out everywhere and log in again", async (t) => {
   const browser = site.browser();
   for (const step of [set({ cart: 1 }), login("bob"), copyToNewId]) await browser.visit(step);
   await browser.visit(async (req) => {
-    await site.store.logoutEverywhere("bob", req);
+    await site.store.logoutEverywhere("bob");
     await login("bob")(req);
   });
   assert.deepEqual(await browser.values(), { cart: 1, user: "bob" });
@@ -199,6 +199,34 @@ test("a password change can log out everywhere and log in again", async (t) => {
     await login("bob")(req);
   });
   assert.deepEqual(await browser.values(), { user: "bob" });
+});
+
+test("a request that has ended its own session through the store can log in again", async (t) => {
+  for (const plain of [false, true]) {
+    const { store, browser } = await startSite(t, node, { plain });
+    const user = `single-${plain}`;
+    const publicId = async () => (await store.sessionsOf(user))[0].id;
+    for (const end of [
+      (req) => invoke(store, "destroy", req.sessionID),
+      async () => invoke(store, "destroy", await publicId()),
+      async () => store.logoutSession(user, await publicId()),
+      () => store.logoutEverywhere(user),
+    ]) {
+      const own = browser();
+      await own.visit(login(user));
+      const other = await browser(own.cookies).begin(set({ a: 1 }));
+      const { status } = await own.visit((req) => end(req).then(() => login(user)(req)));
+      await other();
+      assert.deepEqual([status, await own.values()], [200, { user }], `${end}`);
+      await own.visit(logout);
+    }
+
+    const own = browser();
+    await own.visit(login(user));
+    const revoke = await own.begin((req) => store.logoutEverywhere(user).then(() => login(user)(req)));
+    const thief = await browser(own.cookies).begin(login(user));
+    assert.deepEqual([(await revoke()).status, (await thief()).status], [200, 409]);
+  }
 });
 
 test("a change of user ends the old session, and its cookie starts no new one", async (t) => {

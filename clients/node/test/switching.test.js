@@ -119,6 +119,13 @@ test("values can be compared, cloned and printed", async (t) => {
   assert.equal(status, 200, body);
 });
 
+test("a member can be named toJSON", async (t) => {
+  const browser = (await startSite(t, node)).browser();
+  await browser.visit(set({ cart: {} }));
+  await browser.visit(({ session }) => Object.assign(session.cart, { tea: 1, toJSON: 2 }));
+  assert.equal((await browser.visit()).body, '{"cart":{"tea":1,"toJSON":2}}');
+});
+
 test("without the version cookie, saves wait for the other nodes", async (t) => {
   for (const plain of [false, true]) {
     const site = await startSite(t, node, { plain });
