@@ -172,7 +172,8 @@ bin/applications/java: $(wildcard test/applications/*/*.java)
 	rm -rf $@ && javac -proc:none -cp 'bin/java/spring/*' -d $@ $^
 
 # Short runs of Maven take less CPU time without the optimizing compiler.
-MVN = MAVEN_OPTS="-XX:TieredStopAtLevel=1 -XX:+UseSerialGC $$MAVEN_OPTS" mvn -B -q -f clients/java
+MAVEN = MAVEN_OPTS="-XX:TieredStopAtLevel=1 -XX:+UseSerialGC $$MAVEN_OPTS" mvn -B -q
+MVN = $(MAVEN) -f clients/java
 PYTHON = cd clients/python && ../../bin/python/bin/python -m
 
 .PHONY: jar
@@ -188,6 +189,19 @@ test-clients: build ## check the formatting of the Java, Node.js and Python clie
 	$(PYTHON) ruff format --check --config pyproject.toml . ../../test/applications/django
 	$(PYTHON) ruff check --config pyproject.toml . ../../test/applications/django
 	$(PYTHON) unittest
+
+.PHONY: test-java
+test-java: build ## run all tests of the Java client, on Tomcat 9, 10.1 and 11 and with Spring (ARGS=-Dsequences=1000)
+	$(call need,mvn)
+	$(MVN) verify -DexcludedGroups=none $(ARGS)
+	$(MVN) verify -DexcludedGroups=none -Pjavax $(ARGS)
+
+.PHONY: frameworks
+frameworks: build jar ## run applications on Mojarra, Vaadin, Shiro and Jetty, and a Spring Boot WAR (RUN=Jetty: only that)
+	$(call need,apache2 bin/java/installed)
+	$(MVN) package -Dmaven.test.skip -Pjavax
+	rm -rf bin/frameworks && $(MAVEN) -f test/applications/frameworks process-classes
+	$(E2E) -timeout 20m -run 'TestFrameworks$(value RUN)' ./applications $(ARGS)
 
 .PHONY: clients
 clients: jar bin/cbserver bin/applications/go bin/applications/java ## run one suite of scenarios on an application of each framework (RUN=django/sticky: only those)

@@ -4,15 +4,23 @@
 
   <groupId>klatch</groupId>
   <artifactId>klatch-tomcat</artifactId>
-  <version>0.1.0</version>
+  <version>0.1.0${changelist}</version>
   <description>Keeps the HTTP sessions of Tomcat and Spring Boot in a klatch cluster.</description>
 
   <properties>
-    <maven.compiler.release>17</maven.compiler.release>
+    <maven.compiler.release>11</maven.compiler.release>
+    <maven.compiler.testRelease>17</maven.compiler.testRelease>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
-    <tomcat10.version>10.1.48</tomcat10.version>
+    <tomcat.version>10.1.48</tomcat.version>
     <tomcat11.version>11.0.13</tomcat11.version>
+    <spring.version>6.2.12</spring.version>
     <spring-boot.version>3.5.7</spring-boot.version>
+    <spring-security.version>6.5.6</spring-security.version>
+    <!-- The version's suffix. Maven allows only a few names of properties there. -->
+    <changelist/>
+    <sources>${project.basedir}/src</sources>
+    <excludedGroups>slow</excludedGroups>
+    <tomcat11.phase>test</tomcat11.phase>
   </properties>
 
   <dependencies>
@@ -37,7 +45,7 @@
     <dependency>
       <groupId>org.apache.tomcat.embed</groupId>
       <artifactId>tomcat-embed-core</artifactId>
-      <version>${tomcat10.version}</version>
+      <version>${tomcat.version}</version>
       <scope>provided</scope>
     </dependency>
     <dependency>
@@ -71,17 +79,47 @@
       <version>1.15.5</version>
       <scope>provided</scope>
     </dependency>
+    <dependency>
+      <groupId>org.springframework.security</groupId>
+      <artifactId>spring-security-oauth2-client</artifactId>
+      <version>${spring-security.version}</version>
+      <scope>provided</scope>
+    </dependency>
 
     <dependency>
       <groupId>org.apache.tomcat.embed</groupId>
       <artifactId>tomcat-embed-websocket</artifactId>
-      <version>${tomcat10.version}</version>
+      <version>${tomcat.version}</version>
       <scope>test</scope>
     </dependency>
     <dependency>
       <groupId>org.apache.shiro</groupId>
       <artifactId>shiro-core</artifactId>
       <version>2.0.5</version>
+      <scope>test</scope>
+    </dependency>
+    <dependency>
+      <groupId>org.springframework.security</groupId>
+      <artifactId>spring-security-config</artifactId>
+      <version>${spring-security.version}</version>
+      <scope>test</scope>
+    </dependency>
+    <dependency>
+      <groupId>org.springframework.security</groupId>
+      <artifactId>spring-security-oauth2-jose</artifactId>
+      <version>${spring-security.version}</version>
+      <scope>test</scope>
+    </dependency>
+    <dependency>
+      <groupId>org.springframework.boot</groupId>
+      <artifactId>spring-boot-actuator-autoconfigure</artifactId>
+      <version>${spring-boot.version}</version>
+      <scope>test</scope>
+    </dependency>
+    <dependency>
+      <groupId>org.springframework</groupId>
+      <artifactId>spring-webmvc</artifactId>
+      <version>${spring.version}</version>
       <scope>test</scope>
     </dependency>
     <dependency>
@@ -93,6 +131,8 @@
   </dependencies>
 
   <build>
+    <sourceDirectory>${sources}/main/java</sourceDirectory>
+    <testSourceDirectory>${sources}/test/java</testSourceDirectory>
     <plugins>
       <plugin>
         <artifactId>maven-resources-plugin</artifactId>
@@ -161,19 +201,21 @@
         <configuration>
           <argLine>-XX:TieredStopAtLevel=1 -XX:+UseSerialGC</argLine>
           <redirectTestOutputToFile>true</redirectTestOutputToFile>
+          <classpathDependencyExcludes>org.springframework.boot:spring-boot-health</classpathDependencyExcludes>
           <systemPropertyVariables>
-            <tomcat.version>${tomcat10.version}</tomcat.version>
+            <tomcat.version>${tomcat.version}</tomcat.version>
           </systemPropertyVariables>
         </configuration>
         <executions>
           <execution>
             <id>tomcat-11</id>
+            <phase>${tomcat11.phase}</phase>
             <goals>
               <goal>test</goal>
             </goals>
             <configuration>
               <reportNameSuffix>tomcat-11</reportNameSuffix>
-              <excludedGroups>any-tomcat</excludedGroups>
+              <excludedGroups>any-tomcat,${excludedGroups}</excludedGroups>
               <systemPropertyVariables>
                 <tomcat.version>${tomcat11.version}</tomcat.version>
               </systemPropertyVariables>
@@ -196,6 +238,9 @@
         <configuration>
           <skip>${maven.test.skip}</skip>
           <java>
+            <includes>
+              <include>src/**/*.java</include>
+            </includes>
             <palantirJavaFormat>
               <version>2.71.0</version>
             </palantirJavaFormat>
@@ -211,4 +256,47 @@
       </plugin>
     </plugins>
   </build>
+
+  <profiles>
+    <!-- Builds and tests the same source for Tomcat 9 and Spring Boot 2.7, in target/javax. -->
+    <profile>
+      <id>javax</id>
+      <properties>
+        <changelist>-javax</changelist>
+        <sources>${project.basedir}/target/javax/src</sources>
+        <tomcat.version>9.0.111</tomcat.version>
+        <tomcat11.phase>none</tomcat11.phase>
+        <spring.version>5.3.31</spring.version>
+        <spring-boot.version>2.7.18</spring-boot.version>
+        <spring-security.version>5.7.11</spring-security.version>
+        <spotless.check.skip>true</spotless.check.skip>
+      </properties>
+      <build>
+        <directory>${project.basedir}/target/javax</directory>
+        <plugins>
+          <plugin>
+            <artifactId>maven-antrun-plugin</artifactId>
+            <version>3.1.0</version>
+            <executions>
+              <execution>
+                <phase>generate-sources</phase>
+                <goals>
+                  <goal>run</goal>
+                </goals>
+                <configuration>
+                  <target>
+                    <sync todir="${sources}">
+                      <!-- Spring Security 5 has no back-channel logout. -->
+                      <fileset dir="src" includes="**/*.java" excludes="**/*Oidc*"/>
+                    </sync>
+                    <replace dir="${sources}" token="jakarta." value="javax." encoding="UTF-8"/>
+                  </target>
+                </configuration>
+              </execution>
+            </executions>
+          </plugin>
+        </plugins>
+      </build>
+    </profile>
+  </profiles>
 </project>

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Builds the jar, the npm package and the wheel of the clients from the last commit. The builds are reproducible.
+# Builds the jars, the npm package and the wheel of the clients from the last commit. The builds are reproducible.
 # Each package has the version in its own manifest.
 # Usage: clients.sh DIRECTORY
 set -euo pipefail
@@ -16,7 +16,9 @@ for directory in java/src/main/resources/META-INF node python; do
 	install -D -m 644 LICENSE "$work/$directory/LICENSE"
 done
 
-mvn -B -q -f "$work/java" package -Dmaven.test.skip -Dproject.build.outputTimestamp="$SOURCE_DATE_EPOCH"
-cp "$work"/java/target/klatch-*.jar "$out"
+for profile in '!javax' javax; do
+	mvn -B -q -f "$work/java" package -P "$profile" -Dmaven.test.skip -Dproject.build.outputTimestamp="$SOURCE_DATE_EPOCH"
+done
+cp "$work"/java/target/{,javax/}klatch-*.jar "$out"
 npm pack --loglevel warn --pack-destination "$out" "$work/node" >/dev/null
 bin/python/bin/python -m pip -q wheel --no-index --no-deps --no-build-isolation --wheel-dir "$out" "$work/python"

@@ -99,7 +99,7 @@ func (b browser) send(request, form string) (*http.Response, error) {
 		return nil, err
 	}
 	r.Host = cmp.Or(b.site.host, r.Host)
-	if form != "" {
+	if form != "" && !json.Valid([]byte(form)) {
 		r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
 	}
 	client := http.Client{

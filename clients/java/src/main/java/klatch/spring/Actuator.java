@@ -44,9 +44,9 @@ final class Actuator {
     @ConditionalOnProperty(name = "management.health.klatch.enabled", matchIfMissing = true)
     static class Boot3 {
         @Bean
-        HealthIndicator klatchHealthIndicator(Klatch klatch) {
+        HealthIndicator klatchHealthIndicator(Installer installer) {
             return () -> {
-                ClientHealth health = klatch.manager.getHealth();
+                ClientHealth health = installer.manager.getHealth();
                 return Health.status(status(health))
                         .withDetails(details(health))
                         .build();
@@ -58,9 +58,9 @@ final class Actuator {
     @ConditionalOnProperty(name = "management.health.klatch.enabled", matchIfMissing = true)
     static class Boot4 {
         @Bean
-        org.springframework.boot.health.contributor.HealthIndicator klatchHealthContributor(Klatch klatch) {
+        org.springframework.boot.health.contributor.HealthIndicator klatchHealthContributor(Installer installer) {
             return () -> {
-                ClientHealth health = klatch.manager.getHealth();
+                ClientHealth health = installer.manager.getHealth();
                 return org.springframework.boot.health.contributor.Health.status(status(health))
                         .withDetails(details(health))
                         .build();
@@ -71,8 +71,8 @@ final class Actuator {
     @ConditionalOnClass(name = "io.micrometer.core.instrument.binder.MeterBinder")
     static class Metrics {
         @Bean
-        MeterBinder klatchMetrics(Klatch klatch) {
-            KlatchManager manager = klatch.manager;
+        MeterBinder klatchMetrics(Installer installer) {
+            KlatchManager manager = installer.manager;
             return registry -> {
                 Gauge.builder("klatch.client.available", manager, read(health -> health.isAvailable() ? 1 : 0))
                         .description("Whether some node is ready")

@@ -51,8 +51,8 @@ final class ConnectionPool {
     }
 
     /**
-     * Waits for a connection, and sends the request. Each step has an attempt's time, within the deadline: a request that
-     * began with little time left would only waste its connection. A timeout is an InterruptedIOException.
+     * Waits for a connection, and sends the request. Each step has an attempt's time, within the deadline: a request
+     * that began with little time left would only waste its connection. A timeout is an InterruptedIOException.
      */
     Reply send(ClassicHttpRequest request, long deadline) throws IOException {
         Reply reply = trySend(request, stepDeadline(deadline));

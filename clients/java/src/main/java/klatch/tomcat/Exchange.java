@@ -66,6 +66,12 @@ final class Exchange implements AsyncListener {
         return current() == null ? null : current().credentials.proof;
     }
 
+    /** Returns the valid session of the calling thread's request, or null. */
+    static KlatchSession currentSession() {
+        StoredSession used = current() == null ? null : current().stored;
+        return used != null && used.session.isValid() ? used.session : null;
+    }
+
     /** Loads the request's session, if it has one, and reports whether the request may proceed. */
     boolean load() {
         if (ignored) {

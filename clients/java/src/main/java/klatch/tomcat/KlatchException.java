@@ -1,6 +1,9 @@
 package klatch.tomcat;
 
-/** A session could not be loaded, saved or ended. The request fails even if the application catches this. */
+/**
+ * A session could not be loaded, saved or ended. The request fails even if the application catches this, unless it
+ * comes from {@link UserSessions}.
+ */
 public final class KlatchException extends RuntimeException {
     private static final long serialVersionUID = 1;
 

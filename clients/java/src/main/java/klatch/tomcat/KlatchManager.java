@@ -53,7 +53,7 @@ public final class KlatchManager extends ManagerBase {
     ScheduledThreadPoolExecutor timers;
     private KlatchValve valve;
     private HealthRegistration jmx;
-    private String secretSuffix;
+    String secretSuffix;
 
     /** Creates a manager with the default settings. */
     public KlatchManager() {

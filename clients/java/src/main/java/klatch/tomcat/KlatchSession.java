@@ -43,7 +43,7 @@ final class KlatchSession extends StandardSession {
         return views.state.key;
     }
 
-    private State visibleState() {
+    State visibleState() {
         synchronized (lock) {
             return views.visibleState();
         }
@@ -265,9 +265,13 @@ final class KlatchSession extends StandardSession {
         write(Names.AUTH_TYPE, authType);
     }
 
+    private static boolean isShared(String note) {
+        return SHARED_NOTES.contains(note) || note.startsWith(SessionNotes.PREFIX);
+    }
+
     @Override
     public Object getNote(String name) {
-        if (!SHARED_NOTES.contains(name)) {
+        if (!isShared(name)) {
             return super.getNote(name);
         }
         Object note = read(Names.INTERNAL + name);
@@ -280,7 +284,7 @@ final class KlatchSession extends StandardSession {
         if (name.equals(Constants.SESSION_ID_NOTE)) {
             // FORM login remembers the cookie, which must not be stored, and whose route may change.
             write(Names.INTERNAL + name, klatch.keyOf((String) value).id());
-        } else if (SHARED_NOTES.contains(name)) {
+        } else if (isShared(name)) {
             write(Names.INTERNAL + name, value);
         } else {
             super.setNote(name, value);
@@ -290,7 +294,7 @@ final class KlatchSession extends StandardSession {
     @Override
     public void removeNote(String name) {
         super.removeNote(name);
-        if (SHARED_NOTES.contains(name)) {
+        if (isShared(name)) {
             write(Names.INTERNAL + name, null);
         }
     }

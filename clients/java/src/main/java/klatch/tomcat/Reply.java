@@ -27,6 +27,7 @@ final class Reply {
     private final int status;
     private final String proof;
     private final String receipt;
+    private final String etag;
     private final Map<String, Object> json;
     /** Whether this is a success that cannot be from klatch, such as a maintenance page. */
     private final boolean lacksJson;
@@ -37,6 +38,7 @@ final class Reply {
     Reply(ClassicHttpResponse response) throws IOException {
         status = response.getCode();
         proof = header(response, "Klatch-Proof");
+        etag = header(response, "ETag");
         receipt = header(response, "Klatch-Receipt");
         byte[] body = response.getEntity() == null
                 ? new byte[0]
@@ -45,7 +47,7 @@ final class Reply {
             throw new IOException("not a response of klatch");
         }
         int end = jsonLength(Objects.toString(header(response, "Content-Type"), ""), body);
-        lacksJson = end == 0 && status < 300 && response.getEntity() != null;
+        lacksJson = end == 0 && status < 300 && response.getEntity() != null && etag == null;
         json = end == 0 ? Map.of() : parse(new String(body, 0, end, UTF_8));
         trailer = ByteBuffer.wrap(body).position(end).slice();
     }
@@ -89,6 +91,10 @@ final class Reply {
 
     String proof() {
         return proof;
+    }
+
+    String etag() {
+        return etag;
     }
 
     String receipt() {

@@ -1,0 +1,59 @@
+package klatch.spring;
+
+import jakarta.servlet.ServletContext;
+import klatch.tomcat.KlatchManager;
+import org.apache.catalina.Context;
+import org.apache.catalina.Globals;
+import org.apache.catalina.Lifecycle;
+import org.apache.catalina.LifecycleEvent;
+import org.apache.catalina.LifecycleListener;
+import org.apache.catalina.Manager;
+import org.apache.catalina.WebResourceRoot;
+import org.apache.catalina.session.StandardManager;
+import org.apache.catalina.util.StandardSessionIdGenerator;
+import org.springframework.boot.web.servlet.ServletContextInitializer;
+import org.springframework.util.Assert;
+
+/** Replaces Tomcat's standard manager before that starts. This works alike in an embedded Tomcat and in a WAR. */
+final class Installer implements ServletContextInitializer, LifecycleListener {
+    static final String NOT_TOMCAT = "klatch.nodes is set, but this is not a servlet application on Tomcat. "
+            + "On Jetty, Undertow and WebFlux, use Spring Session with klatch's Redis port";
+
+    final KlatchManager manager = new KlatchManager();
+
+    Installer(Settings settings) {
+        settings.applyTo(manager);
+    }
+
+    @Override
+    public void onStartup(ServletContext application) {
+        var resources = (WebResourceRoot) application.getAttribute(Globals.RESOURCES_ATTR);
+        Assert.state(resources != null, NOT_TOMCAT);
+        Context context = resources.getContext();
+        Manager replaced = context.getManager();
+        Assert.state(
+                replaced.getClass() == StandardManager.class,
+                "klatch.nodes is set, but the application already has a "
+                        + replaced.getClass().getName() + ". Remove one of the two");
+        var standard = (StandardManager) replaced;
+        Assert.state(
+                standard.getMaxActiveSessions() < 0
+                        && standard.getSessionAttributeNameFilter() == null
+                        && standard.getSessionAttributeValueClassNameFilter() == null,
+                "klatch replaces Tomcat's manager, whose limit or filters would be lost. Use klatch's properties");
+        context.setManager(manager);
+        manager.setSessionIdGenerator(
+                new StandardSessionIdGenerator()); // Spring Boot has just replaced the standard one
+        context.addLifecycleListener(this);
+    }
+
+    /** Lets go of a WAR's class loader. After a reload, the application installs a new manager. */
+    @Override
+    public void lifecycleEvent(LifecycleEvent event) {
+        var context = (Context) event.getLifecycle();
+        if (event.getType().equals(Lifecycle.AFTER_STOP_EVENT)) {
+            context.removeLifecycleListener(this);
+            context.setManager(null);
+        }
+    }
+}

@@ -1,0 +1,89 @@
+package klatch.tomcat;
+
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+import org.apache.catalina.Session;
+
+/**
+ * Strings that are stored with a session, but are not among its attributes. Each application sees only its own. An ID
+ * here is a {@link UserSession#getId listed one}. This class serves {@code klatch.spring}, and is no stable API.
+ */
+public final class SessionNotes {
+    /** The notes of Tomcat's Session with this prefix are stored. */
+    static final String PREFIX = "klatch.";
+
+    private final KlatchManager manager;
+
+    /** Uses the given manager's sessions. */
+    public SessionNotes(KlatchManager manager) {
+        this.manager = manager;
+    }
+
+    /** Returns the session of the calling thread's request, or null. */
+    public Session current() {
+        return Exchange.currentSession();
+    }
+
+    /** Returns the session if this server has it in memory, or null. */
+    public Session cached(String id) {
+        List<KlatchSession> found =
+                manager.cache.select(session -> session.key().id().equals(id));
+        return found.isEmpty() ? null : found.get(0);
+    }
+
+    /** Returns the ID for a cookie's value or an ID, or null for anything else. */
+    public String idOf(String cookieOrId) {
+        if (cookieOrId.matches("[\\w-]{27}")) {
+            return cookieOrId;
+        }
+        Key key = manager.keyOf(cookieOrId);
+        return key == null ? null : key.id();
+    }
+
+    /** Returns the user under whom klatch lists the session, or "". */
+    public String userOf(Session session) {
+        return ((KlatchSession) session).visibleState().user;
+    }
+
+    /** Returns a note, or null, without a call. */
+    public String get(Session session, String name) {
+        return (String) session.getNote(qualify(name));
+    }
+
+    /** Sets a note, which is saved with the request. */
+    public void set(Session session, String name, String value) {
+        session.setNote(qualify(name), value);
+    }
+
+    /** Reads any session's notes, without keeping it alive. A session that has ended has none. */
+    public Map<String, String> load(String id) {
+        var call = new Call("GET /v1/sessions/" + id + "?passive&consistency=latest", null);
+        Reply reply = manager.client.send(call.affinity(id));
+        if (reply.isGone()) {
+            return Map.of();
+        }
+        String prefix = Names.INTERNAL + qualify("");
+        var notes = new HashMap<String, String>();
+        Reply.object(reply.orThrow().json().get("attributes")).forEach((name, value) -> {
+            if (name.startsWith(prefix)) {
+                notes.put(name.substring(prefix.length()), String.valueOf(value));
+            }
+        });
+        return notes;
+    }
+
+    /** Saves a note of any session that has not ended, and waits until all nodes have it. */
+    public void store(String id, String name, String value) {
+        var call = new Call("POST /v1/sessions/" + id + "/save?passive&confirm", null)
+                .change(Map.of(), Map.of(Names.INTERNAL + qualify(name), value));
+        Reply reply = manager.client.send(call.affinity(id));
+        if (!reply.isGone()) {
+            reply.orThrow();
+        }
+    }
+
+    private String qualify(String name) {
+        return PREFIX + "note" + manager.secretSuffix + "." + name;
+    }
+}

@@ -1,0 +1,100 @@
+package klatch.tomcat;
+
+import static java.nio.charset.StandardCharsets.UTF_8;
+
+import jakarta.servlet.ServletContext;
+import java.net.URLEncoder;
+import java.time.Instant;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.Map;
+import java.util.UUID;
+import org.apache.catalina.Globals;
+import org.apache.catalina.Manager;
+import org.apache.catalina.WebResourceRoot;
+
+/**
+ * Lists and ends a user's sessions, on all servers and in all applications of the tenant. In Spring Boot, this is a
+ * bean. The methods are thread-safe, and throw {@link KlatchException} if the cluster does not serve the call.
+ */
+public final class UserSessions {
+    private final KlatchManager manager;
+
+    /** Uses the given manager's cluster, once that manager has started. */
+    public UserSessions(KlatchManager manager) {
+        this.manager = manager;
+    }
+
+    /**
+     * Returns the instance for an application.
+     *
+     * @throws IllegalStateException if the application does not use klatch
+     */
+    public static UserSessions of(ServletContext application) {
+        var resources = (WebResourceRoot) application.getAttribute(Globals.RESOURCES_ATTR);
+        Manager manager = resources == null ? null : resources.getContext().getManager();
+        if (!(manager instanceof KlatchManager)) {
+            throw new IllegalStateException("The application has no KlatchManager, or a second copy of klatch's jar");
+        }
+        return new UserSessions((KlatchManager) manager);
+    }
+
+    /** Returns the user's live sessions, oldest first. A login appears once its response has begun. */
+    public List<UserSession> list(String user) {
+        Reply reply = send(new Call("GET " + path(user), null).affinity(user));
+        String current = currentId();
+        var sessions = new ArrayList<UserSession>();
+        for (Object item : (List<?>) reply.json().get("sessions")) {
+            Map<String, Object> fields = Reply.object(item);
+            String id = (String) fields.get("id");
+            Instant login = Instant.parse((String) fields.get("bound"));
+            Instant lastAccess = Instant.parse((String) fields.get("lastAccess"));
+            sessions.add(new UserSession(id, login, lastAccess, id.equals(current)));
+        }
+        return sessions;
+    }
+
+    /** Ends the session with a {@link UserSession#getId listed ID}, or returns false if it is not the user's. */
+    public boolean end(String user, String id) {
+        if (list(user).stream().noneMatch(session -> session.getId().equals(id))) {
+            return false;
+        }
+        send(new Call("DELETE /v1/sessions/" + id + "?confirm", null)
+                .affinity(user)
+                .logout());
+        return true;
+    }
+
+    /**
+     * Ends all of the user's sessions with one write. That includes the calling request's, unless the request goes on
+     * to call {@code changeSessionId()}, as after a password change.
+     */
+    public void endAll(String user) {
+        send(new Call("DELETE " + path(user) + "?confirm", null)
+                .header("Idempotency-Key", UUID.randomUUID())
+                .header("Klatch-Proof", Exchange.currentProof())
+                .affinity(user)
+                .logout());
+    }
+
+    private Reply send(Call call) {
+        if (!manager.getState().isAvailable()) {
+            throw new IllegalStateException(
+                    "klatch is not running. In a test without Tomcat, set klatch.enabled=false");
+        }
+        return manager.client.send(call).orThrow();
+    }
+
+    private static String currentId() {
+        KlatchSession session = Exchange.currentSession();
+        Key key = session == null ? null : session.visibleState().storedKey;
+        return key == null ? null : key.id();
+    }
+
+    private static String path(String user) {
+        if (user == null || user.isEmpty()) {
+            throw new IllegalArgumentException("user must not be null or empty");
+        }
+        return "/v1/users/" + URLEncoder.encode(user, UTF_8).replace("+", "%20") + "/sessions";
+    }
+}

@@ -1,0 +1,67 @@
+package klatch.tomcat;
+
+import jakarta.servlet.http.HttpSession;
+import java.io.IOException;
+import java.security.Principal;
+import org.apache.catalina.Context;
+import org.apache.catalina.Manager;
+import org.springframework.boot.autoconfigure.EnableAutoConfiguration;
+import org.springframework.boot.builder.SpringApplicationBuilder;
+import org.springframework.boot.web.embedded.tomcat.TomcatWebServer;
+import org.springframework.boot.web.servlet.context.ServletWebServerApplicationContext;
+import org.springframework.web.bind.annotation.GetMapping;
+import org.springframework.web.bind.annotation.RestController;
+
+/** A running Spring Boot application. Its page /user has the name of the logged-in user, or "nobody". */
+final class Boot implements AutoCloseable {
+    final ServletWebServerApplicationContext beans;
+    final String url;
+
+    static {
+        System.setProperty("org.springframework.boot.logging.LoggingSystem", "none"); // keeps the fixture's handler
+    }
+
+    @EnableAutoConfiguration
+    @RestController
+    static class Pages {
+        @GetMapping(path = "/user", produces = "text/plain")
+        String user(Principal user) {
+            return user == null ? "nobody" : user.getName();
+        }
+
+        @GetMapping("/expire-soon")
+        void expireSoon(HttpSession session) {
+            session.setMaxInactiveInterval(1);
+        }
+    }
+
+    Boot(Class<?> configuration, String... properties) {
+        beans = (ServletWebServerApplicationContext) new SpringApplicationBuilder(Pages.class, configuration)
+                .properties("server.address=127.0.0.1", "server.port=0", "spring.application.name=shop")
+                .properties("server.shutdown=immediate", "server.tomcat.background-processor-delay=1")
+                .properties(properties)
+                .run();
+        url = "http://127.0.0.1:" + beans.getWebServer().getPort();
+    }
+
+    Manager manager() {
+        return ((Context) ((TomcatWebServer) beans.getWebServer())
+                        .getTomcat()
+                        .getHost()
+                        .findChild(""))
+                .getManager();
+    }
+
+    Browser.Page send(Browser browser, String method, String path) throws IOException {
+        return browser.send(method, url + path, ClusterFixture.NOTHING);
+    }
+
+    String get(Browser browser, String path) throws IOException {
+        return send(browser, "GET", path).body();
+    }
+
+    @Override
+    public void close() {
+        beans.close();
+    }
+}

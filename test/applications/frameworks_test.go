@@ -1,0 +1,302 @@
+//go:build e2e
+
+package applications
+
+import (
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"klatch/bench/loadgen"
+	"klatch/internal/testkit"
+	"klatch/internal/testkit/testcluster"
+)
+
+// framework is an application in the directory frameworks. Each of its views is a set of items, and shows their number.
+type framework struct {
+	name      string
+	lockPaths string             // what the guide advises without sticky routing
+	open      func(browser) view // opens a view in a new tab
+}
+
+// view adds the item with the given number, which is safe to repeat, and returns the page.
+type view func(item int) (string, error)
+
+// errServerDied is the result of a request whose server was killed.
+var errServerDied = errors.New("no response from the server")
+
+// TestFrameworks uses two tabs per browser at once, while first a node and then an application server is killed.
+func TestFrameworks(t *testing.T) {
+	for _, f := range []framework{{"mojarra", "/", openFaces}, {"vaadin", "/", openVaadin}, {"shiro", "", openShiro}} {
+		for _, mode := range []string{"sticky", "non-sticky"} {
+			t.Run(f.name+"/"+mode, func(t *testing.T) {
+				s := startFramework(t, mode, f.command)
+				browsers := useViewsDuringKills(t, s, f.open)
+				if f.name == "shiro" {
+					s.nodes[1].Run("user", "logout", "ann", "--admin", s.nodes[1].Admin)
+					for _, b := range browsers {
+						b.want(http.StatusFound, "POST /tab?tab=a&item=1")
+					}
+				}
+			})
+		}
+	}
+}
+
+// TestFrameworksJetty runs Spring Session on the Redis port, with the guide's properties.
+func TestFrameworksJetty(t *testing.T) {
+	s := startFramework(t, "non-sticky", func(t testing.TB, s *Server) *exec.Cmd { return jettyCommand(t, s) })
+	s.servers[0].WaitLog("Jetty started")
+	useViewsDuringKills(t, s, func(b browser) view {
+		add, repeated := openForm(b), false
+		return func(item int) (string, error) {
+			nodeWasAlive := !s.nodes[0].Exited()
+			body, err := add(item)
+			// Unlike klatch's clients, Lettuce fails the command that is in flight when its connection is reset.
+			if err != nil && nodeWasAlive && !repeated {
+				repeated = true
+				return add(item)
+			}
+			return body, err
+		}
+	})
+}
+
+// TestFrameworksWAR runs a WAR of Spring Boot 4. The first server has the jar in the WAR, and the second in its lib.
+func TestFrameworksWAR(t *testing.T) {
+	var descriptor string
+	s := startFramework(t, "non-sticky", func(t testing.TB, s *Server) *exec.Cmd {
+		if s.Name == "n2" {
+			return framework{name: "war"}.command(t, s)
+		}
+		cmd := warCommand(t, s, "war", "", "<WatchedResource>reload</WatchedResource>")
+		root := filepath.Join(cmd.Dir, "webapps/ROOT")
+		copyFile(t, find(t, clientJar), filepath.Join(root, "WEB-INF/lib/klatch.jar"))
+		descriptor = filepath.Join(root, "reload")
+		cmd.Env = append(cmd.Environ(), "MANAGEMENT_ENDPOINT_HEALTH_SHOWDETAILS=always")
+		return cmd
+	})
+	writeFile(t, descriptor, "")
+	s.servers[0].WaitLog("Reloading Context .* is completed")
+	if log := s.servers[0].Log(); strings.Contains(log, "[klatch") {
+		t.Errorf("Tomcat reports a leak, want none: %s", log)
+	}
+	testcluster.Eventually(t, func() error {
+		body, err := s.browser(t).at(0).text("GET /actuator/health/klatch", "")
+		if !strings.Contains(body, `"UP"`) {
+			return errors.Join(err, fmt.Errorf("health %s, want UP", body))
+		}
+		return nil
+	})
+	useViewsDuringKills(t, s, openForm)
+}
+
+// TestFrameworksRefused checks that Spring Boot does not start where klatch.nodes would have no effect.
+func TestFrameworksRefused(t *testing.T) {
+	s := &Server{Address: testkit.ReserveAddress(t)}
+	jar, tomcat := find(t, clientJar), find(t, "bin/java/spring/tomcat-embed-core-*.jar")
+	for reason, cmd := range map[string]*exec.Cmd{
+		"not a servlet application on Tomcat": jettyCommand(t, s, jar),
+		"Spring Session would replace":        jettyCommand(t, s, jar, tomcat),
+		"jar is outside the application":      warCommand(t, s, "war", jar, ""),
+	} {
+		t.Run(reason, func(t *testing.T) {
+			cmd.Env = append(cmd.Environ(), javaOptions+" -Dklatch.nodes=http://127.0.0.1:1")
+			server := testcluster.Start(t, cmd)
+			testkit.WaitFor(t, testcluster.Timeout, reason, func() bool {
+				return strings.Contains(server.Log(), reason)
+			})
+		})
+	}
+}
+
+// startFramework starts two servers behind Apache. Their one seed is the first node.
+func startFramework(t *testing.T, mode string, command func(testing.TB, *Server) *exec.Cmd) *site {
+	s := &site{application: Application{"server", "apache", command}, nodes: testcluster.New(t, 3)}
+	store := s.startStore(t)
+	var sentinels []string
+	for _, n := range s.nodes {
+		n.Start("--store.url", store["store.url"], "--store.user", store["store.user"], "--redis", n.Redis)
+		n.WaitReady() // the oldest is the Sentinels' master
+		sentinels = append(sentinels, n.Redis)
+	}
+	s.nodes.WaitHealthy()
+	s.servers, s.url = s.application.Start(t, mode, javaOptions, "KLATCH_NODES=http://"+s.nodes[0].API,
+		"SPRING_DATA_REDIS_SENTINEL_MASTER=mymaster", "SPRING_DATA_REDIS_SENTINEL_NODES="+strings.Join(sentinels, ","))
+	return s
+}
+
+// useViewsDuringKills checks that no view loses an item. Only a request that meets the server's death may be repeated.
+func useViewsDuringKills(t *testing.T, s *site, open func(browser) view) (browsers []browser) {
+	const items = 30
+	var views []view
+	for range 4 {
+		b := s.browser(t)
+		browsers = append(browsers, b)
+		views = append(views, open(b), open(b))
+	}
+	var nodeKilled, serverKilled atomic.Bool
+	repeated := make([]bool, len(views))
+	loadgen.Workload{Clients: len(views), Requests: items, Do: func(i, n int) {
+		if n == items/3 && !nodeKilled.Swap(true) {
+			s.nodes[0].Kill()
+		}
+		if n == 2*items/3 && !serverKilled.Swap(true) {
+			s.servers[0].Kill()
+		}
+		body, err := views[i](n)
+		if errors.Is(err, errServerDied) && serverKilled.Load() && !repeated[i] {
+			repeated[i] = true
+			<-s.servers[0].Done()
+			body, err = views[i](n)
+		}
+		if want := fmt.Sprintf("items: %d;", n+1); err != nil || !strings.Contains(body, want) {
+			t.Errorf("view %d: %.300s, error %v, want %q", i, body, err, want)
+		}
+	}}.Run(t.Context())
+	t.Logf("%d submits; tabs that repeated one: %v", items*len(views), repeated)
+	return browsers
+}
+
+// text returns the body of a page with the status 200.
+func (b browser) text(request, form string) (string, error) {
+	response, err := b.send(request, form)
+	if err != nil {
+		return "", errors.Join(errServerDied, err)
+	}
+	defer response.Body.Close()
+	body, err := io.ReadAll(response.Body)
+	switch {
+	case err != nil || response.StatusCode == http.StatusBadGateway:
+		return "", errors.Join(errServerDied, err)
+	case response.StatusCode != http.StatusOK:
+		return string(body), errors.New(response.Status)
+	}
+	return string(body), nil
+}
+
+// extract requests a page, and returns the first group of each pattern.
+func (b browser) extract(request string, patterns ...string) (values []string) {
+	b.t.Helper()
+	body, err := b.text(request, "")
+	for _, pattern := range patterns {
+		match := regexp.MustCompile(pattern).FindStringSubmatch(body)
+		if match == nil {
+			b.t.Fatalf("%s: %s, error %v, want %s", request, body, err, pattern)
+		}
+		values = append(values, match[1])
+	}
+	return values
+}
+
+func openFaces(b browser) view {
+	const viewState = `ViewState[^>]* value="([^"]+)"`
+	state := b.extract("GET /tab.xhtml", viewState)[0]
+	return func(item int) (string, error) {
+		form := url.Values{"form": {"form"}, "item": {fmt.Sprint(item)}, "jakarta.faces.ViewState": {state}}
+		body, err := b.text("POST /tab.xhtml", form.Encode())
+		if match := regexp.MustCompile(viewState).FindStringSubmatch(body); match != nil {
+			state = match[1]
+		}
+		return body, err
+	}
+}
+
+func openVaadin(b browser) view {
+	const message = `{"csrfToken":%q,"syncId":%[2]d,"clientId":%[2]d,` +
+		`"rpc":[{"type":"event","node":1,"event":"add","data":{"item":"%[2]d"}}]}`
+	found := b.extract("GET /vaadin/?v-r=init&location=&query=",
+		`"v-uiId": ?(\d+)`, `"Vaadin-Security-Key": ?"([^"]+)"`)
+	return func(item int) (string, error) {
+		return b.text("POST /vaadin/?v-r=uidl&v-uiId="+found[0], fmt.Sprintf(message, found[1], item))
+	}
+}
+
+func openShiro(b browser) view {
+	if len(b.jar.Cookies(cookieURL)) == 0 {
+		b.want(http.StatusFound, "POST /tab")
+		b.tryLogin("ann").want(b.t, http.StatusFound)
+	}
+	return openForm(b)
+}
+
+func openForm(b browser) view {
+	request := "POST /tab?tab=" + rand.Text() + "&item="
+	b.want(http.StatusOK, request+"0")
+	return func(item int) (string, error) { return b.text(fmt.Sprint(request, item), "") }
+}
+
+// command runs the application with the jar in Tomcat's lib, and the guide's settings.
+func (f framework) command(t testing.TB, s *Server) *exec.Cmd {
+	jar := clientJar
+	if f.name == "shiro" {
+		jar = "clients/java/target/javax/klatch-tomcat-*.jar"
+	}
+	if s.Route != "" {
+		f.lockPaths = ""
+	}
+	manager := fmt.Sprintf(`<Manager className="klatch.tomcat.KlatchManager" lockPaths=%q/>`, f.lockPaths)
+	return warCommand(t, s, f.name, find(t, jar), manager)
+}
+
+// warCommand deploys an application, with the given jar in Tomcat's lib and the given elements in context.xml.
+func warCommand(t testing.TB, s *Server, name, jar, context string) *exec.Cmd {
+	const server = `<Server port="-1"><Service name="Catalina">
+		<Connector address="127.0.0.1" port=%q keepAliveTimeout="-1" maxKeepAliveRequests="-1"/>
+		<Engine name="Catalina" defaultHost="localhost" jvmRoute=%q><Host name="localhost"/></Engine>
+		</Service></Server>`
+	home, base := testcluster.Binary(t, "java/tomcat"), t.TempDir()
+	if name == "shiro" {
+		home = find(t, "bin/frameworks/shiro/dependency/apache-tomcat-9*")
+	}
+	err := errors.Join(
+		os.CopyFS(base+"/conf", os.DirFS(home+"/conf")),
+		os.CopyFS(base+"/webapps/ROOT", os.DirFS(find(t, "bin/frameworks/"+name+"/ROOT"))),
+		os.Mkdir(base+"/lib", 0o700))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if jar != "" {
+		copyFile(t, jar, base+"/lib/klatch.jar")
+	}
+	writeFile(t, base+"/conf/server.xml", fmt.Sprintf(server, testcluster.Port(s.Address), s.Route))
+	writeFile(t, base+"/conf/context.xml", "<Context>"+context+"</Context>")
+	writeFile(t, base+"/webapps/ROOT/readyz", "")
+	cmd := exec.Command("java", "-cp", home+"/bin/*", "-Dcatalina.home="+home, "-Dcatalina.base="+base,
+		"--add-opens=java.base/java.lang=ALL-UNNAMED", "org.apache.catalina.startup.Bootstrap")
+	cmd.Dir = base
+	return cmd
+}
+
+func jettyCommand(t testing.TB, s *Server, jars ...string) *exec.Cmd {
+	root := find(t, "bin/frameworks/jetty/ROOT/WEB-INF")
+	classPath := append([]string{root + "/classes", root + "/lib/*"}, jars...)
+	return exec.Command("java", "-cp", strings.Join(classPath, ":"), "-Djava.io.tmpdir="+t.TempDir(),
+		"application.Tabs", "--server.address=127.0.0.1", "--server.port="+testcluster.Port(s.Address))
+}
+
+func copyFile(t testing.TB, from, to string) {
+	t.Helper()
+	content, err := os.ReadFile(from)
+	if err != nil {
+		t.Fatal(err)
+	}
+	writeFile(t, to, string(content))
+}
+
+func writeFile(t testing.TB, path, content string) {
+	t.Helper()
+	if err := os.WriteFile(path, []byte(content), 0o600); err != nil {
+		t.Fatal(err)
+	}
+}
