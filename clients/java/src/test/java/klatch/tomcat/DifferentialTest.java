@@ -6,6 +6,7 @@ import java.nio.file.Path;
 import java.util.Arrays;
 import java.util.List;
 import org.apache.catalina.session.StandardManager;
+import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.api.io.TempDir;
 import org.junit.jupiter.params.ParameterizedTest;
@@ -19,6 +20,7 @@ import org.junit.jupiter.params.provider.ValueSource;
  * activated, and shared objects that are no attribute. On two servers, it also leaves out what lives in one JVM: values
  * that are not serializable, the identity of the session object, statistics, and the crawler valve's table.
  */
+@Tag("slow")
 class DifferentialTest extends ClusterFixture {
     @ParameterizedTest
     @ValueSource(booleans = {true, false})

@@ -19,6 +19,7 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Future;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicInteger;
+import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.ValueSource;
@@ -117,6 +118,24 @@ class SharedObjectsTest extends ClusterFixture {
         assertEquals(holderFails ? 409 : 200, later.call().status());
         assertEquals(holderFails ? "0=0" : "1=1", storedPair());
         assertEquals(storedPair(), browser.get(a, "pair").toString());
+    }
+
+    @Tag("slow")
+    @ParameterizedTest
+    @ValueSource(booleans = {true, false})
+    void lockIsRenewedWhileOthersWait(boolean changesId) throws Exception {
+        browser.set(a, "list", new ArrayList<>());
+        var holder = browser.open("GET", a.url + "/locked", (request, response) -> {
+            if (changesId) {
+                request.changeSessionId();
+            }
+            response.flushBuffer();
+            Thread.sleep(7000); // longer than the lock's TTL
+            list(request.getSession()).add("holder");
+        });
+        browser.hold(b.url + "/locked", s -> list(s).add("waiter"), s -> {}).call();
+        holder.getInputStream().readAllBytes();
+        assertEquals(List.of("holder", "waiter"), browser.get(a, "list"));
     }
 
     /** Without affinity, only locked requests change the pair, and unlocked ones read it and write something else. */
