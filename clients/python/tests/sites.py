@@ -120,7 +120,7 @@ class Site(contextlib.ExitStack):
     def _number(self, key):
         if not key:
             return None
-        key = key.removesuffix("-forgotten")
+        key = key.replace("-forgotten", "")
         if key not in self.keys:
             self.keys.append(key)
         return self.keys.index(key)
