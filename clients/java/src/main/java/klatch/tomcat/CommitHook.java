@@ -4,6 +4,7 @@ import java.io.IOException;
 import java.lang.reflect.Field;
 import java.nio.ByteBuffer;
 import java.util.concurrent.TimeUnit;
+import java.util.function.BooleanSupplier;
 import org.apache.catalina.util.ServerInfo;
 import org.apache.coyote.ActionCode;
 import org.apache.coyote.ActionHook;
@@ -23,6 +24,9 @@ final class CommitHook implements ActionHook, OutputBuffer {
     private final Fields fields;
     private final Response response;
     private final Runnable action;
+    /** Whether the response belongs to another request by now, which the hook must leave alone. */
+    private final BooleanSupplier stale;
+
     private final ActionHook hook;
     private final OutputBuffer buffer;
     private volatile Long replacedAt;
@@ -50,12 +54,16 @@ final class CommitHook implements ActionHook, OutputBuffer {
         }
     }
 
-    CommitHook(Fields fields, Response response, Runnable action) {
+    CommitHook(Fields fields, Response response, Runnable action, BooleanSupplier stale) {
         this.fields = fields;
         this.response = response;
         this.action = action;
-        hook = (ActionHook) swap(fields.hook, this);
-        buffer = (OutputBuffer) swap(fields.buffer, this);
+        this.stale = stale;
+        var oldHook = (ActionHook) swap(fields.hook, this);
+        var oldBuffer = (OutputBuffer) swap(fields.buffer, this);
+        // Stale hooks must not pile up.
+        hook = oldHook instanceof CommitHook ? ((CommitHook) oldHook).hook : oldHook;
+        buffer = oldBuffer instanceof CommitHook ? ((CommitHook) oldBuffer).buffer : oldBuffer;
     }
 
     void remove() {
@@ -87,7 +95,7 @@ final class CommitHook implements ActionHook, OutputBuffer {
     @Override
     public void action(ActionCode code, Object parameter) {
         boolean sends = code == ActionCode.CLOSE || (code == ActionCode.COMMIT && !response.isCommitted());
-        if (sends && !hasReplacedBody()) {
+        if (sends && !hasReplacedBody() && !stale.getAsBoolean()) {
             action.run();
         }
         hook.action(code, parameter);
@@ -98,7 +106,7 @@ final class CommitHook implements ActionHook, OutputBuffer {
         if (!response.isCommitted()) { // AJP would commit without the hook
             action(ActionCode.COMMIT, response);
         }
-        if (!hasReplacedBody()) {
+        if (!hasReplacedBody() || stale.getAsBoolean()) {
             return buffer.doWrite(chunk);
         }
         if (System.nanoTime() - replacedAt > DISCARD_NANOS) {

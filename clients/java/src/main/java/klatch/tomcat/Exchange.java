@@ -2,6 +2,7 @@ package klatch.tomcat;
 
 import static java.nio.charset.StandardCharsets.UTF_8;
 
+import jakarta.servlet.AsyncContext;
 import jakarta.servlet.AsyncEvent;
 import jakarta.servlet.AsyncListener;
 import jakarta.servlet.RequestDispatcher;
@@ -10,6 +11,7 @@ import java.io.IOException;
 import java.util.HashSet;
 import java.util.Objects;
 import java.util.Set;
+import java.util.concurrent.Future;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicBoolean;
 import org.apache.catalina.Session;
@@ -42,6 +44,8 @@ final class Exchange implements AsyncListener {
     private long loadedAt;
     private volatile StoredSession stored;
     private volatile KlatchException failure;
+    private volatile AsyncContext async;
+    private volatile Future<?> watchdog;
 
     Exchange(KlatchManager manager, Request request, Response response) {
         this.manager = manager;
@@ -49,7 +53,8 @@ final class Exchange implements AsyncListener {
         this.response = response;
         ignored = manager.ignores(request.getDecodedRequestURI());
         cookies = new SessionCookies(manager.getContext(), request, response);
-        hook = new CommitHook(manager.responseFields, response.getCoyoteResponse(), this::beforeSending);
+        hook = new CommitHook(
+                manager.responseFields, response.getCoyoteResponse(), this::beforeSending, this::isDropped);
     }
 
     /** Returns the exchange that the calling thread works for, or null if that is unknown. */
@@ -154,7 +159,7 @@ final class Exchange implements AsyncListener {
 
     /** Reports whether other threads are working on the response. An event stream or a download does not count. */
     boolean isPendingAsync() {
-        return request.getAsyncContextInternal() != null && !isCommitted();
+        return request.getAsyncContextInternal() != null && !isCommitted() && !isDropped();
     }
 
     boolean isCommitted() {
@@ -249,10 +254,37 @@ final class Exchange implements AsyncListener {
         }
     }
 
+    /** Finishes when the asynchronous request completes. */
+    void finishLater() {
+        async = request.getAsyncContextInternal();
+        async.addListener(this);
+        watchdog = manager.timers.scheduleWithFixedDelay(this::closeIfDropped, 1, 1, TimeUnit.SECONDS);
+    }
+
+    /**
+     * Reports whether Tomcat has recycled the request and the response, which may be another user's by now. After some
+     * errors, it does that without calling onComplete.
+     */
+    private boolean isDropped() {
+        return async != null && async != request.getAsyncContextInternal();
+    }
+
+    private void closeIfDropped() {
+        if (isDropped()) {
+            watchdog.cancel(false);
+            if (!finished.getAndSet(true) && stored != null) {
+                closeSession(true);
+            }
+        }
+    }
+
     /** Saves the remaining changes. After a failure, it replaces or aborts the response. */
     void finish() throws IOException {
         if (finished.getAndSet(true)) {
             return;
+        }
+        if (watchdog != null) {
+            watchdog.cancel(false);
         }
         hook.remove();
         try {
@@ -284,13 +316,20 @@ final class Exchange implements AsyncListener {
             if (response.getStatus() == HttpServletResponse.SC_SWITCHING_PROTOCOLS) {
                 session.socketIds.add(session.key().cookie());
             }
-            stored.close(failure != null);
-            if (stored.view.state.storedKey == null) { // ignored, or its creation has failed
-                manager.listeners.end(session, true);
+            closeSession(failure != null);
+            if (failure == null && hasSession()) {
+                stored.touchIfSlow();
             }
         }
         if (failure != null || !hasSession()) {
             request.setRequestedSessionId(null); // or the access log would look it up again
+        }
+    }
+
+    private void closeSession(boolean failed) {
+        stored.close(failed);
+        if (stored.view.state.storedKey == null) { // ignored, or its creation has failed
+            manager.listeners.end(stored.session, true);
         }
     }
 

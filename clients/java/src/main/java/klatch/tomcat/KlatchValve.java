@@ -45,7 +45,7 @@ final class KlatchValve extends ValveBase {
             if (!request.isAsync() && outer == null) {
                 exchange.finish();
             } else if (!resumed) {
-                request.getAsyncContextInternal().addListener(exchange);
+                exchange.finishLater();
             }
         }
     }

@@ -24,6 +24,7 @@ final class StoredSession {
     private volatile ClusterLock lock;
     private volatile String seen;
     private volatile long savedBefore;
+    private volatile long lastCall = System.nanoTime();
 
     /** Begins a use of the session. The exchange is null for the manager, whose calls keep no session alive. */
     StoredSession(KlatchSession session, Exchange exchange) {
@@ -259,7 +260,7 @@ final class StoredSession {
     /** Saves what has changed outside requests, unless another server has changed the same attribute. */
     void flush(boolean allObjects) {
         synchronized (session.lock) {
-            if (session.views.others(view).findAny().isPresent()) {
+            if (session.views.others(view).anyMatch(other -> allObjects || !other.isStreaming())) {
                 return;
             }
             view.adoptUnattended();
@@ -297,7 +298,20 @@ final class StoredSession {
         }
     }
 
+    /** Restarts the idle timeout after a request that took over a tenth of it. Tomcat counts from a request's end. */
+    void touchIfSlow() {
+        long timeout = TimeUnit.SECONDS.toNanos(session.getMaxInactiveInterval());
+        if (timeout > 0 && System.nanoTime() - lastCall > timeout / 10) {
+            try {
+                send(new Call("GET /v1/session", view.state.key.secret()));
+            } catch (KlatchException e) {
+                manager.report(e);
+            }
+        }
+    }
+
     private Reply send(Call call) {
+        lastCall = System.nanoTime();
         return manager.client.send(call.header("Klatch-Proof", credentials.proof));
     }
 

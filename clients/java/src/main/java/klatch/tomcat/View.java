@@ -1,5 +1,6 @@
 package klatch.tomcat;
 
+import java.util.ConcurrentModificationException;
 import java.util.HashMap;
 import java.util.HashSet;
 import java.util.List;
@@ -78,6 +79,16 @@ final class View {
         assigned.add(attribute.name);
     }
 
+    /** Reports whether it is an unlocked event stream or download, whose next save may be hours away. */
+    boolean isStreaming() {
+        return running && !exclusive && !state.hasNewKey() && exchange.isCommitted();
+    }
+
+    /** Reports whether the manager may save what a thread has set. A login needs the request's proof. */
+    boolean mayLeave(Attribute attribute) {
+        return isStreaming() && (attribute.value == null || !manager.users.isIdentifiedBy(attribute.name));
+    }
+
     /** Takes over what was set while no request could save it. */
     void adoptUnattended() {
         for (Attribute attribute : state.select(attribute -> attribute.unattended)) {
@@ -121,6 +132,7 @@ final class View {
         var encoder = new Encoder(manager, values);
         var users = new HashMap<String, String>();
         values.forEach((name, value) -> users.put(name, manager.users.namedBy(name, value)));
+        var busy = new HashSet<String>();
         boolean changed;
         synchronized (session.lock) {
             for (Attribute attribute : attributes) {
@@ -128,17 +140,30 @@ final class View {
                 if (failure == null) {
                     attribute.setEncoded(number, encoder.encoded.get(attribute.name), users.get(attribute.name));
                 } else if (!isCausedByOverlap(failure, attribute, number)) {
-                    throw failure;
+                    retryLaterOrThrow(failure, attribute);
+                    busy.add(attribute.name);
                 }
             }
             changed = hasChanges();
         }
+        busy.forEach(manager.warnings::busy);
         if (changed) {
             encoder.warnAboutSharedObjects();
         }
         if (changed && values.keySet().stream().anyMatch(manager.users::isIdentifiedBy)) {
             manager.users.names().forEach(name -> session.peek(state, name)); // any of them may name the user
         }
+    }
+
+    /** Lets a request read an object that a thread keeps changing. A failure would take it away from that thread. */
+    private void retryLaterOrThrow(KlatchException failure, Attribute attribute) {
+        if (!(failure.getCause() instanceof ConcurrentModificationException)
+                || exclusive
+                || assigned.contains(attribute.name)
+                || manager.users.isIdentifiedBy(attribute.name)) {
+            throw failure;
+        }
+        attribute.unattended = true;
     }
 
     /** Reports whether another request may have disturbed an encoding, and makes a later one. */

@@ -112,8 +112,8 @@ final class Views {
             return; // frameworks set again what they have read, which must not undo another server's change
         }
         attribute.set(value, excluded);
-        attribute.unattended = callers.isEmpty();
-        if (callers.size() == 1) {
+        attribute.unattended = own() == null && callers.stream().allMatch(view -> view.mayLeave(attribute));
+        if (callers.size() == 1 && !attribute.unattended) {
             callers.get(0).assign(attribute);
         } else {
             use(attribute);

@@ -25,6 +25,10 @@ final class Warnings {
                 cause);
     }
 
+    void busy(String name) {
+        once("busy " + name, "A thread keeps changing session attribute \"%s\", so it is saved later.", name);
+    }
+
     void unreadable(String name, Throwable cause) {
         once("unreadable " + name, "Ignoring session attribute \"%s\", which cannot be read: %s", name, cause);
     }
