@@ -3,6 +3,7 @@ package server
 import (
 	"cmp"
 	"net/netip"
+	"slices"
 	"strings"
 
 	"klatch/proto"
@@ -33,5 +34,7 @@ func (t *transport) serverName(ip netip.Addr) string {
 	if leaf.VerifyHostname(ip.String()) == nil || len(leaf.DNSNames) == 0 {
 		return ""
 	}
-	return strings.Replace(leaf.DNSNames[0], "*", "klatch", 1)
+	// Java rejects a name with an underscore.
+	i := slices.IndexFunc(leaf.DNSNames, func(name string) bool { return !strings.Contains(name, "_") })
+	return strings.Replace(leaf.DNSNames[max(i, 0)], "*", "klatch", 1)
 }

@@ -28,6 +28,8 @@ func TestEndpointIsUsableByDefault(t *testing.T) {
 		{"[::]:7070", "10.0.0.2", "", "10.0.0.2", "10.0.0.2:7070", ""},
 		{"[::]:7070", "10.0.0.2", "", "service.example", "10.0.0.2:7070", "service.example"},
 		{"[::]:7070", "10.0.0.2", "", "*.example", "10.0.0.2:7070", "klatch.example"},
+		{"[::]:7070", "10.0.0.2", "", "shop_web,web.example", "10.0.0.2:7070", "web.example"},
+		{"[::]:7070", "10.0.0.2", "", "shop_web", "10.0.0.2:7070", "shop_web"},
 		{"[::]:7070", "10.0.0.2", "192.0.2.1:443", "service.example", "192.0.2.1:443", "service.example"},
 		{"[::]:7070", "10.0.0.2", "web2.example:443", "*.example", "web2.example:443", ""},
 	} {

@@ -22,7 +22,7 @@ func certificates(t *testing.T, authority *testcert.Authority, hosts ...string) 
 	dir, cfg := t.TempDir(), &config.Config{}
 	for _, host := range hosts {
 		cert, key := filepath.Join(dir, host+".pem"), filepath.Join(dir, host+".key")
-		authority.Issue(t, cert, key, time.Now().Add(time.Hour), host, host)
+		authority.Issue(t, cert, key, time.Now().Add(time.Hour), host, strings.Split(host, ",")...)
 		cfg.TLSCert, cfg.TLSKey = append(cfg.TLSCert, cert), append(cfg.TLSKey, key)
 	}
 	return cfg

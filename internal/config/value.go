@@ -101,12 +101,18 @@ func Dialable(field *string) setting.Value {
 	return setting.ValueOf(field, accepts, asIs, func(text string) bool { return text == "" || isDialable(text) })
 }
 
+// hostPattern matches a host name. It allows underscores, as in the names of containers.
+var hostPattern = regexp.MustCompile(`^[\w-]+(\.[\w-]+)*\.?$`)
+
 func isDialable(address string) bool {
 	host, port, err := net.SplitHostPort(address)
-	if err != nil || host == "" || strings.ContainsAny(host, " \t\r\n") || len(address) > proto.MaxEndpointBytes {
+	if err != nil || len(address) > proto.MaxEndpointBytes {
 		return false
 	}
-	ip, _ := netip.ParseAddr(host) // it may be a name
+	ip, err := netip.ParseAddr(host)
+	if err != nil && !hostPattern.MatchString(host) {
+		return false
+	}
 	number, err := strconv.ParseUint(port, 10, 16)
 	return err == nil && number != 0 && !ip.IsUnspecified()
 }
