@@ -127,11 +127,14 @@ class Pool:
         connection.response_class = functools.partial(_TimedResponse, deadline)
         method, path, headers, body = request
         with contextlib.suppress(ConnectionError, ssl.SSLEOFError):  # there may still be a response, such as 413
-            connection.request(method, path, body, headers, preload_content=False, decode_content=False)
-        with connection.getresponse() as response:
+            connection.request(method, path, body, headers)
+        # urllib3's override would wrap the response and copy its headers, for a fifth of a call's CPU time.
+        with http.client.HTTPConnection.getresponse(connection) as response:
             content = response.read(self._max_bytes)
             if self._max_bytes and response.read(1):
                 raise ConnectionError("the response is too large")
+            if response.length:  # a read with a limit does not check this
+                raise http.client.IncompleteRead(content)
             return Response(response.status, response.headers.get("Klatch-Proof"), content)
 
 
