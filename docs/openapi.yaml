@@ -1451,7 +1451,7 @@ components:
       type: object
       required: [node, ready, state, problems]
       properties:
-        id: { type: string, description: Identifies this node of this cluster once it has reached its store. }
+        id: { type: string, description: "`CLUSTER-NODE`, which identifies this node once it has reached its store." }
         node: { type: string }
         ready: { type: boolean }
         state: { type: string }

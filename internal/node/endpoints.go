@@ -19,13 +19,17 @@ type APIMember struct {
 // ID identifies this node to clients. It is empty until the node has reached its store.
 func (n *Node) ID() string { return n.idOf(n.config.Name) }
 
-// idOf derives a node's ID from its store's, because many clusters have a node named n1.
+// idOf returns CLUSTER-NODE. The first part lets a client notice that its URLs lead to different stores.
 func (n *Node) idOf(name string) string {
 	storeID := n.storage.identity.ID()
 	if storeID == "" {
 		return ""
 	}
-	sum := sha256.Sum256([]byte(string(storeID) + " " + name))
+	return shortHash(string(storeID)) + "-" + shortHash(name)
+}
+
+func shortHash(text string) string {
+	sum := sha256.Sum256([]byte(text))
 	return hex.EncodeToString(sum[:8])
 }
 

@@ -28,6 +28,21 @@ func startWithStore(t *testing.T, secretFile, name, file string, join ...string)
 	return n
 }
 
+func TestIDNamesTheClusterAndTheNode(t *testing.T) {
+	dir := t.TempDir()
+	a := startWithStore(t, filepath.Join(dir, "secret"), "n1", filepath.Join(dir, "a.db"))
+	awaitState(t, a, "ready")
+	b := startWithStore(t, filepath.Join(dir, "secret"), "n1", filepath.Join(dir, "b.db"))
+	awaitState(t, b, "ready")
+	cluster, _, _ := strings.Cut(a.ID(), "-")
+	if peer := a.idOf("n2"); peer == a.ID() || !strings.HasPrefix(peer, cluster+"-") {
+		t.Errorf("a peer of %s has the ID %s, want only the same first part", a.ID(), peer)
+	}
+	if strings.HasPrefix(b.ID(), cluster) {
+		t.Errorf("nodes of two stores have the IDs %s and %s, want different first parts", a.ID(), b.ID())
+	}
+}
+
 func TestStoreMismatchKeepsNodeUnready(t *testing.T) {
 	secretFile, dir := filepath.Join(t.TempDir(), "secret"), t.TempDir()
 	shared, own, copied := filepath.Join(dir, "klatch.db"), filepath.Join(t.TempDir(), "klatch.db"), filepath.Join(dir,

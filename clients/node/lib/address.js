@@ -61,6 +61,11 @@ class Address {
     return this.usable && this.state === "ready";
   }
 
+  /** The part of the ID that all nodes of a cluster share, if it is known. */
+  get cluster() {
+    return this.id?.match(/^(.*)-/)?.[1];
+  }
+
   /** Orders addresses by health, the best first. */
   get rank() {
     return 2 * STATES.indexOf(this.state) + Number(this.suspect);

@@ -6,7 +6,6 @@ const { isIP } = require("node:net");
 const { Address, endpointOf, textOf } = require("./address.js");
 
 const ROUND_MS = 2_000;
-const MAX_LOST = 100;
 const STALE_MS = 10_000; // without any result, after which an outage is no longer assumed
 
 /** The addresses of a cluster. It resolves, probes and discovers them in the background. */
@@ -17,9 +16,9 @@ class Cluster {
   #learned = []; // targets, from the list of members
   #inFlight = new Set(); // the targets and addresses whose lookup or probe is running
   #checked = new WeakSet(); // those that have had one
-  #lost = []; // the IDs of the last nodes that were logged as no longer ready, which may leave the list and return
   #discoveryDue = false;
   #announced = false;
+  #mismatchLogged = false;
   #downSince = Infinity;
   #lastResult = -Infinity;
   #timer;
@@ -120,6 +119,7 @@ class Cluster {
     if (this.#closed || !this.addresses.includes(address)) return;
     this.#trackOutage(began);
     if (this.#announced && address.ready !== wasReady) this.#logChange(address);
+    this.#checkCluster();
     // The first of the best addresses to respond lists the members, so that a slow one delays nothing.
     if (this.#discoveryDue && this.#isBestSource(address)) await this.#discover(address);
   }
@@ -178,12 +178,19 @@ class Cluster {
 
   #logChange(address) {
     const { logger } = this.#settings;
-    if (!address.ready) {
-      this.#lost = [...this.#lost, address.id].slice(-MAX_LOST);
-      logger.warn(`klatch: node ${address} is ${address.state.replace("-", " ")}: ${address.cause}`);
-    } else if (this.#lost.includes(address.id) || !address.learned) {
-      logger.info(`klatch: node ${address} is ready`);
-    }
+    if (address.ready) logger.info(`klatch: node ${address} is ready`);
+    else logger.warn(`klatch: node ${address} is ${address.state.replace("-", " ")}: ${address.cause}`);
+  }
+
+  #checkCluster() {
+    const [first, ...rest] = this.addresses.filter(({ ready, learned, cluster }) => ready && !learned && cluster);
+    const other = rest.find(({ cluster }) => cluster !== first.cluster);
+    if (!other || this.#mismatchLogged) return;
+    this.#mismatchLogged = true;
+    this.#settings.logger.warn(
+      `klatch: ${first} and ${other} are in different clusters, so users will lose their sessions. ` +
+        "Configure only nodes that share one store.",
+    );
   }
 }
 

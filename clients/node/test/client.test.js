@@ -49,7 +49,9 @@ test("addresses sort by health, host, hash and origin", () => {
 
 for (const [name, fault] of Object.entries({
   resets: reset,
-  hangs: hang,
+  hangs: (_, t) => {
+    for (let ms = 0; ms < 3_000; ms += 50) t.mock.timers.tick(50);
+  },
   "loses the store": unavailable,
   "is a failing proxy": json(502),
   "sends no JSON": (res) => res.end("<html>"),
@@ -57,7 +59,7 @@ for (const [name, fault] of Object.entries({
   "does not speak HTTP": (res) => res.socket.end("-ERR unknown command\r\n"),
 })) {
   test(`a node that ${name} is skipped until its next probe`, async (t) => {
-    const [a, b] = [await fakeNode(t, "a"), await fakeNode(t, "b", { script: [fault, ok] })];
+    const [a, b] = [await fakeNode(t, "a"), await fakeNode(t, "b", { script: [(res) => fault(res, t), ok] })];
     const { client, save, round } = await connect(t, ["http://127.0.0.1:1", a, b]);
     await save({ headers: { "Idempotency-Key": "key" } });
     await save();
@@ -108,9 +110,17 @@ test("retries back off until the timeout, which the time to wait for a lock does
 });
 
 test("a dripping response times out", async (t) => {
-  const drip = (res) => res.write(" ", (error) => error || setTimeout(drip, 5, res));
-  const { read } = await connect(t, [await fakeNode(t, "a", { script: [drip] })], { timeout: 25 });
-  await assert.rejects(read(), /no response in time/);
+  let response, error;
+  const node = await fakeNode(t, "a", { script: [(res) => (response = res)] });
+  const { read } = await connect(t, [node], { timeout: 25 });
+  read().catch((cause) => (error = cause));
+  await until(() => response);
+  await until(() => {
+    response.write(" ");
+    t.mock.timers.tick(5);
+    return error;
+  });
+  assert.match(error.message, /no response in time/);
 });
 
 test("a blocked event loop gets to read its sockets before a timeout", async (t) => {
@@ -233,12 +243,24 @@ test("the return of a member is logged although it has left the list", async (t)
   assert.equal(log.at(-1), `klatch: node b (${b.member.address}) is ready`);
 });
 
+test("ready nodes of two clusters are logged once", async (t) => {
+  const [a, b, c] = await Promise.all(["x-a", "x-b", "y-c"].map((id) => fakeNode(t, id)));
+  const ready = c.probe;
+  c.probe = json(503, c.member);
+  const { round, log } = await connect(t, [a, b, c]);
+  const errors = () => log.filter((line) => line.includes("different clusters"));
+  assert.deepEqual(errors(), []);
+  c.probe = ready;
+  await round();
+  await round();
+  assert.equal(errors().length, 1);
+  assert.match(errors()[0], /x-a .* and y-c /);
+});
+
 test("900 simultaneous calls share 64 connections", async (t) => {
   const node = await fakeNode(t, "a");
   const { read } = await connect(t, [node]);
-  t.mock.timers.enable({ apis: ["setTimeout"] }); // no attempt times out on a slow machine
   await Promise.all(Array.from({ length: 900 }, read));
-  t.mock.timers.reset();
   assert.equal(sockets(node.calls), 64);
 });
 
@@ -398,7 +420,7 @@ test("a script ignores proxies, and exits after its last call although a probe h
   const node = await fakeNode(t, "a", { script: [unavailable, ok] });
   node.probe = hang;
   const script = `
-    const client = new (require(${JSON.stringify(require.resolve("../lib/client.js"))}).Client)({});
+    const client = new (require(${JSON.stringify(require.resolve("../lib/client.js"))}).Client)({ timeout: 600_000 });
     client.call("GET", "/").then(() => setImmediate(() => console.log(process.getActiveResourcesInfo().join())));`;
   const env = { KLATCH_NODES: node.url, http_proxy: "http://127.0.0.1:1", NODE_USE_ENV_PROXY: "1" };
   const { stdout } = await promisify(execFile)(process.execPath, ["-e", script], { env });

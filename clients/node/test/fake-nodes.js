@@ -40,12 +40,13 @@ async function fakeNode(t, id, { script = [ok], tls } = {}) {
 
 /**
  * Returns a client after its first round. Its clock moves only when it backs off or the test adds to `now`, and it has
- * further rounds only when the test calls `round`.
+ * further rounds only when the test calls `round`. Nothing times out until the test calls `t.mock.timers.tick`.
  */
 async function connect(t, nodes, options) {
   const log = [];
   const logger = { info: (line) => log.push(line), warn: (line) => log.push(line) };
   const rig = { now: 0, pauses: [], log };
+  t.mock.timers.enable({ apis: ["setTimeout"] });
   t.mock.method(performance, "now", () => rig.now);
   t.mock.method(timers, "setTimeout", async (ms) => {
     rig.pauses.push(ms);

@@ -103,6 +103,11 @@ class Address:
         return self.usable and self.state == "ready"
 
     @property
+    def cluster(self) -> str:
+        """The part of the ID that all nodes of a cluster share, if it is known."""
+        return self.id.rpartition("-")[0]
+
+    @property
     def rank(self) -> tuple[int, bool]:
         """A key that orders addresses by health, the best first."""
         return _STATES.index(self.state), self.suspect

@@ -18,7 +18,6 @@ from .address import Address, Target, is_ip
 from .pool import MAX_IDLE_TIME
 
 ROUND_INTERVAL = 2.0
-MAX_LOST = 100
 STALE_AFTER = 10.0  # without any result for this long, an outage is no longer assumed
 
 logger = logging.getLogger("klatch")
@@ -47,9 +46,9 @@ class Cluster:
         self._in_flight: set[Target | Address] = set()  # whose lookup or probe is running
         self._finished = threading.Condition(self._lock)
         self._checked: weakref.WeakSet[Target | Address] = weakref.WeakSet()  # those that have had one
-        self._lost: list[str] = []  # the IDs of the last nodes that were logged as no longer ready
         self._discovery_due = settings.discovery
         self._announced = False
+        self._mismatch_logged = False
         self._down_since = math.inf
         self._last_result = -math.inf
         self._started = False
@@ -160,6 +159,7 @@ class Cluster:
                 self._discovery_due = False
         if self._announced and (address.state == "ready") != was_ready:
             self._log_change(address)
+        self._check_cluster()
         if discover:
             self._discover(address)
 
@@ -198,11 +198,23 @@ class Cluster:
 
     def _log_change(self, address: Address) -> None:
         if address.state != "ready":
-            with self._lock:
-                self._lost = [*self._lost, address.id][-MAX_LOST:]
             logger.warning("klatch: node %s is %s: %s", str(address), address.state.replace("-", " "), address.cause)
-        elif address.id in self._lost or not address.learned:
+        else:
             logger.info("klatch: node %s is ready", str(address))
+
+    def _check_cluster(self) -> None:
+        ready = [address for address in self.addresses if address.ready and not address.learned and address.cluster]
+        other = next((address for address in ready if address.cluster != ready[0].cluster), None)
+        with self._lock:
+            if not other or self._mismatch_logged:
+                return
+            self._mismatch_logged = True
+        logger.error(
+            "klatch: %s and %s are in different clusters, so users will lose their sessions. "
+            "Configure only nodes that share one store.",
+            str(ready[0]),
+            str(other),
+        )
 
     # The remaining methods need the lock.
 
@@ -256,4 +268,4 @@ def sort_addresses(addresses: list[Address], key: str) -> list[Address]:
         score = hashlib.sha256(((address.id or address.endpoint) + key).encode()).digest()
         return address.rank, not address.local, -int.from_bytes(score), not address.learned
 
-    return sorted(addresses, key=order)
+    return sorted(addresses, key=order) if len(addresses) > 1 else addresses

@@ -21,7 +21,7 @@ from django.views.debug import ExceptionReporter
 from klatch_django import KlatchError, SessionMiddleware, health
 from klatch_django.client import Client
 from klatch_django.cluster import Cluster, Settings, sort_addresses
-from klatch_django.pool import Pool
+from klatch_django.pool import Pool, _time_until
 
 from . import NODE
 from .browser import Browser, load, login, put
@@ -42,6 +42,12 @@ class FakeClusterCase(SimpleTestCase):
         self.clock = Clock()
         for module in ("call", "client", "cluster"):
             self.enterContext(mock.patch(f"klatch_django.{module}.time", self.clock))
+        # A socket's timeout is real, and must not expire on a slow machine.
+        self.fake_timeouts = mock.patch.multiple(
+            "klatch_django.pool", time=self.clock, _time_until=lambda deadline: _time_until(deadline) + 600
+        )
+        self.fake_timeouts.start()
+        self.addCleanup(self.fake_timeouts.stop)
 
     def node(self, name, *script, tls=None):
         node = self.enterContext(FakeNode(name, script, tls))
@@ -97,10 +103,14 @@ class CallTests(FakeClusterCase):
             self.klatch.call("POST /v1/sessions", "secret", {}, {"attributes": {"a": "x" * (16 << 20)}})
 
     def test_failed_node_is_skipped_until_its_next_probe(self):
+        def stall(request):
+            self.clock.now += 3
+            request.socket.sendall(b"H")  # makes the client look at the clock
+
         whole = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{}"
         cut = [close_after(whole[:i]) for i in range(len(whole))]
         a, b = self.node("a"), self.node("b")
-        for i, fault in enumerate([*cut, hang, unavailable, respond(502), close_after(b"-ERR unknown command\r\n")]):
+        for i, fault in enumerate([*cut, stall, unavailable, respond(502), close_after(b"-ERR unknown command\r\n")]):
             with self.subTest(fault=i):
                 b.script = [fault, ok]
                 b.calls.clear()
@@ -143,21 +153,17 @@ class CallTests(FakeClusterCase):
 
     def test_wait_for_a_connection_does_not_shorten_the_time_to_respond(self):
         self.connect(self.node("a"))
-        with (
-            mock.patch("klatch_django.pool.time", self.clock),
-            mock.patch.object(threading.Semaphore, "acquire", lambda _, timeout: self.clock.sleep(timeout) or True),
-        ):
+        with mock.patch.object(threading.Semaphore, "acquire", lambda _, timeout: self.clock.sleep(timeout) or True):
             self.read()
         self.assertEqual(self.clock.pauses, [3])
 
     def test_idle_connection_is_closed(self):
         node = self.node("a")
-        with mock.patch("klatch_django.pool.time", self.clock):
-            self.connect(node)
-            for seconds, want in ((0, 1), (29, 1), (30, 2)):
-                self.round(seconds)
-                self.read()
-                self.assertEqual(node.connections, want)
+        self.connect(node)
+        for seconds, want in ((0, 1), (29, 1), (30, 2)):
+            self.round(seconds)
+            self.read()
+            self.assertEqual(node.connections, want)
 
     def test_wait_for_a_lock_does_not_prolong_an_outage(self):
         self.connect(self.node("a", unavailable))
@@ -165,7 +171,13 @@ class CallTests(FakeClusterCase):
             self.assertRaises(KlatchError, self.lock)
         self.assertEqual([*self.clock.pauses[:7], self.clock.now], [0.025, 0.05, 0.1, 0.2, 0.4, 0.5, 0.5, 10])
 
+    def test_silent_node_times_out(self):
+        self.connect(self.node("a", hang), timeout=0.02)
+        self.fake_timeouts.stop()
+        self.assertRaisesMessage(KlatchError, "no response in time", self.read)
+
     def test_dripping_response_times_out(self):
+        self.fake_timeouts.stop()
         for start in (b"HTTP/1.1 200 OK\r\nName:", b"HTTP/1.1 200 OK\r\n\r\n{"):
 
             def drip(request, start=start):
@@ -253,10 +265,11 @@ class CallTests(FakeClusterCase):
         self.save()
 
     @mock.patch("klatch_django.address.MAX_CONNECTIONS", 2)
+    @mock.patch("klatch_django.call.ATTEMPT_TIMEOUT", 600)  # the wait for a connection takes real time
     def test_connections_are_bounded_and_waiters_have_their_own(self):
         waiting = queue.Queue()
         node = self.node("a", lambda request: locked(request) if request.body["wait"] == "0s" else waiting.put(request))
-        self.connect(node)
+        self.connect(node, timeout=600)
         with ThreadPoolExecutor(20) as threads:
             waiters = [threads.submit(self.lock) for _ in range(2)]
             requests = [waiting.get(timeout=60) for _ in waiters]
@@ -295,6 +308,12 @@ class ClusterTests(FakeClusterCase):
         self.assertEqual(
             got, [("/readyz", None), ("/v1/members", f"Bearer {TOKEN}"), ("/v1/session", f"Bearer {TOKEN}")]
         )
+
+    def test_probe_that_is_cut_off_fails(self):
+        node = self.node("a")
+        node.probe = close_after(b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{")
+        self.connect(node)
+        self.assertFalse(self.klatch.health()["available"])
 
     def test_no_members_are_listed_without_discovery(self):
         node = self.node("a")
@@ -405,11 +424,25 @@ class ClusterTests(FakeClusterCase):
                 self.round()
         self.assertEqual(log.records[-1].message, f"klatch: node b ({b.address}) is ready")
 
+    def test_ready_nodes_of_two_clusters_are_logged_once(self):
+        a, b, c = map(self.node, ["x-a", "x-b", "y-c"])
+        ready = c.probe
+        c.probe = respond(503, c.member)
+        with self.assertNoLogs("klatch", "ERROR"):
+            self.connect(a, b, c)
+        c.probe = ready
+        with self.assertLogs("klatch", "ERROR") as log:
+            self.round()
+            self.round()
+        self.assertEqual(len(log.output), 1)
+        self.assertRegex(log.output[0], "x-a .* and y-c .* different clusters")
+
     def test_script_ignores_proxies_and_exits_although_a_probe_hangs(self):
         node = self.node("a")
         node.probe = hang
         script = (
-            "import django.conf; django.conf.settings.configure(); from klatch_django import address, conf;"
+            "import django.conf; django.conf.settings.configure(KLATCH={'TIMEOUT': 600});"
+            "from klatch_django import address, conf;"
             "address.PROBE_TIMEOUT = 3600; conf.get_client().call('GET /', '', {})"
         )
         env = {"KLATCH_NODES": str(node), "http_proxy": "http://127.0.0.1:1"}

@@ -97,6 +97,12 @@ final class Address {
         name = Objects.toString(probe.json().get("node"), name);
     }
 
+    /** Returns the part of the ID that all nodes of a cluster share, or "" if it is unknown. */
+    String cluster() {
+        String[] parts = id.split("-", 2);
+        return parts.length == 2 ? parts[0] : "";
+    }
+
     boolean isSameNode(Address other) {
         return id.equals(other.id);
     }

@@ -10,11 +10,8 @@ import java.util.concurrent.TimeUnit;
 
 /** The attempts of one call: which address gets the next one, and when to give up. */
 final class Attempts {
-    static final long ATTEMPT_NANOS = TimeUnit.SECONDS.toNanos(3);
     private static final long MIN_BACKOFF_NANOS = TimeUnit.MILLISECONDS.toNanos(50);
     private static final long MAX_BACKOFF_NANOS = TimeUnit.SECONDS.toNanos(1);
-    /** Longer than a lock's TTL, so that a failed holder causes only a delay. */
-    private static final long LOCK_WAIT_NANOS = TimeUnit.SECONDS.toNanos(13);
 
     final long began = System.nanoTime();
 
@@ -32,7 +29,7 @@ final class Attempts {
         this.client = client;
         this.call = call;
         deadline = began + client.timeoutNanos;
-        lockWaitLeft = call.waitsForLock() ? LOCK_WAIT_NANOS : 0;
+        lockWaitLeft = call.waitsForLock() ? client.timing.lockWait : 0;
     }
 
     /** Returns the first reply that a retry would not change, or throws KlatchException. */
@@ -128,19 +125,20 @@ final class Attempts {
     }
 
     private Reply send(Address address) throws IOException {
-        return address.ordinary.send(call.request(address.endpoint, client.authorization, 0), deadline);
+        var request = call.request(address.endpoint, client.authorization, 0);
+        return address.ordinary.send(request, client.timing.attempt, deadline);
     }
 
     /** Repeats a request that has found the session locked. The wait does not count against the timeout. */
     private Reply waitForLock(Address address, Reply locked) throws IOException {
         if (!foundLocked) {
             foundLocked = true;
-            deadline += LOCK_WAIT_NANOS;
+            deadline += client.timing.lockWait;
         }
         long start = System.nanoTime();
         long wait = Math.min(lockWaitLeft, deadline - start);
         var request = call.request(address.endpoint, client.authorization, wait);
-        Reply reply = address.waiting.trySend(request, start + wait + ATTEMPT_NANOS);
+        Reply reply = address.waiting.trySend(request, start + wait + client.timing.attempt);
         if (reply != null && reply.status() != 423) {
             return reply;
         }

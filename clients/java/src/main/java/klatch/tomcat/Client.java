@@ -17,6 +17,7 @@ final class Client implements ClientHealth, AutoCloseable {
     final Outage outage;
     final ClientLog log;
     final String authorization;
+    final Timing timing;
     final long timeoutNanos;
     final LongAdder retries = new LongAdder();
 
@@ -27,16 +28,17 @@ final class Client implements ClientHealth, AutoCloseable {
 
     /** Starts a client, without waiting for the cluster. It throws IllegalArgumentException for an invalid setting. */
     Client(ClientSettings settings, Log logger) {
-        this(settings, logger, InetAddress::getAllByName, Monitor.INTERVAL_NANOS);
+        this(settings, logger, InetAddress::getAllByName, Timing.DEFAULT);
     }
 
-    Client(ClientSettings settings, Log logger, Monitor.Resolver resolver, long intervalNanos) {
+    Client(ClientSettings settings, Log logger, Monitor.Resolver resolver, Timing timing) {
+        this.timing = timing;
         authorization = settings.authorization();
         timeoutNanos = settings.timeoutNanos();
         addresses = new Addresses(settings.endpoints(), background);
         outage = new Outage(timeoutNanos, System::nanoTime);
         log = new ClientLog(logger, addresses);
-        background.every(intervalNanos, new Monitor(this, resolver, settings.discovers())::refresh);
+        background.every(timing.interval, new Monitor(this, resolver, settings.discovers())::refresh);
     }
 
     /** Returns the first definite reply, which may be an error. It throws KlatchException if none comes in time. */

@@ -51,28 +51,28 @@ final class ConnectionPool {
     }
 
     /**
-     * Waits for a connection, and sends the request. Each step has an attempt's time, within the deadline: a request
-     * that began with little time left would only waste its connection. A timeout is an InterruptedIOException.
+     * Waits for a connection, and sends the request. Each step has stepNanos, within the deadline: a request that
+     * began with little time left would only waste its connection. A timeout is an InterruptedIOException.
      */
-    Reply send(ClassicHttpRequest request, long deadline) throws IOException {
-        Reply reply = trySend(request, stepDeadline(deadline));
+    Reply send(ClassicHttpRequest request, long stepNanos, long deadline) throws IOException {
+        Reply reply = trySend(request, stepDeadline(stepNanos, deadline));
         if (reply != null) {
             return reply;
         }
         try {
-            if (!permits.tryAcquire(stepDeadline(deadline) - System.nanoTime(), TimeUnit.NANOSECONDS)) {
+            if (!permits.tryAcquire(stepDeadline(stepNanos, deadline) - System.nanoTime(), TimeUnit.NANOSECONDS)) {
                 throw new SocketTimeoutException("all connections are in use");
             }
         } catch (InterruptedException e) {
             Thread.currentThread().interrupt();
             throw new InterruptedIOException("interrupted");
         }
-        return sendWithPermit(request, stepDeadline(deadline));
+        return sendWithPermit(request, stepDeadline(stepNanos, deadline));
     }
 
-    private static long stepDeadline(long deadline) {
+    private static long stepDeadline(long stepNanos, long deadline) {
         long now = System.nanoTime();
-        return now + Math.min(Attempts.ATTEMPT_NANOS, deadline - now);
+        return now + Math.min(stepNanos, deadline - now);
     }
 
     /** Sends a request that may take until the deadline, or returns null if all connections are in use. */

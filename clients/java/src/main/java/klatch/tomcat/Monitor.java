@@ -12,7 +12,6 @@ import klatch.tomcat.Address.Readiness;
 
 /** Resolves names, probes addresses and discovers members. Each step has its own thread, so none waits for another. */
 final class Monitor {
-    static final long INTERVAL_NANOS = TimeUnit.SECONDS.toNanos(2);
     private static final long IDLE_NANOS = TimeUnit.SECONDS.toNanos(30);
 
     /** Looks up all IP addresses of a host. */
@@ -108,7 +107,7 @@ final class Monitor {
     }
 
     /** Repeats a probe whose kept connection turns out to be closed, as after a load balancer's reload. */
-    private static Reply sendProbe(Address address) throws IOException {
+    private Reply sendProbe(Address address) throws IOException {
         try {
             return get("/readyz", address, address.probes, null);
         } catch (IOException e) {
@@ -149,9 +148,8 @@ final class Monitor {
         discovered = true;
     }
 
-    private static Reply get(String path, Address address, ConnectionPool pool, String authorization)
-            throws IOException {
+    private Reply get(String path, Address address, ConnectionPool pool, String authorization) throws IOException {
         var request = new Call("GET " + path, null).request(address.endpoint, authorization, 0);
-        return pool.send(request, System.nanoTime() + Attempts.ATTEMPT_NANOS);
+        return pool.send(request, client.timing.attempt, System.nanoTime() + client.timing.attempt);
     }
 }

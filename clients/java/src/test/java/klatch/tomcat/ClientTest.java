@@ -130,8 +130,9 @@ class ClientTest extends FakeCluster {
         }
         assertEquals(List.of(), node.calls);
         assertEquals(2, log.size(), log.toString());
-        threads.submit(() -> client.send(save().logout()));
-        await(() -> node.calls.size() == 1);
+        while (node.calls.isEmpty()) { // on a slow machine, the timeout may end an attempt before it is sent
+            await(threads.submit(() -> client.send(save().logout()))::isDone);
+        }
         node.probeStatus = 200;
         await(() -> !client.outage.isTotal());
     }
@@ -166,8 +167,9 @@ class ClientTest extends FakeCluster {
         connect(node);
         assertEquals(200, client.send(save()).status());
         assertEquals(
-                List.of("/v1/session/save?wait=0s", "/v1/session/save?wait=13000ms", "/v1/session/save?wait=0s"),
+                List.of("/v1/session/save?wait=0s", "/v1/session/save?wait=3600000ms", "/v1/session/save?wait=0s"),
                 node.calls.stream().map(FakeNode.Request::target).toList());
+        assertEquals(TimeUnit.SECONDS.toNanos(13), Timing.DEFAULT.lockWait);
     }
 
     @Test

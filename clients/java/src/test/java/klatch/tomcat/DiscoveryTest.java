@@ -109,6 +109,19 @@ class DiscoveryTest extends FakeCluster {
     }
 
     @Test
+    void logsReadyNodesOfTwoClustersOnce() throws Exception {
+        FakeNode foreign = node("y-c");
+        foreign.probeStatus = 503;
+        connect(node("x-a"), node("x-b"), foreign);
+        awaitProbes(foreign);
+        assertEquals(1, log.size(), log.toString());
+        foreign.probeStatus = 200;
+        awaitProbes(foreign);
+        String error = "klatch: x-a .* and y-c .* different clusters.*";
+        assertEquals(1, log.stream().filter(line -> line.matches(error)).count(), log.toString());
+    }
+
+    @Test
     void closedProbeConnectionIsNoFailure() throws Exception {
         FakeNode node = node("a");
         connect(node);

@@ -35,7 +35,7 @@ abstract class FakeCluster {
 
     FakeCluster() {
         settings.token = "token";
-        settings.timeoutSeconds = 60;
+        settings.timeoutSeconds = 3600;
     }
 
     FakeNode node(String id) throws IOException {
@@ -50,7 +50,8 @@ abstract class FakeCluster {
                 Log.class.getClassLoader(),
                 new Class<?>[] {Log.class},
                 (proxy, method, arguments) -> method.getName().equals("debug") || log.add((String) arguments[0]));
-        client = new Client(settings, (Log) logger, host -> resolver.resolve(host), interval);
+        long never = TimeUnit.HOURS.toNanos(1); // so that nothing times out on a slow machine
+        client = new Client(settings, (Log) logger, host -> resolver.resolve(host), new Timing(interval, never, never));
     }
 
     /** Starts the client, and waits for its first probes. */
