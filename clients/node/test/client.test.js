@@ -13,7 +13,7 @@ const { buildConnector } = require("undici");
 const { Client } = require("../lib/client.js");
 const { sortAddresses } = require("../lib/cluster.js");
 const { Pool, startTimer } = require("../lib/pool.js");
-const { connect, fakeNode, hang, json, ok, problem, reset, until } = require("./fake-nodes.js");
+const { connect, fakeNode, hang, json, mockTimeouts, ok, problem, reset, until } = require("./fake-nodes.js");
 
 const unavailable = problem(503, "store-unavailable");
 const locked = problem(423, "session-locked");
@@ -49,8 +49,8 @@ test("addresses sort by health, host, hash and origin", () => {
 
 for (const [name, fault] of Object.entries({
   resets: reset,
-  hangs: (_, t) => {
-    for (let ms = 0; ms < 3_000; ms += 50) t.mock.timers.tick(50);
+  hangs: (_, tick) => {
+    for (let ms = 0; ms < 3_000; ms += 50) tick(50);
   },
   "loses the store": unavailable,
   "is a failing proxy": json(502),
@@ -59,8 +59,8 @@ for (const [name, fault] of Object.entries({
   "does not speak HTTP": (res) => res.socket.end("-ERR unknown command\r\n"),
 })) {
   test(`a node that ${name} is skipped until its next probe`, async (t) => {
-    const [a, b] = [await fakeNode(t, "a"), await fakeNode(t, "b", { script: [(res) => fault(res, t), ok] })];
-    const { client, save, round } = await connect(t, ["http://127.0.0.1:1", a, b]);
+    const [a, b] = [await fakeNode(t, "a"), await fakeNode(t, "b", { script: [(res) => fault(res, tick), ok] })];
+    const { client, save, round, tick } = await connect(t, ["http://127.0.0.1:1", a, b]);
     await save({ headers: { "Idempotency-Key": "key" } });
     await save();
     assert.deepEqual([b.calls.length, a.calls[0].headers["idempotency-key"]], [1, "key"]);
@@ -112,12 +112,12 @@ test("retries back off until the timeout, which the time to wait for a lock does
 test("a dripping response times out", async (t) => {
   let response, error;
   const node = await fakeNode(t, "a", { script: [(res) => (response = res)] });
-  const { read } = await connect(t, [node], { timeout: 25 });
+  const { read, tick } = await connect(t, [node], { timeout: 25 });
   read().catch((cause) => (error = cause));
   await until(() => response);
   await until(() => {
     response.write(" ");
-    t.mock.timers.tick(5);
+    tick(5);
     return error;
   });
   assert.match(error.message, /no response in time/);
@@ -267,10 +267,10 @@ test("900 simultaneous calls share 64 connections", async (t) => {
 test("the wait for a connection does not shorten the time to respond", async (t) => {
   const node = await fakeNode(t, "a");
   const pool = new Pool({ origin: node.url, connect: buildConnector({}), size: 1 });
-  t.mock.timers.enable({ apis: ["setTimeout"] });
+  const tick = mockTimeouts(t);
   node.script = [
     (res) => {
-      for (let i = 0; i < 20; i++) t.mock.timers.tick(100);
+      for (let i = 0; i < 20; i++) tick(100);
       ok(res);
     },
   ];

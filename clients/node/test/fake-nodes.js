@@ -40,13 +40,12 @@ async function fakeNode(t, id, { script = [ok], tls } = {}) {
 
 /**
  * Returns a client after its first round. Its clock moves only when it backs off or the test adds to `now`, and it has
- * further rounds only when the test calls `round`. Nothing times out until the test calls `t.mock.timers.tick`.
+ * further rounds only when the test calls `round`. Nothing times out until the test calls `tick`.
  */
 async function connect(t, nodes, options) {
   const log = [];
   const logger = { info: (line) => log.push(line), warn: (line) => log.push(line) };
-  const rig = { now: 0, pauses: [], log };
-  t.mock.timers.enable({ apis: ["setTimeout"] });
+  const rig = { now: 0, pauses: [], log, tick: mockTimeouts(t) };
   t.mock.method(performance, "now", () => rig.now);
   t.mock.method(timers, "setTimeout", async (ms) => {
     rig.pauses.push(ms);
@@ -73,8 +72,32 @@ async function connect(t, nodes, options) {
   });
 }
 
+/**
+ * Makes setTimeout wait for the returned function, which advances the time. The mock timers of Node.js 20 throw when a
+ * timer is cleared twice, or by the next test.
+ */
+function mockTimeouts(t) {
+  const real = { setTimeout, clearTimeout };
+  const pending = new Map();
+  let now = 0;
+  t.mock.method(globalThis, "setTimeout", (callback, ms, ...args) => {
+    const timer = real.setTimeout(() => {});
+    pending.set(timer, { due: now + ms, fire: () => callback(...args) });
+    return timer;
+  });
+  t.mock.method(globalThis, "clearTimeout", (timer) => pending.delete(timer) || real.clearTimeout(timer));
+  return (ms) => {
+    now += ms;
+    for (const [timer, { due, fire }] of pending) {
+      if (due > now) continue;
+      pending.delete(timer);
+      fire();
+    }
+  };
+}
+
 async function until(condition) {
   while (!condition()) await sleep(1);
 }
 
-module.exports = { connect, fakeNode, hang, json, ok, problem, reset, until };
+module.exports = { connect, fakeNode, hang, json, mockTimeouts, ok, problem, reset, until };
