@@ -112,9 +112,8 @@ class KlatchStore extends expressSession.Store {
   }
 
   regenerate(req, callback) {
-    const { visit, exchange } = this.#attach(req);
+    const { visit } = this.#attach(req);
     const willSave = this.#responseOf(req)?.headersSent === false;
-    if (willSave && !exchange) this.#saveBeforeResponse(req, visit);
     toCallback(
       visit.regenerate(req, () => this.generate(req), willSave),
       callback,
@@ -202,11 +201,15 @@ class KlatchStore extends expressSession.Store {
     return this.#client.call(method, `/v1/users/${encodeURIComponent(name)}/sessions`, { affinity: name, ...options });
   }
 
-  /** Ends a regenerated ID before the response starts. If a save fails, express-session repeats it and reports that. */
-  #saveBeforeResponse(req, visit) {
+  /**
+   * Holds the response until the request's calls have ended, and a regenerated ID too. Applications often redirect
+   * without waiting for `save`, which works on Redis, whose one connection keeps the commands in order. If a save fails,
+   * express-session repeats it and reports that.
+   */
+  #saveBeforeResponse({ req, visit }) {
     async function save() {
       await visit.pending;
-      if (req.session) await visit.save(req.sessionID, req.session).catch(() => {});
+      if (visit.regenerated && req.session) await visit.save(req.sessionID, req.session).catch(() => {});
       if (visit.regenerated && !visit.failure) await visit.destroy(req.sessionID);
     }
     const prepare = () => (visit.pending || visit.regenerated) && !visit.failure && save();
@@ -219,6 +222,7 @@ class KlatchStore extends expressSession.Store {
     if (!request) {
       request = { req, visit: this.#newVisit(req.sessionID) };
       this.#requests.set(req, request);
+      if (req.res?.headersSent === false) this.#saveBeforeResponse(request);
       if (this.#config.hasLocks && req.res) this.#config.warn("lockPaths has no effect without store.middleware");
     }
     if (req.sessionStore === this) {

@@ -116,3 +116,21 @@ test("a value that JSON cannot represent fails the request", async (t) => {
   assert.equal(status, 500);
   assert.match(body, /circular/);
 });
+
+for (const plain of [true, false]) {
+  for (const method of ["save", "destroy"]) {
+    test(`a response does not overtake a ${method} that has no callback (plain: ${plain})`, async (t) => {
+      const site = await startSite(t, node, { plain });
+      const browser = site.browser();
+      if (method === "destroy") await browser.visit(set({ step: 1 }));
+      const faults = [503, 503];
+      site.fault = ({ line }) => (line.startsWith("GET") ? undefined : faults.pop());
+      await browser.visit((req, res) => {
+        req.session.step = 2;
+        req.session[method]();
+        res.redirect("/");
+      });
+      assert.deepEqual(await browser.values(), method === "save" ? { step: 2 } : {});
+    });
+  }
+}
