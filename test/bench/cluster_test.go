@@ -11,7 +11,7 @@ import (
 
 var (
 	before = flag.String("before", "", "absolute `path` of another klatch binary, to compare with")
-	nodes  = flag.Int("nodes", 1, "cluster size for Speed and Sizes: 1 on SQLite, or at least 3 on the embedded store")
+	nodes  = flag.Int("nodes", 1, "cluster size for Speed, Sizes and LargeSessions: 1 on SQLite, or 3 or more")
 )
 
 // build is a klatch binary.

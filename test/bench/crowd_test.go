@@ -52,9 +52,12 @@ func (c *crowd) home(user int) int { return user % len(c.cluster) }
 func (c *crowd) pick(client, count int) int { return client + count*rand.N(len(c.cookies)/count) }
 
 // send sends a request with a cookie, and updates the cookie as a browser would.
-func (c *crowd) send(client, node int, cookie *string, method, target, body string) error {
+func (c *crowd) send(client, node int, cookie *string, method, target, body string, headers ...string) error {
 	conn := c.conns[client][node]
 	conn.Header = "Host: localhost\r\nKlatch-Session: " + *cookie + "\r\n"
+	for _, header := range headers {
+		conn.Header += header + "\r\n"
+	}
 	return conn.Send(method, target, body, func(response *http.Response) error {
 		if response.StatusCode/100 != 2 {
 			text, _ := io.ReadAll(response.Body) // the status is error enough
