@@ -35,7 +35,8 @@ http:
     fallback:
       loadBalancer:
         <<: *nodes
-        healthCheck: {path: "/readyz?fallback", interval: 250ms, timeout: 2s}
+        # Checks wait behind busy workers. When all servers are that busy, requests should wait too, rather than fail.
+        healthCheck: {path: "/readyz?fallback", interval: 250ms, timeout: 15s}
 
   middlewares:
     # Traefik retries only unsent requests. A sticky request keeps going to the same server until its health check
