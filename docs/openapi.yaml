@@ -1416,8 +1416,8 @@ components:
           maxLength: 256
           description: |
             An empty name unbinds the user. A save needs `Klatch-Session`, and for any other name `keepSecret` or the
-            proof from this web request's create or rotate, or fails with 409 `rotation-required`. `.` and `..` are
-            invalid.
+            proof from this web request's create or rotate, or fails with 409 `rotation-required`. `.`, `..` and `/`
+            are invalid.
         keepSecret:
           type: boolean
           description: For a save with `user`. Accepts a secret from a cookie, at the risk of session fixation.

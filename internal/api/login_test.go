@@ -99,7 +99,7 @@ func TestLateLogoutDoesNotHandleLiveSession(t *testing.T) {
 
 func TestLoginRejectsDotSegments(t *testing.T) {
 	r := newRig(t)
-	for _, login := range []string{`{"user":"."}`, `{"user":".."}`} {
+	for _, login := range []string{`{"user":"."}`, `{"user":".."}`, `{"user":"/"}`} {
 		r.expect(400, "POST", "/v1/sessions", login)
 		r.expect(400, "POST", rotate, login, r.start(`{}`))
 	}

@@ -88,7 +88,7 @@ func checkUser(name, label string) error {
 	if len(name) > maxUserBytes {
 		return fmt.Errorf("%w: user name is %d bytes, limit is %d", ErrInvalid, len(name), maxUserBytes)
 	}
-	if name == "." || name == ".." {
+	if name == "." || name == ".." || name == "/" { // http.ServeMux takes even an escaped "/" for a trailing slash
 		return fmt.Errorf("%w: user name %q cannot appear in a URL path", ErrInvalid, name)
 	}
 	if len(label) > maxLabelBytes {

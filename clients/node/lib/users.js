@@ -1,5 +1,6 @@
 "use strict";
 
+const { hash } = require("node:crypto");
 const { checkOption } = require("./errors.js");
 
 const MAX_NAME_BYTES = 256;
@@ -15,8 +16,8 @@ function userFinder(select = passportUser, warn) {
   return (attributes) => {
     try {
       const user = select(attributes);
-      if (isName(user)) return String(user);
-      if (user) warn(`a user is neither a number nor a short string, ${consequence}; the option user can select one`);
+      if (isName(user)) return userName(user);
+      if (user) warn(`a user is neither a number nor a string, ${consequence}; the option user can select one`);
     } catch (error) {
       warn(`the option user has thrown a ${error?.name}, ${consequence}`);
     }
@@ -24,15 +25,16 @@ function userFinder(select = passportUser, warn) {
   };
 }
 
-/** Returns the name of a user that the application has passed. */
+/** Returns a user's name, or its hash if the API would refuse it. Such a user can then still be logged out. */
 function userName(user) {
-  checkOption(isName(user), `a user must be a number, or a string of 1 to ${MAX_NAME_BYTES} bytes`);
-  return String(user);
+  checkOption(isName(user), "a user must be a number, or a string that is not empty");
+  const name = String(user);
+  const fits = name.isWellFormed() && Buffer.byteLength(name) <= MAX_NAME_BYTES && ![".", "..", "/"].includes(name);
+  return fits ? name : `sha256:${hash("sha256", name)}`;
 }
 
 function isName(user) {
-  if (typeof user !== "string") return Number.isFinite(user);
-  return !/^\.{0,2}$/.test(user) && Buffer.byteLength(user) <= MAX_NAME_BYTES; // it must fit in a URL's path
+  return typeof user === "string" ? user !== "" : Number.isFinite(user);
 }
 
 module.exports = { userFinder, userName };

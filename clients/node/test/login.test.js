@@ -28,8 +28,19 @@ test("Passport's users can be listed and logged out", async (t) => {
   }
 });
 
+test("a user whose name the API refuses can be logged out", async (t) => {
+  const site = await startSite(t, node);
+  for (const user of ["a".repeat(300), "..", "/", "a\ud83d"]) {
+    const browser = site.browser();
+    await browser.visit(login(user));
+    assert.deepEqual(await browser.values(), { user });
+    await site.store.logoutEverywhere(user);
+    assert.deepEqual(await browser.values(), {});
+  }
+});
+
 test("a user that cannot be named logs in, with one warning", async (t) => {
-  for (const [user, options] of [[{ mail: "ann" }], ["a".repeat(300)], [".."], ["ann", { user: (s) => s.no.id }]]) {
+  for (const [user, options] of [[{ mail: "ann" }], ["ann", { user: (s) => s.no.id }]]) {
     const site = await startSite(t, node, options);
     const browser = site.browser();
     for (const step of [login(user), login(user)]) await browser.visit(step);

@@ -60,7 +60,7 @@ def user_of(data: dict[str, Any]) -> str:
 
 def valid_user(name: str) -> str:
     """Return name, or its hash if the API would refuse it. Such a user can then still log in, and be logged out."""
-    if len(name.encode()) > 256 or name in (".", ".."):
+    if len(name.encode()) > 256 or name in (".", "..", "/"):
         return "sha256:" + hashlib.sha256(name.encode()).hexdigest()
     return name
 

@@ -311,7 +311,7 @@ class LoginTests(SimpleTestCase):
 
     @override_settings(KLATCH={"NODES": [NODE], "USER": lambda attributes: attributes.get("name")})
     def test_custom_user(self):
-        for name in ("a/b é", "..", "é" * 200):
+        for name in ("a/b é", "..", "/", "é" * 200):
             browser = Browser(a=1)
             browser.visit(put(name=name))
             logout_everywhere(name)
