@@ -73,8 +73,7 @@ final class KlatchSessionRegistry implements SessionRegistry {
 
     private void checkListedAs(String name) {
         Session session = notes.current();
-        String user = notes.userOf(session);
-        if (!user.isEmpty() && !user.equals(name) && !warned.getAndSet(true)) {
+        if (notes.hasOtherUser(session, name) && !warned.getAndSet(true)) {
             session.getManager()
                     .getContext()
                     .getLogger()

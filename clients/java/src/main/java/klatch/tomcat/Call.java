@@ -59,6 +59,10 @@ final class Call {
         return header("Klatch-After", version == 0 ? null : version);
     }
 
+    Call ifMatch(long version) {
+        return header("If-Match", "\"" + version + "\"");
+    }
+
     /** Sets the key that selects the node, so that all servers use the same cache. The default is the secret. */
     Call affinity(String key) {
         affinity = key;

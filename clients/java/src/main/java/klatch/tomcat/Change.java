@@ -9,7 +9,7 @@ import java.util.Map;
 /** The content of one create, save or rotate. It is built under the session's lock. */
 final class Change {
     final Map<String, Object> fields = new HashMap<>();
-    /** The attributes as klatch stores them, or {@link Attribute#REMOVED}. */
+    /** The encoded attributes and streams, or {@link Attribute#REMOVED}. */
     final Map<String, Object> values = new HashMap<>();
     /** The stored values that the change is meant to replace. */
     final Map<String, Object> expected = new HashMap<>();
@@ -48,6 +48,19 @@ final class Change {
         if (state.hasListener ? state.hasNewKey() : binds || manager.listeners.areDeclared()) {
             fields.put("listener", manager.listeners.subscribe());
         }
+    }
+
+    /** Returns the values as they are sent. */
+    Map<String, Object> toWire() {
+        var wire = new HashMap<String, Object>();
+        values.forEach((name, value) -> {
+            String accepted = Names.accepted(name);
+            wire.put(accepted, value);
+            if (!accepted.equals(name)) {
+                wire.put(Names.ORIGINAL + accepted, value == Attribute.REMOVED ? value : name);
+            }
+        });
+        return wire;
     }
 
     /** Reports whether the previous user is logged out, or replaced by another. */

@@ -2,7 +2,6 @@ package klatch.tomcat;
 
 import java.io.ByteArrayOutputStream;
 import java.io.IOException;
-import java.io.NotSerializableException;
 import java.io.ObjectOutputStream;
 import java.io.OutputStream;
 import java.math.BigDecimal;
@@ -22,7 +21,7 @@ import java.util.TreeSet;
  * Converts some of a session's values to the form that klatch stores.
  *
  * <p>A string, boolean or number becomes JSON, and anything else is serialized into a ByteBuffer. If one value is or
- * contains another, both become one {@link Group}. Null and what is not serializable become {@link Attribute#REMOVED}.
+ * contains another, both become one {@link Group}. Null becomes {@link Attribute#REMOVED}.
  */
 final class Encoder {
     private static final int MAX_ATTEMPTS = 10;
@@ -75,13 +74,6 @@ final class Encoder {
             encoded.put(name, serialize(List.of(name), objects));
             contents.put(name, objects);
             groups.put(name, new TreeSet<>(Set.of(name)));
-        } catch (NotSerializableException e) {
-            if (manager.getContext().getDistributable() || manager.users.isIdentifiedBy(name)) {
-                fail(name, e);
-            } else {
-                manager.warnings.notSerializable(name, e);
-                encoded.put(name, Attribute.REMOVED);
-            }
         } catch (IOException | RuntimeException | StackOverflowError e) {
             fail(name, e);
         }

@@ -100,6 +100,7 @@ final class Exchange implements AsyncListener {
         if (key == null || !tried.add(key)) {
             return false;
         }
+        saveNewId(key);
         stored = manager.cache.open(key, this);
         KlatchSession session = stored.session;
         if (!stored.load(cookies.version(), manager.locks(request.getDecodedRequestURI()))) {
@@ -114,6 +115,17 @@ final class Exchange implements AsyncListener {
         loadedAt = System.nanoTime();
         stored.join();
         return true;
+    }
+
+    /** Saves for a request that has made an ID, and calls its own server with it before its response has begun. */
+    private void saveNewId(Key key) {
+        KlatchSession session = manager.cache.get(key);
+        Exchange issuer = session == null ? null : session.issuerOfUnsavedId();
+        StoredSession unsaved = issuer == null ? null : issuer.stored;
+        if (unsaved != null && unsaved.session == session && !issuer.ignored && issuer.failure == null) {
+            issuer.checkChangeOfId();
+            manager.runInApplication(() -> unsaved.save(false));
+        }
     }
 
     /** Makes the request keep its session for other threads, and adopts one that a thread or a valve has created. */

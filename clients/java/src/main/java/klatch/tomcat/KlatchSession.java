@@ -9,6 +9,7 @@ import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.function.BiConsumer;
 import java.util.function.Predicate;
+import java.util.function.Supplier;
 import org.apache.catalina.authenticator.Constants;
 import org.apache.catalina.session.StandardSession;
 import org.apache.catalina.session.StandardSessionFacade;
@@ -28,6 +29,10 @@ final class KlatchSession extends StandardSession {
     final Views views;
     /** The IDs under which Tomcat has registered this session's WebSockets. */
     final Set<String> socketIds = ConcurrentHashMap.newKeySet();
+    /** Whether the cache has evicted its attributes. */
+    volatile boolean unloaded;
+    /** The number of the application's calls in flight, during which it is not evicted. */
+    private int calls;
 
     KlatchSession(KlatchManager manager, State state) {
         super(manager);
@@ -57,7 +62,7 @@ final class KlatchSession extends StandardSession {
 
     boolean isInUse() {
         synchronized (lock) {
-            return !views.isEmpty();
+            return !views.isEmpty() || calls > 0;
         }
     }
 
@@ -81,16 +86,55 @@ final class KlatchSession extends StandardSession {
         }
     }
 
-    /** Returns a session with only this one's key and times, which is enough to wait for its end. */
-    KlatchSession withoutAttributes() {
-        var state = new State(key(), key());
-        state.hasListener = views.state.hasListener;
-        state.attributes.put(Names.TIMEOUT, views.state.attribute(Names.TIMEOUT).reverted());
-        var session = new KlatchSession(klatch, state);
-        session.creationTime = creationTime;
-        session.lastAccessedTime = lastAccessedTime;
-        session.thisAccessedTime = thisAccessedTime;
-        return session;
+    /** Returns the running request that has made the latest ID, if klatch does not know that ID yet, or else null. */
+    Exchange issuerOfUnsavedId() {
+        if (!views.state.hasNewKey()) {
+            return null;
+        }
+        synchronized (lock) {
+            return views.others(null)
+                    .filter(view -> view.running && !view.finishing && view.state == views.state)
+                    .map(view -> view.exchange)
+                    .findFirst()
+                    .orElse(null);
+        }
+    }
+
+    /**
+     * Keeps only the key and the times, which is enough to wait for the session's end, or to load it again. It returns
+     * a detached session with the attributes. The caller holds the lock.
+     */
+    KlatchSession unload() {
+        State full = views.state;
+        var empty = new State(full.key, full.key);
+        empty.hasListener = full.hasListener;
+        empty.attributes.put(Names.TIMEOUT, full.attribute(Names.TIMEOUT).reverted());
+        views.state = empty;
+        notes.clear();
+        unloaded = true;
+
+        var detached = new KlatchSession(klatch, full);
+        detached.creationTime = creationTime;
+        detached.lastAccessedTime = lastAccessedTime;
+        detached.thisAccessedTime = thisAccessedTime;
+        return detached;
+    }
+
+    /** Runs a call of the application, which may have kept this object since before its eviction. */
+    private <T> T whileLoaded(Supplier<T> call) {
+        synchronized (lock) {
+            calls++;
+        }
+        try {
+            if (unloaded && isValid && !expiring && klatch.cache.load(key()) != this) {
+                throw new IllegalStateException("The session has ended");
+            }
+            return call.get();
+        } finally {
+            synchronized (lock) {
+                calls--;
+            }
+        }
     }
 
     void refresh(State state, Snapshot snapshot, long newestBefore) {
@@ -102,6 +146,7 @@ final class KlatchSession extends StandardSession {
             if (creationTime == 0) {
                 creationTime = snapshot.time("created");
             }
+            unloaded &= state != views.state;
         }
         if (state.hasListener) {
             klatch.listeners.subscribe();
@@ -241,7 +286,7 @@ final class KlatchSession extends StandardSession {
     @Override
     public void setMaxInactiveInterval(int seconds) {
         if (!Integer.valueOf(seconds).equals(read(Names.TIMEOUT))) {
-            write(Names.TIMEOUT, seconds);
+            whileLoaded(() -> write(Names.TIMEOUT, seconds));
         }
     }
 
@@ -381,21 +426,25 @@ final class KlatchSession extends StandardSession {
     private final class Attributes extends ConcurrentHashMap<String, Object> {
         @Override
         public Object get(Object name) {
-            return read(Names.escape((String) name));
+            return whileLoaded(() -> read(Names.escape((String) name)));
         }
 
         @Override
         public Object put(String name, Object value) {
-            return write(Names.escape(name), value);
+            return whileLoaded(() -> write(Names.escape(name), value));
         }
 
         @Override
         public Object remove(Object name) {
-            return write(Names.escape((String) name), null);
+            return put((String) name, null);
         }
 
         @Override
         public KeySetView<String, Object> keySet() {
+            return whileLoaded(this::names);
+        }
+
+        private KeySetView<String, Object> names() {
             var all = new ConcurrentHashMap<String, Object>();
             synchronized (lock) {
                 for (String name : views.visibleState().attributes.keySet()) {

@@ -1,9 +1,11 @@
 package klatch.tomcat;
 
+import java.lang.ref.WeakReference;
 import java.util.Comparator;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.concurrent.ConcurrentHashMap;
 import java.util.function.Predicate;
 import java.util.stream.Collectors;
 import org.apache.catalina.Session;
@@ -13,6 +15,8 @@ final class SessionCache {
     private final KlatchManager manager;
     /** The manager's map, by cookie. */
     private final Map<String, Session> sessions;
+    /** Evicted sessions, by cookie. If the application has kept one, that object must stand for the session again. */
+    private final Map<String, WeakReference<KlatchSession>> evicted = new ConcurrentHashMap<>();
 
     SessionCache(KlatchManager manager, Map<String, Session> sessions) {
         this.manager = manager;
@@ -41,14 +45,19 @@ final class SessionCache {
     /** Begins a use of this JVM's one object for a session, which has yet to be loaded. */
     StoredSession open(Key key, Exchange exchange) {
         while (true) {
-            var session = (KlatchSession)
-                    sessions.computeIfAbsent(key.cookie(), absent -> new KlatchSession(manager, new State(key, key)));
+            var session = (KlatchSession) sessions.computeIfAbsent(key.cookie(), absent -> evictedOrNew(key));
             synchronized (session.lock) {
                 if (get(key) == session) { // not evicted or rotated meanwhile
                     return new StoredSession(session, exchange);
                 }
             }
         }
+    }
+
+    private KlatchSession evictedOrNew(Key key) {
+        WeakReference<KlatchSession> reference = evicted.remove(key.cookie());
+        KlatchSession kept = reference == null ? null : reference.get();
+        return kept != null && kept.isValid() ? kept : new KlatchSession(manager, new State(key, key));
     }
 
     /** Returns a session after revalidating it, or null. It does not reset the idle timeout. */
@@ -114,6 +123,9 @@ final class SessionCache {
         // A session that was created outside a request has no cookie, and nothing else would end it.
         select(session -> session.views.state.storedKey == null && Listeners.isOverdue(session))
                 .forEach(KlatchSession::evictIfUnused);
+        // These could not be loaded again.
+        select(session -> session.unloaded && !session.views.state.hasListener).forEach(this::evict);
+        evicted.values().removeIf(reference -> reference.get() == null);
     }
 
     /** Reports whether a session has something that only this object can clean up, so that it stays until its end. */
@@ -123,19 +135,20 @@ final class SessionCache {
     }
 
     private void evict(KlatchSession session) {
+        KlatchSession detached;
         synchronized (session.lock) {
             if (session.isInUse()
                     || isPinned(session)
                     || !session.select(attribute -> attribute.unattended).isEmpty()) {
                 return;
             }
-            if (session.views.state.hasListener) { // the listeners need its ID, of which klatch has only the hash
-                sessions.replace(session.key().cookie(), session, session.withoutAttributes());
-            } else {
+            detached = session.unload();
+            if (!session.views.state.hasListener) { // listeners need its ID, of which klatch has only the hash
+                evicted.put(session.key().cookie(), new WeakReference<>(session));
                 remove(session);
             }
         }
-        session.passivate();
+        detached.passivate();
     }
 
     /** Saves and lets go of all sessions, which live on in klatch. */
@@ -146,5 +159,6 @@ final class SessionCache {
             available = available && flush(session, true);
         }
         sessions.clear();
+        evicted.clear();
     }
 }

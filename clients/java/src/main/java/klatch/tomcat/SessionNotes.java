@@ -46,6 +46,12 @@ public final class SessionNotes {
         return ((KlatchSession) session).visibleState().user;
     }
 
+    /** Reports whether klatch lists the session under another user than the given one. */
+    public boolean hasOtherUser(Session session, String user) {
+        String listed = userOf(session);
+        return !listed.isEmpty() && !listed.equals(Names.ofUser(user));
+    }
+
     /** Returns a note, or null, without a call. */
     public String get(Session session, String name) {
         return (String) session.getNote(qualify(name));

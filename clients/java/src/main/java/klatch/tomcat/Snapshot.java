@@ -45,11 +45,22 @@ final class Snapshot {
         Reply.object(json.get("binary")).forEach((name, location) -> attributes.put(name, slice((List<?>) location)));
         attributes.replaceAll((name, value) -> resolveGroup(value, attributes));
         attributes.keySet().removeIf(name -> name.startsWith(Names.GROUP));
+        restoreNames(attributes);
         long idle = Math.min(number("idleSeconds"), Integer.MAX_VALUE);
         if (idle > 0 || !attributes.containsKey(Names.TIMEOUT)) {
             attributes.put(Names.TIMEOUT, BigDecimal.valueOf(idle));
         }
         return attributes;
+    }
+
+    private static void restoreNames(Map<String, Object> attributes) {
+        for (String name : List.copyOf(attributes.keySet())) {
+            if (name.startsWith(Names.ORIGINAL)) {
+                String original = String.valueOf(attributes.remove(name));
+                Object value = attributes.remove(Names.accepted(original));
+                attributes.put(original, Objects.requireNonNullElse(value, Attribute.REMOVED));
+            }
+        }
     }
 
     private ByteBuffer slice(List<?> location) {

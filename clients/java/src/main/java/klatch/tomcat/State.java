@@ -104,7 +104,7 @@ final class State {
                 changed = true;
             }
         }
-        version = read;
+        version = snapshot.isReplaced() ? 0 : read; // only a full response says so
         lastRead = read;
         seen = snapshot.text("seen");
         String previousUser = user;
@@ -118,6 +118,10 @@ final class State {
 
     /** Applies a save. Unless it is certain that nothing else has changed, the next request reads everything. */
     void saved(Snapshot result, Collection<Attribute> sent) {
+        if (hasNewKey()) { // what was read is another record
+            version = 0;
+            lastRead = 0;
+        }
         storedKey = key;
         lastSaved = result.number("version");
         sent.forEach(attribute -> attribute.saved(lastSaved));

@@ -10,6 +10,16 @@ import java.util.stream.Stream;
 final class StoredSession {
     /** Bounds the cost of looking for overwritten attributes in a session with many concurrent saves. */
     private static final long OVERWRITE_PAUSE_NANOS = TimeUnit.SECONDS.toNanos(10);
+    /** How many races a save loses before it takes the lock. */
+    private static final int MAX_CONFLICTS = 3;
+
+    private enum Outcome {
+        SAVED,
+        /** Another server may have changed the session since this one read it. */
+        CONFLICT,
+        /** Another request has the lock. */
+        LOCKED
+    }
 
     final KlatchSession session;
     final View view;
@@ -63,7 +73,6 @@ final class StoredSession {
                 session.refresh(state, reply.session(), newest);
             }
             if (replaced) {
-                state.version = 0; // only a full response says so
                 view.state = state.fork(state.key); // its changes will be refused
             }
             view.exclusive = exclusive;
@@ -113,46 +122,84 @@ final class StoredSession {
     /** Saves the changes, if there are any. The last save also releases the lock. */
     void save(boolean last) {
         view.encode(last);
-        if (trySave(last, false)) {
-            return;
+        Outcome outcome = trySave(last, true);
+        for (int conflicts = 1; outcome == Outcome.CONFLICT && conflicts < MAX_CONFLICTS; conflicts++) {
+            long newest = view.state.newest();
+            var read = new Call("GET /v1/session?passive&consistency=latest", view.state.storedKey.secret());
+            boolean current = catchUp(send(read), newest);
+            view.encode(last);
+            outcome = trySave(last, current);
         }
-        // A save that waited in klatch would be out of date by its turn, and would hold up the lock's holder here.
+        if (outcome != Outcome.SAVED) {
+            saveUnderLock(last);
+        }
+    }
+
+    /** A save that waited in klatch would be out of date by its turn, and would hold up the lock's holder here. */
+    private void saveUnderLock(boolean last) {
+        long newest = view.state.newest();
         Reply reply = send(ClusterLock.acquisition(view.state.storedKey));
         if (!reply.isGone() && reply.status() != 409) { // a login succeeds even then
             takeLock(reply.orThrow());
+            catchUp(reply, newest);
         }
         view.encode(last);
-        trySave(true, true);
+        if (trySave(true, false) != Outcome.SAVED) {
+            throw new KlatchException(503, "Another request has locked the session", null);
+        }
         releaseLock();
     }
 
-    /** Returns false if the save must wait for another request's lock, or if the manager's has lost a race. */
-    private boolean trySave(boolean release, boolean hasWaited) {
+    /** Applies other servers' changes before a save. It returns false if klatch's own rules must settle a conflict. */
+    private boolean catchUp(Reply reply, long newestBefore) {
+        if (seen != null || reply.isGone() || reply.status() == 409) {
+            return false;
+        }
+        Snapshot latest = reply.orThrow().session();
+        List<String> lost;
+        synchronized (session.lock) {
+            session.refresh(view.state, latest, newestBefore);
+            lost = view.abandonOutdated();
+        }
+        lost.forEach(manager.warnings::overwritten);
+        return !latest.isReplaced();
+    }
+
+    private Outcome trySave(boolean release, boolean mayConflict) {
         synchronized (session.lock) {
             if (!view.hasChanges()) {
-                return true;
+                return Outcome.SAVED;
             }
         }
         State state = view.state;
-        boolean mayWait = !hasWaited && lock == null && state.storedKey != null;
+        boolean mayWait = lock == null && state.storedKey != null;
         Key oldKey = state.storedKey;
         List<Attribute> attributes = List.of();
         Change change;
         state.saving.lock();
         try {
+            long ifMatch;
             synchronized (session.lock) {
                 if (!view.hasChanges()) {
-                    return true;
+                    return Outcome.SAVED;
                 }
-                if (mayWait && otherHolders().findAny().isPresent()) {
-                    return false;
+                if (mayWait && mayConflict && otherHolders().findAny().isPresent()) {
+                    return Outcome.LOCKED;
                 }
                 attributes = view.beginSave();
+                boolean conditional = mayWait && mayConflict && needsLatest(attributes);
+                ifMatch = conditional ? state.version : 0;
+                if (conditional && (ifMatch == 0 || attributes.stream().anyMatch(view::isOutdated))) {
+                    return Outcome.CONFLICT;
+                }
                 change = new Change(manager, state, attributes);
             }
-            Reply reply = write(change, release);
-            if (reply.status() == 412 || (mayWait && reply.isError("session-locked"))) {
-                return false;
+            Reply reply = write(change, release, ifMatch);
+            if (reply.status() == 412) {
+                return Outcome.CONFLICT;
+            }
+            if (mayWait && reply.isError("session-locked")) {
+                return Outcome.LOCKED;
             }
             saved(reply.orThrow(), attributes, release);
         } finally {
@@ -168,13 +215,24 @@ final class StoredSession {
             // After a change of user or a revocation, klatch has ended a session that goes on for the application.
             manager.listeners.dismiss(oldKey);
         }
-        return true;
+        return Outcome.SAVED;
     }
 
-    private Reply write(Change change, boolean release) {
+    /** Reports whether a save has values that no request has set, which must not undo another server's removal. */
+    private boolean needsLatest(List<Attribute> attributes) {
+        if (view.exchange == null) {
+            return !view.state.hasNewKey();
+        }
+        return seen == null && attributes.stream().anyMatch(view::isOnlyRead);
+    }
+
+    private Reply write(Change change, boolean release, long ifMatch) {
         State state = view.state;
         if (seen != null) {
             change.fields.put("seen", seen);
+        }
+        if (ifMatch != 0) {
+            return send(newWrite(change, release).ifMatch(ifMatch));
         }
         boolean checks = lock == null
                 && seen == null
@@ -182,10 +240,9 @@ final class StoredSession {
                 && state.newest() != 0
                 && System.nanoTime() - state.nextOverwriteCheck >= 0
                 && change.expected.keySet().stream().anyMatch(manager.warnings::wouldReportOverwritten);
-        boolean yields = view.exchange == null && !state.hasNewKey();
-        if (checks || yields) {
-            Reply reply = send(newWrite(change, release).header("If-Match", "\"" + state.newest() + "\""));
-            if (reply.status() != 412 || yields) {
+        if (checks) {
+            Reply reply = send(newWrite(change, release).ifMatch(state.newest()));
+            if (reply.status() != 412) {
                 return reply;
             }
             state.nextOverwriteCheck = System.nanoTime() + OVERWRITE_PAUSE_NANOS;
@@ -217,7 +274,7 @@ final class StoredSession {
         }
         return call.header("Klatch-Lock", lock == null ? null : lock.token)
                 .after(state.newest())
-                .change(change.fields, change.values);
+                .change(change.fields, change.toWire());
     }
 
     private void warnAboutOverwrites(Change change) {
@@ -246,6 +303,7 @@ final class StoredSession {
             view.exclusive &= !released;
             overwritten = attributes.stream()
                     .filter(attribute -> attribute.superseded)
+                    .filter(attribute -> !attribute.stored.equals(view.state.attribute(attribute.name).stored))
                     .collect(Collectors.toList());
         }
         overwritten.forEach(attribute -> manager.warnings.overwritten(attribute.name));
@@ -279,7 +337,7 @@ final class StoredSession {
                 synchronized (session.lock) {
                     view.forgetSuperseded();
                 }
-                boolean saved = trySave(true, false);
+                boolean saved = trySave(true, true) == Outcome.SAVED;
                 synchronized (session.lock) {
                     if (!saved) {
                         view.postpone();

@@ -1,7 +1,5 @@
 package klatch.tomcat;
 
-import static java.nio.charset.StandardCharsets.UTF_8;
-
 import java.lang.reflect.Method;
 import java.security.Principal;
 import java.util.Collection;
@@ -12,9 +10,6 @@ import java.util.UUID;
 
 /** Finds the logged-in user in a session's attributes. */
 final class UserAttributes {
-    /** The longest name that klatch accepts. */
-    static final int MAX_BYTES = 256;
-
     static final String SPRING = "SPRING_SECURITY_CONTEXT";
     static final String SHIRO = "org.apache.shiro.subject.support.DefaultSubjectContext_PRINCIPALS_SESSION_KEY";
     /** Those of Spring's SecurityContext and Shiro's PrincipalCollection, which only the application can load. */
@@ -62,18 +57,10 @@ final class UserAttributes {
             user = ((Principal) user).getName();
         }
         if (user == null || user instanceof CharSequence || user instanceof Number || user instanceof UUID) {
-            return checked(name, Objects.toString(user, ""));
+            return Names.ofUser(Objects.toString(user, ""));
         }
         warnings.unknownUser(name, user.getClass());
         return "";
-    }
-
-    private String checked(String name, String user) {
-        if (user.getBytes(UTF_8).length > MAX_BYTES || user.equals(".") || user.equals("..")) {
-            warnings.invalidUser(name);
-            return "";
-        }
-        return user;
     }
 
     private static Object unwrap(Object value) {

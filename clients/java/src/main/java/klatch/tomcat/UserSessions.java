@@ -95,6 +95,6 @@ public final class UserSessions {
         if (user == null || user.isEmpty()) {
             throw new IllegalArgumentException("user must not be null or empty");
         }
-        return "/v1/users/" + URLEncoder.encode(user, UTF_8).replace("+", "%20") + "/sessions";
+        return "/v1/users/" + URLEncoder.encode(Names.ofUser(user), UTF_8).replace("+", "%20") + "/sessions";
     }
 }

@@ -1,5 +1,6 @@
 package klatch.tomcat;
 
+import java.util.ArrayList;
 import java.util.ConcurrentModificationException;
 import java.util.HashMap;
 import java.util.HashSet;
@@ -33,6 +34,8 @@ final class View {
     private final Map<String, Attribute> used = new HashMap<>();
     /** The names that it has set or removed since its last save. */
     private final Set<String> assigned = new HashSet<>();
+    /** The objects that it still sees, but no longer saves. */
+    private final Set<Attribute> abandoned = new HashSet<>();
 
     private boolean hasSaved;
     private long lastEncoding;
@@ -106,8 +109,40 @@ final class View {
         used.values().removeIf(attribute -> attribute.superseded);
     }
 
+    /** Reports whether an object is saved without setAttribute: it has changed in place, or a linked one has. */
+    boolean isOnlyRead(Attribute attribute) {
+        return !assigned.contains(attribute.name) && !Values.isPlain(attribute.value);
+    }
+
+    /**
+     * Reports whether saving an object that was only read would undo another server's change, such as a logout. That is
+     * so after a removal. For a linked object, it is so after any change, because the object itself may be unchanged.
+     */
+    boolean isOutdated(Attribute attribute) {
+        Object latest = state.attribute(attribute.name).stored;
+        if (!isOnlyRead(attribute) || latest.equals(attribute.stored)) {
+            return false;
+        }
+        boolean linked = attribute.stored instanceof Group || attribute.encoded instanceof Group;
+        boolean logsOut =
+                manager.users.isIdentifiedBy(attribute.name) && attribute.user.isEmpty() && !state.user.isEmpty();
+        return latest == Attribute.REMOVED || (linked && !logsOut);
+    }
+
+    /** Stops saving the outdated objects, and returns the names of those that still exist, but may lose a change. */
+    List<String> abandonOutdated() {
+        List<Attribute> outdated = own().filter(this::isOutdated).collect(Collectors.toList());
+        abandoned.addAll(outdated);
+        return outdated.stream()
+                .filter(attribute ->
+                        attribute.isUnsaved() && state.attribute(attribute.name).exists())
+                .map(attribute -> attribute.name)
+                .collect(Collectors.toList());
+    }
+
     /** Continues in another state, with the same objects. */
     void moveTo(State next) {
+        used.values().removeAll(abandoned);
         used.replaceAll((name, attribute) -> attribute.copy());
         next.attributes.putAll(used);
         state = next;
@@ -119,7 +154,7 @@ final class View {
         List<Attribute> attributes;
         long number;
         synchronized (session.lock) {
-            finishing = last;
+            finishing |= last;
             List.copyOf(used.values()).forEach(this::useGroup); // another request may have linked them since
             attributes = own().collect(Collectors.toList());
             attributes.forEach(attribute -> values.put(attribute.name, attribute.excluded ? null : attribute.value));
@@ -132,7 +167,7 @@ final class View {
         var encoder = new Encoder(manager, values);
         var users = new HashMap<String, String>();
         values.forEach((name, value) -> users.put(name, manager.users.namedBy(name, value)));
-        var busy = new HashSet<String>();
+        var warnings = new ArrayList<Runnable>();
         boolean changed;
         synchronized (session.lock) {
             for (Attribute attribute : attributes) {
@@ -140,13 +175,12 @@ final class View {
                 if (failure == null) {
                     attribute.setEncoded(number, encoder.encoded.get(attribute.name), users.get(attribute.name));
                 } else if (!isCausedByOverlap(failure, attribute, number)) {
-                    retryLaterOrThrow(failure, attribute);
-                    busy.add(attribute.name);
+                    warnings.add(tolerate(failure, attribute, number));
                 }
             }
             changed = hasChanges();
         }
-        busy.forEach(manager.warnings::busy);
+        warnings.forEach(Runnable::run);
         if (changed) {
             encoder.warnAboutSharedObjects();
         }
@@ -155,15 +189,21 @@ final class View {
         }
     }
 
-    /** Lets a request read an object that a thread keeps changing. A failure would take it away from that thread. */
-    private void retryLaterOrThrow(KlatchException failure, Attribute attribute) {
-        if (!(failure.getCause() instanceof ConcurrentModificationException)
-                || exclusive
-                || assigned.contains(attribute.name)
-                || manager.users.isIdentifiedBy(attribute.name)) {
+    /** Keeps an object that could not be serialized in this JVM, and returns the warning. If it may not, it throws. */
+    private Runnable tolerate(KlatchException failure, Attribute attribute, long number) {
+        if (manager.users.isIdentifiedBy(attribute.name)) {
             throw failure;
         }
-        attribute.unattended = true;
+        boolean busy = failure.getCause() instanceof ConcurrentModificationException;
+        if (busy && !exclusive && isOnlyRead(attribute)) { // a failure would take it from the thread that changes it
+            attribute.unattended = true;
+            return () -> manager.warnings.busy(attribute.name);
+        }
+        if (busy || manager.getContext().getDistributable()) {
+            throw failure;
+        }
+        attribute.setEncoded(number, Attribute.REMOVED, "");
+        return () -> manager.warnings.notSerializable(attribute.name, failure.getCause());
     }
 
     /** Reports whether another request may have disturbed an encoding, and makes a later one. */
@@ -179,6 +219,7 @@ final class View {
     /** Returns the attributes that it has used, except those that another request is going to save. */
     private Stream<Attribute> own() {
         return used.values().stream()
+                .filter(attribute -> !abandoned.contains(attribute))
                 .filter(attribute -> assigned.contains(attribute.name)
                         || session.views.others(this).noneMatch(other -> other.reserves(attribute)));
     }

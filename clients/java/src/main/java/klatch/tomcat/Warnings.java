@@ -16,7 +16,7 @@ final class Warnings {
         this.log = log;
     }
 
-    void notSerializable(String name, Exception cause) {
+    void notSerializable(String name, Throwable cause) {
         once(
                 "serializable " + name,
                 "Session attribute \"%s\" is not serializable (%s). It stays in this JVM, "
@@ -62,15 +62,6 @@ final class Warnings {
                         + "listed or revoked. Use a string, a number, a UUID or a Principal.",
                 name,
                 type.getName());
-    }
-
-    void invalidUser(String name) {
-        once(
-                "invalid user " + name,
-                "Session attribute \"%s\" names a user by \".\", \"..\" or more than %d bytes, so that "
-                        + "user's sessions cannot be listed or revoked.",
-                name,
-                UserAttributes.MAX_BYTES);
     }
 
     void excludedUser(String name) {

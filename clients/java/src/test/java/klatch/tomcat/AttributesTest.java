@@ -13,6 +13,7 @@ import jakarta.servlet.http.HttpSession;
 import java.io.IOException;
 import java.io.InvalidClassException;
 import java.io.ObjectInputStream;
+import java.io.ObjectOutputStream;
 import java.io.Serializable;
 import java.math.BigDecimal;
 import java.math.BigInteger;
@@ -62,6 +63,48 @@ class AttributesTest extends ClusterFixture {
         assertEquals(
                 Set.of("n", "s"),
                 browser.ask(b, r -> Set.copyOf(Collections.list(r.getSession().getAttributeNames()))));
+    }
+
+    @Test
+    void anyStringIsAName() throws Exception {
+        Set<String> names =
+                Set.of("n".repeat(256), "é".repeat(129), "n".repeat(3000), "\ud83d", "\ud83e", "\ufffd", "?");
+        for (Object value : List.of(1, new ArrayList<>())) { // the list links them
+            browser.change(a, session -> names.forEach(name -> session.setAttribute(name, value)));
+            assertEquals(
+                    names,
+                    browser.ask(
+                            b, r -> Set.copyOf(Collections.list(r.getSession().getAttributeNames()))));
+            browser.change(b, session -> names.forEach(name -> assertEquals(value, session.getAttribute(name))));
+        }
+        browser.change(b, session -> names.forEach(session::removeAttribute));
+        assertTrue(api("GET", "/v1/sessions/" + id(a)).contains("\"attributes\":{}"));
+    }
+
+    @ParameterizedTest
+    @ValueSource(booleans = {true, false})
+    void retainedSessionOutlastsItsEviction(boolean hasListener) throws Exception {
+        KlatchManager manager = hasListener ? a.manager : a.other;
+        String url = a.url + manager.getContext().getPath() + "/";
+        var latest = new AtomicReference<HttpSession>();
+        Server.Handler retain = (request, response) -> latest.set(request.getSession());
+        browser.send("GET", url, retain);
+        HttpSession retained = latest.get();
+        String path = "/v1/sessions/" + Server.hash(retained);
+        manager.cache.maintain(0);
+        for (int x = 0; x < 2; x++) {
+            retained.setAttribute("x", x);
+            manager.cache.maintain(0);
+            assertTrue(api("GET", path).contains("\"x\":" + x));
+        }
+        assertEquals(1, retained.getAttribute("x"));
+        manager.cache.maintain(0);
+        browser.send("GET", url, retain);
+        assertSame(retained, latest.get());
+
+        manager.cache.maintain(0);
+        api("DELETE", path);
+        assertThrows(IllegalStateException.class, () -> retained.setAttribute("x", 2));
     }
 
     @Test
@@ -167,9 +210,15 @@ class AttributesTest extends ClusterFixture {
     }
 
     @ParameterizedTest
-    @ValueSource(strings = {"colors", "nested", "local"})
+    @ValueSource(strings = {"colors", "nested", "local", "refusing", "bottomless"})
     void valueThatCannotBeStoredStaysInThisJvm(String name) throws Exception {
-        Object value = name.equals("nested") ? new ArrayList<>(List.of(new Object())) : new Object();
+        Object value =
+                switch (name) {
+                    case "nested" -> new ArrayList<>(List.of(new Object()));
+                    case "refusing" -> new Refusing();
+                    case "bottomless" -> nested(200_000);
+                    default -> new Object();
+                };
         browser.set(a, name, "stored");
         browser.set(a, name, value);
         browser.set(b, "x", 1);
@@ -179,6 +228,12 @@ class AttributesTest extends ClusterFixture {
         assertSame(value, browser.get(a, name));
         assertNull(browser.get(b, name));
         assertEquals(name.equals("local") ? 0 : 1, logged('"' + name + "\" is not serializable"));
+    }
+
+    static final class Refusing implements Serializable {
+        private void writeObject(ObjectOutputStream out) {
+            throw new UnsupportedOperationException();
+        }
     }
 
     @AfterEach
@@ -221,6 +276,7 @@ class AttributesTest extends ClusterFixture {
 
     @Test
     void deepValueIsKeptOrFailsOnlyItsRequest() throws Exception {
+        a.manager.getContext().setDistributable(true);
         browser.set(a, "deep", nested(520));
         assertNotNull(browser.get(b, "deep"));
         var page = browser.visit(a, (request, response) -> request.getSession().setAttribute("x", nested(200_000)));

@@ -10,6 +10,7 @@ import java.io.Serializable;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.util.List;
+import java.util.Random;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.TimeUnit;
 import java.util.logging.Level;
@@ -44,10 +45,10 @@ abstract class ClusterFixture {
         });
     }
 
-    /** A value that fails the request that saves it. */
+    /** A value that fails the request that saves it, because it is too large for klatch. */
     static final class Broken implements Serializable {
         private void writeObject(ObjectOutputStream out) throws IOException {
-            throw new IOException("broken");
+            out.write(randomBytes(1100 << 10));
         }
     }
 
@@ -96,6 +97,12 @@ abstract class ClusterFixture {
         settings.nodes = nodes;
         settings.timeoutSeconds = timeoutSeconds;
         return new Client(settings, a.manager.getContext().getLogger());
+    }
+
+    static byte[] randomBytes(int size) {
+        byte[] bytes = new byte[size];
+        new Random(size).nextBytes(bytes);
+        return bytes;
     }
 
     static long logged(String text) {

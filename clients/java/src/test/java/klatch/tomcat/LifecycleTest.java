@@ -131,6 +131,25 @@ class LifecycleTest extends ClusterFixture {
         assertNull(browser.get(a, "user"));
     }
 
+    @ParameterizedTest
+    @ValueSource(booleans = {true, false})
+    void requestCanCallItsOwnServerWithANewId(boolean changesId) throws Exception {
+        if (changesId) {
+            browser.set(a, "x", 0);
+        }
+        var page = browser.visit(a, (request, response) -> {
+            HttpSession session = request.getSession();
+            session.setAttribute("x", 1);
+            var self = new Browser();
+            self.cookies.put("JSESSIONID", changesId ? request.changeSessionId() : session.getId());
+            self.change(a, inner -> inner.setAttribute("copy", inner.getAttribute("x")));
+            session.setAttribute("user", "max");
+        });
+        assertEquals(200, page.status());
+        assertEquals(1, browser.get(b, "copy"));
+        assertTrue(isListed("max"));
+    }
+
     record Bound() implements HttpSessionBindingListener, Serializable {
         @Override
         public void valueUnbound(HttpSessionBindingEvent event) {

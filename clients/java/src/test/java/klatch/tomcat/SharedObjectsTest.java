@@ -22,6 +22,8 @@ import java.util.concurrent.atomic.AtomicInteger;
 import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.Arguments;
+import org.junit.jupiter.params.provider.MethodSource;
 import org.junit.jupiter.params.provider.ValueSource;
 
 /** Requests that overlap on an object, and attributes that share one. */
@@ -193,6 +195,79 @@ class SharedObjectsTest extends ClusterFixture {
         browser.set(a, "list", null);
         assertEquals(Map.of("cart", List.of(1, 1, 1, 1)), browser.get(b, "order"));
         assertFalse(api("GET", "/v1/sessions/" + id(a)).contains("tomcat:linked"));
+    }
+
+    static List<Arguments> races() {
+        var races = new ArrayList<Arguments>();
+        for (String meanwhile : List.of("nothing", "read", "save", "new ID", "lock")) {
+            races.add(Arguments.of("changes it", null, meanwhile));
+            for (String slow : List.of("links it", "changes its list", "removes its list")) {
+                races.add(Arguments.of(slow, null, meanwhile));
+                races.add(Arguments.of(slow, "replaced", meanwhile));
+            }
+        }
+        return races;
+    }
+
+    /** The pair stands for an account, which the other server removes or replaces at a logout. */
+    @ParameterizedTest
+    @MethodSource("races")
+    void slowRequestDoesNotBringBackAnObject(String slow, String replacement, String meanwhile) throws Exception {
+        browser.set(a, "pair", new Pair());
+        if (slow.endsWith("its list")) {
+            browser.change(a, session -> session.setAttribute("list", new ArrayList<>(List.of(pair(session)))));
+        }
+        var page = browser.visit(a, (request, response) -> {
+            HttpSession session = request.getSession();
+            Pair pair = pair(session);
+            List<Object> list = list(session);
+            browser.set(b, "pair", replacement);
+            session.setAttribute("x", 1);
+            switch (meanwhile) {
+                case "read" -> browser.visit(a, NOTHING);
+                case "save" -> response.flushBuffer();
+                case "new ID" -> request.changeSessionId();
+                case "lock" -> {
+                    var holder = browser.hold(a.url + "/locked", s -> {}, s -> {});
+                    Browser.inBackground(() -> {
+                        Thread.sleep(50);
+                        return holder.call();
+                    });
+                }
+                default -> {}
+            }
+            switch (slow) {
+                case "changes it" -> pair.left++;
+                case "links it" -> session.setAttribute("list", List.of(pair));
+                case "changes its list" -> list.add(1);
+                default -> session.removeAttribute("list");
+            }
+        });
+        assertEquals(200, page.status());
+        for (Server server : List.of(a, b)) {
+            assertEquals(replacement, browser.get(server, "pair"));
+            assertEquals(1, browser.get(server, "x"));
+        }
+    }
+
+    @Test
+    void linkedChangesSurviveRacesOnOtherAttributes() throws Exception {
+        browser.set(a, "pair", new Pair());
+        browser.change(a, session -> session.setAttribute("list", List.of(pair(session))));
+        var slow = browser.hold(a, session -> pair(session).left++, session -> pair(session).right++);
+        browser.set(b, "x", 1);
+        assertEquals(200, slow.call().status());
+        assertEquals("1=1", storedPair());
+        assertSame(browser.get(b, "pair"), ((List<?>) browser.get(b, "list")).get(0));
+    }
+
+    @Test
+    void holderSavesAnUnlockedChangeToItsObject() throws Exception {
+        browser.set(a, "pair", new Pair());
+        var holder = browser.hold(a.url + "/locked", SharedObjectsTest::pair, session -> {});
+        browser.change(a, session -> pair(session).left++);
+        assertEquals(200, holder.call().status());
+        assertEquals("1=0", storedPair());
     }
 
     @Test

@@ -120,6 +120,15 @@ class SpringTest extends ClusterFixture {
     }
 
     @Test
+    void limitHoldsForNamesThatKlatchRefuses() throws Exception {
+        for (String user : List.of("n".repeat(300), "/", "..")) {
+            assertTrue(logIn(expiring, new Browser(), user));
+            assertFalse(logIn(refusing, new Browser(), user));
+        }
+        assertEquals(0, logged("does not count"));
+    }
+
+    @Test
     void limitIgnoresOtherApplications() throws Exception {
         new Browser().set(a, "user", "bob");
         assertTrue(logIn(refusing, browser, "bob"));

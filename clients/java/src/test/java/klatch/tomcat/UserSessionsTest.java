@@ -8,7 +8,7 @@ import java.io.IOException;
 import java.util.List;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
-import org.junit.jupiter.params.provider.ValueSource;
+import org.junit.jupiter.params.provider.MethodSource;
 
 class UserSessionsTest extends ClusterFixture {
     private final UserSessions users = UserSessions.of(b.manager.getContext().getServletContext());
@@ -17,12 +17,27 @@ class UserSessionsTest extends ClusterFixture {
         return browser.ask(a, request -> request.getSession(false) != null);
     }
 
+    static List<String> names() {
+        return List.of(
+                "ann@example.com",
+                "a b+c/d?e#f%\u00e4",
+                "é".repeat(129),
+                ".",
+                "..",
+                "/",
+                "//",
+                "/..",
+                "\ud83d",
+                "\ufffd");
+    }
+
     @ParameterizedTest
-    @ValueSource(strings = {"ann@example.com", "a b+c/d?e#f%\u00e4"})
+    @MethodSource("names")
     void listsAndEndsSessions(String user) throws Exception {
         var phone = new Browser();
         phone.set(a, "user", user);
         browser.set(b, "user", user);
+        assertEquals(user, browser.get(a, "user"));
         List<UserSession> listed = browser.ask(a, request -> users.list(user));
         assertEquals(
                 List.of(false, true),

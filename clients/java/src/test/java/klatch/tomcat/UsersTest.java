@@ -113,15 +113,6 @@ public class UsersTest extends ClusterFixture {
     }
 
     @Test
-    void nameThatKlatchRefusesWarnsOnce() throws Exception {
-        for (String user : List.of("é".repeat(129), ".", "..")) {
-            browser.set(a, "user", user);
-            assertEquals(user, browser.get(b, "user"));
-        }
-        assertEquals(2, logged("more than 256 bytes"), "once on each server");
-    }
-
-    @Test
     void userMustBeSerializable() throws Exception {
         browser.change(
                 a, s -> assertThrows(IllegalArgumentException.class, () -> s.setAttribute("user", new Object())));
