@@ -2,6 +2,8 @@ package clock
 
 import (
 	"cmp"
+	"container/heap"
+	"math"
 	"sync"
 	"time"
 )
@@ -12,29 +14,35 @@ const defaultLimit = 1 << 18
 // Deadlines calls a function for each key at its deadline. The earliest deadline set for a key wins, so a deadline
 // cannot be extended. Instead, the function must check whether the key has really expired, and call Set again if not.
 // The zero value is ready to use. Deadlines is safe for concurrent use.
+//
+// All keys share one [time.Timer]. A timer for each would more than double their memory.
 type Deadlines[K comparable] struct {
 	// Limit is the maximum number of keys; Set ignores further ones. It must not change after the first Set.
 	Limit int
 
 	mu      sync.Mutex // guards the fields below
-	set     map[K]deadline[K]
-	yielded int // number of entries marked by Yield
+	set     map[K]*deadline[K]
+	queue   deadlineHeap[K]
+	timer   *time.Timer // fires no later than the earliest deadline; nil before the first Set
+	started time.Time   // the time of the first Set
+	yielded int         // number of entries marked by Yield
 	closed  bool
 }
 
 type deadline[K any] struct {
-	at      time.Time
-	timer   *time.Timer
+	key     K
+	due     time.Duration // since Deadlines.started
 	expired func(K)
+	index   int32 // in the heap
 	yielded bool
 }
 
-// Set schedules expired(key) for the time at, unless the key already has an earlier deadline. expired runs in its own
-// goroutine and must return quickly.
+// Set schedules expired(key) for the time at, unless the key already has an earlier deadline. expired may call the
+// methods of d. It must not block, because other keys wait for it.
 func (d *Deadlines[K]) Set(key K, now, at time.Time, expired func(K)) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.arm(key, now, at, expired)
+	d.arm(key, at.Sub(now), expired)
 }
 
 // Advance moves the deadline of a key, if it has a later one, to the time at. Call it when the key may be gone.
@@ -42,41 +50,73 @@ func (d *Deadlines[K]) Advance(key K, now, at time.Time) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if known, ok := d.set[key]; ok {
-		d.arm(key, now, at, known.expired)
+		d.arm(key, at.Sub(now), known.expired)
 	}
 }
 
 // arm implements Set. The caller must hold d.mu.
-func (d *Deadlines[K]) arm(key K, now, at time.Time, expired func(K)) {
-	known, ok := d.set[key]
-	if known.yielded {
-		known.yielded = false
-		d.set[key] = known
-		d.yielded--
-	}
-	if d.closed || ok && !at.Before(known.at) || !ok && len(d.set) >= cmp.Or(d.Limit, defaultLimit) {
+func (d *Deadlines[K]) arm(key K, delay time.Duration, expired func(K)) {
+	if d.closed {
 		return
 	}
-	if ok {
-		known.timer.Stop()
+	if d.timer == nil {
+		d.set = map[K]*deadline[K]{}
+		d.started = time.Now()
+		d.timer = time.AfterFunc(delay, d.fire)
 	}
-	if d.set == nil {
-		d.set = map[K]deadline[K]{}
+	elapsed := time.Since(d.started)
+	due := elapsed + min(delay, math.MaxInt64-elapsed)
+	entry, known := d.set[key]
+	if known && entry.yielded {
+		entry.yielded = false
+		d.yielded--
 	}
-	d.set[key] = deadline[K]{at: at, expired: expired, timer: time.AfterFunc(at.Sub(now), func() {
-		d.remove(key, at)
-		expired(key)
-	})}
+	switch {
+	case known && due < entry.due:
+		entry.due = due
+		entry.expired = expired
+		heap.Fix(&d.queue, int(entry.index))
+	case !known && len(d.set) < cmp.Or(d.Limit, defaultLimit):
+		entry = &deadline[K]{key: key, due: due, expired: expired}
+		d.set[key] = entry
+		heap.Push(&d.queue, entry)
+	default:
+		return
+	}
+	if entry.index == 0 {
+		d.timer.Reset(delay)
+	}
 }
 
-// Yield marks a key as owned by another node, which excludes it from Len. The timer stays armed in case that node
-// fails.
+// fire calls the functions of all keys that are due.
+func (d *Deadlines[K]) fire() {
+	for entry := d.takeDue(); entry != nil; entry = d.takeDue() {
+		entry.expired(entry.key)
+	}
+}
+
+// takeDue removes and returns the earliest deadline. If that is not due yet, takeDue sets the timer and returns nil.
+func (d *Deadlines[K]) takeDue() *deadline[K] {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.closed || len(d.queue) == 0 {
+		return nil
+	}
+	first := d.queue[0]
+	if elapsed := time.Since(d.started); first.due > elapsed {
+		d.timer.Reset(first.due - elapsed)
+		return nil
+	}
+	d.remove(first)
+	return first
+}
+
+// Yield marks a key as owned by another node, which excludes it from Len. Its deadline stays in case that node fails.
 func (d *Deadlines[K]) Yield(key K) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if known, ok := d.set[key]; ok && !known.yielded {
 		known.yielded = true
-		d.set[key] = known
 		d.yielded++
 	}
 }
@@ -95,52 +135,69 @@ func (d *Deadlines[K]) Armed() int {
 	return len(d.set)
 }
 
-// remove deletes the deadline of a key, unless Set has changed it in the meantime.
-func (d *Deadlines[K]) remove(key K, at time.Time) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if d.set[key].at.Equal(at) {
-		d.cancel(key)
-	}
-}
-
 // Cancel removes the deadline of a key, if it has one. Call it when the key is gone, to make room for another.
 func (d *Deadlines[K]) Cancel(key K) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.cancel(key)
+	if known, ok := d.set[key]; ok {
+		d.remove(known)
+	}
 }
 
 // CancelFunc removes the deadlines of all keys for which gone returns true.
 func (d *Deadlines[K]) CancelFunc(gone func(K) bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	for key := range d.set {
+	for key, entry := range d.set {
 		if gone(key) {
-			d.cancel(key)
+			d.remove(entry)
 		}
 	}
 }
 
-// cancel implements Cancel. The caller must hold d.mu.
-func (d *Deadlines[K]) cancel(key K) {
-	known, ok := d.set[key]
-	if !ok {
-		return
-	}
-	known.timer.Stop()
-	if known.yielded {
+// remove deletes a deadline. The caller must hold d.mu.
+func (d *Deadlines[K]) remove(entry *deadline[K]) {
+	if entry.yielded {
 		d.yielded--
 	}
-	delete(d.set, key)
+	heap.Remove(&d.queue, int(entry.index))
+	delete(d.set, entry.key)
 }
 
-// Close stops all timers.
+// Close stops the timer. It does not wait for a function that is running.
 func (d *Deadlines[K]) Close() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.closed = true
-	for _, known := range d.set {
-		known.timer.Stop()
+	if d.timer != nil {
+		d.timer.Stop()
 	}
+}
+
+// deadlineHeap implements [heap.Interface], with the earliest deadline first.
+type deadlineHeap[K any] []*deadline[K]
+
+func (h *deadlineHeap[K]) Len() int { return len(*h) }
+
+func (h *deadlineHeap[K]) Less(i, j int) bool { return (*h)[i].due < (*h)[j].due }
+
+func (h *deadlineHeap[K]) Swap(i, j int) {
+	all := *h
+	all[i], all[j] = all[j], all[i]
+	all[i].index = int32(i)
+	all[j].index = int32(j)
+}
+
+func (h *deadlineHeap[K]) Push(x any) {
+	entry := x.(*deadline[K])
+	entry.index = int32(len(*h))
+	*h = append(*h, entry)
+}
+
+func (h *deadlineHeap[K]) Pop() any {
+	last := len(*h) - 1
+	entry := (*h)[last]
+	(*h)[last] = nil
+	*h = (*h)[:last]
+	return entry
 }

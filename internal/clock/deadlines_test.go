@@ -1,6 +1,7 @@
 package clock
 
 import (
+	"math/rand/v2"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -49,4 +50,56 @@ func TestDeadlinesIgnoreKeysOverLimit(t *testing.T) {
 	if got := deadlines.Len(); got != 3 {
 		t.Errorf("Len() = %d, want 3", got)
 	}
+}
+
+func TestDeadlinesMatchModel(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const keys = 50
+		var deadlines Deadlines[int]
+		defer deadlines.Close()
+		fired := make(chan int, keys)
+		model := map[int]time.Time{}
+		random := rand.New(rand.NewPCG(1, 2))
+		for step := range 10_000 {
+			key, now := random.IntN(keys), time.Now()
+			at := now.Add(time.Duration(random.IntN(200)-5) * time.Second)
+			if random.IntN(20) == 0 {
+				at = now.AddDate(1000, 0, 0) // beyond a time.Duration
+			}
+			known, exists := model[key]
+			switch random.IntN(4) {
+			case 0:
+				deadlines.Cancel(key)
+				delete(model, key)
+			case 1:
+				deadlines.Advance(key, now, at)
+				if exists && at.Before(known) {
+					model[key] = at
+				}
+			default:
+				deadlines.Set(key, now, at, func(key int) { fired <- key })
+				if !exists || at.Before(known) {
+					model[key] = at
+				}
+			}
+			time.Sleep(time.Second)
+			synctest.Wait()
+
+			var got, want []int
+			for len(fired) > 0 {
+				got = append(got, <-fired)
+			}
+			slices.Sort(got)
+			for key := range keys {
+				if at, ok := model[key]; ok && !at.After(time.Now()) {
+					want = append(want, key)
+					delete(model, key)
+				}
+			}
+			if !slices.Equal(got, want) || deadlines.Len() != len(model) {
+				t.Fatalf("step %d: %v fired and %d remain, want %v and %d",
+					step, got, deadlines.Len(), want, len(model))
+			}
+		}
+	})
 }
