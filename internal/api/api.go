@@ -105,9 +105,8 @@ func (a *API) withHealth(next http.Handler) http.Handler {
 		if a.Service.Problems.Has(health.StoreDown) { // other problems do not affect the response
 			c.SetHeader("Klatch-Degraded", "store")
 		}
-		if _, err := url.ParseQuery(c.Request.URL.RawQuery); err != nil { // net/http would ignore the malformed part
-			return problem.BadRequest(
-				"The query string is malformed: %v. Encode it as application/x-www-form-urlencoded.", err)
+		if err := checkQuery(c.Request.URL.RawQuery); err != nil {
+			return err
 		}
 		if m, ok := probes[c.Request.URL.Path]; ok {
 			return c.dispatch(m, nil)
@@ -119,6 +118,18 @@ func (a *API) withHealth(next http.Handler) http.Handler {
 		next.ServeHTTP(c.W, c.Request)
 		return nil
 	})
+}
+
+// checkQuery rejects a malformed query string, of which net/http would ignore a part.
+func checkQuery(raw string) error {
+	if raw == "" {
+		return nil
+	}
+	if _, err := url.ParseQuery(raw); err != nil {
+		return problem.BadRequest(
+			"The query string is malformed: %v. Encode it as application/x-www-form-urlencoded.", err)
+	}
+	return nil
 }
 
 // WithProbes serves /healthz and /readyz under prefix for load balancers, and passes other requests to next. The

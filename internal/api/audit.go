@@ -53,11 +53,11 @@ func (c Call) Audit(fields ...zap.Field) {
 
 // pathSubject identifies the record that the path names. If the path has an opaque ID, the handler does that instead.
 func (c Call) pathSubject() zap.Field {
-	switch id := c.Request.PathValue("id"); {
-	case c.onSession() && id != "":
-		return sessionField(id)
+	switch {
+	case c.onSession() && c.id != "":
+		return sessionField(c.id)
 	case strings.HasPrefix(c.Request.Pattern, "/v1/documents/"):
-		return zap.String("document", redact.Name(id))
+		return zap.String("document", redact.Name(c.id))
 	case strings.HasPrefix(c.Request.Pattern, "/v1/users/"):
 		return nameField("user", c.Request.PathValue("name"))
 	case strings.HasPrefix(c.Request.Pattern, "/v1/tenants/"):

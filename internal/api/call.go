@@ -26,6 +26,8 @@ type Call struct {
 	Caller  *access.Token // nil if the operation needs no token
 
 	api       *API
+	id        string              // {id} in the path, or the ID of the cookie's session
+	query     url.Values          // nil if the URL has none
 	tenant    *Tenant             // nil unless the operation acts on the selected tenant
 	cookie    sessiondb.Token     // from the Klatch-Session header; see readCookie
 	operation *record.Operation   // nil without an Idempotency-Key; see applyOnce
@@ -59,10 +61,6 @@ func (c Call) respond(w http.ResponseWriter, h Handler) {
 	}
 }
 
-// clientKey is the context key for the request's original, deadline-free context, which SetTimeout needs in order to
-// extend a deadline.
-type clientKey struct{}
-
 // SetTimeout sets the request's timeout, replacing any earlier one.
 func (c *Call) SetTimeout(timeout time.Duration) context.CancelFunc {
 	client, again := c.Context().Value(clientKey{}).(context.Context)
@@ -72,9 +70,9 @@ func (c *Call) SetTimeout(timeout time.Duration) context.CancelFunc {
 		client = c.Context()
 		SetDeadlines(c.W, c.Request, timeout)
 	}
-	ctx, cancel := context.WithTimeout(context.WithValue(client, clientKey{}, client), timeout)
+	ctx := &timeoutContext{client: client, deadline: time.Now().Add(timeout)}
 	c.Request = c.Request.WithContext(ctx)
-	return cancel
+	return ctx.cancel
 }
 
 // SetDeadlines keeps a slow client from holding a request much longer than timeout. Call it before reading the body.
@@ -97,7 +95,7 @@ func SetResponseDeadline(w http.ResponseWriter, r *http.Request, timeout time.Du
 
 // knownParameters rejects unknown query parameters, so that a typo is not silently ignored.
 func (c Call) knownParameters(known ...string) error {
-	for name := range c.Request.URL.Query() {
+	for name := range c.query {
 		if len(known) == 0 {
 			return problem.BadRequest("Query parameter %.64q is unknown here. This request takes no parameters.", name)
 		}

@@ -8,6 +8,8 @@ import (
 	"iter"
 	"maps"
 	"slices"
+	"strconv"
+	"strings"
 	"time"
 
 	"klatch/internal/http/problem"
@@ -114,8 +116,7 @@ func (a attributes) slice(trailer []byte) (map[string][]byte, error) {
 	values := make(map[string][]byte, len(a))
 	unused := len(trailer) // overlapping values could otherwise multiply the body's size
 	for name, text := range a {
-		var offset, length int
-		_, err := fmt.Sscanf(string(text), "[%d,%d]", &offset, &length)
+		offset, length, err := parseExtent(string(text))
 		if err != nil || offset < 0 || length < 0 || length > unused || offset > len(trailer)-length {
 			return nil, problem.BadRequest("Binary attribute %.64q needs an [offset, length] within the %d bytes "+
 				"after the first line of a body of type %s.", name, len(trailer), binaryType)
@@ -124,6 +125,14 @@ func (a attributes) slice(trailer []byte) (map[string][]byte, error) {
 		unused -= length
 	}
 	return values, nil
+}
+
+// parseExtent parses compact JSON of the form [offset,length].
+func parseExtent(text string) (offset, length int, err error) {
+	first, second, _ := strings.Cut(text, ",")
+	offset, offsetErr := strconv.Atoi(strings.TrimPrefix(first, "["))
+	length, lengthErr := strconv.Atoi(strings.TrimSuffix(second, "]"))
+	return offset, length, cmp.Or(offsetErr, lengthErr)
 }
 
 // user returns the user to bind, or "" if there is none.
@@ -231,6 +240,9 @@ func (p *memberPath) UnmarshalJSON(text []byte) error {
 // patchDeleting returns a merge patch that has null at each path. A member that merged sets again gets a placeholder
 // instead, so that it keeps its position in its object.
 func patchDeleting(paths []memberPath, merged attributes) attributes {
+	if len(paths) == 0 {
+		return nil
+	}
 	patch := attributes{}
 	for name, group := range groupPaths(slices.SortedFunc(slices.Values(paths), slices.Compare), 0) {
 		var nested jsonValue

@@ -81,7 +81,7 @@ func (c Call) removeMember() error {
 // drain makes this node finish its requests, leave the cluster and exit. Unless the query has now, the node first waits
 // for load balancers to stop using it.
 func (c Call) drain() error {
-	now, err := boolParameter(c.Request.URL.Query(), "now")
+	now, err := boolParameter(c.query, "now")
 	if err != nil {
 		return err
 	}

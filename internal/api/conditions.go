@@ -10,20 +10,31 @@ import (
 	"klatch/proto"
 )
 
-func etag(v proto.Version) string { return `"` + v.String() + `"` }
+func etag(v proto.Version) string { return string(appendVersion(make([]byte, 0, 24), v)) }
 
 // setETag sets the ETag header to a version.
-func (c Call) setETag(v proto.Version) { c.SetHeader("ETag", etag(v)) }
+func (c Call) setETag(v proto.Version) { c.SetHeader("Etag", etag(v)) }
 
-// notModified sets the ETag. If it matches If-None-Match by weak comparison (RFC 9110, 13.1.2), notModified also
-// responds with 304 and returns true.
+// notModified sets the ETag. If the client has that version, notModified also responds with 304 and returns true.
 func (c Call) notModified(version proto.Version) bool {
+	c.setETag(version)
+	if !c.clientHas(version) {
+		return false
+	}
+	c.W.WriteHeader(http.StatusNotModified)
+	return true
+}
+
+// clientHas reports whether a version matches If-None-Match by weak comparison (RFC 9110, 13.1.2).
+func (c Call) clientHas(version proto.Version) bool {
+	fields := c.Request.Header["If-None-Match"]
+	if fields == nil {
+		return false
+	}
 	current := etag(version)
-	c.SetHeader("ETag", current)
-	for tag := range strings.SplitSeq(strings.Join(c.Request.Header["If-None-Match"], ","), ",") {
+	for tag := range strings.SplitSeq(strings.Join(fields, ","), ",") {
 		tag = strings.TrimSpace(tag)
 		if tag == "*" || strings.TrimPrefix(tag, "W/") == current {
-			c.W.WriteHeader(http.StatusNotModified)
 			return true
 		}
 	}

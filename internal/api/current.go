@@ -34,22 +34,22 @@ func (c Call) parseCookie() (sessiondb.Token, bool) {
 	return sessiondb.ParseToken(c.Request.Header.Get(sessionHeader))
 }
 
-// readCookie identifies the session by the Klatch-Session header, and sets the path value "id" accordingly.
+// readCookie identifies the session by the Klatch-Session header, and sets c.id accordingly.
 func (c *Call) readCookie() error {
-	value := c.Request.Header.Get(sessionHeader)
 	var ok bool
 	c.cookie, ok = c.parseCookie()
-	if !ok && value == "" {
-		return problem.BadRequest("Header %s is missing: send the value of the browser's session cookie.",
-			sessionHeader)
-	}
 	if !ok {
+		value := c.Request.Header.Get(sessionHeader)
+		if value == "" {
+			return problem.BadRequest("Header %s is missing: send the value of the browser's session cookie.",
+				sessionHeader)
+		}
 		if c.Request.Pattern != rotatePath {
 			return sessiondb.ErrNotFound // not 400: a browser may send any cookie
 		}
 		c.cookie.Secret = sessiondb.Secret(value) // names no session, but must not prevent a login
 	}
-	c.Request.SetPathValue("id", c.cookie.Secret.ID())
+	c.id = c.cookie.Secret.ID()
 	return nil
 }
 

@@ -17,7 +17,7 @@ func (c Call) getDocument() error {
 		return err
 	}
 	opts := document.ReadOptions{Level: load.Level, After: load.After}
-	d, err := c.tenant.Documents.Get(c.Context(), c.Request.PathValue("id"), opts)
+	d, err := c.tenant.Documents.Get(c.Context(), c.id, opts)
 	if err != nil {
 		if absent, ok := errors.AsType[*document.AbsentError](err); ok {
 			c.setDeletionVersion(absent.Since)
@@ -42,7 +42,7 @@ func (c Call) putDocument() error {
 		return err
 	}
 	draft := document.Draft{ContentType: cmp.Or(c.Request.Header.Get("Content-Type"), "application/octet-stream")}
-	if text := c.Request.URL.Query().Get("ttl"); text != "" && text != "never" {
+	if text := c.query.Get("ttl"); text != "" && text != "never" {
 		if draft.TTL, err = parseDuration(text); err != nil {
 			return problem.BadRequest("Query parameter ttl: %v.", err)
 		}
@@ -56,7 +56,7 @@ func (c Call) putDocument() error {
 	if draft.Body, err = c.readBody(c.tenant.Documents.MaxBytes()); err != nil {
 		return err
 	}
-	written, created, err := c.tenant.Documents.Put(c.writeContext(), c.Request.PathValue("id"), draft, condition)
+	written, created, err := c.tenant.Documents.Put(c.writeContext(), c.id, draft, condition)
 	if err != nil {
 		return problem.OfDocument(err)
 	}
@@ -76,7 +76,7 @@ func (c Call) deleteDocument() error {
 	if err != nil {
 		return err
 	}
-	end, unconfirmed, err := c.tenant.Documents.Delete(c.writeContext(), c.Request.PathValue("id"), condition)
+	end, unconfirmed, err := c.tenant.Documents.Delete(c.writeContext(), c.id, condition)
 	if err != nil {
 		return problem.OfDocument(err)
 	}

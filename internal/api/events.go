@@ -38,7 +38,7 @@ type eventBody struct {
 
 // getEvents streams events as they happen (server-sent events, HTML Standard, section 9.2).
 func (c Call) getEvents() error {
-	names := c.Request.URL.Query()["topic"]
+	names := c.query["topic"]
 	if len(names) == 0 || len(names) > maxTopics {
 		return problem.BadRequest(
 			"Send 1 to %d topics: topic=session:ID, document:ID, user:NAME, url:/PATH or tenant.", maxTopics)

@@ -42,7 +42,7 @@ func (c Call) applyOnce(handle Handler) error {
 	content := hash[:]
 
 	c.operation = c.tenant.Documents.Operation(func(result any) *proto.Operation { return c.recordOf(result, content) },
-		c.Caller.Name, c.Request.Method, c.Request.URL.EscapedPath(), c.Request.PathValue("id"), key)
+		c.Caller.Name, c.Request.Method, c.Request.URL.EscapedPath(), c.id, key)
 	if _, running := c.api.running.LoadOrStore(c.operation.Key(), nil); running {
 		return problem.New(http.StatusConflict, "request-running",
 			"The first request with this Idempotency-Key is still running",
@@ -211,7 +211,7 @@ func (c Call) replaySession(done *proto.Operation) error {
 // loadApplied returns the session for a write that was applied before. It reads the store, so that it reveals nothing
 // after a logout.
 func (c Call) loadApplied() (*sessiondb.Session, error) {
-	s, err := c.tenant.Sessions.Load(c.Context(), c.Request.PathValue("id"),
+	s, err := c.tenant.Sessions.Load(c.Context(), c.id,
 		sessiondb.LoadOptions{Level: record.Latest, Passive: true, Proof: c.Request.Header.Get(proofHeader)})
 	if errors.Is(err, store.ErrUnavailable) {
 		return nil, store.ErrAmbiguous // ErrUnavailable would tell the client that nothing was written

@@ -20,7 +20,7 @@ func listing(handle func(Call, pager.Paging) error, filters ...string) Operation
 		if err != nil {
 			return err
 		}
-		return handle(c, pager.Paging{Cursor: c.Request.URL.Query().Get("cursor"), Limit: limit})
+		return handle(c, pager.Paging{Cursor: c.query.Get("cursor"), Limit: limit})
 	}, append(filters, "limit", "cursor")...)
 }
 
@@ -35,7 +35,7 @@ func writePage[T any](c Call, name string, page pager.Page[T]) error {
 
 // positive parses a query parameter that is an integer from 1 to most. It returns zero if the parameter is absent.
 func (c Call) positive(name string, most int) (int, error) {
-	text := c.Request.URL.Query().Get(name)
+	text := c.query.Get(name)
 	if text == "" {
 		return 0, nil
 	}
@@ -48,7 +48,7 @@ func (c Call) positive(name string, most int) (int, error) {
 
 // age parses a query parameter that is a finite duration. It returns zero if the parameter is absent.
 func (c Call) age(name string) (time.Duration, error) {
-	text := c.Request.URL.Query().Get(name)
+	text := c.query.Get(name)
 	if text == "" {
 		return 0, nil
 	}
@@ -69,7 +69,7 @@ func (c Call) listSessions(paging pager.Paging) error {
 	if maxAge > 0 && minAge > maxAge {
 		return problem.BadRequest("The minimum age %v exceeds the maximum age %v.", minAge, maxAge)
 	}
-	user := c.Request.URL.Query().Get("user")
+	user := c.query.Get("user")
 	filter := sessiondb.Filter{User: user, MinAge: minAge, MaxAge: maxAge, MinBytes: minBytes}
 	page, err := admin.ListSessions(c.Context(), c.tenant, filter, paging)
 	if err != nil {
@@ -79,7 +79,7 @@ func (c Call) listSessions(paging pager.Paging) error {
 }
 
 func (c Call) listDocuments(paging pager.Paging) error {
-	page, err := admin.ListDocuments(c.Context(), c.tenant, c.Request.URL.Query().Get("prefix"), paging)
+	page, err := admin.ListDocuments(c.Context(), c.tenant, c.query.Get("prefix"), paging)
 	if err != nil {
 		return err
 	}

@@ -35,8 +35,7 @@ func (c Call) acquireLock() error {
 		return err
 	}
 	defer c.allowWait(time.Duration(body.Wait))()
-	id := c.Request.PathValue("id")
-	token, s, err := c.tenant.Sessions.Locker().AcquireForClient(c.Context(), id, sessiondb.LeaseOptions{
+	token, s, err := c.tenant.Sessions.Locker().AcquireForClient(c.Context(), c.id, sessiondb.LeaseOptions{
 		TTL: time.Duration(body.TTL), Wait: time.Duration(body.Wait), After: load.After, Proof: load.Proof,
 		Passive: load.Passive,
 	})
@@ -46,7 +45,7 @@ func (c Call) acquireLock() error {
 	if c.Context().Err() != nil { // the client disconnected without the token, so it cannot release the lock
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(c.Context()), requestTimeout)
 		defer cancel()
-		_ = c.tenant.Sessions.Locker().Release(ctx, id, token) // best effort; the lock has a TTL
+		_ = c.tenant.Sessions.Locker().Release(ctx, c.id, token) // best effort; the lock has a TTL
 		return sessiondb.ErrLocked
 	}
 	c.setETag(s.Version())
@@ -67,10 +66,10 @@ func (c Call) renewLock() error {
 		return err
 	}
 	opts := sessiondb.LeaseOptions{TTL: time.Duration(body.TTL)}
-	if opts.Passive, err = boolParameter(c.Request.URL.Query(), "passive"); err != nil {
+	if opts.Passive, err = boolParameter(c.query, "passive"); err != nil {
 		return err
 	}
-	err = c.tenant.Sessions.Locker().Renew(c.Context(), c.Request.PathValue("id"), token, opts)
+	err = c.tenant.Sessions.Locker().Renew(c.Context(), c.id, token, opts)
 	if err != nil {
 		return err
 	}
@@ -84,7 +83,7 @@ func (c Call) releaseLock() error {
 	if err != nil {
 		return err
 	}
-	if err := c.tenant.Sessions.Locker().Release(c.Context(), c.Request.PathValue("id"), token); err != nil {
+	if err := c.tenant.Sessions.Locker().Release(c.Context(), c.id, token); err != nil {
 		return err
 	}
 	return c.noContent()

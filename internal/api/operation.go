@@ -132,6 +132,10 @@ func (c Call) dispatch(m methods, find finder) error {
 		c.SetHeader("Allow", allowed)
 		return problem.MethodNotAllowed(c.Request.Method, allowed)
 	}
+	c.id = c.Request.PathValue("id")
+	if c.Request.URL.RawQuery != "" {
+		c.query = c.Request.URL.Query()
+	}
 	if op.scope == access.Anyone {
 		return op.run(c)
 	}
@@ -190,8 +194,8 @@ func (c Call) serveTenant(op Operation, find finder) (err error) {
 			return err
 		}
 	}
-	if c.Request.URL.RawQuery != "" && slices.Contains(op.parameters, "confirm") {
-		if c.confirm, err = boolParameter(c.Request.URL.Query(), "confirm"); err != nil {
+	if slices.Contains(op.parameters, "confirm") {
+		if c.confirm, err = boolParameter(c.query, "confirm"); err != nil {
 			return err
 		}
 	}

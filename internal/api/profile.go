@@ -37,7 +37,7 @@ func (c Call) profileCPU() error {
 	if err := c.knownParameters("seconds"); err != nil {
 		return err
 	}
-	seconds, err := strconv.Atoi(cmp.Or(c.Request.URL.Query().Get("seconds"), "30"))
+	seconds, err := strconv.Atoi(cmp.Or(c.query.Get("seconds"), "30"))
 	if err != nil || seconds < 1 || seconds > maxProfileSeconds {
 		return problem.BadRequest("The parameter seconds must be a number from 1 to %d.", maxProfileSeconds)
 	}

@@ -99,12 +99,13 @@ func (b sessionBody) appendTo(text []byte) []byte {
 		return append(text, end...)
 	}
 
-	var trailer [][]byte
-	index, offset := []byte(`,"binary":{`), 0
+	trailer := make([][]byte, 0, 16) // these two stay on the stack for most sessions
+	index := append(make([]byte, 0, 512), `,"binary":{`...)
+	offset := 0
 	text = append(text, `,"attributes":{`...)
 	for name, v := range attributes.All() {
 		if b.binary && v.Kind != proto.JSON {
-			index = fmt.Appendf(appendName(index, name), "[%d,%d]", offset, len(v.Data))
+			index = appendExtent(appendName(index, name), offset, len(v.Data))
 			offset += len(v.Data)
 			trailer = append(trailer, v.Data)
 		} else {
@@ -124,18 +125,19 @@ func (b sessionBody) appendTo(text []byte) []byte {
 
 // appendMetadata appends all fields but the attributes.
 func (b sessionBody) appendMetadata(text []byte) []byte {
-	field := func(name, value string) { text = gjson.AppendJSONString(appendName(text, name), value) }
+	key := func(name string) []byte { return append(append(append(text, `,"`...), name...), `":`...) } // unescaped
+	field := func(name, value string) { text = gjson.AppendJSONString(key(name), value) }
 	date := func(name string, t time.Time) {
-		text = append(t.UTC().AppendFormat(append(appendName(text, name), '"'), time.RFC3339Nano), '"')
+		text = append(t.UTC().AppendFormat(append(key(name), '"'), time.RFC3339Nano), '"')
 	}
-	field("id", b.ID())
-	field("version", b.Version().String())
+	text = gjson.AppendJSONString(append(text, `"id":`...), b.ID())
+	text = appendVersion(key("version"), b.Version())
 	date("created", b.Created())
 	date("loggedIn", b.LoggedIn())
 	date("lastAccess", b.LastAccess())
 	field("idle", duration(b.Idle()).String())
 	field("absolute", duration(b.Absolute()).String())
-	text = strconv.AppendInt(appendName(text, "idleSeconds"), int64(b.Idle()/time.Second), 10)
+	text = strconv.AppendInt(key("idleSeconds"), int64(b.Idle()/time.Second), 10)
 	field("user", b.User())
 	field("route", b.Route())
 	if listener := b.Listener(); listener != "" {
@@ -145,7 +147,7 @@ func (b sessionBody) appendMetadata(text []byte) []byte {
 		field("secret", string(b.secret))
 	}
 	if b.previous != 0 {
-		field("previous", b.previous.String())
+		text = appendVersion(key("previous"), b.previous)
 	}
 	if b.seen != nil {
 		field("seen", b.seen.String())
@@ -162,6 +164,18 @@ func appendName(text []byte, name string) []byte {
 		text = append(text, ',')
 	}
 	return append(gjson.AppendJSONString(text, name), ':')
+}
+
+// appendVersion appends a version in quotes.
+func appendVersion(text []byte, v proto.Version) []byte {
+	return append(strconv.AppendUint(append(text, '"'), uint64(v), 10), '"')
+}
+
+// appendExtent appends the position of a binary attribute.
+func appendExtent(text []byte, offset, length int) []byte {
+	text = strconv.AppendInt(append(text, '['), int64(offset), 10)
+	text = strconv.AppendInt(append(text, ','), int64(length), 10)
+	return append(text, ']')
 }
 
 // appendAttribute appends v, as {"$base64": "…"} if it is not JSON.

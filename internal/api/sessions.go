@@ -100,14 +100,14 @@ func (c Call) getSession() error {
 	if err != nil {
 		return err
 	}
-	s, err := c.tenant.Sessions.Load(c.Context(), c.Request.PathValue("id"), load)
+	s, err := c.tenant.Sessions.Load(c.Context(), c.id, load)
 	if err != nil {
 		return err
 	}
-	c.setProof(s)
-	if s.UnderOldID() { // a rotation changes the body, but not the version
-		c.setETag(s.Version())
-	} else if c.notModified(s.Version()) {
+	c.setETag(s.Version())
+	if c.clientHas(s.Version()) && !s.UnderOldID() { // a rotation changes the body, but not the version
+		c.setProof(s)
+		c.W.WriteHeader(http.StatusNotModified)
 		return nil
 	}
 	return c.writeSession(http.StatusOK, sessionBody{Session: s})
@@ -146,7 +146,7 @@ func (c Call) save(ch *change) error {
 		}
 		return c.apply(ch, s)
 	}
-	body.Session, err = c.tenant.Sessions.Update(c.writeContext(), c.Request.PathValue("id"), load, req, apply)
+	body.Session, err = c.tenant.Sessions.Update(c.writeContext(), c.id, load, req, apply)
 	if errors.Is(err, record.ErrApplied) && req.ID != "" { // otherwise applyOnce replays the response
 		body.previous = 0 // other writes may have followed
 		body.Session, err = c.loadApplied()
@@ -212,12 +212,12 @@ func (c Call) deleteSession() error {
 	if err != nil {
 		return err
 	}
-	handled, err := boolParameter(c.Request.URL.Query(), "handled")
+	handled, err := boolParameter(c.query, "handled")
 	if err != nil {
 		return err
 	}
 	opts := sessiondb.DeleteOptions{Proof: c.Request.Header.Get(proofHeader), IfMatch: condition, Handled: handled}
-	deleted, err := c.tenant.Sessions.DeleteWith(c.writeContext(), c.Request.PathValue("id"), opts)
+	deleted, err := c.tenant.Sessions.DeleteWith(c.writeContext(), c.id, opts)
 	if err != nil {
 		return err
 	}
@@ -244,15 +244,14 @@ func (c Call) writeOptions(ch *change) (sessiondb.LoadOptions, sessiondb.Request
 
 // loadOptions parses the query parameters and headers of a session read.
 func (c Call) loadOptions() (opts sessiondb.LoadOptions, err error) {
-	query := c.Request.URL.Query()
 	opts.Level, opts.After = c.tenant.Consistency, c.cookie.Version
 	opts.Proof = c.Request.Header.Get(proofHeader)
-	if level := query.Get("consistency"); level != "" {
+	if level := c.query.Get("consistency"); level != "" {
 		if opts.Level, err = record.ParseLevel(level); err != nil {
 			return opts, problem.BadRequest("Query parameter consistency: %v.", err)
 		}
 	}
-	if opts.Passive, err = boolParameter(query, "passive"); err != nil {
+	if opts.Passive, err = boolParameter(c.query, "passive"); err != nil {
 		return opts, err
 	}
 	if after := c.Request.Header.Get("Klatch-After"); after != "" {
@@ -268,8 +267,7 @@ func (c Call) loadOptions() (opts sessiondb.LoadOptions, err error) {
 
 // commitOptions parses a write's preconditions, and what it does about the session's lock.
 func (c Call) commitOptions() (opts sessiondb.Request, err error) {
-	query := c.Request.URL.Query()
-	switch query.Get("conflict") {
+	switch c.query.Get("conflict") {
 	case "":
 	case "merge":
 		opts.Conflict = sessiondb.Merge
@@ -284,14 +282,14 @@ func (c Call) commitOptions() (opts sessiondb.Request, err error) {
 	if opts.Lease, err = c.namedLock(); err != nil {
 		return opts, err
 	}
-	if opts.Release, err = boolParameter(query, "release"); err != nil {
+	if opts.Release, err = boolParameter(c.query, "release"); err != nil {
 		return opts, err
 	}
 	if opts.Release && opts.Lease == 0 {
 		return opts, problem.BadRequest("Query parameter release needs the token of your lock in the header %s.",
 			lockHeader)
 	}
-	if text := query.Get("wait"); text != "" {
+	if text := c.query.Get("wait"); text != "" {
 		var wait maxWait
 		if err := wait.UnmarshalJSON(quoted(text)); err != nil {
 			return opts, problem.BadRequest("Query parameter %v.", err)

@@ -54,7 +54,7 @@ func (c Call) getTenants() error {
 	if err != nil {
 		return err
 	}
-	after := c.Request.URL.Query().Get("after")
+	after := c.query.Get("after")
 	page, err := c.api.Service.ListTenants(c.Context(), after, cmp.Or(limit, tenant.MaxBatchSize))
 	if err != nil {
 		return problem.OfTenant(err)

@@ -20,19 +20,19 @@ const originBytes = 5*8 + idChars
 func (s *Session) Proof() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	granted := ""
+	text := make([]byte, 0, 128) // stays on the stack
 	if s.access != mayRead {
-		granted = s.access.proof(s.record.Nonce)
+		text = append(text, s.access.proof(s.record.Nonce)...)
 	}
 	o := s.origin
 	if o.id == "" {
-		return granted
+		return string(text)
 	}
 	raw := make([]byte, 0, originBytes)
 	for _, n := range []uint64{o.request, o.user, o.userEpoch, uint64(o.tenantEpoch), uint64(o.unbound)} {
 		raw = binary.BigEndian.AppendUint64(raw, n)
 	}
-	return granted + "." + base64.RawURLEncoding.EncodeToString(append(raw, o.id...))
+	return string(base64.RawURLEncoding.AppendEncode(append(text, '.'), append(raw, o.id...)))
 }
 
 // parseOrigin returns the origin in a proof, or zero if there is none.

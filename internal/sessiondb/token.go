@@ -39,7 +39,9 @@ func ParseToken(s string) (Token, bool) {
 	}
 	t.Secret = Secret(secret)
 	version, t.Remember = strings.CutSuffix(version, persistent)
-	t.Version, _ = proto.ParseVersion(version)
+	if version != "" { // the clients send none, and an error is costly
+		t.Version, _ = proto.ParseVersion(version)
+	}
 	return t, true
 }
 
