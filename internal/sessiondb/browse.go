@@ -114,7 +114,7 @@ func (u UserIndex) readEach(ctx context.Context, names []string, visit func(name
 	}
 	return pager.ReadEach(ctx, u.users.records.Store, keys, func(key proto.Key, stored store.Record) error {
 		if stored.CAS == store.Absent {
-			visit(nameOf[key], lostUser(key))
+			visit(nameOf[key], lostUser())
 			return nil
 		}
 		user, err := u.users.table.Decode(key, stored.Value)

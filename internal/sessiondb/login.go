@@ -178,7 +178,7 @@ func (m *Manager) readForTransition(ctx context.Context, t *transition, level Le
 		return read, err
 	}
 	if read.user != nil && !t.LogoutOthers {
-		if others := t.othersOf(read.user.Value.User); len(others) >= m.settings.MaxSessions {
+		if others := t.othersOf(&read.user.Value.User); len(others) >= m.settings.MaxSessions {
 			read.dead = users.findDead(ctx, others)
 		}
 	}

@@ -1,12 +1,15 @@
 package sessiondb
 
 import (
+	"context"
 	"fmt"
 	"runtime"
+	"slices"
 	"strings"
 	"testing"
 
 	"klatch/internal/testkit"
+	"klatch/store"
 	"klatch/store/memory"
 )
 
@@ -53,5 +56,41 @@ func TestCachedSessionMemory(t *testing.T) {
 			t.Errorf("a session uses %d bytes and is counted as %d, want within 10%% and at most %d",
 				used, counted, 2*payload)
 		}
+	}
+}
+
+// forgetfulStore accepts transactions and keeps nothing, so that the heap has only what the node keeps.
+type forgetfulStore struct{ store.Store }
+
+func (forgetfulStore) Transact(_ context.Context, changes []store.Change) ([]store.CAS, error) {
+	return slices.Repeat([]store.CAS{42}, len(changes)), nil
+}
+
+// TestLoggedInSessionMemory measures all that a node keeps of a session that it has written: the session's entry, its
+// user's entry and its timer.
+func TestLoggedInSessionMemory(t *testing.T) {
+	testkit.Integration(t)
+	const sessions, payload, maxOverhead = 20_000, 1000, 1300
+	records := memory.New(memory.Options{})
+	t.Cleanup(func() { records.Close() })
+	m := benchManager(t, forgetfulStore{records})
+	attributes := map[string]Value{"cart": Bytes(make([]byte, payload))}
+
+	before := liveBytes()
+	for i := range sessions {
+		draft := Draft{User: fmt.Sprintf("user%d@example.com", i), Attributes: attributes}
+		if _, err := m.Create(t.Context(), draft); err != nil {
+			t.Fatal(err)
+		}
+	}
+	used, counted := (liveBytes()-before)/sessions, int(m.records.Stats().Bytes)/sessions
+
+	t.Logf("%d bytes on the heap, of which the near cache counts %d", used, counted)
+	if got := m.sessions.deadlines.Len(); got != sessions {
+		t.Fatalf("got %d timers, want %d", got, sessions)
+	}
+	if used > payload+maxOverhead || counted > used || used > counted*11/10 {
+		t.Errorf("a session uses %d bytes and is counted as %d, want at most %d, of which the timer adds up to 10%%",
+			used, counted, payload+maxOverhead)
 	}
 }

@@ -126,7 +126,8 @@ func (r rules) transition(read snapshot, t *transition) (plan, error) {
 	}
 	if previous := read.previousUser; previous != nil {
 		if user := unlist(previous.Value, t.view.id); user != nil {
-			p.users = append(p.users, userWrite{previous, user})
+			_, name := t.userNames(old)
+			p.users = append(p.users, userWrite{userKey(t.key.Tenant, name), previous, user})
 		}
 	}
 	return p, nil
@@ -279,7 +280,7 @@ func (r rules) list(p *plan, next *proto.Session, read snapshot, t *transition) 
 			own.Bound = known.Sessions[i].Bound
 		}
 	}
-	p.others = t.othersOf(known.User)
+	p.others = t.othersOf(&known.User)
 	user := known.Clone()
 	switch {
 	case t.LogoutOthers || known.lost:
@@ -301,9 +302,11 @@ func (r rules) list(p *plan, next *proto.Session, read snapshot, t *transition) 
 	}
 	next.UserEpoch = user.Epoch
 	cover(user, slices.IndexFunc(user.Sessions, t.isOwn), newRevision(t.key, next))
-	p.users = append(p.users, userWrite{read.user, user})
+	name, _ := t.userNames(read.chain)
+	key := userKey(t.key.Tenant, name)
+	p.users = append(p.users, userWrite{key, read.user, user})
 	if t.LogoutOthers {
-		r.confirm(p, known.key)
+		r.confirm(p, key)
 	}
 	return nil
 }

@@ -47,7 +47,7 @@ func TestRulesForSaveAfterLogin(t *testing.T) {
 	anonymous := &storedRevision{Value: newRevision(sessionKey("t", "old"), at(-time.Minute).blankRecord(1))}
 	ann := &transition{request: setting(anonymous, "role"), key: sessionKey("t", "new"), nonce: 2}
 	ann.User = "ann"
-	p, err := at(0).transition(snapshot{chain: chain{anonymous}, user: &storedUser{Value: lostUser(proto.Key{})}}, ann)
+	p, err := at(0).transition(snapshot{chain: chain{anonymous}, user: &storedUser{Value: lostUser()}}, ann)
 	if err != nil || len(p.sessions) != 2 || len(p.users) != 1 {
 		t.Fatalf("login = %+v, %v, want writes of the session, its alias and its user", p, err)
 	}

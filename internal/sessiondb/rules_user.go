@@ -29,6 +29,7 @@ const (
 
 // userWrite replaces the record of a user.
 type userWrite struct {
+	key  proto.Key
 	base *storedUser
 	next *proto.User
 }
@@ -133,7 +134,7 @@ func (p *plan) relist(w *revisionWrite, known *storedUser) error {
 		user.Sessions = append(user.Sessions, proto.UserSession{ID: w.Key.ID, Bound: w.Value.LoggedIn()})
 	}
 	if cover(user, i, w.Value) || unlisted {
-		p.users = append(p.users, userWrite{known, user})
+		p.users = append(p.users, userWrite{w.Value.userKey(), known, user})
 	}
 	w.Encoded = w.Value.Encode()
 	return nil

@@ -25,9 +25,9 @@ func newUserTable(records *record.Engine, replicates func(proto.Key) bool, chang
 		ID: proto.KindUser, Decode: decodeUser,
 		Corrupt: func(error) (*userRecord, error) {
 			t.corrupt.Add(1)
-			return lostUser(proto.Key{}), nil
+			return lostUser(), nil
 		},
-		Weigh:      func(u *userRecord) int { return len(u.key.Tenant) + len(u.key.ID) + max(u.size, 1) },
+		Weigh:      func(u *userRecord) int { return int(u.stored) },
 		Replicable: func(key proto.Key, _ *userRecord) bool { return replicates(key) },
 		OnNotification: func(_ proto.Sender, notification proto.Notification) {
 			if n, ok := notification.(proto.Invalidate); ok {
@@ -40,31 +40,44 @@ func newUserTable(records *record.Engine, replicates func(proto.Key) bool, chang
 
 func userKey(tenant, name string) proto.Key { return proto.NewKey(tenant, proto.KindUser, name) }
 
-// userRecord is a decoded user record. It is shared between requests and immutable.
+// userRecord is a decoded user record. It is shared between requests and immutable. A node caches one for nearly every
+// session, so it is a single small allocation, without its key.
 type userRecord struct {
-	*proto.User
-	key  proto.Key
-	size int  // as stored
-	lost bool // the record is missing or corrupt, until a login replaces it
+	proto.User
+	stored int32 // bytes of key and value in the store; never 0, which the quota takes for a tombstone
+	lost   bool  // the record is missing or corrupt, until a login replaces it
 }
 
 // storedUser is a user record together with its CAS in the store.
 type storedUser = record.Entry[*userRecord]
 
-func lostUser(key proto.Key) *userRecord {
-	return &userRecord{User: &proto.User{}, key: key, lost: true}
+func newUserRecord(key proto.Key, user *proto.User, encoded []byte) *userRecord {
+	return &userRecord{User: *user, stored: int32(len(key.Tenant) + len(key.ID) + len(encoded))}
 }
+
+func lostUser() *userRecord { return &userRecord{stored: 1, lost: true} }
 
 func decodeUser(key proto.Key, data []byte) (*userRecord, error) {
 	user, err := proto.DecodeUser(data)
-	return &userRecord{User: user, key: key, size: len(data)}, err
+	if err != nil {
+		return nil, err
+	}
+	return newUserRecord(key, user, data), nil
 }
 
 // Versions implements record.Value.
 func (u *userRecord) Versions() (version, changed proto.Version) { return u.Version, u.Version }
 
 // Size implements record.Value.
-func (u *userRecord) Size() int { return 2*u.size + 140 }
+func (u *userRecord) Size() int {
+	// TestLoggedInSessionMemory compares the result with the heap.
+	const structs, perSession = 64, 80
+	size := structs + perSession*cap(u.Sessions)
+	for _, s := range u.Sessions {
+		size += len(s.ID) + len(s.Label)
+	}
+	return size
+}
 
 // Expired implements record.Value. A record needs no exact deadline, because its sessions have their own.
 func (u *userRecord) Expired(time.Time) bool { return false }
@@ -72,11 +85,8 @@ func (u *userRecord) Expired(time.Time) bool { return false }
 // get returns a user's record, which may be lost.
 func (t *userTable) get(ctx context.Context, key proto.Key, want record.Want) (*storedUser, error) {
 	entry, err := t.table.Get(ctx, key, want)
-	switch {
-	case err == nil && entry.Value.lost:
-		return &storedUser{Value: lostUser(key), CAS: entry.CAS}, nil
-	case errors.Is(err, store.ErrNotFound):
-		return &storedUser{Value: lostUser(key), CAS: store.Absent}, nil
+	if errors.Is(err, store.ErrNotFound) {
+		return &storedUser{Value: lostUser(), CAS: store.Absent}, nil
 	}
 	return entry, err
 }
@@ -99,7 +109,7 @@ func (t *userTable) revoker(ctx context.Context, r *revision, want record.Want) 
 // stage adds writes to a transaction.
 func (t *userTable) stage(tx *record.Txn, writes []userWrite) {
 	for _, w := range writes {
-		write := t.newWrite(w.base.Value.key, w.next)
+		write := t.newWrite(w.key, w.next)
 		write.Base = w.base
 		record.Stage(tx, t.table, *write)
 	}
@@ -148,7 +158,5 @@ func (t *userTable) newWrite(key proto.Key, next *proto.User) *record.Write[*use
 		ttl = t.records.Retention(deadline, next.Version)
 	}
 	encoded := next.Encode()
-	return &record.Write[*userRecord]{
-		Key: key, Value: &userRecord{User: next, key: key, size: len(encoded)}, Encoded: encoded, TTL: ttl,
-	}
+	return &record.Write[*userRecord]{Key: key, Value: newUserRecord(key, next, encoded), Encoded: encoded, TTL: ttl}
 }
