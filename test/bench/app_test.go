@@ -36,6 +36,8 @@ func TestMain(m *testing.M) {
 		serveWithSCS(os.Args[2], os.Args[3])
 	case len(os.Args) == 4 && os.Args[1] == "etcd":
 		serveEtcd(os.Args[2], os.Args[3])
+	case len(os.Args) == 3 && os.Args[1] == "bare":
+		serveBare(os.Args[2])
 	default:
 		m.Run()
 	}

@@ -4,17 +4,14 @@ package bench
 
 import (
 	"crypto/rand"
-	"encoding/json"
 	"flag"
 	"fmt"
-	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
 
-	"klatch/bench/loadgen"
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/testcluster"
 )
@@ -77,42 +74,6 @@ func benchmarkHits(b *testing.B) {
 		}})
 	}
 	compare(b, contenders, objects...)
-}
-
-// benchmarkAPI reads and saves sessions. The servers and wrk share all CPUs.
-func benchmarkAPI(b *testing.B) {
-	var contenders []contender
-	for _, build := range builds(b) {
-		cluster := startCluster(b, *nodes, defaultStore(b, *nodes), func(n *testcluster.Node) []string {
-			n.Program = build.path
-			return nil
-		})
-		ids := createSessions(b, cluster[0])
-		contenders = append(contenders, contender{build.name, pids(cluster), func(b *testing.B, load string) sample {
-			defer startProfile(b, build, cluster[0])()
-			return runWrk(b, "wrk", append([]string{"-c64", "http://" + cluster[0].API, "--", load}, ids...)...)
-		}})
-	}
-	compare(b, contenders, "read", "save")
-}
-
-// createSessions creates 1,000 sessions of 1 KiB, and returns their IDs.
-func createSessions(b *testing.B, n *testcluster.Node) []string {
-	request := loadgen.Request{
-		Method: http.MethodPost,
-		URL:    "http://" + n.API + "/v1/sessions",
-		Body:   json.RawMessage(`{"attributes": {"cart": "` + strings.Repeat("0", 1000) + `"}}`),
-	}
-	ids, err := loadgen.Run(b.Context(), b.Logf, func(r *loadgen.Runner, ids *[]string) {
-		for range 1000 {
-			var session struct{ ID string }
-			request.JSON = &session
-			r.Send(request)
-			*ids = append(*ids, session.ID)
-		}
-	})
-	check(b, err)
-	return ids
 }
 
 // runWrk runs wrk for one turn. command is "wrk", possibly after a wrapper.

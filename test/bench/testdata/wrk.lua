@@ -1,14 +1,19 @@
--- With the arguments "read" or "save" and a list of session IDs, wrk uses the sessions in turn. Without arguments, it
--- repeats one request.
+-- With the arguments "read COUNT" or "save COUNT PROOF...", wrk picks one of the sessions of createSessions at random,
+-- and calls the API as klatch's clients do. Without arguments, it repeats one request.
 function init(args)
   if #args == 0 then return end
-  local save = table.remove(args, 1) == "save"
   local n = os.time() % 1e4 * 1e5 -- so that every save changes its session
+  math.randomseed(n)
   request = function()
     n = n + 1
-    local path = "/v1/sessions/" .. args[n * 37 % #args + 1] -- neighbors in the list would share a page
-    if save then return wrk.format("PATCH", path, nil, string.format('{"n": %d}', n)) end
-    return wrk.format("GET", path)
+    local i = math.random(tonumber(args[2]))
+    local headers = { ["Klatch-Session"] = string.format("%032d", i - 1) }
+    if args[1] == "read" then return wrk.format("GET", "/v1/session", headers) end
+    headers["Content-Type"] = "application/json"
+    headers["Idempotency-Key"] = string.format("%036d", n)
+    headers["Klatch-Proof"] = args[2 + i]
+    headers["Prefer"] = "return=minimal"
+    return wrk.format("POST", "/v1/session/save", headers, string.format('{"attributes":{"n":%d}}', n))
   end
 end
 

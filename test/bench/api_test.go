@@ -1,0 +1,116 @@
+//go:build e2e && linux
+
+package bench
+
+import (
+	"crypto/rand"
+	"fmt"
+	"log"
+	"net/http"
+	"os"
+	"os/exec"
+	"strings"
+	"testing"
+
+	"klatch/bench/loadgen"
+	"klatch/internal/testkit"
+	"klatch/internal/testkit/testcluster"
+)
+
+// benchmarkAPI reads and saves sessions, beside a net/http handler that does nothing but respond. The servers and wrk
+// share all CPUs.
+func benchmarkAPI(b *testing.B) {
+	const count = 1000
+	address := testkit.ReserveAddress(b)
+	bare := testcluster.Start(b, exec.Command(os.Args[0], "bare", address))
+	bare.WaitListening(address)
+	contenders := []contender{{"bare net/http", []int{bare.PID()}, func(b *testing.B, load string) sample {
+		return callSessions(b, address, load, count)
+	}}}
+	for _, build := range builds(b) {
+		cluster := startCluster(b, *nodes, defaultStore(b, *nodes), func(n *testcluster.Node) []string {
+			n.Program = build.path
+			return nil
+		})
+		proofs := createSessions(b, cluster[0], count)
+		contenders = append(contenders, contender{build.name, pids(cluster), func(b *testing.B, load string) sample {
+			defer startProfile(b, build, cluster[0])()
+			return callSessions(b, cluster[0].API, load, count, proofs...)
+		}})
+	}
+	compare(b, contenders, "read")
+	compare(b, contenders[1:], "save")
+}
+
+// serveBare responds to every request with as many bytes as a read of a session has.
+func serveBare(address string) {
+	body := make([]byte, 1300)
+	log.Fatal(http.ListenAndServe(address, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", "application/json")
+		_, _ = w.Write(body) // fails only if the client is gone
+	})))
+}
+
+// BenchmarkManySessions reads 100,000 sessions at random from a node with 512 MiB. It fails if the node needs the store
+// for over a tenth of the requests, or exceeds its memory by over a quarter.
+func BenchmarkManySessions(b *testing.B) {
+	const count, memory = 100_000, 512 << 20
+	for _, build := range builds(b) {
+		b.Run(build.name, func(b *testing.B) {
+			n := startCluster(b, 1, testcluster.SQLite(b), func(n *testcluster.Node) []string {
+				n.Program = build.path
+				return []string{"--memory", fmt.Sprint(memory)}
+			})[0]
+			createSessions(b, n, count)
+			node := contender{pids: []int{n.PID()}}
+			storeReads := func() float64 {
+				return n.Metric("klatch_store_operations_total", `verb="get`) // also get_many
+			}
+
+			readsBefore, cpuBefore := storeReads(), node.cpuSeconds(b)
+			var requests float64
+			for b.Loop() {
+				requests += callSessions(b, n.API, "read", count).requests
+			}
+			reads, peak := (storeReads()-readsBefore)/requests, n.PeakMemory()
+
+			b.ReportMetric(0, "ns/op")
+			b.ReportMetric(reads, "store-reads/request")
+			b.ReportMetric(1e6*(node.cpuSeconds(b)-cpuBefore)/requests, "CPU-µs/request")
+			b.ReportMetric(float64(peak>>20), "MiB-resident")
+			b.ReportMetric(n.Metric("klatch_near_bytes")/(1<<20), "MiB-cached")
+			if build.path != *before && (reads > 0.1 || peak > memory*5/4) {
+				b.Errorf("got %.2f store reads per request and %d MiB resident, want at most 0.1 and 1.25 times %d",
+					reads, peak>>20, memory>>20)
+			}
+		})
+	}
+}
+
+// createSessions creates sessions of 1 KB, each with a user of its own, and returns their proofs. The secret of a
+// session is its index.
+func createSessions(b *testing.B, n *testcluster.Node, count int) []string {
+	url := "http://" + n.API + "/v1/sessions"
+	proofs, err := loadgen.Run(b.Context(), b.Logf, func(r *loadgen.Runner, proofs *[]string) {
+		*proofs = make([]string, count)
+		r.Run(loadgen.Workload{Clients: 32, Total: count, Do: func(_, i int) {
+			attributes := map[string]string{}
+			for j := range 9 {
+				attributes[fmt.Sprint("name", j)] = strings.Repeat(rand.Text(), 4)
+			}
+			body := map[string]any{
+				"secret": fmt.Sprintf("%032d", i), "user": fmt.Sprintf("user%d@example.com", i),
+				"attributes": attributes,
+			}
+			created := r.Send(loadgen.Request{Method: http.MethodPost, URL: url, Body: body})
+			(*proofs)[i] = created.Header.Get("Klatch-Proof")
+		}})
+	})
+	check(b, err)
+	return proofs
+}
+
+// callSessions sends the load "read" or "save" to the sessions of createSessions for one turn. Saves need the proofs.
+func callSessions(b *testing.B, address, load string, count int, proofs ...string) sample {
+	return runWrk(b, "wrk", append([]string{"-c64", "http://" + address, "--", load, fmt.Sprint(count)}, proofs...)...)
+}
