@@ -184,7 +184,7 @@ jar:
 .PHONY: test-clients
 test-clients: build ## check the formatting of the Java, Node.js and Python clients, and run their unit tests
 	$(call need,mvn node redis-server clients/node/node_modules bin/python/installed)
-	$(MVN) verify
+	$(MVN) verify $(ARGS)
 	cd clients/node && npm run --silent lint && npm test
 	$(PYTHON) ruff format --check --config pyproject.toml . ../../test/applications/django
 	$(PYTHON) ruff check --config pyproject.toml . ../../test/applications/django
