@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
 	"net/url"
 	"os"
 	"os/exec"
@@ -49,6 +51,42 @@ func TestFrameworks(t *testing.T) {
 					}
 				}
 			})
+		}
+	}
+}
+
+// TestFrameworksLargeViews runs 200 different searches with results of 50 KB. Mojarra keeps the last 25 in one
+// attribute, which fits in a session only if it is compressed.
+func TestFrameworksLargeViews(t *testing.T) {
+	const resultBytes, keptViews = 50_000, 25
+	s := &site{nodes: testcluster.New(t, 1)}
+	s.nodes[0].Start("--store", testcluster.SQLite(t))
+	s.nodes[0].WaitReady()
+	var uploaded atomic.Int64
+	meter := httptest.NewServer(&httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) {
+		uploaded.Add(r.In.ContentLength)
+		r.SetURL(&url.URL{Scheme: "http", Host: s.nodes[0].API})
+	}})
+	t.Cleanup(meter.Close)
+	s.application = Application{"server", "apache", framework{name: "mojarra"}.command}
+	s.servers, s.url = s.application.Start(t, "sticky", javaOptions,
+		"KLATCH_NODES="+meter.URL, "KLATCH_DISCOVERY=false")
+
+	b := s.browser(t)
+	for visit := 1; visit <= 200; visit++ {
+		b.at(0).extract(fmt.Sprint("GET /orders.xhtml?query=", visit), `(ORD-\d+)`)
+		if visit != 5 && visit != 200 {
+			continue
+		}
+		submit := openFaces(b.at(1)) // the other server must expand the views
+		uploaded.Store(0)
+		if body, err := submit(0); !strings.Contains(body, "items: 1;") {
+			t.Fatalf("form after %d visits: %.300s, error %v, want one item", visit, body, err)
+		}
+		got, results := int(uploaded.Load()), min(visit, keptViews)*resultBytes
+		t.Logf("after %d visits, a small form uploads %d bytes", visit, got)
+		if got < results/10 || got > results*2/5 {
+			t.Errorf("got %d bytes, want 10 to 40 %% of the results' %d", got, results)
 		}
 	}
 }

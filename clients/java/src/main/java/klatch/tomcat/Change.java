@@ -1,10 +1,13 @@
 package klatch.tomcat;
 
 import jakarta.servlet.http.HttpSessionBindingListener;
+import java.nio.ByteBuffer;
 import java.util.Collection;
+import java.util.Comparator;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.stream.Collectors;
 
 /** The content of one create, save or rotate. It is built under the session's lock. */
 final class Change {
@@ -50,17 +53,37 @@ final class Change {
         }
     }
 
-    /** Returns the values as they are sent. */
+    /** Returns the values as they are sent. That takes a while, so the caller does not hold the session's lock. */
     Map<String, Object> toWire() {
         var wire = new HashMap<String, Object>();
         values.forEach((name, value) -> {
             String accepted = Names.accepted(name);
-            wire.put(accepted, value);
+            wire.put(accepted, value instanceof ByteBuffer ? Compression.compress((ByteBuffer) value) : value);
             if (!accepted.equals(name)) {
                 wire.put(Names.ORIGINAL + accepted, value == Attribute.REMOVED ? value : name);
             }
         });
         return wire;
+    }
+
+    /** Names the largest values. klatch knows a group only by a hash, and nothing about a body that it refuses. */
+    String describeLargest() {
+        var sizes = new HashMap<String, Integer>();
+        values.forEach((name, value) -> {
+            Object encoded = Snapshot.resolveGroup(value, values);
+            if (encoded instanceof Group) {
+                sizes.put(String.join("\" with \"", ((Group) encoded).names), ((Group) encoded).bytes.remaining());
+            } else if (encoded instanceof ByteBuffer && !name.startsWith(Names.GROUP)) {
+                sizes.put(name, ((ByteBuffer) encoded).remaining());
+            } else if (encoded instanceof String) {
+                sizes.put(name, ((String) encoded).length());
+            }
+        });
+        return sizes.keySet().stream()
+                .sorted(Comparator.comparing(sizes::get).reversed())
+                .limit(3)
+                .map(name -> "\"" + name + "\" (" + sizes.get(name) / 1024 + " KiB)")
+                .collect(Collectors.joining(", ", "[", "]"));
     }
 
     /** Reports whether the previous user is logged out, or replaced by another. */

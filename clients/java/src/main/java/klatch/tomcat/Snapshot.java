@@ -43,6 +43,8 @@ final class Snapshot {
         attributes.values().removeIf(Objects::isNull);
         attributes.replaceAll((name, value) -> decodeBase64(value));
         Reply.object(json.get("binary")).forEach((name, location) -> attributes.put(name, slice((List<?>) location)));
+        attributes.replaceAll(
+                (name, value) -> value instanceof ByteBuffer ? Compression.expand((ByteBuffer) value) : value);
         attributes.replaceAll((name, value) -> resolveGroup(value, attributes));
         attributes.keySet().removeIf(name -> name.startsWith(Names.GROUP));
         restoreNames(attributes);
@@ -79,7 +81,8 @@ final class Snapshot {
         }
     }
 
-    private static Object resolveGroup(Object value, Map<String, Object> attributes) {
+    /** Returns the group that a value refers to, or else the value. */
+    static Object resolveGroup(Object value, Map<String, Object> attributes) {
         Object members = tagged(value, Group.TAG);
         if (!(members instanceof List)) {
             return value;

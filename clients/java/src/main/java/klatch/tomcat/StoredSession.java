@@ -201,6 +201,10 @@ final class StoredSession {
             if (mayWait && reply.isError("session-locked")) {
                 return Outcome.LOCKED;
             }
+            if (reply.status() == 413) {
+                String largest = "; largest in this save, before compression: " + change.describeLargest();
+                throw new KlatchException(500, reply.describe() + largest, null);
+            }
             saved(reply.orThrow(), attributes, release);
         } finally {
             synchronized (session.lock) {

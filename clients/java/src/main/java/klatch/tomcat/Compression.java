@@ -1,0 +1,73 @@
+package klatch.tomcat;
+
+import java.nio.ByteBuffer;
+import java.util.Arrays;
+import java.util.zip.DataFormatException;
+import java.util.zip.Deflater;
+import java.util.zip.Inflater;
+
+/**
+ * Compresses large serialized values on their way to klatch. All other classes see the plain bytes, so a request that
+ * changes nothing compresses nothing.
+ *
+ * <p>The format is a magic number and the plain length, of four bytes each, a zlib stream (RFC 1950), and padding.
+ * Zstandard would also find what repeats beyond 32 KB, but its Java libraries need native code or Unsafe.
+ */
+final class Compression {
+    /**
+     * How far a value may expand, so that klatch's size limit also bounds this JVM's memory. A value that compresses
+     * better is padded: whatever is saved can then be read.
+     */
+    static final int MAX_RATIO = 16;
+
+    private static final int MIN_BYTES = 4096;
+    /** "KLZ1". A serialized value begins with 0xACED. */
+    private static final int MAGIC = 0x4B4C5A31;
+
+    private static final int HEADER_BYTES = 2 * Integer.BYTES;
+
+    private Compression() {}
+
+    /** Returns the compressed form, or the argument if that is small or would not shrink by an eighth. */
+    static ByteBuffer compress(ByteBuffer plain) {
+        int length = plain.remaining();
+        if (length < MIN_BYTES) {
+            return plain;
+        }
+        ByteBuffer out = ByteBuffer.allocate(length - length / 8).putInt(MAGIC).putInt(length);
+        var deflater = new Deflater(Deflater.BEST_SPEED);
+        try {
+            deflater.setInput(plain.duplicate());
+            deflater.finish();
+            while (!deflater.finished() && out.hasRemaining()) {
+                deflater.deflate(out);
+            }
+            int padded = Math.max(out.position(), length / MAX_RATIO);
+            return deflater.finished() ? ByteBuffer.wrap(Arrays.copyOf(out.array(), padded)) : plain;
+        } finally {
+            deflater.end();
+        }
+    }
+
+    /** Reverses {@link #compress}. It returns anything else as it is, and {@link Decoder} reports what is corrupt. */
+    static ByteBuffer expand(ByteBuffer stored) {
+        ByteBuffer in = stored.duplicate();
+        if (in.remaining() < HEADER_BYTES || in.getInt() != MAGIC) {
+            return stored;
+        }
+        int length = in.getInt();
+        if (length < 0 || length / MAX_RATIO > stored.remaining()) {
+            return stored;
+        }
+        byte[] plain = new byte[length];
+        var inflater = new Inflater();
+        try {
+            inflater.setInput(in);
+            return inflater.inflate(plain) == length && inflater.finished() ? ByteBuffer.wrap(plain) : stored;
+        } catch (DataFormatException e) {
+            return stored;
+        } finally {
+            inflater.end();
+        }
+    }
+}
