@@ -151,7 +151,6 @@ install_redis_java() {
 # install_alternatives installs the session stores that make bench compares the clients with.
 install_alternatives() {
 	mvn -B -q -f test/bench/testdata/tomcat/pom.xml dependency:copy-dependencies -DoutputDirectory="$PWD/bin/alternatives/java"
-	npm_install bin/alternatives connect-redis@9.0.0 redis@5.12.5
 	[ -d bin/alternatives/python ] ||
 		bin/python/bin/python -m pip -q install --target bin/alternatives/python 'redis[hiredis]==8.2.1' 'psycopg[binary]==3.3.11'
 }

@@ -27,11 +27,9 @@ var warmUpTime = flag.Duration("warm-up", 25*time.Second, "`time` per deployment
 
 // BenchmarkExpress compares klatch with connect-redis.
 func BenchmarkExpress(b *testing.B) {
-	redis := startDurableRedis(b)
-	modules := testcluster.Root(b) + "/clients/node/node_modules:" + testcluster.Binary(b, "alternatives/node_modules")
 	deployments := []deployment{
-		deploy(b, applications.Express, "connect-redis", []int{redis.PID()},
-			"REDIS_URL=redis://"+redis.Address, "NODE_PATH="+modules),
+		deployOnRedis(b, applications.Express, "connect-redis", 0),
+		deployOnRedis(b, applications.Express, "connect-redis, 2 replicas", 2),
 		deployOnKlatch(b, applications.Express, "klatch, 1 node", 1),
 		deployOnKlatch(b, applications.Express, "klatch, 3 nodes", 3),
 	}
@@ -48,7 +46,6 @@ func BenchmarkDjango(b *testing.B) {
 		return applications.Django.Command(t, s)
 	}
 	drivers := "PYTHONPATH=" + testcluster.Binary(b, "alternatives/python")
-	redis := startDurableRedis(b)
 
 	address, user := startDurablePostgres(b)
 	database, err := url.Parse(address)
@@ -62,7 +59,8 @@ func BenchmarkDjango(b *testing.B) {
 	testcluster.Output(b, migrate)
 
 	deployments := []deployment{
-		deploy(b, django, "Redis", []int{redis.PID()}, drivers, "SESSIONS=redis", "REDIS_URL=redis://"+redis.Address),
+		deployOnRedis(b, django, "Redis", 0, drivers, "SESSIONS=redis"),
+		deployOnRedis(b, django, "Redis, 2 replicas", 2, drivers, "SESSIONS=redis"),
 		deployOnKlatch(b, django, "klatch, 1 node", 1),
 		deployOnKlatch(b, django, "klatch, 3 nodes", 3),
 		deploy(b, django, "PostgreSQL", nil, onDatabase...),
@@ -85,6 +83,11 @@ func deploy(b *testing.B, app applications.Application, name string, store []int
 	return deployment{name: name, url: url, servers: []int{servers[0].PID(), servers[1].PID()}, store: store}
 }
 
+func deployOnRedis(b *testing.B, app applications.Application, name string, replicas int, env ...string) deployment {
+	address, pids := startDurableRedis(b, replicas)
+	return deploy(b, app, name, pids, append(env, "REDIS_URL=redis://"+address)...)
+}
+
 func deployOnKlatch(b *testing.B, app applications.Application, name string, size int) deployment {
 	cluster := startKlatch(b, size)
 	return deploy(b, app, name, pids(cluster), "KLATCH_NODES="+nodeURLs(cluster))
@@ -102,8 +105,19 @@ func nodeURLs(cluster testcluster.Cluster) string {
 	return strings.Join(urls, ",")
 }
 
-func startDurableRedis(b *testing.B) testcluster.Redis {
-	return testcluster.StartRedis(b, "--appendonly", "yes", "--appendfsync", "always")
+// startDurableRedis returns the address of a primary, once its replicas follow it, and the process IDs of all. Each
+// syncs every write. Only a client that sends WAIT waits for the replicas, and no framework's session store does.
+func startDurableRedis(b *testing.B, replicas int) (address string, pids []int) {
+	durable := []string{"--appendonly", "yes", "--appendfsync", "always", "--repl-diskless-sync-delay", "0"}
+	primary := testcluster.StartRedis(b, durable...)
+	pids = []int{primary.PID()}
+	for range replicas {
+		flags := append(durable, "--replicaof", "127.0.0.1", testcluster.Port(primary.Address))
+		replica := testcluster.StartRedis(b, flags...)
+		replica.WaitLog("REPLICA sync: Finished with success")
+		pids = append(pids, replica.PID())
+	}
+	return primary.Address, pids
 }
 
 func startDurablePostgres(b *testing.B) (url, user string) {
@@ -162,7 +176,7 @@ func warmUp(b *testing.B, deployments []deployment) {
 }
 
 // compareDeployments prints a table for each size. Errors and updates are totals, and the rest are medians. Ratios are
-// to the first deployment in the same round.
+// to the first two deployments in the same round, which are one Redis, and Redis with two replicas.
 func compareDeployments(b *testing.B, deployments []deployment, sizes ...sessionSize) {
 	for _, size := range sizes {
 		b.Run(fmt.Sprintf("%dx%d", size.attributes, size.bytes), func(b *testing.B) {
@@ -175,10 +189,10 @@ func compareDeployments(b *testing.B, deployments []deployment, sizes ...session
 			b.ReportMetric(0, "ns/op") // hides the duration of a round
 
 			table := tabwriter.NewWriter(os.Stdout, 0, 0, 2, ' ', 0)
-			fmt.Fprintln(table, "\t\trequests/s\tratio (range)\tread ms p50, p99\twrite ms p50, p99\t"+
-				"CPU µs/request servers, store\terrors\tlost updates")
+			fmt.Fprintln(table, "\t\trequests/s\tto one Redis (range)\tto three\tread ms p50, p99\t"+
+				"write ms p50, p99\tCPU µs/request servers, store\terrors\tlost updates")
 			for i, r := range results {
-				fmt.Fprintf(table, "\t%s\t%s\n", deployments[i].name, r.row(results[0]))
+				fmt.Fprintf(table, "\t%s\t%s\n", deployments[i].name, r.row(results[0], results[1]))
 			}
 			check(b, table.Flush())
 		})
@@ -210,13 +224,17 @@ func (t *turns) measure(b *testing.B, d deployment, size sessionSize) {
 	t.updates += writes.Count
 }
 
-func (t *turns) row(baseline turns) string {
+func (t *turns) ratioTo(baseline turns) string {
 	var ratios []float64
 	for round, perSecond := range t.perSecond {
 		ratios = append(ratios, perSecond/baseline.perSecond[round])
 	}
-	return fmt.Sprintf("%.0f\t%.2f (%.2f to %.2f)\t%.1f, %.0f\t%.1f, %.0f\t%.0f, %.0f\t%d\t%d of %d",
-		median(t.perSecond), median(ratios), slices.Min(ratios), slices.Max(ratios),
+	return fmt.Sprintf("%.2f (%.2f to %.2f)", median(ratios), slices.Min(ratios), slices.Max(ratios))
+}
+
+func (t *turns) row(single, replicated turns) string {
+	return fmt.Sprintf("%.0f\t%s\t%s\t%.1f, %.0f\t%.1f, %.0f\t%.0f, %.0f\t%d\t%d of %d",
+		median(t.perSecond), t.ratioTo(single), t.ratioTo(replicated),
 		median(t.readP50), median(t.readP99), median(t.writeP50), median(t.writeP99),
 		median(t.serverCPU), median(t.storeCPU), t.errors, t.lost, t.updates)
 }

@@ -47,14 +47,8 @@ func BenchmarkRedisCommands(b *testing.B) {
 				contenders = append(contenders, contender{name, pids, turn})
 			}
 
-			durable := []string{"--appendonly", "yes", "--appendfsync", "always", "--repl-diskless-sync-delay", "0"}
-			primary := testcluster.StartRedis(b, durable...)
-			servers := []int{primary.PID()}
-			for range size - 1 {
-				flags := append(durable, "--replicaof", "127.0.0.1", testcluster.Port(primary.Address))
-				servers = append(servers, testcluster.StartRedis(b, flags...).PID())
-			}
-			add("Redis", servers, endpoint{address: primary.Address, replicas: size - 1})
+			primary, servers := startDurableRedis(b, size-1)
+			add("Redis", servers, endpoint{address: primary, replicas: size - 1})
 			for _, build := range builds(b) {
 				cluster := startCluster(b, size, defaultStore(b, size), func(n *testcluster.Node) []string {
 					n.Program = build.path

@@ -54,7 +54,7 @@ func BenchmarkRedisContention(b *testing.B) {
 			case "sqlite":
 				store = testcluster.SQLite(b)
 			case "postgres":
-				direct, user := startDatabase(b)
+				direct, user := startDurablePostgres(b)
 				store, env = direct, []string{"KLATCH_STORE_USER=" + user}
 			}
 			cluster := startCluster(b, 3, store, func(n *testcluster.Node) []string {

@@ -140,13 +140,16 @@ const (
 type visitor struct{ *loadgen.Runner }
 
 // newVisitor returns a visitor with a new session.
-func newVisitor(b *testing.B, server string) visitor {
+func newVisitor(b *testing.B, server string) visitor { return visitorFrom(b, server+savePath) }
+
+// visitorFrom returns a visitor with the cookies that a first page has set.
+func visitorFrom(b *testing.B, url string) visitor {
 	jar, err := cookiejar.New(nil)
 	check(b, err)
 	client := &http.Client{Jar: jar, Transport: &http.Transport{}, Timeout: testcluster.Timeout}
 	b.Cleanup(client.CloseIdleConnections)
 	v := visitor{&loadgen.Runner{Context: b.Context(), Client: client}}
-	check(b, v.get(server+savePath, nil))
+	check(b, v.get(url, nil))
 	return v
 }
 

@@ -17,7 +17,6 @@ import (
 	"go.etcd.io/etcd/server/v3/embed"
 
 	"klatch/internal/testkit"
-	"klatch/internal/testkit/pgtest"
 	"klatch/internal/testkit/testcluster"
 )
 
@@ -30,18 +29,8 @@ var (
 // remoteStore starts an empty store behind a delay. It returns the URL and the environment for a node.
 type remoteStore func(*testing.B) (address string, env []string)
 
-// startDatabase starts PostgreSQL, and returns the URL and the user of an empty database.
-func startDatabase(b *testing.B) (string, string) {
-	server, err := pgtest.Start("fsync = on", "shared_buffers = 128MB", "autovacuum_naptime = 10s")
-	check(b, err)
-	b.Cleanup(server.Close)
-	direct, name, err := server.Database()
-	check(b, err)
-	return direct, name
-}
-
 func startPostgres(b *testing.B) (string, []string) {
-	direct, name := startDatabase(b)
+	direct, name := startDurablePostgres(b)
 	_, dir, _ := strings.Cut(direct, "host=")
 	proxy := startDelay(b, "unix", dir+"/.s.PGSQL.5432")
 	return "postgres://" + proxy + "/" + name + "?sslmode=disable", []string{"KLATCH_STORE_USER=" + name}

@@ -8,9 +8,11 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"testing"
 	"text/template"
 
+	"klatch/bench/loadgen"
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/testcluster"
 	"klatch/test/applications"
@@ -27,13 +29,15 @@ type service struct {
 // BenchmarkTomcat compares session managers in two Tomcats behind Apache. Each manager and routing mode has its own
 // service in the same two JVMs, so that the code that they have in common is compiled equally well for all.
 func BenchmarkTomcat(b *testing.B) {
-	redis := startDurableRedis(b)
+	single, singlePIDs := startDurableRedis(b, 0)
+	replicated, replicatedPIDs := startDurableRedis(b, 2)
 	one, three := startKlatch(b, 1), startKlatch(b, 3)
 	managers := []struct {
 		name, kind, store string
 		pids              []int
 	}{
-		{"Spring Session on Redis", "redis", testcluster.Port(redis.Address), []int{redis.PID()}},
+		{"Spring Session on Redis", "redis", testcluster.Port(single), singlePIDs},
+		{"The same, 2 replicas", "redis", testcluster.Port(replicated), replicatedPIDs},
 		{"klatch, 1 node", "klatch", nodeURLs(one), pids(one)},
 		{"klatch, 3 nodes", "klatch", nodeURLs(three), pids(three)},
 		{"Spring Session on Hazelcast", "hazelcast", "", nil},
@@ -72,16 +76,48 @@ func BenchmarkTomcat(b *testing.B) {
 	sizes := []sessionSize{{1, 50}, {4, 50}, typical, {40, 200}} // those of klatch bench sessions --situations
 	for i, mode := range modes {
 		b.Run(mode, func(b *testing.B) {
-			compareDeployments(b, deployments[i*len(managers):(i+1)*len(managers)], sizes...)
+			ofMode := deployments[i*len(managers) : (i+1)*len(managers)]
+			compareDeployments(b, ofMode, sizes...)
+			comparePages(b, ofMode)
 		})
 	}
+}
+
+// assetsPerPage is that of JPetStore's front page.
+const assetsPerPage = 15
+
+// comparePages measures whole pages of logged-in users with a large session; see testdata/tomcat/Page.java. A page and
+// its assets count as one request.
+func comparePages(b *testing.B, deployments []deployment) {
+	var contenders []contender
+	for _, d := range deployments {
+		visitors := make([]visitor, fullLoad)
+		for i := range visitors {
+			visitors[i] = visitorFrom(b, fmt.Sprint(d.url, "/page/login?user=", i))
+		}
+		turn := func(b *testing.B, page string) sample {
+			return generate(b, loadgen.Workload{Clients: fullLoad, Duration: turnTime}, func(i, _ int) error {
+				err := visitors[i].get(d.url+"/page/"+page, nil)
+				for asset := 0; asset < assetsPerPage && err == nil; asset++ {
+					err = visitors[i].get(d.url+"/style.css", nil)
+				}
+				return err
+			})
+		}
+		turn(b, "new-view") // to warm up
+		contenders = append(contenders, contender{d.name, slices.Concat(d.store, d.servers), turn})
+	}
+	compare(b, contenders, "read-only", "new-view")
 }
 
 // startTomcats starts a Tomcat for each list of services, and returns their process IDs once they replicate.
 func startTomcats(b *testing.B, services [2][]service) (pids []int) {
 	libraries, classes := testcluster.Binary(b, "alternatives/java"), b.TempDir()
 	classPath := libraries + "/*:" + testcluster.Binary(b, "java/tomcat/lib") + "/*"
-	testcluster.Output(b, exec.Command("javac", "-cp", classPath, "-d", classes, "testdata/tomcat/SpringSession.java"))
+	check(b, os.CopyFS(classes, os.DirFS("testdata/tomcat")))
+	javac := exec.Command("javac", "-cp", classPath, "SpringSession.java", "Page.java")
+	javac.Dir = classes
+	testcluster.Output(b, javac)
 	properties := fmt.Appendf(nil, "common.loader=${catalina.home}/lib/*.jar,${libraries},%s/*.jar,%s,%s\n"+
 		"tomcat.util.scan.StandardJarScanFilter.jarsToSkip=*.jar\n",
 		libraries, classes, testcluster.Binary(b, "applications/java"))

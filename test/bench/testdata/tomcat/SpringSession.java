@@ -83,7 +83,9 @@ public class SpringSession implements LifecycleListener {
     Context context = (Context) event.getLifecycle();
     context.addServletContainerInitializer(
         (classes, servlets) ->
-            servlets.addFilter("sessions", filter).addMappingForUrlPatterns(null, false, "/app"),
+            servlets
+                .addFilter("sessions", filter)
+                .addMappingForUrlPatterns(null, false, "/app", "/page/*"),
         null);
   }
 }
