@@ -48,8 +48,11 @@ var features = []struct {
 	{"ttl", "", "PEXPIRE KEY TTL; PEXPIRE KEY TTL; PEXPIRE KEY TTL; PEXPIRETIME KEY; PEXPIRETIME|PERSIST KEY"},
 	{name: "flush"}, {name: "multi"}, {name: "watch"}, {name: "script"}, {name: "time"}, {name: "pipeline"},
 	{name: "publish"}, {name: "cluster"}, {name: "partition"}, {name: "lost-replies"}, {name: "skew"},
-	{name: "small-commits"}, {name: "small-cache"}, {name: "slow-network"},
+	{name: "small-commits"}, {name: "small-cache"}, {name: "slow-network"}, {name: "lock"},
 }
+
+// pagedKeys are the keys whose commands and replies are so large that a node may split their pipeline.
+var pagedKeys = []string{"u", "v", "m", "n"}
 
 // padding replaces ~ on the wire, so that a page has at most four members, and a tree of them several levels.
 var padding = strings.Repeat("~", 4000)
@@ -61,6 +64,7 @@ func pad(word string) string { return strings.ReplaceAll(word, "~", padding) }
 const smallCommit = 24
 
 // interpreter is a script that runs its arguments as commands. STAMP stores and returns the time, as rate limiters do.
+// "IFHELD lock token command" runs the command if the lock has that token, as lock libraries do.
 const interpreter = `
 local replies = {}
 for i, command in ipairs(ARGV) do
@@ -69,6 +73,8 @@ for i, command in ipairs(ARGV) do
 		local now = redis.call('TIME')
 		replies[i] = string.format('%s%06d', now[1], tonumber(now[2]))
 		redis.call('SET', words[2], replies[i])
+	elseif words[1] == 'IFHELD' then
+		replies[i] = redis.call('GET', words[2]) == words[3] and redis.call(unpack(words, 4)) or 0
 	else
 		replies[i] = redis.pcall(unpack(words))
 	end
@@ -207,13 +213,21 @@ func (a actor) act() {
 			return // an isolated node closes its connections
 		}
 		time.Sleep(time.Microsecond + upTo(a.random, a.pause))
-		switch kind := pick(a.random, "flush", "multi", "watch", "script", "time", "pipeline", "publish", "", ""); {
+		kind := pick(a.random,
+			"flush", "multi", "watch", "script", "time", "pipeline", "pipeline", "publish", "lock", "", "")
+		switch {
 		case !a.has(kind):
 			a.pipeline(a.command())
 		case kind == "flush":
 			a.pipeline([]string{"FLUSHDB", "SYNC"})
 		case kind == "pipeline":
-			a.pipeline(a.command(), a.command())
+			commands := make([][]string, 2+a.random.IntN(5))
+			for i := range commands {
+				commands[i] = a.command()
+			}
+			a.pipeline(commands...)
+		case kind == "lock":
+			a.lock()
 		case kind == "script":
 			a.script(a.command(), a.write())
 		case kind == "time":
@@ -225,6 +239,19 @@ func (a actor) act() {
 			a.transact(kind == "watch" && !a.has("flush"), a.command(), a.write(), a.command())
 		}
 	}
+}
+
+// lock tries to take a lock. Its holder replaces a value, extends the lock and releases it.
+func (a actor) lock() {
+	token := fmt.Sprint(a.random.Uint32())
+	if a.pipeline([]string{"SET", "lock", token, "PX", a.ttl, "NX"}) != "OK" {
+		return
+	}
+	a.pipeline([]string{"GET", "guarded"})
+	time.Sleep(upTo(a.random, a.pause))
+	a.pipeline([]string{"SET", "guarded", token})
+	a.script([]string{"IFHELD", "lock", token, "PEXPIRE", "lock", a.ttl})
+	a.script([]string{"IFHELD", "lock", token, "DEL", "lock"})
 }
 
 // command returns a random command.
@@ -275,7 +302,9 @@ func (a actor) send(commands ...[]string) (wait func()) {
 	return sender.Wait
 }
 
-func (a actor) pipeline(commands ...[]string) {
+// pipeline sends commands at once, and returns the last reply.
+func (a actor) pipeline(commands ...[]string) (last any) {
+	whole := !slices.ContainsFunc(pagedKeys, step{commands: commands}.uses)
 	began := time.Now()
 	wait := a.send(commands...)
 	defer wait()
@@ -284,8 +313,11 @@ func (a actor) pipeline(commands ...[]string) {
 		if errors.Is(err, redis.Error(noSuchKey)) {
 			reply, err = noSuchKey, nil
 		}
-		a.record(began, commands[i:i+1], []any{reply}, err)
+		afterWrite := whole && slices.ContainsFunc(commands[:i], isWrite)
+		a.record(began, step{commands: commands[i : i+1], afterWrite: afterWrite}, []any{reply}, err)
+		last = reply
 	}
+	return last
 }
 
 func (a actor) script(commands ...[]string) {
@@ -295,7 +327,7 @@ func (a actor) script(commands ...[]string) {
 		args = args.Add(pad(`["` + strings.Join(words, `","`) + `"]`))
 	}
 	replies, err := redis.Values(a.Do("EVAL", args...))
-	a.record(began, commands, replies, err)
+	a.record(began, step{commands: commands}, replies, err)
 }
 
 // transact sends a transaction. If it commits, the read of a watched key is a part of it.
@@ -315,13 +347,15 @@ func (a actor) transact(watch bool, commands ...[]string) {
 	}
 	wait()
 	if queued, err := redis.Values(a.Do("EXEC")); !watch || err != redis.ErrNil {
-		a.record(began, append(read, commands...), append(replies, queued...), err)
+		a.record(began, step{commands: append(read, commands...)}, append(replies, queued...), err)
 	}
 }
 
 // record adds a step that has just ended to the history.
-func (a actor) record(began time.Time, commands [][]string, replies []any, err error) {
-	s := step{client: a.id, commands: commands, begin: began.UnixMicro(), end: time.Now().UnixMicro()}
+func (a actor) record(began time.Time, s step, replies []any, err error) {
+	s.client = a.id
+	s.begin = began.UnixMicro()
+	s.end = time.Now().UnixMicro()
 	switch {
 	case err == nil:
 		for _, reply := range replies {
@@ -331,9 +365,9 @@ func (a actor) record(began time.Time, commands [][]string, replies []any, err e
 		return
 	case a.has("lost-replies") && strings.Contains(err.Error(), "outcome unknown"), a.partitioned() && a.Err() != nil:
 	default:
-		a.t.Errorf("%v, after %.5q", err, commands)
+		a.t.Errorf("%v, after %.5q", err, s.commands)
 	}
-	if a.partitioned() && !s.writes() {
+	if a.partitioned() && !s.strict() && !s.uses("guarded") {
 		return // it may be stale; TestChaos checks by how much
 	}
 	a.mu.Lock()

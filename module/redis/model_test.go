@@ -18,7 +18,11 @@ type step struct {
 	commands   [][]string
 	replies    []string // as show formats them; nil if the outcome is unknown
 	begin, end int64    // Unix microseconds
+	afterWrite bool     // it follows a write in a pipeline that the node has received whole
 }
+
+// strict reports whether the step must see all earlier ones, even those that are not yet acknowledged.
+func (s step) strict() bool { return s.afterWrite || s.writes() }
 
 // acknowledged returns the time by which the step has taken effect.
 func (s step) acknowledged() int64 {
@@ -137,6 +141,11 @@ func (d database) execute(s step, command []string, got string) any {
 		now := max(min(number(got), s.end), s.begin, number(e.text))
 		d[key] = entry{text: fmt.Sprint(now)}
 		return now
+	case "IFHELD": // see interpreter
+		if e.text != args[0] {
+			return 0
+		}
+		return d.execute(s, args[1:], got)
 	case "EXISTS":
 		return count(exists)
 	case "DEL":

@@ -13,12 +13,12 @@ import (
 // checkOrder returns an error unless the steps are linearizable. Each client's steps must be in the order of sending.
 //
 // A read is served from memory, and need not see a write that is not yet acknowledged, even if another client has. It
-// therefore counts as having begun with that write.
+// therefore counts as having begun with that write, unless it follows a write in its pipeline.
 func checkOrder(steps []step) error {
 	s := search{steps: steps, failed: map[string][]database{}}
 	slices.SortStableFunc(steps, func(a, b step) int { return cmp.Compare(a.acknowledged(), b.acknowledged()) })
 	for _, each := range steps {
-		earliest, reads := each.begin, !each.writes()
+		earliest, reads := each.begin, !each.strict()
 		for _, other := range steps {
 			if reads && other.begin < earliest && other.acknowledged() >= each.begin && other.writes() {
 				earliest = other.begin
@@ -80,20 +80,20 @@ func (s *search) mark(order []int) string {
 	return string(done)
 }
 
-// candidates returns the steps that may come next. A client's acknowledged writes stay in order, even in a pipeline.
+// candidates returns the steps that may come next. A client's acknowledged strict steps stay in order.
 func (s *search) candidates(done string) (next []int) {
 	limit := int64(math.MaxInt64)
-	writing := map[int]bool{}
+	pending := map[int]bool{}
 	for i, each := range s.steps {
 		if done[i] != 0 || s.earliest[i] > limit {
 			continue
 		}
 		limit = min(limit, each.acknowledged())
-		ordered := each.writes() && each.replies != nil
-		if !ordered || !writing[each.client] {
+		ordered := each.strict() && each.replies != nil
+		if !ordered || !pending[each.client] {
 			next = append(next, i)
 		}
-		writing[each.client] = writing[each.client] || ordered
+		pending[each.client] = pending[each.client] || ordered
 	}
 	return next
 }
@@ -128,7 +128,7 @@ func TestCheckOrderTellsRightFromWrong(t *testing.T) {
 		for client, text := range strings.Split(history, "; ") {
 			words := strings.Fields(text)
 			begin, end := 1000*number(words[0]), 1000*number(words[1])
-			steps = append(steps, step{client, [][]string{words[3:]}, words[2:3], begin, end})
+			steps = append(steps, step{client, [][]string{words[3:]}, words[2:3], begin, end, false})
 		}
 		if err := checkOrder(steps); (err == nil) != want {
 			t.Errorf("%s: got %v, want linearizable = %t", history, err, want)

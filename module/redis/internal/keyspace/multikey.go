@@ -88,5 +88,6 @@ func (u *Txn) readSnapshot(keys []proto.Key) error {
 
 // checkedByStore reports whether the commit would fail if any of the transaction's values were stale.
 func (u *Txn) checkedByStore() bool {
-	return u.writes() && !slices.ContainsFunc(u.order, func(v *usedValue) bool { return !v.written && !v.checked })
+	unchecked := func(v *usedValue) bool { return !v.written && !v.isCondition() }
+	return u.writes() && !slices.ContainsFunc(u.order, unchecked)
 }

@@ -227,7 +227,7 @@ func (r *runner) enqueue() bool {
 		return false
 	}
 	for _, v := range u.order {
-		if v.written || u.writer && (v.checked || v.decides) {
+		if v.written || u.writer && (v.isCondition() || v.decides) {
 			w.keys = append(w.keys, v.key)
 		}
 	}

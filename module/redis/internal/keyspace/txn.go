@@ -19,21 +19,22 @@ type Txn struct {
 	// Now is the time by which the transaction's keys expire. Each attempt has its own.
 	Now time.Time
 
-	ctx      context.Context
-	manager  *Manager
-	held     *budget.Reservation // for the largest record read
-	level    record.Level
-	snapshot snapshot // see needsSnapshot
-	used     map[txnKey]*usedValue
-	order    []*usedValue // in order of first use
-	bytes    int          // total size of the values to be written
-	keyBytes int          // see KeyBytes
-	read     int          // total size of the records read
-	largest  int          // size of the largest record read
-	multiKey bool         // see MultiKey
-	writing  bool         // see Writing
-	effects  []func()     // see AfterCommit
-	writer   bool         // Writing was called with true
+	ctx        context.Context
+	manager    *Manager
+	held       *budget.Reservation // for the largest record read
+	level      record.Level
+	snapshot   snapshot // see needsSnapshot
+	used       map[txnKey]*usedValue
+	order      []*usedValue // in order of first use
+	bytes      int          // total size of the values to be written
+	keyBytes   int          // see KeyBytes
+	read       int          // total size of the records read
+	largest    int          // size of the largest record read
+	multiKey   bool         // see MultiKey
+	writing    bool         // see Writing
+	effects    []func()     // see AfterCommit
+	writer     bool         // Writing was called with true
+	afterWrite bool         // likewise, by the current request of the batch
 
 	events  Events       // of all the values used
 	deleted []*usedValue // see EndCommand
@@ -63,13 +64,17 @@ type usedValue struct {
 	bytes   int // its contribution to Txn.bytes
 	flushed proto.Version
 	events  Events // the setting when the value was read
-	checked bool   // the commit requires this value to be unchanged
+	checked bool   // the commit requires this value to be neither changed nor flushed
 	assumed bool   // base is a guess that only the commit checks; see Put
 	deleted bool   // by this transaction, which may have set it again
 	decides bool   // used by a write command; see Writing
+	ordered bool   // used after a write command; see Writing
 	fresh   bool   // base was read from the store by this attempt
 	copied  bool   // now has the tree of another key, so the commit writes all of its pages
 }
+
+// isCondition reports whether the store must confirm that the value is unchanged.
+func (v *usedValue) isCondition() bool { return v.checked || v.ordered }
 
 // Get returns the value of a key, including the transaction's own writes, or nil if it does not exist.
 func (u *Txn) Get(database int, name []byte) (*Value, error) {
@@ -182,6 +187,7 @@ func Size(v *Value) int {
 func (u *Txn) use(database int, name []byte) (*usedValue, error) {
 	if v := u.used[txnKey{database, string(name)}]; v != nil {
 		v.decides = v.decides || u.writing
+		v.ordered = v.ordered || u.afterWrite
 		return v, nil
 	}
 	m := u.manager
@@ -203,7 +209,8 @@ func (u *Txn) use(database int, name []byte) (*usedValue, error) {
 	m.noteExpired(key.ID, base, u.Now, h)
 	v := &usedValue{
 		txnKey: txnKey{database, string(name)}, key: key, base: base, now: valueOf(base, u.Now, h.flushed),
-		flushed: h.flushed, events: h.events, decides: u.writing, fresh: ok || want.Level == record.Latest,
+		flushed: h.flushed, events: h.events, decides: u.writing, ordered: u.afterWrite,
+		fresh: ok || want.Level == record.Latest,
 	}
 	u.add(v)
 	return v, nil
@@ -259,6 +266,7 @@ func (u *Txn) nextRequest() {
 	u.inherited = len(u.order) + u.draftNodes
 	u.keyBytes, u.read, u.largest = 0, 0, 0
 	u.writing = false
+	u.afterWrite = false
 }
 
 // Time returns the time for a client to see. The transaction then runs again if it uses a value that was written later.
@@ -305,7 +313,7 @@ func (u *Txn) stage(tx *record.Txn) (wrote bool) {
 			write := v.write(u.manager, u.Now, u.multiKey && len(u.order) > 1)
 			record.Stage(tx, u.manager.table, write)
 			wrote = true
-		case v.checked:
+		case v.isCondition():
 			tx.Require(record.Unchanged(v.key, v.base))
 		}
 	}

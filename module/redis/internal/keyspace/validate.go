@@ -8,8 +8,15 @@ import (
 
 // Writing marks the following calls as part of a write command, or not. A cache entry cannot prove that a write is a
 // no-op or must fail, so every value that such a command uses without modifying is validated against the store before
-// Do returns. Values used only by read commands may come from the cache.
-func (u *Txn) Writing(yes bool) { u.writing, u.writer = yes, u.writer || yes }
+// Do returns.
+//
+// So is every value that a later command reads. The write takes effect only at the commit, so that read would otherwise
+// overtake it: the pipelines "SET a 1; GET b" and "SET b 1; GET a" could both find nothing.
+func (u *Txn) Writing(yes bool) {
+	u.writing = yes
+	u.writer = u.writer || yes
+	u.afterWrite = u.afterWrite || yes
+}
 
 // validate covers the values that write commands have used without modifying them. It makes them conditions of the
 // commit or, if there is nothing to commit, returns store.ErrConflict if one is stale. barrier must predate the
@@ -45,13 +52,13 @@ func (u *Txn) readAtomically() bool {
 func (u *Txn) reread(records bool) error {
 	var keys []proto.Key
 	for _, v := range u.order {
-		if !v.checked || v.written {
+		if !v.isCondition() || v.written {
 			continue
 		}
 		if records {
 			keys = append(keys, v.key)
 		}
-		if v.now != nil && v.database >= 0 { // a flush deletes a value without changing its record
+		if v.checked && v.now != nil && v.database >= 0 { // a flush deletes a value without changing its record
 			keys = append(keys, u.manager.key(flushIDs[v.database]))
 		}
 	}

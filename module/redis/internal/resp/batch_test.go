@@ -85,3 +85,27 @@ func TestRetriedTransactionFlushesOnce(t *testing.T) {
 		}
 	})
 }
+
+func TestPipelinedReadDoesNotOvertakeWrite(t *testing.T) {
+	for _, pipeline := range []string{
+		"set OWN 1; get OTHER", "incr OWN; mget OTHER none", "set OWN 1; get OTHER; set OWN:next 1",
+		"mget OTHER none; set OWN 1; get OTHER", `set OWN 1; eval_ro "return redis.call('get','OTHER')" 0`,
+	} {
+		for _, second := range []int{0, 1} {
+			synctest.Test(t, func(t *testing.T) {
+				nodes := startNodes(t, 0)
+				replies := make(chan string)
+				send := func(n linkedNode, own, other string) {
+					n.store.Inject(fake.Put|fake.Transact, fake.Delay(time.Millisecond))
+					commands := strings.NewReplacer("OWN", own, "OTHER", other).Replace(pipeline)
+					replies <- connect(t, n.listener).pipeline(commands)
+				}
+				go send(nodes[0], "a", "b")
+				go send(nodes[second], "b", "a")
+				if got := <-replies + <-replies; !strings.Contains(got, "$1\r\n1") {
+					t.Errorf("%s, on nodes 0 and %d: got %q, want one to see the other's write", pipeline, second, got)
+				}
+			})
+		}
+	}
+}
