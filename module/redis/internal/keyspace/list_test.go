@@ -287,9 +287,14 @@ func TestTxnListIncludesOwnWrites(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+		stored := exists
 		err := n.all[0].Do(t.Context(), func(u *Txn) (err error) {
+			r, exists = rand.New(rand.NewPCG(2, 0)), maps.Clone(stored) // the work may run again
 			for i := 0; i < 200 && err == nil; i++ {
 				err = change(u)
+			}
+			if u.DryRun() {
+				return err
 			}
 			var got []string
 			for q, more := (Query{Count: 3}), true; more && err == nil; more = q.Cursor != 0 {

@@ -20,9 +20,10 @@ const (
 
 // request is a call of [Manager.Do].
 type request struct {
-	ctx  context.Context
-	work func(*Txn) error
-	err  error
+	ctx    context.Context
+	caller context.Context // unlike ctx, it ends when the client leaves
+	work   func(*Txn) error
+	err    error
 
 	// These describe the run that has shown the work to be a write.
 	keys  []proto.Key // that its commit depends on

@@ -31,15 +31,16 @@ var (
 // Before returning, Do waits for peers to invalidate their cache entries, which gives the client read-your-writes on
 // any node. If a peer does not confirm, Do waits until that peer bypasses its cache; see record.Engine.Propagate.
 func (m *Manager) Do(ctx context.Context, work func(*Txn) error) error {
+	caller := ctx
 	ctx, cancel := record.Detach(ctx)
 	defer cancel()
-	w := &request{ctx: ctx, work: work}
+	w := &request{ctx: ctx, caller: caller, work: work}
 	r := runner{manager: m, ctx: ctx, batch: []*request{w}}
 	outcome := errPanicked
 	defer func() { r.finish(outcome) }()
 	err := r.commit()
 	if errors.Is(err, errQueued) {
-		r.last = nil // frees its memory during the wait
+		r.last, r.prefetcher = nil, prefetcher{} // frees their memory during the wait
 		if !r.leads && !<-w.leads {
 			return w.err
 		}
@@ -63,6 +64,7 @@ type runner struct {
 	endTurn func()     // set during a turn
 
 	held          budget.Reservation // see Txn.held
+	prefetcher    prefetcher         // of the latest attempt
 	last          *Txn               // the latest attempt
 	worked        time.Duration      // by the requests in that attempt
 	lost          *Txn               // the latest one before it whose commit has conflicted
@@ -146,7 +148,13 @@ func (r *runner) attempt(tx *record.Txn) error {
 	}
 	barrier := store.NewBarrier(r.manager.records.Store)
 	r.worked = 0
+	r.prefetcher = prefetcher{}
 	err := r.run(tx.Level)
+	for r.last.DryRun() {
+		r.prefetcher.fetch(r.batch[0].caller, r.last)
+		r.worked = 0
+		err = r.run(tx.Level)
+	}
 	u := r.last
 	switch {
 	case err != nil && u.torn == nil:
@@ -177,7 +185,10 @@ func (r *runner) attempt(tx *record.Txn) error {
 // run runs the batch in a new transaction, r.last. If some work fails, it starts over without it. It cuts the batch
 // short if that takes more time or memory than expected.
 func (r *runner) run(level record.Level) error {
-	u := &Txn{ctx: r.ctx, manager: r.manager, held: &r.held, level: level, used: map[txnKey]*usedValue{}}
+	u := &Txn{
+		ctx: r.ctx, manager: r.manager, held: &r.held, prefetcher: &r.prefetcher, level: level,
+		used: map[txnKey]*usedValue{},
+	}
 	r.last = u
 	if err := u.readSnapshot(r.keys); err != nil {
 		return err
@@ -208,6 +219,8 @@ func (r *runner) run(level record.Level) error {
 		case u.torn != nil:
 			return record.ErrStale
 		case err == nil:
+		case u.DryRun():
+			return record.ErrStale
 		case errors.Is(err, ErrTooLarge) && level != record.Latest:
 			return record.ErrStale // the stored value may be smaller
 		case len(r.batch) == 1, errors.Is(err, store.ErrConflict), i > 0 && errors.Is(err, store.ErrTooLarge):
@@ -265,7 +278,7 @@ func (r *runner) prepareRetry() (err error) {
 		return err
 	}
 	keys := append(u.readKeys(), r.keys...)
-	// A record that has not been seen may be of any size. Those that might not fit in memory are read one by one.
+	// A record that has not been seen may be of any size. Those that might not fit in memory are read later.
 	unseen := min(2*(len(r.batch)-1), int(m.records.MaxBytes)/m.opts.MaxBytes)
 	for _, v := range u.order {
 		switch {

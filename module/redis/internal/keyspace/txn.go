@@ -45,6 +45,8 @@ type Txn struct {
 
 	inheritedBytes int // the part of bytes that earlier requests of the batch write
 
+	prefetcher *prefetcher // shared by the runs of an attempt
+
 	paging
 }
 
@@ -195,22 +197,16 @@ func (u *Txn) use(database int, name []byte) (*usedValue, error) {
 	if err != nil {
 		return nil, err
 	}
-	key, want := m.keyOf(database, name), record.Want{Level: u.level, Arrived: u.Now}
-	if u.writing && !m.table.Usable(key, u.Now) {
-		want.Level = record.Latest
-	}
-	base, ok := u.snapshot[key]
-	if !ok {
-		if base, err = u.readRecord(m.inLane(u.ctx, database, name), key, want); err != nil {
-			return nil, err
-		}
+	key := m.keyOf(database, name)
+	base, fresh, err := u.readBase(m.inLane(u.ctx, database, name), key)
+	if err != nil {
+		return nil, err
 	}
 	noteRead(base, u.Now)
 	m.noteExpired(key.ID, base, u.Now, h)
 	v := &usedValue{
 		txnKey: txnKey{database, string(name)}, key: key, base: base, now: valueOf(base, u.Now, h.flushed),
-		flushed: h.flushed, events: h.events, decides: u.writing, ordered: u.afterWrite,
-		fresh: ok || want.Level == record.Latest,
+		flushed: h.flushed, events: h.events, decides: u.writing, ordered: u.afterWrite, fresh: fresh,
 	}
 	u.add(v)
 	return v, nil

@@ -2,6 +2,7 @@ package resp
 
 import (
 	"cmp"
+	"context"
 	"time"
 
 	"klatch/internal/budget"
@@ -22,6 +23,9 @@ type call struct {
 
 	readOnly bool // running a read-only script
 	script   bool // invoked from a script
+
+	stopScript  context.CancelFunc // aborts the script that this call is running
+	dryRunTimer *time.Timer        // see limitDryRun
 }
 
 // fail records err, unless it is nil or the call has already failed.

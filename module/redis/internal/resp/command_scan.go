@@ -57,6 +57,9 @@ type scanOptions struct {
 // scanOptions parses the options that follow the cursor. Only SCAN accepts TYPE.
 func (c *call) scanOptions(args [][]byte) scanOptions {
 	o := scanOptions{count: 10}
+	if c.script && c.name == "scan" {
+		o.count = 250 // each page is a store read, and the script's time limit covers all of them
+	}
 	for option := range slices.Chunk(args, 2) {
 		switch {
 		case len(option) == 1:

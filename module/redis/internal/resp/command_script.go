@@ -1,12 +1,14 @@
 package resp
 
 import (
+	"context"
 	"crypto/sha1"
 	"errors"
 	"fmt"
 	"regexp"
 	"slices"
 	"sync"
+	"time"
 
 	lua "github.com/yuin/gopher-lua"
 
@@ -175,9 +177,15 @@ func (c *call) runScript(hash string, compiled *compiledScript, keys int64) {
 	out, database := c.out, c.database
 	c.out = reply{held: out.held}
 	defer c.scripting.Release()
-	result, err := c.server.scripts.pool.Run(c.ctx, c.values.Space(), compiled.FunctionProto, map[string]lua.LValue{
+	ctx, cancel := context.WithCancel(c.ctx)
+	defer cancel()
+	c.stopScript = cancel
+	result, err := c.server.scripts.pool.Run(ctx, c.values.Space(), compiled.FunctionProto, map[string]lua.LValue{
 		"KEYS": list(c.args[2 : 2+keys]), "ARGV": list(c.args[2+keys:]),
 	}, c, &c.scripting)
+	if c.dryRunTimer != nil {
+		c.dryRunTimer.Stop()
+	}
 	out.held, out.wanted = c.out.held, c.out.wanted
 	c.out, c.database = out, database
 	if c.stopped() {
@@ -187,6 +195,16 @@ func (c *call) runScript(hash string, compiled *compiledScript, keys int64) {
 		c.fail(scriptError(err, hash))
 	} else {
 		scriptResult{c, len(c.out.buf) + maxResult}.write(result, maxDepth)
+	}
+}
+
+// dryRunTimeout is how long a script may go on in a dry run; see [keyspace.Txn.DryRun].
+const dryRunTimeout = 500 * time.Millisecond
+
+// limitDryRun starts that timeout once the script's unit of work has become a dry run.
+func (c *call) limitDryRun() {
+	if c.dryRunTimer == nil && c.unit.DryRun() {
+		c.dryRunTimer = time.AfterFunc(dryRunTimeout, c.stopScript)
 	}
 }
 
@@ -289,6 +307,7 @@ func fromScript(l *lua.LState) lua.LValue {
 	default:
 		before := c.unit.KeyBytes()
 		inner.handle()
+		c.limitDryRun()
 		script.Retain(l, c.unit.KeyBytes()-before)
 		inner.fail(c.out.err)
 	}

@@ -332,7 +332,9 @@ func (c *connection) run() {
 // writeTogether executes as many commands as fit in one unit of work and returns how many it ran.
 func (c *connection) writeTogether(rest []request) (done int) {
 	begin := len(c.out.buf)
+	lookups := c.usage.lookups
 	err := c.values.Do(c.contextFor(rest...), func(u *keyspace.Txn) error {
+		c.usage.lookups = lookups
 		c.out.truncate(begin)
 		for done = 0; done < len(rest) && !u.Full() && (done == 0 || !c.out.full()); done++ {
 			made := c.newCall(u, rest[done])

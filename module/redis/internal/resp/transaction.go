@@ -159,10 +159,12 @@ func exec(c *call) {
 	database := c.database
 	resp3 := c.out.resp3
 	info := c.info.Load()
+	lookups := c.usage.lookups
 	c.err = c.values.Do(c.contextFor(rest...), func(u *keyspace.Txn) error {
 		c.out.truncate(begin)
 		c.database, c.out.resp3 = database, resp3
 		c.info.Store(info)
+		c.usage.lookups = lookups
 		u.Writing(len(watched) > 0) // watched keys must be validated against the store
 		validation := call{connection: c.connection, unit: u}
 		for _, w := range watched {

@@ -19,8 +19,11 @@ type usage struct {
 
 	admitted, admittedLogouts bool
 	commands, failed, limited uint64
-	hits, misses              uint64
+	lookups
 }
+
+// lookups counts the keys that read commands have looked up. A unit of work that runs again first restores it.
+type lookups struct{ hits, misses uint64 }
 
 // lookedUp counts a key that a read command has looked up.
 func (u *usage) lookedUp(v *keyspace.Value) {

@@ -13,11 +13,13 @@ import (
 	"klatch/store/memory"
 )
 
-// slowServer returns a server on which each store read takes 100 ms.
+// slowServer returns a server on which a store read takes 100 ms for each key, up to a second.
 func slowServer(t *testing.T, clientsLeft bool) (*Server, *fake.Store) {
 	st := fake.NewStore(memory.New(memory.Options{}))
 	t.Cleanup(func() { st.Close() })
-	st.Inject(fake.Get, fake.Delay(100*time.Millisecond))
+	st.Inject(fake.Get, func(op *fake.Op) error {
+		return fake.Delay(time.Duration(min(max(len(op.Keys), 1), 10)) * 100 * time.Millisecond)(op)
+	})
 	server := newBareServer(t, st)
 	t.Cleanup(func() { time.Sleep(time.Second) }) // lets an abandoned read finish
 	server.peerClosed = func(net.Conn) bool { return clientsLeft }
@@ -25,11 +27,11 @@ func slowServer(t *testing.T, clientsLeft bool) (*Server, *fake.Store) {
 }
 
 func TestSlowCommandsStopWithoutWriting(t *testing.T) {
-	keys := growth.Repeat("key:#", " ", 1000)
+	keys := growth.Repeat("key:#", " ", 1500)
 	for _, command := range []string{
 		"mget " + keys, "watch " + keys, "del " + keys, "sunionstore new " + keys,
-		"msetnx " + growth.Repeat("key:# v", " ", 1000),
-		"multi; set new v; " + growth.Repeat("incr key:#;", " ", 1000) + " exec",
+		"msetnx " + growth.Repeat("key:# v", " ", 1500),
+		"multi; set new v; " + growth.Repeat("incr key:#;", " ", 1500) + " exec",
 		"eval redis.call('set','new',1)redis.pcall('mget',unpack(ARGV)) 0 " + keys,
 	} {
 		for left, limit := range map[bool]time.Duration{true: 2 * probeInterval, false: 2 * commandTimeout} {
