@@ -17,7 +17,7 @@ packages=(
 	e2fsprogs mount util-linux                                            # make faults
 	php-cli php-redis ruby ruby-redis-rack ruby-webrick                   # Redis applications
 	python3-django python3-django-redis python3-flask-session
-	php-illuminate-{cache,container,redis} php-symfony-{cache,lock,rate-limiter} php-predis
+	php-illuminate-{cache,container,redis} php-symfony-{cache,lock,rate-limiter,semaphore} php-predis
 	dpkg-dev tcl python3-asgiref python3-sqlparse python3-tz              # upstream suites
 	wordpress{,-theme-twentytwentyone} mariadb-server php-mysql php-xml   # presets
 	wrk gnuplot-nox varnish trafficserver                                 # measurements

@@ -77,7 +77,7 @@ var grammar = map[string][]string{
 		"zrangebyscore <zset> <score-range> <range-option>*", "zrevrangebyscore <zset> <score-range> <range-option>*",
 		"zremrangebyrank <zset> <index> <index>", "zremrangebyscore <zset> <score-range>",
 		"zpopmin <zset> <count>*", "zpopmax <zset> <count>*",
-		"zscan <zset> 0 count 1000 <scan-option>*",
+		"zscan <zset> 0 count 1000 <scan-option>*", "zinterstore <zset> <inputs> <weight-option>*",
 		"expire <zset> 10000", "ttl <zset>", "rename <zset> <key>",
 	},
 	"list-command": {
@@ -98,6 +98,11 @@ var grammar = map[string][]string{
 	"score-member": {"<score> <member>"},
 	"score-range":  {"<score-bound> <score-bound>", "-inf <score-bound>", "<score-bound> +inf", "inf <score-bound>"},
 	"score-bound":  {"<score>", "<score>", "(1", "(2", "(0", "(-inf", "(inf", "(", "(x"},
+	"inputs":       {"2 <zset> <zset>", "2 <zset> <set>", "1 <zset>", "3 <zset> <zset> <set>", "<count> <zset>+"},
+	"weight-option": {
+		"weights <score> <score>", "weights <score> <score>", "aggregate min", "aggregate MAX", "aggregate sum",
+		"aggregate x", "withscores",
+	},
 	"all-or-none":  {"0", "100", "-1", "x"},
 	"add-option":   {"nx", "xx", "gt", "lt", "ch", "ch", "incr"},
 	"range-option": {"withscores", "withscores", "rev", "limit <count> <count>", "limit <count> <count>", "byscore"},

@@ -39,6 +39,8 @@ var scenarios = []scenario{
 	{"Symfony cache, Predis", "php scenarios.php symfony_cache predis", false},
 	{"Symfony lock and limiter, phpredis", "php scenarios.php symfony_lock phpredis", false},
 	{"Symfony lock and limiter, Predis", "php scenarios.php symfony_lock predis", false},
+	{"Symfony semaphore, phpredis", "php scenarios.php symfony_semaphore phpredis", false},
+	{"Symfony semaphore, Predis", "php scenarios.php symfony_semaphore predis", false},
 	{"phpredis scan loop", "php scenarios.php scan phpredis", false},
 	{"socket.io", "node scenarios.mjs socketio", false},
 	{"redis-py, Sentinel", "/usr/bin/python3 scenarios.py sentinel", false},

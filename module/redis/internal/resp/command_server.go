@@ -86,7 +86,8 @@ var lastKeys = map[string][2]int64{
 	"rename": {2, 1}, "renamenx": {2, 1}, "copy": {2, 1},
 	"sunion": {-1, 1}, "sinter": {-1, 1}, "sdiff": {-1, 1},
 	"sunionstore": {-1, 1}, "sinterstore": {-1, 1}, "sdiffstore": {-1, 1},
-	"smove": {2, 1},
+	"smove":       {2, 1},
+	"zinterstore": {1, 1}, // as in Redis, only the destination has a fixed position
 }
 
 // describe writes a command's entry in the reply to COMMAND. Standalone commands have none.

@@ -29,6 +29,7 @@ var sortedSetCommands = []command{
 	{"zremrangebyscore", 4, zremrange(scoreRange), writes},
 	{"zpopmin", -2, zpop, writes},
 	{"zpopmax", -2, zpop, writes},
+	{"zinterstore", -4, zinterstore, writes | isolated},
 }
 
 // zscore implements ZSCORE and ZMSCORE.

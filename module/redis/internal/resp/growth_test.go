@@ -45,7 +45,7 @@ var samples = []string{
 	"zrangebyscore zset 0 inf [limit 1 2]", "zrevrangebyscore zset inf 0 limit 1 2",
 	"zscan zset 0 [match m*]", "zadd zset [1 n#]",
 	"zincrby zset 1 m000001", "zrem zset [m#]", "zremrangebyrank zset 0 0", "zremrangebyscore zset 0 0",
-	"zpopmin zset", "zpopmax zset 1",
+	"zpopmin zset", "zpopmax zset 1", "zinterstore new 2 zset tags [weights 1 2]",
 
 	"llen list", "lindex list 1", "lrange list 0 1", "lpush list [n#]", "rpush list [n#]",
 	"lpushx list [n#]", "rpushx list [n#]", "lpop list", "rpop list 1", "lset list 1 n",
@@ -77,7 +77,7 @@ var (
 	linearInValue = strings.Fields("get getex append setrange persist expire pexpire " +
 		"expireat pexpireat rename renamenx copy move hgetall hkeys hvals " +
 		// These commands read or search a whole collection.
-		"smembers sunion sdiff sunionstore sinterstore sdiffstore lrem")
+		"smembers sunion sdiff sunionstore sinterstore sdiffstore zinterstore lrem")
 
 	alwaysRefused = []string{"script|kill", "readonly", "readwrite", "cluster", "auth"}
 )

@@ -28,7 +28,7 @@ var largest = []sample{
 	"zrangebyscore zset 0 inf", "zrevrangebyscore zset inf 0",
 	"zscan zset 0 count 999999", "zremrangebyrank zset 1 -1",
 	"zremrangebyscore zset 1 inf", "zpopmin zset 7000", "zpopmax zset 7000",
-	"lrange list 0 -1",
+	"zinterstore new 2 zset zset", "lrange list 0 -1",
 	"lpop list 14000", "rpop list 14000", "keys *",
 	"scan 0 count 999999", "config get *", "info everything", "multi; [get str;] exec",
 	`eval "return redis.call('hgetall',unpack(KEYS))" 1 hash`, `eval_ro "return redis.call('get',unpack(KEYS))" 1 str`,

@@ -28,7 +28,7 @@ const (
 	byScore  = 's'
 )
 
-// element is an element of a sequence. Only those of a sorted set have a score.
+// element is an element of a sequence. The members of a set have the score 1, as ZINTERSTORE defines.
 type element struct {
 	text  []byte
 	score float64
@@ -119,7 +119,7 @@ func (s sequence) decode(item keyspace.Item) element {
 	case s.kind == keyspace.ListValue:
 		return element{text: item.Data}
 	case s.kind == keyspace.SetValue:
-		return element{text: keyspace.MemberName(item.Key)}
+		return element{keyspace.MemberName(item.Key), 1}
 	case item.Key[0] == byMember:
 		return element{keyspace.MemberName(item.Key[1:]), keyspace.DecodeScore(item.Data)}
 	}
@@ -223,18 +223,24 @@ func (s sequence) cut(p interval) {
 	}
 }
 
-// storeSet replaces key, whatever its type and TTL, with a set of distinct members, and replies with their number.
-func (c *call) storeSet(key []byte, all []element) {
+// storeSet replaces key, whatever its type and TTL, with a set or sorted set of distinct members, and replies with
+// their number.
+func (c *call) storeSet(key []byte, kind keyspace.ValueType, all []element) {
 	c.out.count(len(all))
 	c.set(key, nil)
-	s, size := c.open(key, keyspace.SetValue), 0
+	s, size := c.open(key, kind), 0
 	var items []keyspace.Item
 	for _, e := range all {
 		size += 2 * (elementBytes + len(e.text))
 		if !c.holds(size) {
 			return
 		}
-		items = append(items, keyspace.Item{Key: s.memberKey(e.text)})
+		member := keyspace.Item{Key: s.memberKey(e.text)}
+		if kind == keyspace.SortedSetValue {
+			member.Data = keyspace.AppendScore(nil, e.score)
+			items = append(items, keyspace.Item{Key: scoreKey(e)})
+		}
+		items = append(items, member)
 	}
 	slices.SortFunc(items, func(a, b keyspace.Item) int { return bytes.Compare(a.Key, b.Key) })
 	s.items.Splice(0, 0, items...)

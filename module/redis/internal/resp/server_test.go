@@ -140,6 +140,8 @@ func TestCommandRepliesMatchRedis(t *testing.T) {
 				":1 | " +
 					"-ERR Write commands are not allowed from read-only scripts. " +
 					"script: beef354d82996a708aa0deac229a63225ff0dd9c, on @user_script:1. | :1"},
+			{"zadd y 2 a 3 b; zadd z 9 b; zinterstore y 2 y z weights 2 0; zpopmin y 9; zinterstore z 2 y z; exists z",
+				":2 | :1 | :1 | *2 | $1 | b | $1 | 6 | :0 | :0"},
 			{"nonsense a 'b c'", "-ERR unknown command 'nonsense', with args beginning with: 'a' 'b c' "},
 			{"select 1; get b; select 0; get b; select 99", "+OK | $-1 | +OK | $1 | 1 | -ERR DB index is out of range"},
 			{"hello 3; get none; hello 9",

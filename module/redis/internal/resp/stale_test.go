@@ -56,7 +56,7 @@ var sequenceWrites = []struct{ states, examples []string }{
 	}},
 	{[]string{"zadd k 1 a", "zadd k 2 a 3 b; zadd other 1 a"}, []string{
 		"zadd k 1 a", "zadd k gt 2 a", "zincrby k 0 a", "zrem k b", "zremrangebyrank k 1 1", "zremrangebyscore k 2 2",
-		"zpopmin k", "zpopmax k",
+		"zpopmin k", "zpopmax k", "zinterstore other 1 k", "zinterstore k 2 k other",
 	}},
 	{[]string{"rpush k a", "rpush k b c; rpush other a"}, []string{
 		"lpush k a", "rpush k a", "lpushx k a", "rpushx k a", "lpop k", "rpop k 2", "lset k 1 a",

@@ -19,7 +19,7 @@ var probes = map[string]bool{
 var omitted = []string{
 	"setbit", "getbit", "bitcount", "bitpos", "bitop", "bitfield", "bitfield_ro", "lcs", "sort", "sort_ro",
 	"hrandfield", "sintercard", "linsert", "lpos", "lmove", "rpoplpush", "lmpop",
-	"zunion", "zinter", "zdiff", "zintercard", "zunionstore", "zinterstore", "zdiffstore", "zrangestore",
+	"zunion", "zinter", "zdiff", "zintercard", "zunionstore", "zdiffstore", "zrangestore",
 	"zlexcount", "zrangebylex", "zrevrangebylex", "zremrangebylex", "zmpop", "zrandmember",
 }
 

@@ -7,9 +7,10 @@ use Illuminate\Redis\RedisManager;
 use Symfony\Component\Cache\Adapter\{RedisAdapter, RedisTagAwareAdapter};
 use Symfony\Component\Lock\{LockFactory, Store};
 use Symfony\Component\RateLimiter\{RateLimiterFactory, Storage\CacheStorage};
+use Symfony\Component\Semaphore;
 
 foreach (['Illuminate/Cache', 'Illuminate/Container', 'Illuminate/Redis', 'Predis', 'Symfony/Component/Cache',
-    'Symfony/Component/Lock', 'Symfony/Component/RateLimiter'] as $package) {
+    'Symfony/Component/Lock', 'Symfony/Component/RateLimiter', 'Symfony/Component/Semaphore'] as $package) {
     require_once "$package/autoload.php";
 }
 ini_set('display_errors', 'stderr');
@@ -120,6 +121,19 @@ function symfony_lock(string $id, int ...$ports): void
             $factories[$i]))->create($policy)->consume()->isAccepted();
         expect($policy, array_map($consume, [0, 1, 0]), [true, true, false]);
     }
+}
+
+function symfony_semaphore(string $id, int ...$ports): void
+{
+    $create = fn ($port, $weight) => (new Semaphore\SemaphoreFactory(new Semaphore\Store\RedisStore(connect($port))))
+        ->createSemaphore($id, 3, $weight);
+    [$a, $b, $c] = array_map($create, [...$ports, $ports[0]], [2, 1, 1]);
+    expect('acquire', [$a->acquire(), $b->acquire(), $c->acquire()], [true, true, false]);
+    $a->refresh();
+    $b->release();
+    expect('acquire after release', [$c->acquire(), $b->acquire()], [true, false]);
+    $a->release();
+    $c->release();
 }
 
 function scan(string $id, int ...$ports): void
