@@ -22,6 +22,7 @@ require (
 	github.com/olric-data/olric v0.7.4
 	github.com/prometheus/procfs v0.23.0
 	github.com/redis/rueidis v1.0.80
+	github.com/redis/rueidis/rueidisaside v1.0.74
 	github.com/rogpeppe/go-internal v1.16.0
 	go.etcd.io/etcd/api/v3 v3.7.4
 	go.etcd.io/etcd/client/v3 v3.7.4

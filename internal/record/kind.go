@@ -34,6 +34,10 @@ type Kind[V Value] struct {
 	// OnNotification is called for each notification from a peer about a record of this kind, after the cache has been
 	// updated. It must not block.
 	OnNotification func(from proto.Sender, notification proto.Notification)
+	// OnChange is called when this node or a peer may have changed a record, after the cache has been updated. It is
+	// for caches outside the engine, which must also heed the staleness barrier, [Options.InSync] and
+	// [Table.Unsettled]. It must not block.
+	OnChange func(key proto.Key)
 }
 
 // Table reads and writes the records of one kind, for all tenants. It is safe for concurrent use.
@@ -67,6 +71,12 @@ func (t *Table[V]) Decode(key proto.Key, data []byte) (V, error) {
 		}
 	}
 	return value, err
+}
+
+func (t *Table[V]) changed(key proto.Key) {
+	if t.kind.OnChange != nil {
+		t.kind.OnChange(key)
+	}
 }
 
 func (t *Table[V]) notify(from proto.Sender, notification proto.Notification) {

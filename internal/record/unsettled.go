@@ -33,9 +33,18 @@ func (s *shard[V]) heldBelow(key proto.Key, began time.Time) proto.Version {
 	return 0
 }
 
+// Unsettled reports whether a record has had an ambiguous write so recently that it may change without an invalidation.
+func (t *Table[V]) Unsettled(key proto.Key, now time.Time) bool {
+	shard := t.fills.shard(key)
+	shard.mu.Lock()
+	defer shard.mu.Unlock()
+	return shard.heldBelow(key, now) != 0
+}
+
 // hold drops the entry that a write may replace, and keeps it out of the cache for lateWindow.
 func (t *Table[V]) hold(write proto.Unsettled) {
 	key := write.Key
+	defer t.changed(key)
 	now := t.engine.Now()
 	shard := t.fills.shard(key)
 	shard.mu.Lock()

@@ -101,6 +101,9 @@ func (t *Table[V]) endWrite(key proto.Key, f *fill[V], value V, cas store.CAS, e
 	}
 	shard.mu.Unlock()
 	t.finish(key, f)
+	if err == nil { // an ambiguous write gets a hold
+		t.changed(key)
+	}
 }
 
 // drop removes an entry that the store has contradicted without naming a version, and rejects the replicas in flight.
@@ -168,6 +171,7 @@ func (t *Table[V]) remove(
 // Invalidate drops the cache entry if it is older than the invalidation, and keeps open fills and replicas from caching
 // an older result. It affects only this node, and reports whether it dropped an entry other than an unused replica.
 func (t *Table[V]) Invalidate(inv proto.Invalidate) (hit bool) {
+	defer t.changed(inv.Key)
 	shard := t.fills.shard(inv.Key)
 	shard.mu.Lock()
 	defer shard.mu.Unlock()

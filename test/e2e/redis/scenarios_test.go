@@ -43,6 +43,9 @@ var scenarios = []scenario{
 	{"Symfony semaphore, Predis", "php scenarios.php symfony_semaphore predis", false},
 	{"phpredis scan loop", "php scenarios.php scan phpredis", false},
 	{"socket.io", "node scenarios.mjs socketio", false},
+	{"node-redis with its cache", "node scenarios.mjs tracking", false},
+	{"rueidis", "./scenarios tracking", false},
+	{"rueidisaside", "./scenarios aside", false},
 	{"redis-py, Sentinel", "/usr/bin/python3 scenarios.py sentinel", false},
 	{"ioredis, Sentinel", "node scenarios.mjs sentinel", false},
 
@@ -205,6 +208,7 @@ func startScenarios(t *testing.T, list []scenario, addresses, sentinels []string
 	dir := t.TempDir()
 	check(t, os.CopyFS(dir, os.DirFS("../../redis/apps/scenarios")))
 	check(t, os.Symlink(testcluster.Binary(t, "redis-apps/node_modules"), filepath.Join(dir, "node_modules")))
+	check(t, os.Symlink(testcluster.Binary(t, "redis-apps/scenarios"), filepath.Join(dir, "scenarios")))
 	for i, s := range list {
 		if s.long && !*long || !regexp.MustCompile(*only).MatchString(s.name) {
 			continue

@@ -44,6 +44,7 @@ type Manager struct {
 	records  *record.Engine
 	table    *record.Table[*revision]
 	expiries *expiries
+	tracking *trackingTable
 	listings chan struct{} // semaphore; see maxListings
 	queues   *queues
 	turns    *turns
@@ -73,6 +74,7 @@ func New(opts Options) (*Manager, error) {
 	m := &Manager{
 		opts: opts, records: opts.Records, tasks: &task.Group{}, maxVictims: maxVictims, pending: &pendingTrees{},
 		expiries: &expiries{pending: map[proto.Key]bool{}},
+		tracking: newTrackingTable(opts.Records.MaxBytes),
 		listings: make(chan struct{}, min(max(opts.Records.MaxBytes/listingBytes, 2), maxListings)),
 		sweeps:   &sweeps{next: map[sweepKey]bool{}},
 		stats:    &tenantStats{all: map[string]Stats{}},
@@ -86,6 +88,7 @@ func New(opts Options) (*Manager, error) {
 		// A client cannot repair a corrupt value, but it can set the key again.
 		Corrupt:    func(error) (*revision, error) { return absent(), nil },
 		Replicable: func(proto.Key, *revision) bool { return true },
+		OnChange:   m.tracking.report,
 	})
 	return m, nil
 }
@@ -112,6 +115,7 @@ func (m *Manager) MaxBytes() int { return m.opts.MaxBytes }
 func (m *Manager) Close() {
 	m.end()
 	m.expiries.deadlines.Close()
+	m.tracking.deadlines.Close()
 	m.tasks.Close()
 }
 

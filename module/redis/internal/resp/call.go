@@ -66,22 +66,25 @@ func (c *call) proceedIf(condition bool) bool {
 func (c *call) get(key []byte) *keyspace.Value { return c.getIn(c.database, key) }
 
 func (c *call) getIn(database int, key []byte) (v *keyspace.Value) {
+	isRead := c.command != nil && !c.has(writes|standalone)
 	switch {
 	case c.stopped():
 	case c.out.err != nil: // the reply is lost, so further reads are wasted
 		c.err = c.out.err
+	case isRead && c.tracking.tracksReads():
+		v, c.err = c.tracking.tracker.Get(c.ctx, c.unit, database, key)
 	case c.unit == nil:
 		v, c.err = c.values.Get(c.ctx, database, key)
 	default:
 		v, c.err = c.unit.Get(database, key)
-		if c.err == nil {
-			c.err = c.holdUnit()
-		}
-		if c.err != nil {
-			return nil
-		}
 	}
-	if c.err == nil && c.command != nil && !c.has(writes|standalone) {
+	if c.err == nil && c.unit != nil {
+		c.err = c.holdUnit()
+	}
+	if c.err != nil {
+		return nil
+	}
+	if isRead {
 		c.usage.lookedUp(v)
 	}
 	return v

@@ -53,7 +53,7 @@ func init() { // init avoids an initialization cycle: scripts can call any comma
 var subcommands = map[string]map[string]int{
 	"client": {
 		"id": 2, "getname": 2, "setname": 3, "setinfo": 4, "info": 2, "list": -2,
-		"no-evict": 3, "no-touch": 3,
+		"no-evict": 3, "no-touch": 3, "tracking": -3, "caching": 3,
 	},
 	"command": {"count": 2, "info": -2},
 	"config":  {"get": -3, "set": -4, "resetstat": 2},

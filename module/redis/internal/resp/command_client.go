@@ -64,6 +64,10 @@ func client(c *call) {
 			}
 		}
 		c.out.verbatim(text.String())
+	case "tracking":
+		c.setTracking(c.args[1], c.args[2:])
+	case "caching":
+		c.setCaching(c.args[1])
 	case "no-evict", "no-touch":
 		c.out.ok()
 	}

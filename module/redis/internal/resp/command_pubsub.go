@@ -154,8 +154,9 @@ func (c *connection) endSubscription(kind pubsub.Kind, name string) {
 	}
 }
 
-// endPushes ends the connection's subscriptions, and drops the pushes that it has not sent.
+// endPushes ends the connection's subscriptions and tracking, and drops the pushes that it has not sent.
 func (c *connection) endPushes() {
+	c.tracking.stop()
 	for kind, names := range c.subscribed.names {
 		for name := range names {
 			c.endSubscription(pubsub.Kind(kind), name)

@@ -61,7 +61,7 @@ func get(c *call) { c.show(c.args[0], c.typed(c.args[0], keyspace.StringValue)) 
 // getCached executes a batch of the GETs at the start of a pipeline, as far as it can without waiting for the store,
 // the client or memory. It returns how many it has executed, and how many it has tried.
 func (c *call) getCached(pipeline []request) (done, tried int) {
-	if len(pipeline) < 2 || c.ctx.Err() != nil {
+	if len(pipeline) < 2 || c.ctx.Err() != nil || c.tracking.tracksReads() {
 		return 0, 0
 	}
 	keys := make([][]byte, 0, record.MaxHits)

@@ -68,6 +68,7 @@ type connection struct {
 	php   phpLock
 
 	subscribed subscriptions
+	tracking   tracking
 	mailbox    mailbox
 }
 
@@ -188,6 +189,7 @@ func (c *connection) process() error {
 		c.stopStall()
 		c.countCommand()
 		c.dispatch(args[begin], slices.Clip(args[begin+1:]))
+		c.endCaching(args[begin])
 	}
 	c.run()
 	return nil

@@ -67,6 +67,7 @@ var samples = []string{
 	"command info [get]", "wait 0 0", "role", "readonly",
 	"readwrite", "cluster info", "client id", "client getname", "client setname v", "client setinfo lib-name v",
 	"client info", "client list", "client no-evict on", "client no-touch on",
+	"hello 3; client tracking on [optin]", "hello 3; client tracking on optin; client caching yes",
 }
 
 // The declared complexities. Every command is linear in its input. It is constant in the stored data, except as listed.

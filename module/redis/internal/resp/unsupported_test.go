@@ -73,8 +73,8 @@ func TestOmittedCommandsFailAsUnsupported(t *testing.T) {
 		}
 
 		c.expect("zrange k - + bylex", prefix+"ZRANGE BYLEX")
-		c.refused("client tracking on", "unknown subcommand")
-		want["zrange|bylex"], want["client|tracking"] = 1, 1
+		c.expect("client tracking on bcast", prefix+"CLIENT TRACKING BCAST")
+		want["zrange|bylex"], want["client|tracking-bcast"] = 1, 1
 		if got := counter.Counts(); !maps.Equal(got, want) {
 			t.Errorf("Counts() = %v, want %v", got, want)
 		}

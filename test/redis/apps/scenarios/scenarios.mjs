@@ -45,6 +45,13 @@ const chat = perPort(async (port) => {
   return { server, browser, redis }
 })
 
+const cachingClient = perPort(async (port) => {
+  const { createClient } = await import('redis')
+  return createClient({ url: `redis://127.0.0.1:${port}`, RESP: 3, clientSideCache: {} })
+    .on('error', (error) => abortRound(`connection closed: ${error.message}`))
+    .connect()
+})
+
 let sentinel
 
 const scenarios = {
@@ -64,6 +71,23 @@ const scenarios = {
     expect('fetchSockets', sockets.map((s) => s.id).sort(), [a.browser.id, b.browser.id].sort())
     const replies = await a.server.timeout(30_000).emitWithAck('question')
     expect('acknowledgments', replies.sort(), ports.map(Number).sort())
+  },
+
+  async tracking(id, ...ports) {
+    const [reader, writer] = await Promise.all(ports.map(cachingClient))
+    const hits = () => reader.clientSideCache.stats().hitCount
+    // Entries have no TTL, so only an invalidation can reveal a change.
+    for (const [change, want] of [
+      [() => writer.set(id, 'one'), 'one'],
+      [() => writer.del(id), null],
+      [() => reader.set(id, 'two'), 'two'],
+      [() => writer.pExpire(id, 200), null],
+    ]) {
+      const before = hits()
+      await until(() => reader.get(id).then(() => hits() > before))
+      await change()
+      await until(async () => (await reader.get(id)) === want)
+    }
   },
 
   async sentinel(id, port) {
