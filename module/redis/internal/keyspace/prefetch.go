@@ -56,9 +56,11 @@ func (u *Txn) readBase(ctx context.Context, key proto.Key) (base *cacheEntry, fr
 		return base, true, nil
 	}
 	want := record.Want{Level: u.level, Arrived: u.Now}
-	if u.level != record.Latest && m.table.Usable(key, u.Now) {
-		base, err = u.readRecord(ctx, key, want)
-		return base, false, err
+	if entry, hit := m.table.Lookup(key, want); hit {
+		if entry.CAS == store.Absent {
+			return nil, false, nil
+		}
+		return entry, false, m.records.Reserve(ctx, u.held, key)
 	}
 	began := m.records.Now()
 	if p.shouldSkip(began.Sub(u.Now)) {
