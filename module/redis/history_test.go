@@ -9,11 +9,13 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/gomodule/redigo/redis"
 
+	"klatch/internal/telemetry/health"
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/fake"
 	"klatch/internal/testkit/netsim"
@@ -50,6 +52,9 @@ var features = []struct {
 	{name: "publish"}, {name: "cluster"}, {name: "partition"}, {name: "lost-replies"}, {name: "skew"},
 	{name: "small-commits"}, {name: "small-cache"}, {name: "slow-network"}, {name: "lock"},
 }
+
+// plainCommands belong to the feature pipeline.
+var plainCommands = []string{"SET a|x|y #", "INCR a|x|y", "GET a|x|y", "GET a|x|y", "GET a|x|y"}
 
 // pagedKeys are the keys whose commands and replies are so large that a node may split their pipeline.
 var pagedKeys = []string{"u", "v", "m", "n"}
@@ -107,6 +112,7 @@ type workload struct {
 	ttl                      string        // in milliseconds
 	pause                    time.Duration // the longest between two requests of a client
 	published                [historyClients]int
+	degraded                 atomic.Bool // a node has found that the store fails more often for it than for its peers
 
 	mu      sync.Mutex // guards history
 	history []step
@@ -138,6 +144,11 @@ func (w *workload) has(feature string) bool { return slices.Contains(w.features,
 
 func (w *workload) partitioned() bool { return w.has("cluster") && w.has("partition") }
 
+// mayDisconnect reports whether a node may have closed its connections, to move its clients to a better one.
+func (w *workload) mayDisconnect() bool {
+	return w.partitioned() || w.has("lost-replies") && w.degraded.Load()
+}
+
 // mayRefuse reports whether a write may fail. In a partition, each flush holds writes back for half of their timeout.
 func (w *workload) mayRefuse() bool {
 	return w.has("lost-replies") || w.partitioned() && w.has("flush")
@@ -165,7 +176,12 @@ func (w *workload) run(t *testing.T, s *site) {
 	s.network.SetConditions(netsim.Conditions{Delay: delay, Jitter: 2 * delay})
 	var subscribers []*subscriber
 	for _, m := range nodes {
-		m.Inject(anyMethod, w.disturb)
+		m.Inject(anyMethod, func(op *fake.Op) error {
+			if _, state := m.Ready(); state == health.StoreDegraded.Name {
+				w.degraded.Store(true)
+			}
+			return w.disturb(op)
+		})
 		subscribers = append(subscribers, subscribe(m))
 	}
 	var clients sync.WaitGroup
@@ -210,7 +226,7 @@ type actor struct {
 func (a actor) act() {
 	for range historyRequests {
 		if a.Err() != nil {
-			return // an isolated node closes its connections
+			return // see mayDisconnect
 		}
 		time.Sleep(time.Microsecond + upTo(a.random, a.pause))
 		kind := pick(a.random,
@@ -221,11 +237,7 @@ func (a actor) act() {
 		case kind == "flush":
 			a.pipeline([]string{"FLUSHDB", "SYNC"})
 		case kind == "pipeline":
-			commands := make([][]string, 2+a.random.IntN(5))
-			for i := range commands {
-				commands[i] = a.command()
-			}
-			a.pipeline(commands...)
+			a.burst()
 		case kind == "lock":
 			a.lock()
 		case kind == "script":
@@ -238,6 +250,21 @@ func (a actor) act() {
 		default: // WATCH misses a key that is created and then flushed
 			a.transact(kind == "watch" && !a.has("flush"), a.command(), a.write(), a.command())
 		}
+	}
+}
+
+// burst sends a few pipelines. Clients wait for a common tick, and mostly use a few plain keys, so that one often reads
+// what another is writing.
+func (a actor) burst() {
+	tick := 4 * a.pause
+	time.Sleep(time.Until(time.Now().Truncate(tick).Add(tick)))
+	for _, templates := range [][]string{plainCommands, plainCommands, a.commands} {
+		commands := make([][]string, 2+a.random.IntN(4))
+		for i := range commands {
+			commands[i] = a.expand(pick(a.random, templates...))
+		}
+		a.pipeline(commands...)
+		time.Sleep(time.Microsecond)
 	}
 }
 
@@ -255,8 +282,11 @@ func (a actor) lock() {
 }
 
 // command returns a random command.
-func (a actor) command() (words []string) {
-	for choices := range strings.FieldsSeq(pick(a.random, a.commands...)) {
+func (a actor) command() []string { return a.expand(pick(a.random, a.commands...)) }
+
+// expand returns a random command of the given form; see features.
+func (a actor) expand(template string) (words []string) {
+	for choices := range strings.FieldsSeq(template) {
 		switch word := pick(a.random, strings.Split(choices, "|")...); word {
 		case "#":
 			words = append(words, fmt.Sprint(1+a.random.IntN(9999)))
@@ -304,6 +334,9 @@ func (a actor) send(commands ...[]string) (wait func()) {
 
 // pipeline sends commands at once, and returns the last reply.
 func (a actor) pipeline(commands ...[]string) (last any) {
+	if a.Err() != nil {
+		return nil
+	}
 	whole := !slices.ContainsFunc(pagedKeys, step{commands: commands}.uses)
 	began := time.Now()
 	wait := a.send(commands...)
@@ -363,7 +396,7 @@ func (a actor) record(began time.Time, s step, replies []any, err error) {
 		}
 	case a.mayRefuse() && strings.Contains(err.Error(), "not applied"):
 		return
-	case a.has("lost-replies") && strings.Contains(err.Error(), "outcome unknown"), a.partitioned() && a.Err() != nil:
+	case a.has("lost-replies") && strings.Contains(err.Error(), "outcome unknown"), a.mayDisconnect() && a.Err() != nil:
 	default:
 		a.t.Errorf("%v, after %.5q", err, s.commands)
 	}
@@ -403,13 +436,13 @@ func subscribe(m *member) *subscriber {
 	return s
 }
 
-// check waits until the subscriber has all messages, or a partition has disconnected it.
+// check waits until the subscriber has all messages, or has been disconnected for a reason.
 func (s *subscriber) check(t *testing.T, w *workload) {
 	testkit.WaitFor(t, 30*time.Second, "a subscriber to receive all messages", func() bool {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		if s.closed {
-			return w.partitioned()
+			return w.mayDisconnect()
 		}
 		return slices.EqualFunc(s.received[:], w.published[:], func(got, want int) bool { return got >= want })
 	})
