@@ -17,9 +17,11 @@ const (
 	trackingShare = 4
 	// maxTrackingBytes caps that memory, and with it the work of reporting all keys at once.
 	maxTrackingBytes = 64 << 20
-	// trackedKeyBytes is the memory of a tracked key and its timer, without its name. Each reader adds readerBytes.
+	// trackedKeyBytes is the memory of a tracked key and its timer, without its name.
 	trackedKeyBytes = 768
-	readerBytes     = 96
+	// readerBytes is what each reader adds, besides the name again. It includes the invalidation, so that those of a
+	// full table fit in the clients' queues.
+	readerBytes = 256
 	// recheckInterval is how soon a key is reported if it may change without an invalidation.
 	recheckInterval = 250 * time.Millisecond
 )
@@ -140,8 +142,8 @@ func (table *trackingTable) add(t *Tracker, key proto.Key, name []byte) (added b
 		return false
 	}
 	k.readers[t] = t.keys.PushBack(k)
-	k.bytes += readerBytes
-	table.bytes += readerBytes
+	k.bytes += readerBytes + len(name)
+	table.bytes += readerBytes + len(name)
 	for table.bytes > table.maxBytes {
 		for _, victim := range table.keys {
 			table.drop(victim)
@@ -193,8 +195,13 @@ func (table *trackingTable) reportAll(selected func(*Tracker) bool) {
 	table.mu.Lock()
 	defer table.mu.Unlock()
 	for t := range table.trackers {
-		for selected(t) && t.keys.Len() > 0 {
+		if !selected(t) {
+			continue
+		}
+		for left := t.keys.Len(); left > 0 && t.keys.Len() > 0; left-- { // new keys go to the back
 			table.drop(t.keys.Front().Value.(*trackedKey))
+			table.mu.Unlock() // every write needs the lock, and a full table takes about 100 ms
+			table.mu.Lock()
 		}
 	}
 }
