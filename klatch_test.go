@@ -128,7 +128,7 @@ func TestMiddlewareLogsRejectedChanges(t *testing.T) {
 	node := open(t, Config{Logger: slog.New(slog.NewTextHandler(&text, nil))})
 	w := httptest.NewRecorder()
 	node.Middleware(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
-		_ = session.From(r).Set("big", strings.Repeat("x", 2<<20))
+		_ = session.From(r).Set("big", strings.Repeat("x", 5<<20))
 	})).ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/upload", nil))
 	if log := text.String(); w.Code != http.StatusRequestEntityTooLarge || !strings.Contains(log, "path=/upload") {
 		t.Errorf("status = %d, want 413 and the path in the log:\n%s", w.Code, log)

@@ -96,7 +96,7 @@ type RestoreRule interface {
 // kinds is indexed by [Kind]. It does not change after package initialization.
 var kinds = [256]KindInfo{
 	KindSession: {
-		Name: "session", Class: ClientData, Decode: decoding(DecodeSession),
+		Name: "session", Class: ClientData, Decode: decoding(verifySession),
 		Quota: Quota{SessionQuota, "sessions", "quota.sessions"},
 	},
 	KindDocument: {

@@ -2,8 +2,13 @@ package proto
 
 import "time"
 
+// CompressedSessionSchema is the schema of a session with compressed attributes, and the highest that this release
+// reads. Other sessions keep plainSessionSchema, which every release reads.
+const CompressedSessionSchema = 2
+
 const (
-	sessionSchema = 1
+	plainSessionSchema = 1
+
 	sessionFields = 29
 	leaseFields   = 5
 	endFields     = 4
@@ -117,15 +122,29 @@ func (s *Session) Stamp(v Version, writer uint64) {
 }
 
 // Encode returns the msgpack encoding, which is deterministic.
-func (s *Session) Encode() []byte { return EncodeRecord(s.wire, s.Attributes.Size()) }
+func (s *Session) Encode() []byte { return EncodeRecord(s.wire, s.Attributes.StoredSize()) }
 
-// DecodeSession decodes the output of [Session.Encode]. The result does not alias p.
+// DecodeSession decodes the output of [Session.Encode]. The result does not alias p. It expands nothing; see
+// [Attributes.Expand].
 func DecodeSession(p []byte) (*Session, error) {
 	return DecodeRecord(p, "session record", (*Session).wire)
 }
 
+// verifySession is like DecodeSession, but also checks that the attributes expand.
+func verifySession(p []byte) (*Session, error) {
+	s, err := DecodeSession(p)
+	if err != nil {
+		return nil, err
+	}
+	return s, s.Attributes.Expand()
+}
+
 func (s *Session) wire(c *Codec) {
-	c.Record(sessionSchema, oldSessionFields, sessionFields-oldSessionFields+s.newer.Len())
+	schema := uint64(plainSessionSchema)
+	if c.decoding || s.Attributes.Compressed() {
+		schema = CompressedSessionSchema
+	}
+	c.Record(schema, oldSessionFields, sessionFields-oldSessionFields+s.newer.Len())
 	c.Version(&s.Version)
 	c.Uint(&s.Writer)
 	c.Version(&s.Changed)

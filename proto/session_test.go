@@ -68,7 +68,7 @@ func TestSessionPreservesUnknownFields(t *testing.T) {
 
 func TestDecodeSessionRejectsNewerSchema(t *testing.T) {
 	encoded := sampleSession().Encode()
-	encoded[3] = sessionSchema + 1 // the schema number follows the 3-byte array header
+	encoded[3] = CompressedSessionSchema + 1 // the schema number follows the 3-byte array header
 	if _, err := DecodeSession(encoded); !errors.Is(err, ErrSchema) {
 		t.Errorf("error %v, want ErrSchema", err)
 	}
@@ -145,6 +145,7 @@ func TestCloneIsIndependent(t *testing.T) {
 func FuzzDecodeSession(f *testing.F) {
 	f.Add(sampleSession().Encode())
 	f.Add((&Session{}).Encode())
+	f.Add(encodeAttributes(withValue(JSON, bytes.Repeat([]byte("1"), minCompressedSession)).Compress()))
 	f.Fuzz(func(t *testing.T, p []byte) {
 		s, err := DecodeSession(p)
 		if err != nil {

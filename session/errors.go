@@ -37,7 +37,8 @@ var (
 	// have changed the session since.
 	ErrLockLost = sessiondb.ErrLockLost
 
-	// ErrTooLarge means that the session would exceed the setting session.max-bytes.
+	// ErrTooLarge means that the session would exceed the setting session.max-bytes, or four times as much before
+	// compression. The error names the largest attributes. A full session can still log in, log out and shrink.
 	ErrTooLarge = sessiondb.ErrTooLarge
 
 	// ErrTooMany means that a login would exceed the setting session.per-user while session.over-limit is refuse.

@@ -318,6 +318,22 @@ func TestOnErrorKeepsTheSettings(t *testing.T) {
 	})
 }
 
+func TestNodeCompressesAndHidesAttributeNamesFromVisitors(t *testing.T) {
+	onSite(t, klatch.Config{}, func(t *testing.T, s site) {
+		for size, want := range map[int]int{2 << 20: http.StatusOK, 5 << 20: http.StatusRequestEntityTooLarge} {
+			w := s.visit("", func(_ http.ResponseWriter, r *http.Request) {
+				r.Header.Set("Accept", "application/json")
+				_ = session.From(r).Set("fraudScores", strings.Repeat("x", size))
+			})
+			body := w.Body.String()
+			if w.Code != want || strings.Contains(body, "fraudScores") ||
+				want != http.StatusOK && !strings.Contains(body, "session too large") {
+				t.Errorf("%d bytes: got status %d and %q, want %d without the attribute", size, w.Code, body, want)
+			}
+		}
+	})
+}
+
 func TestOutageMarksResponses(t *testing.T) {
 	onSite(t, klatch.Config{}, func(t *testing.T, s site) {
 		for _, step := range []struct {

@@ -129,7 +129,7 @@ func TestRepeatedLoginCountsOnce(t *testing.T) {
 func TestErrorPageKeepsCookieOfLogin(t *testing.T) {
 	onVirtualTime(t, func(o *sessiondb.Options) { o.MaxBytes = 1000 }, func(t *testing.T, n *nodes) {
 		resp := visit(n.all[0], n.request(0, "", fillCart), func(_ http.ResponseWriter, r *http.Request) {
-			_ = errors.Join(loginAnn(From(r)), From(r).Set("x", make([]byte, 1000)))
+			_ = errors.Join(loginAnn(From(r)), From(r).Set("x", make([]byte, 4000)))
 		})
 		if resp.StatusCode != http.StatusRequestEntityTooLarge || len(resp.Cookies()) != 1 {
 			t.Errorf("got status %d and the cookies %v, want 413 and one", resp.StatusCode, resp.Cookies())

@@ -227,9 +227,9 @@ func TestSaveFailureKeepsSession(t *testing.T) {
 				t.Error(err)
 			}
 		case "/photo":
-			_ = s.Set("photo", strings.Repeat("x", 2<<20))
+			_ = s.Set("photo", strings.Repeat("x", 5<<20))
 			if err := s.Save(ctx); !errors.Is(err, ErrTooLarge) {
-				t.Errorf("Save() of 2 MiB = %v, want ErrTooLarge", err)
+				t.Errorf("Save() of 5 MiB = %v, want ErrTooLarge", err)
 			}
 			_ = s.Set("flash", "The photo is too large.")
 		case "/other":

@@ -53,7 +53,7 @@ type change struct {
 
 // readChange reads and validates the request body, and admits a login. Only that of a rotation may be empty.
 func (c Call) readChange() (*change, error) {
-	body, err := c.readBody(c.tenant.Sessions.MaxBytes())
+	body, err := c.readBody(c.tenant.Sessions.MaxChangeBytes())
 	if err != nil {
 		return nil, err
 	}

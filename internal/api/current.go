@@ -90,7 +90,15 @@ func (c Call) login(ch *change, save loginFunc) error {
 	if err != nil {
 		return err
 	}
-	req.Change = func(next *sessiondb.Session) error { return c.apply(ch, next) }
+	defer c.releaseHeld(c.held)
+	req.Change = func(next *sessiondb.Session) error {
+		if !ch.logsOut() {
+			if err := c.reserveSession(next); err != nil {
+				return err
+			}
+		}
+		return c.apply(ch, next)
+	}
 	login := sessiondb.Login{
 		Request: req, User: ch.user(), Label: ch.Label, Secret: ch.Secret,
 		Unbind: ch.unbinds(), LogoutOthers: ch.LogoutOthers,

@@ -14,7 +14,7 @@ import (
 func TestBadRequestsHaveNoEffect(t *testing.T) {
 	r := newRig(t)
 	path, created := r.create(`{"attributes":{"x":0}}`)
-	big := strings.Repeat("b", 70<<10)
+	big := strings.Repeat("b", 4*65<<10) // over the limit before compression
 	for _, c := range []struct {
 		status           int
 		name             string

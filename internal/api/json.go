@@ -71,7 +71,7 @@ func (c Call) readBody(limit int) ([]byte, error) {
 // maxAdminBody is the body size limit for node and cluster requests.
 const maxAdminBody = 1 << 20
 
-// readJSON decodes the request body into v. For a tenant's data, the body may be as large as a session.
+// readJSON decodes the request body into v. For a tenant's data, the body may be as large as a document.
 func (c Call) readJSON(v any) error {
 	if c.tenant == nil {
 		return c.readLimitedJSON(v, maxAdminBody)

@@ -42,11 +42,13 @@ func (c Call) acquireLock() error {
 	if err != nil {
 		return err
 	}
-	if c.Context().Err() != nil { // the client disconnected without the token, so it cannot release the lock
+	defer c.releaseHeld(c.held)
+	err = c.reserveSession(s)
+	if err != nil || c.Context().Err() != nil { // the client does not get the token, so it cannot release the lock
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(c.Context()), requestTimeout)
 		defer cancel()
 		_ = c.tenant.Sessions.Locker().Release(ctx, c.id, token) // best effort; the lock has a TTL
-		return sessiondb.ErrLocked
+		return cmp.Or(err, sessiondb.ErrLocked)
 	}
 	c.setETag(s.Version())
 	c.SetHeader(lockHeader, token.String())

@@ -10,6 +10,7 @@ import (
 
 	"klatch/internal/budget"
 	"klatch/internal/http/problem"
+	"klatch/internal/sessiondb"
 )
 
 // This file reserves memory from Options.Buffers for large request and response bodies.
@@ -74,6 +75,35 @@ func (c Call) reserveResponse(bytes int) error {
 	}
 	_ = http.NewResponseController(c.W).SetWriteDeadline(time.Now().Add(timeout)) // fails only for test connections
 	return nil
+}
+
+// reserveSession extends c.held to cover a response with s, before that is built or the write is applied. A session may
+// expand to thousands of times the size of its record and of the request. reserveSession creates c.held if it needs to,
+// so the caller must defer releaseHeld.
+func (c *Call) reserveSession(s *sessiondb.Session) error {
+	bytes := s.SavedBytes()
+	isRead := c.Request.Method == http.MethodGet
+	if budget.Excess(bytes) == 0 || !isRead && c.prefersMinimal() {
+		return nil
+	}
+	if c.held == nil {
+		c.held = c.newReservation()
+	}
+	bytes = int(min(int64(bytes), c.api.Buffers.Limit()/2)) // any session fits alone
+	if isRead {
+		return c.reserveResponse(bytes)
+	}
+	if !c.held.Grow(bytes) { // waiting with the session in hand would defeat the budget
+		return budget.ErrExhausted
+	}
+	return nil
+}
+
+// releaseHeld releases c.held, unless it is still the reservation of an outer call.
+func (c *Call) releaseHeld(outer *budget.Reservation) {
+	if c.held != outer {
+		c.held.Release()
+	}
 }
 
 // reserveDecoded extends c.held to cover the result of decoding a tenant's JSON body into v.

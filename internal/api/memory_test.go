@@ -80,6 +80,27 @@ func TestSmallRequestsReserveTheirWorkingMemory(t *testing.T) {
 	})
 }
 
+func TestWritesReserveMemoryForALargeSessionInTheResponse(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newLargeRig(t)
+		for _, path := range []string{"/v1/session/save", "/v1/session/rotate", "/v1/session/lock"} {
+			r.api.Buffers = nil
+			_, created := r.create(`{"attributes":{"a":"` + strings.Repeat("x", 400<<10) + `"}}`)
+			cookie := fmt.Sprint("Klatch-Session: ", created.body["secret"])
+			release := r.exhaust()
+			r.expectProblem(http.StatusServiceUnavailable, "overloaded", http.MethodPost, path, `{}`, cookie)
+			r.expect(http.StatusOK, http.MethodPost, savePath+"?wait=0", `{"attributes":{"n":1}}`, cookie, minimal)
+			release()
+			r.expect(http.StatusOK, http.MethodGet, "/v1/session", "", cookie)
+			r.expect(http.StatusOK, http.MethodPost, path, `{}`, cookie)
+			synctest.Wait()
+			if used, _ := r.api.Buffers.Stats(); used != 0 {
+				t.Errorf("%s left %d bytes reserved, want 0", path, used)
+			}
+		}
+	})
+}
+
 func TestCountItemsMatchesDecoder(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	var value func(level int) (v any, items int)

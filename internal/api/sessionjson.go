@@ -43,6 +43,12 @@ type sessionBody struct {
 
 // writeSession responds with a session, in the form that the client prefers. The caller sets the ETag.
 func (c Call) writeSession(status int, body sessionBody) error {
+	if c.Request.Method == http.MethodGet {
+		defer c.releaseHeld(c.held)
+		if err := c.reserveSession(body.Session); err != nil {
+			return err
+		}
+	}
 	body.replaced = body.replaced || body.UnderOldID()
 	body.binary = isBinaryType(c.Request.Header.Get("Accept"))
 	body.minimal = c.Request.Method != http.MethodGet && c.prefersMinimal()
@@ -88,7 +94,7 @@ func (b sessionBody) appendTo(text []byte) []byte {
 	if !b.minimal {
 		attributes = b.Attributes()
 	}
-	text = slices.Grow(text, attributes.Size()+512) // usually enough for the other fields
+	text = slices.Grow(text, attributes.ExpandedSize()+512) // usually enough for the other fields
 	end := "}\n"
 	if b.lock != 0 {
 		text = fmt.Appendf(text, `{"token":"%s","session":`, b.lock)

@@ -43,7 +43,7 @@ func (a *attributes) UnmarshalJSON(text []byte) error {
 // readAttributes reads a request body whose members are attributes.
 func (c Call) readAttributes() (attributes, error) {
 	var a attributes
-	if err := c.readJSON(&a); err != nil {
+	if err := c.readLimitedJSON(&a, c.tenant.Sessions.MaxChangeBytes()); err != nil {
 		return nil, err
 	}
 	if isObject(a["attributes"]) {
@@ -140,7 +140,11 @@ func (c Call) save(ch *change) error {
 	}
 	defer c.allowWait(req.Wait)()
 	body := sessionBody{seen: ch.Seen}
+	defer c.releaseHeld(c.held)
 	apply := func(s *sessiondb.Session) error {
+		if err := c.reserveSession(s); err != nil {
+			return err
+		}
 		if ch.wantsPrevious {
 			body.previous = s.Version()
 		}

@@ -141,7 +141,7 @@ func TestAddAndAppendRejectInvalidInput(t *testing.T) {
 	for _, body := range []string{`{"n":1.5}`, `{"n":"1"}`, `{"n":null}`, `{"n":9223372036854775808}`, `[1]`, ``} {
 		r.expectProblem(http.StatusBadRequest, "bad-request", http.MethodPost, path+"/add", body)
 	}
-	large := `{"cart":"` + strings.Repeat("x", 40<<10) + `"}`
+	large := `{"cart":"` + strings.Repeat("x", 4*40<<10) + `"}`
 	r.expect(http.StatusOK, http.MethodPost, path+"/append", large)
 	r.expectProblem(http.StatusRequestEntityTooLarge, "too-large", http.MethodPost, path+"/append", large)
 	r.expectProblem(http.StatusNotFound, "session-gone", http.MethodPost,

@@ -27,6 +27,7 @@ type services struct {
 	purges    *purge.Register
 	caches    *cache.Hub
 	tenants   *Tenants
+	schemas   schemaGate
 
 	parts            *Parts        // offered to the servers
 	modulesStarted   atomic.Bool   // the hooks in parts are complete
@@ -86,7 +87,8 @@ func (s *services) startRecords(onStop *closers) (err error) {
 	onStop.pushFunc(s.documents.Close)
 	s.sessions, err = sessiondb.New(sessiondb.Options{
 		Records: s.records, Settings: cfg.Session.Settings, Gone: s.publisher.Gone, Serving: s.publisher.Serving,
-		Writable: func(key proto.Key) error { return store.Writable(s.storage.driver, key) },
+		Writable:    func(key proto.Key) error { return store.Writable(s.storage.driver, key) },
+		MayCompress: s.schemas.open.Load,
 	})
 	if err != nil {
 		return err

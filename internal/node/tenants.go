@@ -325,6 +325,9 @@ func (s *Tenants) sessionPolicy(c *config.Config) *sessionhttp.Policy {
 			onError(w, r, err)
 			return
 		}
+		if errors.Is(err, sessiondb.ErrTooLarge) {
+			err = sessiondb.ErrTooLarge // the names of the attributes are for the log, not for the visitor
+		}
 		problem.Of(err).WriteToVisitor(w, r)
 	}
 	opts.OnLate = func(r *http.Request) {

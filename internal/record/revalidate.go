@@ -182,10 +182,10 @@ func (t *Table[V]) revalidate(ctx context.Context, keys []proto.Key, read *volum
 	return nil
 }
 
-// renewed returns the entry for a revalidated record, or nil if the record is corrupt.
+// renewed returns the entry for a revalidated record, or nil if the record is corrupt, or oversized once decoded.
 func (t *Table[V]) renewed(key proto.Key, record store.Record, began time.Time) *Entry[V] {
 	value, err := t.tryDecode(key, record.Value)
-	if err != nil {
+	if err != nil || value.Size() > maxRevalidatedBytes {
 		return nil
 	}
 	entry := &Entry[V]{Value: value, CAS: record.CAS, began: began}

@@ -140,9 +140,10 @@ func (m *Manager) List(ctx context.Context, visit func(*Session) error) error {
 		if err != nil {
 			return err
 		}
-		for _, found := range page.Items {
+		for i, found := range page.Items {
+			page.Items[i] = nil // only the stored size of a page is bounded
 			revoker, err := m.sessions.users.revoker(ctx, found.Value, record.Want{Level: Latest})
-			if err == nil && revoker == nil {
+			if err == nil && revoker == nil && found.Value.Attributes.Expand() == nil {
 				err = visit(view(found))
 			}
 			if err != nil {

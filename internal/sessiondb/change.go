@@ -140,7 +140,10 @@ func (c changes) over(attributes proto.Attributes) proto.Attributes {
 	}
 	set, remove := map[string]Value{}, map[string]bool{}
 	for name, made := range c {
-		old, _ := attributes.Get(name)
+		var old Value
+		if made.isDelta() { // Get may have to expand the value
+			old, _ = attributes.Get(name)
+		}
 		if value, has := made.apply(old); has {
 			set[name] = value
 		} else {
@@ -154,7 +157,7 @@ func checkAttributes(attributes proto.Attributes) error {
 	if attributes.Len() > maxAttributes {
 		return fmt.Errorf("%w: %d attributes, at most %d are allowed", ErrInvalid, attributes.Len(), maxAttributes)
 	}
-	for name := range attributes.All() {
+	for name := range attributes.Sizes() {
 		if len(name) > maxAttributeName {
 			return fmt.Errorf("%w: attribute name of %d bytes, at most %d are allowed",
 				ErrInvalid, len(name), maxAttributeName)

@@ -5,7 +5,9 @@ import (
 	"context"
 	"fmt"
 
+	"klatch/internal/budget"
 	"klatch/internal/record"
+	"klatch/internal/storage/monitor"
 	"klatch/internal/telemetry/tracing"
 	"klatch/proto"
 )
@@ -32,6 +34,8 @@ type LoadOptions struct {
 	Began proto.Version
 	// Proof is the result of [Session.Proof] for the request's earlier read, if any. It takes the place of Began.
 	Proof string
+
+	held *budget.Reservation // see sessionTable.expand
 }
 
 // Load returns the session with the given ID. It returns ErrNotFound if the session does not exist or has ended, or a
@@ -74,6 +78,11 @@ func (m *Manager) loadInto(ctx context.Context, s *Session, id string, opts Load
 		}
 		live = records.live()
 	}
+	if live {
+		if err := m.sessions.expand(ctx, entry.Value, opts.held); err != nil {
+			return nil, err
+		}
+	}
 	if !opts.Passive {
 		m.sessions.touches.touch(entry, now)
 	}
@@ -84,4 +93,25 @@ func (m *Manager) loadInto(ctx context.Context, s *Session, id string, opts Load
 	}
 	s.noteRead(opts.Proof)
 	return s, nil
+}
+
+// expand expands the compressed attributes of r for a request, once there is memory for them. If held is nil, that
+// memory is released on return, and only the near cache counts it. expand returns budget.ErrExhausted or ErrCorrupt.
+func (t *sessionTable) expand(ctx context.Context, r *revision, held *budget.Reservation) error {
+	if !r.Attributes.Compressed() || monitor.LaneOf(ctx) == monitor.LogoutLane { // nothing may keep a logout out
+		return nil
+	}
+	if held == nil {
+		held = new(budget.Reservation)
+		defer held.Release()
+	}
+	held.Account = r.key.Tenant
+	if err := t.records.ReserveBytes(ctx, held, budget.Excess(r.Attributes.Unexpanded())); err != nil {
+		return err
+	}
+	err := r.Attributes.Expand()
+	if err != nil {
+		_, err = t.corruptSession(err)
+	}
+	return err
 }

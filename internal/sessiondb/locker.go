@@ -71,7 +71,7 @@ func (t *lockTable) noteAmbiguousWrite(version proto.Version) {
 
 func (k Locker) key(id string) proto.Key { return sessionKey(k.tenant, id) }
 
-func (k Locker) rules() rules { return rules{k.sessions.rules(), k.settings} }
+func (k Locker) rules() rules { return rules{commonRules: k.sessions.rules(), settings: k.settings} }
 
 // onFreed handles a peer's release of a lease.
 func (k Locker) onFreed(n proto.LeaseFreed) {
@@ -142,6 +142,9 @@ func (k Locker) lockedView(
 		if locked, err = k.sessions.read(ctx, k.key(id), Latest); err != nil {
 			return nil, err
 		}
+	}
+	if err := k.sessions.expand(ctx, locked.Value, nil); err != nil {
+		return nil, err
 	}
 	s := view(locked)
 	s.access = accessTo(locked.Value, 0, opts.Proof)

@@ -24,6 +24,8 @@ type Options struct {
 	Gone func(proto.Sender) bool
 	// Writable is [store.Writable] for the store's driver. Default: always nil.
 	Writable func(proto.Key) error
+	// MayCompress reports whether all nodes can read compressed sessions. It must not block. Default: always true.
+	MayCompress func() bool
 
 	NewSecret func() Secret // default: 160 bits from crypto/rand
 }
@@ -62,6 +64,9 @@ func New(opts Options) (*Manager, error) {
 	}
 	if opts.Writable == nil {
 		opts.Writable = func(proto.Key) error { return nil }
+	}
+	if opts.MayCompress == nil {
+		opts.MayCompress = func() bool { return true }
 	}
 	if opts.NewSecret == nil {
 		opts.NewSecret = newSecret
@@ -139,7 +144,7 @@ func (m *Manager) of(key proto.Key) *Manager {
 
 func (m *Manager) key(id string) proto.Key { return sessionKey(m.tenant, id) }
 
-func (m *Manager) rules() rules { return rules{m.sessions.rules(), &m.settings} }
+func (m *Manager) rules() rules { return rules{m.sessions.rules(), &m.settings, m.opts.MayCompress()} }
 
 // TenantName returns the name of the manager's tenant.
 func (m *Manager) TenantName() string { return proto.TenantName(m.tenant) }
@@ -155,6 +160,12 @@ func (m *Manager) Now() time.Time { return m.records.Now() }
 
 // MaxBytes returns the size limit of one stored session.
 func (m *Manager) MaxBytes() int { return m.settings.MaxBytes }
+
+// MaxChangeBytes returns the size limit of a request that changes a session. A login may repeat all of its attributes.
+func (m *Manager) MaxChangeBytes() int {
+	limit := m.settings.maxExpandedBytes()
+	return limit + headroom(limit)
+}
 
 // LeaseWait returns the default timeout for acquiring a lease.
 func (m *Manager) LeaseWait() time.Duration { return m.settings.LeaseWait }

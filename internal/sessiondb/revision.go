@@ -71,7 +71,12 @@ func (r *revision) weight() int {
 	if r.isTombstone() {
 		return 0
 	}
-	return r.Size()
+	return r.storedSize()
+}
+
+// storedSize estimates the size of the record in the store.
+func (r *revision) storedSize() int {
+	return r.Size() - r.Attributes.Size() + r.Attributes.StoredSize()
 }
 
 // retained returns roughly how many bytes a tombstone counts as quota.Ended. It is zero for other records.
@@ -79,7 +84,7 @@ func (r *revision) retained() int64 {
 	if !r.isTombstone() || r.Notice == nil && r.Attributes.Len() == 0 {
 		return 0
 	}
-	return int64(r.Size())
+	return int64(r.storedSize())
 }
 
 // deadClass returns the quota class of a tombstone or an expired record.

@@ -3,7 +3,6 @@ package sessiondb
 import (
 	"crypto/sha256"
 	"encoding/binary"
-	"fmt"
 	"time"
 
 	"klatch/proto"
@@ -19,7 +18,8 @@ import (
 // rules are the session rules of one tenant, on one node, at one moment.
 type rules struct {
 	commonRules
-	settings *Settings
+	settings    *Settings
+	mayCompress bool // see Options.MayCompress
 }
 
 // commonRules are those that depend on no setting.
@@ -169,13 +169,6 @@ func (r commonRules) nextRecord(entry *storedRevision) *proto.Session {
 	next := entry.Value.Clone()
 	r.stamp(next)
 	return next
-}
-
-func (r rules) checkSize(encoded int) error {
-	if encoded > r.settings.MaxBytes {
-		return fmt.Errorf("%w: %d bytes, at most %d are allowed", ErrTooLarge, encoded, r.settings.MaxBytes)
-	}
-	return nil
 }
 
 // blankRecord returns an empty session with the default timeouts.

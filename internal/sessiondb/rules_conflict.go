@@ -65,7 +65,7 @@ func (r rules) checkStrict(req *request, made edit, latest *proto.Session) error
 	}
 	if made.cleared {
 		overwritten = slices.AppendSeq(overwritten, maps.Keys(seen))
-		for name := range latest.Attributes.All() {
+		for name := range latest.Attributes.Sizes() {
 			overwritten = append(overwritten, name)
 		}
 	}

@@ -108,16 +108,18 @@ func (r rules) transition(read snapshot, t *transition) (plan, error) {
 			next.TenantEpoch = read.epoch
 		}
 	}
+	var inherited proto.Attributes
+	if t.view.base != nil { // those of a draft have passed no check
+		inherited = next.Attributes
+	}
 	r.revise(next, made, t)
 	if err := cmp.Or(checkAttributes(next.Attributes), r.list(&p, next, read, t)); err != nil {
 		return plan{}, err
 	}
-	write := r.newWrite(t.key, base, next, r.stampChange(t.key, next, base == nil))
-	// Whoever has stolen a session must not be able to prevent a logout by filling the session.
-	if err := r.checkSize(len(write.Encoded)); err != nil && (!p.logsOut || made.hasChanges()) {
+	if err := r.fit(next, inherited, !t.creation); err != nil {
 		return plan{}, err
 	}
-	r.put(&p, write)
+	r.put(&p, r.newWrite(t.key, base, next, r.stampChange(t.key, next, base == nil)))
 
 	if t.inPlace {
 		r.confirm(&p, t.key)

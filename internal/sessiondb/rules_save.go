@@ -73,6 +73,8 @@ func (r rules) save(read snapshot, req *request) (plan, error) {
 		current.LastAccess = later(current.LastAccess, r.now)
 	}
 
+	// Some frameworks rotate the ID first, and then save the user as an attribute.
+	completesLogin := req.view.access == mayBind && own.Value.Parent != 0
 	p := plan{quiet: !changed}
 	for i, base := range records {
 		key := base.Value.key
@@ -81,12 +83,12 @@ func (r rules) save(read snapshot, req *request) (plan, error) {
 			r.passLease(current, read.nextHolder)
 			notifications = append(notifications, leaseNotification(key, base.Value.Lease, current))
 		}
-		write := r.newWrite(key, base, next[i], notifications...)
-		// A mere release succeeds even if MaxBytes has been lowered.
-		if err := r.checkSize(len(write.Encoded)); err != nil && changed {
-			return plan{}, err
+		if changed {
+			if err := r.fit(next[i], base.Value.Attributes, completesLogin); err != nil {
+				return plan{}, err
+			}
 		}
-		r.put(&p, write)
+		r.put(&p, r.newWrite(key, base, next[i], notifications...))
 	}
 	return p, nil
 }

@@ -36,7 +36,7 @@ func TestRulesForSaveAfterLogin(t *testing.T) {
 	settings := Settings{}.withDefaults()
 	at := func(sinceLogin time.Duration) rules {
 		now := login.Add(sinceLogin)
-		return rules{commonRules{now: now, clock: proto.NewClock(func() time.Time { return now })}, &settings}
+		return rules{commonRules{now: now, clock: proto.NewClock(func() time.Time { return now })}, &settings, true}
 	}
 	setting := func(entry *storedRevision, name string) request {
 		s := view(entry)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"klatch/internal/budget"
 	"klatch/internal/record"
 	"klatch/internal/telemetry/tracing"
 	"klatch/proto"
@@ -45,6 +46,8 @@ func (m *Manager) Commit(ctx context.Context, s *Session, req Request) error {
 func (m *Manager) Update(
 	ctx context.Context, id string, load LoadOptions, req Request, change func(*Session) error,
 ) (*Session, error) {
+	load.held = new(budget.Reservation) // the save may wait for the store or the lock, and outlast the cache entry
+	defer load.held.Release()
 	s, err := m.loadInto(ctx, new(Session), id, load)
 	if err != nil {
 		return nil, err

@@ -323,7 +323,7 @@ func (s *Session) change(name string, made change) { s.modify(func() { s.addChan
 func (s *Session) Replace(attributes map[string]Value) {
 	s.modify(func() {
 		s.cleared = true
-		for name := range s.record.Attributes.All() {
+		for name := range s.record.Attributes.Sizes() {
 			s.addChange(name, change{kind: deleteValue})
 		}
 		for name := range s.changes {
@@ -389,6 +389,9 @@ func (s *Session) Attributes() proto.Attributes {
 	return s.changes.over(s.record.Attributes)
 }
 
+// SavedBytes returns the size of the attributes before compression, without the unsaved changes.
+func (s *Session) SavedBytes() int { return s.baseRecord().Attributes.ExpandedSize() }
+
 // applyTo sets the record's timeouts and reports whether they changed.
 func (t timeouts) applyTo(record *proto.Session) bool {
 	idle := effectiveTimeout(record.Idle, t.idle)
@@ -415,7 +418,7 @@ func effectiveTimeout(recorded, requested time.Duration) time.Duration {
 func (s *Session) Keys() []string {
 	all := s.Attributes()
 	names := make([]string, 0, all.Len())
-	for name := range all.All() {
+	for name := range all.Sizes() {
 		names = append(names, name)
 	}
 	return names

@@ -25,7 +25,7 @@ type Settings struct {
 	Absolute    time.Duration // absolute timeout of new sessions. Default Never
 	MaxSessions int           // maximum sessions per user. Default 1000, at most 10,000
 	LeaseWait   time.Duration // how long a request waits for a lease. Default 5 s
-	MaxBytes    int           // maximum size of a stored session. Default 1 MiB
+	MaxBytes    int           // maximum size of the stored attributes. Default 1 MiB
 }
 
 // Table declares the settings, with values that point into s. After changing it, run go generate ./cmd/klatch.
@@ -41,8 +41,8 @@ func (s *Settings) Table() []setting.Setting {
 			Value: lifetime(&s.Absolute),
 			Help:  "absolute `timeout` of a session, regardless of activity, or never"},
 		{Key: "session.max-bytes", Default: "1MiB", PerTenant: true, MustAgree: true,
-			Value: setting.Size(&s.MaxBytes, 1<<10, 16<<20),
-			Help:  "maximum size of a session in `bytes`"},
+			Value: setting.Size(&s.MaxBytes, 1<<10, maxSessionBytes),
+			Help:  "maximum size of a session in `bytes`, after compression"},
 		{Key: "session.per-user", Default: "1000", PerTenant: true, MustAgree: true,
 			Value: setting.Number(&s.MaxSessions, 1, 10_000),
 			Help:  "maximum `number` of sessions per user"},

@@ -25,6 +25,7 @@ import (
 var (
 	saveRate     = flag.Int("rate", 100, "saves per second in LargeSessions")
 	sessionBytes = flag.Int("session-size", 100_000, "`bytes` per session in LargeSessions")
+	roam         = flag.Bool("roam", false, "send each visit of LargeSessions to the next node, not to the session's own")
 )
 
 const (
@@ -53,7 +54,7 @@ func saveLargeSessions(b *testing.B, build build, value func(seed uint64, size i
 	})
 	c := newCrowd(b, largeSessions, cluster)
 	generate(b, loadgen.Workload{Clients: 1, Total: largeSessions}, func(client, user int) error {
-		return c.save(client, user, "view", value(uint64(user), *sessionBytes))
+		return c.save(client, c.home(user), user, "view", value(uint64(user), *sessionBytes))
 	})
 
 	length := cmp.Or(*duration, minLevelingTime)
@@ -104,9 +105,13 @@ func (c *crowd) readAndSave(b *testing.B, length time.Duration) loadgen.Stats {
 	load.Do = func(client, n int) {
 		due := began.Add(time.Duration(n*pacedClients+client) * gap)
 		user := c.pick(client, pacedClients)
-		err := c.send(client, c.home(user), &c.cookies[user], http.MethodGet, "/v1/session", "")
+		node := c.home(user)
+		if *roam {
+			node = (client + n) % len(c.cluster)
+		}
+		err := c.send(client, node, &c.cookies[user], http.MethodGet, "/v1/session", "")
 		if err == nil {
-			err = c.save(client, user, "n", fmt.Append(nil, n))
+			err = c.save(client, node, user, "n", fmt.Append(nil, n))
 		}
 		recorder.Add(time.Since(due), err)
 	}
@@ -115,9 +120,9 @@ func (c *crowd) readAndSave(b *testing.B, length time.Duration) loadgen.Stats {
 }
 
 // save sets an attribute to a JSON value, with the request that klatch's clients send.
-func (c *crowd) save(client, user int, name string, value []byte) error {
+func (c *crowd) save(client, node, user int, name string, value []byte) error {
 	body := fmt.Sprintf(`{"attributes": {%q: %s}}`, name, value)
-	return c.send(client, c.home(user), &c.cookies[user], http.MethodPost, "/v1/session/save", body,
+	return c.send(client, node, &c.cookies[user], http.MethodPost, "/v1/session/save", body,
 		"Prefer: return=minimal", "Idempotency-Key: "+rand.Text())
 }
 

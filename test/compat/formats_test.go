@@ -53,6 +53,7 @@ func formats() map[string]format {
 		"peer Replica":        record(proto.DecodeReplica),
 		"cluster secret":      {func() []byte { return []byte(strings.Repeat("A", 43) + "=") }, deriveKeys},
 	}
+	all["record Session, compressed"] = format{compressedSession, all["record Session"].decode}
 	decode := func(p []byte) (any, error) { return proto.DecodeMessage(p) }
 	for _, m := range proto.Messages() {
 		of := reflect.TypeOf(m)
@@ -68,6 +69,12 @@ func formats() map[string]format {
 		}, decode}
 	}
 	return all
+}
+
+func compressedSession() []byte {
+	list := proto.Attribute{Kind: proto.JSON, Data: []byte("[" + strings.Repeat("1,", 4<<10) + "2]")}
+	attributes := proto.Attributes{}.With(map[string]proto.Attribute{"list": list}, nil)
+	return (&proto.Session{Attributes: attributes.Compress()}).Encode()
 }
 
 func record[T interface{ Encode() []byte }](decode func([]byte) (T, error)) format {

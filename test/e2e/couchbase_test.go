@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"klatch/internal/testkit/payload"
 	"klatch/internal/testkit/testcluster"
 )
 
@@ -195,7 +196,7 @@ func TestStoreOperationsPerRequest(t *testing.T) {
 }
 
 // tooLargeToReplicate holds the attributes of a session that other nodes have to read from the store.
-var tooLargeToReplicate = fmt.Sprintf(`{"y":1,"padding":%q}`, strings.Repeat("x", 20<<10))
+var tooLargeToReplicate = fmt.Sprintf(`{"y":1,"padding":%s}`, payload.Random(1, 25<<10))
 
 // expectOperations calls do repeatedly and checks the number of store reads and writes per call. It counts only session
 // operations, which excludes health probes.

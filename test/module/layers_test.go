@@ -48,6 +48,7 @@ var owners = map[string][]string{
 	"github.com/hashicorp/memberlist": {"cluster", "internal/testkit/netsim"},
 	"github.com/couchbase":            {"store/couchbase", "cmd/klatch"}, // cmd sets the global logger
 	"github.com/jackc/pgx":            {"store/postgres", "internal/testkit/pgtest"},
+	"github.com/klauspost/compress":   {"proto"},
 	"github.com/ncruces/go-sqlite3":   {"store/sqlite"},
 	"github.com/yuin/gopher-lua":      {"module/redis/internal/resp"},
 	"go.etcd.io":                      {"store/etcd", "store/embedded", "store/internal/remote"},

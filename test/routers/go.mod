@@ -13,6 +13,8 @@ require (
 	github.com/labstack/echo/v5 v5.4.7
 )
 
+require github.com/klauspost/compress v1.20.1 // indirect
+
 require (
 	github.com/bytedance/gopkg v0.1.3 // indirect
 	github.com/bytedance/sonic v1.15.0 // indirect

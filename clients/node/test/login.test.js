@@ -39,6 +39,26 @@ test("a user whose name the API refuses can be logged out", async (t) => {
   }
 });
 
+test("a full session names its largest values, and can log in, shrink and log out", async (t) => {
+  const site = await startSite(t, node);
+  site.errorHandler = (error, res) => res.status(500).end(error.message);
+  const browser = site.browser();
+  const save = (values) => browser.visit((req, res) => set(values)(req) && res.end());
+  let size = 2 ** 22 - 256;
+  for (let step = 128; step >= 16; step /= 2) {
+    const { status } = await save({ rows: "x".repeat(size + step) });
+    if (status === 200) size += step;
+  }
+  assert.match((await save({ more: "x".repeat(20) })).body, /largest attributes: "rows"/);
+
+  await browser.visit(login("ann"));
+  await save({ rows: "x".repeat(size - 1) });
+  const { user, rows } = await browser.values();
+  assert.deepEqual([user, rows.length], ["ann", size - 1]);
+  await browser.visit(logout);
+  assert.deepEqual(await browser.values(), {});
+});
+
 test("a user that cannot be named logs in, with one warning", async (t) => {
   for (const [user, options] of [[{ mail: "ann" }], ["ann", { user: (s) => s.no.id }]]) {
     const site = await startSite(t, node, options);

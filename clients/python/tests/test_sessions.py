@@ -1,6 +1,7 @@
 import asyncio
 import contextlib
 import itertools
+import secrets
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -131,8 +132,25 @@ class SavingTests(SimpleTestCase):
         self.assertEqual(browser.read(), {"a": 1})
 
     def test_oversized_session_is_an_error(self):
-        with self.assertRaisesMessage(KlatchError, "too-large"):
-            Browser(a=1).visit(put(a="x" * 1_100_000))
+        with self.assertRaisesMessage(KlatchError, "too-large") as raised:
+            Browser(a=1).visit(put(a=secrets.token_urlsafe(1_100_000)))
+        self.assertIn('largest attributes: "a"', str(raised.exception))
+
+    def test_full_session_can_log_in_shrink_and_log_out(self):
+        browser = Browser(a=1)
+        size = 2**22 - 256
+        for bit in range(7, 3, -1):
+            with contextlib.suppress(KlatchError):
+                browser.visit(put(rows="x" * (size + 2**bit)))
+                size += 2**bit
+        with self.assertRaisesMessage(KlatchError, 'largest attributes: "rows"'):
+            browser.visit(put(more="x" * 20))
+
+        browser.visit(login(1))
+        browser.visit(put(rows="x" * (size - 1)))
+        self.assertEqual(len(browser.read()["rows"]), size - 1)
+        browser.visit(logout)
+        self.assertEqual(browser.read(), {})
 
     def test_key_from_a_cookie_is_never_adopted(self):
         for forged in ("a" * 32, "too-short", "a" * 32 + "\r\nX: y", "é" * 32):

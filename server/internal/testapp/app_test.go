@@ -36,7 +36,8 @@ func newClient(t *testing.T) *client {
 	engine := record.New(record.Options{
 		Store: memory.New(memory.Options{}), Publisher: fake.Publisher{}, Node: "n1", Writer: 1,
 	})
-	m, err := sessiondb.New(sessiondb.Options{Records: engine})
+	// Without compression, the size limit is exact.
+	m, err := sessiondb.New(sessiondb.Options{Records: engine, MayCompress: func() bool { return false }})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,0 +1,78 @@
+package sessiondb
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"klatch/proto"
+)
+
+// This file holds the rules for the size of a session. Its attributes have two limits: one as they are stored, and one
+// as they are in memory and in a response.
+
+const (
+	// maxSessionBytes is the highest value of both limits. With its headroom, it is proto.MaxExpandedBytes.
+	maxSessionBytes = 16 << 20
+	// maxExpansion is the ratio of the limits. By default, any session then fits the buffers of the smallest node.
+	maxExpansion = 4
+	// maxNamedAttributes is the number of attributes that ErrTooLarge names.
+	maxNamedAttributes = 3
+)
+
+// maxExpandedBytes returns the limit of a session's attributes before compression.
+func (s *Settings) maxExpandedBytes() int { return min(maxExpansion*s.MaxBytes, maxSessionBytes) }
+
+// headroom returns by how much an essential write may exceed a limit.
+func headroom(limit int) int { return max(limit/16, 2<<10) }
+
+// fit compresses the attributes of next, which replace old, and returns ErrTooLarge if they have grown too much.
+//
+// A full session must not trap its visitor. So the writes of a login or logout are essential, although they add the
+// user or a message. So is a write that removes data, since the rest may compress less well.
+func (r rules) fit(next *proto.Session, old proto.Attributes, essential bool) error {
+	expanded := next.Attributes.ExpandedSize()
+	essential = essential || expanded < old.ExpandedSize()
+	if limit := r.settings.maxExpandedBytes(); expanded > allowance(limit, old.ExpandedSize(), essential) {
+		return tooLarge(next.Attributes, limit, "before compression")
+	}
+	if r.mayCompress || old.Compressed() { // without compression, such a session might not even shrink
+		next.Attributes = next.Attributes.Compress()
+	}
+	if limit := r.settings.MaxBytes; next.Attributes.StoredSize() > allowance(limit, old.StoredSize(), essential) {
+		return tooLarge(next.Attributes, limit, "in the store")
+	}
+	return nil
+}
+
+// allowance returns the size to which a write may bring a session that has old bytes.
+func allowance(limit, old int, essential bool) int {
+	room := headroom(limit)
+	switch {
+	case !essential:
+		return max(limit, old)
+	case old <= limit+room:
+		return limit + room
+	default:
+		// Only a lowered limit leads here. Each login may add to such a session: a fixed bound would lock out the
+		// sessions that happen to be just below it.
+		return min(old+room, proto.MaxExpandedBytes)
+	}
+}
+
+// tooLarge returns ErrTooLarge with the names of the largest attributes. It reports no compressed size, from which a
+// visitor who supplies one part of a value could guess the rest, as in the CRIME attack.
+func tooLarge(attributes proto.Attributes, limit int, where string) error {
+	sizes := maps.Collect(attributes.Sizes())
+	names := slices.SortedFunc(maps.Keys(sizes), func(a, b string) int {
+		return cmp.Or(cmp.Compare(sizes[b], sizes[a]), cmp.Compare(a, b))
+	})
+	var largest []string
+	for _, name := range names[:min(len(names), maxNamedAttributes)] {
+		largest = append(largest, fmt.Sprintf("%.100q (%d bytes)", name, sizes[name]))
+	}
+	return fmt.Errorf("%w: over %d bytes %s; largest attributes: %s",
+		ErrTooLarge, limit, where, strings.Join(largest, ", "))
+}
