@@ -95,7 +95,7 @@ var situations = []struct {
 	}},
 	{"One of two origins returns 503", "0 of 10 fail", func(c *trial) string { return failover(c, "/busy/") }},
 	{"One of two origins is down", "0 of 10 fail", func(c *trial) string { return failover(c, "/down/") }},
-	{"110 KB of HTML that the origin does not compress", "uncompressed", func(c *trial) string {
+	{"110 KB of HTML that the origin does not compress", "gzip", func(c *trial) string {
 		c.handle(func(w http.ResponseWriter, _ *http.Request, _ int64) { respond(w, html(), lasting, htmlType) })
 		c.get("", "Accept-Encoding: gzip")
 		got := c.get("", "Accept-Encoding: gzip")

@@ -18,6 +18,7 @@ type cache struct {
 
 	memory *memory
 	disk   *diskTier // nil if there is none
+	gzip   *compressor
 }
 
 // lookupResult is the stored response for a request and the policy's decision.
@@ -84,7 +85,7 @@ func (c *cache) checkPurged(found *lookupResult) {
 		c.memory.drop(found.key, o)
 		found.object, found.purged = nil, true
 	case c.softPurged(o):
-		stale := c.newObject(found.key, o.Expire(found.now), o.body, o.epoch.Load())
+		stale := c.withBodyOf(o, found.key, o.Expire(found.now), o.epoch.Load())
 		stale.softEpoch.Store(found.latest)
 		c.keep(found.key, stale)
 		found.object = stale
@@ -148,8 +149,20 @@ func (c *cache) newObject(key cacheKey, response *httpcache.Response, body []byt
 		scopes: scopes, softScopes: softScopes,
 		counts: c.counters.of(key.tenant), via: c.hop.appendVia(response.Header["Via"]),
 	}
+	if response.Compressible(o.length()) {
+		o.gzipBody = new(gzipBody)
+	}
 	o.epoch.Store(epoch)
 	o.softEpoch.Store(epoch)
+	return o
+}
+
+// withBodyOf is like newObject for a response that has the same body as old.
+func (c *cache) withBodyOf(old *object, key cacheKey, response *httpcache.Response, epoch uint64) *object {
+	o := c.newObject(key, response, old.body, epoch)
+	if o.gzipBody != nil && old.gzipBody != nil {
+		o.gzipBody = old.gzipBody
+	}
 	return o
 }
 

@@ -33,6 +33,22 @@ func gzipped(text string) []byte {
 	return out.Bytes()
 }
 
+// decoded returns the body of a response after decompression, or else the text of the error.
+func decoded(reply *httptest.ResponseRecorder) string {
+	if reply.Header().Get("Content-Encoding") != "gzip" {
+		return reply.Body.String()
+	}
+	r, err := gzip.NewReader(bytes.NewReader(reply.Body.Bytes()))
+	if err != nil {
+		return err.Error()
+	}
+	text, err := io.ReadAll(r)
+	if err != nil {
+		return err.Error()
+	}
+	return string(text)
+}
+
 // wantPage checks that a response is textPage in the given coding, which is empty for identity.
 func wantPage(t *testing.T, reply *httptest.ResponseRecorder, coding string) {
 	t.Helper()
@@ -100,21 +116,6 @@ func TestGzipReachesOnlyClientsThatAcceptIt(t *testing.T) {
 			wantPage(t, send(nodes["n1"], http.MethodGet, textURL), "")
 		})
 	}
-}
-
-// All codings have the same Last-Modified, so only Accept-Encoding tells which bytes a client holds.
-func TestDownloadIsResumedInItsCoding(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		origin := &textOrigin{fields: []string{lastModified}}
-		p := newSimulatedProxy(t, origin.serve)
-		for _, accept := range []string{acceptsGzip, "Accept-Encoding: identity"} {
-			want := send(p, http.MethodGet, textURL, accept).Body.String()[50:]
-			got := send(p, http.MethodGet, textURL, accept, "Range: bytes=50-", "If-Range: "+modified)
-			if got.Body.String() != want {
-				t.Errorf("%s: resumed with %.20q, want %.20q", accept, got.Body, want)
-			}
-		}
-	})
 }
 
 func TestRangesHaveOneCoding(t *testing.T) {

@@ -8,7 +8,7 @@
 //	├─ ingress.screenFields  fields.go     removes the fields that the client must not send
 //	├─ applyRules            rules.go      matches the site's rules, removes what they ignore
 //	├─ cache.lookup          cache.go      looks in memory, checks purges, consults the policy
-//	│  └─ Proxy.serveHit     serve.go      a hit: served from memory
+//	│  └─ Proxy.serveHit     serve.go      a hit: served from memory, compressed if possible (gzip.go)
 //	│
 //	└─ forwarder.forward     forward.go    a miss or a write: via httputil.ReverseProxy, which calls
 //	   │

@@ -145,7 +145,7 @@ func (fe *fetcher) validated(m *miss, f *flight, exchange httpcache.Exchange) re
 	if reply == nil {
 		return nil
 	}
-	own := fe.cache.newObject(m.key, reply, m.stored.body, f.epoch)
+	own := fe.cache.withBodyOf(m.stored, m.key, reply, f.epoch)
 	switch keep {
 	case reply:
 		fe.replace(m.key, m.stored, own)
@@ -158,7 +158,7 @@ func (fe *fetcher) validated(m *miss, f *flight, exchange httpcache.Exchange) re
 		fe.dontShare(m, f)
 		return &ownResponse{object: own}
 	}
-	shared := fe.cache.newObject(m.key, keep, m.stored.body, f.epoch)
+	shared := fe.cache.withBodyOf(m.stored, m.key, keep, f.epoch)
 	fe.replace(m.key, m.stored, shared)
 	return &wholeResponse{object: shared, own: own}
 }

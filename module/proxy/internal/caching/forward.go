@@ -77,6 +77,7 @@ func (fw *forwarder) rewrite(r *httputil.ProxyRequest) {
 	r.Out.URL.RawQuery = query
 	fw.ingress.setForwarded(r)
 	fw.opts.Policy.PrepareRequest(r.Out.Header)
+	httpcache.RestoreTags(r.Out.Method, r.Out.Header)
 	if missOf(r.In).cacheable {
 		r.Out.Header["Accept-Encoding"] = []string{httpcache.OriginCoding(r.In.Header["Accept-Encoding"])}
 	}

@@ -18,6 +18,6 @@ func (fe *fetcher) updateFromHead(m *miss, exchange httpcache.Exchange) {
 		fe.replace(m.key, m.stored, nil)
 	default:
 		// The body is unchanged, so keep its epoch; any purge since then still applies.
-		fe.replace(m.key, m.stored, fe.cache.newObject(m.key, updated, m.stored.body, m.stored.epoch.Load()))
+		fe.replace(m.key, m.stored, fe.cache.withBodyOf(m.stored, m.key, updated, m.stored.epoch.Load()))
 	}
 }

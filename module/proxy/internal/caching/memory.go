@@ -24,7 +24,7 @@ func (k cacheKey) parse() *url.URL {
 	return target
 }
 
-// object is a stored response with its body. It is immutable, except for the atomic fields and pins.
+// object is a stored response with its body. It is immutable, except for the atomic fields, pins and gzipBody.
 type object struct {
 	*httpcache.Response
 	body       []byte
@@ -36,6 +36,9 @@ type object struct {
 	// epoch and softEpoch are the purge epochs up to which the object has been checked against hard and soft purges.
 	// Both start at the epoch at which the fetch began.
 	epoch, softEpoch atomic.Uint64
+
+	gzipBody *gzipBody              // nil if the body must not be compressed
+	gzipped  atomic.Pointer[object] // see compressor.negotiate
 
 	pins        pins
 	via         []string                  // Via field for hits
@@ -117,7 +120,7 @@ func newMemory(maxBytes uint64) *memory {
 		Weigher: func(key cacheKey, e *entry) uint32 {
 			size := entryOverhead + len(key.url)
 			for _, o := range e.objects {
-				size += o.size()
+				size += o.weight()
 			}
 			return uint32(min(size, 1<<31))
 		},
@@ -134,6 +137,19 @@ func (o *object) size() int {
 		}
 	}
 	return size
+}
+
+// weight returns the memory that o and its compressed form occupy, in bytes. Unlike size, it can grow.
+func (o *object) weight() int {
+	if compressed := o.gzipBody.size(); compressed > 0 {
+		return o.size() + compressed + o.Response.Size()
+	}
+	return o.size()
+}
+
+// reweigh charges the current weight of a URL's objects to the cache.
+func (m *memory) reweigh(key cacheKey) {
+	m.entries.ComputeIfPresent(key, func(e *entry) (*entry, otter.ComputeOp) { return e, otter.WriteOp })
 }
 
 // get returns the entry of a URL, or nil.
@@ -171,7 +187,7 @@ func (m *memory) limitVariants(objects []*object) []*object {
 	slices.SortStableFunc(objects[1:], func(a, b *object) int { return b.lastUsed().Compare(a.lastUsed()) })
 	size := 0
 	for i, o := range objects {
-		size += o.size()
+		size += o.weight()
 		if i > 0 && (i == maxVariants || size > m.maxURL) {
 			return objects[:i]
 		}

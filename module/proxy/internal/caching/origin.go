@@ -23,9 +23,22 @@ func newOriginClient(opts *Options, counters *counters) *originClient {
 	return &originClient{Client: client, opts: opts, counters: counters}
 }
 
-// call sends a request to the origin on behalf of m, and counts and traces it. The exchange describes the
-// response to the caching policy.
+// call returns the origin's response to a request on behalf of m. The exchange describes it to the caching policy.
 func (c *originClient) call(m *miss, request *http.Request) (*http.Response, httpcache.Exchange, error) {
+	response, exchange, err := c.send(m, request)
+	repeatable := request.Method == http.MethodGet && request.ContentLength == 0
+	if err != nil || !repeatable || !httpcache.MayMixCodings(m.client.Header, exchange.Status, exchange.Header) {
+		return response, exchange, err
+	}
+	response.Body.Close()
+	whole := request.Clone(request.Context())
+	whole.Header.Del("Range")
+	whole.Header.Del("If-Range")
+	return c.send(m, whole)
+}
+
+// send sends one request, counts and traces it, and applies the rules to its response.
+func (c *originClient) send(m *miss, request *http.Request) (*http.Response, httpcache.Exchange, error) {
 	exchange := httpcache.Exchange{Method: request.Method, Request: m.client.Header, Requested: c.opts.Now()}
 	counts := c.counters.of(m.site.Tenant)
 	counts.Fetches.Add(1)
@@ -40,6 +53,9 @@ func (c *originClient) call(m *miss, request *http.Request) (*http.Response, htt
 	counts.Origin.Observe(exchange.Received.Sub(exchange.Requested))
 	if err == nil {
 		m.applyResponseRules(response)
+		if m.cacheable {
+			httpcache.NoteGzipOffer(m.client.Header, response.StatusCode, response.Header)
+		}
 		exchange.Status, exchange.Header = response.StatusCode, response.Header
 	}
 	return response, exchange, err

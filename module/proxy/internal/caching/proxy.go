@@ -126,6 +126,7 @@ func New(opts Options) (*Proxy, error) {
 		p.tasks.Go(func() { disk.run(p.tasks.life) })
 	}
 	p.cache.memory = newMemory(opts.MaxBytes)
+	p.cache.gzip = newCompressor(p.cache.memory)
 	p.buildMissPath()
 	return p, nil
 }

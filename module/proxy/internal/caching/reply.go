@@ -30,6 +30,7 @@ func (o *object) bodyFor(buffers *budget.Budget, reply httpcache.Reply) io.ReadC
 // responseFrom converts a stored response to an http.Response for RoundTrip. cookies holds this client's Set-Cookie
 // values, if any.
 func (t *transport) responseFrom(m *miss, o *object, cookies []string) *http.Response {
+	o = t.cache.gzip.negotiate(m.key, o, m.client.Header, m.effect)
 	header := http.Header{}
 	reply := o.Reply(header, m.client.Method, m.client.Header, o.length(), t.opts.Now())
 	if cookies != nil {

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"io"
 	"net/http"
-	"strings"
 
 	"go.uber.org/zap"
 
@@ -90,9 +89,11 @@ func (p *Proxy) serveHit(w http.ResponseWriter, r *http.Request, found *lookupRe
 	if p.cache.disk != nil {
 		p.cache.disk.offer(found.key, o)
 	}
+	via, status := o.via, p.hop.hitStatus(o, found.decision.TTL, found.now)
+	o = p.cache.gzip.negotiate(found.key, o, r.Header, found.effect)
 	reply := o.Reply(header, r.Method, r.Header, o.length(), found.now)
 	found.effect.RestoreQuery(r, found.query, reply.Status, header)
-	header["Via"], header["Cache-Status"] = o.via, p.hop.hitStatus(o, found.decision.TTL, found.now)
+	header["Via"], header["Cache-Status"] = via, status
 	if header["Content-Type"] == nil {
 		header["Content-Type"] = nil // disable content sniffing
 	}
@@ -120,13 +121,10 @@ func (p *Proxy) refuseUncached(w http.ResponseWriter, found lookupResult) {
 // rangesInIdentity makes a range request ask for the identity coding, for the cache and the origin alike. Otherwise
 // some ranges of a URL could be cut from the origin's gzip, and others not.
 //
-// It leaves a request with a date in If-Range alone. All codings have the same date, so Accept-Encoding is the only
-// sign that the client may hold compressed bytes.
+// It leaves a request with If-Range alone, since Accept-Encoding is the only sign that the client may hold compressed
+// bytes.
 func rangesInIdentity(r *http.Request) {
-	if r.Header["Range"] == nil {
-		return
-	}
-	if condition := r.Header.Get("If-Range"); condition == "" || strings.HasSuffix(condition, `"`) {
+	if r.Header["Range"] != nil && r.Header["If-Range"] == nil {
 		delete(r.Header, "Accept-Encoding")
 	}
 }

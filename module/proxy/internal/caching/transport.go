@@ -256,14 +256,22 @@ func (t *transport) matchesWaiter(m *miss, r *httpcache.Response) bool {
 	return false
 }
 
-// awaitWhole waits for the complete body if m's preconditions or ranges cannot be served while it streams.
-// It returns nil for other requests, and if the body is too large.
+// awaitWhole waits for the complete body if m's preconditions or ranges cannot be served while it streams, or if it
+// is to be compressed. It returns nil for other requests, and if the body is too large.
 func (t *transport) awaitWhole(ctx context.Context, m *miss, f *flight, r *streamingResponse) *object {
 	needed := m.hasRange() && r.stored.Status == http.StatusOK // if the length is unknown
 	if size := r.original.ContentLength; size >= 0 {
 		needed = isConditional(m.client.Header) && !isSequential(m.replyFor(r.stored, size, t.opts.Now()))
 	}
-	if !needed || !r.body.arrives(ctx, t.opts.MaxObject) || wait(ctx, f.done) != nil {
+	if !needed {
+		return awaitCompressible(ctx, m, f, r)
+	}
+	return r.complete(ctx, f, t.opts.MaxObject)
+}
+
+// complete waits for the end of the body and returns the object. It returns nil if the body fails or exceeds limit.
+func (r *streamingResponse) complete(ctx context.Context, f *flight, limit int) *object {
+	if !r.body.arrives(ctx, limit) || wait(ctx, f.done) != nil {
 		return nil
 	}
 	return f.kept
@@ -275,6 +283,7 @@ func (r *streamingResponse) firstResponse() *http.Response {
 		StatusCode: r.original.StatusCode, ContentLength: r.original.ContentLength,
 		Header: r.original.Header.Clone(), Trailer: r.trailer,
 	}
+	r.stored.AddVary(response.Header)
 	response.Body = trailerBody{r.first, response, r.original}
 	return response
 }
@@ -282,7 +291,7 @@ func (r *streamingResponse) firstResponse() *http.Response {
 // addWithheld adds the fields that the origin sent only for the initiating request, such as Set-Cookie.
 func (r *streamingResponse) addWithheld(header http.Header) {
 	for name, values := range r.original.Header {
-		if r.stored.Header[name] == nil {
+		if r.stored.Header[name] == nil && header[name] == nil {
 			header[name] = values
 		}
 	}
@@ -301,6 +310,7 @@ func (t *transport) streamedResponse(ctx context.Context, m *miss, f *flight, r 
 		StatusCode: r.original.StatusCode, ContentLength: r.original.ContentLength,
 		Header: r.stored.Header.Clone(), Body: body,
 	}
+	r.stored.AddVary(response.Header)
 	response.Header.Set("Age", strconv.Itoa(int(r.stored.Age(t.opts.Now())/time.Second)))
 	if response.ContentLength >= 0 {
 		response.Header.Set("Content-Length", strconv.FormatInt(response.ContentLength, 10))

@@ -1,11 +1,20 @@
 package httpcache
 
-import "strings"
+import (
+	"net/http"
+	"strings"
+)
 
 // OriginCoding returns the Accept-Encoding to send in a request whose response may be stored: "gzip" if the
 // client's allows that (RFC 9110, section 12.5.3), and otherwise "identity". A response therefore has two variants
 // at most, however clients spell the field. OriginCoding does not allocate.
 func OriginCoding(lines []string) string {
+	if len(lines) == 1 {
+		switch lines[0] {
+		case "gzip, deflate, br, zstd", "gzip, deflate, br", "gzip, deflate", "gzip": // fast path for browsers
+			return "gzip"
+		}
+	}
 	const unlisted = -1
 	gzip, identity, others := unlisted, unlisted, 0
 	for member := range members(lines) {
@@ -27,6 +36,8 @@ func OriginCoding(lines []string) string {
 	}
 	return "identity"
 }
+
+func acceptsGzip(request http.Header) bool { return OriginCoding(request["Accept-Encoding"]) == "gzip" }
 
 // parseWeight converts a parameter such as q=0.5 to thousandths. It returns 1000 for "", and 0 if it is malformed.
 func parseWeight(parameter string) int {

@@ -48,6 +48,16 @@ func members(lines []string) iter.Seq[string] {
 	}
 }
 
+// hasMember reports whether a comma-separated list has the given member, ignoring case.
+func hasMember(lines []string, want string) bool {
+	for member := range members(lines) {
+		if strings.EqualFold(member, want) {
+			return true
+		}
+	}
+	return false
+}
+
 // groups parses Cache-Groups or Cache-Group-Invalidation, which are structured lists of strings (RFC 9875, sections 2
 // and 3). If any part of the field is invalid, groups returns nil.
 func groups(lines []string) []string {

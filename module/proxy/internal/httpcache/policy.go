@@ -40,7 +40,7 @@ func New(opts Options) *Policy {
 		opts.MaxLifetime = 29 * 24 * time.Hour
 	}
 	opts.StaleIfError = cmp.Or(opts.StaleIfError, 5*time.Minute)
-	consumed := append(TagFields(), "Klatch-Cache-Control", overrideField)
+	consumed := append(TagFields(), "Klatch-Cache-Control", overrideField, gzipOfferedField)
 	if opts.Surrogate != "" {
 		consumed = append(consumed, "Surrogate-Control")
 	}

@@ -41,7 +41,7 @@ func (r *Response) Reply(header http.Header, method string, request http.Header,
 		if r.unmodified(request) {
 			return r.notModified(header)
 		}
-		if ranges := request["Range"]; len(ranges) == 1 && method == http.MethodGet && r.allowsRange(request) {
+		if ranges := request["Range"]; len(ranges) == 1 && method == http.MethodGet && r.allowsRange(request, size) {
 			if spans, ok := parseRange(ranges[0], size); ok {
 				return r.partial(header, spans, size)
 			}
@@ -75,12 +75,6 @@ func (r *Response) notModified(header http.Header) Reply {
 		delete(header, "Last-Modified")
 	}
 	return Reply{Status: http.StatusNotModified}
-}
-
-// allowsRange reports whether If-Range is absent or matches r, so that a partial response is allowed.
-func (r *Response) allowsRange(request http.Header) bool {
-	condition := request["If-Range"]
-	return len(condition) == 0 || r.matchesIfRange(condition[0])
 }
 
 // partial serves a range request: 416 if no range is satisfiable, and a multipart body for multiple ranges (RFC 9110,

@@ -1,6 +1,7 @@
 package httpcache
 
 import (
+	"maps"
 	"net/http"
 	"slices"
 	"sync/atomic"
@@ -44,6 +45,8 @@ type Response struct {
 	once       bool                     // valid only for the request that fetched it
 	fields     []field                  // the subset of Header sent to clients
 	numbers    *atomic.Pointer[numbers] // cached from the last hit
+
+	compressible bool // see allowsGzip
 }
 
 // field is a response header field. The values slice has no spare capacity, so append copies it.
@@ -79,7 +82,13 @@ func (p *Policy) Restore(head Head) *Response {
 	r.shared = r.audience()
 	r.override()
 	r.vary, r.once = selectors(r.Vary(), head.Selecting)
-	for name, values := range head.Header {
+	r.compressible = r.allowsGzip()
+	sent := head.Header
+	if r.compressible {
+		sent = maps.Clone(sent)
+		r.AddVary(sent)
+	}
+	for name, values := range sent {
 		if name != "Age" && name != "Content-Length" && !p.consumes(name) {
 			r.fields = append(r.fields, field{name: name, values: slices.Clip(values)})
 		}

@@ -123,7 +123,20 @@ func (e *Effect) AppendKey(key []byte, request http.Header) []byte {
 	if e.actions.KeyCookies == nil {
 		return key
 	}
-	cookies := make([]byte, 0, 256)
+	cookies := e.appendKeyCookies(make([]byte, 0, 256), request)
+	if len(cookies) == 0 {
+		return key
+	}
+	sum := sha256.Sum256(cookies)
+	return base64.RawURLEncoding.AppendEncode(append(key, '.'), sum[:digestBytes])
+}
+
+// KeysByCookie reports whether the request has a cookie that key-cookies makes part of its cache key.
+func (e *Effect) KeysByCookie(request http.Header) bool {
+	return e != nil && e.actions.KeyCookies != nil && len(e.appendKeyCookies(make([]byte, 0, 256), request)) > 0
+}
+
+func (e *Effect) appendKeyCookies(cookies []byte, request http.Header) []byte {
 	for _, line := range request["Cookie"] {
 		for cookie := range strings.SplitSeq(line, ";") {
 			var found hits
@@ -134,11 +147,7 @@ func (e *Effect) AppendKey(key []byte, request http.Header) []byte {
 			}
 		}
 	}
-	if len(cookies) == 0 {
-		return key
-	}
-	sum := sha256.Sum256(cookies)
-	return base64.RawURLEncoding.AppendEncode(append(key, '.'), sum[:digestBytes])
+	return cookies
 }
 
 // combine merges the actions of the given rules.
