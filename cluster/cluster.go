@@ -373,6 +373,11 @@ func (c *Cluster) SetEndpoint(address string) {
 	c.announce(func(meta *proto.NodeMeta) { meta.Endpoint = address })
 }
 
+// SetSettings announces a new [proto.NodeMeta.Settings]. Like SetState, it does not wait.
+func (c *Cluster) SetSettings(digest string) {
+	c.announce(func(meta *proto.NodeMeta) { meta.Settings = digest })
+}
+
 // announce updates the metadata that this node gossips.
 func (c *Cluster) announce(change func(*proto.NodeMeta)) {
 	c.update <- struct{}{}

@@ -34,7 +34,7 @@ func newServe(servers server.Options) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "serve",
 		Short: "Run one node",
-		Long: `Run one node. SIGTERM or SIGINT shuts it down gracefully, and SIGHUP reloads certificates and secrets.
+		Long: `Run one node. SIGTERM or SIGINT shuts it down gracefully. SIGHUP reloads certificates, secrets and rules.
 Flags (--session.idle) override environment variables (KLATCH_SESSION_IDLE), which override the file (session.idle).`,
 		Example: `  klatch serve
   klatch serve --name n3 --join web1,web2 --config /etc/klatch.yaml

@@ -66,7 +66,7 @@ A network store is PostgreSQL, etcd or Couchbase. With gossip set to auto, a nod
 that store, on the first free port from 7946 to 7955. Under Docker Compose, {replica} at the end of a node's name
 becomes the number of its container.
 
-Changes need a restart. The notes mean:
+Changes need a restart, except for the cache rules. The notes mean:
 
 - **reloaded**: the node rereads the named file when it changes.
 - **tenant**: a tenant can override it at runtime: ` + "`klatch tenant set shop --set session.idle=2h`" + `.

@@ -49,46 +49,61 @@ func ReadConfig(cmd *cobra.Command, schema config.Schema) (config.Config, error)
 
 // ReadConfigTexts is like ReadConfig, and also returns the raw values of the explicitly given settings.
 func ReadConfigTexts(cmd *cobra.Command, schema config.Schema) (config.Config, map[string]string, error) {
-	texts, problems := readSettings(schema, cmd.Flags(), os.Environ())
-	cfg, err := schema.Parse(texts, problems...)
+	path, _ := cmd.Flags().GetString("config") // some commands have no such flag
+	var text []byte
+	var unreadable error
+	if path != "" {
+		text, unreadable = os.ReadFile(path)
+	}
+	if unreadable != nil {
+		unreadable = fmt.Errorf("--config: %w", unreadable)
+	}
+	contents, problems := readSettings(schema, cmd.Flags(), path, text)
+	cfg, err := schema.Parse(contents.Merged, append(problems, unreadable)...)
 	cfg.StorePassword = config.Secret(os.Getenv(storePasswordEnv))
-	return cfg, texts, err
+	if info, err := os.Stat(path); err == nil && info.Mode().IsRegular() { // a pipe can be read only once
+		cfg.File = config.NewFile(path, contents, func(text []byte) (config.Contents, error) {
+			contents, problems := readSettings(schema, cmd.Flags(), path, text)
+			_, err := schema.Parse(contents.Merged, problems...)
+			return contents, err
+		})
+	}
+	return cfg, maps.Clone(contents.Merged), err
 }
 
-// readSettings merges raw settings from the flags, the environment and a file, in that order of precedence. It returns
-// errors in any source as problems.
+// readSettings merges raw settings from the flags, the environment and the text of the file at path, in that order of
+// precedence. It returns errors in any source as problems.
 func readSettings(
-	schema config.Schema, flags *pflag.FlagSet, environ []string,
-) (texts map[string]string, problems []error) {
-	texts = map[string]string{}
+	schema config.Schema, flags *pflag.FlagSet, path string, file []byte,
+) (_ config.Contents, problems []error) {
+	texts := map[string]string{}
 	keys, variables := []string{}, map[string]string{}
 	for _, s := range schema.Settings() {
 		keys = append(keys, s.Key)
 		variables[variable(s.Key)] = s.Key
 		variables[variable(s.Flag())] = s.Key
 	}
-	if path, _ := flags.GetString("config"); path != "" { // some commands have no such flag
-		fromFile, err := readFile(schema, path)
-		if err != nil {
-			problems = append(problems, fmt.Errorf("--config: %w", err))
+	fromFile, err := parseFile(schema, path, file)
+	if err != nil {
+		problems = append(problems, fmt.Errorf("--config: %w", err))
+	}
+	for _, key := range slices.Sorted(maps.Keys(fromFile)) {
+		if slices.Contains(keys, key) {
+			texts[key] = fromFile[key]
+			continue
 		}
-		for _, key := range slices.Sorted(maps.Keys(fromFile)) {
-			if slices.Contains(keys, key) {
-				texts[key] = fromFile[key]
-				continue
-			}
-			// A group is empty if all its settings are commented out.
-			empty := fromFile[key] == "" && slices.ContainsFunc(keys, func(k string) bool {
-				return strings.HasPrefix(k, key+".")
-			})
-			if !empty {
-				hint := DidYouMean(cmp.Or(variables[variable(key)], key), keys) // store suggests store.url
-				problems = append(problems, fmt.Errorf("--config %s: there is no setting %q%s", path, key, hint))
-			}
+		// A group is empty if all its settings are commented out.
+		empty := fromFile[key] == "" && slices.ContainsFunc(keys, func(k string) bool {
+			return strings.HasPrefix(k, key+".")
+		})
+		if !empty {
+			hint := DidYouMean(cmp.Or(variables[variable(key)], key), keys) // store suggests store.url
+			problems = append(problems, fmt.Errorf("--config %s: there is no setting %q%s", path, key, hint))
 		}
 	}
+	written := maps.Clone(texts)
 	setBy := map[string]string{} // the variable that set each key
-	for _, entry := range environ {
+	for _, entry := range os.Environ() {
 		name, text, _ := strings.Cut(entry, "=")
 		if !strings.HasPrefix(name, envPrefix) || notSettings[name] || strings.HasPrefix(name, SuppliedPrefix) {
 			continue
@@ -114,7 +129,7 @@ func readSettings(
 			texts[setting.setting.Key] = setting.text
 		}
 	})
-	return texts, problems
+	return config.Contents{Text: file, Written: written, Merged: texts}, problems
 }
 
 // serviceLink matches the variables that Kubernetes injects into a pod for each Service in its namespace, such as one
@@ -127,14 +142,9 @@ func variable(name string) string {
 	return envPrefix + strings.ToUpper(strings.NewReplacer(".", "_", "-", "_").Replace(name))
 }
 
-// readFile reads settings from a YAML file. Keys may be dotted, as in session.idle, or nested.
-func readFile(schema config.Schema, path string) (map[string]string, error) {
-	file, err := os.Open(path)
-	if err != nil {
-		return nil, err
-	}
-	defer file.Close()
-	decoder := yaml.NewDecoder(file)
+// parseFile parses the text of the YAML file at path. Keys may be dotted, as in session.idle, or nested.
+func parseFile(schema config.Schema, path string, text []byte) (map[string]string, error) {
+	decoder := yaml.NewDecoder(bytes.NewReader(text))
 	var document, second yaml.Node
 	if err := decoder.Decode(&document); err != nil && !errors.Is(err, io.EOF) { // an empty file is valid
 		// YAML errors can span several lines.

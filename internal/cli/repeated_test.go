@@ -2,20 +2,14 @@ package cli
 
 import (
 	"maps"
-	"os"
-	"path/filepath"
 	"testing"
 )
 
 func TestRepeatedListKeysAccumulate(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "klatch.yaml")
 	const file = "join:\njoin: a\njoin: [b, c]\n"
-	if err := os.WriteFile(path, []byte(file), 0o600); err != nil {
-		t.Fatal(err)
-	}
 	want := map[string]string{"join": "a,b,c"}
-	if got, err := readFile(nil, path); err != nil || !maps.Equal(got, want) {
-		t.Errorf("readFile = %v, %v; want %v", got, err, want)
+	if got, err := parseFile(nil, "klatch.yaml", []byte(file)); err != nil || !maps.Equal(got, want) {
+		t.Errorf("parseFile = %v, %v; want %v", got, err, want)
 	}
 	if got, err := ParseAssignments(nil, []string{"join=a", "join=b,c"}); !maps.Equal(got, want) {
 		t.Errorf("ParseAssignments = %v, %v; want %v", got, err, want)

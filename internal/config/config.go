@@ -92,6 +92,9 @@ type Config struct {
 	Near        NearConfig
 	Replication Replication
 
+	// File is the configuration file, or nil if there is none that can be reread.
+	File *File
+
 	// StoreReplaced is set when restarting after node.Node.StoreReplaced has fired.
 	StoreReplaced bool
 

@@ -129,8 +129,9 @@ func (n *Node) start(ctx context.Context, release string) error {
 	if err := n.bind(); err != nil {
 		return err
 	}
+	n.loadSettings()
 	meta := &proto.NodeMeta{ // the store and the modules add to it
-		Application: n.config.Application, Release: release, Settings: n.sharedSettings().Digest(),
+		Application: n.config.Application, Release: release, Settings: n.settings.Load().Digest(),
 		HTTP: n.servers.Address("http"), Admin: n.servers.Address("admin"),
 		SessionSchema: proto.CompressedSessionSchema,
 	}
@@ -169,7 +170,7 @@ func (n *Node) serve(ctx context.Context, spawn func(task func(context.Context))
 		return err
 	}
 	n.logServing()
-	spawn(func(ctx context.Context) { n.files.watch(ctx, n.reload, n.logger) })
+	spawn(func(ctx context.Context) { n.files.watch(ctx, n.reload, n.problems, n.logger) })
 	spawn(func(ctx context.Context) { n.discovery.followSecrets(ctx, n.keys) })
 	spawn(func(ctx context.Context) { n.discovery.tryRegisteredNodes(ctx, n.cluster, n.liveness.Ready()) })
 	spawn(func(ctx context.Context) { watchDescriptors(ctx, n.problems) })
@@ -180,7 +181,7 @@ func (n *Node) serve(ctx context.Context, spawn func(task func(context.Context))
 	spawn(n.storeDisk.watch)
 	spawn(n.watchStore)
 	spawn(n.watchCluster)
-	spawn(func(ctx context.Context) { n.sharedSettings().Watch(ctx, n.cluster, n.problems) })
+	spawn(func(ctx context.Context) { n.settings.Watch(ctx, n.cluster, n.problems) })
 	spawn(func(ctx context.Context) { n.storage.observed.Compare(ctx, storePeers{n.cluster}) })
 	spawn(n.storage.observed.WatchCPU)
 	spawn(n.warmUp)

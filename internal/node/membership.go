@@ -13,7 +13,6 @@ import (
 	"klatch/cluster"
 	"klatch/internal/admin/agent"
 	"klatch/internal/config"
-	"klatch/internal/membership/drift"
 	"klatch/internal/membership/keyring"
 	"klatch/internal/membership/liveness"
 	"klatch/internal/membership/trust"
@@ -145,13 +144,10 @@ func (n *Node) registerHandlers(mux *cluster.Mux) {
 	n.purges.Register(mux)
 	n.caches.Register(mux)
 	n.agent.Register(mux)
-	n.sharedSettings().Register(mux)
+	n.settings.Register(mux)
 	cluster.Handle(mux, hotKeysMethod, n.warmer().serveHotKeys)
 	cluster.Handle(mux, storeReportMethod, n.storeReport)
 }
-
-// sharedSettings returns the settings that must be the same on all nodes.
-func (n *Node) sharedSettings() drift.Settings { return drift.Settings(n.config.ClusterWide()) }
 
 // startLiveness registers this node in the store and starts polling the other nodes' records.
 func (n *Node) startLiveness() {

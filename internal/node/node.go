@@ -13,6 +13,7 @@ import (
 	"klatch/internal/cache"
 	"klatch/internal/config"
 	"klatch/internal/document"
+	"klatch/internal/membership/drift"
 	"klatch/internal/sessiondb"
 	"klatch/internal/telemetry/health"
 	"klatch/proto"
@@ -43,6 +44,7 @@ type Node struct {
 	rollbacks *rollbacks
 	discovery *discovery
 	agent     *agent.Agent
+	settings  drift.Local
 	files     Reloader
 	reload    chan struct{} // signals an immediate file reload
 	warm      chan struct{} // closed when warmUp has ended

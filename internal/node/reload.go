@@ -4,13 +4,17 @@ import (
 	"context"
 	"crypto/sha256"
 	"fmt"
+	"os"
+	"strings"
 	"sync/atomic"
 	"time"
 
 	"go.uber.org/zap"
 
 	"klatch/internal/config"
+	"klatch/internal/membership/drift"
 	"klatch/internal/membership/keyring"
+	"klatch/internal/telemetry/health"
 )
 
 // reloadInterval is how often the node checks its files for changes.
@@ -33,16 +37,22 @@ type reloaded struct {
 }
 
 func (f *reloaded) read() (texts [][]byte, sum [sha256.Size]byte, err error) {
-	all := sha256.New()
 	for _, file := range f.files {
 		text, err := file.Read(file.Path)
 		if err != nil {
 			return nil, sum, err
 		}
 		texts = append(texts, text)
+	}
+	return texts, checksum(texts...), nil
+}
+
+func checksum(texts ...[]byte) [sha256.Size]byte {
+	all := sha256.New()
+	for _, text := range texts {
 		fmt.Fprintf(all, "%d %s", len(text), text)
 	}
-	return texts, [sha256.Size]byte(all.Sum(nil)), nil
+	return [sha256.Size]byte(all.Sum(nil))
 }
 
 // check rereads the files and applies any change. On error, the previous contents remain in effect.
@@ -65,7 +75,7 @@ func (f *reloaded) check() (changed bool, err error) {
 	return true, nil
 }
 
-// Reloader hot-reloads token and certificate files.
+// Reloader hot-reloads files, such as those with tokens and certificates.
 type Reloader []*reloaded
 
 // Add loads and applies a setting's files, and watches them for changes.
@@ -84,7 +94,7 @@ func (l *Reloader) Add(c *config.Config, key string, use func(texts [][]byte) er
 }
 
 // watch polls for changes until ctx is done. A value on reload causes an immediate reload.
-func (l *Reloader) watch(ctx context.Context, reload <-chan struct{}, logger *zap.Logger) {
+func (l *Reloader) watch(ctx context.Context, reload <-chan struct{}, problems *health.Problems, logger *zap.Logger) {
 	tick := time.NewTicker(reloadInterval)
 	defer tick.Stop()
 	for {
@@ -96,12 +106,56 @@ func (l *Reloader) watch(ctx context.Context, reload <-chan struct{}, logger *za
 		case <-tick.C:
 		}
 		l.Check(logger)
+		l.report(problems)
 	}
 }
 
-// Reload immediately reloads the node's certificates, tokens and cluster secret.
+// report raises health.FileRefused while a file is rejected. It leaves the cause to the log, since that may quote the
+// file, and anyone can read /readyz.
+func (l Reloader) report(problems *health.Problems) {
+	var keys []string
+	for _, f := range l {
+		if f.problem.Load() != nil {
+			keys = append(keys, f.key)
+		}
+	}
+	problems.SetIf(keys != nil, health.FileRefused,
+		"cannot reload the file of %s, so its previous contents stay in effect: correct it; the log has the cause",
+		strings.Join(keys, " and "))
+}
+
+// loadSettings records the settings that must agree across nodes, and watches the configuration file for live ones.
+func (n *Node) loadSettings() {
+	n.settings.Store(new(drift.Settings(n.config.Current().ClusterWide())))
+	if !n.config.CanReload() {
+		return
+	}
+	sum := checksum(n.config.File.Text()) // the file may have changed since it was read
+	n.files = append(n.files, &reloaded{
+		key: "config", files: []File{{n.config.File.Path, os.ReadFile}}, use: n.reloadSettings, seen: sum, used: sum,
+	})
+}
+
+// reloadSettings applies the live settings of a changed configuration file, and announces them to the peers.
+func (n *Node) reloadSettings(texts [][]byte) error {
+	if err := n.config.Reload(texts[0]); err != nil {
+		return err
+	}
+	current := n.config.Current()
+	for _, apply := range n.parts.onReload {
+		apply(current)
+	}
+	n.settings.Store(new(drift.Settings(current.ClusterWide())))
+	n.cluster.SetSettings(n.settings.Load().Digest())
+	if pending := n.config.AwaitingRestart(); len(pending) > 0 {
+		n.logger.Warn("some changed settings take effect only after a restart", zap.Strings("settings", pending))
+	}
+	return nil
+}
+
+// Reload immediately reloads the node's live settings, certificates, tokens and cluster secret.
 func (n *Node) Reload() {
-	n.logger.Info("reloading certificates, tokens and the cluster secret")
+	n.logger.Info("reloading changed files")
 	select {
 	case n.reload <- struct{}{}:
 	default: // a reload is already pending

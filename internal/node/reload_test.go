@@ -42,7 +42,7 @@ func TestReloadAppliesFileOnceComplete(t *testing.T) {
 		}
 		ctx, cancel := context.WithCancel(t.Context())
 		trigger := make(chan struct{})
-		go files.watch(ctx, trigger, zap.New(core))
+		go files.watch(ctx, trigger, nil, zap.New(core))
 		expect := func(after time.Duration, text string, refused bool, logged int) {
 			t.Helper()
 			time.Sleep(after)

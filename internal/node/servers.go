@@ -102,6 +102,13 @@ type Parts struct {
 	slots           []func(*Tenant, *config.Config, *proto.Tenant) any
 	onTenantRemoved []func(space string)
 	onRaiseEpochs   []func(space string, epoch uint64)
+	onReload        []func(*config.Config)
+}
+
+// OnReload registers a function that applies the live settings of a reloaded configuration. Call it before Start
+// returns. For their first values, use config.Config.Current.
+func (s *Parts) OnReload(f func(*config.Config)) {
+	s.onReload = append(s.onReload, f)
 }
 
 // OnTenantRemoved registers a function that frees the memory of a removed tenant. Call it before Start returns.

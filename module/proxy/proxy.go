@@ -8,6 +8,7 @@ import (
 	"context"
 	"net/http"
 	"path/filepath"
+	"sync/atomic"
 	"time"
 
 	"klatch/internal/config"
@@ -44,12 +45,13 @@ const originIdleTimeout = time.Second
 type service struct {
 	defaultOrigin string
 
-	host      *module.Host
-	settings  *settings
-	sites     node.Slot[caching.Site]
-	proxy     *caching.Proxy // nil without a listener or an origin
-	counters  counters
-	feedStats changefeed.Stats
+	host        *module.Host
+	settings    *settings
+	sites       node.Slot[caching.Site] // read them with siteOf
+	defaultSite atomic.Pointer[caching.Site]
+	proxy       *caching.Proxy // nil without a listener or an origin
+	counters    counters
+	feedStats   changefeed.Stats
 }
 
 // Name implements module.Module.
@@ -78,6 +80,8 @@ func (s *service) Init(h *module.Host) error {
 // Start implements module.Module.
 func (s *service) Start(h *module.Host) (err error) {
 	h.Problems.Declare(upstream.Down)
+	s.setDefaultSite(h.Config.Current())
+	h.OnReload(s.setDefaultSite)
 	if s.settings.Listen == "" && s.settings.Origin == nil {
 		return nil
 	}
@@ -101,7 +105,7 @@ func (s *service) options() caching.Options {
 	h, cache := s.host, &s.settings.Cache
 	opts := caching.Options{
 		Node: h.Config.Name, Peers: h.Bus, Purges: h.Purges, StoreID: h.StoreID, Changed: s.announceWrite,
-		Trusted: h.Config.TrustedProxies, Purgers: s.settings.PurgeFrom, Details: cache.Details,
+		Trusted: h.Config.TrustedProxies, Purgers: s.settings.PurgeFrom, Details: cache.Details, Rules: s.rulesOf,
 		Timeout: s.settings.OriginTimeout, MaxConnections: s.settings.OriginConnections, IdleTimeout: originIdleTimeout,
 		Policy: httpcache.New(cache.Policy), MaxBytes: cache.MaxBytes, MaxObject: cache.MaxObjectBytes,
 		Buffers: h.Buffers, Counts: s.counters.of, Problems: h.Problems, Now: h.Now, Logger: h.RequestLogger,
@@ -120,7 +124,7 @@ func (s *service) options() caching.Options {
 // Serve implements module.Server.
 func (s *service) Serve() error {
 	s.host.Admin.ExpandURLs = func(t *node.Tenant, urls []string) []string {
-		return s.sites.Of(t).Rules.WithCanonical("", urls)
+		return s.siteOf(t).Rules.WithCanonical("", urls)
 	}
 	return s.followChanges()
 }
@@ -135,7 +139,7 @@ func (s *service) Handler(name string, next http.Handler) http.Handler {
 			"Create the module with proxy.ForOrigin.")
 	}
 	return s.host.Node.ByTenant(func(t *node.Tenant, w http.ResponseWriter, r *http.Request) {
-		s.proxy.Serve(w, r, s.sites.Of(t))
+		s.proxy.Serve(w, r, s.siteOf(t))
 	})
 }
 

@@ -21,6 +21,7 @@ type Setting struct {
 	NotInherited bool     // the node's value applies only to the default tenant
 	MustAgree    bool     // status reports nodes that have different values
 	Reloaded     bool     // names files that are reloaded when they change
+	Live         bool     // a YAML list that is reloaded when the configuration file changes
 
 	Value
 }

@@ -13,6 +13,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"klatch/cluster"
@@ -37,20 +38,25 @@ func (s Settings) Digest() string {
 	return hex.EncodeToString(sum[:8])
 }
 
-// Register lets peers fetch s.
-func (s Settings) Register(mux *cluster.Mux) {
-	cluster.Handle(mux, valuesMethod, func(context.Context, struct{}) (Settings, error) { return s, nil })
+// Local holds the settings of this node, which a reload may replace. Call Store before the other methods.
+type Local struct{ atomic.Pointer[Settings] }
+
+// Register lets peers fetch the settings.
+func (l *Local) Register(mux *cluster.Mux) {
+	cluster.Handle(mux, valuesMethod, func(context.Context, struct{}) (Settings, error) { return *l.Load(), nil })
 }
 
-// Watch reports health.SettingsDiffer while a live member has other values than s. It returns when ctx is done.
-func (s Settings) Watch(ctx context.Context, peers cluster.Peers, problems *health.Problems) {
-	known := map[string]Settings{s.Digest(): s}
+// Watch reports health.SettingsDiffer while a live member has other values. It returns when ctx is done.
+func (l *Local) Watch(ctx context.Context, peers cluster.Peers, problems *health.Problems) {
+	known := map[string]Settings{}
 	for clock.Sleep(ctx, checkInterval) == nil {
+		s := *l.Load()
+		known[s.Digest()] = s
 		members := peers.Members()
 		known = fetch(ctx, peers, members, known)
 		differences := s.differences(members, known)
 		problems.SetIf(len(differences) > 0, health.SettingsDiffer,
-			"the nodes differ in their settings: %s. Restart them with the same values",
+			"the nodes differ in their settings: %s. Give them the same values",
 			strings.Join(differences, "; "))
 	}
 }

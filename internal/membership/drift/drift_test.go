@@ -49,7 +49,9 @@ func TestWatchComparesCommonKeysOfLiveMembers(t *testing.T) {
 		problems := health.New(zap.NewNop())
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		own.Watch(ctx, p, problems)
+		var local Local
+		local.Store(&own)
+		local.Watch(ctx, p, problems)
 
 		const want = "settings: b is 1 here and empty on odd."
 		if got := problems.Now(); len(got) != 1 || !strings.Contains(got[0].Text, want) {

@@ -40,6 +40,7 @@ var (
 	StoreFull       = Kind{"store-full", false}       // the store is full or nearly full
 	QuotaFull       = Kind{"quota-full", false}       // a tenant is near a quota, or cache writes are refused
 	FilesLow        = Kind{"files-low", false}        // the process is running out of file descriptors
+	FileRefused     = Kind{"file-refused", false}     // a changed file cannot be reloaded
 	CPULow          = Kind{"cpu-low", false}          // requests queue for lack of CPU time
 	StoreReadOnly   = Kind{"store-read-only", false}  // the store serves reads but rejects writes
 	StoreCorrupt    = Kind{"store-corrupt", false}    // some records are unreadable
@@ -72,7 +73,7 @@ var coreKinds = []Kind{
 	OtherStore, StoreReplaced, StoreLost,
 	StoreRestoring, StoreKey, StoreWaiting, StoreDegraded, DiskSlow, Isolated, StoreDown, StoreUnconfirmed,
 	MemberAway, NoQuorum, StoreReadOnly, StandbyMissing, StoreRolledBack, StoreCorrupt, StoreFull, MemberFailed,
-	QuotaFull, DiskLow, FilesLow, CPULow, NetworkFile, SettingsDiffer, StorePartial, StoreUnsafe,
+	QuotaFull, DiskLow, FilesLow, FileRefused, CPULow, NetworkFile, SettingsDiffer, StorePartial, StoreUnsafe,
 }
 
 // Problem is an active problem on a node.

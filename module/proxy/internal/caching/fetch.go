@@ -96,7 +96,7 @@ func (fe *fetcher) fetch(ctx context.Context, m *miss, f *flight, out *http.Requ
 	case err != nil:
 		fe.dontShare(m, f)
 		return nil, err
-	case o != nil:
+	case o != nil && !m.rulesChanged(fe.opts):
 		fe.cache.keep(m.key, o)
 		return &wholeResponse{object: o, source: "node"}, nil
 	}

@@ -48,6 +48,8 @@ type Options struct {
 	Counts func(tenant string) *Counts
 	// Changed is called with the paths purged by a write through this proxy. Default: none.
 	Changed func(tenant string, paths []string)
+	// Rules returns a tenant's current rules, which may be newer than a request's Site. Default: they never change.
+	Rules func(tenant string) *rules.List
 	// Policy decides what is stored and reused.
 	Policy *httpcache.Policy
 	// MaxBytes limits the memory for stored responses.

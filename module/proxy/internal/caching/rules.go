@@ -24,6 +24,12 @@ func applyRules(r *http.Request, site *Site) (effect *rules.Effect, uncacheable 
 	return effect, uncacheable
 }
 
+// rulesChanged reports whether the site's rules have changed since m arrived. m must then not take a response that was
+// fetched for another request: a new rule may be there to keep the two apart.
+func (m *miss) rulesChanged(opts *Options) bool {
+	return opts.Rules != nil && opts.Rules(m.site.Tenant).String() != m.site.Rules.String()
+}
+
 // routed returns site with the origins that effect chooses.
 func (site *Site) routed(effect *rules.Effect) *Site {
 	if effect.Origin() == nil {

@@ -1,11 +1,16 @@
 package caching
 
 import (
+	"fmt"
 	"net/http"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"klatch/module/proxy/internal/rules"
 )
 
 func TestRulesRecognizeEveryReadingOfCookie(t *testing.T) {
@@ -115,4 +120,40 @@ func TestRulesPurgeCoversParametersIgnoredOnOtherHosts(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestRulesChangeStopsSharingFetchInFlight(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		nodes, _ := threeProxies(t, func(w http.ResponseWriter, r *http.Request) {
+			time.Sleep(time.Second)
+			cacheable(r.Header.Get("Cookie"))(w, r)
+		})
+		var inForce atomic.Pointer[rules.List]
+		for _, p := range nodes {
+			site := *p.siteOf(nil)
+			p.opts.Rules = func(string) *rules.List { return inForce.Load() }
+			p.siteOf = func(*http.Request) *Site {
+				return &Site{Tenant: site.Tenant, Origin: site.Origin, Rules: inForce.Load()}
+			}
+		}
+		var clients sync.WaitGroup
+		visit := func(when string) {
+			for i, node := range []string{"n1", "n1", "n2", "n2"} {
+				clients.Go(func() {
+					want := fmt.Sprint("user=", when, i)
+					if got := send(nodes[node], http.MethodGet, "/cart", "Cookie: "+want).Body.String(); got != want {
+						t.Errorf("%s got the cart of %s", want, got)
+					}
+				})
+				synctest.Wait()
+			}
+		}
+		visit("before")
+		list, _ := rules.Parse([]byte("[key-cookies: user]"))
+		inForce.Store(list)
+		visit("during")
+		clients.Wait()
+		visit("after")
+		clients.Wait()
+	})
 }

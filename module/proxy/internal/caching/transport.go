@@ -195,6 +195,10 @@ func (t *transport) waitForFlight(m *miss, f *flight, out *http.Request) (*http.
 	if f.Err() != nil && !errors.Is(f.Err(), errNotShared) {
 		return nil, f.Err()
 	}
+	if m.rulesChanged(t.opts) {
+		m.fetchAlone = true
+		return nil, nil
+	}
 	if t.isFarAhead(ctx, m, f) {
 		return t.passThrough(m, out)
 	}
