@@ -7,9 +7,9 @@ info:
     Distributed sessions and small documents for load-balanced web applications.
 
     **Listeners.** `/v1/cluster`, `/v1/tenants`, `/v1/keyring`, `/v1/overview`, `/v1/store/backup`, `/debug/pprof`,
-    `/metrics` and the paged listings are served only on the admin listener (`--admin`). `/healthz` and `/readyz` are
-    served on every listener and need no token. All other paths are served on both the public listener (`--http`) and
-    the admin listener.
+    `/v1/explain`, `/metrics` and the paged listings are served only on the admin listener (`--admin`). `/healthz` and
+    `/readyz` are served on every listener and need no token. All other paths are served on both the public listener
+    (`--http`) and the admin listener.
 
     **Authentication.** If the node has a token file (`--api-tokens`), send `Authorization: Bearer TOKEN`. Each
     operation's `security` field gives the required scope. The scopes are metrics, read, write and admin, and each
@@ -1098,6 +1098,42 @@ paths:
         "200": { $ref: "#/components/responses/Receipt" }
         "400": { $ref: "#/components/responses/Problem" }
         "503": { $ref: "#/components/responses/Problem" }
+  /v1/explain:
+    post:
+      operationId: explain
+      security: [{ token: [write] }]
+      summary: Explain why the proxy does not cache a page
+      description: |
+        Describes how this node would handle a `GET` from a visitor. The node may send the request to the origin, with
+        the client address 192.0.2.1. It neither stores nor returns the page.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [url]
+              properties:
+                url: { type: string, description: An absolute URL with a host of the selected tenant. }
+                headers:
+                  type: array
+                  items: { type: string }
+                  description: "Request headers, such as `Cookie: cart=1`."
+      responses:
+        "200":
+          description: The explanation.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [result]
+                properties:
+                  result: { type: string, enum: [cached, cacheable, uncacheable] }
+                  reason: { type: string, description: Why it is not a hit. The guide to HTTP caching lists them. }
+                  rule: { type: string, description: "The rule that prevents caching, if the reason is `rule`." }
+                  rules: { type: array, items: { type: string }, description: All rules that apply. }
+                  status: { type: integer, description: The status of the cached or fetched response. }
+        "400": { $ref: "#/components/responses/Problem" }
   /metrics:
     get:
       operationId: getMetrics

@@ -2,6 +2,7 @@ package api
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"maps"
@@ -13,6 +14,7 @@ import (
 	"klatch/internal/api/access"
 	"klatch/internal/http/problem"
 	"klatch/internal/http/traffic"
+	"klatch/internal/node"
 	"klatch/internal/tenant"
 	"klatch/proto"
 )
@@ -51,6 +53,23 @@ func OfNode(scope access.Scope, handle Handler, parameters ...string) Operation 
 // ofTenant returns an operation on the data of the selected tenant.
 func ofTenant(scope access.Scope, handle Handler, parameters ...string) Operation {
 	return Operation{subject: selectedTenant, scope: scope, handle: handle, parameters: parameters}
+}
+
+// OfTenantJSON returns an operation on the selected tenant whose request and response are JSON objects.
+func OfTenantJSON[In, Out any](
+	scope access.Scope, handle func(context.Context, *node.Tenant, In) (Out, error),
+) Operation {
+	return ofTenant(scope, func(c Call) error {
+		var in In
+		if err := c.readJSON(&in); err != nil {
+			return err
+		}
+		out, err := handle(c.Context(), c.tenant, in)
+		if err != nil {
+			return err
+		}
+		return c.writeJSON(http.StatusOK, out)
+	})
 }
 
 // feature returns an operation that serves a feature of the admin service, on the cluster or the selected tenant.

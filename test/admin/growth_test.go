@@ -32,6 +32,7 @@ type routeSample struct {
 var operatorSamples = []routeSample{
 	{`GET /v1/overview`, 200, growth.Constant},
 	{`GET /v1/store/backup`, 200, growth.Linear},
+	{`POST /v1/explain {"url":"http://localhost</#>","headers":["Upgrade:a"<,"A#:1">]}`, 200, growth.Constant},
 	{`GET /v1/keyring`, 200, growth.Constant},
 	{`POST /v1/keyring/install {"secret":"<#>"}`, 400, growth.Constant},
 	{`POST /v1/keyring/use {"fingerprint":"<#>"}`, 409, growth.Constant},

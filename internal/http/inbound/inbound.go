@@ -69,7 +69,7 @@ func agrees(fields []string, host string) bool {
 func DropKlatchHeaders(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		for name := range r.Header {
-			if isKlatchHeader(name) {
+			if IsKlatchHeader(name) {
 				delete(r.Header, name)
 			}
 		}
@@ -77,8 +77,8 @@ func DropKlatchHeaders(next http.Handler) http.Handler {
 	})
 }
 
-// isKlatchHeader reports whether name starts with klatch- or klatch_, which CGI, WSGI and PHP treat as equivalent.
-func isKlatchHeader(name string) bool {
+// IsKlatchHeader reports whether name starts with klatch- or klatch_, which CGI, WSGI and PHP treat as equivalent.
+func IsKlatchHeader(name string) bool {
 	const prefix = "klatch"
 	return len(name) > len(prefix) && (name[len(prefix)] == '-' || name[len(prefix)] == '_') &&
 		strings.EqualFold(name[:len(prefix)], prefix)

@@ -71,6 +71,10 @@ func (p *Proxy) admit(w http.ResponseWriter, r *http.Request, site *Site) *http.
 		p.purger.serve(w, r, site)
 		return nil
 	}
+	if r.Method == methodExplain {
+		p.serveExplanation(w, r, site)
+		return nil
+	}
 	if endsHere(w, r) {
 		return nil
 	}

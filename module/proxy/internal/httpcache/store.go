@@ -53,13 +53,13 @@ func (p *Policy) Store(x Exchange) Storage {
 	}
 	fresh := r.TTL(x.Received) > 0 && !c.noCache
 	if !fresh && !r.hasValidator() && !r.refreshes(x.Received) {
-		return Storage{HitForMiss: true, Reason: r.whyNotFresh()}
+		return Storage{HitForMiss: true, Reason: r.WhyNotFresh()}
 	}
 	return Storage{Response: r, Shared: fresh, HitForMiss: !fresh}
 }
 
-// whyNotFresh returns the reason that r needs validation on arrival.
-func (r *Response) whyNotFresh() string {
+// WhyNotFresh returns the reason that r needs validation on arrival.
+func (r *Response) WhyNotFresh() string {
 	switch {
 	case r.control.noCache:
 		return "no-cache"

@@ -16,6 +16,8 @@ import (
 type Outcome struct {
 	SkipInvalidation bool     // do not invalidate the URLs and groups that the exchange names
 	PurgeTags        []string // purge these tags if the request succeeded; must not be modified
+
+	matched set // for Effect.Explain
 }
 
 // Respond applies the rules to the header of a response from the origin. What they decide about caching is recorded in
@@ -25,8 +27,9 @@ func (e *Effect) Respond(status int, header http.Header) Outcome {
 		return Outcome{}
 	}
 	a, anyStatus := &e.actions, false
+	matched := e.matched
 	if e.onResponse {
-		matched := e.matchResponse(status, header)
+		matched = e.matchResponse(status, header)
 		a = new(e.list.combine(&matched))
 		for i, r := range e.list.rules {
 			anyStatus = anyStatus || matched.has(i) && r.Match.Status != nil && (r.TTL != nil || r.DefaultTTL != nil)
@@ -45,7 +48,7 @@ func (e *Effect) Respond(status int, header http.Header) Outcome {
 		header[name] = []string{value}
 	}
 	addVary(header, a.Vary)
-	return Outcome{SkipInvalidation: a.Invalidate != nil && !*a.Invalidate, PurgeTags: a.PurgeTags}
+	return Outcome{SkipInvalidation: a.Invalidate != nil && !*a.Invalidate, PurgeTags: a.PurgeTags, matched: matched}
 }
 
 // RestoreQuery adds the parameters that ignore-query hid from the origin to the Location of a redirect within the site,
