@@ -111,7 +111,7 @@ static_resources:
                             prefix: /
                             headers:
                               - name: ":method"
-                                string_match: {safe_regex: {regex: "^(.*PURGE.*|BAN.*|.*BAN|TRACE)$"}}
+                                string_match: {safe_regex: {regex: "^(.*PURGE.*|BAN.*|.*BAN|EXPLAIN|TRACE)$"}}
                           direct_response: {status: 405}
                         - match: {prefix: /}
                           route:

@@ -4,10 +4,10 @@ http:
     sticky: &router
       entryPoints: [sticky]
       service: sticky
-      # Traefik cannot match methods by pattern. These are all that klatch accepts for purges.
+      # Traefik cannot match methods by pattern. These are all that klatch accepts from purge-from.
       rule: >-
         !Method(`PURGE`) && !Method(`SOFTPURGE`) && !Method(`PURGEKEYS`) && !Method(`PURGETAGS`) && !Method(`BAN`) &&
-        !Method(`TRACE`) && !Method(`CONNECT`)
+        !Method(`EXPLAIN`) && !Method(`TRACE`) && !Method(`CONNECT`)
       middlewares: [outside, retry]
     nonsticky:
       <<: *router

@@ -82,7 +82,7 @@ func (s *settings) Groups() []setting.Group {
 				Value: setting.Structured(&s.Rules, rules.Parse),
 				Help:  "cache rules, as a `YAML` list; reloaded from --config, and not inherited by tenants"},
 			{Key: "purge-from", Needs: proxy, Value: setting.Networks(&s.PurgeFrom),
-				Help: "`addresses` or networks that may send PURGE and BAN"},
+				Help: "`addresses` or networks that may send PURGE, BAN and EXPLAIN"},
 			{Key: "cache.max-bytes", Default: "0", Needs: proxy,
 				Value: setting.Size(&cache.MaxBytes, 0, setting.Unbounded),
 				Help:  "`bytes` of --memory for cached responses, at most half; 0 means a quarter"},

@@ -226,7 +226,7 @@ func testPassedRequests(t *testing.T, name string) {
 			!strings.Contains(got, "X-Forwarded-Proto: http\r\n") {
 			t.Errorf("the server received:\n%s", got)
 		}
-		for _, method := range []string{"PURGE", "SOFTPURGE", "PURGEKEYS", "PURGETAGS", "BAN"} {
+		for _, method := range []string{"PURGE", "SOFTPURGE", "PURGEKEYS", "PURGETAGS", "BAN", "EXPLAIN"} {
 			send(t, method, url, "", []int{http.StatusMethodNotAllowed, http.StatusNotFound})
 		}
 		_, _ = request(t.Context(), http.MethodPost, url, "") // the balancer returns an error or drops the connection

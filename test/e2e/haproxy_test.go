@@ -210,7 +210,7 @@ func TestHAProxyStripsSpoofedHeaders(t *testing.T) {
 			header.Get("X-Forwarded-Host") != address || header.Get("X-Forwarded-Proto") != "http" {
 			t.Errorf("the origin did not receive the address of the client: %v", header)
 		}
-		for _, method := range []string{"PURGE", "TRACE"} {
+		for _, method := range []string{"PURGE", "EXPLAIN", "TRACE"} {
 			send(t, method, "http://"+address+"/seen", "", []int{http.StatusMethodNotAllowed})
 		}
 	}
