@@ -1060,6 +1060,9 @@ paths:
       operationId: purge
       security: [{ token: [write] }]
       summary: Purge pages from the caches of all nodes
+      description: |
+        This concerns only the proxy's responses, never Go caches or Redis keys. The purge is stored and published even
+        while no node runs the proxy.
       parameters:
         - $ref: "#/components/parameters/IdempotencyKey"
       requestBody:
@@ -1073,7 +1076,9 @@ paths:
                 urls:
                   type: array
                   items: { type: string }
-                  description: Absolute URLs or paths. The host is ignored. Wildcards are refused; use `prefix`.
+                  description: |
+                    Absolute URLs or paths. The host does not select the tenant, and the default tenant refuses the
+                    hosts of others. Wildcards are refused; use `prefix`.
                 tags:
                   type: array
                   items: { type: string }
@@ -1097,6 +1102,66 @@ paths:
       responses:
         "200": { $ref: "#/components/responses/Receipt" }
         "400": { $ref: "#/components/responses/Problem" }
+        "503": { $ref: "#/components/responses/Problem" }
+  /v1/caches:
+    get:
+      operationId: listCaches
+      security: [{ token: [read] }]
+      summary: List the caches that can be purged
+      description: |
+        Only on the admin listener. The figures are sums over all nodes and tenants. So a single tenant's token sees no
+        Go caches, and zeros for the HTTP cache.
+      responses:
+        "200":
+          description: The caches of the live nodes.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  caches:
+                    type: array
+                    items:
+                      type: object
+                      properties:
+                        kind: { type: string, enum: [go, http] }
+                        name: { type: string, description: The name of a Go cache. }
+                        tagged: { type: boolean, description: Whether the cache can be purged by tag. }
+                        entries: { type: integer, description: Includes purged entries that are still in memory. }
+                        bytes: { type: integer, description: The estimated memory of the entries. }
+                        hits: { type: integer, description: Since each node started. }
+                        misses: { type: integer }
+                        nodes: { type: array, items: { type: string } }
+                  unreachable:
+                    type: array
+                    items: { type: string }
+                    description: Live nodes that did not report their caches.
+  /v1/caches/purge:
+    post:
+      operationId: purgeGoCache
+      security: [{ token: [admin] }]
+      summary: Invalidate values of a Go cache on all nodes
+      description: Only on the admin listener. All tenants share a Go cache, so a single tenant's token is refused.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              description: Give either `tags` or `all`.
+              required: [name]
+              properties:
+                name: { type: string, description: The name that a live node has passed to `klatch.NewCache`. }
+                tags:
+                  type: array
+                  maxItems: 1023
+                  items: { type: string }
+                  description: Whole tags, from the cache's option `Tags`. A cache without that option refuses them.
+                all: { type: boolean }
+      responses:
+        "200": { $ref: "#/components/responses/Receipt" }
+        "400": { $ref: "#/components/responses/Problem" }
+        "404": { $ref: "#/components/responses/Problem" }
         "503": { $ref: "#/components/responses/Problem" }
   /v1/explain:
     post:

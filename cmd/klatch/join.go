@@ -2,6 +2,8 @@ package main
 
 import (
 	"context"
+	"fmt"
+	"net/http"
 
 	"github.com/spf13/cobra"
 
@@ -17,6 +19,15 @@ func newJoin() *cobra.Command {
 		Args:    cli.Arguments(1, 64),
 	}, func(ctx context.Context, args []string) error {
 		body := map[string]any{"addresses": args}
-		return changeCluster(ctx, &client, "join", body, "joined; klatch members shows the cluster")
+		var result struct{ Joined int }
+		text, err := client.Call(ctx, http.MethodPost, "/v1/cluster/join", body, &result)
+		if err != nil {
+			return err
+		}
+		done := "joined"
+		if result.Joined < len(args) {
+			done = fmt.Sprintf("joined only %d of the %d addresses", result.Joined, len(args))
+		}
+		return client.Printf(text, "%s; klatch members shows the cluster\n", done)
 	})
 }

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -10,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"klatch/internal/admin"
+	"klatch/internal/admin/agent"
 	"klatch/internal/cli"
 	"klatch/internal/purge"
 )
@@ -19,43 +21,106 @@ func newPurge() *cobra.Command {
 	var selector purge.Selector
 	cmd := &cobra.Command{
 		Use:   "purge [URL…]",
-		Short: "Purge cached responses on all nodes",
-		Long: `Purge cached responses on all nodes, by URL, tag, cache group or path prefix. The next request goes
+		Short: "Purge HTTP responses, or a Go cache, on all nodes",
+		Long: `Purge the proxy's responses on all nodes, by URL, tag, cache group or path prefix. The next request goes
 to the origin. A response that is in flight during the purge is not cached.
 
-A purge applies to one tenant, which --tenant selects. The host of a URL does not.`,
+A purge applies to one tenant, which --tenant selects. The host of a URL does not.
+
+With --cache, purge a Go program's cache instead, by tag or as a whole. All tenants share such a cache.
+
+Sessions, documents and Redis keys are never purged.`,
 		Example: `  klatch purge http://shop.example/products/7
   klatch purge /products/7 /products/8
   klatch purge --tag product-7 --tag sale
   klatch purge --prefix /products
-  klatch purge --tenant shop --all`,
+  klatch purge --tenant shop --all
+  klatch purge --cache prices --tag acme
+  klatch purge --cache prices --all`,
 	}
-	cmd.Flags().StringSliceVar(&selector.Tags, "tag", nil, "`tags` from Surrogate-Key, Cache-Tag and similar headers")
+	cache := cmd.Flags().String("cache", "", "`name` of the Go cache to purge, as given to klatch.NewCache")
+	cmd.Flags().StringSliceVar(&selector.Tags, "tag", nil, "`tags` from a header such as Surrogate-Key, or of a Go cache")
 	cmd.Flags().StringSliceVar(&selector.Groups, "group", nil, "cache `groups` (RFC 9875)")
 	cmd.Flags().StringVar(&selector.Prefix, "prefix", "", "purge this `path` and everything below it")
-	cmd.Flags().BoolVar(&selector.All, "all", false, "purge all responses")
+	cmd.Flags().BoolVar(&selector.All, "all", false, "purge all responses, or all values of the Go cache")
 	cmd.Flags().BoolVar(&selector.Soft, "soft", false,
 		"mark responses stale instead, so that stale-while-revalidate applies")
 	return client.TenantCommand(cmd, func(ctx context.Context, args []string) error {
 		selector.URLs = args
-		if _, err := selector.Scopes(); err != nil {
-			return cli.Usagef("%w (see klatch purge --help)", err)
+		if cmd.Flags().Changed("cache") {
+			return purgeGoCache(ctx, &client, *cache, selector)
 		}
-		var receipt admin.Purged
-		text, err := client.Call(ctx, http.MethodPost, "/v1/purge", selector, &receipt)
-		if err != nil {
-			return err
-		}
-		return client.Print(text, func(w io.Writer) {
-			fmt.Fprintf(w, "purged on %s, epoch %d\n", strings.Join(receipt.Acknowledged, ", "), receipt.Epoch)
-			if selector.Prefix != "" && !strings.HasSuffix(selector.Prefix, "/") && !selector.All {
-				fmt.Fprintf(w, "the prefix covers %s only, since it matches whole path segments\n",
-					strings.Join(purge.Selector{Prefix: selector.Prefix}.Paths(), " and "))
-			}
-			if len(receipt.Unconfirmed) > 0 {
-				fmt.Fprintf(w, "not confirmed by %s: after %s they revalidate each read against the store\n",
-					strings.Join(receipt.Unconfirmed, ", "), receipt.Bound)
-			}
-		})
+		return purgeResponses(ctx, &client, selector)
 	})
+}
+
+func purgeGoCache(ctx context.Context, c *cli.Client, name string, s purge.Selector) error {
+	switch {
+	case c.Tenant != "":
+		return cli.Usagef("--cache takes no --tenant, because all tenants share a Go cache")
+	case len(s.URLs) > 0 || len(s.Groups) > 0 || s.Prefix != "" || s.Soft || s.All == (len(s.Tags) > 0):
+		return cli.Usagef("--cache takes either --tag or --all, and no key, URL, --group, --prefix or --soft")
+	}
+	values := admin.GoSelector{Name: name, Tags: s.Tags, All: s.All}
+	var receipt admin.Purged
+	text, err := c.Call(ctx, http.MethodPost, "/v1/caches/purge", values, &receipt)
+	if err != nil {
+		return err
+	}
+	return c.Print(text, func(w io.Writer) { writeReceipt(w, fmt.Sprintf("Go cache %q purged", name), receipt) })
+}
+
+var errNoProxy = errors.New("nothing was removed, because no live node runs the proxy")
+
+// purgeResponses fails if there is no HTTP cache. It stores the purge even then, for the disk of a proxy that is down.
+func purgeResponses(ctx context.Context, c *cli.Client, s purge.Selector) error {
+	if _, err := s.Scopes(); err != nil {
+		return cli.Usagef("%w (see klatch purge --help)", err)
+	}
+	var receipt admin.Purged
+	text, err := c.Call(ctx, http.MethodPost, "/v1/purge", s, &receipt)
+	if err != nil {
+		return err
+	}
+	var caches admin.Caches
+	if _, err := c.Get(ctx, "/v1/caches", &caches); err != nil {
+		fmt.Fprintf(c.Notes, "cannot check that a node runs the proxy: %v\n", err)
+	} else if len(caches.OfKind(agent.HTTPCache)) == 0 && len(caches.Unreachable) == 0 {
+		return fmt.Errorf("%w; %s", errNoProxy, unaffected(caches))
+	}
+	return c.Print(text, func(w io.Writer) {
+		done := "HTTP responses purged"
+		if s.Soft {
+			done = "HTTP responses marked stale"
+		}
+		writeReceipt(w, done, receipt)
+		if s.Prefix != "" && !strings.HasSuffix(s.Prefix, "/") && !s.All {
+			fmt.Fprintf(w, "the prefix covers %s only, since it matches whole path segments\n",
+				strings.Join(purge.Selector{Prefix: s.Prefix}.Paths(), " and "))
+		}
+		if s.All || len(s.Tags) > 0 {
+			fmt.Fprintln(w, unaffected(caches))
+		}
+	})
+}
+
+// unaffected describes the caches that a purge of responses leaves alone.
+func unaffected(caches admin.Caches) string {
+	const redis = "Redis keys are never purged"
+	var flags []string
+	for _, cache := range caches.OfKind(agent.GoCache) {
+		flags = append(flags, fmt.Sprintf("--cache %q", cache.Name))
+	}
+	if len(flags) == 0 {
+		return redis
+	}
+	return "to purge a Go cache, add " + strings.Join(flags, " or ") + "; " + redis
+}
+
+func writeReceipt(w io.Writer, done string, receipt admin.Purged) {
+	fmt.Fprintf(w, "%s on %s, epoch %d\n", done, strings.Join(receipt.Acknowledged, ", "), receipt.Epoch)
+	if len(receipt.Unconfirmed) > 0 {
+		fmt.Fprintf(w, "not confirmed by %s: after %s they revalidate each read against the store\n",
+			strings.Join(receipt.Unconfirmed, ", "), receipt.Bound)
+	}
 }

@@ -17,6 +17,7 @@ type Permission struct {
 var (
 	ViewCluster   = Permission{Scope: access.Read}
 	ManageMembers = Permission{Scope: access.Admin}
+	ManageCaches  = Permission{Scope: access.Admin} // the Go caches, which all tenants share
 	ViewTenant    = Permission{Scope: access.Read, OfTenant: true}
 	// ManageData includes listing, because that discloses the IDs that the other operations require.
 	ManageData = Permission{Scope: access.Admin, OfTenant: true}

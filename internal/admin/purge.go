@@ -2,13 +2,16 @@ package admin
 
 import (
 	"context"
+	"net/url"
 	"slices"
 	"strings"
 
 	"klatch/cluster"
+	"klatch/internal/http/authority"
 	"klatch/internal/http/problem"
 	"klatch/internal/node"
 	"klatch/internal/purge"
+	"klatch/proto"
 )
 
 // Receipt tells which of the live nodes have acknowledged a change.
@@ -39,15 +42,18 @@ func (r Receipt) Summary() string {
 
 // Purged is the result of a purge.
 type Purged struct {
-	Epoch uint64 `json:"epoch,string"` // the tenant's new epoch
+	Epoch uint64 `json:"epoch,string"` // the new epoch of the tenant or Go cache
 	Receipt
-	// Bound is the time after which unconfirmed nodes check the store before serving a page.
+	// Bound is the time after which unconfirmed nodes check the store before serving an entry.
 	Bound string `json:"bound"`
 }
 
 // Purge invalidates a tenant's cached pages on all nodes. It then notifies the subscribers of the URLs and, if user is
 // not empty, of that user.
 func (s *Service) Purge(ctx context.Context, t *node.Tenant, pages purge.Selector, user string) (Purged, error) {
+	if err := s.checkHosts(t, pages); err != nil {
+		return Purged{}, err
+	}
 	if s.ExpandURLs != nil {
 		pages.URLs = s.ExpandURLs(t, pages.URLs)
 	}
@@ -55,12 +61,52 @@ func (s *Service) Purge(ctx context.Context, t *node.Tenant, pages purge.Selecto
 	if err != nil {
 		return Purged{}, problem.BadRequest("%v.", err)
 	}
-	done, err := s.Purges.Purge(ctx, t.Space, scopes...)
+	purged, err := s.purge(ctx, t.Space, scopes...)
 	if err != nil {
 		return Purged{}, err
 	}
 	if paths := pages.Paths(); len(paths) > 0 || user != "" {
 		s.Announce(t.Space, paths, user)
+	}
+	return purged, nil
+}
+
+// checkHosts refuses a purge of another tenant's URL in the default tenant. The caller has forgotten to select the
+// tenant, and the page would stay cached.
+func (s *Service) checkHosts(t *node.Tenant, pages purge.Selector) error {
+	if t.Name != proto.DefaultTenant {
+		return nil
+	}
+	for _, target := range append([]string{pages.Prefix}, pages.URLs...) {
+		host := HostOf(target)
+		if host == "" {
+			continue
+		}
+		if owner, err := s.Tenants.ByHost(host); err == nil && owner.Name != t.Name {
+			return problem.BadRequest("The host %s belongs to another tenant. Nothing was purged. "+
+				"Select that tenant, for example with --tenant.", host)
+		}
+	}
+	return nil
+}
+
+// HostOf returns the normalized host of an absolute HTTP URL, and "" for anything else.
+func HostOf(text string) string {
+	target, err := url.Parse(text)
+	if err != nil || target.Scheme != "http" && target.Scheme != "https" {
+		return ""
+	}
+	host, err := authority.Parse(target.Host)
+	if err != nil {
+		return ""
+	}
+	return host
+}
+
+func (s *Service) purge(ctx context.Context, space string, scopes ...string) (Purged, error) {
+	done, err := s.Purges.Purge(ctx, space, scopes...)
+	if err != nil {
+		return Purged{}, err
 	}
 	return Purged{Epoch: done.Epoch, Receipt: s.Receipt(done.Unconfirmed), Bound: cluster.MaxLag.String()}, nil
 }

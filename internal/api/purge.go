@@ -6,6 +6,8 @@ import (
 
 	"go.uber.org/zap"
 
+	"klatch/internal/admin"
+	"klatch/internal/admin/agent"
 	"klatch/internal/http/problem"
 	"klatch/internal/purge"
 	"klatch/internal/telemetry/redact"
@@ -25,7 +27,31 @@ func (c Call) purge() error {
 	annotateList(c, "tags", body.Tags, redact.Name)
 	annotateList(c, "groups", body.Groups, redact.Name)
 	c.annotate(nameField("prefix", redact.URL(body.Prefix)), zap.Bool("all", body.All))
-	purged, err := c.api.Service.Purge(c.Context(), c.tenant, body.Selector, body.User)
+	return c.writePurged(c.api.Service.Purge(c.Context(), c.tenant, body.Selector, body.User))
+}
+
+// getCaches lists the caches that can be purged.
+func (c Call) getCaches() error {
+	caches := c.api.Service.Caches(c.Context(), agent.CacheQuery{})
+	if !c.Caller.Allows(admin.ViewCluster.Scope, "") {
+		caches = caches.ForOneTenant()
+	}
+	return c.writeJSON(http.StatusOK, caches)
+}
+
+// purgeGoCache invalidates values of a Go cache on all nodes.
+func (c Call) purgeGoCache() error {
+	var body admin.GoSelector
+	if err := c.readJSON(&body); err != nil {
+		return err
+	}
+	annotateList(c, "tags", body.Tags, redact.Name)
+	c.annotate(nameField("cache", body.Name), zap.Bool("all", body.All))
+	return c.writePurged(c.api.Service.PurgeGo(c.Context(), body))
+}
+
+// writePurged responds with the result of a purge.
+func (c Call) writePurged(purged admin.Purged, err error) error {
 	switch {
 	case errors.Is(err, purge.ErrInvalid):
 		return problem.BadRequest("%v.", err)

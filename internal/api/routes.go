@@ -76,6 +76,9 @@ func adminRoutes() Routes {
 		"POST /v1/cluster/drain":  feature(admin.ManageMembers, Call.drain, "now"),
 		"POST /v1/cluster/remove": feature(admin.ManageMembers, Call.removeMember),
 
+		"GET /v1/caches":        feature(admin.ViewTenant, Call.getCaches),
+		"POST /v1/caches/purge": feature(admin.ManageCaches, Call.purgeGoCache),
+
 		"GET /v1/overview": feature(admin.ViewCluster, Call.getOverview, anyQuery),
 
 		"GET /v1/keyring":          OfNode(access.Admin, Call.getKeyring),

@@ -102,6 +102,9 @@ type core struct {
 // name.
 const spacePrefix = "cache:"
 
+// Space returns the name under which a cache stores its purge generations.
+func Space(name string) string { return spacePrefix + name }
+
 // open implements [New].
 func (h *Hub) open(d definition) untyped {
 	if err := d.validate(); err != nil {
@@ -114,7 +117,7 @@ func (h *Hub) open(d definition) untyped {
 		d.opts.Marshal, d.opts.Unmarshal = marshalValue, unmarshalValue
 	}
 	c := &core{
-		definition: d, space: spacePrefix + d.name, hub: h, purges: h.purges,
+		definition: d, space: Space(d.name), hub: h, purges: h.purges,
 		shares: portable(d.keyType) && d.opts.Marshal != nil, format: format, stats: new(counters),
 		slots: make(chan struct{}, d.opts.MaxLoads), abandoned: make(chan struct{}, maxAbandoned),
 		flights: map[any][]*flight{},

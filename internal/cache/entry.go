@@ -120,7 +120,7 @@ func refreshPoint() float64 { return 0.8 + 0.1*rand.Float64() }
 
 // complete returns a new entry for r, with its scopes, size and lifetimes. If a callback panics, it holds an error.
 func (c *core) complete(key, value any, r result, refreshAt float64) *entry {
-	r.scopes = []string{"", keyScope(key)}
+	r.scopes = []string{AllScope, keyScope(key)}
 	if r.err == nil {
 		r.err = guard(func() error {
 			c.describe(key, value, &r)

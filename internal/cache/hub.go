@@ -28,9 +28,9 @@ type Hub struct {
 	end     context.CancelFunc
 	serving sync.Map // *context.CancelFunc by ID, for the requests of peers that wait for a load
 
-	mu     sync.RWMutex // guards the fields below
-	caches map[string]*core
-	names  []string // in order of creation
+	mu      sync.RWMutex // guards the fields below
+	caches  map[string]*core
+	ordered []*core // by creation; only appended to
 }
 
 // NewHub returns a hub for the node named self.
@@ -51,8 +51,15 @@ func (h *Hub) add(name string, c *core) bool {
 		return false
 	}
 	h.caches[name] = c
-	h.names = append(h.names, name)
+	h.ordered = append(h.ordered, c)
 	return true
+}
+
+// list returns the caches in order of creation.
+func (h *Hub) list() []*core {
+	h.mu.RLock()
+	defer h.mu.RUnlock()
+	return h.ordered
 }
 
 func (h *Hub) find(name string) (*core, error) {

@@ -21,17 +21,12 @@ func (c *core) invalidateKeys(ctx context.Context, keys []any) error {
 
 // InvalidateTag is like [Cache.Invalidate] for all values with one of the tags, and for all cached errors.
 func (c *core) InvalidateTag(ctx context.Context, tags []string) error {
-	var scopes []string
-	for _, tag := range tags {
-		scopes = append(scopes, tagScope(tag))
-	}
-	scopes = append(scopes, errorScope)
-	return c.invalidate(ctx, scopes)
+	return c.invalidate(ctx, TagScopes(tags))
 }
 
 // InvalidateAll is like [Cache.Invalidate] for all values.
 func (c *core) InvalidateAll(ctx context.Context) error {
-	return c.invalidate(ctx, []string{""})
+	return c.invalidate(ctx, []string{AllScope})
 }
 
 // invalidate purges scopes, and waits out the nodes that have not confirmed it.
@@ -60,6 +55,17 @@ func (c *core) purge(ctx context.Context, scopes []string) (unconfirmed []string
 	}
 	slices.Sort(unconfirmed)
 	return slices.Compact(unconfirmed), nil
+}
+
+// AllScope is the purge scope of all values.
+const AllScope = ""
+
+// TagScopes returns the purge scopes that invalidate the values with one of the tags.
+func TagScopes(tags []string) (scopes []string) {
+	for _, tag := range tags {
+		scopes = append(scopes, tagScope(tag))
+	}
+	return append(scopes, errorScope)
 }
 
 // errorScope is the purge scope of all cached errors. Every invalidation of a tag purges it.

@@ -62,6 +62,22 @@ func (c *core) Stats() Stats {
 	}
 }
 
+// Summary describes this node's part of a cache.
+type Summary struct {
+	Name   string
+	Tagged bool // the option Tags is set
+	Stats
+}
+
+// All yields a summary of each cache, in order of creation.
+func (h *Hub) All(yield func(Summary) bool) {
+	for _, c := range h.list() {
+		if !yield(Summary{Name: c.name, Tagged: c.opts.Tags != nil, Stats: c.Stats()}) {
+			return
+		}
+	}
+}
+
 // measurement holds the metrics of one or more caches.
 type measurement struct {
 	Stats
@@ -83,16 +99,12 @@ const maxLabels, otherLabel = 64, "(other)"
 
 // WriteMetrics writes the metrics of all caches.
 func (h *Hub) WriteMetrics(out metrics.Writer) {
-	h.mu.RLock()
-	names := h.names
-	h.mu.RUnlock()
 	byLabel := map[string]measurement{}
-	for i, name := range names {
-		label := strings.ToValidUTF8(name, "?")
+	for i, c := range h.list() {
+		label := strings.ToValidUTF8(c.name, "?")
 		if i >= maxLabels {
 			label = otherLabel
 		}
-		c, _ := h.find(name) // caches are never removed
 		byLabel[label] = byLabel[label].plus(c.measure())
 	}
 	for label, m := range byLabel {

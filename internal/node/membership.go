@@ -112,7 +112,7 @@ func (n *Node) join(ctx context.Context) error {
 	})
 	n.onStop.resources.pushFunc(n.gate.Close)
 	n.agent = agent.New(agent.Options{
-		Node: n, Cluster: n.cluster, Store: n.storage.observed, Records: n.records,
+		Node: n, Cluster: n.cluster, Store: n.storage.observed, Records: n.records, GoCaches: n.caches,
 		Traffic: n.tenants.traffic, Problems: n.problems, Sources: *n.parts.Agent, Now: n.now,
 	})
 	n.registerHandlers(n.parts.Mux)

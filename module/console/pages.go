@@ -31,12 +31,14 @@ func (c *console) ownPages() page.Set {
 			},
 			{Path: "/nodes", Title: "Nodes", Need: admin.ViewCluster, Live: true, Load: listNodes},
 			{Path: "/tenants", Title: "Tenants", Need: admin.ViewTenant, InUse: c.hasTenants, Load: c.showTenants},
+			{Path: "/cache", Title: "Cache", Need: admin.ManageData, Data: true, Load: c.showCaches},
 		},
 		Actions: []page.Action{
 			{Path: "/nodes/drain", Need: admin.ManageMembers, Prepare: drain},
 			{Path: "/nodes/remove", Need: admin.ManageMembers, Prepare: removeMember},
 			{Path: "/sessions/end", Need: admin.ManageData, Prepare: endSessions},
 			{Path: "/sessions/logout", Need: admin.ManageData, Prepare: logoutAll},
+			{Path: "/cache/go", Need: admin.ManageCaches, Prepare: purgeGoCache},
 		},
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"sync"
 
+	"klatch/internal/admin/agent"
 	"klatch/internal/http/traffic"
 	"klatch/internal/node"
 	"klatch/internal/telemetry/metrics"
@@ -62,6 +63,15 @@ func (c *counters) addTo(total *vitals.Counts) {
 			total.Reads += misses
 		}
 	}
+}
+
+// describeCache is an agent.CacheSource.
+func (s *service) describeCache(agent.CacheQuery) (agent.Cache, bool) {
+	var total vitals.Counts
+	s.counters.addTo(&total)
+	cache := agent.Cache{Kind: agent.HTTPCache, Tagged: true, Hits: total.Hits, Misses: total.Reads - total.Hits}
+	cache.Entries, cache.Bytes = s.proxy.Size()
+	return cache, true
 }
 
 // WriteMetrics implements module.MetricsWriter.

@@ -1,5 +1,5 @@
 // Package proxy is the module for the caching reverse proxy. It caches the responses that an origin marks as shareable,
-// and invalidates them on all nodes. It also adds cache rules, the CouchDB change feed and the console's Cache page.
+// and invalidates them on all nodes. It also adds cache rules, the CouchDB change feed and purging in the console.
 //
 // The setting proxy.listen opens a listener. To mount the proxy on a listener of your own, see [ForOrigin].
 package proxy
@@ -92,6 +92,7 @@ func (s *service) Start(h *module.Host) (err error) {
 	}
 	s.proxy.Register(h.Mux)
 	h.Agent.Add(s.counters.addTo)
+	h.Agent.AddCache(s.describeCache)
 	h.OnRaiseEpochs(s.proxy.RaiseEpochs)
 	h.OnTenantRemoved(func(space string) {
 		s.proxy.RemoveTenant(space)

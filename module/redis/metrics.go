@@ -5,9 +5,12 @@ import (
 	"slices"
 	"sync"
 
+	"klatch/internal/admin/agent"
 	"klatch/internal/http/traffic"
+	"klatch/internal/record/quota"
 	"klatch/internal/telemetry/metrics"
 	"klatch/internal/telemetry/vitals"
+	"klatch/module/redis/internal/keyspace"
 	"klatch/module/redis/internal/resp"
 )
 
@@ -47,6 +50,28 @@ func (c *counters) addToVitals(total *vitals.Counts) {
 		total.Requests = total.Requests.With(counts.Latency.Read())
 		total.Errors += counts.Failed.Load()
 	}
+}
+
+// describeKeys is an agent.CacheSource.
+func (p *port) describeKeys(query agent.CacheQuery) (agent.Cache, bool) {
+	tenant, err := p.host.Tenants.ByName(query.Tenant)
+	if query.Tenant == "" || err != nil {
+		return agent.Cache{}, false
+	}
+	usage, measured := p.host.Records.Quotas.Measured(tenant.Space, keyspace.Kind)
+	cache := agent.Cache{Kind: agent.RedisCache, Measured: measured}
+	stats := p.keysOf(tenant).Stats() // starts the next measurement, if that is due
+	if !measured.IsZero() {
+		cache.Bytes = uint64(usage[quota.Cache] + usage[quota.CacheSessions])
+		for _, database := range stats.Databases {
+			cache.Entries += uint64(database.Keys)
+		}
+	}
+	if counts := p.tenants.Of(tenant).counts(); !counts.Shared {
+		cache.Hits = counts.Hits.Load()
+		cache.Misses = counts.Misses.Load()
+	}
+	return cache, true
 }
 
 // WriteMetrics implements module.MetricsWriter.

@@ -101,6 +101,7 @@ func (p *port) Start(h *module.Host) error {
 	if socket == nil {
 		return nil
 	}
+	h.Agent.AddCache(p.describeKeys)
 	p.endpoint = cmp.Or(p.settings.advertise, socket.Addr().String())
 	h.Meta.Endpoint = p.endpoint
 	h.Channels[proto.ChannelMessages] = p.hub.Receive

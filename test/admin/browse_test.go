@@ -28,6 +28,7 @@ const cookie = "k3j9x0c2m5v8b1n4q7s6d0f2g5"
 // operator uses the API and the console of the first of two nodes, and fails if they or the log disclose cookie.
 type operator struct {
 	t        *testing.T
+	store    string // URL
 	servers  [2]*servers
 	logs     testkit.Log
 	fetches  atomic.Int32 // from the origin
@@ -43,12 +44,12 @@ func newOperator(t *testing.T) *operator {
 		io.WriteString(w, "hidden value")
 	}))
 	t.Cleanup(origin.Close)
-	store := "sqlite:" + filepath.Join(t.TempDir(), "klatch.db")
+	o.store = "sqlite:" + filepath.Join(t.TempDir(), "klatch.db")
 	for i := range o.servers {
 		o.servers[i] = newServers(origin.URL)
 		node, err := klatch.Open(klatch.Config{
-			Name: fmt.Sprint("n", i+1), Store: store, Gossip: "127.0.0.1:0", Servers: o.servers[i],
-			Logger: o.logs.Logger(slog.LevelDebug),
+			Name: fmt.Sprint("n", i+1), Store: o.store, Gossip: "127.0.0.1:0", Servers: o.servers[i],
+			Logger: o.logs.Logger(slog.LevelDebug), Settings: map[string]string{"redis.listen": "127.0.0.1:0"},
 		})
 		if err != nil {
 			t.Fatal(err)
@@ -131,6 +132,22 @@ func (o *operator) expectAudit(message, subject string) {
 	}
 }
 
+// logIn replaces the node's tokens with one, and uses that from now on.
+func (o *operator) logIn(scope, tenant string) {
+	secret, line, err := access.NewToken("ops", scope)
+	if err != nil {
+		o.t.Fatal(err)
+	}
+	tokens, err := access.ParseTokens([]byte(line))
+	if err == nil {
+		err = o.servers[0].host.Guard.SetTokens(tokens)
+	}
+	if err != nil {
+		o.t.Fatal(err)
+	}
+	o.header = http.Header{"Authorization": {"Bearer " + secret}, "Klatch-Tenant": {tenant}}
+}
+
 // visit requests a URL from the proxies of both nodes.
 func (o *operator) visit(target string) {
 	for _, s := range o.servers {
@@ -207,29 +224,15 @@ func browseAccess(o *operator) {
 	o.api(`POST /v1/sessions {"user":"Calm\u0020Seal"}`, 201, &created)
 	o.page("GET /sessions/end?id="+created.ID, `href="/sessions?tenant=default&user=Calm+Seal">Cancel`)
 	o.api(`PUT /v1/tenants/blog {"hosts":["blog.test"]}`, 201, nil)
-	logIn := func(scope, tenant string) {
-		secret, line, err := access.NewToken("ops", scope)
-		if err != nil {
-			o.t.Fatal(err)
-		}
-		tokens, err := access.ParseTokens([]byte(line))
-		if err == nil {
-			err = o.servers[0].host.Guard.SetTokens(tokens)
-		}
-		if err != nil {
-			o.t.Fatal(err)
-		}
-		o.header = http.Header{"Authorization": {"Bearer " + secret}, "Klatch-Tenant": {tenant}}
-	}
 	for _, scope := range []string{"write", "admin:blog"} {
-		logIn(scope, "default")
+		o.logIn(scope, "default")
 		o.send("POST /cache/purge?what=/tea&tenant=default", 403, "text/html")
 	}
-	logIn("admin:blog", "blog")
+	o.logIn("admin:blog", "blog")
 	o.page("POST /cache/purge?what=http://BLOG.test/tea&tenant=default", "Confirmed by") // the URL selects the tenant
 	o.expectAudit("console action", "tenant=blog")
 	o.send("POST /cache/purge?what=http://localhost/&tenant=blog", 403, "text/html")
-	logIn("read", "default")
+	o.logIn("read", "default")
 	o.send("GET /cache", 403, "text/html")
 	o.send("POST /cache/purge?what=/tea", 403, "text/html")
 }

@@ -17,7 +17,7 @@ func TestConsoleBrowsesData(t *testing.T) {
 	all := startShop(t)
 	o := newOperator(openBrowser(t)("http://"+all[0].Admin), all[0].Admin, all)
 
-	o.wantTabs("Overview Sessions Nodes")
+	o.wantTabs("Overview Sessions Nodes Cache")
 	o.navigate("/sessions", "Sessions")
 	o.submit("user", "grace")
 	o.waitFor("h1", "Sessions of grace")

@@ -113,6 +113,7 @@ func (o operator) purgesAPage(price *atomic.Int64) {
 	}
 	get()
 	o.open("/cache")
+	o.waitFor("#caches", "HTTP responses")
 	o.shoot("cache")
 	price.Store(7)
 	o.submit("what", site+"/tea")

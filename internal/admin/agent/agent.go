@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"klatch/cluster"
+	"klatch/internal/cache"
 	"klatch/internal/http/traffic"
 	"klatch/internal/record"
 	"klatch/internal/storage/monitor"
@@ -34,10 +35,16 @@ type Node interface {
 type Source func(*vitals.Counts)
 
 // Sources collects the contributions of a node's modules.
-type Sources []Source
+type Sources struct {
+	counts []Source
+	caches []CacheSource
+}
 
 // Add adds a source. It must be called before the node joins the cluster.
-func (all *Sources) Add(s Source) { *all = append(*all, s) }
+func (all *Sources) Add(s Source) { all.counts = append(all.counts, s) }
+
+// AddCache is like Add, for a module's cache.
+func (all *Sources) AddCache(s CacheSource) { all.caches = append(all.caches, s) }
 
 // Options configures an [Agent]. All fields except Sources are required.
 type Options struct {
@@ -45,6 +52,7 @@ type Options struct {
 	Cluster  *cluster.Cluster
 	Store    *monitor.Store
 	Records  *record.Engine
+	GoCaches *cache.Hub
 	Traffic  *traffic.Meter
 	Problems *health.Problems
 	Sources  Sources
@@ -70,6 +78,7 @@ func (a *Agent) Run(ctx context.Context) { a.vitals.Run(ctx) }
 // Register adds the agent's RPC handlers to mux.
 func (a *Agent) Register(mux *cluster.Mux) {
 	cluster.Handle(mux, ReportMethod, a.report)
+	cluster.Handle(mux, CachesMethod, a.caches)
 	cluster.Handle(mux, DrainMethod, func(context.Context, struct{}) (struct{}, error) {
 		a.Node.Drain(true)
 		return struct{}{}, nil

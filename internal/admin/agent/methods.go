@@ -12,6 +12,7 @@ var (
 	// ReportMethod takes the number of the caller's latest sample.
 	ReportMethod = cluster.Method[int64, Report]{Name: "admin.report", AnyMember: true}
 	DrainMethod  = cluster.Method[struct{}, struct{}]{Name: "admin.drain", AnyMember: true}
+	CachesMethod = cluster.Method[CacheQuery, []Cache]{Name: "admin.caches"}
 )
 
 // Report is a node's self-reported status.

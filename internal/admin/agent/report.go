@@ -48,7 +48,7 @@ func (a *Agent) counts() vitals.Counts {
 			c.Errors += t.Classes[5]
 		}
 	}
-	for _, source := range a.Sources {
+	for _, source := range a.Sources.counts {
 		source(&c)
 	}
 	return c

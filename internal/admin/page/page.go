@@ -61,6 +61,9 @@ type Action struct {
 	Prepare func(Request) (Plan, error)
 }
 
+// PurgePath is the path of the action that purges HTTP responses. The Cache page offers it if a module provides it.
+const PurgePath = "/cache/purge"
+
 // Plan is a validated action with its confirmation prompt.
 type Plan struct {
 	Title string // for example, "Drain n2?"

@@ -40,6 +40,7 @@ type gauge struct {
 
 	mu       sync.Mutex // guards the fields below
 	usage    Usage
+	measured time.Time // when usage was determined
 	failed   time.Time // when the last pass failed
 	need     int64     // the largest write that waits for eviction
 	outdated bool      // invalidate was called during the running pass
@@ -154,6 +155,7 @@ func (m *Meter) run(a *account, g *gauge, need int64) error {
 		return err
 	}
 	g.usage = usage
+	g.measured = now
 	for c := range Internal {
 		if m.kinds[c] == g.kind {
 			used := &a.counters[c]

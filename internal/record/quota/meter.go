@@ -173,6 +173,19 @@ func (m *Meter) Status(tenant string) (limits Limits, used Usage) {
 	return *a.limits.Load(), used
 }
 
+// Measured returns the last measurement of a tenant's records of one kind, and its time. Both are zero if this node has
+// made none.
+func (m *Meter) Measured(tenant string, kind proto.Kind) (Usage, time.Time) {
+	a := m.account(tenant)
+	if a == nil {
+		return Usage{}, time.Time{}
+	}
+	g := a.gauges[kind]
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.usage, g.measured
+}
+
 // Refresh starts to measure a tenant's records of one kind, if that is due and needs no scan. It does not wait.
 func (m *Meter) Refresh(tenant string, kind proto.Kind) {
 	if a := m.account(tenant); a != nil && !m.scans && !m.unsupported.Load() && a.gauges[kind].isDue(time.Now()) {

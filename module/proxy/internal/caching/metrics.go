@@ -33,6 +33,12 @@ func (c *counters) of(tenant string) *tenantCounts {
 // RemoveTenant drops a deleted tenant's counters.
 func (p *Proxy) RemoveTenant(tenant string) { p.counters.byTenant.Delete(tenant) }
 
+// Size returns the number of URLs in memory, and the memory that they use.
+func (p *Proxy) Size() (urls, bytes uint64) {
+	entries := p.cache.memory.entries
+	return uint64(entries.EstimatedSize()), entries.WeightedSize()
+}
+
 // WriteMetrics writes the metrics of the cache, and the proxy counters of tenants.
 func (p *Proxy) WriteMetrics(out metrics.Writer, tenants iter.Seq2[string, *Counts]) {
 	for name, c := range tenants {

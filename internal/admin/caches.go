@@ -1,0 +1,131 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"klatch/cluster"
+	"klatch/internal/admin/agent"
+	"klatch/internal/cache"
+	"klatch/internal/http/problem"
+)
+
+// cachesTimeout is how long a node has to report its caches.
+const cachesTimeout = 2 * time.Second
+
+// Cache holds the figures of one cache for the whole cluster.
+type Cache struct {
+	agent.Cache
+	Nodes []string `json:"nodes"` // those that have it
+}
+
+// add adds a node's figures.
+func (c *Cache) add(node string, part agent.Cache) {
+	c.Nodes = append(c.Nodes, node)
+	c.Tagged = c.Tagged && part.Tagged
+	c.Hits += part.Hits
+	c.Misses += part.Misses
+	switch {
+	case part.Measured.IsZero():
+		c.Entries += part.Entries
+		c.Bytes += part.Bytes
+	case part.Measured.After(c.Measured): // all nodes measure the same store
+		c.Entries = part.Entries
+		c.Bytes = part.Bytes
+		c.Measured = part.Measured
+	}
+}
+
+// Caches lists the caches of the cluster.
+type Caches struct {
+	Items       []Cache  `json:"caches"`      // sorted by kind and name
+	Unreachable []string `json:"unreachable"` // live nodes that have not reported theirs
+}
+
+// OfKind returns the caches of one kind.
+func (all Caches) OfKind(kind agent.CacheKind) []Cache {
+	return slices.DeleteFunc(slices.Clone(all.Items), func(c Cache) bool { return c.Kind != kind })
+}
+
+// ForOneTenant leaves out what all tenants share: the Go caches, and the figures of the HTTP cache.
+func (all Caches) ForOneTenant() Caches {
+	visible := all.OfKind(agent.HTTPCache)
+	for i, c := range visible {
+		visible[i].Cache = agent.Cache{Kind: c.Kind, Tagged: c.Tagged}
+	}
+	return Caches{Items: append(visible, all.OfKind(agent.RedisCache)...), Unreachable: all.Unreachable}
+}
+
+// Caches asks all live nodes for their caches. Each may run a different program, with different modules.
+func (s *Service) Caches(ctx context.Context, query agent.CacheQuery) Caches {
+	ctx, cancel := context.WithTimeout(ctx, cachesTimeout)
+	defer cancel()
+	all := Caches{Items: []Cache{}, Unreachable: []string{}}
+	for _, reply := range cluster.CallAll(ctx, s.Cluster, agent.CachesMethod, query) {
+		if reply.Err != nil {
+			all.Unreachable = append(all.Unreachable, reply.Member)
+			continue
+		}
+		for _, part := range reply.Value {
+			i, found := slices.BinarySearchFunc(all.Items, part, func(c Cache, part agent.Cache) int {
+				return cmp.Or(cmp.Compare(c.Kind, part.Kind), cmp.Compare(c.Name, part.Name))
+			})
+			if found {
+				all.Items[i].add(reply.Member, part)
+			} else {
+				all.Items = slices.Insert(all.Items, i, Cache{Cache: part, Nodes: []string{reply.Member}})
+			}
+		}
+	}
+	return all
+}
+
+// GoSelector selects values of a Go cache: either those with any of the tags, or all.
+type GoSelector struct {
+	Name string   `json:"name"`
+	Tags []string `json:"tags"`
+	All  bool     `json:"all"`
+}
+
+// CheckGoPurge returns a problem if values is malformed, or if purging it could not have the intended effect.
+func (s *Service) CheckGoPurge(ctx context.Context, values GoSelector) error {
+	if values.All == (len(values.Tags) > 0) {
+		return problem.BadRequest("Purge either tags or all of a Go cache.")
+	}
+	for _, tag := range values.Tags {
+		if tag == "" || strings.Contains(tag, "*") {
+			return problem.BadRequest("%.100q is not a tag. Tags match as a whole, without wildcards.", tag)
+		}
+	}
+	caches := s.Caches(ctx, agent.CacheQuery{Name: values.Name})
+	i := slices.IndexFunc(caches.Items, func(c Cache) bool { return c.Kind == agent.GoCache && c.Name == values.Name })
+	switch {
+	case i < 0 && len(caches.Unreachable) > 0:
+		return problem.New(http.StatusServiceUnavailable, "cache-unreachable", "The cache was not found",
+			"%s did not respond, and no other node has the Go cache %.100q. Nothing was purged. Try again.",
+			strings.Join(caches.Unreachable, ", "), values.Name).Retry(1)
+	case i < 0:
+		return problem.New(http.StatusNotFound, "cache-unknown", "There is no such cache",
+			"No live node has the Go cache %.100q. The console and GET /v1/caches list the names.", values.Name)
+	case !values.All && !caches.Items[i].Tagged:
+		return problem.BadRequest("A program has created the Go cache %.100q without the option Tags, "+
+			"so no tag matches its values. Purge all of the cache instead.", values.Name)
+	}
+	return nil
+}
+
+// PurgeGo invalidates values of a Go cache on all nodes, unless [Service.CheckGoPurge] fails. This node need not have
+// the cache.
+func (s *Service) PurgeGo(ctx context.Context, values GoSelector) (Purged, error) {
+	if err := s.CheckGoPurge(ctx, values); err != nil {
+		return Purged{}, err
+	}
+	if values.All {
+		return s.purge(ctx, cache.Space(values.Name), cache.AllScope)
+	}
+	return s.purge(ctx, cache.Space(values.Name), cache.TagScopes(values.Tags)...)
+}
