@@ -2,6 +2,7 @@ package resp
 
 import (
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -35,6 +36,7 @@ type failover struct {
 	mu    sync.Mutex          // guards the fields below
 	inUse map[string]seenNode // by ID: the nodes that have been the master, and have not been announced since
 	names map[string][]string // by tenant space: the master names in queries, least recent first
+	ready map[string]bool     // by ID: the peers that were ready at the last announcement
 }
 
 // seenNode is a node, and when it was last ready.
@@ -54,8 +56,24 @@ func (f *failover) remember(space string, name []byte) {
 	f.names[space] = append(names[max(0, len(names)+1-maxMasterNames):], string(name))
 }
 
+// joined returns the peers that have become ready since the last call. The caller holds f.mu.
+func (f *failover) joined(peers []Node) (joined []Node) {
+	ready := make(map[string]bool, len(peers))
+	for _, n := range peers {
+		ready[n.ID] = n.Ready
+		if n.Ready && !f.ready[n.ID] {
+			joined = append(joined, n)
+		}
+	}
+	f.ready = ready
+	return joined
+}
+
 // AnnounceFailovers tells this node's subscribers about each master that is no longer ready, as soon as there is
 // another. That includes peers: Jedis leaves a failed master only when a surviving Sentinel says so.
+//
+// It also announces new peers as Sentinels. node-redis replaces its configured Sentinels with those that were alive at
+// the last event, so it would not know a node that has restarted since.
 func (s *Server) AnnounceFailovers() {
 	f := &s.failover
 	f.mu.Lock()
@@ -77,7 +95,8 @@ func (s *Server) AnnounceFailovers() {
 			delete(f.inUse, id)
 		}
 	}
-	if len(lost) == 0 {
+	joined := f.joined(peers)
+	if len(lost) == 0 && len(joined) == 0 {
 		return
 	}
 	for _, c := range s.clients() {
@@ -91,30 +110,47 @@ func (s *Server) AnnounceFailovers() {
 		for _, old := range lost {
 			c.push(func() { c.writeFailover(names, old, next) })
 		}
+		for _, peer := range joined {
+			c.push(func() { c.writeSentinel(names, peer, next) })
+		}
 	}
 }
 
-// writeFailover writes the events of a failover that the client has subscribed to. They bypass the hub, because this
-// node's address may depend on the connection. node-redis reacts to +sdown, and the others to +switch-master.
+// writeFailover writes the events of a failover. node-redis reacts to +sdown, and the others to +switch-master.
 func (c *connection) writeFailover(names []string, old, next Node) {
-	address := func(n Node) string {
-		host, port := c.resolve(n).hostPort()
-		return " " + host + " " + port
+	for _, name := range names {
+		c.writeEvent("+sdown", "master", name, c.eventAddress(old))
+		c.writeEvent("+switch-master", name, c.eventAddress(old), c.eventAddress(next))
 	}
-	write := func(channel, text string) {
-		m := pubsub.Message{Channel: channel, Payload: []byte(text)}
-		if c.subscribed.names[pubsub.Channel][channel] {
-			c.writeMessage(m)
-		}
-		for pattern := range c.subscribed.names[pubsub.Pattern] {
-			if keyspace.MatchContext(c.ctx, []byte(pattern), []byte(channel)) {
-				m.Kind, m.Pattern = pubsub.Pattern, pattern
-				c.writeMessage(m)
-			}
-		}
+}
+
+// writeSentinel writes the events for a new Sentinel.
+func (c *connection) writeSentinel(names []string, peer, master Node) {
+	const channel = "+sentinel"
+	if !c.subscribed.names[pubsub.Channel][channel] && !c.subscribed.names[pubsub.Pattern][channel] {
+		return // an application's PSUBSCRIBE * does not expect it
 	}
 	for _, name := range names {
-		write("+sdown", "master "+name+address(old))
-		write("+switch-master", name+address(old)+address(next))
+		c.writeEvent(channel, "sentinel", peer.ID, c.eventAddress(peer), "@", name, c.eventAddress(master))
+	}
+}
+
+func (c *connection) eventAddress(n Node) string {
+	host, port := c.resolve(n).hostPort()
+	return host + " " + port
+}
+
+// writeEvent writes a Sentinel's event if the client has subscribed to it. It bypasses the hub, because this node's
+// address may depend on the connection.
+func (c *connection) writeEvent(channel string, words ...string) {
+	m := pubsub.Message{Channel: channel, Payload: []byte(strings.Join(words, " "))}
+	if c.subscribed.names[pubsub.Channel][channel] {
+		c.writeMessage(m)
+	}
+	for pattern := range c.subscribed.names[pubsub.Pattern] {
+		if keyspace.MatchContext(c.ctx, []byte(pattern), []byte(channel)) {
+			m.Kind, m.Pattern = pubsub.Pattern, pattern
+			c.writeMessage(m)
+		}
 	}
 }

@@ -88,6 +88,20 @@ func TestFailoverIsAnnouncedOncePerLostMaster(t *testing.T) {
 	})
 }
 
+func TestSentinelIsAnnouncedOnceWhenItReturns(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		nodes := newTestTopology()
+		nodes.set(1, false, false)
+		server, _ := startSentinel(t, nodes)
+		c := connect(t, server)
+		c.expect("psubscribe +sentinel", frame("*", "psubscribe +sentinel :1"))
+		nodes.set(1, true, false)
+		time.Sleep(4 * FailoverInterval)
+		event := bulkArray("pmessage", "+sentinel", "+sentinel", "sentinel a a 1 @ mymaster b 2")
+		c.expect("ping", event+" | *2 | $4 | pong | $0 | ")
+	})
+}
+
 func TestFailoverIsAnnouncedBeforeConnectionsClose(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		nodes := newTestTopology()
