@@ -158,7 +158,7 @@ ifdef RUN
 	$(E2E) -p 1 -tags e2e,manual -timeout 3h -run '$(value RUN)' -v $$packages $(ARGS)
 else
 	$(call need,haproxy nginx apache2 caddy curl chromium prometheus redis-server php ruby node bin/pouchdb/node_modules bin/redis-apps/node_modules)
-	$(call need,varnishd tclsh ip java /usr/bin/flask $(patsubst %,bin/%/node_modules,conformance openapi) bin/redis-suites/php-redis)
+	$(call need,varnishd tclsh ip nft java /usr/bin/flask $(patsubst %,bin/%/node_modules,conformance keyv openapi) bin/redis-suites/php-redis)
 	$(call need,mvn clients/node/node_modules bin/python/installed)
 	$(E2E) -p 1 -timeout 15m ./e2e/... $(ARGS)
 endif

@@ -104,6 +104,8 @@ fetch_java_quick_start() {
 	mvn -B -q -f clients/java install -Dmaven.test.skip
 	install -d bin/quickstart
 	sed -n '/^<project>/,/^<\/project>/p' docs/getting-started/java.md >bin/quickstart/pom.xml
+	sed -n '/^<dependency>/,/^<\/dependency>/p' docs/getting-started/java.md | # those of the cache recipe
+		sed -i '/<dependencies>/r /dev/stdin' bin/quickstart/pom.xml
 	mvn -B -q -f bin/quickstart spring-boot:run -Dspring-boot.run.skip
 }
 
@@ -170,6 +172,7 @@ install_python
 npm_install bin/openapi @redocly/cli@2.83.0 openapi-typescript@7.13.0 openapi-fetch@0.17.0 typescript@5.9.3
 npm_install bin/pouchdb pouchdb-server@4 # a CouchDB-compatible server
 fetch_java_quick_start
+npm_install bin/keyv @keyv/redis@5.1.6 @redis/client@5.12.5 keyv@5.6.0
 npm_install bin/conformance http-cache-tests@0.4.5
 install -d bin/redis-apps && cp test/redis/apps/package.json bin/redis-apps
 npm_install bin/redis-apps --legacy-peer-deps

@@ -51,6 +51,11 @@ type server struct{ dir, command string }
 // process, whose test must then return.
 func isolated(t *testing.T) bool {
 	t.Parallel()
+	return alone(t)
+}
+
+// alone is like isolated, for a test that measures time. No other test runs meanwhile.
+func alone(t *testing.T) bool {
 	if !testkit.InNamespaces(t, syscall.CLONE_NEWNET) {
 		return false
 	}
@@ -236,6 +241,13 @@ func (p *page) save(language, name string) {
 	p.Helper()
 	p.wantContains(p.text, "`"+name+"`")
 	p.write(name, p.next(language))
+}
+
+// extend is like save, but appends to the file.
+func (p *page) extend(language, name string) {
+	p.Helper()
+	p.wantContains(p.text, "`"+name+"`")
+	p.write(name, p.sh("cat "+name)+p.next(language))
 }
 
 // write creates a file in the shell's working directory.

@@ -138,7 +138,7 @@ func TestQuickStartGo(t *testing.T) {
 }
 
 func TestQuickStartNodeJS(t *testing.T) {
-	if !isolated(t) {
+	if !alone(t) {
 		return
 	}
 	p := open(t, "docs/getting-started/nodejs.md")
@@ -161,6 +161,13 @@ func TestQuickStartNodeJS(t *testing.T) {
 	p.run(p.next("sh"))
 	p.restart()
 	p.visit(3)
+
+	cache := p.addCache()
+	p.skip("npm install @keyv/redis@5\n", "make tools has installed it")
+	p.sh(fmt.Sprintf("ln -s '%s/bin/keyv/node_modules/@keyv' node_modules", p.root))
+	p.wantContains(p.sh("cat node_modules/@keyv/redis/package.json"), `"version": "5.`)
+	p.extend("js", "app.mjs")
+	cache.verify("PORT=8081 node app.mjs")
 }
 
 func TestQuickStartPHP(t *testing.T) {
@@ -177,7 +184,7 @@ func TestQuickStartPHP(t *testing.T) {
 }
 
 func TestQuickStartPython(t *testing.T) {
-	if !isolated(t) {
+	if !alone(t) {
 		return
 	}
 	p := open(t, "docs/getting-started/python.md")
@@ -189,15 +196,22 @@ func TestQuickStartPython(t *testing.T) {
 	setup := p.replace(p.next("sh"), "python3 -m venv .venv && . .venv/bin/activate\n", "")
 	const offline = "--no-index --no-deps --no-build-isolation --target packages ../client"
 	p.run(p.replace(setup, "/path/to/klatch/clients/python", offline))
-	p.write("shop/settings.py", p.sh("cat shop/settings.py")+p.next("python"))
+	p.extend("python", "shop/settings.py")
 	p.save("python", "shop/urls.py")
 	p.run(p.next("sh"))
 	p.restart()
 	p.visit(3)
+
+	cache := p.addCache()
+	p.skip("pip install 'redis==8.*'\n", "make tools has installed it")
+	p.wantContains(readFile(t, p.root+"/clients/python/requirements-dev.txt"), "\nredis==8.")
+	p.extend("python", "shop/settings.py")
+	p.extend("python", "shop/urls.py")
+	cache.verify("python manage.py runserver 8081")
 }
 
 func TestQuickStartJava(t *testing.T) {
-	if !isolated(t) {
+	if !alone(t) {
 		return
 	}
 	p := open(t, "docs/getting-started/java.md")
@@ -214,6 +228,13 @@ func TestQuickStartJava(t *testing.T) {
 	p.run(p.next("sh"))
 	p.restart()
 	p.visit(3)
+
+	cache := p.addCache()
+	p.write("pom.xml", p.replace(p.sh("cat pom.xml"), "</dependencies>", p.next("xml")+"</dependencies>"))
+	p.extend("properties", "application.properties")
+	p.save("java", "src/main/java/demo/Reports.java")
+	cache.verify("SERVER_PORT=8081 mvn -q spring-boot:run")
+
 	p.wantContains(p.next("xml"), `className="klatch.tomcat.KlatchManager"`) // make clients runs it in a real Tomcat
 }
 
