@@ -39,7 +39,7 @@ Sessions, documents and Redis keys are never purged.`,
   klatch purge --cache prices --all`,
 	}
 	cache := cmd.Flags().String("cache", "", "`name` of the Go cache to purge, as given to klatch.NewCache")
-	cmd.Flags().StringSliceVar(&selector.Tags, "tag", nil, "`tags` from a header such as Surrogate-Key, or of a Go cache")
+	cmd.Flags().StringSliceVar(&selector.Tags, "tag", nil, "`tags` from a header like Surrogate-Key, or of a Go cache")
 	cmd.Flags().StringSliceVar(&selector.Groups, "group", nil, "cache `groups` (RFC 9875)")
 	cmd.Flags().StringVar(&selector.Prefix, "prefix", "", "purge this `path` and everything below it")
 	cmd.Flags().BoolVar(&selector.All, "all", false, "purge all responses, or all values of the Go cache")
