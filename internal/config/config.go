@@ -45,6 +45,7 @@ type Config struct {
 
 	Memory      uint64
 	BufferBytes int64 // the part of Memory for requests and responses in flight
+	InUseBytes  int64 // the part of Memory for large records in use
 	MaxTimers   int   // expiry timers per record kind; derived from Memory
 
 	Store             string

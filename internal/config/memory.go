@@ -11,16 +11,21 @@ import (
 // minMemory is the lowest value of the memory setting.
 const minMemory = 64 << 20
 
-// The parts of the memory setting, as divisors. The rest is for modules, connections, the store's client, the copies
-// that requests make of their data, and garbage. docs/reference/sizing.md has the same table.
+// The parts of the memory setting, as divisors. The rest is for connections, the store's client, the copies that
+// requests make of their data, and garbage. docs/reference/sizing.md has the same table.
 const (
-	nearPart   = 4
-	bufferPart = 8
-	timerPart  = 16
+	sharedPart  = 2 // the near cache, and the modules that are turned on
+	minNearPart = 4
+	bufferPart  = 8
+	inUsePart   = 8
+	timerPart   = 16
 )
 
-// timerBytes is the approximate size of one expiry timer.
-const timerBytes = 400
+// minUnshared is what the shared part leaves of a small node's memory, much of which goes to fixed costs.
+const minUnshared = 128 << 20
+
+// timerBytes is the approximate size of one expiry timer, with its key.
+const timerBytes = 200
 
 // memory accepts a size, or an empty value for [defaultMemory].
 func memory(field *uint64) setting.Value {
@@ -42,9 +47,16 @@ func defaultMemory(machine, limit uint64) uint64 {
 	return max(cmp.Or(limit/4*3, machine/2, 2<<30), minMemory)
 }
 
-// divideMemory derives the sizes of the caches and budgets from the memory setting.
+// divideMemory derives the sizes of the caches and budgets from the memory setting. The near cache gets what the
+// modules leave of the shared part.
 func (c *Config) divideMemory() {
-	c.Near.MaxBytes = c.Memory / nearPart
 	c.BufferBytes = int64(c.Memory / bufferPart)
+	c.InUseBytes = int64(c.Memory / inUsePart)
 	c.MaxTimers = int(c.Memory / timerPart / timerBytes)
+
+	left := min(c.Memory/sharedPart, c.Memory-min(c.Memory, minUnshared))
+	for _, section := range sectionsWith[MemoryUser](c) {
+		left -= min(left, section.TakeMemory(c.Memory))
+	}
+	c.Near.MaxBytes = max(left, c.Memory/minNearPart)
 }

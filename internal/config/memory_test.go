@@ -37,9 +37,9 @@ func TestMemoryDeterminesAllSizes(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	got := [...]int64{int64(c.Near.MaxBytes), c.BufferBytes, int64(c.MaxTimers)}
-	if want := [...]int64{128 << 20, 64 << 20, 83_886}; got != want {
-		t.Errorf("near cache, buffers and timers = %d, want %d", got, want)
+	got := [...]int64{int64(c.Near.MaxBytes), c.BufferBytes, c.InUseBytes, int64(c.MaxTimers)}
+	if want := [...]int64{256 << 20, 64 << 20, 64 << 20, 167_772}; got != want {
+		t.Errorf("near cache, buffers, records in use and timers = %d, want %d", got, want)
 	}
 }
 

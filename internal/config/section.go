@@ -9,17 +9,18 @@ import (
 	"klatch/internal/record/quota"
 )
 
-// Section holds the settings of a module. It is a pointer to a struct, and may also implement [Deriver], [Checker],
+// Section holds the settings of a module. It is a pointer to a struct, and may also implement [MemoryUser], [Checker],
 // [TenantChecker], [Listening] and [Limiting]. Each tenant gets a shallow copy of it.
 type Section interface {
 	// Groups declares the settings, with values that point into the receiver.
 	Groups() []setting.Group
 }
 
-// Deriver is a [Section] with defaults that depend on other settings, such as a share of Config.Memory.
-type Deriver interface {
-	// Derive is called once, after all settings have been parsed.
-	Derive(*Config)
+// MemoryUser is a [Section] whose module needs a share of Config.Memory, at the expense of the near cache.
+type MemoryUser interface {
+	// TakeMemory sizes the module for a node with total bytes, and returns the bytes that it takes: none if the module
+	// is turned off. It is called once, after all settings have been parsed.
+	TakeMemory(total uint64) uint64
 }
 
 // Checker is a [Section] whose settings can conflict with each other or with the core's.

@@ -28,7 +28,10 @@ func (m *mail) Groups() []setting.Group {
 	}}}
 }
 
-func (m *mail) Derive(c *Config) { m.Buffer = cmp.Or(m.Buffer, c.Memory/8) }
+func (m *mail) TakeMemory(total uint64) uint64 {
+	m.Buffer = cmp.Or(m.Buffer, total/8)
+	return m.Buffer
+}
 
 func (m *mail) Listeners() []Listener { return []Listener{{Key: "mail", Address: m.Listen, API: true}} }
 

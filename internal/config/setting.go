@@ -71,9 +71,6 @@ func (s Schema) Build(assign func(*Config) []error, texts map[string]string) (Co
 		}
 	}
 	config.divideMemory()
-	for _, section := range sectionsWith[Deriver](&config) {
-		section.Derive(&config)
-	}
 	switch _, chosen := texts["gossip"]; { // the cluster secret protects the gossip port
 	case chosen || config.Application: // a program has its own defaults
 		on["gossip"] = config.Gossip != ""

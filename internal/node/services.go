@@ -69,7 +69,8 @@ func (s *services) startRecords(onStop *closers) (err error) {
 	cfg, near := s.config, s.config.Near
 	s.records = record.New(record.Options{
 		Store: s.storage.data, Publisher: s.publisher, Node: cfg.Name, Writer: s.self.Incarnation,
-		MaxBytes: near.MaxBytes, MaxTimers: cfg.MaxTimers, MaxAge: near.MaxAge, StaleIfError: near.StaleIfErrorOption(),
+		MaxBytes: near.MaxBytes, InUseBytes: cfg.InUseBytes, MaxTimers: cfg.MaxTimers,
+		MaxAge: near.MaxAge, StaleIfError: near.StaleIfErrorOption(),
 		Down: s.storage.observed.Down, Impaired: s.isStoreImpaired,
 		InSync: s.publisher.InSync, ServeStale: s.serveStale, Now: s.now,
 		Quotas: s.newMeter(), Replicate: s.replicator(), ReplicateAlways: cfg.Replication == config.ReplicateAlways,

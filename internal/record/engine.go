@@ -38,6 +38,8 @@ type Options struct {
 
 	// MaxBytes is the memory budget for the cache entries of all kinds. Default 256 MiB.
 	MaxBytes uint64
+	// InUseBytes is the memory budget of [Engine.Reserve]. Default: half of MaxBytes.
+	InUseBytes int64
 	// MaxTimers limits the expiry timers that a service keeps for its kind. Zero selects the default of
 	// clock.Deadlines.
 	MaxTimers int
@@ -125,6 +127,7 @@ type anyTable interface {
 // New returns an engine without tables. The caller must close it, after the services that use it.
 func New(opts Options) *Engine {
 	opts.MaxBytes = cmp.Or(opts.MaxBytes, 256<<20)
+	opts.InUseBytes = cmp.Or(opts.InUseBytes, int64(opts.MaxBytes/2))
 	opts.MaxAge = cmp.Or(opts.MaxAge, time.Minute)
 	opts.StaleIfError = cmp.Or(opts.StaleIfError, 5*time.Minute)
 	if opts.InSync == nil {
@@ -152,7 +155,7 @@ func New(opts Options) *Engine {
 	e := &Engine{Options: opts, created: opts.Now()}
 	e.unsettled.since = map[proto.Unsettled]time.Time{}
 	e.memory.init(opts.MaxBytes)
-	e.inUse = budget.New(int64(opts.MaxBytes / 2))
+	e.inUse = budget.New(opts.InUseBytes)
 	e.life, e.cancel = context.WithCancel(context.Background())
 	return e
 }
@@ -278,7 +281,7 @@ func (e *Engine) Retention(deadline time.Time, version proto.Version) time.Durat
 }
 
 // Reserve extends held to the largest of some records, before the caller reads them. That bounds the large records in
-// use, which the cache may not count, to half of MaxBytes. A record counts with the size that it had when it was last
+// use, which the cache may not count, to InUseBytes. A record counts with the size that it had when it was last
 // seen. Reserve waits for room like [budget.Reservation.Await]. The caller must release held.
 func (e *Engine) Reserve(ctx context.Context, held *budget.Reservation, keys ...proto.Key) error {
 	largest := 0

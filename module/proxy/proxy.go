@@ -82,7 +82,7 @@ func (s *service) Start(h *module.Host) (err error) {
 	h.Problems.Declare(upstream.Down)
 	s.setDefaultSite(h.Config.Current())
 	h.OnReload(s.setDefaultSite)
-	if s.settings.Listen == "" && s.settings.Origin == nil {
+	if !s.settings.enabled() {
 		return nil
 	}
 	s.counters.tenants = h.Tenants

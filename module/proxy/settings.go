@@ -125,10 +125,17 @@ func (s *settings) Listeners() []config.Listener {
 	return []config.Listener{{Key: listener, Address: s.Listen}}
 }
 
-// Derive implements config.Deriver.
-func (s *settings) Derive(c *config.Config) {
-	s.Cache.MaxBytes = cmp.Or(s.Cache.MaxBytes, c.Memory/memoryPart)
+// TakeMemory implements config.MemoryUser.
+func (s *settings) TakeMemory(total uint64) uint64 {
+	s.Cache.MaxBytes = cmp.Or(s.Cache.MaxBytes, total/memoryPart)
+	if !s.enabled() {
+		return 0
+	}
+	return s.Cache.MaxBytes
 }
+
+// enabled reports whether the node runs the proxy.
+func (s *settings) enabled() bool { return s.Listen != "" || s.Origin != nil }
 
 // Problems implements config.Checker.
 func (s *settings) Problems(c *config.Config) (all []error) {

@@ -47,6 +47,14 @@ func (s *settings) Listeners() []config.Listener {
 	return []config.Listener{{Key: listener, Address: s.listen, API: true, Raw: true}}
 }
 
+// TakeMemory implements config.MemoryUser. The share is that of small commands and replies; see resp.Options.Buffers.
+func (s *settings) TakeMemory(total uint64) uint64 {
+	if s.listen == "" {
+		return 0
+	}
+	return total / 8
+}
+
 // SetQuotas implements config.Limiting.
 func (s *settings) SetQuotas(limits *quota.Limits) {
 	limits.Cache = s.maxMemory

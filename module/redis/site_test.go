@@ -116,6 +116,7 @@ func (s *site) start(number int, r role, assignments ...string) *member {
 	must(s.t, err)
 	if s.nearBytes > 0 {
 		cfg.Near.MaxBytes = s.nearBytes
+		cfg.InUseBytes = int64(s.nearBytes / 2)
 	}
 	skew := s.skew
 	cfg.Now = func() time.Time { return time.Now().Add(skew) }

@@ -25,28 +25,42 @@ import (
 	"klatch/internal/testkit/testcluster"
 )
 
-var overloadFor = flag.Duration("overload", 5*time.Minute, "how long TestOverload runs")
+var overloadFor = flag.Duration("overload", 5*time.Minute, "how long TestOverload runs with all modules")
 
 const (
 	overloadMemory = 512 << 20
 	// hostileKeys is the number of large values that the hostile clients use. Together they exceed the near cache.
-	hostileKeys = 200
+	hostileKeys = 280
 )
 
 // overloaded is a node with two tenants, hog and shop. Each has the host NAME.example and a token whose secret is NAME.
-type overloaded struct{ *node }
+type overloaded struct {
+	*node
+	hasRedis, hasProxy bool
+}
 
 // TestOverload attacks every listener of a node as the tenant hog. The node must stay within its memory, and serve
-// every request of the tenant shop.
+// every request of the tenant shop. With fewer modules, there are fewer attacks, but the near cache is larger.
 func TestOverload(t *testing.T) {
-	n := startOverloaded(t)
+	t.Run("all modules", func(t *testing.T) { overloaded{hasRedis: true, hasProxy: true}.run(t, *overloadFor) })
+	t.Run("Redis", func(t *testing.T) { overloaded{hasRedis: true}.run(t, *overloadFor/5) })
+	t.Run("core", func(t *testing.T) { overloaded{}.run(t, *overloadFor/5) })
+}
+
+func (n overloaded) run(t *testing.T, duration time.Duration) {
+	n.node = newNodes(t, 1)[0]
+	n.startWithTenants(t)
+	n.fillCache(t)
 	for _, a := range n.attacks() {
+		if a.address == n.Redis && !n.hasRedis || a.address == n.Proxy && !n.hasProxy {
+			continue
+		}
 		startLoad(t, loadgen.Workload{Clients: a.clients, Do: func(_, _ int) { a.send(t.Context()) }})
 	}
 	requests := n.wellBehaved()
 	names := slices.Sorted(maps.Keys(requests))
 	recorders := make([]loadgen.Recorder, len(names))
-	loadgen.Workload{Clients: 1, Duration: *overloadFor, Pause: 10 * time.Millisecond, Do: func(_, _ int) {
+	loadgen.Workload{Clients: 1, Duration: duration, Pause: 10 * time.Millisecond, Do: func(_, _ int) {
 		for i, name := range names {
 			began := time.Now()
 			err := requests[name]()
@@ -63,7 +77,7 @@ func TestOverload(t *testing.T) {
 	}
 }
 
-func startOverloaded(t *testing.T) overloaded {
+func (n overloaded) startWithTenants(t *testing.T) {
 	page := make([]byte, 4<<20)
 	origin := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Cache-Control", "max-age=5")
@@ -79,22 +93,39 @@ func startOverloaded(t *testing.T) overloaded {
 	if err := os.WriteFile(tokens, []byte(lines), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	n := overloaded{newNodes(t, 1)[0]}
-	n.startOn(testcluster.SQLite(t), "--memory", fmt.Sprint(overloadMemory), "--redis", n.Redis,
-		"--origin", origin.URL, "--api-tokens", tokens)
+	flags, settings := []string{"--memory", fmt.Sprint(overloadMemory), "--api-tokens", tokens}, ""
+	if n.hasRedis {
+		flags = append(flags, "--redis", n.Redis)
+	}
+	if n.hasProxy {
+		flags = append(flags, "--origin", origin.URL)
+		settings = fmt.Sprintf(`"origin.url":%q`, origin.URL)
+	}
+	n.startOn(testcluster.SQLite(t), flags...)
 	n.WaitReady()
 	for _, name := range []string{"hog", "shop"} {
 		send(t, http.MethodPut, "http://"+n.Admin+"/v1/tenants/"+name,
-			fmt.Sprintf(`{"hosts":["%s.example"],"settings":{"origin.url":%q}}`, name, origin.URL),
+			fmt.Sprintf(`{"hosts":["%s.example"],"settings":{%s}}`, name, settings),
 			[]int{http.StatusOK, http.StatusCreated}, "Authorization: Bearer ops")
 	}
-	hog, value := n.redisClient("hog"), strings.Repeat("x", 1e6)
+}
+
+// fillCache writes the large values of the tenant hog.
+func (n overloaded) fillCache(t *testing.T) {
+	value := strings.Repeat("x", 1e6)
+	if !n.hasRedis {
+		for i := range hostileKeys {
+			send(t, http.MethodPut, fmt.Sprintf("http://%s/v1/documents/%d", n.Admin, i), value,
+				[]int{http.StatusCreated}, "Authorization: Bearer hog", "Klatch-Tenant: hog")
+		}
+		return
+	}
+	hog := n.redisClient("hog")
 	for i := range hostileKeys {
 		if err := hog("+OK\r\n", "SET", fmt.Sprint(i), value); err != nil {
 			t.Fatal(err)
 		}
 	}
-	return n
 }
 
 // attack is a group of hostile clients.
@@ -209,14 +240,20 @@ func (n overloaded) wellBehaved() map[string]func() error {
 			return err
 		}
 	}
-	redis, large := n.redisClient("shop"), strings.Repeat("x", 200<<10)
-	return map[string]func() error{
-		"create a session":        send(http.MethodPost, "http://"+n.API+"/v1/sessions", `{"attributes":{"a":1}}`),
-		"put a 200 KiB document":  send(http.MethodPut, "http://"+n.API+"/v1/documents/a", large),
-		"get a page":              send(http.MethodGet, "http://"+n.Proxy+"/small", ""),
-		"get a Redis key":         func() error { return redis("$-1\r\n", "GET", "none") },
-		"set a 200 KiB Redis key": func() error { return redis("+OK\r\n", "SET", "large", large) },
+	large := strings.Repeat("x", 200<<10)
+	requests := map[string]func() error{
+		"create a session":       send(http.MethodPost, "http://"+n.API+"/v1/sessions", `{"attributes":{"a":1}}`),
+		"put a 200 KiB document": send(http.MethodPut, "http://"+n.API+"/v1/documents/a", large),
 	}
+	if n.hasProxy {
+		requests["get a page"] = send(http.MethodGet, "http://"+n.Proxy+"/small", "")
+	}
+	if n.hasRedis {
+		redis := n.redisClient("shop")
+		requests["get a Redis key"] = func() error { return redis("$-1\r\n", "GET", "none") }
+		requests["set a 200 KiB Redis key"] = func() error { return redis("+OK\r\n", "SET", "large", large) }
+	}
+	return requests
 }
 
 // redisClient connects as a tenant, and returns a function that sends a command and checks its one-line reply.

@@ -23,7 +23,7 @@ import (
 const (
 	nodeMemory = 256 << 20
 	// largeStrings is the number of strings of 16 MB. Together they exceed the near cache.
-	largeStrings = 6
+	largeStrings = 7
 )
 
 // peakSample has the cases that run without -long.

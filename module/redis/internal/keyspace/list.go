@@ -51,8 +51,8 @@ const (
 	randomSample = 16
 	// maxListings limits the concurrent listings of a node. Each holds a page of records outside the memory budget.
 	maxListings = 8
-	// listingBytes is the size of the near cache that allows for one of them, since a page may be a large value.
-	listingBytes = 32 << 20
+	// listingBytes is how much of record.Options.InUseBytes allows for one of them, since a page may be a large value.
+	listingBytes = 16 << 20
 )
 
 // errEnough ends a walk early.

@@ -74,8 +74,8 @@ func New(opts Options) (*Manager, error) {
 	m := &Manager{
 		opts: opts, records: opts.Records, tasks: &task.Group{}, maxVictims: maxVictims, pending: &pendingTrees{},
 		expiries: &expiries{pending: map[proto.Key]bool{}},
-		tracking: newTrackingTable(opts.Records.MaxBytes),
-		listings: make(chan struct{}, min(max(opts.Records.MaxBytes/listingBytes, 2), maxListings)),
+		tracking: newTrackingTable(opts.Records.InUseBytes),
+		listings: make(chan struct{}, min(max(opts.Records.InUseBytes/listingBytes, 2), maxListings)),
 		sweeps:   &sweeps{next: map[sweepKey]bool{}},
 		stats:    &tenantStats{all: map[string]Stats{}},
 		queues:   &queues{byKey: map[proto.Key]*queue{}},

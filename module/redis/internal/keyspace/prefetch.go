@@ -21,8 +21,8 @@ const (
 	minSingleReads = 4
 	// maxDryRuns limits the dry runs of an attempt. Keys that depend on the values of others take more than one.
 	maxDryRuns = 3
-	// prefetchShare is how many times larger the near cache is than what an attempt may prefetch.
-	prefetchShare = 4
+	// prefetchShare is how many times larger record.Options.InUseBytes is than what an attempt may prefetch.
+	prefetchShare = 2
 )
 
 // prefetcher batches the store reads of one attempt. The zero value is ready to use.
@@ -116,7 +116,7 @@ func (p *prefetcher) fetch(caller context.Context, u *Txn) {
 // readBatch reserves the expected number of bytes, and reads some records.
 func (p *prefetcher) readBatch(u *Txn, keys []proto.Key, expected int) error {
 	m, total := u.manager, p.bytes+expected
-	if uint64(total) > m.records.MaxBytes/prefetchShare {
+	if int64(total) > m.records.InUseBytes/prefetchShare {
 		return budget.ErrExhausted
 	}
 	if err := m.records.ReserveBytes(u.ctx, u.held, budget.Excess(total)); err != nil {

@@ -279,7 +279,7 @@ func (r *runner) prepareRetry() (err error) {
 	}
 	keys := append(u.readKeys(), r.keys...)
 	// A record that has not been seen may be of any size. Those that might not fit in memory are read later.
-	unseen := min(2*(len(r.batch)-1), int(m.records.MaxBytes)/m.opts.MaxBytes)
+	unseen := min(2*(len(r.batch)-1), 2*int(m.records.InUseBytes)/m.opts.MaxBytes)
 	for _, v := range u.order {
 		switch {
 		case !v.assumed:

@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	// trackingShare is how many times larger the near cache is than the memory for tracked keys.
-	trackingShare = 4
+	// trackingShare is how many times larger record.Options.InUseBytes is than the memory for tracked keys.
+	trackingShare = 2
 	// maxTrackingBytes caps that memory, and with it the work of reporting all keys at once.
 	maxTrackingBytes = 64 << 20
 	// trackedKeyBytes is the memory of a tracked key and its timer, without its name.
@@ -119,9 +119,9 @@ type trackedKey struct {
 	bytes   int                        // includes former readers, because a map never shrinks
 }
 
-func newTrackingTable(nearCacheBytes uint64) *trackingTable {
+func newTrackingTable(inUseBytes int64) *trackingTable {
 	table := &trackingTable{
-		maxBytes: int(min(nearCacheBytes/trackingShare, maxTrackingBytes)),
+		maxBytes: int(min(inUseBytes/trackingShare, maxTrackingBytes)),
 		keys:     map[proto.Key]*trackedKey{},
 		trackers: map[*Tracker]bool{},
 	}
