@@ -22,6 +22,8 @@ const (
 	unitBytes = 4 << 10
 	// maxQueueTime is how long an operation may wait for its window while the store is responding.
 	maxQueueTime = 500 * time.Millisecond
+	// maxCatchUpTime applies instead while the queue has no more operations than the flow usually has in that time.
+	maxCatchUpTime = 2 * time.Second
 	// maxOperations limits the operations that wait or are in flight. One flow can use half of the free places. A
 	// flow of logouts can always have minWindow operations.
 	maxOperations = 8192
@@ -43,6 +45,10 @@ var errOverloaded = fmt.Errorf("%w: %w", store.ErrUnavailable, store.ErrOverload
 // Operations beyond the window wait in FIFO order, and are dropped from the head once they have waited for
 // maxQueueTime, as in CoDel (RFC 8289). The store thus spends no time on requests whose clients have given up. A pause
 // of the store, such as a failover, is not overload, and counts for no more than the latency before it.
+//
+// Nor is it overload if the usual load queues up because the store is slow for a moment, as in a checkpoint. Such a
+// backlog may wait for maxCatchUpTime. That of a flood is too long to qualify, and lasting overload qualifies only
+// until its first drop.
 type admission struct {
 	now func() time.Time
 
@@ -66,6 +72,7 @@ type flow struct {
 	responded time.Time     // when the store last responded
 	latency   time.Duration // of that operation, but at least targetLatency
 	completed float64       // cost as of responded, decaying exponentially with the time constant targetLatency
+	usual     float64       // operations per maxCatchUpTime, as a moving average of the times without a queue
 	progress  time.Duration // a clock that runs only while the store is responding
 	dropped   time.Time     // when a waiter was last dropped
 	credit    int           // requests that may be accepted while the flow is throttled
@@ -143,13 +150,17 @@ func (a *admission) leave(p permit, responded bool) {
 		// A group commit completes operations all at once, so a slow one is credited only in proportion to its time.
 		latency := max(now.Sub(p.began), targetLatency)
 		f.completed = f.recent(now) + float64(p.cost)*targetLatency.Seconds()/latency.Seconds()
-		f.progress += min(max(now.Sub(f.responded), 0), f.latency)
+		silence := max(now.Sub(f.responded), 0)
+		f.progress += min(silence, f.latency)
+		if f.waiters.Len() == 0 {
+			f.usual = 1 + f.usual*math.Exp(-silence.Seconds()/maxCatchUpTime.Seconds())
+		}
 		f.responded, f.latency = now, latency
 		f.credit = min(f.credit+throttleRatio, throttleRatio*(minWindow+int(f.completed)))
 	}
 	for head := f.waiters.Front(); head != nil; head = f.waiters.Front() {
 		w := head.Value.(*waiter)
-		if f.progress-w.arrived > maxQueueTime {
+		if f.progress-w.arrived > f.queueTimeout(now) {
 			a.count(f, -1)
 			f.dropped = now
 			w.result <- errOverloaded
@@ -172,7 +183,7 @@ func (a *admission) leave(p permit, responded bool) {
 func (a *admission) accept(id flowID) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if f := a.flows[id]; f != nil && f.waiters.Len() > 0 && a.now().Sub(f.dropped).Abs() < throttleTime {
+	if f := a.flows[id]; f != nil && f.waiters.Len() > 0 && f.throttled(a.now()) {
 		if f.credit == 0 {
 			return false
 		}
@@ -196,6 +207,17 @@ func (a *admission) pending() int {
 	defer a.mu.Unlock()
 	return a.operations
 }
+
+// queueTimeout returns how long the oldest waiter may have waited.
+func (f *flow) queueTimeout(now time.Time) time.Duration {
+	if float64(f.waiters.Len()) <= f.usual && !f.throttled(now) {
+		return maxCatchUpTime
+	}
+	return maxQueueTime
+}
+
+// throttled reports whether a waiter was dropped recently.
+func (f *flow) throttled(now time.Time) bool { return now.Sub(f.dropped).Abs() < throttleTime }
 
 // hasRoom reports whether the window is open. An operation of any cost may then be sent.
 func (f *flow) hasRoom(now time.Time) bool { return float64(f.inFlight) < minWindow+f.recent(now) }

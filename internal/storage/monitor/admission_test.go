@@ -293,6 +293,46 @@ func TestAdmissionShedsNothingAfterAPause(t *testing.T) {
 	})
 }
 
+// A checkpoint or a compaction leaves a backlog, which a busy store takes several times as long to clear.
+func TestAdmissionShedsNoBacklogOfTheUsualLoad(t *testing.T) {
+	const capacity, rate, stall = 100, 80, 1500 * time.Millisecond
+	for _, c := range calls {
+		for _, pauses := range []time.Duration{1, 3, 10} {
+			t.Run(fmt.Sprintf("%s/%d pauses", c.name, pauses), func(t *testing.T) {
+				saturated(t, c, capacity, func(t *testing.T, backing *saturable, s *Store) {
+					go func() {
+						time.Sleep(5 * time.Second)
+						for range pauses {
+							time.Sleep(backing.occupy(stall/pauses)() + 20*time.Millisecond)
+						}
+					}()
+					load := offer(s, c, key, rate, 15*time.Second, stall+maxQueueTime)
+					load.clients.Wait()
+					if shed, lost := load.shed.Load(), load.lost.Load(); shed+lost > 0 {
+						t.Errorf("%d calls were shed and %d timed out, want none", shed, lost)
+					}
+				})
+			})
+		}
+	}
+}
+
+func TestAdmissionShedsOverloadThatFollowsTheUsualLoad(t *testing.T) {
+	const capacity = 100
+	c := putCall(100_000)
+	for rate, onset := range map[int]time.Duration{130: 10 * time.Second, 200: 2 * time.Second, 1000: 0} {
+		saturated(t, c, capacity, func(t *testing.T, _ *saturable, s *Store) {
+			offer(s, c, key, capacity*8/10, 5*time.Second, time.Minute)
+			offer(s, c, key, rate, onset, time.Minute)
+			later := offer(s, c, key, rate, 5*time.Second, time.Second)
+			later.clients.Wait()
+			if shed, lost := later.shed.Load(), later.lost.Load(); shed == 0 || lost > 0 {
+				t.Errorf("at %d a second, %d calls were shed and %d timed out, want some and none", rate, shed, lost)
+			}
+		})
+	}
+}
+
 func TestAdmissionBoundsWaiters(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := &admission{now: time.Now, flows: map[flowID]*flow{}}
