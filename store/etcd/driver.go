@@ -187,16 +187,21 @@ func (r *remote) Capacity(ctx context.Context) (int64, error) {
 }
 
 // Fullness implements store.Gauged. It returns zero if etcd does not report its quota.
-func (r *remote) Fullness(ctx context.Context) (float64, error) {
-	status, err := r.status(ctx)
+func (r *remote) Fullness(ctx context.Context) (float64, error) { return r.fullness(ctx) }
+
+func (s *Store) fullness(ctx context.Context) (float64, error) {
+	status, err := s.status(ctx)
 	if err != nil || status.DbSizeQuota <= 0 {
 		return 0, err
 	}
 	return float64(status.DbSizeInUse) / float64(status.DbSizeQuota), nil
 }
 
-func (r *remote) status(ctx context.Context) (status *etcdserverpb.StatusResponse, err error) {
-	err = r.attempt(ctx, operationTimeout, func(ctx context.Context, client *clientv3.Client) (err error) {
+func (s *Store) status(ctx context.Context) (status *etcdserverpb.StatusResponse, err error) {
+	err = s.attempt(ctx, operationTimeout, func(ctx context.Context, client *clientv3.Client) (err error) {
+		if client.ActiveConnection() == nil { // an in-process client
+			return errors.ErrUnsupported
+		}
 		status, err = etcdserverpb.NewMaintenanceClient(client.ActiveConnection()).
 			Status(ctx, &etcdserverpb.StatusRequest{})
 		return err

@@ -22,6 +22,9 @@ const (
 	receiptLife = 24 * time.Hour
 	// history is the number of sweep intervals for which old revisions are retained.
 	history = 10
+	// crowded is the share of etcd's quota from which they are retained for only one interval. Ten minutes of 100
+	// writes of 100 KB a second would be three times the default quota.
+	crowded = 0.25
 )
 
 // sweeper deletes expired records. Every store runs one, but only the holder of the claim is active. The holder renews
@@ -137,13 +140,19 @@ func (s *Store) deleteIfExpired(entry string, now int64) clientv3.Op {
 		[]clientv3.Op{clientv3.OpDelete(record), clientv3.OpDelete(entry)}, []clientv3.Op{clientv3.OpDelete(entry)})
 }
 
-// compact discards revisions older than ten intervals, except those held by a Snapshot.
+// compact discards old revisions, except those held by a Snapshot.
 func (w *sweeper) compact(ctx context.Context) error {
-	if !w.store.opts.Compact || len(w.revisions) < history {
+	if !w.store.opts.Compact {
+		return nil
+	}
+	oldest := w.revisions[0]
+	if fullness, _ := w.store.fullness(ctx); fullness >= crowded { // 0 if this user may not ask
+		oldest = w.revisions[len(w.revisions)-2]
+	} else if len(w.revisions) < history {
 		return nil
 	}
 	err := w.store.retry(ctx, func(ctx context.Context, client *clientv3.Client) error {
-		revision, err := Removable(ctx, client, w.store.opts.Prefix, w.revisions[0])
+		revision, err := Removable(ctx, client, w.store.opts.Prefix, oldest)
 		if err != nil {
 			return err
 		}

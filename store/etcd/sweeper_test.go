@@ -9,6 +9,8 @@ import (
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.etcd.io/etcd/server/v3/embed"
+	"go.etcd.io/etcd/server/v3/storage/mvcc"
 
 	"klatch/internal/testkit"
 	"klatch/proto"
@@ -129,5 +131,36 @@ func TestSweeperCompacts(t *testing.T) {
 	})
 	if _, err := s.Get(t.Context(), key("a")); err != nil {
 		t.Error(err)
+	}
+}
+
+func TestSweeperCompactsBeforeHistoryFillsTheQuota(t *testing.T) {
+	t.Parallel()
+	const quota, size = 16 << 20, 100 << 10
+	server, address := serve(t, func(config *embed.Config) { config.QuotaBackendBytes = quota })
+	s, err := connect(t, "etcd://"+address, store.OpenOptions{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	sweep := etcd.NewSweeper(s)
+	for interval := range 8 {
+		for range quota / 5 / size {
+			_, err := s.Put(t.Context(), key("a"), make([]byte, size), store.PutOptions{TTL: time.Hour})
+			if err != nil {
+				t.Fatalf("Put in interval %d: %v", interval, err)
+			}
+		}
+		server.Server.Backend().ForceCommit() // updates the size
+		if err := sweep(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		testkit.WaitFor(t, maxWait, "etcd has finished compacting", func() bool {
+			tx := server.Server.Backend().ReadTx()
+			tx.RLock()
+			defer tx.RUnlock()
+			scheduled, _ := mvcc.UnsafeReadScheduledCompact(tx)
+			finished, _ := mvcc.UnsafeReadFinishedCompact(tx)
+			return scheduled == finished
+		})
 	}
 }
