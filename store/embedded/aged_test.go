@@ -38,8 +38,6 @@ func (n *testNode) age() {
 		n.awaitPut("large", large)
 	}
 	n.ageBriefly()
-	n.close()
-	n.open() // etcd purges when it starts, and then only every 30 seconds
 	within(t, 3*time.Minute, func() string {
 		if n.has("wal/0000000000000000-*.wal") {
 			return "the first WAL segment exists, want it purged"

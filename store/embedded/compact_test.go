@@ -3,6 +3,7 @@ package embedded_test
 import (
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"klatch/internal/testkit"
 	"klatch/proto"
@@ -32,7 +33,7 @@ func TestCompactPrefetchesOnEveryMember(t *testing.T) {
 		t.Fatal(err)
 	}
 	// The newest revisions may be visited twice: in the file and in the write buffer.
-	if got, want := prefetched.Load(), int64(2*records*len(nodes)); got < want {
-		t.Errorf("prefetched %d revisions, want at least %d", got, want)
-	}
+	testkit.WaitFor(t, time.Minute, "every member has prefetched every revision", func() bool {
+		return prefetched.Load() >= int64(2*records*len(nodes))
+	})
 }

@@ -89,26 +89,23 @@ func nextRevisions(tx backend.UnsafeReader, from, end []byte) (keys, values [][]
 	return tx.UnsafeRange(schema.Key, from, end, digestBatch)
 }
 
-// peerHandler adds digestPath and prefetchPath to etcd's peer handler.
+// peerHandler adds digestPath to etcd's peer handler.
 func (m *member) peerHandler(peers http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		switch r.URL.Path {
-		case digestPath:
-			serveRevision(w, r, m.digest)
-		case prefetchPath:
-			serveRevision(w, r, m.prefetch)
-		default:
+		if r.URL.Path == digestPath {
+			m.serveDigest(w, r)
+		} else {
 			peers.ServeHTTP(w, r)
 		}
 	})
 }
 
-// serveRevision responds with the result of call for the revision in the query.
-func serveRevision[T any](w http.ResponseWriter, r *http.Request, call func(context.Context, int64) (T, error)) {
-	var result T
+// serveDigest responds with the digest at the revision in the query.
+func (m *member) serveDigest(w http.ResponseWriter, r *http.Request) {
+	var result digest
 	revision, err := strconv.ParseInt(r.URL.Query().Get("revision"), 10, 64)
 	if err == nil {
-		result, err = call(r.Context(), revision)
+		result, err = m.digest(r.Context(), revision)
 	}
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusServiceUnavailable)

@@ -86,7 +86,6 @@ func ObservePrefetch(t *testing.T, visit func(value []byte)) {
 
 // Compact discards the old revisions of the node's cluster.
 func Compact(t *testing.T, node store.Conn) error {
-	s := node.(*nodeStore)
-	m := s.member.Load()
-	return s.compact(t.Context(), m, m.revision(0), time.Minute)
+	m := node.(*nodeStore).member.Load()
+	return m.compact(t.Context(), m.revision(0))
 }

@@ -3,6 +3,8 @@ package embedded
 import (
 	"context"
 	"errors"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -59,34 +61,44 @@ type maintenance struct {
 	store      *nodeStore
 	member     *member
 	minGrowth  int64
-	revisions  []int64 // store revision at each recent interval, oldest first
-	pause      int     // intervals until a crowded store is compacted again
-	fragmented int     // consecutive intervals with a fragmented file
-	sparse     bool    // the member should defragment
+	revisions  []int64     // store revision at each recent interval, oldest first
+	pause      int         // intervals until a crowded store is compacted again
+	fragmented int         // consecutive intervals with a fragmented file
+	sparse     atomic.Bool // the member should defragment
 }
 
 // maintain runs maintenance on m until ctx is done or the member must be suspended.
 func (s *nodeStore) maintain(ctx context.Context, m *member) {
-	u := maintenance{store: s, member: m, minGrowth: minGrowth}
 	defer s.storage.compacted.Store(0)
 	defer s.storage.noDisk.Store(false)
-	for looked := time.Now(); clock.Sleep(ctx, diskInterval) == nil; {
+	var working sync.WaitGroup
+	defer working.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	u := maintenance{store: s, member: m, minGrowth: minGrowth}
+	working.Go(func() { // a compaction can take longer than a disk takes to fill
+		defer cancel()
+		u.run(ctx)
+	})
+	for clock.Sleep(ctx, diskInterval) == nil {
 		if s.lacksDisk(ctx, m) {
 			return
 		}
-		if time.Since(looked) < maintenanceInterval {
-			continue
+		if u.sparse.Swap(false) && s.suspend(ctx, m, true, "its file has become much larger than its data") {
+			return
 		}
-		looked = time.Now()
-		err := m.do(func() error { return u.work(ctx) })
+	}
+}
+
+// run calls work until ctx is done or the member fails.
+func (u *maintenance) run(ctx context.Context) {
+	for clock.Sleep(ctx, maintenanceInterval) == nil {
+		err := u.member.do(func() error { return u.work(ctx) })
 		if errors.Is(err, errMemberFailed) {
 			return
 		}
 		if err != nil && ctx.Err() == nil {
-			s.logger.Warn("compaction failed; will retry", zap.Error(err))
-		}
-		if u.sparse && s.suspend(ctx, m, true, "its file has become much larger than its data") {
-			return
+			u.store.logger.Warn("compaction failed; will retry", zap.Error(err))
 		}
 	}
 }
@@ -94,6 +106,8 @@ func (s *nodeStore) maintain(ctx context.Context, m *member) {
 // work runs once per interval. Only the leader requests compaction; etcd replicates it to all members.
 func (u *maintenance) work(ctx context.Context) error {
 	server := u.member.etcd.Server // not its Status RPC, which panics once the member has applied its own removal
+
+	_ = paceCompactions(server.KV(), &u.member.written) // startMember has logged the error
 	size, inUse := server.Backend().Size(), server.Backend().SizeInUse()
 	leads := server.Leader() == server.MemberID()
 	timeout := defragIntervals
@@ -109,7 +123,7 @@ func (u *maintenance) work(ctx context.Context) error {
 	} else {
 		u.fragmented++
 	}
-	u.sparse = u.fragmented >= timeout
+	u.sparse.Store(u.fragmented >= timeout)
 	if len(u.revisions) <= keptIntervals {
 		return nil
 	}
@@ -124,22 +138,35 @@ func (u *maintenance) work(ctx context.Context) error {
 	if !u.isDue(inUse) {
 		return nil
 	}
+	return u.compact(ctx, inUse)
+}
+
+// compact discards the revisions that are no longer needed, and records the size of the rest.
+func (u *maintenance) compact(ctx context.Context, inUse int64) error {
 	revision := u.revisions[0]
 	began := time.Now()
+	written := u.member.written.Load()
 	if inUse < quota/2 {
 		var err error
 		if revision, err = etcd.Removable(ctx, u.member.client, "", revision); err != nil {
 			return err
 		}
 	}
-	if err := u.store.compact(ctx, u.member, revision, maintenanceInterval); err != nil {
+	if err := u.member.compact(ctx, revision); err != nil {
 		return err
 	}
 	if revision < u.revisions[0] {
 		return nil // revisions retained for a backup must not count toward capacity
 	}
 	u.pause = min(maxPause, int(pauseShare*time.Since(began)/maintenanceInterval))
-	u.store.storage.compacted.Store(server.Backend().SizeInUse())
+
+	// What was written meanwhile may be nothing but old revisions. It must not count toward the capacity, neither now
+	// nor because the next compaction stops short of it.
+	written = u.member.written.Load() - written
+	u.store.storage.compacted.Store(max(1, u.member.etcd.Server.Backend().SizeInUse()-written))
+	if time.Since(began) > maintenanceInterval {
+		u.revisions = nil
+	}
 	return nil
 }
 
@@ -188,7 +215,7 @@ func (m *member) alarms() []*etcdserverpb.AlarmMember {
 // large, that happens once enough of them have expired.
 func (u *maintenance) reclaimSpace(ctx context.Context, alarms []*etcdserverpb.AlarmMember, leads bool) error {
 	if leads {
-		if err := u.store.compact(ctx, u.member, u.member.etcd.Server.KV().Rev(), maintenanceInterval); err != nil {
+		if err := u.member.compact(ctx, u.member.etcd.Server.KV().Rev()); err != nil {
 			return err
 		}
 	}

@@ -6,14 +6,11 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
-	"os"
-	"path/filepath"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"go.etcd.io/etcd/client/pkg/v3/fileutil"
 	"go.etcd.io/etcd/client/pkg/v3/transport"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/server/v3/embed"
@@ -39,6 +36,7 @@ type member struct {
 	failed <-chan struct{}
 
 	abandoned atomic.Int32 // see maxAbandoned
+	written   atomic.Int64 // see pacedBackend
 	closeIdle func()       // see repairTransports
 
 	trusted []string // fingerprints of the secrets accepted from peers
@@ -79,7 +77,8 @@ func (s *nodeStore) startMember(peers, token, state string) (*member, error) {
 	// etcd keeps this many proposals in memory, even if they are large.
 	config.SnapshotCount = snapshotEntries
 	config.SnapshotCatchUpEntries = snapshotEntries / 5
-	config.MaxWalFiles, config.MaxSnapFiles = 2, 2
+	config.MaxSnapFiles = 2
+	config.MaxWalFiles = 0 // leaves the purge to purgeSegments
 	config.QuotaBackendBytes = quota
 	config.BootstrapDefragThresholdMegabytes = uint(defragThreshold >> 20)
 	config.WarningApplyDuration = time.Hour // etcd would format whole batches for warnings that remote.Quiet drops
@@ -94,6 +93,9 @@ func (s *nodeStore) startMember(peers, token, state string) (*member, error) {
 			}
 		}()
 		if m.etcd, err = embed.StartEtcd(config); err == nil {
+			m.etcd.Server.GoAttach(func() { // etcd waits for this before it closes the WAL
+				purgeSegments(walDir(config.Dir), m.etcd.Server.StoppingNotify(), failed, s.logger)
+			})
 			m.client = m.newClient()
 			peerHandler = m.peerHandler(etcdhttp.NewPeerHandler(logger, m.etcd.Server))
 			clientServer = v3rpc.Server(m.etcd.Server, nil, nil)
@@ -106,7 +108,10 @@ func (s *nodeStore) startMember(peers, token, state string) (*member, error) {
 	if m.closeIdle, err = repairTransports(m.etcd.Server); err != nil {
 		s.logger.Warn("a silent connection between members may stop the store for minutes", zap.Error(err))
 	}
-	// Not in the call above, which may go on after the member has failed.
+	if err := m.do(func() error { return paceCompactions(m.etcd.Server.KV(), &m.written) }); err != nil {
+		s.logger.Warn("compacting large records may stall the store", zap.Error(err))
+	}
+	// Not in the calls above, which may go on after the member has failed.
 	s.listener.Serve(m.untilStopped(peerHandler), clientServer)
 	return m, nil
 }
@@ -122,17 +127,6 @@ func (m *member) untilStopped(next http.Handler) http.Handler {
 			next.ServeHTTP(w, r)
 		}
 	})
-}
-
-// removeSpareSegments deletes the empty, preallocated WAL segments that a crashed member has left behind. etcd would
-// keep one of them next to its new spare until the current segment is full. A running member has its spare locked.
-func removeSpareSegments(memberDir string) {
-	for _, name := range []string{"0.tmp", "1.tmp"} {
-		if file, err := fileutil.TryLockFile(filepath.Join(walDir(memberDir), name), os.O_WRONLY, 0); err == nil {
-			_ = os.Remove(file.Name()) // a failure costs only disk space
-			_ = file.Close()
-		}
-	}
 }
 
 // newConfig returns the etcd settings that a serving member and a recovery have in common.

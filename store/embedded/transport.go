@@ -5,7 +5,6 @@ import (
 	"errors"
 	"net"
 	"net/http"
-	"reflect"
 	"time"
 
 	"go.etcd.io/etcd/server/v3/etcdserver"
@@ -49,21 +48,12 @@ func repairTransports(server *etcdserver.EtcdServer) (closeIdle func(), err erro
 
 // raftTransport returns the named field of server.r.transport, or nil if there is no such HTTP transport.
 func raftTransport(server *etcdserver.EtcdServer, name string) *http.Transport {
-	value := reflect.ValueOf(server)
-	for _, field := range []string{"r", "transport", name} {
-		value = reflect.Indirect(value)
-		if value.Kind() != reflect.Struct {
-			return nil
-		}
-		value = value.FieldByName(field)
-		if value.Kind() == reflect.Interface {
-			value = value.Elem()
-		}
-	}
-	if !value.IsValid() || value.Type() != reflect.TypeFor[*http.Transport]() {
+	field := privateField[http.RoundTripper](server, "r", "transport", name)
+	if field == nil {
 		return nil
 	}
-	return (*http.Transport)(value.UnsafePointer())
+	transport, _ := (*field).(*http.Transport)
+	return transport
 }
 
 // holdStreams returns a logger for etcd that keeps it from opening Raft streams until repaired is closed. etcd opens
