@@ -25,7 +25,7 @@ import (
 var (
 	saveRate     = flag.Int("rate", 100, "saves per second in LargeSessions")
 	sessionBytes = flag.Int("session-size", 100_000, "`bytes` per session in LargeSessions")
-	roam         = flag.Bool("roam", false, "send each visit of LargeSessions to the next node, not to the session's own")
+	roam         = flag.Bool("roam", false, "send each visit of LargeSessions to the next node, not to its home")
 )
 
 const (
