@@ -181,7 +181,7 @@ func (c *connection) Deliver(m pubsub.Message) {
 
 // Missed implements pubsub.Subscriber. A closed connection is the only sign of a gap that clients understand.
 func (c *connection) Missed(name string) {
-	if !sentinelChannels[name] { // their messages come from this node
+	if !isSentinelSubscription(name) { // their messages come from this node
 		c.disconnect()
 	}
 }

@@ -31,6 +31,15 @@ var sentinelChannels = map[string]bool{
 	"+failover-end": true, "+failover-end-for-timeout": true, "+fix-slave-config": true,
 }
 
+// isSentinelSubscription reports whether a channel or pattern covers only sentinelChannels. node-redis subscribes to
+// patterns such as [-+]sdown, and forgets a Sentinel that closes the connection.
+func isSentinelSubscription(name string) bool {
+	if event, ok := strings.CutPrefix(name, "[-+]"); ok {
+		return sentinelChannels["-"+event] && sentinelChannels["+"+event]
+	}
+	return sentinelChannels[name]
+}
+
 // failover is the state behind a Sentinel's announcements.
 type failover struct {
 	mu    sync.Mutex          // guards the fields below

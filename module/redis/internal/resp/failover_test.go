@@ -117,6 +117,17 @@ func TestFailoverIsAnnouncedBeforeConnectionsClose(t *testing.T) {
 	})
 }
 
+func TestSentinelSubscriptionsIncludeThoseOfNodeRedis(t *testing.T) {
+	for name, want := range map[string]bool{
+		"switch-master": true, "[-+]sdown": true, "+slave": true, "+sentinel": true, "[-+]odown": true,
+		"+slave-reconf-done": true, "*": false, "[-+]news": false, "[-+]slave": false,
+	} {
+		if got := isSentinelSubscription(name); got != want {
+			t.Errorf("isSentinelSubscription(%q) = %t, want %t", name, got, want)
+		}
+	}
+}
+
 func TestFailoverRemembersRecentNames(t *testing.T) {
 	f := failover{names: map[string][]string{}}
 	for i := range 100 {
