@@ -1275,7 +1275,9 @@ components:
     Prefer:
       name: Prefer
       in: header
-      description: With `return=minimal` (RFC 7240), the response has no attributes.
+      description: >-
+        With `return=minimal` (RFC 7240), the response has no attributes. Nor has that of a logout, if the node has no
+        memory for them.
       schema: { type: string }
     IfMatch:
       name: If-Match

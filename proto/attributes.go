@@ -47,6 +47,8 @@ const (
 	// Compressing a smaller session saves no page on disk, and a smaller value has too few repetitions.
 	minCompressedSession = 8 << 10
 	minCompressedValue   = 512
+	// worthwhileRatio excludes random data in Base64, which shrinks to three quarters at best.
+	worthwhileRatio = 0.7
 )
 
 // namedAttribute is an unpacked attribute.
@@ -59,7 +61,7 @@ type namedAttribute struct {
 // value returns the attribute, and expands it if necessary.
 func (a namedAttribute) value() Attribute {
 	if a.compressed != nil {
-		a.Data, _ = a.compressed.expand() // Attributes.Expand reports the error
+		a.Data, _ = a.compressed.peek() // Attributes.Expand reports the error
 	}
 	return a.Attribute
 }
@@ -181,8 +183,20 @@ func (a Attributes) Compressed() bool { return a.compressed != nil }
 // Compress returns a with its large JSON values compressed, unless a is small or exceeds [MaxExpandedBytes].
 //
 // Each value is compressed on its own. So a change costs nothing for the other values, and the size of one value
-// reveals nothing about another. Even a slight gain is kept: with a threshold, a small change could double the size.
-func (a Attributes) Compress() Attributes {
+// reveals nothing about another.
+func (a Attributes) Compress() Attributes { return a.compress(Attributes{}, 1) }
+
+// CompressChanged is like Compress, but leaves a value plain if it barely shrinks, because a cache holds both forms.
+// It does not try a value again that has stayed plain in old, the previous revision.
+func (a Attributes) CompressChanged(old Attributes) Attributes {
+	if old.ExpandedSize() < minCompressedSession { // nothing has been tried
+		old = Attributes{}
+	}
+	return a.compress(old, worthwhileRatio)
+}
+
+// compress compresses the values that shrink to less than ratio of their size, except those that are plain in tried.
+func (a Attributes) compress(tried Attributes, ratio float64) Attributes {
 	if size := a.ExpandedSize(); size < minCompressedSession || size > MaxExpandedBytes {
 		return a
 	}
@@ -190,10 +204,12 @@ func (a Attributes) Compress() Attributes {
 	changed := false
 	for i := range a.Len() {
 		one := a.at(i)
-		if one.Kind == JSON && len(one.Data) >= minCompressedValue {
-			one.compressed = compress(one.Data)
-			one.Data = nil
-			changed = true
+		if one.Kind == JSON && len(one.Data) >= minCompressedValue && !tried.hasPlain(one) {
+			if v := compress(one.Data); float64(len(v.frame)) < ratio*float64(v.size) {
+				one.compressed = v
+				one.Data = nil
+				changed = true
+			}
 		}
 		all = append(all, one)
 	}
@@ -201,6 +217,12 @@ func (a Attributes) Compress() Attributes {
 		return a
 	}
 	return packAttributes(all)
+}
+
+// hasPlain reports whether a has the attribute, with the same value and uncompressed.
+func (a Attributes) hasPlain(one namedAttribute) bool {
+	i, ok := a.find(string(one.name))
+	return ok && a.at(i).compressed == nil && a.at(i).sameValue(one)
 }
 
 // Unexpanded returns the bytes that Expand would allocate.
@@ -213,8 +235,10 @@ func (a Attributes) Unexpanded() (size int) {
 	return size
 }
 
-// Expand expands all compressed values now, rather than on their first use. It returns [ErrCorrupt] for a forged value,
-// which has the right checksum but does not expand to its size. Get and All return such a value as null.
+// Expand expands all compressed values and keeps the result. Until then, each use of a value expands a temporary copy.
+//
+// It returns [ErrCorrupt] for a forged value, which has the right checksum but does not expand to its size. Get and All
+// return such a value as null.
 func (a Attributes) Expand() error {
 	for v := range a.compressedValues {
 		if _, err := v.expand(); err != nil {

@@ -16,7 +16,7 @@ import (
 const MaxExpandedBytes = 17 << 20
 
 // compressedValue is the data of an attribute as a Zstandard frame (RFC 8878). All revisions in which the attribute is
-// unchanged share it, so it is compressed once, and expanded at most once. It is safe for concurrent use.
+// unchanged share it, so it is compressed once, and cached once. It is safe for concurrent use.
 //
 // Decoding a record does not expand its values. Scans, expiry and logouts therefore cost what is stored, and a reader
 // learns how much memory a record needs before it takes any.
@@ -91,6 +91,14 @@ func (v *compressedValue) expand() ([]byte, error) {
 		}
 	}
 	return v.data[:len(v.data):len(v.data)], v.err
+}
+
+// peek is like expand, but does not make v retain the data.
+func (v *compressedValue) peek() ([]byte, error) {
+	if v.expanded.Load() {
+		return v.expand()
+	}
+	return decompress(v.frame, v.size)
 }
 
 func decompress(frame []byte, size int) ([]byte, error) {

@@ -83,6 +83,16 @@ func TestSmallChangeLeavesCompressedValuesAlone(t *testing.T) {
 	}
 }
 
+func TestCompressChangedTriesEachValueOnce(t *testing.T) {
+	for size, want := range map[int]bool{minCompressedSession / 2: true, minCompressedSession: false} {
+		old := roundTrip(t, withValue(JSON, payload.Realistic(1, size)))
+		next := old.With(map[string]Attribute{"more": {Opaque, make([]byte, minCompressedSession)}}, nil)
+		if got := next.CompressChanged(old).Compressed(); got != want {
+			t.Errorf("after a revision of %d bytes: compressed = %t, want %t", size, got, want)
+		}
+	}
+}
+
 func TestCompressedValueExpandsConcurrentlyInAnyBubble(t *testing.T) {
 	want := withValue(JSON, payload.Realistic(1, 200_000))
 	for range cap(compressors) + 1 {
@@ -91,7 +101,7 @@ func TestCompressedValueExpandsConcurrentlyInAnyBubble(t *testing.T) {
 			var readers sync.WaitGroup
 			for range 4 {
 				readers.Go(func() {
-					if !got.Equal(want) {
+					if !got.Equal(want) || got.Expand() != nil || !got.Equal(want) {
 						t.Error("the expanded value differs from the original")
 					}
 				})

@@ -31,7 +31,7 @@ type Call struct {
 	tenant    *Tenant             // nil unless the operation acts on the selected tenant
 	cookie    sessiondb.Token     // from the Klatch-Session header; see readCookie
 	operation *record.Operation   // nil without an Idempotency-Key; see applyOnce
-	held      *budget.Reservation // nil if the request is small; see withMemory
+	held      *budget.Reservation // nil outside withMemory
 	confirm   bool                // the query parameter; see settle
 
 	auditFields *[]zap.Field // nil unless the call is an audited write; see auditWrites

@@ -161,6 +161,25 @@ func (ch *change) names() []string {
 	return slices.Compact(names)
 }
 
+// bytesRead returns the size of the attributes whose old values the change needs.
+func (ch *change) bytesRead(old proto.Attributes) (total int) {
+	read := map[string]bool{}
+	for _, path := range ch.Delete {
+		read[path[0]] = read[path[0]] || len(path) > 1
+	}
+	for _, group := range []attributes{ch.Require, ch.Merge, ch.patch, ch.append} {
+		for name := range group {
+			read[name] = true
+		}
+	}
+	for name, size := range old.Sizes() {
+		if _, added := ch.add[name]; added || read[name] {
+			total += size
+		}
+	}
+	return total
+}
+
 // apply changes the attributes and timeouts of s.
 func (c Call) apply(ch *change, s *sessiondb.Session) error {
 	held := c.newReservation()

@@ -4,6 +4,7 @@ import (
 	"context"
 	"maps"
 	"net/http"
+	"slices"
 
 	"klatch/internal/http/problem"
 	"klatch/internal/sessiondb"
@@ -90,12 +91,13 @@ func (c Call) login(ch *change, save loginFunc) error {
 	if err != nil {
 		return err
 	}
-	defer c.releaseHeld(c.held)
+	reserved := false
 	req.Change = func(next *sessiondb.Session) error {
 		if !ch.logsOut() {
-			if err := c.reserveSession(next); err != nil {
+			if err := c.reserveChange(ch, next); err != nil {
 				return err
 			}
+			reserved = true
 		}
 		return c.apply(ch, next)
 	}
@@ -108,6 +110,14 @@ func (c Call) login(ch *change, save loginFunc) error {
 	if err != nil {
 		return err
 	}
+	body := sessionBody{Session: s, seen: ch.Seen}
+	if ch.logsOut() {
+		body.minimal = c.reserveSession(s) != nil // nothing may keep a logout out
+	} else if !reserved { // an earlier attempt has made the change
+		if err := c.reserveReplay(s); err != nil {
+			return err
+		}
+	}
 	if ch.Remember != nil {
 		s.Remember(*ch.Remember)
 	}
@@ -118,13 +128,14 @@ func (c Call) login(ch *change, save loginFunc) error {
 	c.setCookie(s)
 	if ch.Seen != nil {
 		// The session may have been cleared, or have started over.
+		names := s.Keys()
 		maps.DeleteFunc(ch.Seen, func(name, _ string) bool {
-			_, exists := s.Peek(name)
+			_, exists := slices.BinarySearch(names, name)
 			return !exists
 		})
 		ch.Seen.update(s, ch.names())
 	}
-	return c.writeSession(http.StatusOK, sessionBody{Session: s, seen: ch.Seen})
+	return c.writeSession(http.StatusOK, body)
 }
 
 // writeSaved responds to a write, and reissues the request's cookie if the write has made it stale.

@@ -14,6 +14,7 @@ import (
 
 	"github.com/dunglas/httpsfv"
 
+	"klatch/internal/budget"
 	"klatch/internal/document"
 	"klatch/internal/http/problem"
 	"klatch/internal/record"
@@ -211,12 +212,16 @@ func (c Call) replaySession(done *proto.Operation) error {
 // loadApplied returns the session for a write that was applied before. It reads the store, so that it reveals nothing
 // after a logout.
 func (c Call) loadApplied() (*sessiondb.Session, error) {
-	s, err := c.tenant.Sessions.Load(c.Context(), c.id,
-		sessiondb.LoadOptions{Level: record.Latest, Passive: true, Proof: c.Request.Header.Get(proofHeader)})
-	if errors.Is(err, store.ErrUnavailable) {
-		return nil, store.ErrAmbiguous // ErrUnavailable would tell the client that nothing was written
+	s, err := c.tenant.Sessions.Load(c.Context(), c.id, sessiondb.LoadOptions{
+		Level: record.Latest, Passive: true, Lazy: true, Proof: c.Request.Header.Get(proofHeader),
+	})
+	switch {
+	case errors.Is(err, store.ErrUnavailable), errors.Is(err, budget.ErrExhausted):
+		return nil, store.ErrAmbiguous // err would tell the client that nothing was written
+	case err != nil:
+		return nil, err
 	}
-	return s, err
+	return s, c.reserveReplay(s)
 }
 
 // replayTransaction pairs the recorded versions with the documents that the request names.

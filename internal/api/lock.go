@@ -37,13 +37,15 @@ func (c Call) acquireLock() error {
 	defer c.allowWait(time.Duration(body.Wait))()
 	token, s, err := c.tenant.Sessions.Locker().AcquireForClient(c.Context(), c.id, sessiondb.LeaseOptions{
 		TTL: time.Duration(body.TTL), Wait: time.Duration(body.Wait), After: load.After, Proof: load.Proof,
-		Passive: load.Passive,
+		Passive: load.Passive, Lazy: true,
 	})
 	if err != nil {
 		return err
 	}
-	defer c.releaseHeld(c.held)
 	err = c.reserveSession(s)
+	if err == nil && !c.prefersMinimal() {
+		err = s.Attributes().Expand() // for the next reads too
+	}
 	if err != nil || c.Context().Err() != nil { // the client does not get the token, so it cannot release the lock
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(c.Context()), requestTimeout)
 		defer cancel()

@@ -6,11 +6,13 @@ import (
 	"io"
 	"maps"
 	"net/http"
+	"sync"
 	"time"
 
 	"klatch/internal/budget"
 	"klatch/internal/http/problem"
 	"klatch/internal/sessiondb"
+	"klatch/store"
 )
 
 // This file reserves memory from Options.Buffers for large request and response bodies.
@@ -24,6 +26,9 @@ const (
 	itemBytes = 256
 )
 
+// reservations spares each request an allocation in withMemory.
+var reservations = sync.Pool{New: func() any { return new(budget.Reservation) }}
+
 // newReservation returns an empty reservation for the request's tenant.
 func (c Call) newReservation() *budget.Reservation {
 	held := &budget.Reservation{Budget: c.api.Buffers}
@@ -33,25 +38,32 @@ func (c Call) newReservation() *budget.Reservation {
 	return held
 }
 
-// withMemory runs h with a reservation for the request body, if that may be large. If there is no room for the response
-// to a GET, withMemory waits for the room and runs h again: waiting with the response in hand would defeat the budget.
+// withMemory runs h with c.held, which covers the request and its response. If there is no room for the response to a
+// GET, withMemory waits for the room and runs h again: waiting with the response in hand would defeat the budget.
 func (c Call) withMemory(h Handler) error {
-	if c.Request.ContentLength < 0 || c.Request.ContentLength > plainBody {
-		c.held = c.newReservation()
-		defer c.held.Release()
-	}
+	c.held = reservations.Get().(*budget.Reservation)
+	defer reservations.Put(c.held)
+	*c.held = *c.newReservation()
+	defer c.held.Release()
 	err := h(c)
 	refused, ok := errors.AsType[noRoomError](err)
 	if !ok {
 		return err
 	}
-	c.held = c.newReservation()
-	defer c.held.Release()
+	c.held.Release()
 	if err := c.held.Await(c.Context(), refused.bytes); err != nil {
 		return err
 	}
 	return h(c)
 }
+
+// reservesBody reports whether the request body needs the budget.
+func (c Call) reservesBody() bool {
+	return c.held != nil && (c.Request.ContentLength < 0 || c.Request.ContentLength > plainBody)
+}
+
+// capped limits an estimate to what an idle node grants. Otherwise no retry of a legal request could succeed.
+func (c Call) capped(bytes int) int { return int(min(int64(bytes), c.api.Buffers.Limit()/2)) }
 
 // noRoomError reports that the budget has no room for a response, and that nothing has been written.
 type noRoomError struct{ bytes int }
@@ -77,38 +89,47 @@ func (c Call) reserveResponse(bytes int) error {
 	return nil
 }
 
-// reserveSession extends c.held to cover a response with s, before that is built or the write is applied. A session may
-// expand to thousands of times the size of its record and of the request. reserveSession creates c.held if it needs to,
-// so the caller must defer releaseHeld.
-func (c *Call) reserveSession(s *sessiondb.Session) error {
-	bytes := s.SavedBytes()
-	isRead := c.Request.Method == http.MethodGet
-	if budget.Excess(bytes) == 0 || !isRead && c.prefersMinimal() {
+// reserveExpanded extends c.held to cover attributes before they are expanded or copied. They may have thousands of
+// times the size of their record and of the request.
+func (c Call) reserveExpanded(bytes int) error {
+	switch {
+	case budget.Excess(bytes) == 0:
+		return nil
+	case c.Request.Method == http.MethodGet:
+		return c.reserveResponse(c.capped(bytes))
+	}
+	return c.held.Await(c.Context(), c.capped(bytes))
+}
+
+// reserveSession extends c.held to cover a response with s.
+func (c Call) reserveSession(s *sessiondb.Session) error {
+	if c.prefersMinimal() {
 		return nil
 	}
-	if c.held == nil {
-		c.held = c.newReservation()
+	return c.reserveExpanded(s.SavedBytes())
+}
+
+// reserveChange extends c.held to cover the attributes of s that ch reads, and the response. It precedes the write, so
+// that a refusal has no effect.
+func (c Call) reserveChange(ch *change, s *sessiondb.Session) error {
+	bytes := s.SavedBytes()
+	if budget.Excess(bytes) > 0 && c.prefersMinimal() {
+		bytes = ch.bytesRead(s.Attributes())
 	}
-	bytes = int(min(int64(bytes), c.api.Buffers.Limit()/2)) // any session fits alone
-	if isRead {
-		return c.reserveResponse(bytes)
-	}
-	if !c.held.Grow(bytes) { // waiting with the session in hand would defeat the budget
-		return budget.ErrExhausted
+	return c.reserveExpanded(bytes)
+}
+
+// reserveReplay is like reserveSession for a write that was applied before, which its error must not deny.
+func (c Call) reserveReplay(s *sessiondb.Session) error {
+	if c.reserveSession(s) != nil {
+		return store.ErrAmbiguous
 	}
 	return nil
 }
 
-// releaseHeld releases c.held, unless it is still the reservation of an outer call.
-func (c *Call) releaseHeld(outer *budget.Reservation) {
-	if c.held != outer {
-		c.held.Release()
-	}
-}
-
 // reserveDecoded extends c.held to cover the result of decoding a tenant's JSON body into v.
 func (c Call) reserveDecoded(body []byte, v any) error {
-	if c.held == nil || c.tenant == nil {
+	if !c.reservesBody() || c.tenant == nil {
 		return nil
 	}
 	depth := 2 // the fields of v, and their members or elements
@@ -120,7 +141,7 @@ func (c Call) reserveDecoded(body []byte, v any) error {
 		return problem.BadRequest("The body has more than %d attributes or list elements. No changes were made.",
 			maxItems)
 	}
-	return c.held.Await(c.Context(), len(body)+budget.Excess(len(body)+items*itemBytes))
+	return c.held.Await(c.Context(), c.capped(len(body)+budget.Excess(len(body)+items*itemBytes)))
 }
 
 // countItems counts the members and elements in the outermost depth levels of a JSON text, without validating it. An
@@ -151,7 +172,7 @@ func countItems(text []byte, depth int) (items int) {
 // bufferBody reads a request body that fails after limit bytes. If there is no memory for it, bufferBody discards it,
 // so that the client can read the response, and returns budget.ErrExhausted.
 func (c Call) bufferBody(body io.Reader, limit int) ([]byte, error) {
-	if c.held == nil {
+	if !c.reservesBody() {
 		return io.ReadAll(body)
 	}
 	var text []byte

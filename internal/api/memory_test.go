@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"runtime"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -99,6 +100,79 @@ func TestWritesReserveMemoryForALargeSessionInTheResponse(t *testing.T) {
 			}
 		}
 	})
+}
+
+// largeSession is the body that creates a session of 400 KiB, which compresses well.
+var largeSession = `{"user":"ann","attributes":{"a":{"b":"` + strings.Repeat("x", 400<<10) + `"}}}`
+
+func TestLockWaitersHoldNoMemory(t *testing.T) {
+	for _, path := range []string{savePath, rotatePath} {
+		for _, body := range []string{`{"attributes":{"n":1}}`, `{"merge":{"a":{"n":1}}}`} {
+			for _, prefer := range []string{minimal, "Prefer: return=representation"} {
+				synctest.Test(t, func(t *testing.T) {
+					first := newLargeRig(t)
+					_, created := first.create(largeSession)
+					cookie := fmt.Sprint("Klatch-Session: ", created.body["secret"])
+					first.expect(http.StatusOK, http.MethodPost, "/v1/session/lock", `{}`, cookie)
+					r := newRigOn(t, first.store, 2)
+					r.api.Buffers = budget.New(4 << 20)
+					var waiter sync.WaitGroup
+					defer waiter.Wait()
+					waiter.Go(func() { r.expect(http.StatusLocked, http.MethodPost, path, body, cookie, prefer) })
+					time.Sleep(time.Second)
+					if used, _ := r.api.Buffers.Stats(); used != 0 {
+						t.Errorf("%s %s, %s: %d bytes are reserved, want 0", path, body, prefer, used)
+					}
+				})
+			}
+		}
+	}
+}
+
+func TestWritesWaitForMemoryAndReplaysNeverDenyThem(t *testing.T) {
+	for path, body := range map[string]string{
+		savePath:          `{"attributes":{"n":1}}`,
+		rotatePath:        `{"user":"ann","secret":"0123456789abcdefghijklmnop"}`,
+		"/v1/session/add": `{"n":1}`,
+	} {
+		t.Run(path, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				r := newLargeRig(t)
+				_, created := r.create(largeSession)
+				headers := []string{fmt.Sprint("Klatch-Session: ", created.body["secret"]), "Idempotency-Key: k"}
+				for range 2 {
+					time.AfterFunc(budget.MaxWait/2, r.exhaust())
+					r.expect(http.StatusOK, http.MethodPost, path, body, headers...)
+					synctest.Wait()
+				}
+				r.exhaust()
+				r.expectProblem(http.StatusServiceUnavailable, "outcome-unknown", http.MethodPost, path, body,
+					headers...)
+				r.expect(http.StatusOK, http.MethodPost, path, body, append(headers, minimal)...)
+			})
+		})
+	}
+}
+
+func TestWithoutMemoryMergeFailsAndLogoutOmitsAttributes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newLargeRig(t)
+		_, created := r.create(largeSession)
+		cookie := fmt.Sprint("Klatch-Session: ", created.body["secret"])
+		r.exhaust()
+		r.expectProblem(http.StatusServiceUnavailable, "overloaded", http.MethodPost, savePath,
+			`{"merge":{"a":{"n":1}}}`, cookie, minimal)
+		got := r.expect(http.StatusOK, http.MethodPost, savePath, `{"user":""}`, cookie)
+		if got.body["user"] != "" || got.body["attributes"] != nil {
+			t.Errorf("the logout returned %.300s, want neither a user nor attributes", got.text)
+		}
+	})
+}
+
+func TestSmallestNodeAcceptsLargestBody(t *testing.T) {
+	r := newLargeRig(t)
+	r.api.Buffers = budget.New(8 << 20)
+	r.create(`{"attributes":{"a":"` + strings.Repeat("x", 4<<20-100) + `"}}`)
 }
 
 func TestCountItemsMatchesDecoder(t *testing.T) {

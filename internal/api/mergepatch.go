@@ -28,13 +28,17 @@ const (
 // with memory from held.
 func (a attributes) mergeInto(s *sessiondb.Session, mode mergeMode, held *budget.Reservation) error {
 	for name, patch := range a {
+		if mode != setOnly && isNull(patch) { // before Peek, which may have to expand the value
+			s.Delete(name)
+			continue
+		}
 		var target json.RawMessage
 		old, exists := s.Peek(name)
 		if exists && old.Kind == proto.JSON {
 			target = old.Data
 		}
 		switch {
-		case mode != setOnly && isNull(patch), mode == deleteOnly && !exists:
+		case mode == deleteOnly && !exists:
 			s.Delete(name)
 		case mode == deleteOnly && !isObject(target):
 			s.Set(name, old) // even without effect, a write protects the attribute from a pre-login cookie

@@ -41,17 +41,12 @@ type sessionBody struct {
 	binary  bool // use binaryType
 }
 
-// writeSession responds with a session, in the form that the client prefers. The caller sets the ETag.
+// writeSession responds with a session, in the form that the client prefers. The caller reserves the memory and sets
+// the ETag.
 func (c Call) writeSession(status int, body sessionBody) error {
-	if c.Request.Method == http.MethodGet {
-		defer c.releaseHeld(c.held)
-		if err := c.reserveSession(body.Session); err != nil {
-			return err
-		}
-	}
 	body.replaced = body.replaced || body.UnderOldID()
 	body.binary = isBinaryType(c.Request.Header.Get("Accept"))
-	body.minimal = c.Request.Method != http.MethodGet && c.prefersMinimal()
+	body.minimal = body.minimal || c.Request.Method != http.MethodGet && c.prefersMinimal()
 	if body.minimal {
 		c.SetHeader("Preference-Applied", "return=minimal")
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/tidwall/gjson"
 	"github.com/tidwall/pretty"
 
+	"klatch/internal/budget"
 	"klatch/internal/http/problem"
 	"klatch/internal/record"
 	"klatch/internal/sessiondb"
@@ -85,6 +86,11 @@ func (c Call) createSession() error {
 	if err := c.tenant.Sessions.Commit(c.Context(), s, sessiondb.Request{}); err != nil {
 		return err
 	}
+	if budget.Excess(s.SavedBytes()-c.held.Bytes()) > 0 { // the session has grown since an earlier attempt created it
+		if err := c.reserveReplay(s); err != nil {
+			return err
+		}
+	}
 	c.settle(s)
 	c.annotate(sessionField(s.ID()), nameField("user", ch.user()))
 	s.Remember(ch.Remember != nil && *ch.Remember)
@@ -109,6 +115,9 @@ func (c Call) getSession() error {
 		c.setProof(s)
 		c.W.WriteHeader(http.StatusNotModified)
 		return nil
+	}
+	if err := c.reserveExpanded(s.SavedBytes()); err != nil {
+		return err
 	}
 	return c.writeSession(http.StatusOK, sessionBody{Session: s})
 }
@@ -140,9 +149,8 @@ func (c Call) save(ch *change) error {
 	}
 	defer c.allowWait(req.Wait)()
 	body := sessionBody{seen: ch.Seen}
-	defer c.releaseHeld(c.held)
 	apply := func(s *sessiondb.Session) error {
-		if err := c.reserveSession(s); err != nil {
+		if err := c.reserveChange(ch, s); err != nil {
 			return err
 		}
 		if ch.wantsPrevious {
@@ -240,6 +248,9 @@ func (c Call) deleteSession() error {
 func (c Call) writeOptions(ch *change) (sessiondb.LoadOptions, sessiondb.Request, error) {
 	load, loadErr := c.loadOptions()
 	req, reqErr := c.commitOptions()
+	load.Lazy = true
+	held, bodyBytes := c.held, c.held.Bytes()
+	req.BeforeWait = func() { held.Shrink(bodyBytes) } // undoes reserveChange
 	req.Passive = load.Passive
 	req.ID = ch.request
 	req.Seen = sessiondb.Digests(ch.Seen)

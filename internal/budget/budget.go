@@ -204,12 +204,15 @@ func (r *Reservation) extend(b *Budget, total int, take func(account string, n i
 	return true
 }
 
-// Release returns all bytes of r.
-func (r *Reservation) Release() {
-	if r.Held() {
+// Shrink returns the bytes of r that exceed total.
+func (r *Reservation) Shrink(total int) {
+	if surplus := r.bytes - int64(total); surplus > 0 {
 		r.from.mu.Lock()
 		defer r.from.mu.Unlock()
-		r.from.release(r.charged, r.bytes)
-		r.bytes = 0
+		r.from.release(r.charged, surplus)
+		r.bytes -= surplus
 	}
 }
+
+// Release returns all bytes of r.
+func (r *Reservation) Release() { r.Shrink(0) }

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"klatch/cluster"
+	"klatch/internal/sessiondb"
 	"klatch/proto"
 )
 
@@ -17,18 +18,18 @@ func TestSchemaGateFollowsRegisteredNodes(t *testing.T) {
 	var gate schemaGate
 	for i, step := range []struct {
 		registered string
-		want       bool
+		want       sessiondb.Compression
 	}{
-		{"new old", false},
-		{"new old-failed", false},
-		{"new unknown", false},
-		{"new", true},
-		{"new unknown", true},
-		{"new unknown old", false},
+		{"new old", sessiondb.CompressNone},
+		{"new old-failed", sessiondb.CompressNone},
+		{"new unknown", sessiondb.CompressOversized},
+		{"new", sessiondb.CompressLarge},
+		{"new unknown", sessiondb.CompressLarge},
+		{"new unknown old", sessiondb.CompressNone},
 	} {
 		gate.review(strings.Fields(step.registered), members)
-		if got := gate.open.Load(); got != step.want {
-			t.Errorf("step %d, with %q: open = %t, want %t", i, step.registered, got, step.want)
+		if got := gate.compression(); got != step.want {
+			t.Errorf("step %d, with %q: compression = %d, want %d", i, step.registered, got, step.want)
 		}
 	}
 }

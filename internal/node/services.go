@@ -89,7 +89,7 @@ func (s *services) startRecords(onStop *closers) (err error) {
 	s.sessions, err = sessiondb.New(sessiondb.Options{
 		Records: s.records, Settings: cfg.Session.Settings, Gone: s.publisher.Gone, Serving: s.publisher.Serving,
 		Writable:    func(key proto.Key) error { return store.Writable(s.storage.driver, key) },
-		MayCompress: s.schemas.open.Load,
+		Compression: s.schemas.compression,
 	})
 	if err != nil {
 		return err

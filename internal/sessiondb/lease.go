@@ -43,9 +43,10 @@ type LeaseOptions struct {
 	After proto.Version
 	// Passive leases do not reset the idle timeout.
 	Passive bool
-	// Began and Proof are as in LoadOptions.
+	// Began, Proof and Lazy are as in LoadOptions.
 	Began proto.Version
 	Proof string
+	Lazy  bool
 }
 
 // Lease is an exclusive lock on one session: no other request can modify the session while it is held. It is safe for

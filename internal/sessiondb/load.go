@@ -34,8 +34,8 @@ type LoadOptions struct {
 	Began proto.Version
 	// Proof is the result of [Session.Proof] for the request's earlier read, if any. It takes the place of Began.
 	Proof string
-
-	held *budget.Reservation // see sessionTable.expand
+	// Lazy leaves the attributes compressed. The caller must reserve the memory for those that it reads.
+	Lazy bool
 }
 
 // Load returns the session with the given ID. It returns ErrNotFound if the session does not exist or has ended, or a
@@ -78,8 +78,8 @@ func (m *Manager) loadInto(ctx context.Context, s *Session, id string, opts Load
 		}
 		live = records.live()
 	}
-	if live {
-		if err := m.sessions.expand(ctx, entry.Value, opts.held); err != nil {
+	if live && !opts.Lazy {
+		if err := m.sessions.expand(ctx, entry.Value); err != nil {
 			return nil, err
 		}
 	}
@@ -95,17 +95,14 @@ func (m *Manager) loadInto(ctx context.Context, s *Session, id string, opts Load
 	return s, nil
 }
 
-// expand expands the compressed attributes of r for a request, once there is memory for them. If held is nil, that
-// memory is released on return, and only the near cache counts it. expand returns budget.ErrExhausted or ErrCorrupt.
-func (t *sessionTable) expand(ctx context.Context, r *revision, held *budget.Reservation) error {
+// expand expands the compressed attributes of r for a request, once there is memory for them. After that, only the
+// near cache counts that memory. expand returns budget.ErrExhausted or ErrCorrupt.
+func (t *sessionTable) expand(ctx context.Context, r *revision) error {
 	if !r.Attributes.Compressed() || monitor.LaneOf(ctx) == monitor.LogoutLane { // nothing may keep a logout out
 		return nil
 	}
-	if held == nil {
-		held = new(budget.Reservation)
-		defer held.Release()
-	}
-	held.Account = r.key.Tenant
+	held := &budget.Reservation{Account: r.key.Tenant}
+	defer held.Release()
 	if err := t.records.ReserveBytes(ctx, held, budget.Excess(r.Attributes.Unexpanded())); err != nil {
 		return err
 	}

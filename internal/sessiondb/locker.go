@@ -143,8 +143,10 @@ func (k Locker) lockedView(
 			return nil, err
 		}
 	}
-	if err := k.sessions.expand(ctx, locked.Value, nil); err != nil {
-		return nil, err
+	if !opts.Lazy {
+		if err := k.sessions.expand(ctx, locked.Value); err != nil {
+			return nil, err
+		}
 	}
 	s := view(locked)
 	s.access = accessTo(locked.Value, 0, opts.Proof)

@@ -97,7 +97,7 @@ func (m *Manager) commitOrWait(ctx context.Context, t *transition) (plan, *store
 	if !errors.Is(err, ErrLocked) || t.lock.token != 0 {
 		return p, saved, err
 	}
-	lease, err := m.Locker().Acquire(ctx, t.view.id, LeaseOptions{Wait: t.Wait})
+	lease, err := m.awaitLock(ctx, &t.request, LeaseOptions{})
 	switch {
 	case err == nil:
 		defer lease.Release(ctx) //nolint:errcheck // on failure the lease expires

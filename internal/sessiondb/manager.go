@@ -24,8 +24,8 @@ type Options struct {
 	Gone func(proto.Sender) bool
 	// Writable is [store.Writable] for the store's driver. Default: always nil.
 	Writable func(proto.Key) error
-	// MayCompress reports whether all nodes can read compressed sessions. It must not block. Default: always true.
-	MayCompress func() bool
+	// Compression returns which sessions may be compressed. It must not block. Default: always CompressLarge.
+	Compression func() Compression
 
 	NewSecret func() Secret // default: 160 bits from crypto/rand
 }
@@ -65,8 +65,8 @@ func New(opts Options) (*Manager, error) {
 	if opts.Writable == nil {
 		opts.Writable = func(proto.Key) error { return nil }
 	}
-	if opts.MayCompress == nil {
-		opts.MayCompress = func() bool { return true }
+	if opts.Compression == nil {
+		opts.Compression = func() Compression { return CompressLarge }
 	}
 	if opts.NewSecret == nil {
 		opts.NewSecret = newSecret
@@ -144,7 +144,7 @@ func (m *Manager) of(key proto.Key) *Manager {
 
 func (m *Manager) key(id string) proto.Key { return sessionKey(m.tenant, id) }
 
-func (m *Manager) rules() rules { return rules{m.sessions.rules(), &m.settings, m.opts.MayCompress()} }
+func (m *Manager) rules() rules { return rules{m.sessions.rules(), &m.settings, m.opts.Compression()} }
 
 // TenantName returns the name of the manager's tenant.
 func (m *Manager) TenantName() string { return proto.TenantName(m.tenant) }

@@ -22,6 +22,8 @@ type Request struct {
 
 	// Wait is how long to wait if another request holds the lock; see LeaseOptions.
 	Wait time.Duration
+	// BeforeWait, if set, is called before the write waits for the lock. Change runs again after the wait.
+	BeforeWait func()
 	// Lease is a client lease token from [Locker.AcquireForClient]. Leave it zero for a session obtained from a
 	// [Lease].
 	Lease proto.Version

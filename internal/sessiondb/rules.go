@@ -19,7 +19,7 @@ import (
 type rules struct {
 	commonRules
 	settings    *Settings
-	mayCompress bool // see Options.MayCompress
+	compression Compression
 }
 
 // commonRules are those that depend on no setting.

@@ -113,6 +113,9 @@ func (r rules) transition(read snapshot, t *transition) (plan, error) {
 		inherited = next.Attributes
 	}
 	r.revise(next, made, t)
+	if p.logsOut {
+		r.fitLogout(next, inherited)
+	}
 	if err := cmp.Or(checkAttributes(next.Attributes), r.list(&p, next, read, t)); err != nil {
 		return plan{}, err
 	}

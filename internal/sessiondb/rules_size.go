@@ -1,6 +1,7 @@
 package sessiondb
 
 import (
+	"bytes"
 	"cmp"
 	"fmt"
 	"maps"
@@ -22,6 +23,16 @@ const (
 	maxNamedAttributes = 3
 )
 
+// Compression says which sessions a node may begin to compress. That depends on what its peers can read.
+type Compression int32
+
+// The levels of compression.
+const (
+	CompressNone      Compression = iota // some node cannot read the result
+	CompressOversized                    // only those that would be refused otherwise, since some node is unknown
+	CompressLarge                        // all that gain from it
+)
+
 // maxExpandedBytes returns the limit of a session's attributes before compression.
 func (s *Settings) maxExpandedBytes() int { return min(maxExpansion*s.MaxBytes, maxSessionBytes) }
 
@@ -38,13 +49,39 @@ func (r rules) fit(next *proto.Session, old proto.Attributes, essential bool) er
 	if limit := r.settings.maxExpandedBytes(); expanded > allowance(limit, old.ExpandedSize(), essential) {
 		return tooLarge(next.Attributes, limit, "before compression")
 	}
-	if r.mayCompress || old.Compressed() { // without compression, such a session might not even shrink
+	compression := r.compression
+	if old.Compressed() { // without compression, such a session might not even shrink
+		compression = CompressLarge
+	}
+	if compression == CompressLarge {
+		next.Attributes = next.Attributes.CompressChanged(old)
+	}
+	allowed := allowance(r.settings.MaxBytes, old.StoredSize(), essential)
+	if compression != CompressNone && next.Attributes.StoredSize() > allowed { // now even a slight gain counts
 		next.Attributes = next.Attributes.Compress()
 	}
-	if limit := r.settings.MaxBytes; next.Attributes.StoredSize() > allowance(limit, old.StoredSize(), essential) {
-		return tooLarge(next.Attributes, limit, "in the store")
+	if next.Attributes.StoredSize() > allowed {
+		return tooLarge(next.Attributes, r.settings.MaxBytes, "in the store")
 	}
 	return nil
+}
+
+// fitLogout makes room for a logout, which must not fail. If its changes do not fit, it removes the attributes that
+// they alter. Their old values must not stay, since those may say that the user is logged in.
+func (r rules) fitLogout(next *proto.Session, old proto.Attributes) {
+	if next.Attributes.Len() <= maxAttributes && r.fit(next, old, true) == nil {
+		return
+	}
+	altered := map[string]bool{}
+	for name := range old.Sizes() {
+		altered[name] = true
+	}
+	for name := range next.Attributes.Sizes() {
+		before, _ := old.Get(name)
+		after, _ := next.Attributes.Get(name)
+		altered[name] = before.Kind != after.Kind || !bytes.Equal(before.Data, after.Data)
+	}
+	next.Attributes = old.With(nil, altered)
 }
 
 // allowance returns the size to which a write may bring a session that has old bytes.

@@ -36,7 +36,8 @@ func TestRulesForSaveAfterLogin(t *testing.T) {
 	settings := Settings{}.withDefaults()
 	at := func(sinceLogin time.Duration) rules {
 		now := login.Add(sinceLogin)
-		return rules{commonRules{now: now, clock: proto.NewClock(func() time.Time { return now })}, &settings, true}
+		common := commonRules{now: now, clock: proto.NewClock(func() time.Time { return now })}
+		return rules{common, &settings, CompressLarge}
 	}
 	setting := func(entry *storedRevision, name string) request {
 		s := view(entry)

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"time"
 
-	"klatch/internal/budget"
 	"klatch/internal/record"
 	"klatch/internal/telemetry/tracing"
 	"klatch/proto"
@@ -46,8 +45,7 @@ func (m *Manager) Commit(ctx context.Context, s *Session, req Request) error {
 func (m *Manager) Update(
 	ctx context.Context, id string, load LoadOptions, req Request, change func(*Session) error,
 ) (*Session, error) {
-	load.held = new(budget.Reservation) // the save may wait for the store or the lock, and outlast the cache entry
-	defer load.held.Release()
+	load.Lazy = true // the save may wait for the store or the lock, and outlast the cache entry
 	s, err := m.loadInto(ctx, new(Session), id, load)
 	if err != nil {
 		return nil, err
@@ -90,13 +88,23 @@ func (m *Manager) save(ctx context.Context, s *Session, public Request) (saved *
 	if !errors.Is(err, ErrLocked) || s.lease != nil {
 		return saved, err
 	}
-	lease, err := m.Locker().Acquire(ctx, s.id, LeaseOptions{Proof: s.Proof(), Wait: req.Wait, Passive: req.Passive})
+	lease, err := m.awaitLock(ctx, req, LeaseOptions{Proof: s.Proof(), Passive: req.Passive})
 	if err != nil {
 		return nil, err
 	}
 	defer lease.Release(ctx) //nolint:errcheck // a no-op unless the save fails
 	req.Release = true
 	return m.trySave(ctx, req, lease.session)
+}
+
+// awaitLock acquires the lock for a write that has found its session locked.
+func (m *Manager) awaitLock(ctx context.Context, req *request, opts LeaseOptions) (*Lease, error) {
+	if req.BeforeWait != nil {
+		req.BeforeWait()
+	}
+	opts.Wait = req.Wait
+	opts.Lazy = true
+	return m.Locker().Acquire(ctx, req.view.id, opts)
 }
 
 // trySave runs the rules for a save, starting from the revision of the view from, and under its lease if it has one.

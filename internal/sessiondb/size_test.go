@@ -114,6 +114,67 @@ func TestRepeatedLoginsStayWithinHeadroom(t *testing.T) {
 	})
 }
 
+func TestLogoutIsNeverTooLarge(t *testing.T) {
+	for name, add := range map[string]func(*Session){
+		"stored":   func(s *Session) { s.Set("message", Bytes(make([]byte, 2*smallLimit))) },
+		"expanded": func(s *Session) { s.Set("message", digits(10*smallLimit)) },
+		"count": func(s *Session) {
+			for i := range maxAttributes {
+				s.Set(fmt.Sprint(i), digits(1))
+			}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			onVirtualTime(t, limitSize, func(t *testing.T, n *nodes) {
+				s := n.load(0, n.createWith(digits(20_000)))
+				s.Set("admin", JSON([]byte("true")))
+				s.Set("token", digits(1))
+				n.succeed(n.all[0].Rotate(t.Context(), s, Login{User: "ann"}))
+				s.Set("view", digits(20_000))
+				s.Set("admin", JSON([]byte("false")))
+				s.Delete("token")
+				add(s)
+				n.succeed(n.all[0].SetUser(t.Context(), s, Login{Unbind: true}))
+				if got := n.load(1, s.ID()); got.User() != "" || fmt.Sprint(got.Keys()) != "[view]" {
+					t.Errorf("got user %q with %v, want none with [view]", got.User(), got.Keys())
+				}
+			})
+		})
+	}
+}
+
+func TestBarelyCompressibleValueIsCachedOnce(t *testing.T) {
+	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
+		if got := n.load(1, n.createWith(JSON(payload.Random(1, 100_000)))).base.Value.Size(); got > 120_000 {
+			t.Errorf("100,000 bytes take %d in the cache, want at most 120,000", got)
+		}
+	})
+}
+
+func TestSlightGainCountsAtTheLimit(t *testing.T) {
+	onVirtualTime(t, limitSize, func(t *testing.T, n *nodes) {
+		id := n.createWith(JSON(fmt.Appendf(nil, "[%s,%s]", payload.Random(1, 14_000), digits(2000).Data)))
+		n.succeed(nil, n.trySet(0, id, "more", Bytes(make([]byte, 1000))))
+	})
+}
+
+func TestUpdateLeavesNothingExpanded(t *testing.T) {
+	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
+		const size = 1 << 20
+		id := n.createWith(digits(size))
+		_, _, err := n.all[0].Locker().AcquireForClient(t.Context(), id, LeaseOptions{TTL: 2 * time.Second})
+		n.succeed(nil, err)
+		n.succeed(n.all[1].Update(t.Context(), id, LoadOptions{}, Request{}, func(s *Session) error {
+			view, _ := s.Peek("view")
+			if got := s.Attributes().Unexpanded(); got != size || len(view.Data) != size {
+				t.Errorf("read %d bytes and left %d unexpanded, want %d each", len(view.Data), got, size)
+			}
+			s.Add("n", 1)
+			return nil
+		}))
+	})
+}
+
 func TestLargestSessionIsDecodable(t *testing.T) {
 	if got := maxSessionBytes + headroom(maxSessionBytes); got > proto.MaxExpandedBytes {
 		t.Errorf("a session may have %d bytes, want at most %d", got, proto.MaxExpandedBytes)
@@ -121,13 +182,27 @@ func TestLargestSessionIsDecodable(t *testing.T) {
 }
 
 func TestCompressionWaitsForAllNodes(t *testing.T) {
-	upgraded := false
-	configure := func(o *Options) { o.MayCompress = func() bool { return upgraded } }
+	level := CompressNone
+	configure := func(o *Options) { o.Compression = func() Compression { return level } }
 	onVirtualTime(t, configure, func(t *testing.T, n *nodes) {
 		id := n.createWith(digits(1))
-		for i, step := range []struct{ upgraded, want bool }{{false, false}, {true, true}, {false, true}} {
-			upgraded = step.upgraded
-			n.succeed(nil, n.trySet(0, id, "view", digits(50_000+i)))
+		if err := n.trySet(0, id, "view", digits(2<<20)); !errors.Is(err, ErrTooLarge) {
+			t.Errorf("beside an old node: %v, want ErrTooLarge", err)
+		}
+		for i, step := range []struct {
+			level Compression
+			size  int
+			want  bool
+		}{
+			{CompressNone, 50_000, false},
+			{CompressLarge, 50_000, true},
+			{CompressNone, 50_000, true},
+			{CompressNone, 1, false},
+			{CompressOversized, 50_000, false},
+			{CompressOversized, 2 << 20, true},
+		} {
+			level = step.level
+			n.succeed(nil, n.trySet(0, id, "view", digits(step.size+i)))
 			if got := n.load(1, id).Attributes().Compressed(); got != step.want {
 				t.Errorf("step %d: compressed = %t, want %t", i, got, step.want)
 			}

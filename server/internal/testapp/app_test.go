@@ -37,7 +37,9 @@ func newClient(t *testing.T) *client {
 		Store: memory.New(memory.Options{}), Publisher: fake.Publisher{}, Node: "n1", Writer: 1,
 	})
 	// Without compression, the size limit is exact.
-	m, err := sessiondb.New(sessiondb.Options{Records: engine, MayCompress: func() bool { return false }})
+	m, err := sessiondb.New(sessiondb.Options{
+		Records: engine, Compression: func() sessiondb.Compression { return sessiondb.CompressNone },
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
