@@ -2,6 +2,7 @@ package keyspace
 
 import (
 	"context"
+	"errors"
 	"math/rand/v2"
 	"time"
 
@@ -19,11 +20,18 @@ import (
 const (
 	// minSingleReads is the number of records that a run reads one by one before it may become a dry run.
 	minSingleReads = 4
-	// maxDryRuns limits the dry runs of an attempt. Keys that depend on the values of others take more than one.
+	// maxDryRuns limits an attempt's complete dry runs. Keys that depend on the values of others take more than one.
 	maxDryRuns = 3
+	// A dry run may skip minSkipped keys, or skipGrowth times those read so far. It is then cut short, because work
+	// that looks for an existing key would never end.
+	minSkipped = 128
+	skipGrowth = 8
 	// prefetchShare is how many times larger record.Options.InUseBytes is than what an attempt may prefetch.
 	prefetchShare = 2
 )
+
+// errCutShort ends a dry run. Like any outcome of one, it is discarded.
+var errCutShort = errors.New("the dry run has skipped enough keys")
 
 // prefetcher batches the store reads of one attempt. The zero value is ready to use.
 type prefetcher struct {
@@ -31,6 +39,7 @@ type prefetcher struct {
 	entries map[proto.Key]*cacheEntry
 	bytes   int // of entries
 	dryRuns int
+	resumes bool // the previous run was cut short, so this one needs no single reads first
 
 	// These describe the current run.
 	reads   int
@@ -45,8 +54,12 @@ func (u *Txn) DryRun() bool { return len(u.prefetcher.skipped) > 0 }
 // shouldSkip reports whether to leave a read to the next batch. That repeats the run, which has taken elapsed so far,
 // so it pays only if most of that time went into reads.
 func (p *prefetcher) shouldSkip(elapsed time.Duration) bool {
-	return len(p.skipped) > 0 || p.reads >= minSingleReads && p.dryRuns < maxDryRuns && p.waited >= elapsed/2
+	pays := p.resumes || p.reads >= minSingleReads && p.waited >= elapsed/2
+	return len(p.skipped) > 0 || pays && p.dryRuns < maxDryRuns
 }
+
+// full reports whether the current run may skip no more keys.
+func (p *prefetcher) full() bool { return len(p.skipped) >= max(minSkipped, skipGrowth*len(p.entries)) }
 
 // readBase returns the record of a key that the transaction uses for the first time, or nil if there is none. fresh
 // reports whether this attempt has read it from the store.
@@ -61,6 +74,9 @@ func (u *Txn) readBase(ctx context.Context, key proto.Key) (base *cacheEntry, fr
 			return nil, false, nil
 		}
 		return entry, false, m.records.Reserve(ctx, u.held, key)
+	}
+	if p.full() {
+		return nil, false, errCutShort
 	}
 	began := m.records.Now()
 	if p.shouldSkip(began.Sub(u.Now)) {
@@ -91,7 +107,10 @@ func (u *Txn) readEarlier(key proto.Key) (entry *cacheEntry, ok bool) {
 // makes the records so far a fair sample of the next batch.
 func (p *prefetcher) fetch(caller context.Context, u *Txn) {
 	keys := p.skipped
-	*p = prefetcher{entries: p.entries, bytes: p.bytes, dryRuns: p.dryRuns + 1}
+	*p = prefetcher{entries: p.entries, bytes: p.bytes, dryRuns: p.dryRuns, resumes: p.full()}
+	if !p.resumes {
+		p.dryRuns++
+	}
 	if p.entries == nil {
 		p.entries = make(map[proto.Key]*cacheEntry, len(keys))
 	}
@@ -103,7 +122,7 @@ func (p *prefetcher) fetch(caller context.Context, u *Txn) {
 	rand.Shuffle(len(keys), func(i, j int) { keys[i], keys[j] = keys[j], keys[i] })
 	before := p.bytes
 	for done := 0; done < len(keys); {
-		count := min(done+2, store.PortableChanges, len(keys)-done)
+		count := min(2*done+2, store.PortableChanges, len(keys)-done)
 		average := (p.bytes - before) / max(done, 1)
 		if caller.Err() != nil || p.readBatch(u, keys[done:done+count], count*average) != nil {
 			p.dryRuns = maxDryRuns

@@ -3,6 +3,7 @@ package resp
 import (
 	"fmt"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -81,6 +82,24 @@ func TestDryRunLeavesNoTrace(t *testing.T) {
 			c.expect("exists x", ":0")
 			// Each key depends on the last, and a missing one raises an error.
 			c.expect(`eval "local i=0 while i<50 do i=redis.call('get','c'..i)+1 end return i" 0`, ":50")
+		})
+	}
+}
+
+func TestDryRunReadsInProportionToTheWork(t *testing.T) {
+	for _, needed := range []int{30, 100, 700} {
+		synctest.Test(t, func(t *testing.T) {
+			s := coldStore(t, fmt.Sprintf("set k%d 1", needed))
+			var keys atomic.Int64
+			s.Inject(fake.Get, func(op *fake.Op) error {
+				keys.Add(int64(len(op.Keys)))
+				return op.Apply()
+			})
+			const search = `eval "for i=1,9000 do if redis.call('get','k'..i) then return i end end" 0`
+			connect(t, startOn(t, s, 2, "")).expect(search, fmt.Sprint(":", needed))
+			if got := int(keys.Load()); got > 10*needed {
+				t.Errorf("read %d keys, want at most %d", got, 10*needed)
+			}
 		})
 	}
 }
