@@ -214,6 +214,9 @@ func (c *connection) dispatch(name []byte, args [][]byte) {
 		}
 		c.watchdog.next()
 		c.runStandalone(r)
+		if c.tracking.tracker != nil {
+			c.writePushes() // the invalidations from EXEC or a flush
+		}
 	default:
 		c.pipeline = append(c.pipeline, r)
 	}
@@ -304,7 +307,7 @@ func (c *connection) run() {
 		}
 		c.watchdog.next()
 		if rest[0].has(writes) || rest[0].severalKeys() {
-			done := c.writeTogether(rest)
+			done := c.writeAndInvalidate(rest)
 			rest = rest[done:]
 			now = time.Now()
 			continue

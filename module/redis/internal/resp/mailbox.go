@@ -116,6 +116,17 @@ func (c *connection) writePushes() {
 	}
 }
 
+// sendPushesFirst sends the queued pushes ahead of the buffered replies.
+func (c *connection) sendPushesFirst() {
+	replies := c.out
+	defer func() { c.out = replies }()
+	c.out = reply{resp3: replies.resp3, streams: true, held: budget.Reservation{
+		Budget: replies.held.Budget, SmallBudget: replies.held.SmallBudget, Account: replies.held.Account,
+	}}
+	c.writePushes()
+	c.flush()
+}
+
 // park makes a push interrupt the connection's next read.
 func (c *connection) park() {
 	m := &c.mailbox

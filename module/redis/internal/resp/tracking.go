@@ -1,6 +1,10 @@
 package resp
 
-import "klatch/module/redis/internal/keyspace"
+import (
+	"slices"
+
+	"klatch/module/redis/internal/keyspace"
+)
 
 // tracking is a connection's state for client-side caching.
 type tracking struct {
@@ -11,6 +15,11 @@ type tracking struct {
 
 // tracksReads reports whether the client may cache what its current command reads.
 func (t *tracking) tracksReads() bool { return t.tracker != nil && (!t.optIn || t.caching) }
+
+// mayCache reports whether the client may cache the reply to a data command.
+func (t *tracking) mayCache(r request) bool {
+	return t.tracksReads() && (!r.has(writes) || r.runsScript())
+}
 
 // stop turns tracking off.
 func (t *tracking) stop() {
@@ -77,8 +86,30 @@ func (c *connection) endCaching(name []byte) {
 	}
 }
 
-// invalidate tells the client to drop a key from its cache. The push follows the replies to the commands in progress,
-// so it cannot overtake the value that it invalidates. Any goroutine may call it.
+// writeAndInvalidate is like writeTogether, but also places a tracking client's invalidations. One must precede the
+// reply to the client's own write, or the client would go on to read the old value from its cache. Yet it must follow
+// any reply with that value. So a command whose reply may be cached gets a unit of work to itself.
+func (c *connection) writeAndInvalidate(rest []request) (done int) {
+	if c.tracking.tracker == nil {
+		return c.writeTogether(rest)
+	}
+	if c.tracking.mayCache(rest[0]) {
+		done = c.writeTogether(rest[:1])
+		c.writePushes()
+		return done
+	}
+	if end := slices.IndexFunc(rest, c.tracking.mayCache); end >= 0 {
+		rest = rest[:end]
+	}
+	c.flush()
+	c.watchdog.next()
+	done = c.writeTogether(rest)
+	c.sendPushesFirst()
+	return done
+}
+
+// invalidate tells the client to drop a key from its cache. The push is queued, so that it cannot overtake the value
+// that it invalidates. Any goroutine may call it.
 func (c *connection) invalidate(name string) {
 	c.pushShared(len(name), nil, func() {
 		if c.out.resp3 { // RESP2 has no pushes

@@ -47,13 +47,24 @@ type cachingClient struct {
 	cache map[string]string
 }
 
-// do sends a command, applies the invalidations that precede its reply, and returns the reply.
+// do sends a command, and returns its reply.
 func (c *cachingClient) do(format string, args ...any) string {
 	c.t.Helper()
+	c.send(fmt.Sprintf(format, args...))
+	return c.reply()
+}
+
+func (c *cachingClient) send(commands string) {
+	c.t.Helper()
 	_ = c.net.SetDeadline(time.Now().Add(time.Minute))
-	if _, err := fmt.Fprintf(c.net, format+"\r\n", args...); err != nil {
+	if _, err := io.WriteString(c.net, commands+"\r\n"); err != nil {
 		c.t.Fatal(err)
 	}
+}
+
+// reply returns the next reply, and applies the invalidations that precede it.
+func (c *cachingClient) reply() string {
+	c.t.Helper()
 	for {
 		words, push := c.read()
 		if !push {
@@ -111,6 +122,46 @@ func TestTrackingNeverLeavesAStaleEntry(t *testing.T) {
 			if hits < 150 {
 				t.Errorf("%q: entries survived for %d steps in total, want at least 150", mode, hits)
 			}
+		})
+	}
+}
+
+// A client may act on a reply before it has received the next one.
+func TestTrackingClientReadsItsOwnWrites(t *testing.T) {
+	commands := []string{"get k", "mget k", "set k v", "set other v", "get large", "getex large", "ping"}
+	synctest.Test(t, func(t *testing.T) {
+		random := rand.New(rand.NewPCG(1, 1))
+		c := newCachingClient(connect(t, startNodes(t, 0)[0].listener))
+		c.do("setrange large %d x", flushBytes)
+		c.do("client tracking on")
+		for range 100 {
+			pipeline := make([]string, 5)
+			for i := range pipeline {
+				pipeline[i] = commands[random.IntN(len(commands))]
+			}
+			c.send(strings.Join(pipeline, "\r\n"))
+			for i, command := range pipeline {
+				reply := c.reply()
+				if strings.HasSuffix(command, "get k") {
+					c.cache["k"] = reply
+				} else if command == "set k v" && len(c.cache) > 0 {
+					t.Fatalf("%q: k is cached after reply %d, want it invalidated", pipeline, i)
+				}
+			}
+		}
+	})
+}
+
+func TestTrackingInvalidatesRightAfterACompoundCommand(t *testing.T) {
+	for commands, replies := range map[string]string{
+		"multi; get k; set k v; exec": "+OK | +QUEUED | +QUEUED | *2 | _ | +OK",
+		"get k; flushdb":              "_ | +OK",
+		`eval "redis.call('get','k') return redis.call('incr','k')" 0`: ":1",
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			c := connect(t, startNodes(t, 0)[0].listener).hello3()
+			c.expect("client tracking on", "+OK")
+			c.expect(commands+"; get other", replies+" | "+invalidation("k")+" | _")
 		})
 	}
 }
