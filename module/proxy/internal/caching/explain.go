@@ -94,7 +94,11 @@ func (p *Proxy) explainMiss(m *miss) Explanation {
 	ctx, cancel := context.WithTimeout(context.WithValue(m.client.Context(), missKey{}, m), p.opts.Timeout)
 	defer cancel()
 	request := &httputil.ProxyRequest{In: m.client.WithContext(ctx), Out: m.client.Clone(ctx)}
+	httpcache.RemoveHopByHop(request.Out.Header) // as httputil.ReverseProxy does for a real miss
 	p.forwarder.rewrite(request)
+	if request.Out.Header["User-Agent"] == nil {
+		request.Out.Header.Set("User-Agent", "") // or net/http would send its own
+	}
 	var reason string
 	response, exchange, err := p.origin.call(m, request.Out)
 	if err == nil {

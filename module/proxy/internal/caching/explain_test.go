@@ -94,3 +94,14 @@ func TestExplanationIsOnlyForPurgers(t *testing.T) {
 	p.opts.Purgers = nil
 	wantRefusal()
 }
+
+func TestExplanationSendsTheHeaderOfAMiss(t *testing.T) {
+	headers := make(chan string, 2)
+	p := newProxy(t, func(_ http.ResponseWriter, r *http.Request) { headers <- fmt.Sprint(r.Header) })
+	fields := []string{"Connection: X-Forwarded-For", "Proxy-Authorization: a", "Keep-Alive: 1", "Accept: */*"}
+	explain(t, p, fields...)
+	send(p, http.MethodGet, textURL, fields...)
+	if got, want := <-headers, <-headers; got != want {
+		t.Errorf("the origin got %s, want %s", got, want)
+	}
+}

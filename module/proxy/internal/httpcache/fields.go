@@ -16,15 +16,20 @@ func storable(header http.Header, withheld []string) http.Header {
 	if kept == nil {
 		return http.Header{}
 	}
-	for name := range members(header["Connection"]) {
-		delete(kept, textproto.CanonicalMIMEHeaderKey(name))
-	}
+	RemoveHopByHop(kept)
 	for _, name := range withheld {
 		remove(kept, name, pinPrefix+name)
 	}
-	remove(kept, "Connection", "Keep-Alive", "Proxy-Connection", "Te", "Trailer", "Transfer-Encoding", "Upgrade",
-		"Proxy-Authenticate", "Proxy-Authentication-Info", "Proxy-Authorization")
 	return kept
+}
+
+// RemoveHopByHop deletes the fields that concern only one connection or proxy (RFC 9110, section 7.6.1).
+func RemoveHopByHop(header http.Header) {
+	for name := range members(header["Connection"]) {
+		delete(header, textproto.CanonicalMIMEHeaderKey(name))
+	}
+	remove(header, "Connection", "Keep-Alive", "Proxy-Connection", "Te", "Trailer", "Transfer-Encoding", "Upgrade",
+		"Proxy-Authenticate", "Proxy-Authentication-Info", "Proxy-Authorization")
 }
 
 // remove deletes fields from a header. The names must be in canonical form.
