@@ -1,10 +1,7 @@
 package config
 
 import (
-	"bytes"
-	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"sync/atomic"
 
@@ -58,8 +55,8 @@ func (c *Config) Current() *Config {
 	return &current
 }
 
-// Reload accepts a new version of c.File for [Config.Current]. If the text is invalid or looks half-written, or if it
-// changes a live setting in vain, Reload returns an error and has no effect. Calls must not overlap.
+// Reload accepts a new version of c.File for [Config.Current]. If the text is invalid, has lost a live setting or
+// changes one in vain, Reload returns an error and has no effect. Calls must not overlap.
 func (c *Config) Reload(text []byte) error {
 	next, err := c.File.parse(text)
 	if err != nil {
@@ -76,9 +73,6 @@ func (c *Config) Reload(text []byte) error {
 		case written != next.Merged[s.Key]:
 			return fmt.Errorf("a flag or an environment variable overrides %s; restart the node without it", s.Key)
 		}
-		if err := c.File.checkComplete(next); err != nil {
-			return err
-		}
 	}
 	c.File.accepted.Store(&next)
 	return nil
@@ -92,18 +86,4 @@ func (c *Config) AwaitingRestart() (keys []string) {
 		}
 	}
 	return keys
-}
-
-// checkComplete looks for signs that the writer of next stopped early. The start of a YAML file is often valid itself.
-func (f *File) checkComplete(next Contents) error {
-	newline := []byte("\n")
-	if bytes.HasSuffix(f.initial.Text, newline) && !bytes.HasSuffix(next.Text, newline) {
-		return errors.New("the file no longer ends with a newline, and may be half-written; add one")
-	}
-	for _, key := range slices.Sorted(maps.Keys(f.initial.Written)) {
-		if _, kept := next.Written[key]; !kept {
-			return fmt.Errorf("the file no longer has %s, and may be half-written; restore it, or restart", key)
-		}
-	}
-	return nil
 }

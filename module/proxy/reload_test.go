@@ -116,12 +116,8 @@ func TestReloadedRulesAreComparedWithPeers(t *testing.T) {
 }
 
 func TestReloadKeepsRulesOfTruncatedFile(t *testing.T) {
-	for _, text := range []string{
-		cartRule + proxySettings,
-		proxySettings + cartRule + "session.idle: 2h\n",
-		proxySettings + "rules: [\n  {bypass: true},\n  {ttl: 1h},\n]\n",
-		proxySettings + "rules:\n- tags: pages\n",
-	} {
+	const bracketed = "rules: [\n  {bypass: true},\n  {ttl: 1h},\n]\n"
+	for _, text := range []string{bracketed + proxySettings, proxySettings + bracketed} {
 		cfg := readConfig(t, fileWith(t, text))
 		want := currentRules(cfg)
 		for end := range len(text) {
@@ -129,6 +125,17 @@ func TestReloadKeepsRulesOfTruncatedFile(t *testing.T) {
 			if got := currentRules(cfg); got != want {
 				t.Fatalf("Reload(%q) = %v with the rules %s, want %s", text[:end], err, got, want)
 			}
+		}
+	}
+}
+
+func TestReloadAcceptsRulesDespiteOtherEdits(t *testing.T) {
+	const initial = proxySettings + "session.idle: 2h\n"
+	for _, text := range []string{proxySettings + cartRule, initial + strings.TrimSpace(cartRule)} {
+		cfg := readConfig(t, fileWith(t, initial))
+		err := cfg.Reload([]byte(text))
+		if got := currentRules(cfg); err != nil || !strings.Contains(got, "/cart") {
+			t.Errorf("Reload(%q) = %v with the rules %s, want the new rule", text, err, got)
 		}
 	}
 }
