@@ -27,7 +27,7 @@ func downloads() []download {
 		"max-age=60 no-cache private too-large",
 		"accepts-gzip accepts-identity",
 		"began-whole began-with-range",
-		"Etag Last-Modified",
+		"If-Range:Etag If-Range:Last-Modified If-Match:Etag If-Unmodified-Since:Last-Modified",
 		"undisturbed evicted refetched-plain turned-private", // between the client's two requests
 	} {
 		var longer []download
@@ -91,8 +91,9 @@ func (d download) check(t *testing.T) {
 		send(p, http.MethodGet, textURL)
 	}
 
+	condition, validator, _ := strings.Cut(d[5], ":")
 	got := send(p, http.MethodGet, textURL, accept,
-		fmt.Sprintf("Range: bytes=%d-", held), "If-Range: "+first.Header().Get(d[5]))
+		fmt.Sprintf("Range: bytes=%d-", held), condition+": "+first.Header().Get(validator))
 	if got.Code == http.StatusPartialContent {
 		first.Body.Truncate(held)
 		first.Body.Write(got.Body.Bytes())
@@ -108,5 +109,24 @@ func (d download) check(t *testing.T) {
 func TestResumedDownloadNeverMixesCodings(t *testing.T) {
 	for _, d := range downloads() {
 		t.Run("", func(t *testing.T) { synctest.Test(t, d.check) })
+	}
+}
+
+func TestRangeOfOtherBytesGetsWholeResponse(t *testing.T) {
+	for _, test := range []struct{ control, condition string }{
+		{"max-age=60", `If-Match: "v1-klatch-gzip"`},
+		{"private", `If-Match: "v1-klatch-gzip"`},
+		{"max-age=60", `If-Match: "v0"`},
+		{"max-age=60", "If-Unmodified-Since: Mon, 01 Jan 1990 00:00:00 GMT"},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			d := download{"never-gzip", "text/html"}
+			p := newLocalProxy(t, func(r *http.Request) *http.Response { return d.respond(r, test.control) })
+			send(p, http.MethodGet, textURL)
+			synctest.Wait()
+			if got := send(p, http.MethodGet, textURL, "Range: bytes=50-", test.condition); got.Code != http.StatusOK {
+				t.Errorf("%v: status = %d, want 200", test, got.Code)
+			}
+		})
 	}
 }

@@ -125,10 +125,10 @@ func (p *Proxy) refuseUncached(w http.ResponseWriter, found lookupResult) {
 // rangesInIdentity makes a range request ask for the identity coding, for the cache and the origin alike. Otherwise
 // some ranges of a URL could be cut from the origin's gzip, and others not.
 //
-// It leaves a request with If-Range alone, since Accept-Encoding is the only sign that the client may hold compressed
+// It leaves a request that resumes alone, since Accept-Encoding is the only sign that the client may hold compressed
 // bytes.
 func rangesInIdentity(r *http.Request) {
-	if r.Header["Range"] != nil && r.Header["If-Range"] == nil {
+	if r.Header["Range"] != nil && !httpcache.Resumes(r.Header) {
 		delete(r.Header, "Accept-Encoding")
 	}
 }
