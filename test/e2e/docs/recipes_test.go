@@ -144,6 +144,11 @@ func (r recipe) fill() {
 		entryBytes = 128 + 2*nameBytes // at least: both the key and the report contain the name
 		count      = 2*cacheLimit/entryBytes + 1
 	)
+	// A visitor chooses the name, and must not be able to make a protected key with it.
+	for _, prefix := range []string{"sess:", "spring:session:", "django.contrib.sessions.", "lock:"} {
+		_, err := report(http.MethodGet, instances[0], prefix+"forged")
+		check(r.T, err)
+	}
 	var requests sync.WaitGroup
 	var failed atomic.Int64
 	began := time.Now()
@@ -165,6 +170,11 @@ func (r recipe) fill() {
 	// A library may swallow errors, but a full cache that does not evict would still have its oldest key.
 	if strings.Contains(strings.Join(keys, " "), strings.Repeat("0", nameBytes)) {
 		r.Error("the oldest value was not evicted")
+	}
+	for _, key := range keys {
+		if strings.HasSuffix(key, "forged") {
+			r.Errorf("%s was not evicted", key)
+		}
 	}
 }
 
