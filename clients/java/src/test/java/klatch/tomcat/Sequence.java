@@ -271,6 +271,7 @@ final class Sequence {
                     .body();
             assertTrue(body.startsWith("OK") && !body.contains("FAIL"), body);
         }
+        Trace.groupAfter(command);
         return body;
     }
 

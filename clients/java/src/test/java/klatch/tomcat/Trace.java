@@ -11,6 +11,7 @@ import jakarta.servlet.http.HttpSessionListener;
 import java.io.Serializable;
 import java.util.ArrayList;
 import java.util.Collections;
+import java.util.Comparator;
 import java.util.HashMap;
 import java.util.List;
 import java.util.TreeMap;
@@ -37,6 +38,16 @@ final class Trace {
         List<String> calls = ACTIVATIONS.stream().sorted().toList();
         ACTIVATIONS.clear();
         return calls;
+    }
+
+    /** Groups the lines after a command by session. Tomcat expires sessions in the order of their random IDs. */
+    static synchronized void groupAfter(String command) {
+        int start = LINES.lastIndexOf(command) + 1;
+        String earlier = String.join("\n", LINES.subList(0, start));
+        LINES.subList(start, LINES.size()).sort(Comparator.comparing(line -> {
+            var id = ID.matcher(line);
+            return id.find() ? earlier.indexOf(id.group()) : -1;
+        }));
     }
 
     /** Returns and forgets the lines. Session IDs are numbered in the order of their appearance. */
