@@ -1,6 +1,7 @@
 """The import from the database engine."""
 
 import io
+import secrets
 
 from django.contrib import auth
 from django.contrib.auth.models import User
@@ -63,7 +64,7 @@ class ImportTests(TestCase):
 
     def test_failures_are_reported(self):
         key = store_in_database(a=1)
-        store_in_database(a="x" * 1_100_000)
+        store_in_database(a=secrets.token_urlsafe(1_100_000))
         with self.settings(SECRET_KEY="another"):
             store_in_database(a=1)
         with outage(), self.assertRaisesMessage(CommandError, "unavailable"):
