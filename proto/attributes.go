@@ -200,23 +200,35 @@ func (a Attributes) compress(tried Attributes, ratio float64) Attributes {
 	if size := a.ExpandedSize(); size < minCompressedSession || size > MaxExpandedBytes {
 		return a
 	}
-	all := make([]namedAttribute, 0, fewAttributes)
-	changed := false
+	var all []namedAttribute // nil until a value shrinks
 	for i := range a.Len() {
 		one := a.at(i)
-		if one.Kind == JSON && len(one.Data) >= minCompressedValue && !tried.hasPlain(one) {
-			if v := compress(one.Data); float64(len(v.frame)) < ratio*float64(v.size) {
-				one.compressed = v
-				one.Data = nil
-				changed = true
-			}
+		if one.Kind != JSON || len(one.Data) < minCompressedValue || tried.hasPlain(one) {
+			continue
 		}
-		all = append(all, one)
+		v := compress(one.Data)
+		if float64(len(v.frame)) >= ratio*float64(v.size) {
+			continue
+		}
+		if all == nil {
+			all = a.unpack()
+		}
+		all[i].compressed = v
+		all[i].Data = nil
 	}
-	if !changed {
+	if all == nil {
 		return a
 	}
 	return packAttributes(all)
+}
+
+// unpack reverses packAttributes.
+func (a Attributes) unpack() []namedAttribute {
+	all := make([]namedAttribute, a.Len())
+	for i := range all {
+		all[i] = a.at(i)
+	}
+	return all
 }
 
 // hasPlain reports whether a has the attribute, with the same value and uncompressed.

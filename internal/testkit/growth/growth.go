@@ -14,13 +14,10 @@ import (
 	"runtime"
 	"runtime/debug"
 	"strings"
-	"sync"
 	"testing"
 	"testing/synctest"
 
 	"klatch/internal/testkit/fake"
-	"klatch/internal/testkit/payload"
-	"klatch/proto"
 	"klatch/store/memory"
 )
 
@@ -67,18 +64,8 @@ func Check(t *testing.T, c Case) {
 	})
 }
 
-// warmCompressors uses each of the process's compressors, which allocate their tables on first use.
-var warmCompressors = sync.OnceFunc(func() {
-	value := proto.Attribute{Kind: proto.JSON, Data: payload.Realistic(0, 1<<20)}
-	large := proto.Attributes{}.With(map[string]proto.Attribute{"rows": value}, nil)
-	for range runtime.GOMAXPROCS(0) {
-		large.Compress()
-	}
-})
-
 // excess describes the measures that grow faster than c.Want. It returns "" if there are none.
 func (c Case) excess(t *testing.T) string {
-	warmCompressors()
 	// The larger size must not pay for refilling a sync.Pool. Each CPU has its own, and garbage collection drains them.
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	defer debug.SetGCPercent(debug.SetGCPercent(-1))
