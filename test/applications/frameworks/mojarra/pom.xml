@@ -9,6 +9,10 @@
   <artifactId>mojarra</artifactId>
   <packaging>war</packaging>
 
+  <properties>
+    <maven.compiler.release>17</maven.compiler.release>
+  </properties>
+
   <dependencies>
     <dependency>
       <groupId>org.glassfish</groupId>
