@@ -14,9 +14,10 @@ import (
 
 func newInit() *cobra.Command {
 	var secretsDir string
+	var certs certFlags
 	cmd := &cobra.Command{
 		Use:   "init DIR [OTHER-DIR…]",
-		Short: "Bootstrap a cluster with the embedded store",
+		Short: "Bootstrap the embedded store, or create secrets and certificates",
 		Long: `Bootstrap a cluster with the embedded store, which needs no database. Run the command once, on one
 machine. It creates the cluster secret in DIR and prints the commands for the other machines. The first node that
 starts with DIR creates the store.
@@ -30,11 +31,19 @@ has lost its data from bootstrapping a second cluster.
 With --secrets-dir, the command first generates the secrets of a container deployment that are missing in that
 directory: cluster_secret, the tokens admin_token, app_token and metrics_token with their hashes in api_tokens, and
 grafana_password, store_password and couchbase_admin_password. To supply a value, set KLATCH_INIT_ and the name in
-capitals, such as KLATCH_INIT_ADMIN_TOKEN; it replaces the file. Without DIR, the command writes only the secrets.`,
+capitals, such as KLATCH_INIT_ADMIN_TOKEN; it replaces the file.
+
+With --cert, the command first creates a certificate authority (CA) in --ca-dir, unless one is there. In --certs-dir,
+it writes ca.pem for the clients, and NAME.pem and NAME.key for each --cert, where NAME is the first in the list.
+A certificate is valid for a year, for its names and for loopback. Repeat the command to add a node, to change names,
+or to renew the certificates that expire within 90 days. It never replaces a key.
+
+Without DIR, the command writes only secrets and certificates, which work with any store.`,
 		Example: `  klatch init /var/lib/klatch
-  klatch init --secret-file /run/secrets/klatch /data/n1 /data/n2 /data/n3`,
+  klatch init --secret-file /run/secrets/klatch /data/n1 /data/n2 /data/n3
+  klatch init --ca-dir ca --certs-dir certs --cert web1,10.0.0.1 --cert web2,10.0.0.2`,
 		Args: func(cmd *cobra.Command, args []string) error {
-			if secretsDir != "" {
+			if secretsDir != "" || certs.given() {
 				return cli.Arguments(0, 64)(cmd, args)
 			}
 			return cli.Arguments(1, 64)(cmd, args)
@@ -44,14 +53,23 @@ capitals, such as KLATCH_INIT_ADMIN_TOKEN; it replaces the file. Without DIR, th
 			if err != nil {
 				return err
 			}
+			if secretsDir != "" && config.SecretFile != "" {
+				return cli.Usagef("use either --secrets-dir or --secret-file (KLATCH_SECRET_FILE)")
+			}
+			if len(args) == 0 && cmd.Flags().Changed("secret-file") {
+				return cli.Usagef("--secret-file needs DIR, the directory of the embedded store")
+			}
+			if err := certs.provision(append([]string{secretsDir}, args...), cmd.OutOrStdout()); err != nil {
+				return err
+			}
 			if secretsDir != "" {
-				if config.SecretFile != "" {
-					return cli.Usagef("use either --secrets-dir or --secret-file (KLATCH_SECRET_FILE)")
-				}
 				config.SecretFile = filepath.Join(secretsDir, clusterSecretName)
-				if err := provisionSecrets(secretsDir, os.Getenv, cmd.OutOrStdout()); err != nil || len(args) == 0 {
+				if err := provisionSecrets(secretsDir, os.Getenv, cmd.OutOrStdout()); err != nil {
 					return err
 				}
+			}
+			if len(args) == 0 {
+				return nil
 			}
 			dir, err := filepath.Abs(args[0])
 			if err != nil {
@@ -81,5 +99,6 @@ To start a node, on each machine, with the names of all of them:
 	}
 	cli.AddSomeSettings(cmd, "secret-file")
 	cmd.Flags().StringVar(&secretsDir, "secrets-dir", "", "`directory` in which to generate missing secrets")
+	certs.add(cmd.Flags())
 	return cmd
 }

@@ -28,12 +28,13 @@ type Client struct {
 
 // Command adds the flags common to all commands that call a node, and makes cmd set up c and call run.
 func (c *Client) Command(cmd *cobra.Command, run Action) *cobra.Command {
-	cmd.Flags().StringVar(&c.Base, "admin", "http://127.0.0.1:7071", "`URL` of the node's admin API")
+	cmd.Flags().StringVar(&c.Base, "admin", "127.0.0.1:7071",
+		"`URL` of the node's admin API; the scheme defaults to http, or to https with a CA")
 	cmd.Flags().StringVar(&c.tokenFile, "token-file", "", "`file` with the token to send (default: $"+TokenFileEnv+")")
 	c.TLS.AddFlags(cmd.Flags())
 	return c.Printer.Command(cmd, func(ctx context.Context, args []string) (err error) {
 		if !strings.Contains(c.Base, "://") {
-			c.Base = "http://" + c.Base
+			c.Base = c.TLS.scheme() + "://" + c.Base
 		}
 		if u, err := url.Parse(c.Base); err != nil || u.Host == "" {
 			return Usagef("--admin %q is not a URL, such as http://127.0.0.1:7071", c.Base)
@@ -158,7 +159,8 @@ func IsProblem(err error, name string) bool {
 // NotNode returns the error for a response that did not come from a node's admin API.
 func (c *Client) NotNode(status string, text []byte) error {
 	if strings.Contains(string(text), plainToTLS) {
-		return fmt.Errorf("the node at %s speaks TLS: use https:// in --admin", c.Base)
+		return fmt.Errorf("the node at %s speaks TLS: use https:// in --admin, or name its CA with --ca-file or %s",
+			c.Base, caEnv)
 	}
 	return fmt.Errorf("%s returned %s; is it the admin address of a node?", c.Base, status)
 }

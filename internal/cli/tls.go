@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -16,15 +17,29 @@ import (
 	"klatch/internal/secret"
 )
 
+// caEnv is the environment variable that provides the default for --ca-file. The clients for applications read it too.
+const caEnv = "KLATCH_CA"
+
 // TLSFiles holds the paths of a command's TLS client files.
 type TLSFiles struct{ authority, cert, key string }
 
 // AddFlags adds the flags that set the paths.
 func (f *TLSFiles) AddFlags(flags *pflag.FlagSet) {
 	flags.StringVar(&f.authority, "ca-file", "",
-		"PEM `file` with the CA of the node's certificate (default: system roots)")
+		"PEM `file` with the CA of the node's certificate (default: $"+caEnv+", or system roots)")
 	flags.StringVar(&f.cert, "cert-file", "", "PEM `file` with a client certificate to use instead of a token")
 	flags.StringVar(&f.key, "key-file", "", "PEM `file` with the client certificate's key")
+}
+
+// caFile returns the path of the CA's certificate, or "" for the system's roots.
+func (f *TLSFiles) caFile() string { return cmp.Or(f.authority, os.Getenv(caEnv)) }
+
+// scheme returns the scheme for an address without one. Whoever names a CA or a certificate expects TLS.
+func (f *TLSFiles) scheme() string {
+	if f.caFile() != "" || f.cert != "" {
+		return "https"
+	}
+	return "http"
 }
 
 // Config returns the TLS client configuration.
@@ -33,14 +48,14 @@ func (f *TLSFiles) Config() (*tls.Config, error) {
 		return nil, Usagef("--cert-file and --key-file must be used together")
 	}
 	config := &tls.Config{MinVersion: tls.VersionTLS12}
-	if f.authority != "" {
-		text, err := os.ReadFile(f.authority)
+	if path := f.caFile(); path != "" {
+		text, err := os.ReadFile(path)
 		if err != nil {
-			return nil, fmt.Errorf("--ca-file: %w", err)
+			return nil, fmt.Errorf("--ca-file (%s): %w", caEnv, err)
 		}
 		config.RootCAs = x509.NewCertPool()
 		if !config.RootCAs.AppendCertsFromPEM(text) {
-			return nil, fmt.Errorf("--ca-file: %s holds no certificate in PEM form", f.authority)
+			return nil, fmt.Errorf("--ca-file (%s): %s holds no certificate in PEM form", caEnv, path)
 		}
 	}
 	if f.cert != "" {
@@ -87,7 +102,7 @@ func (f *TLSFiles) Explain(base string, err error) error {
 		return fmt.Errorf("the node at %s does not use TLS: use http:// in --admin", base)
 	case errors.As(err, &unknown):
 		return fmt.Errorf("the certificate of %s is signed by an unknown authority: "+
-			"pass its certificate with --ca-file", base)
+			"pass its certificate with --ca-file or %s", base, caEnv)
 	case errors.As(err, &name):
 		return fmt.Errorf("%s has a certificate for other names: %w; use one of these in --admin", base, name)
 	case errors.As(err, &invalid):
