@@ -14,8 +14,9 @@
 // either. Errors do not accumulate, and a crash or a network partition loses nothing. A node also measures after its
 // estimate has grown by a quarter of the limit, which bounds the overshoot while peers write unevenly.
 //
-// A cache's owner measures it by reading all records, and evicts some in the same pass. Other kinds are
-// extrapolated from a sample, except for documents with a quota.
+// A cache's owner measures it by reading all records, and evicts some in the same pass. Meanwhile its
+// estimate may exceed the limit by a quarter before writes wait. Other kinds are extrapolated from a sample, except for
+// documents with a quota.
 //
 // What a logout writes is never refused, and never waits. Its classes are trimmed in the background instead: see
 // [Trimmer].

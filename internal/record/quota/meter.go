@@ -312,11 +312,15 @@ func (m *Meter) makeRoom(ctx context.Context, a *account, c Class, growth int64)
 		written := used.written.Load()
 		assumed := max(written, written*m.nodes.Load())
 		full := measured+min(written-used.overlap.Load(), 0)+growth > limit // by the lowest estimate
+		above := limit / 100 * evictAbovePercent
+		canEvict := limits.evicts(c) && measured <= above // if the last pass could not, the next one would fail too
+		ceiling := limit
+		if canEvict && measured+written+growth <= limit {
+			ceiling += limit / 4 // the peers may be idle, and eviction undoes the overshoot if they are not
+		}
 		switch {
-		case measured+assumed+growth <= limit:
-			// If a pass could not get below the threshold, the next one would fail too.
-			above := limit / 100 * evictAbovePercent
-			evict := limits.evicts(c) && measured <= above && measured+assumed > above
+		case measured+assumed+growth <= ceiling:
+			evict := canEvict && measured+assumed > above
 			if evict || assumed > limit/4 || g.isDue(now) && !m.scans {
 				m.measure(a, g, 0)
 			} else if g.isDue(now) {

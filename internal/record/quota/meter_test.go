@@ -3,6 +3,7 @@ package quota
 import (
 	"context"
 	"errors"
+	"fmt"
 	"strconv"
 	"sync/atomic"
 	"testing"
@@ -97,6 +98,49 @@ func TestMeterEnforcesQuotaAcrossNodes(t *testing.T) {
 					}
 					if listed := s.listed.Load(); listed > 30*records {
 						t.Errorf("listed %d records, want at most %d", listed, 30*records)
+					}
+				})
+			})
+		}
+	}
+}
+
+// Sentinel clients all write through one node, which must not make them wait for what its idle peers might write.
+func TestMeterAdmitsWritesWhileItEvicts(t *testing.T) {
+	const (
+		limit = 1000
+		scan  = time.Second
+	)
+	for writers := 1; writers <= 3; writers++ {
+		for _, perScan := range []int{limit / 25, limit} {
+			t.Run(fmt.Sprintf("%d writers/%d per scan", writers, perScan), func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					_, all := meters(t, 3, Limits{Cache: limit * 1000, Policy: AllKeysLRU})
+					var stored atomic.Int64
+					for _, m := range all {
+						m.SetReclaimer(func(_ context.Context, r Reclaim) (Usage, error) {
+							time.Sleep(scan)
+							if stored.Load() > r.Above {
+								stored.Store(r.Target)
+							}
+							return Usage{Cache: stored.Load()}, nil
+						})
+					}
+					charge := change(Cache, 0, 1000)
+					for i := range 3 * limit {
+						time.Sleep(scan / time.Duration(perScan))
+						synctest.Wait()
+						m, began := all[i%writers], time.Now()
+						if err := m.Admit(t.Context(), charge); err != nil {
+							t.Fatalf("write %d: %v", i, err)
+						}
+						if waited := time.Since(began); waited > 0 && perScan < limit {
+							t.Fatalf("write %d waited for %v, want no wait", i, waited)
+						}
+						if got := stored.Add(1000) / 1000; got > limit*5/4+int64(writers) {
+							t.Fatalf("write %d: %d records are stored, want about %d at most", i, got, limit*5/4)
+						}
+						m.Settle(true, charge)
 					}
 				})
 			})
