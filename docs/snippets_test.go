@@ -1,29 +1,34 @@
 package docs
 
 import (
-	"os"
 	"regexp"
 	"strings"
 	"testing"
 )
 
 func TestGuideSnippetsAreCompiled(t *testing.T) {
-	read := func(path string) string {
-		text, err := os.ReadFile(path)
-		if err != nil {
-			t.Fatal(err)
-		}
-		return string(text)
-	}
+	checkSnippets(t, read(t, "how-to/go-applications.md"),
+		"../session/example_guide_test.go", "../server/example_test.go", "../klatchtest/klatchtest_test.go")
+
+	_, devices, _ := strings.Cut(read(t, "how-to/sessions.md"), "\n## Users and devices\n")
+	devices, _, _ = strings.Cut(devices, "\n## ")
+	checkSnippets(t, devices, "../session/example_devices_test.go")
+}
+
+// checkSnippets reports each block of Go code in markdown that none of the source files contains.
+func checkSnippets(t *testing.T, markdown string, sources ...string) {
+	t.Helper()
 	squeeze := func(code string) string { return strings.Join(strings.Fields(code), " ") }
-	compiled := squeeze(read("../session/example_guide_test.go") + read("../server/example_test.go") +
-		read("../klatchtest/klatchtest_test.go"))
-	snippets := regexp.MustCompile("(?s)```go\n(.*?)```").FindAllStringSubmatch(read("how-to/go-applications.md"), -1)
+	var compiled strings.Builder
+	for _, path := range sources {
+		compiled.WriteString(squeeze(read(t, path)))
+	}
+	snippets := regexp.MustCompile("(?s)```go\n(.*?)```").FindAllStringSubmatch(markdown, -1)
 	if len(snippets) == 0 {
-		t.Fatal("found no snippets")
+		t.Fatalf("found no snippets for %s", sources)
 	}
 	for _, snippet := range snippets {
-		if !strings.Contains(compiled, squeeze(snippet[1])) {
+		if !strings.Contains(compiled.String(), squeeze(snippet[1])) {
 			t.Errorf("no example contains this snippet:\n%s", snippet[1])
 		}
 	}
