@@ -67,7 +67,9 @@ func (s *site) start(t *testing.T, settings map[string]string) {
 		encoded, _ := json.Marshal(settings) // strings always encode
 		env = append(env, "SETTINGS="+string(encoded))
 	} else {
-		env = append(env, "KLATCH_NODES="+s.network.urls(), "KLATCH_TOKEN="+token, "KLATCH_CA="+s.network.ca.File)
+		file := filepath.Join(t.TempDir(), "app.token")
+		check(t, os.WriteFile(file, []byte(token+"\n"), 0o600))
+		env = append(env, "KLATCH_NODES="+s.network.urls(), "KLATCH_TOKEN_FILE="+file, "KLATCH_CA="+s.network.ca.File)
 		env = append(env, "KLATCH_DISCOVERY=false") // the nodes' own addresses would bypass the network
 		env = append(env, javaOptions)
 	}

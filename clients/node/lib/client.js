@@ -107,7 +107,7 @@ class Client {
 
 function parseOptions({
   nodes = process.env.KLATCH_NODES || "http://127.0.0.1:7070",
-  token = process.env.KLATCH_TOKEN,
+  token = process.env.KLATCH_TOKEN || readToken(process.env.KLATCH_TOKEN_FILE),
   ca = process.env.KLATCH_CA,
   timeout = 10_000,
   discovery = { true: true, false: false }[process.env.KLATCH_DISCOVERY?.toLowerCase() || "true"],
@@ -131,6 +131,18 @@ function parseOptions({
     discovery,
     logger,
   };
+}
+
+function readToken(file) {
+  if (!file) return undefined;
+  let token;
+  try {
+    token = readFileSync(file, "utf8").trim();
+  } catch (cause) {
+    throw new TypeError(`klatch: KLATCH_TOKEN_FILE: ${cause.message}`, { cause });
+  }
+  checkOption(token, `KLATCH_TOKEN_FILE: ${file} is empty`);
+  return token;
 }
 
 function isNodeUrl(text) {

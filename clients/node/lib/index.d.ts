@@ -4,7 +4,7 @@ import { MemoryStore as ExpressMemoryStore, Store, type SessionData, type Sessio
 export interface KlatchStoreOptions {
   /** The cluster's URLs, as an array or separated by commas. Default: `KLATCH_NODES`, or `http://127.0.0.1:7070`. */
   nodes?: string | readonly string[];
-  /** An API token with the scope `write`. Default: `KLATCH_TOKEN`. */
+  /** An API token with the scope `write`. Default: `KLATCH_TOKEN`, or the content of `KLATCH_TOKEN_FILE`. */
   token?: string;
   /** The path of a PEM file with the certificates to trust. Default: `KLATCH_CA`, or those of Node.js. */
   ca?: string;

@@ -37,6 +37,15 @@ test("invalid settings fail at once, without being quoted", () => {
   }
 });
 
+test("an unusable token file fails at once, unless there is a token", async (t) => {
+  t.after(() => delete process.env.KLATCH_TOKEN_FILE);
+  for (const file of ["missing", "/dev/null"]) {
+    process.env.KLATCH_TOKEN_FILE = file;
+    assert.throws(() => new Client({}), new RegExp(`KLATCH_TOKEN_FILE: .*${file}`));
+  }
+  await connect(t, [await fakeNode(t, "a")], { token: "token" });
+});
+
 test("addresses sort by health, host, hash and origin", () => {
   const want = [
     { id: "c", local: true },

@@ -5,6 +5,7 @@ import functools
 import hashlib
 import os
 import re
+from pathlib import Path
 from typing import Any
 
 from django.conf import settings
@@ -44,12 +45,26 @@ def get_options() -> dict[str, Any]:
         raise ImproperlyConfigured("KLATCH['TIMEOUT'] must be a positive number of seconds")
     if not isinstance(options["DISCOVERY"], bool):
         raise ImproperlyConfigured("KLATCH['DISCOVERY'] and KLATCH_DISCOVERY must be true or false")
-    options["TOKEN"] = (options["TOKEN"] or "").strip()
+    options["TOKEN"] = (options["TOKEN"] or "").strip() or _read_token()
     if not re.fullmatch("[!-~]*", options["TOKEN"]):
         raise ImproperlyConfigured("KLATCH['TOKEN'] must be the single line that klatch token new prints")
     if isinstance(options["USER"], str):
         options["USER"] = import_string(options["USER"])
     return options
+
+
+def _read_token() -> str:
+    """Return the token in KLATCH_TOKEN_FILE, or an empty string if that is not set."""
+    file = os.environ.get("KLATCH_TOKEN_FILE")
+    if not file:
+        return ""
+    try:
+        token = Path(file).read_text("ascii", "replace").strip()
+    except OSError as error:
+        raise ImproperlyConfigured(f"KLATCH_TOKEN_FILE: {error}") from error
+    if not token:
+        raise ImproperlyConfigured(f"KLATCH_TOKEN_FILE: {file} is empty")
+    return token
 
 
 def user_of(data: dict[str, Any]) -> str:

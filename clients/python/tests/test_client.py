@@ -506,3 +506,11 @@ class RealNodeTests(SimpleTestCase):
         ):
             with self.settings(KLATCH=options), self.assertRaisesMessage(ImproperlyConfigured, message):
                 SessionMiddleware(load)
+
+    def test_unusable_token_file_fails_at_startup_unless_there_is_a_token(self):
+        for file in ("missing", os.devnull):
+            with mock.patch.dict(os.environ, KLATCH_TOKEN_FILE=file):
+                with self.settings(KLATCH={}), self.assertRaisesRegex(ImproperlyConfigured, f"TOKEN_FILE: .*{file}"):
+                    SessionMiddleware(load)
+                with self.settings(KLATCH={"TOKEN": TOKEN}):
+                    SessionMiddleware(load)

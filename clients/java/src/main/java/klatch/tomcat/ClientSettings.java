@@ -2,6 +2,8 @@ package klatch.tomcat;
 
 import java.io.FileInputStream;
 import java.io.IOException;
+import java.nio.file.Files;
+import java.nio.file.Path;
 import java.security.GeneralSecurityException;
 import java.security.KeyStore;
 import java.security.cert.CertificateFactory;
@@ -38,10 +40,29 @@ final class ClientSettings {
     /** Returns the value of the Authorization header, or null. */
     String authorization() {
         String value = valueOf(token, "KLATCH_TOKEN", null);
+        if (value == null) {
+            value = readToken(valueOf(null, "KLATCH_TOKEN_FILE", null));
+        }
         if (value != null && !value.matches("\\p{Graph}+")) {
             throw new IllegalArgumentException("token must be printable ASCII without spaces");
         }
         return value == null ? null : "Bearer " + value;
+    }
+
+    /** Returns the token in a file, or null if no file is named. */
+    static String readToken(String file) {
+        if (file == null) {
+            return null;
+        }
+        try {
+            String value = Files.readString(Path.of(file)).strip();
+            if (value.isEmpty()) {
+                throw new IllegalArgumentException("KLATCH_TOKEN_FILE: " + file + " is empty");
+            }
+            return value;
+        } catch (IOException e) {
+            throw new IllegalArgumentException("KLATCH_TOKEN_FILE: " + e, e);
+        }
     }
 
     boolean discovers() {

@@ -1,7 +1,5 @@
 package klatch.tomcat;
 
-import static java.nio.charset.StandardCharsets.UTF_8;
-
 import jakarta.servlet.AsyncContext;
 import jakarta.servlet.AsyncEvent;
 import jakarta.servlet.AsyncListener;
@@ -22,7 +20,6 @@ import org.apache.coyote.ActionCode;
 /** One request and its response. It loads the session first, and saves it before the browser can see the response. */
 final class Exchange implements AsyncListener {
     private static final ThreadLocal<Exchange> CURRENT = new ThreadLocal<>();
-    private static final String FAILURE_TEXT = "The session could not be loaded or saved.\r\n";
     /** A cookie can be this late on the network anyway. */
     private static final long RECHECK_NANOS = TimeUnit.MILLISECONDS.toNanos(100);
 
@@ -188,8 +185,7 @@ final class Exchange implements AsyncListener {
             abort();
         } else if (failure != null) {
             response.getCoyoteResponse().reset();
-            setFailureHeaders();
-            hook.replaceBody(FAILURE_TEXT.getBytes(UTF_8));
+            hook.replaceBody(beginFailurePage());
         }
     }
 
@@ -313,12 +309,10 @@ final class Exchange implements AsyncListener {
         } else if (response.isCommitted()) {
             abort();
         } else {
-            // The application's error pages may need the session, so they are not used.
             request.removeAttribute(RequestDispatcher.ERROR_EXCEPTION);
             response.setSuspended(false);
             response.reset();
-            setFailureHeaders();
-            response.getOutputStream().print(FAILURE_TEXT);
+            response.getOutputStream().write(beginFailurePage());
         }
     }
 
@@ -345,13 +339,16 @@ final class Exchange implements AsyncListener {
         }
     }
 
-    private void setFailureHeaders() {
+    /** Sets the status and the headers, and returns the body. */
+    private byte[] beginFailurePage() {
+        FailurePage page = FailurePage.of(manager.getContext(), failure.getStatus());
         var head = response.getCoyoteResponse();
         head.setStatus(failure.getStatus());
-        head.setContentType("text/plain");
+        head.setContentType(page.contentType);
         if (failure.getStatus() == 503) {
             head.setHeader("Retry-After", "1");
         }
+        return page.body;
     }
 
     private void abort() {

@@ -65,7 +65,7 @@ public final class KlatchManager extends ManagerBase {
         clientSettings.nodes = nodes;
     }
 
-    /** Sets the API token, which must allow writes. The default is $KLATCH_TOKEN. */
+    /** Sets the API token, which must allow writes. The default is $KLATCH_TOKEN, or the file $KLATCH_TOKEN_FILE. */
     public void setToken(String token) {
         clientSettings.token = token;
     }
