@@ -1,10 +1,17 @@
 # The image contains only the static binary, the CA certificates and their licenses. It has no shell and runs as an
 # unprivileged user. See docs/how-to/docker.md.
-FROM golang:1.26.8-bookworm AS build
+FROM golang:1.26.8-bookworm AS go
+
+# The shops share this build context. Leaving them out means that editing a shop does not compile klatch again.
+FROM go AS source
+COPY . /src
+RUN rm -rf /src/clients /src/examples
+
+FROM go AS build
 WORKDIR /src
 COPY go.mod go.sum ./
 RUN go mod download
-COPY . .
+COPY --from=source /src .
 ARG VERSION=dev
 # Releases use PGO=cmd/klatch/release.pgo. Profile-guided optimization adds minutes to the build.
 ARG PGO=off

@@ -186,8 +186,8 @@ test-clients: build ## check the formatting of the Java, Node.js and Python clie
 	$(call need,mvn node redis-server clients/node/node_modules bin/python/installed)
 	$(MVN) verify $(ARGS)
 	cd clients/node && npm run --silent lint && npm test
-	$(PYTHON) ruff format --check --config pyproject.toml . ../../test/applications/django
-	$(PYTHON) ruff check --config pyproject.toml . ../../test/applications/django
+	$(PYTHON) ruff format --check --config pyproject.toml . ../../test/applications/django ../../examples/django
+	$(PYTHON) ruff check --config pyproject.toml . ../../test/applications/django ../../examples/django
 	$(PYTHON) unittest
 
 .PHONY: test-java
@@ -207,6 +207,14 @@ frameworks: build jar ## run applications on Mojarra, Vaadin, Shiro and Jetty, a
 clients: jar bin/cbserver bin/applications/go bin/applications/java ## run one suite of scenarios on an application of each framework (RUN=django/sticky: only those)
 	$(call need,apache2 caddy haproxy node clients/node/node_modules bin/python/installed)
 	$(E2E) -timeout 10m -run 'Test(Scenarios|PartialOutage)/$(value RUN)' ./applications $(ARGS)
+
+.PHONY: shops
+shops: build ## test the example shops for Tomcat, Express and Django (RUN=express: only that)
+	$(call need,haproxy mvn node examples/express/node_modules bin/java/installed bin/python/installed)
+	$(MVN) install -Dmaven.test.skip
+	rm -rf examples/tomcat/target && $(MAVEN) -f examples/tomcat spotless:check package
+	cp -R clients/node/lib examples/express/node_modules/connect-klatch # npm does not notice changes within a version
+	$(E2E) -timeout 10m -run 'TestShops/$(value RUN)' ./applications $(ARGS)
 
 .PHONY: availability
 availability: jar bin/applications/go bin/applications/java ## break and replace nodes under the applications of all frameworks (RUN=postgres/Sidecar: only those)

@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"net/http/cookiejar"
 	"net/url"
@@ -38,6 +39,8 @@ type browser struct {
 	url  string
 	jar  http.CookieJar
 	user string // as whom it has logged in
+
+	header http.Header // added to each request
 }
 
 // page is a response of the application.
@@ -48,6 +51,8 @@ type page struct {
 
 	status  int    // 0 if there is no complete response
 	summary string // of the request and the response
+	header  http.Header
+	body    string
 }
 
 // browser returns a browser with the given cookies.
@@ -98,6 +103,7 @@ func (b browser) send(request, form string) (*http.Response, error) {
 	if err != nil {
 		return nil, err
 	}
+	maps.Copy(r.Header, b.header)
 	r.Host = cmp.Or(b.site.host, r.Host)
 	if form != "" && !json.Valid([]byte(form)) {
 		r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
@@ -124,6 +130,8 @@ func read(response *http.Response, err error) (p page) {
 		return page{summary: p.summary + ": " + err.Error()}
 	}
 	p.status = response.StatusCode
+	p.header = response.Header
+	p.body = string(body)
 	return p
 }
 

@@ -1,0 +1,14 @@
+# Build from the repository root, which has klatch's client: docker build -f examples/django/Dockerfile .
+FROM python:3.13.9-slim AS build
+WORKDIR /src/examples/django
+COPY clients/python /src/clients/python
+COPY examples/django/requirements.txt .
+RUN python -m venv /opt/venv && /opt/venv/bin/pip install --quiet -r requirements.txt
+
+FROM python:3.13.9-slim
+WORKDIR /app
+COPY --from=build /opt/venv /opt/venv
+COPY --chown=65532:65532 examples/django .
+USER 65532:65532
+EXPOSE 8080
+CMD ["/opt/venv/bin/gunicorn", "--bind", "0.0.0.0:8080"]

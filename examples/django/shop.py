@@ -1,0 +1,105 @@
+"""The shop's views and URLs."""
+
+import logging
+
+from django.conf import settings
+from django.http import HttpResponse, HttpResponseBadRequest
+from django.shortcuts import redirect, render
+from django.urls import path
+from django.views.decorators.cache import never_cache
+from django.views.decorators.http import require_POST
+from django.views.generic import TemplateView
+
+from klatch_django import KlatchError, logout_everywhere, sessions_of
+
+logger = logging.getLogger(__name__)
+
+PRODUCTS = [
+    {"id": "espresso", "name": "Espresso", "price": 2},
+    {"id": "filter", "name": "Filter coffee", "price": 3},
+    {"id": "tea", "name": "Green tea", "price": 3},
+    {"id": "cocoa", "name": "Hot cocoa", "price": 4},
+    {"id": "croissant", "name": "Croissant", "price": 2},
+    {"id": "cake", "name": "Cheesecake", "price": 5},
+]
+
+
+def response_headers(get_response):
+    """Middleware that names the server in each response, and makes cookies Secure if the browser uses HTTPS."""
+
+    def middleware(request):
+        response = get_response(request)
+        response["X-Served-By"] = settings.SHOP_SERVER
+        if request.is_secure():  # a site with only HTTPS sets SESSION_COOKIE_SECURE and CSRF_COOKIE_SECURE instead
+            for cookie in response.cookies.values():
+                cookie["secure"] = True
+        return response
+
+    return middleware
+
+
+def devices_of(user):
+    try:
+        return sessions_of(user)
+    except KlatchError as error:
+        logger.warning("Showing the page without devices: %s", error)
+        return []
+
+
+@never_cache
+def home(request):
+    user = request.session.get("user")
+    cart = request.session.get("cart", {})
+    lines = [product | {"quantity": cart[product["id"]]} for product in PRODUCTS if cart.get(product["id"])]
+    context = {
+        "server": settings.SHOP_SERVER,
+        "products": PRODUCTS,
+        "lines": lines,
+        "count": sum(line["quantity"] for line in lines),
+        "total": sum(line["quantity"] * line["price"] for line in lines),
+        "user": user,
+        "devices": devices_of(user) if user else [],
+    }
+    return render(request, "shop.html", context)
+
+
+@require_POST
+def change_cart(request, change):
+    item = request.POST.get("item")
+    if not any(product["id"] == item for product in PRODUCTS):
+        return HttpResponseBadRequest("There is no such product.")
+    cart = request.session.get("cart", {})
+    request.session["cart"] = cart | {item: max(0, cart.get(item, 0) + change)}
+    return redirect("/")
+
+
+@require_POST
+def login(request):
+    """Log in anyone with any name. A real shop must check a password, as django.contrib.auth does."""
+    user = request.POST.get("user", "").strip()
+    if not 1 <= len(user) <= 64:
+        return HttpResponseBadRequest("A name has 1 to 64 characters.")
+    request.session.cycle_key()  # or whoever knows the earlier cookie would be logged in too
+    request.session["user"] = user
+    return redirect("/")
+
+
+@require_POST
+def logout(request, everywhere=False):
+    if everywhere and "user" in request.session:
+        logout_everywhere(request.session["user"])
+    request.session.flush()
+    return redirect("/")
+
+
+urlpatterns = [
+    path("", home),
+    path("cart/add", change_cart, {"change": 1}),
+    path("cart/remove", change_cart, {"change": -1}),
+    path("login", login),
+    path("logout", logout),
+    path("logout-everywhere", logout, {"everywhere": True}),
+    # These do not use the session, so they make no call to klatch, and work during an outage.
+    path("readyz", lambda request: HttpResponse("ok\n")),
+    path("shop.css", TemplateView.as_view(template_name="shop.css", content_type="text/css")),
+]

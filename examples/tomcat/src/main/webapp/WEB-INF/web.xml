@@ -1,0 +1,23 @@
+<?xml version="1.0" encoding="UTF-8"?>
+<web-app xmlns="https://jakarta.ee/xml/ns/jakartaee" version="6.0">
+  <!-- An attribute that other servers could not read is an error. -->
+  <distributable/>
+
+  <session-config>
+    <session-timeout>30</session-timeout>
+    <tracking-mode>COOKIE</tracking-mode>
+  </session-config>
+
+  <!-- Compiles the page at startup, so that a new server does not keep its first visitor waiting. -->
+  <servlet>
+    <servlet-name>page</servlet-name>
+    <jsp-file>/WEB-INF/shop.jsp</jsp-file>
+    <load-on-startup>1</load-on-startup>
+  </servlet>
+
+  <!-- Static, since this page must work when sessions do not. -->
+  <error-page>
+    <error-code>503</error-code>
+    <location>/WEB-INF/unavailable.html</location>
+  </error-page>
+</web-app>
