@@ -88,8 +88,9 @@ const (
 
 	betTime   = 15 * time.Second // from the first bet until the cards are dealt
 	turnTime  = 20 * time.Second
-	idleTime  = 2 * time.Minute // a table without bets frees its seats after this long
-	maxMissed = 2               // rounds a player may sit out before losing the seat
+	aloneTime = 30 * time.Minute // replaces turnTime for a player who keeps nobody waiting
+	idleTime  = 2 * time.Minute  // a table without bets frees its seats after this long
+	maxMissed = 2                // rounds a player may sit out before losing the seat
 )
 
 // Refusal is the error returned for an operation that breaks the rules. The operation has no effect.
@@ -124,6 +125,8 @@ func (g *game) join(player, name string) error {
 		return Refusal("this table is full")
 	case g.Turn == nil && g.bets() == 0:
 		g.Until = g.now.Add(idleTime)
+	case g.Turn != nil && g.Until.Sub(g.now) > turnTime: // the active player is no longer alone
+		g.Until = g.now.Add(turnTime)
 	}
 	g.Seats = append(g.Seats, Seat{Player: player, Name: name, Hands: []Hand{}})
 	return nil
@@ -229,7 +232,10 @@ func (g *game) giveTurn(seat *Seat, hand int) {
 			g.Turn.Moves = append(g.Turn.Moves, Split)
 		}
 	}
-	g.Until = g.now.Add(turnTime)
+	g.Until = g.now.Add(aloneTime)
+	if slices.ContainsFunc(g.Seats, func(s Seat) bool { return s.Player != seat.Player && !s.Left }) {
+		g.Until = g.now.Add(turnTime)
+	}
 }
 
 // next passes the turn to the next hand that can take a card, or finishes the round if there is none.

@@ -118,6 +118,28 @@ func TestGameAdvancesOnTimeout(t *testing.T) {
 	}
 }
 
+// The demo invites the player to look at the console in the middle of a hand.
+func TestHandWaitsUntilAnotherPlayerJoins(t *testing.T) {
+	g := newGame(t, "9 2 3", "ann")
+	wait := func(d time.Duration) {
+		g.now = g.now.Add(d)
+		g.advance()
+	}
+	start(t, g)
+	wait(10 * time.Minute)
+	if err := g.join("ben", "ben"); err != nil {
+		t.Fatal(err)
+	}
+	wait(turnTime)
+	if g.Turn == nil {
+		t.Fatalf("table = %+v, want ann's turn", g.Table)
+	}
+	wait(time.Second)
+	if g.Turn != nil {
+		t.Errorf("Turn = %+v, want none after ben has waited for %v", g.Turn, turnTime)
+	}
+}
+
 func TestLeaveDuringRound(t *testing.T) {
 	g := newGame(t, "9 10 9 10 7 8", "ann", "ben")
 	start(t, g)

@@ -208,7 +208,7 @@ function showTable(table) {
 	if (focused?.closest("#controls") && focused.hidden) $("#controls button:not([hidden], :disabled, .chip), #controls .chip:not([hidden], :disabled)")?.focus();
 }
 
-// showClock shows the time left until the table's deadline.
+// showClock shows the last 20 seconds before the table's deadline.
 function showClock(table) {
 	const waits = table.turn || table.seats.some(seat => seat.bet);
 	const left = waits ? new Date(table.until) - new Date(latest.now) : 0;
@@ -216,7 +216,8 @@ function showClock(table) {
 	if (bar.dataset.until === table.until + waits) return;
 	bar.dataset.until = table.until + waits;
 	bar.getAnimations().forEach(animation => animation.cancel());
-	if (left > 0) bar.animate([{width: `${left / 200}%`}, {width: 0}], left);
+	const duration = Math.min(left, 20000);
+	if (left > 0) bar.animate([{width: `${duration / 200}%`}, {width: 0}], {duration, delay: left - duration});
 }
 
 // ---- server controls
