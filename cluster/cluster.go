@@ -328,6 +328,24 @@ func (c *Cluster) Gone(incarnation proto.Sender) bool {
 	}
 }
 
+// Left reports whether an incarnation has announced its graceful shutdown.
+func (c *Cluster) Left(incarnation proto.Sender) bool { return c.senders.left(incarnation) }
+
+// InContact returns this node and the incarnations from which it receives heartbeats, in a new map. Unlike Members, it
+// omits those that are only known from gossip, which may have crashed before this node started.
+func (c *Cluster) InContact() map[proto.Sender]proto.NodeMeta {
+	responding := c.health.peersWhere(func(_ proto.Sender, l *link) bool {
+		return l.lastSent != 0 && l.silent.IsZero() && l.replaced.IsZero()
+	})
+	all := map[proto.Sender]proto.NodeMeta{c.self: *c.meta.Load()}
+	for _, sender := range responding {
+		if p := c.members.find(sender); p != nil {
+			all[sender] = p.meta
+		}
+	}
+	return all
+}
+
 // Serving reports whether the named node is this one, or a peer that serves requests; see [Member.Serves].
 func (c *Cluster) Serving(name string) bool {
 	if p := c.members.named(name); p != nil {

@@ -790,6 +790,37 @@ paths:
         "404": { $ref: "#/components/responses/Problem" }
         "409": { $ref: "#/components/responses/Problem" }
         "503": { $ref: "#/components/responses/Problem" }
+  /v1/cluster/timeline:
+    get:
+      operationId: getTimeline
+      security: [{ token: [read] }]
+      summary: List when nodes joined, left, failed or had problems
+      description: Every node has the whole cluster's timeline in memory, so this also works while the store is down.
+      responses:
+        "200":
+          description: The latest 50 events about membership and the latest 50 about problems, oldest first.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  events:
+                    type: array
+                    items:
+                      type: object
+                      required: [time, kind, text]
+                      properties:
+                        time: { type: string, format: date-time }
+                        kind:
+                          enum: [joined, left, failed, unreachable, reachable, problem, resolved]
+                          description: A `failed` event changes to `unreachable` if the same process responds again.
+                        node: { type: string, description: Absent for `problem` and `resolved`. }
+                        problem: { type: string, description: "The problem's name, such as `store-down`." }
+                        seenBy:
+                          type: array
+                          items: { type: string }
+                          description: The nodes that lost or regained contact with `node`, or that had the problem.
+                        text: { type: string, description: A human-readable summary. }
   /v1/overview:
     get:
       operationId: getOverview
@@ -806,7 +837,7 @@ paths:
                 type: object
                 properties:
                   well: { type: boolean }
-                  sentence: { type: string }
+                  sentence: { type: string, description: "The headline, which names the worst problem." }
                   ready: { type: string, description: The number of ready nodes. }
                   usage:
                     type: string

@@ -116,7 +116,7 @@ func (h *host) Serve(members node.Membership) error {
 	h.Admin = &admin.Service{
 		Node: h.Node, Cluster: members, Problems: h.Problems, Guard: h.Guard, Logger: h.Logger,
 		Tenants: apiTenants{h.Tenants}, Registry: h.Tenants.Registry,
-		Events: h.Events, Purges: h.Purges, Announce: h.announce,
+		Events: h.Events, Purges: h.Purges, Announce: h.announce, Timeline: h.Timeline,
 	}
 	h.OnStop(h.Admin.Close)
 	h.Members = members
@@ -172,7 +172,7 @@ func (h *host) newAPI(members node.Membership) *api.API {
 	return api.New(api.Options{
 		Service: h.Admin, Routes: routes, Keys: members.Keys, Buffers: h.Buffers, AdmitWrite: h.Node.AdmitWrite,
 		PublicHosts: h.namedHosts("http", h.Tenants.Has), AdminHosts: h.AdminHosts,
-		Topology: h.Node, Metrics: prometheus.Handler(h.writeMetrics),
+		Topology: h.Node, Metrics: prometheus.Handler(h.writeMetrics), Applications: h.Applications,
 	})
 }
 

@@ -64,5 +64,8 @@ func statusLines(summary admin.Overview, result admin.Status) []terminal.Line {
 	if summary.Usage != "" {
 		lines = append(lines, terminal.Line{Text: "Stored data: " + summary.Usage})
 	}
+	if !summary.Well {
+		lines = append(lines, terminal.Line{Text: "To see when each problem began, run klatch timeline."})
+	}
 	return lines
 }

@@ -12,6 +12,7 @@ import (
 
 	"klatch/cluster"
 	"klatch/internal/admin/agent"
+	"klatch/internal/admin/timeline"
 	"klatch/internal/api/access"
 	"klatch/internal/events"
 	"klatch/internal/node"
@@ -40,6 +41,7 @@ type Service struct {
 	Node     agent.Node
 	Cluster  Cluster
 	Problems *health.Problems
+	Timeline *timeline.Timeline
 	Tenants  Tenants
 	Registry *tenant.Registry[node.Tenant]
 	Events   *events.Log

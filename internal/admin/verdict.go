@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/dustin/go-humanize/english"
+
 	"klatch/internal/telemetry/health"
 	"klatch/proto"
 )
@@ -13,8 +15,8 @@ import (
 type Verdict struct {
 	Well     bool      `json:"well"`
 	Sentence string    `json:"sentence"`
-	Ready    string    `json:"ready"` // ready count, plus any node that is starting or draining
-	Problems []Problem `json:"problems,omitempty"`
+	Ready    string    `json:"ready"`              // ready count, plus any node that is starting or draining
+	Problems []Problem `json:"problems,omitempty"` // worst first
 }
 
 // Problem is a health problem, with the nodes that it affects.
@@ -25,13 +27,46 @@ type Problem struct {
 }
 
 // String returns the affected nodes and the text.
-func (p Problem) String() string { return enumerate(p.Nodes) + ": " + p.Text }
+func (p Problem) String() string { return english.WordSeries(p.Nodes, "and") + ": " + p.Text }
 
 // Problems that are observed by peers rather than self-reported.
 const (
 	failed = "failed"
 	silent = "silent"
 )
+
+// unranked stands for the problems of modules and of later releases.
+const unranked = ""
+
+// worstFirst ranks the problems by their harm to users. Within a group, a cause precedes its effects.
+var worstFirst = []string{
+	// Requests fail.
+	health.StoreRestoring.Name, health.StoreLost.Name, health.StoreReplaced.Name, health.NoQuorum.Name,
+	health.StoreDown.Name, health.StandbyMissing.Name, health.StoreReadOnly.Name, health.StorePartial.Name,
+	health.CPULow.Name,
+	// Data is lost.
+	health.StoreRolledBack.Name, health.StoreCorrupt.Name,
+	// Writes are refused, or soon will be.
+	health.StoreFull.Name, health.QuotaFull.Name,
+	// A node is out of service, and the others do its work.
+	failed, health.OtherStore.Name, health.StoreKey.Name, health.NameTaken.Name, health.ClockOff.Name,
+	health.Unreachable.Name, health.MemberFailed.Name, health.DiskSlow.Name, health.Isolated.Name,
+	health.StoreDegraded.Name, health.StoreWaiting.Name, silent,
+	// Requests may soon fail, or data is at risk.
+	health.DiskLow.Name, health.FilesLow.Name, health.StoreUnconfirmed.Name, health.MemberAway.Name, unranked,
+	health.StoreUnsafe.Name, health.NetworkFile.Name,
+	// The setup needs attention.
+	health.PeerUnregistered.Name, health.PeerUnreachable.Name, health.ClocksDiffer.Name, health.SettingsDiffer.Name,
+	health.FileRefused.Name, health.UDPBlocked.Name,
+}
+
+// rank returns a problem's position in worstFirst.
+func rank(name string) int {
+	if i := slices.Index(worstFirst, name); i >= 0 {
+		return i
+	}
+	return slices.Index(worstFirst, unranked)
+}
 
 // judge assesses the cluster's health.
 func judge(nodes []Node) Verdict {
@@ -69,13 +104,7 @@ func judge(nodes []Node) Verdict {
 			problems[i].Text = adviseOnFailed(p.Nodes)
 		}
 	}
-	// List a lost quorum first: the failed nodes are only its cause, and the store errors its effect. A lack of CPU
-	// time comes next, because it makes the store and the network look slow.
-	for _, kind := range []health.Kind{health.CPULow, health.NoQuorum} {
-		if i := slices.IndexFunc(problems, func(p Problem) bool { return p.Name == kind.Name }); i > 0 {
-			problems = slices.Concat(problems[i:i+1], problems[:i], problems[i+1:])
-		}
-	}
+	slices.SortStableFunc(problems, func(a, b Problem) int { return rank(a.Name) - rank(b.Name) })
 	v := Verdict{Well: len(problems) == 0, Sentence: "All is well.", Problems: problems}
 	switch {
 	case !v.Well:
@@ -108,7 +137,7 @@ func adviseOnFailed(names []string) string {
 
 // headline describes the problem without its remedy.
 func (p Problem) headline(nodes int) string {
-	who := enumerate(p.Nodes)
+	who := health.NameNodes(p.Nodes)
 	has := " has"
 	does := " does"
 	if len(p.Nodes) > 1 {
@@ -120,19 +149,11 @@ func (p Problem) headline(nodes int) string {
 	case silent:
 		return who + does + " not report."
 	}
-	what, _, _ := strings.Cut(p.Text, ": ")
+	what := health.Symptom(p.Text)
 	if len(p.Nodes) == nodes || p.Name == health.NoQuorum.Name {
 		return Sentence(what)
 	}
 	return who + ": " + what + "."
-}
-
-// enumerate joins names in prose style: "n1, n2 and n3".
-func enumerate(names []string) string {
-	if len(names) < 2 {
-		return strings.Join(names, "")
-	}
-	return strings.Join(names[:len(names)-1], ", ") + " and " + names[len(names)-1]
 }
 
 // Sentence turns a log-style message into a sentence by capitalizing it and adding a period.

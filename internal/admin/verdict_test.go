@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"klatch/cluster"
+	"klatch/internal/admin/agent"
+	"klatch/internal/telemetry/health"
 )
 
 func TestAdviceNamesEveryFailedNode(t *testing.T) {
@@ -12,5 +14,33 @@ func TestAdviceNamesEveryFailedNode(t *testing.T) {
 	const want = "run klatch members remove n1; klatch members remove n3"
 	if len(got) != 1 || !strings.HasSuffix(got[0].Text, want) {
 		t.Errorf("problems = %v, want one that ends with %q", got, want)
+	}
+}
+
+func TestHeadlineIsTheWorstProblem(t *testing.T) {
+	with := func(node, problem string) Node {
+		n := Node{Member: cluster.Member{Name: node, Alive: problem != failed}}
+		n.Problems = []agent.Problem{{Name: problem, Text: problem + ": advice"}}
+		return n
+	}
+	order := []string{
+		"store-lost", "no-quorum", "store-down", "cpu-low", "store-full", failed, "store-degraded", "member-away",
+		"backup-failed", "udp-blocked",
+	}
+	for i, worse := range order {
+		for _, milder := range order[i+1:] {
+			got := judge([]Node{with("n1", milder), with("n2", worse), with("n3", milder)})
+			if got.Problems[0].Name != worse || !strings.Contains(got.Sentence, worse) {
+				t.Errorf("headline = %q, want one about %s", got.Sentence, worse)
+			}
+		}
+	}
+}
+
+func TestEveryProblemHasRank(t *testing.T) {
+	for _, kind := range new(health.Problems).Kinds() {
+		if rank(kind.Name) == rank(unranked) {
+			t.Errorf("%s is missing from worstFirst", kind.Name)
+		}
 	}
 }

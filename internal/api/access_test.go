@@ -121,6 +121,25 @@ func TestOperationsRequireScope(t *testing.T) {
 	}
 }
 
+func TestApplicationsAreAuthorizedCallersOfPublicListener(t *testing.T) {
+	guard, headers := callers(t, "read:shop", "read:blog")
+	a := New(Options{Topology: alone{}, Service: &admin.Service{
+		Tenants: sites{"shop": {Name: "shop"}}, Guard: guard, Node: &fakeNode{}, Logger: zap.NewNop(),
+	}})
+	for i, listener := range []http.Handler{a.Public(), a.Admin()} {
+		for j, caller := range []string{"read:shop", "read:blog", "none"} {
+			r := httptest.NewRequestWithContext(t.Context(), http.MethodGet, "http://shop.example/v1/members", nil)
+			r.RemoteAddr = fmt.Sprintf("10.0.%d.%d:1", i, j)
+			r.Header.Set("Klatch-Tenant", "shop")
+			r.Header.Set("Authorization", headers[caller])
+			listener.ServeHTTP(httptest.NewRecorder(), r)
+		}
+	}
+	if got, want := fmt.Sprint(a.Applications.Connected()), "[{10.0.0.0 read.shop}]"; got != want {
+		t.Errorf("Connected() = %s, want %s", got, want)
+	}
+}
+
 func TestHealthNeedsNoToken(t *testing.T) {
 	r := newRig(t)
 	r.api.Service.Guard, _ = callers(t, "admin")

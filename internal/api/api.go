@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"klatch/internal/admin"
+	"klatch/internal/admin/agent"
 	"klatch/internal/budget"
 	"klatch/internal/http/inbound"
 	"klatch/internal/http/problem"
@@ -43,6 +44,8 @@ type Options struct {
 	Buffers *budget.Budget
 	// AdmitWrite sheds a write before it reads from the store; see monitor.Store.AdmitWrite. It is optional.
 	AdmitWrite func(tenant string, kind proto.Kind) error
+	// Applications tracks the callers of the public listener. It is optional.
+	Applications *agent.Applications
 
 	Metrics http.Handler // serves GET /metrics on the admin listener
 }
@@ -59,11 +62,16 @@ func New(opts Options) *API {
 	if opts.AdmitWrite == nil {
 		opts.AdmitWrite = func(string, proto.Kind) error { return nil }
 	}
+	if opts.Applications == nil {
+		opts.Applications = new(agent.Applications)
+	}
 	return &API{Options: opts, responses: sync.Pool{New: func() any { return new([]byte) }}}
 }
 
 // Public returns the handler for the --http listener. The request's host selects the tenant.
-func (a *API) Public() http.Handler { return a.front(a.PublicHosts, a.byHost, tenantRoutes()) }
+func (a *API) Public() http.Handler {
+	return a.front(a.PublicHosts, a.byHost, tenantRoutes().noteCallers(a.Applications))
+}
 
 // Admin returns the handler for the --admin listener, which serves everything in Public plus the operator endpoints.
 // The Klatch-Tenant header selects the tenant.

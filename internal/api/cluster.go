@@ -19,6 +19,10 @@ func (c Call) getOverview() error {
 	return c.writeJSON(http.StatusOK, c.api.Service.Overview(c.Context()))
 }
 
+func getTimeline(c Call) error {
+	return c.writeJSON(http.StatusOK, map[string]any{"events": c.api.Service.Timeline.Events()})
+}
+
 func (c Call) getMetrics() error {
 	c.api.Metrics.ServeHTTP(c.W, c.Request)
 	return nil

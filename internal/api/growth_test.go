@@ -72,7 +72,7 @@ var samples = map[string][]string{
 
 // needNode lists the routes that need a whole node. Each has an entry in the growth test in test/admin.
 var needNode = []string{
-	"GET /v1/overview", "GET /v1/caches", "POST /v1/caches/purge",
+	"GET /v1/overview", "GET /v1/cluster/timeline", "GET /v1/caches", "POST /v1/caches/purge",
 	"GET /v1/keyring", "POST /v1/keyring/install", "POST /v1/keyring/use", "POST /v1/keyring/remove",
 	"GET /debug/pprof/{name}", "GET /metrics",
 }

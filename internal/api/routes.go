@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"klatch/internal/admin"
+	"klatch/internal/admin/agent"
 	"klatch/internal/api/access"
 	"klatch/internal/membership/keyring"
 	"klatch/proto"
@@ -76,6 +77,8 @@ func adminRoutes() Routes {
 		"POST /v1/cluster/drain":  feature(admin.ManageMembers, Call.drain, "now"),
 		"POST /v1/cluster/remove": feature(admin.ManageMembers, Call.removeMember),
 
+		"GET /v1/cluster/timeline": feature(admin.ViewCluster, getTimeline),
+
 		"GET /v1/caches":        feature(admin.ViewTenant, Call.getCaches),
 		"POST /v1/caches/purge": feature(admin.ManageCaches, Call.purgeGoCache),
 
@@ -109,6 +112,19 @@ func Scopes(ofModules Routes) map[string]access.Scope {
 		}
 	}
 	return scopes
+}
+
+// noteCallers makes the operations, which must require a token, add each authorized caller to applications.
+func (all Routes) noteCallers(applications *agent.Applications) Routes {
+	for pattern, op := range all {
+		handle := op.handle
+		op.handle = func(c Call) error {
+			applications.Note(c.Request.RemoteAddr, c.Caller.Name)
+			return handle(c)
+		}
+		all[pattern] = op
+	}
+	return all
 }
 
 // methods maps HTTP methods to the operations on one path.

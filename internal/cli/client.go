@@ -140,7 +140,8 @@ func (c *Client) Open(
 		return nil, c.NotNode(response.Status, text)
 	}
 	if IsProblem(document, "not-found") { // also returned by the application API
-		return nil, fmt.Errorf("the node at %s has no %s: is that its --admin address?", c.Base, path)
+		return nil, fmt.Errorf("the node at %s has no %s: is that its --admin address? If so, it may need an upgrade",
+			c.Base, path)
 	}
 	return nil, document
 }

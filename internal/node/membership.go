@@ -114,6 +114,7 @@ func (n *Node) join(ctx context.Context) error {
 	n.agent = agent.New(agent.Options{
 		Node: n, Cluster: n.cluster, Store: n.storage.observed, Records: n.records, GoCaches: n.caches,
 		Traffic: n.tenants.traffic, Problems: n.problems, Sources: *n.parts.Agent, Now: n.now,
+		Applications: n.parts.Applications,
 	})
 	n.registerHandlers(n.parts.Mux)
 	err := n.cluster.Start(cluster.Services{
@@ -144,6 +145,7 @@ func (n *Node) registerHandlers(mux *cluster.Mux) {
 	n.purges.Register(mux)
 	n.caches.Register(mux)
 	n.agent.Register(mux)
+	n.parts.Timeline.Register(mux)
 	n.settings.Register(mux)
 	cluster.Handle(mux, hotKeysMethod, n.warmer().serveHotKeys)
 	cluster.Handle(mux, storeReportMethod, n.storeReport)

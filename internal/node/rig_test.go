@@ -19,6 +19,7 @@ import (
 
 	"klatch"
 	"klatch/cluster"
+	"klatch/internal/admin/timeline"
 	"klatch/internal/config"
 	"klatch/internal/document"
 	"klatch/internal/events"
@@ -96,6 +97,7 @@ type process struct {
 	incarnation uint64
 	now         func() time.Time
 	problems    *health.Problems
+	timeline    *timeline.Timeline
 	cluster     *cluster.Cluster
 	keys        *keyring.Rotation
 	records     *record.Engine
@@ -141,6 +143,7 @@ func (m *rigModule) Serve() error {
 	p.incarnation = h.Self.Incarnation
 	p.now = h.Now
 	p.problems = h.Problems
+	p.timeline = h.Timeline
 	p.cluster = h.Cluster
 	p.keys = h.Members.Keys
 	p.records = h.Records

@@ -10,6 +10,7 @@ import (
 
 	"klatch/cluster"
 	"klatch/internal/admin/agent"
+	"klatch/internal/admin/timeline"
 	"klatch/internal/config"
 	"klatch/internal/events"
 	"klatch/internal/purge"
@@ -92,6 +93,9 @@ type Parts struct {
 	Paused       func() bool      // reports whether store access is suspended
 	ClockTrusted func() bool      // reports whether the node's clock agrees with those of its peers
 
+	Timeline     *timeline.Timeline
+	Applications *agent.Applications // the callers of the API
+
 	// Servers may modify these until Start returns.
 	Mux      *cluster.Mux
 	Meta     *proto.NodeMeta
@@ -141,6 +145,10 @@ func (s *services) newParts(meta *proto.NodeMeta, onStop *closers) *Parts {
 		},
 		Cluster: s.publisher.Cluster, Bus: s.publisher, Mux: new(cluster.Mux), Meta: meta, Channels: s.channels(),
 		Records: s.records, Versions: s.records.Clock, Events: s.events, Purges: s.purges, Agent: new(agent.Sources),
+		Applications: new(agent.Applications),
+		Timeline: timeline.New(timeline.Options{
+			Self: s.self, Cluster: s.publisher.Cluster, Problems: s.problems, Now: s.now,
+		}),
 	}
 }
 

@@ -25,6 +25,7 @@ import (
 	"klatch/internal/admin"
 	"klatch/internal/admin/agent"
 	"klatch/internal/admin/page"
+	"klatch/internal/admin/timeline"
 	"klatch/internal/api"
 	"klatch/internal/api/access"
 	"klatch/internal/events"
@@ -173,7 +174,7 @@ func start(t *testing.T, tokens string) (*fakeCluster, *httptest.Server, *observ
 	f := newFakeCluster(t)
 	service := &admin.Service{
 		Node: fakeNode{}, Cluster: f, Guard: guard, Logger: zap.New(core), Tenants: f,
-		Events: events.New(proto.Sender{}, time.Now),
+		Events: events.New(proto.Sender{}, time.Now), Timeline: timeline.New(timeline.Options{}),
 	}
 	t.Cleanup(service.Close)
 	c := serve(service, f.modulePages())

@@ -9,19 +9,21 @@ import (
 	"klatch/internal/telemetry/vitals"
 )
 
-// row is one node on the Nodes page.
+// row is a node with its current load.
 type row struct {
 	admin.Node
 	load
 }
 
 func listNodes(r page.Request) (any, error) {
-	var rows []row
-	now := time.Now()
-	for _, n := range r.Admin.Nodes(r.Context()) {
+	return rowsOf(r.Admin.Nodes(r.Context()), time.Now()), nil
+}
+
+func rowsOf(nodes []admin.Node, now time.Time) (rows []row) {
+	for _, n := range nodes {
 		rows = append(rows, row{n, loadOf(n, now)})
 	}
-	return rows, nil
+	return rows
 }
 
 // Started returns the node's start time.

@@ -1,7 +1,6 @@
 package console
 
 import (
-	"html/template"
 	"math"
 	"slices"
 	"time"
@@ -10,25 +9,43 @@ import (
 
 	"klatch/internal/admin"
 	"klatch/internal/admin/page"
+	"klatch/internal/admin/timeline"
 	"klatch/internal/telemetry/vitals"
 )
 
+// latestEvents is how many events the timeline shows before it is expanded.
+const latestEvents = 5
+
+// folded is a list whose end is hidden until the visitor expands it.
+type folded[T any] struct{ Shown, Hidden []T }
+
+func fold[T any](items []T, shown int) folded[T] {
+	shown = min(shown, len(items))
+	return folded[T]{items[:shown], items[shown:]}
+}
+
 type overview struct {
 	admin.Overview
-	Picture template.HTML
-	Charts  []chart
+	Timeline folded[timeline.Event] // newest first
+	Picture  picture
+	Charts   []chart
 
 	First int           // index of the first value that is drawn, so that a short history fills the width
 	Shown time.Duration // from there to the present
 }
 
 func showOverview(r page.Request) (any, error) {
-	return newOverview(r.Admin.Nodes(r.Context()), time.Now()), nil
+	o := newOverview(r.Admin.Nodes(r.Context()), time.Now())
+	events := r.Admin.Timeline.Events()
+	slices.Reverse(events)
+	o.Timeline = fold(events, latestEvents)
+	return o, nil
 }
 
 func newOverview(nodes []admin.Node, now time.Time) overview {
 	all := totals(nodes, now)
-	o := overview{Overview: admin.Summarize(nodes), Picture: picture(nodes, now), Charts: charts(all)}
+	o := overview{Overview: admin.Summarize(nodes), Charts: charts(all)}
+	o.Picture = newPicture(nodes, o.Problems, now)
 	o.First = max(slices.IndexFunc(all, func(t total) bool { return t.nodes > 0 }), 0)
 	o.Shown = time.Duration(len(all)-o.First) * vitals.Interval
 	return o

@@ -1,92 +1,101 @@
 package console
 
 import (
-	"fmt"
+	"cmp"
 	"html/template"
-	"math"
+	"maps"
+	"net/netip"
+	"slices"
 	"strings"
 	"time"
 
 	"klatch/internal/admin"
+	"klatch/internal/admin/agent"
+	"klatch/internal/telemetry/health"
 )
 
-const (
-	pictureWidth, pictureHeight = 420.0, 250.0
-	// maxLinked is the largest cluster for which links are drawn. Beyond that, the lines would overlap.
-	maxLinked = 12
-)
+// maxDrawn is the most application servers that the picture shows before it is expanded.
+const maxDrawn = 6
 
-// picture draws the nodes in a ring. The width of a link reflects the traffic between its two nodes.
-func picture(nodes []admin.Node, now time.Time) template.HTML {
-	var svg strings.Builder
-	fmt.Fprintf(&svg, `<svg class="picture" viewBox="0 0 %g %g" role="img" aria-label="The nodes of the cluster">`,
-		pictureWidth, pictureHeight)
-	radius := min(30, 300/float64(max(len(nodes), 1)))
-	if len(nodes) <= maxLinked {
-		for i, a := range nodes {
-			for j, b := range nodes[:i] {
-				drawLink(&svg, a, b, place(i, len(nodes)), place(j, len(nodes)), now)
+// picture is the system in three tiers: the application servers, the nodes and the store.
+type picture struct {
+	Applications folded[agent.Application]
+	Incomplete   bool // there may be more application servers
+
+	Ring template.HTML // empty if there are too many nodes
+	Grid []row         // in place of Ring
+
+	Store storeBox
+}
+
+func newPicture(nodes []admin.Node, problems []admin.Problem, now time.Time) picture {
+	applications := applicationsOf(nodes)
+	p := picture{
+		Applications: fold(applications[:min(len(applications), agent.MaxApplications)], maxDrawn),
+		Incomplete:   len(applications) >= agent.MaxApplications,
+		Store:        storeOf(nodes, problems),
+	}
+	if len(nodes) <= maxInRing {
+		p.Ring = ring(nodes, now)
+	} else {
+		p.Grid = rowsOf(nodes, now)
+	}
+	return p
+}
+
+// applicationsOf returns the application servers of all nodes, sorted by token and address.
+func applicationsOf(nodes []admin.Node) []agent.Application {
+	all := map[agent.Application]bool{}
+	for _, n := range nodes {
+		if !n.Alive || n.Silent { // its report is out of date
+			continue
+		}
+		host, err := netip.ParseAddrPort(n.Address)
+		for _, a := range n.Applications {
+			if a.Address.IsLoopback() && err == nil { // or the callers of all sidecars would count as one
+				a.Address = host.Addr()
 			}
+			all[a] = true
 		}
 	}
-	for i, n := range nodes {
-		drawNode(&svg, n, place(i, len(nodes)), radius, now)
-	}
-	svg.WriteString(`</svg>`)
-	return template.HTML(svg.String()) // safe: all names are escaped
+	return slices.SortedFunc(maps.Keys(all), func(a, b agent.Application) int {
+		return cmp.Or(cmp.Compare(a.Token, b.Token), a.Address.Compare(b.Address))
+	})
 }
 
-type point struct{ x, y float64 }
-
-// place returns the position of the ith node in the ring, starting at the top.
-func place(i, of int) point {
-	middle := point{pictureWidth / 2, pictureHeight/2 - 6}
-	switch of {
-	case 1:
-		return middle
-	case 2:
-		return point{middle.x + 110*float64(2*i-1), middle.y}
-	case 3:
-		middle.y += 24 // a triangle is shorter than the full ring
-	}
-	angle := 2*math.Pi*float64(i)/float64(of) - math.Pi/2
-	return point{middle.x + 150*math.Cos(angle), middle.y + 84*math.Sin(angle)}
+// storeBox is the store in the picture.
+type storeBox struct {
+	Name    string
+	URL     string // as this node has it, without the password
+	Problem string // the name of the store's worst problem, if any
 }
 
-func drawLink(svg *strings.Builder, a, b admin.Node, from, to point, now time.Time) {
-	if !a.Alive || !b.Alive {
-		return
-	}
-	traffic := loadOf(a, now).Notifications + loadOf(b, now).Notifications
-	fmt.Fprintf(svg, `<line class="link" x1="%.4g" y1="%.4g" x2="%.4g" y2="%.4g" stroke-width="%.2g">`+
-		`<title>%s and %s exchange %s changes per second</title></line>`,
-		from.x, from.y, to.x, to.y, 1+1.5*math.Log10(1+traffic),
-		template.HTMLEscapeString(a.Name), template.HTMLEscapeString(b.Name), amount(traffic))
+// storeNames maps the schemes of store URLs to names.
+var storeNames = map[string]string{
+	"cluster": "Embedded store", "sqlite": "SQLite", "etcd": "etcd", "etcds": "etcd",
+	"postgres": "PostgreSQL", "postgresql": "PostgreSQL", "couchbase": "Couchbase", "couchbases": "Couchbase",
 }
 
-func drawNode(svg *strings.Builder, n admin.Node, at point, radius float64, now time.Time) {
-	name, below := template.HTMLEscapeString(n.Name), n.StateName()
-	if n.Alive && len(n.Samples) > 0 {
-		below = amount(loadOf(n, now).Requests) + "/s"
-	}
-	inside, outside := name, ""
-	if len(n.Name) > 6 { // too long for the circle
-		inside, outside = "", name+" "
-	}
-	fmt.Fprintf(svg, `<a href="/nodes#%s" class="node %s"><circle cx="%.4g" cy="%.4g" r="%.3g"/>`+
-		`<text class="name" x="%.4g" y="%.4g">%s</text><text x="%.4g" y="%.4g">%s%s</text></a>`,
-		template.URLQueryEscaper(n.Name), look(n), at.x, at.y, radius,
-		at.x, at.y+5, inside, at.x, at.y+radius+16, outside, below)
+// storeProblems are about the store itself, and not about one node's settings or disk.
+var storeProblems = []health.Kind{
+	health.StoreLost, health.StoreReplaced, health.StoreRestoring, health.NoQuorum, health.StoreWaiting,
+	health.StoreDown, health.StoreReadOnly, health.StorePartial, health.StandbyMissing, health.StoreRolledBack,
+	health.StoreCorrupt, health.StoreFull, health.StoreUnsafe, health.MemberAway, health.MemberFailed,
 }
 
-// look returns the CSS class for the node's state: "well", "moving" or "wrong".
-func look(n admin.Node) string {
-	switch {
-	case !n.Alive, n.Silent, len(n.Problems) > 0:
-		return "wrong"
-	case n.Ready:
-		return "well"
-	default:
-		return "moving"
+// storeOf describes this node's store. problems has the worst one first.
+func storeOf(nodes []admin.Node, problems []admin.Problem) storeBox {
+	var box storeBox
+	if i := slices.IndexFunc(nodes, func(n admin.Node) bool { return n.Self }); i >= 0 {
+		box.URL = nodes[i].Meta.Store
 	}
+	scheme, _, _ := strings.Cut(box.URL, ":")
+	box.Name = cmp.Or(storeNames[scheme], "Store")
+	for _, p := range problems {
+		if slices.ContainsFunc(storeProblems, func(kind health.Kind) bool { return kind.Name == p.Name }) {
+			box.Problem = p.Name
+			break
+		}
+	}
+	return box
 }

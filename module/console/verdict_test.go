@@ -13,8 +13,8 @@ import (
 
 func TestFailedNodeIsShownAsFailed(t *testing.T) {
 	n := admin.Node{Member: cluster.Member{Name: "n1"}}
-	if got := picture([]admin.Node{n}, time.Now()); !strings.Contains(string(got), ">failed<") {
-		t.Errorf("picture = %s, want the state failed", got)
+	if got := ring([]admin.Node{n}, time.Now()); !strings.Contains(string(got), ">failed<") {
+		t.Errorf("ring = %s, want the state failed", got)
 	}
 	n.State, n.Problems = "ready", []agent.Problem{{Name: "disk-low"}} // from its last report
 	data := []row{{Node: n}}

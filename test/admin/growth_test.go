@@ -31,6 +31,7 @@ type routeSample struct {
 // operatorSamples covers the API routes that need a whole node. The growth test of package api covers the others.
 var operatorSamples = []routeSample{
 	{`GET /v1/overview`, 200, growth.Constant},
+	{`GET /v1/cluster/timeline`, 200, growth.Constant},
 	{`GET /v1/caches`, 200, growth.Constant},
 	{`POST /v1/caches/purge {"name":"prices","tags":[<"#",>"a"]}`, 404, growth.Constant},
 	{`GET /v1/store/backup`, 200, growth.Linear},

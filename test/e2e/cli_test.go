@@ -104,6 +104,7 @@ func TestCLIOperatorCommands(t *testing.T) {
 	}{
 		{[]string{"status"}, "members of its cluster: 2"},
 		{[]string{"members"}, "n2"},
+		{[]string{"timeline"}, "n1 joined"},
 		{[]string{"session", "get", created.session.ID}, `"x": 1`},
 		{[]string{"join", cluster[1].Gossip}, "joined"},
 		{[]string{"session", "delete", created.session.ID}, "deleted"},

@@ -142,6 +142,9 @@ func (o operator) looksAtATenant() {
 func (o operator) seesANodeDie() {
 	o.open("/")
 	o.waitFor("h1", "All is well.")
+	o.all[2].do(http.MethodGet, "/v1/members", "", ok)
+	o.waitFor("#applications", "127.0.0.1")
+	o.waitFor("#store", "SQLite")
 	o.shoot("overview")
 	o.do("mark the page, which a reload would undo",
 		chromedp.Steps(chromedp.Evaluate[chromedp.Void]("document.body.id = 'first'")))
@@ -150,6 +153,7 @@ func (o operator) seesANodeDie() {
 	o.waitFor("#first h1", "n2 has failed")
 	o.t.Logf("the page showed the death after %s", time.Since(killed))
 	o.waitFor("#first main", "2 of 3 nodes are ready")
+	o.waitFor("#first #timeline", "n2 failed, as seen by n1 and n3")
 	o.shoot("overview-killed")
 	o.open("/nodes")
 	o.waitFor("#n2", "Remove")

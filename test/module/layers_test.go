@@ -26,7 +26,7 @@ var layers = [][]string{
 	{"internal/module", "internal/api", "internal/admin"},
 	{"."},
 	{"internal/node", "internal/config"},
-	{"internal/http", "internal/admin/agent"}, // a node without listeners needs them too
+	{"internal/http", "internal/admin/agent", "internal/admin/timeline"}, // a node without listeners needs them too
 	{"session"},
 	{
 		"internal/sessiondb", "internal/document", "internal/cache", "internal/purge", "internal/tenant",

@@ -57,6 +57,8 @@ type Options struct {
 	Problems *health.Problems
 	Sources  Sources
 	Now      func() time.Time
+
+	Applications *Applications
 }
 
 // Agent reports on one node. It is safe for concurrent use.

@@ -24,6 +24,8 @@ type Report struct {
 	Usage    string          `json:"usage"` // store space by class and tenant, from one node
 	Ahead    time.Duration   `json:"ahead"` // clock offset from the cluster median
 	Samples  []vitals.Sample `json:"samples"`
+
+	Applications []Application `json:"applications"`
 }
 
 // Problem is an active health problem on a node.

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/dustin/go-humanize/english"
 	"go.uber.org/zap"
 )
 
@@ -81,6 +82,20 @@ type Problem struct {
 	Kind  Kind
 	Text  string    // what is wrong, and what to do about it
 	Since time.Time // when the problem began
+}
+
+// Symptom returns the part of a problem's text that says what is wrong, without the advice.
+func Symptom(text string) string {
+	symptom, _, _ := strings.Cut(text, ": ")
+	return symptom
+}
+
+// NameNodes refers to nodes in a one-line summary: "n1, n2 and n3", or "29 nodes" if there are more than four.
+func NameNodes(names []string) string {
+	if len(names) > 4 {
+		return fmt.Sprintf("%d nodes", len(names))
+	}
+	return english.WordSeries(names, "and")
 }
 
 // Problems is a node's list of active problems. It is safe for concurrent use. Create one with [New]. A nil *Problems
