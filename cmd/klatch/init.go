@@ -13,7 +13,7 @@ import (
 )
 
 func newInit() *cobra.Command {
-	var secretsDir string
+	var secretsDir, appDir string
 	var certs certFlags
 	cmd := &cobra.Command{
 		Use:   "init DIR [OTHER-DIR…]",
@@ -38,6 +38,9 @@ it writes ca.pem for the clients, and NAME.pem and NAME.key for each --cert, whe
 A certificate is valid for a year, for its names and for loopback. Repeat the command to add a node, to change names,
 or to renew the certificates that expire within 90 days. It never replaces a key.
 
+With --app-dir, the command copies what an application needs to that directory: app_token and, with --cert, ca.pem.
+Mount it in the application's containers. They may run as any user, so only the directory protects these files.
+
 Without DIR, the command writes only secrets and certificates, which work with any store.`,
 		Example: `  klatch init /var/lib/klatch
   klatch init --secret-file /run/secrets/klatch /data/n1 /data/n2 /data/n3
@@ -59,7 +62,10 @@ Without DIR, the command writes only secrets and certificates, which work with a
 			if len(args) == 0 && cmd.Flags().Changed("secret-file") {
 				return cli.Usagef("--secret-file needs DIR, the directory of the embedded store")
 			}
-			if err := certs.provision(append([]string{secretsDir}, args...), cmd.OutOrStdout()); err != nil {
+			if err := checkAppDir(appDir, secretsDir, append([]string{certs.certsDir}, args...)); err != nil {
+				return err
+			}
+			if err := certs.provision(append([]string{secretsDir, appDir}, args...), cmd.OutOrStdout()); err != nil {
 				return err
 			}
 			if secretsDir != "" {
@@ -67,6 +73,9 @@ Without DIR, the command writes only secrets and certificates, which work with a
 				if err := provisionSecrets(secretsDir, os.Getenv, cmd.OutOrStdout()); err != nil {
 					return err
 				}
+			}
+			if err := provisionAppDir(appDir, secretsDir, certs.certsDir); err != nil {
+				return err
 			}
 			if len(args) == 0 {
 				return nil
@@ -99,6 +108,7 @@ To start a node, on each machine, with the names of all of them:
 	}
 	cli.AddSomeSettings(cmd, "secret-file")
 	cmd.Flags().StringVar(&secretsDir, "secrets-dir", "", "`directory` in which to generate missing secrets")
+	cmd.Flags().StringVar(&appDir, "app-dir", "", "`directory` for copies of only app_token and ca.pem")
 	certs.add(cmd.Flags())
 	return cmd
 }
