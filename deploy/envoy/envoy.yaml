@@ -2,6 +2,9 @@
 # /etc/envoy, and add Envoy's address to the nodes' --trusted-proxies. See docs/how-to/high-availability.md for a
 # comparison of load balancers.
 #
+# Do not check a page instead of /readyz: checks send no cookie, so each could create a session.
+# An empty static file of that name will do. See docs/how-to/high-availability.md#health-checks.
+#
 # This file has never been run. Test it first with: make e2e RUN=Envoy
 static_resources:
   listeners:

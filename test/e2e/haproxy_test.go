@@ -11,9 +11,11 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/http/cookiejar"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -149,6 +151,75 @@ func TestHAProxyStickySessionFailsOver(t *testing.T) {
 		if a := update(); a.app.Node != heir {
 			t.Fatalf("%s owns the session now, but %s served the request", heir, a.app.Node)
 		}
+	}
+}
+
+// startPlainServers starts three servers that know nothing of klatch, and returns HAProxy's variables for them. They
+// respond with their number and the cookies that they got.
+func startPlainServers(t *testing.T, readyz func(number int, w http.ResponseWriter)) (env []string) {
+	for number := 1; number <= 3; number++ {
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			switch r.URL.Path {
+			case "/readyz":
+				readyz(number, w)
+			case "/app":
+				http.NotFound(w, r)
+			default:
+				fmt.Fprint(w, number, r.Header.Get("Cookie"))
+			}
+		}))
+		t.Cleanup(server.Close)
+		env = append(env, fmt.Sprintf("NODE%d=%s", number, server.Listener.Addr()))
+	}
+	return env
+}
+
+// distinctPages sends requests for each of HAProxy's backends, and returns the distinct responses in order.
+func distinctPages(t *testing.T, client *http.Client, address string) []string {
+	t.Helper()
+	var pages []string
+	for _, path := range slices.Repeat([]string{"/", "/logout", "/v1/events"}, 6) {
+		response, err := client.Get("http://" + address + path)
+		check(t, err)
+		page, err := io.ReadAll(response.Body)
+		response.Body.Close()
+		check(t, err)
+		pages = append(pages, string(page))
+	}
+	slices.Sort(pages)
+	return slices.Compact(pages)
+}
+
+func TestHAProxyBalancesAnyApplication(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]struct {
+		readyz [3]int
+		cookie int // the server whose /readyz starts a session
+		want   []string
+	}{
+		"ready":                   {[3]int{200, 200, 200}, 0, []string{"1", "2", "3"}},
+		"failed to deploy":        {[3]int{200, 404, 200}, 0, []string{"1", "3"}},
+		"without readyz":          {[3]int{404, 404, 503}, 0, []string{"1", "2"}},
+		"404 page with a session": {[3]int{404, 404, 404}, 1, []string{"2", "3"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			balancer := runHAProxy(t, startPlainServers(t, func(number int, w http.ResponseWriter) {
+				if number == test.cookie {
+					w.Header().Set("Set-Cookie", "JSESSIONID=1")
+				}
+				w.WriteHeader(test.readyz[number-1])
+			})...)
+			jar, _ := cookiejar.New(nil) // never fails
+			client := &http.Client{Jar: jar, Timeout: maxWait}
+			testcluster.Eventually(t, func() error { // servers count as up until their first check
+				sticky := distinctPages(t, client, balancer.sticky)
+				nonsticky := distinctPages(t, client, balancer.nonsticky)
+				if len(sticky) != 1 || !slices.Contains(test.want, sticky[0]) || !slices.Equal(nonsticky, test.want) {
+					return fmt.Errorf("sticky: %q, non-sticky: %q; want one and all of %q", sticky, nonsticky, test.want)
+				}
+				return nil
+			})
+		})
 	}
 }
 

@@ -73,6 +73,9 @@ func (r response) String() string {
 // cookie returns the NAME=VALUE of the cookie that the response sets, if any.
 func (r response) cookie() string {
 	cookie, _, _ := strings.Cut(cmp.Or(r.header.Get("Set-Cookie"), r.header.Get("Klatch-Set-Cookie")), ";")
+	if strings.HasPrefix(cookie, "klatch-server=") { // HAProxy's affinity cookie, which follows the session's
+		return ""
+	}
 	return cookie
 }
 
