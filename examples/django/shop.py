@@ -6,7 +6,7 @@ from django.conf import settings
 from django.http import HttpResponse, HttpResponseBadRequest
 from django.shortcuts import redirect, render
 from django.urls import path
-from django.views.decorators.cache import never_cache
+from django.views.decorators.cache import cache_control, never_cache
 from django.views.decorators.http import require_POST
 from django.views.generic import TemplateView
 
@@ -92,6 +92,8 @@ def logout(request, everywhere=False):
     return redirect("/")
 
 
+style_sheet = TemplateView.as_view(template_name="shop.css", content_type="text/css")
+
 urlpatterns = [
     path("", home),
     path("cart/add", change_cart, {"change": 1}),
@@ -101,5 +103,5 @@ urlpatterns = [
     path("logout-everywhere", logout, {"everywhere": True}),
     # These do not use the session, so they make no call to klatch, and work during an outage.
     path("readyz", lambda request: HttpResponse("ok\n")),
-    path("shop.css", TemplateView.as_view(template_name="shop.css", content_type="text/css")),
+    path("shop.css", cache_control(max_age=600)(style_sheet)),
 ]

@@ -41,7 +41,7 @@ app.use((req, res, next) => {
 
 // These come before the sessions, so they make no call to klatch, and work during an outage.
 app.get("/readyz", (req, res) => res.send("ok\n"));
-app.use(express.static("public"));
+app.use(express.static("public", { maxAge: "10m" }));
 
 app.use(express.urlencoded());
 app.use(

@@ -8,6 +8,20 @@
     <tracking-mode>COOKIE</tracking-mode>
   </session-config>
 
+  <!-- Lets browsers cache the style sheet. -->
+  <filter>
+    <filter-name>expires</filter-name>
+    <filter-class>org.apache.catalina.filters.ExpiresFilter</filter-class>
+    <init-param>
+      <param-name>ExpiresDefault</param-name>
+      <param-value>access plus 10 minutes</param-value>
+    </init-param>
+  </filter>
+  <filter-mapping>
+    <filter-name>expires</filter-name>
+    <url-pattern>*.css</url-pattern>
+  </filter-mapping>
+
   <!-- Compiles the page at startup, so that a new server does not keep its first visitor waiting. -->
   <servlet>
     <servlet-name>page</servlet-name>
