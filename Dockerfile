@@ -29,6 +29,9 @@ COPY --from=build /out/doc /usr/share/doc/klatch
 # A new volume inherits the ownership of its mount point.
 COPY --from=build --chown=65532:65532 /out/empty /var/lib/klatch
 COPY --from=build --chown=65532:65532 /out/empty /run/secrets
+COPY --from=build --chown=65532:65532 /out/empty /run/klatch
+COPY --from=build --chown=65532:65532 /out/empty /run/certs
+COPY --from=build --chown=65532:65532 /out/empty /var/lib/klatch-ca
 USER 65532:65532
 WORKDIR /var/lib/klatch
 # 7070 API, 7071 admin API, 7946 gossip (TCP and UDP), 8080 caching proxy (if enabled)

@@ -278,9 +278,10 @@ deploy-check: build ## check the Compose files, Helm chart, alert rules and syst
 
 # A stack that starts keeps a core busy, and fails its health checks with less. So -parallel keeps its default: one per core.
 .PHONY: compose-test
-compose-test: ## build the image and test docker compose up, on your Docker engine or, as root, on a private one
+compose-test: ## test docker compose up, on your Docker engine or, as root, on a private one (RUN=Shop/TLS: only that)
+	$(call need,chromium)
 	$(GO) test -C test -tags e2e -count=1 -timeout 30m -exec "$(CURDIR)/test/deploy/engine/run.sh" \
-		-run '^TestStack$$' -v ./deploy | grep --line-buffered -v '^=== '
+		-run '^TestStack$$/$(value RUN)' -v ./deploy | grep --line-buffered -v '^=== '
 
 .PHONY: kubernetes
 kubernetes: ## generate deploy/kubernetes/klatch.yaml from the Helm chart

@@ -1,12 +1,16 @@
-# Three klatch nodes with the embedded store behind HAProxy. See docs/how-to/docker.md; .env.example lists the
-# variables.
+# A shop on two Tomcats, which keep their sessions in three klatch nodes:
 #
-#   docker compose up                                                        a demo page at http://127.0.0.1:8080
-#   ORIGIN=http://host.docker.internal:3000 docker compose up                your server behind the caching proxy
+#   browser -> haproxy -> app (two containers) -> klatch1, klatch2, klatch3
+#
+#   docker compose up                                                        the shop at http://127.0.0.1:8080
+#   APP=examples/express docker compose up                                   on Express; or examples/django, or an image
+#   ORIGIN=http://host.docker.internal:3000 APP_SERVERS=0 docker compose up  your server behind the caching proxy
 #   docker compose --profile monitoring up                                   with Prometheus and Grafana
 #   docker compose -f docker-compose.yml -f deploy/couchbase/compose.yml up  with Couchbase as the store
+#   docker compose -f docker-compose.yml -f deploy/tls/compose.yml up        with TLS on the nodes' ports
 #
-# Containers use HTTP without TLS. The APIs require tokens, and traffic between nodes is encrypted.
+# The APIs always require tokens, and traffic between nodes is always encrypted. docs/how-to/docker.md explains this
+# file, and .env.example lists its variables.
 
 name: klatch
 
@@ -36,8 +40,7 @@ x-klatch: &klatch
     KLATCH_HTTP: 0.0.0.0:7070
     KLATCH_ADMIN: 0.0.0.0:7071
     KLATCH_REDIS: 0.0.0.0:6380
-    # HAProxy forwards to the demo page, or to the caching proxy if ORIGIN is set.
-    KLATCH_APP: 0.0.0.0:7072
+    # If ORIGIN is set, HAProxy forwards to the caching proxy instead of the application.
     KLATCH_PROXY: ${ORIGIN:+0.0.0.0:8080}
     KLATCH_ORIGIN: ${ORIGIN:-}
     # Docker chooses the subnet. Only this project's containers and the host can reach the proxy directly.
@@ -57,7 +60,7 @@ x-klatch: &klatch
   extra_hosts: ["host.docker.internal:host-gateway"]
   networks:
     default:
-      aliases: [klatch] # resolves to all nodes, for HAProxy, Prometheus and joining nodes
+      aliases: [klatch] # resolves to all nodes, for the application, HAProxy, Prometheus and joining nodes
   healthcheck:
     <<: *health
     test: ["CMD", "/klatch", "health"]
@@ -67,6 +70,25 @@ x-klatch: &klatch
   mem_limit: ${NODE_MEMORY:-2g}
 
 services:
+  # The application servers: docker compose up -d --scale app=3
+  # APP is the name of an image. If Docker has no such image, it builds the directory of that name.
+  app:
+    <<: *service
+    image: ${APP:-examples/tomcat}
+    pull_policy: never # a registry may have another image of that name
+    build:
+      context: .
+      dockerfile: ${APP:-examples/tomcat}/Dockerfile
+    environment:
+      KLATCH_NODES: http://klatch:7070
+      KLATCH_TOKEN_FILE: /run/klatch/app_token
+    volumes: ["app-secrets:/run/klatch:ro"] # only its token and, with TLS, the CA certificate
+    depends_on: [klatch1, klatch2, klatch3]
+    cap_drop: [NET_RAW] # not all, because many images start as root and then switch users
+    stop_grace_period: 30s
+    mem_limit: ${APP_MEMORY:-1g}
+    scale: ${APP_SERVERS:-2}
+
   # Generates missing secrets, bootstraps the cluster, and exits. It runs at each "up" and "restart". If any of the
   # three data volumes has been used, it does not bootstrap, so a node that has lost its volume joins the others.
   klatch-init:
@@ -75,7 +97,7 @@ services:
       context: .
       args:
         VERSION: ${KLATCH_VERSION:-dev}
-    command: [init, --secrets-dir, /run/secrets, /var/lib/klatch, /nodes/2, /nodes/3]
+    command: init --secrets-dir /run/secrets --app-dir /run/klatch /var/lib/klatch /nodes/2 /nodes/3
     environment: # your own secrets, if any
       KLATCH_INIT_CLUSTER_SECRET: ${KLATCH_INIT_CLUSTER_SECRET:-}
       KLATCH_INIT_ADMIN_TOKEN: ${KLATCH_INIT_ADMIN_TOKEN:-}
@@ -86,6 +108,7 @@ services:
       KLATCH_INIT_COUCHBASE_ADMIN_PASSWORD: ${KLATCH_INIT_COUCHBASE_ADMIN_PASSWORD:-}
     volumes:
       - secrets:/run/secrets
+      - app-secrets:/run/klatch
       - klatch1-data:/var/lib/klatch
       - klatch2-data:/nodes/2:ro
       - klatch3-data:/nodes/3:ro
@@ -132,11 +155,14 @@ services:
     image: haproxy:2.6.23-alpine
     command: [sh, /etc/haproxy/start.sh]
     environment:
+      APP_PORT: ${APP_PORT:-8080}
       ORIGIN: ${ORIGIN:-}
       http_proxy: "" # Docker may set a proxy in all containers, which the health check must not use
-      # The published ports, for the startup message.
+      # For the startup message.
+      APP: ${APP:-examples/tomcat}
       PORT: ${PORT:-8080}
       STICKY_PORT: ${STICKY_PORT:-8081}
+      API_PORT: ${API_PORT:-7070}
       CONSOLE_PORT: ${CONSOLE_PORT:-7071}
       REDIS_PORT: ${REDIS_PORT:-6380}
     volumes:
@@ -144,12 +170,13 @@ services:
     ports:
       - ${BIND:-127.0.0.1}:${PORT:-8080}:8080
       - ${BIND:-127.0.0.1}:${STICKY_PORT:-8081}:8081
+      - 127.0.0.1:${API_PORT:-7070}:7070
       - 127.0.0.1:${CONSOLE_PORT:-7071}:7071
       - 127.0.0.1:${REDIS_PORT:-6380}:6380
-    depends_on: [klatch1, klatch2, klatch3]
-    healthcheck: # healthy once HAProxy can reach a ready node
+    depends_on: [app, klatch1, klatch2, klatch3]
+    healthcheck: # healthy once HAProxy can reach the site and a ready node
       <<: *health
-      test: ["CMD", "wget", "-q", "-O", "/dev/null", "http://127.0.0.1:8080/readyz"]
+      test: ["CMD", "wget", "-q", "-O", "/dev/null", "http://127.0.0.1:8404"]
     mem_limit: 256m
     read_only: true
 
@@ -196,6 +223,7 @@ services:
 
 volumes:
   secrets:
+  app-secrets:
   klatch1-data:
   klatch2-data:
   klatch3-data:

@@ -109,6 +109,18 @@ fetch_java_quick_start() {
 	mvn -B -q -f bin/quickstart spring-boot:run -Dspring-boot.run.skip
 }
 
+# fetch_shop_libraries downloads what the shops' Dockerfiles install, because the private Docker engine has no network.
+fetch_shop_libraries() {
+	local downloads=$PWD/bin/shops
+	MAVEN_OPTS="-XX:TieredStopAtLevel=1 ${MAVEN_OPTS-}" mvn -B -q -f examples/tomcat package
+	rm -rf "$downloads/src"
+	mkdir -p "$downloads/src"
+	cp --parents clients/node/package.json examples/express/{package.json,.npmrc} "$downloads/src"
+	npm_install "$downloads/src/examples/express" --cache "$downloads/npm"
+	(cd examples/django && ../../bin/python/bin/python -m pip -q --disable-pip-version-check download \
+		-d "$downloads/pip" -c ../../clients/python/requirements-dev.txt -r requirements.txt setuptools)
+}
+
 npm_install() { # DIRECTORY [ARGUMENT…]
 	echo "+ npm install in $*"
 	mkdir -p "$1"
@@ -173,6 +185,7 @@ npm_install examples/express
 npm_install bin/openapi @redocly/cli@2.83.0 openapi-typescript@7.13.0 openapi-fetch@0.17.0 typescript@5.9.3
 npm_install bin/pouchdb pouchdb-server@4 # a CouchDB-compatible server
 fetch_java_quick_start
+fetch_shop_libraries
 npm_install bin/keyv @keyv/redis@5.1.6 @redis/client@5.12.5 keyv@5.6.0
 npm_install bin/conformance http-cache-tests@0.4.5
 install -d bin/redis-apps && cp test/redis/apps/package.json bin/redis-apps

@@ -23,8 +23,8 @@ services:
       - couchbase-data:/opt/couchbase/var
     ports:
       - 127.0.0.1:${COUCHBASE_CONSOLE_PORT:-8091}:8091
-    healthcheck: # this endpoint is unauthenticated, both before and after couchbase-init
-      test: ["CMD", "wget", "-q", "-O", "/dev/null", "http://127.0.0.1:8091/ui/index.html"]
+    healthcheck: # the image promises no HTTP client; couchbase-init waits for the bucket
+      test: ["CMD", "bash", "-c", ": </dev/tcp/127.0.0.1/8091"]
       interval: 5s
       timeout: 3s
       start_period: 120s

@@ -5,6 +5,8 @@ package deploy
 import (
 	"bufio"
 	"cmp"
+	"crypto/tls"
+	"crypto/x509"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -12,6 +14,7 @@ import (
 	"net/http"
 	"net/http/cookiejar"
 	"net/url"
+	"os"
 	"regexp"
 	"strings"
 	"testing"
@@ -20,18 +23,20 @@ import (
 
 // welcome holds the details from the startup message in the log.
 type welcome struct {
-	roundRobin, sticky, console, redis string
-	adminToken, appToken               string // output of the commands that the message suggests
+	roundRobin, sticky, console, api, redis string
+	adminToken, appToken                    string      // output of the commands that the message suggests
+	tls                                     *tls.Config // trusts the CA that the message names; nil without TLS
 }
 
 var welcomeText = regexp.MustCompile(`(?s)klatch is ready.*?(http://\S+) +round robin\s+(http://\S+) +sticky\s+` +
-	`Console: (\S+).*?docker compose exec ([^\n]+).*?redis://(\S+).*?docker compose exec ([^\n]+)`)
+	`Console: (\S+).*?docker compose exec ([^\n]+).*?KLATCH_NODES=(\S+).*?docker compose exec -T ([^)]+)` +
+	`.*?rediss?://(\S+)[^\n]*\n[^\n]*\n(?:\n|These.*?docker compose cp (\S+))`)
 
 func (p *project) welcome() welcome {
 	p.t.Helper()
 	var m []string
 	eventually(p.t, func() error {
-		m = welcomeText.FindStringSubmatch(docker(p.t, "logs", p.container("haproxy")))
+		m = welcomeText.FindStringSubmatch(p.compose("logs", "--no-log-prefix", "haproxy"))
 		if m == nil {
 			return fmt.Errorf("the log of haproxy does not match %s", welcomeText)
 		}
@@ -41,7 +46,46 @@ func (p *project) welcome() welcome {
 	check(p.t, err)
 	app, err := p.exec(m[6])
 	check(p.t, err)
-	return welcome{roundRobin: m[1], sticky: m[2], console: m[3], redis: m[5], adminToken: admin, appToken: app}
+	w := welcome{
+		roundRobin: m[1], sticky: m[2], console: m[3], api: m[5], redis: m[7], adminToken: admin, appToken: app,
+	}
+	if m[8] != "" {
+		dir := p.t.TempDir()
+		p.compose("cp", m[8], dir)
+		ca, err := os.ReadFile(dir + "/ca.pem")
+		check(p.t, err)
+		w.tls = &tls.Config{RootCAs: x509.NewCertPool(), ServerName: "127.0.0.1"}
+		w.tls.RootCAs.AppendCertsFromPEM(ca)
+	}
+	return w
+}
+
+// transport connects to the nodes' published ports.
+func (w welcome) transport() *http.Transport {
+	return &http.Transport{DisableKeepAlives: true, TLSClientConfig: w.tls}
+}
+
+// get calls a node from the host.
+func (w welcome) get(address, token string) (string, error) {
+	request, err := http.NewRequest(http.MethodGet, address, nil)
+	if err != nil {
+		return "", err
+	}
+	request.Header.Set("Authorization", "Bearer "+token)
+	client := http.Client{Transport: w.transport(), Timeout: time.Minute}
+	return body(client.Do(request))
+}
+
+// wantSessions checks the length of a list of sessions.
+func (w welcome) wantSessions(t *testing.T, address, token string, want int) {
+	t.Helper()
+	text, err := w.get(address, token)
+	check(t, err)
+	var list struct{ Sessions []any }
+	check(t, json.Unmarshal([]byte(text), &list))
+	if got := len(list.Sessions); got != want {
+		t.Errorf("GET %s has %d sessions, want %d", address, got, want)
+	}
 }
 
 // browser is an HTTP client on the host, with a cookie jar.
@@ -128,7 +172,7 @@ func (p *project) checkConsole(w welcome) {
 	t := p.t
 	t.Helper()
 	b := newBrowser()
-	b.Transport = navigation{b.Transport}
+	b.Transport = navigation{w.transport()}
 	eventually(t, func() error {
 		_, err := body(b.Get(w.console + "/login"))
 		return err
@@ -148,14 +192,17 @@ func (p *project) checkConsole(w welcome) {
 }
 
 // redis sends inline commands on a new connection and checks the replies.
-func (p *project) redis(address, commands, want string) {
+func (p *project) redis(w welcome, commands, want string) {
 	p.t.Helper()
 	eventually(p.t, func() error {
-		conn, err := net.Dial("tcp", address)
+		conn, err := net.Dial("tcp", w.redis)
 		if err != nil {
 			return err
 		}
 		defer conn.Close()
+		if w.tls != nil {
+			conn = tls.Client(conn, w.tls)
+		}
 		_ = conn.SetDeadline(time.Now().Add(time.Minute))
 		fmt.Fprint(conn, strings.ReplaceAll(commands+";QUIT;", ";", "\r\n"))
 		var got string
@@ -195,7 +242,7 @@ func (p *project) populate(w welcome, nodes int) *site {
 	for range 20 {
 		s.users = append(s.users, newBrowser())
 	}
-	p.redis(w.redis, "AUTH "+w.appToken+";SET greeting hello", "+OK;+OK;")
+	p.redis(w, "AUTH "+w.appToken+";SET greeting hello", "+OK;+OK;")
 	s.verify(nodes)
 	return s
 }
@@ -222,5 +269,5 @@ func (s *site) checkData(nodes int) {
 	for _, user := range s.users {
 		user.visit(s.t, s.welcome.roundRobin)
 	}
-	s.redis(s.welcome.redis, "AUTH "+s.welcome.appToken+";GET greeting", "+OK;$5;hello;")
+	s.redis(s.welcome, "AUTH "+s.welcome.appToken+";GET greeting", "+OK;$5;hello;")
 }

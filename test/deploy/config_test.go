@@ -49,6 +49,7 @@ func (s service) environ() (env []string) {
 
 const (
 	withCouchbase  = "COMPOSE_FILE=docker-compose.yml:deploy/couchbase/compose.yml"
+	withTLS        = "COMPOSE_FILE=docker-compose.yml:deploy/tls/compose.yml"
 	withMonitoring = "COMPOSE_PROFILES=monitoring"
 	withOrigin     = "ORIGIN=http://host.docker.internal:3000"
 )
@@ -73,13 +74,19 @@ func composeConfig(t *testing.T, envFile string, variables ...string) map[string
 }
 
 func TestComposeConfigCombinations(t *testing.T) {
-	for combination := range 8 {
+	for combination := range 16 {
 		var variables []string
-		want := []string{"haproxy", "klatch-extra", "klatch-init", "klatch1", "klatch2", "klatch3"}
+		want := []string{"app", "haproxy", "klatch-extra", "klatch-init", "klatch1", "klatch2", "klatch3"}
 		couchbase := combination&1 != 0
+		files := "COMPOSE_FILE=docker-compose.yml"
 		if couchbase {
-			variables, want = append(variables, withCouchbase), append(want, "couchbase", "couchbase-init")
+			files = withCouchbase
+			want = append(want, "couchbase", "couchbase-init")
 		}
+		if combination&8 != 0 {
+			files += ":deploy/tls/compose.yml"
+		}
+		variables = append(variables, files)
 		if combination&2 != 0 {
 			variables, want = append(variables, withMonitoring), append(want, "grafana", "prometheus")
 		}
@@ -117,19 +124,20 @@ var pinned = regexp.MustCompile(`:.*\d+\.\d+\.\d+`)
 
 func checkService(t *testing.T, name string, s service) {
 	t.Helper()
-	if got, want := s.Build != nil, name == "klatch-init"; got != want {
+	if got, want := s.Build != nil, name == "klatch-init" || name == "app"; got != want {
 		t.Errorf("%s builds an image = %t, want %t: builds of one tag conflict", name, got, want)
 	}
-	if s.isKlatch() && s.PullPolicy != "never" {
+	local := s.isKlatch() || name == "app"
+	if local && s.PullPolicy != "never" {
 		t.Errorf("%s: pull_policy = %q, want never: a registry may have another image of that name", name, s.PullPolicy)
 	}
-	if !s.isKlatch() && !pinned.MatchString(s.Image) {
+	if !local && !pinned.MatchString(s.Image) {
 		t.Errorf("%s: image = %s, want a patch release", name, s.Image)
 	}
 	if s.MemoryLimit == "" || s.Logging.Options["max-size"] == "" {
 		t.Errorf("%s has no limit for its memory or its log", name)
 	}
-	if s.Restart != "no" && len(s.Healthcheck.Test) == 0 {
+	if s.Restart != "no" && len(s.Healthcheck.Test) == 0 && name != "app" { // no command exists in every image
 		t.Errorf("%s has no health check", name)
 	}
 	for _, v := range s.Volumes {

@@ -20,6 +20,7 @@ import (
 type project struct {
 	t      *testing.T
 	name   string
+	image  string // of the nodes
 	env    []string
 	urls   map[string]string // by the variable that sets the port
 	killed []string          // IDs of the containers that the test has killed
@@ -27,19 +28,22 @@ type project struct {
 }
 
 // composeVariable matches the user's variables that would change the project.
-var composeVariable = regexp.MustCompile(`^(COMPOSE_\w+|KLATCH_\w+|ORIGIN|BIND|NODE_MEMORY)=`)
+var composeVariable = regexp.MustCompile(`^(COMPOSE_\w+|KLATCH_\w+|APP|APP_\w+|ORIGIN|BIND|NODE_MEMORY)=`)
+
+const portVariables = "PORT STICKY_PORT API_PORT CONSOLE_PORT REDIS_PORT PROMETHEUS_PORT GRAFANA_PORT"
 
 // newProject returns a project that uses the image klatch:version. It is removed when the test ends.
 func newProject(t *testing.T, version string) *project {
 	t.Helper()
 	p := &project{
-		t:    t,
-		name: "klatch-" + uniqueName(),
-		env:  slices.DeleteFunc(os.Environ(), composeVariable.MatchString),
-		urls: map[string]string{},
+		t:     t,
+		name:  "klatch-" + uniqueName(),
+		image: "klatch:" + version,
+		env:   slices.DeleteFunc(os.Environ(), composeVariable.MatchString),
+		urls:  map[string]string{},
 	}
 	p.setenv("KLATCH_VERSION=" + version)
-	for _, name := range strings.Fields("PORT STICKY_PORT CONSOLE_PORT REDIS_PORT PROMETHEUS_PORT GRAFANA_PORT") {
+	for _, name := range strings.Fields(portVariables) {
 		port := testkit.ReservePorts(t, 1)
 		p.setenv(fmt.Sprintf("%s=%d", name, port))
 		p.urls[name] = fmt.Sprintf("http://127.0.0.1:%d", port)
@@ -58,6 +62,12 @@ func uniqueName() string { return "test-" + strings.ToLower(rand.Text()[:8]) }
 
 // setenv sets variables, given as NAME=value, for all later Compose commands.
 func (p *project) setenv(variables ...string) { p.env = append(p.env, variables...) }
+
+// useTestPage replaces the shop with the nodes' test page, which needs no further containers.
+func (p *project) useTestPage() {
+	p.setenv("COMPOSE_FILE=docker-compose.yml:test/deploy/testdata/testpage.yml",
+		"APP="+p.image, "APP_SERVERS=0", "APP_PORT=7072")
+}
 
 // logContainers logs the output of the containers and of their last health checks.
 func (p *project) logContainers() {
@@ -85,7 +95,8 @@ func (p *project) watchExits() {
 			var id, name, status string
 			_, err := fmt.Sscan(line, &id, &name, &status)
 			check(p.t, err)
-			if status != "0" && !slices.Contains(p.killed, id) {
+			stopped := status == "143" && strings.Contains(name, "-app-") // how a JVM exits after SIGTERM
+			if status != "0" && !stopped && !slices.Contains(p.killed, id) {
 				p.t.Errorf("%s exited with status %s, want 0", name, status)
 			}
 		}
@@ -152,7 +163,12 @@ func (p *project) down(args ...string) {
 // kill kills the containers of the given services, or all containers.
 func (p *project) kill(services ...string) {
 	p.t.Helper()
-	ids := strings.Fields(p.compose(append([]string{"ps", "--quiet"}, services...)...))
+	p.killContainers(strings.Fields(p.compose(append([]string{"ps", "--quiet"}, services...)...))...)
+}
+
+// killContainers kills the containers with the given full IDs.
+func (p *project) killContainers(ids ...string) {
+	p.t.Helper()
 	p.killed = append(p.killed, ids...)
 	docker(p.t, append([]string{"kill"}, ids...)...)
 }

@@ -24,20 +24,32 @@ func TestStack(t *testing.T) {
 	version := uniqueName()
 	t.Cleanup(func() { docker(t, "image", "rm", "--force", "klatch:"+version) })
 	p := newProject(t, version)
+	p.useTestPage()
 	p.compose("up", "--no-start") // must build the image before it creates any container
 	p.checkImage(version)
 
+	// These run alone, because Chromium aborts its requests when another project creates a network.
+	t.Run("Shop", func(t *testing.T) {
+		for name, variables := range shops {
+			t.Run(name, func(t *testing.T) { testShop(t, newProject(t, version), variables) })
+		}
+	})
+	t.Run("OwnImage", func(t *testing.T) { testOwnImage(t, newProject(t, version)) })
+
 	for name, test := range map[string]func(*testing.T, *project){
-		"QuickStart":          testQuickStart,
+		"StoppedNodes":        testStoppedNodes,
 		"ScalingAndRestart":   testScalingAndRestart,
 		"NewAddresses":        testNewAddresses,
 		"LostVolume":          testLostVolume,
 		"BackupAndRestore":    testBackupAndRestore,
 		"OriginAndMonitoring": testOriginAndMonitoring,
+		"OriginWithTLS":       testOriginWithTLS,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			test(t, newProject(t, version))
+			p := newProject(t, version)
+			p.useTestPage()
+			test(t, p)
 		})
 	}
 }
@@ -46,7 +58,7 @@ func (p *project) checkImage(version string) {
 	if got := p.compose("run", "--rm", "-T", "klatch-init", "version"); !strings.Contains(got, version) {
 		p.t.Errorf("klatch version = %q, want %s", got, version)
 	}
-	files := p.files("/usr/share/doc/klatch")
+	files := p.files("klatch1", "/usr/share/doc/klatch")
 	for name, want := range map[string]string{"copyright": "Apache License", "libraries": "hashicorp/memberlist"} {
 		if !strings.Contains(files[name], want) {
 			p.t.Errorf("the image's %s has %d bytes, want a text with %q", name, len(files[name]), want)
@@ -54,13 +66,13 @@ func (p *project) checkImage(version string) {
 	}
 }
 
-// testQuickStart follows docs/getting-started/docker-compose.md, and then removes a node that has crashed.
-func testQuickStart(t *testing.T, p *project) {
+// testStoppedNodes stops and starts a node, and then removes one that has crashed.
+func testStoppedNodes(t *testing.T, p *project) {
 	p.up()
 	w := p.welcome()
 	p.checkQuietStart()
 	p.checkConsole(w)
-	p.redis(w.redis, "GET greeting", "-NOAUTH")
+	p.redis(w, "GET greeting", "-NOAUTH")
 	s := p.populate(w, 3)
 
 	p.compose("stop", "klatch2")
@@ -85,7 +97,7 @@ func testQuickStart(t *testing.T, p *project) {
 // checkQuietStart looks for messages that a first start must not log, however slow the machine is.
 func (p *project) checkQuietStart() {
 	p.t.Helper()
-	p.awaitLog("klatch1", "console and admin API: http://")
+	p.awaitLog("klatch1", "console and admin API: http")
 	p.awaitLog("haproxy", "nodes/slot3")
 	alarming := regexp.MustCompile(`.*(\[WARNING]|\[ALERT]|klatch init|\t(warn|error)\t.*store-waiting).*`)
 	if got := alarming.FindAllString(p.compose("logs"), -1); len(got) > 0 {
@@ -190,7 +202,7 @@ func testOriginAndMonitoring(t *testing.T, p *project) {
 		t.Errorf("cluster secret = %q, %v; want %q", got, err, ownClusterSecret)
 	}
 	p.checkConsole(w)
-	p.redis(w.redis, "AUTH "+w.appToken, "+OK;")
+	p.redis(w, "AUTH "+w.appToken, "+OK;")
 
 	const requests = 12
 	user := newBrowser()
@@ -224,6 +236,18 @@ func testOriginAndMonitoring(t *testing.T, p *project) {
 	}
 }
 
+func testOriginWithTLS(t *testing.T, p *project) {
+	p.setenv(withTLS)
+	testOriginAndMonitoring(t, p)
+	p.setenv(withTLS)
+	for _, service := range []string{"haproxy", "prometheus"} {
+		_, err := p.exec(service + " cat /run/certs/klatch.key")
+		if err == nil || !strings.Contains(err.Error(), "Permission denied") {
+			t.Errorf("%s reads the nodes' key: got %v, want permission denied", service, err)
+		}
+	}
+}
+
 // startOrigin serves a cacheable page with the client's address. It returns its URL for containers, and a counter of
 // its requests.
 func startOrigin(t *testing.T) (string, *atomic.Int32) {
@@ -244,7 +268,7 @@ func startOrigin(t *testing.T) (string, *atomic.Int32) {
 func (p *project) checkLogsOmitSecrets() {
 	p.t.Helper()
 	logs := p.logs.String() + p.compose("logs")
-	secrets := p.files("/run/secrets")
+	secrets := p.files("klatch1", "/run/secrets")
 	if len(secrets) == 0 {
 		p.t.Error("/run/secrets is empty")
 	}
@@ -255,11 +279,11 @@ func (p *project) checkLogsOmitSecrets() {
 	}
 }
 
-// files returns the contents of the files in a directory of klatch1, by name.
-func (p *project) files(dir string) map[string]string {
+// files returns the contents of the files in a directory of a service, by name.
+func (p *project) files(service, dir string) map[string]string {
 	p.t.Helper()
 	files := map[string]string{}
-	archive := tar.NewReader(strings.NewReader(docker(p.t, "cp", p.container("klatch1")+":"+dir, "-")))
+	archive := tar.NewReader(strings.NewReader(docker(p.t, "cp", p.container(service)+":"+dir, "-")))
 	for {
 		header, err := archive.Next()
 		if errors.Is(err, io.EOF) {

@@ -215,7 +215,7 @@ func TestHAProxyBalancesAnyApplication(t *testing.T) {
 				sticky := distinctPages(t, client, balancer.sticky)
 				nonsticky := distinctPages(t, client, balancer.nonsticky)
 				if len(sticky) != 1 || !slices.Contains(test.want, sticky[0]) || !slices.Equal(nonsticky, test.want) {
-					return fmt.Errorf("sticky: %q, non-sticky: %q; want one and all of %q", sticky, nonsticky, test.want)
+					return fmt.Errorf("sticky %q, non-sticky %q; want one and all of %q", sticky, nonsticky, test.want)
 				}
 				return nil
 			})

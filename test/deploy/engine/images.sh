@@ -13,7 +13,7 @@ root=$1 # the file system of the next image
 add_programs() {
 	local program
 	install -D "$(command -v busybox)" "$root/bin/busybox"
-	for program in cat dirname head httpd sed sh sleep timeout wget; do
+	for program in cat dirname grep head httpd sed sh sleep timeout wget; do
 		ln -s busybox "$root/bin/$program"
 	done
 	for program in "$@"; do
@@ -26,7 +26,8 @@ add_programs() {
 # import_image turns the file system into an image, with the tag that the deployment files ask for.
 import_image() { # REPOSITORY INSTRUCTION…
 	local name base
-	name=$(sed -nE "s#^(FROM| +image:) ($1:[^ ]+).*#\2#p" Dockerfile docker-compose.yml deploy/couchbase/compose.yml)
+	name=$(sed -nE "s#^(FROM| +image:) ($1:[^ ]+).*#\2#p" \
+		Dockerfile examples/*/Dockerfile docker-compose.yml deploy/couchbase/compose.yml | uniq)
 	base=$(tar -c -C "$root" . | docker import -)
 	printf '%s\n' "FROM $base" "${@:2}" | docker build --quiet --tag "$name" - >/dev/null
 	rm -r "$root"
@@ -56,13 +57,52 @@ exec httpd -f -p 3000 -h /www -c /var/lib/grafana/httpd.conf
 END
 import_image grafana/grafana 'USER 472:0' 'ENTRYPOINT ["sh", "-e", "/run.sh"]'
 
-# The Go image is nearly empty: runtime.sh mounts this machine's programs and Go's caches. The Dockerfile has the same
-# compiler flags as make build, after which it only has to link.
+# import_host_image imports a nearly empty image, into which runtime.sh mounts this machine's programs and MOUNTS.
+import_host_image() { # REPOSITORY MOUNTS INSTRUCTION…
+	install -d -m 1777 "$root/tmp"
+	ln -s usr/bin usr/lib usr/lib64 "$root"
+	import_image "$1" "ENV HOST_MOUNTS=$(printf %s:ro, /usr/{bin,lib*,share} /etc/alternatives)$2" "${@:3}"
+}
+
+# The Dockerfile has the same compiler flags as make build, after which it only has to link.
 goroot=$(go env GOROOT)
 modules=$(go env GOMODCACHE)
 cache=$(go env GOCACHE)
-mkdir -p "$root/tmp"
-ln -s usr/bin usr/lib usr/lib64 "$root"
+mkdir "$root"
 cp --parents /etc/ssl/certs/ca-certificates.crt /usr/share/doc/ca-certificates/copyright "$root"
-import_image golang "ENV PATH=$goroot/bin:/usr/bin GOMODCACHE=$modules GOCACHE=$cache GOPROXY=off" \
-	"ENV HOST_MOUNTS=/usr:ro,/etc/alternatives:ro,$goroot:ro,$modules:ro,$cache:rw"
+import_host_image golang "$goroot:ro,$modules:ro,$cache:rw" \
+	"ENV PATH=$goroot/bin:/usr/bin GOMODCACHE=$modules GOCACHE=$cache GOPROXY=off"
+
+# The shops' package managers read what make tools has downloaded.
+downloads=$(realpath bin/shops)
+java=/etc/java-17-openjdk:ro
+start_quickly='ENV JAVA_TOOL_OPTIONS=-XX:TieredStopAtLevel=1'
+
+install -D -m 644 /dev/stdin "$root/settings.xml" <<END
+<settings>
+  <localRepository>/repository</localRepository>
+  <mirrors><mirror><id>host</id><mirrorOf>*</mirrorOf><url>file://$HOME/.m2/repository</url></mirror></mirrors>
+</settings>
+END
+install -D /dev/stdin "$root/usr/local/bin/mvn" <<'END'
+#!/bin/sh
+exec /usr/bin/mvn --settings /settings.xml "$@"
+END
+import_host_image maven "$java,/etc/maven:ro,$HOME/.m2/repository:ro" "$start_quickly"
+
+tomcat=/usr/local/tomcat
+install -d "$root$tomcat/webapps"
+install -d -m 1777 "$root$tomcat"/{logs,temp,work}
+cp -r --no-preserve=mode bin/java/tomcat/{bin,conf,lib} "$root$tomcat"
+chmod +x "$root$tomcat"/bin/*.sh
+import_host_image tomcat "$java" "$start_quickly CATALINA_HOME=$tomcat PATH=$tomcat/bin:/usr/bin" \
+	"WORKDIR $tomcat" 'CMD ["catalina.sh", "run"]'
+
+node=$(node --print 'path.resolve(process.execPath, "../..")')
+import_host_image node "$node:ro,$downloads/npm:rw" "ENV PATH=$node/bin:/usr/bin npm_config_offline=true \
+	npm_config_cache=$downloads/npm npm_config_registry=$(npm config get registry)"
+
+python=$(realpath bin/python/bin/python)
+install -d "$root/usr/local/bin"
+ln -s "$python" "$root/usr/local/bin/python"
+import_host_image python "${python%/bin/*}:ro,$downloads/pip:ro" "ENV PIP_NO_INDEX=1 PIP_FIND_LINKS=$downloads/pip"

@@ -71,6 +71,8 @@ start_engine() {
 }
 
 ip link set lo up
+# Chromium aborts its requests when an address appears, as a link-local one would for each new container.
+[ ! -d /proc/sys/net/ipv6 ] || echo 1 >/proc/sys/net/ipv6/conf/default/disable_ipv6
 hide_host_files
 mount_cgroups
 configure_client

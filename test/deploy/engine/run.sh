@@ -22,9 +22,10 @@ fi
 namespaces=(--net --mount --ipc --cgroup --pid --mount-proc --fork --kill-child)
 unshare "${namespaces[@]}" true 2>/dev/null || not_tested "start a Docker engine, or run this as root on Linux"
 PATH=$repository/bin/docker/usr/bin:$repository/bin/docker/usr/sbin:$repository/bin/docker/bin:$PATH
-for program in docker dockerd docker-compose containerd runc ip iptables jq busybox haproxy prometheus; do
+for program in docker dockerd docker-compose containerd runc ip iptables jq busybox haproxy prometheus mvn npm; do
 	command -v "$program" >/dev/null || not_tested "$program is not installed; run make tools"
 done
+[ -d "$repository/bin/shops" ] || not_tested "the shops' libraries are not downloaded; run make tools"
 go mod download -C "$repository" # the Dockerfile does this too, but will have no network
 
 cgroup=klatch-test-$$-$RANDOM

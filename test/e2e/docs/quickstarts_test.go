@@ -241,7 +241,12 @@ func TestQuickStartJava(t *testing.T) {
 func TestQuickStartDockerComposeIsNotRun(t *testing.T) {
 	const reason = "it needs a Docker engine; make compose-test takes the same steps"
 	p := open(t, "docs/getting-started/docker-compose.md")
+	p.next("text") // the diagram
 	p.skip("docker compose up\n", reason)
+	p.wantContains(p.next("text"), "klatch is ready")
+	p.skip("docker kill", reason)
+	p.skip("docker compose kill klatch2", reason)
+	p.skip("docker compose up -d --scale app=3", reason)
+	p.skip("docker compose up -d --scale app=1", reason)
 	p.skip("docker compose exec klatch1 /klatch token show", reason)
-	p.skip("docker compose stop klatch2\n", reason)
 }

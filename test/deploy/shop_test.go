@@ -1,0 +1,138 @@
+//go:build e2e
+
+package deploy
+
+import (
+	"fmt"
+	"maps"
+	"os/exec"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// shops has the variables of each stack that testShop runs on.
+var shops = map[string][]string{
+	"Tomcat":  nil,
+	"TLS":     {withTLS},
+	"Express": {"APP=examples/express"},
+	"Django":  {"APP=examples/django"},
+}
+
+// testShop follows docs/getting-started/docker-compose.md in Chromium. Ann has a laptop on the sticky port, and a phone
+// on the other one. No page may fail, and each must show her login and her whole cart.
+func testShop(t *testing.T, p *project, variables []string) {
+	p.setenv(variables...)
+	p.buildShop()
+	p.up()
+	w := p.welcome()
+	if got, want := w.tls != nil, slices.Contains(variables, withTLS); got != want {
+		t.Fatalf("the startup message names a CA = %t, want %t", got, want)
+	}
+	p.checkQuietStart()
+	p.checkApplicationSecrets(w)
+	p.awaitNodes(3)
+	w.wantSessions(t, w.console+"/v1/sessions", w.adminToken, 0) // despite all health checks
+
+	chromium := startChromium(t)
+	laptop := logIn(t, chromium, w.sticky, "ann")
+	phone := logIn(t, chromium, w.roundRobin, "ann")
+	bob := logIn(t, chromium, w.roundRobin, "bob")
+	w.wantSessions(t, w.api+"/v1/users/ann/sessions", w.appToken, 2)
+	if _, err := w.get(w.api+"/v1/users/ann/sessions", "wrong"); err == nil {
+		t.Error("the published API accepts a wrong token")
+	}
+	keepShopping := func(servers int) {
+		t.Helper()
+		laptop.addTea()
+		phone.addTea()
+		phone.awaitServers(servers)
+		laptop.awaitServers(1)
+	}
+	keepShopping(2)
+
+	p.killContainers(docker(t, "inspect", "--format", "{{.Id}}", laptop.reload().Server))
+	keepShopping(1)
+	p.kill("klatch2")
+	keepShopping(1)
+	p.up("--scale", "app=3", "--scale", "klatch-extra=2")
+	p.awaitNodes(5)
+	keepShopping(3)
+	p.up("--scale", "app=1", "--scale", "klatch-extra=0")
+	keepShopping(1)
+	p.awaitNodes(3)
+
+	if got := laptop.reload().Devices; got != 2 {
+		t.Errorf("Ann has %d devices, want 2", got)
+	}
+	laptop.want = account{}
+	phone.want = account{}
+	laptop.click("#logout-everywhere")
+	phone.reload()
+	bob.reload()
+	w.wantSessions(t, w.api+"/v1/users/ann/sessions", w.appToken, 0)
+	p.checkLogsOmitSecrets()
+}
+
+// buildShop updates the shop's image if an earlier run has left one. Otherwise, up must build it.
+func (p *project) buildShop() {
+	for image := range strings.FieldsSeq(p.compose("config", "--images", "app")) {
+		if image != p.image && exec.Command("docker", "image", "inspect", image).Run() == nil {
+			p.compose("build", "app")
+		}
+	}
+}
+
+// checkApplicationSecrets checks that the application gets only its token and, with TLS, the CA certificate.
+func (p *project) checkApplicationSecrets(w welcome) {
+	p.t.Helper()
+	mounts := docker(p.t, "inspect", "--format", "{{range .Mounts}}{{.Destination}} {{end}}", p.container("app"))
+	want := []string{"app_token"}
+	if w.tls != nil {
+		want = append(want, "ca.pem")
+	}
+	got := slices.Sorted(maps.Keys(p.files("app", "/run/klatch")))
+	if mounts != "/run/klatch" || !slices.Equal(got, want) {
+		p.t.Errorf("the application mounts %s with %v, want /run/klatch with %v", mounts, got, want)
+	}
+}
+
+// awaitNodes waits until the cluster has the given number of members, and any one of them may fail.
+func (p *project) awaitNodes(want int) {
+	p.t.Helper()
+	p.awaitReplicated()
+	eventually(p.t, func() error {
+		if got, err := p.exec("klatch1 /klatch members"); err != nil || strings.Count(got, " ready ") != want {
+			return fmt.Errorf("klatch members = %s, %v; want %d nodes", got, err, want)
+		}
+		return nil
+	})
+}
+
+// testOwnImage runs an application whose only page starts a session. The health checks must not start any.
+func testOwnImage(t *testing.T, p *project) {
+	image := "example.com/own:" + uniqueName()
+	p.compose("build", "app")
+	docker(t, "build", "--tag", image, "testdata/own")
+	t.Cleanup(func() { docker(t, "image", "rm", "--force", image) })
+	p.setenv("APP=" + image)
+	p.up()
+	w := p.welcome()
+
+	user := newBrowser()
+	for address, want := range map[string]int{w.roundRobin: 2, w.sticky: 1} {
+		eventually(t, func() error {
+			servers := map[string]bool{}
+			for range 6 {
+				server, err := body(user.Get(address))
+				check(t, err)
+				servers[server] = true
+			}
+			if len(servers) != want {
+				return fmt.Errorf("%s is served by %v, want %d servers", address, servers, want)
+			}
+			return nil
+		})
+	}
+	w.wantSessions(t, w.console+"/v1/sessions", w.adminToken, 1)
+}
