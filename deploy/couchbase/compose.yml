@@ -4,7 +4,8 @@
 
 x-klatch: &klatch
   environment:
-    KLATCH_STORE: couchbase://couchbase/${BUCKET:-klatch}?scope=klatch&collection=records&durability=${DURABILITY:-full}
+    # Without the port, a node would first wait for a DNS SRV lookup, which Docker forwards to the host's name server.
+    KLATCH_STORE: couchbase://couchbase:11210/${BUCKET:-klatch}?scope=klatch&collection=records&durability=${DURABILITY:-full}
     KLATCH_STORE_USER: klatch
     KLATCH_STORE_PASSWORD_FILE: /run/secrets/store_password
   depends_on:
@@ -57,7 +58,7 @@ services:
     volumes:
       - ./deploy/couchbase/init.sh:/init.sh:ro
       - secrets:/run/secrets:ro
-    tmpfs: [/tmp]
+    tmpfs: ["/tmp:uid=65532,gid=65532"]
     depends_on:
       couchbase:
         condition: service_started

@@ -28,9 +28,11 @@ done
 [ -n "$ORIGIN" ] || await 30 "http://$NODES/readyz"
 wait 2>/dev/null
 
+healthy() { wget -q -O /dev/null http://127.0.0.1:8404 2>/dev/null; }
+
 announce() {
-	until wget -q -O /dev/null http://127.0.0.1:8404 2>/dev/null; do sleep 1; done
-	sleep 2 # let the nodes' startup messages pass first
+	# Ask twice, because HAProxy counts a new server as up until its first check.
+	until healthy && sleep 3 && healthy; do sleep 1; done
 	cat <<-END
 
 		klatch is ready. $site
