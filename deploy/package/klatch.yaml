@@ -1,4 +1,5 @@
 # Configuration for this klatch node. See "man klatch-serve" for all settings. Commented-out settings are examples.
+# docs/how-to/production.md has a complete configuration for three machines.
 #
 #   klatch check config --config /etc/klatch/klatch.yaml    validates this file
 #   systemctl restart klatch                                applies changes
@@ -41,7 +42,8 @@ store.url: sqlite:/var/lib/klatch/sqlite/klatch.db
 #   sudo -u klatch klatch token new shop --scope write --append-to /var/lib/klatch/tokens > shop.token
 #api-tokens: /var/lib/klatch/tokens
 
-# The TLS certificate and key. They are reloaded when the files change.
+# The TLS certificate and key. They are reloaded when the files change. To create them, on a machine that is no node:
+#   klatch init --ca-dir ca --certs-dir certs --cert web1 --cert web2 --cert web3
 #tls.cert: /etc/klatch/tls.pem
 #tls.key: /etc/klatch/tls.key
 
