@@ -170,6 +170,32 @@ func TestAuthorizationHidesUnknownTenants(t *testing.T) {
 	}
 }
 
+func TestForbiddenAdvisesSelectingTheTokensTenant(t *testing.T) {
+	guard, headers := callers(t, "read:shop")
+	a := New(Options{Topology: alone{}, Service: &admin.Service{
+		Tenants: sites{"blog": {Name: "blog"}}, Guard: guard, Node: &fakeNode{}, Logger: zap.NewNop(),
+	}})
+	const selectTenant, addScope = "valid for the tenant shop", "add the scope"
+	for _, test := range []struct {
+		listener          http.Handler
+		method, url, want string
+	}{
+		{a.Public(), http.MethodGet, "http://blog.example/v1/members", selectTenant},
+		{a.Public(), http.MethodGet, "http://unknown.example/v1/members", selectTenant},
+		{a.Public(), http.MethodPost, "http://blog.example/v1/sessions", addScope},
+		{a.Admin(), http.MethodGet, "/v1/events", selectTenant},
+		{a.Admin(), http.MethodGet, "/v1/cluster", addScope},
+	} {
+		r := httptest.NewRequestWithContext(t.Context(), test.method, test.url, nil)
+		r.Header.Set("Authorization", headers["read:shop"])
+		w := httptest.NewRecorder()
+		test.listener.ServeHTTP(w, r)
+		if w.Code != http.StatusForbidden || !strings.Contains(w.Body.String(), test.want) {
+			t.Errorf("%s %s: got %d %s, want 403 with %q", test.method, test.url, w.Code, w.Body, test.want)
+		}
+	}
+}
+
 func TestEventStreamClosesOnTokenRevocation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		guard, headers := callers(t, "read:shop")

@@ -180,7 +180,7 @@ func (c Call) dispatch(m methods, find finder) error {
 	case namedTenant:
 		tenant = c.Request.PathValue("name")
 	}
-	if err := c.authorize(op.scope, tenant); err != nil {
+	if err := c.authorize(op.scope, op.subject, tenant); err != nil {
 		return err
 	}
 	return c.withMemory(op.run)
@@ -190,9 +190,9 @@ func (c Call) dispatch(m methods, find finder) error {
 func (c Call) serveTenant(op Operation, find finder) (err error) {
 	if c.tenant, err = find(c.Request); err != nil {
 		// Only a caller with access to all tenants may learn that a tenant does not exist.
-		return cmp.Or[error](c.authorize(op.scope, ""), problem.OfTenant(err))
+		return cmp.Or[error](c.authorize(op.scope, op.subject, ""), problem.OfTenant(err))
 	}
-	if err := c.authorize(op.scope, c.tenant.Name); err != nil {
+	if err := c.authorize(op.scope, op.subject, c.tenant.Name); err != nil {
 		return err
 	}
 	if op.unlimited {
@@ -226,7 +226,7 @@ func (c Call) serveTenant(op Operation, find finder) (err error) {
 
 // authorize returns an error unless the caller holds scope on tenant, or on all tenants if tenant is empty. The node's
 // name is disclosed only to authorized callers.
-func (c Call) authorize(scope access.Scope, tenant string) error {
+func (c Call) authorize(scope access.Scope, on subject, tenant string) error {
 	if c.api.Service.Allows(c.Request, c.Caller, scope, tenant) {
 		c.SetHeader("Klatch-Node", c.api.Service.Node.Name())
 		return nil
@@ -236,7 +236,12 @@ func (c Call) authorize(scope access.Scope, tenant string) error {
 	if tenant != "" {
 		needed = fmt.Sprintf("%s or %s:%s", scope, scope, tenant)
 	}
+	advice := "Use another token, or add the scope to its line in the node's token file (api-tokens)."
+	if own := c.Caller.FirstTenant(scope); own != "" && on == selectedTenant {
+		// The caller has probably selected the wrong tenant. A wider scope would put its data there.
+		advice = fmt.Sprintf("It is valid for the tenant %s, but does not select it. Put one of that tenant's hosts "+
+			"in the node's URL or, on the admin address, use --tenant or %s.", own, tenantHeader)
+	}
 	return problem.New(http.StatusForbidden, "forbidden", "The token does not allow this",
-		"Token %s lacks the scope %s. Use another token, "+
-			"or add the scope to its line in the node's token file (api-tokens).", c.Caller.Name, needed)
+		"Token %s lacks the scope %s. %s", c.Caller.Name, needed, advice)
 }

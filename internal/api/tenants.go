@@ -114,7 +114,7 @@ func (c Call) putTenant() error {
 	body.Name = name
 	changed, err := c.api.Service.PutTenant(c.Context(), c.Caller, body.draft(), tenant.Condition(condition))
 	if errors.Is(err, admin.ErrRestricted) {
-		return c.authorize(access.Admin, "")
+		return c.authorize(access.Admin, wholeNode, "")
 	}
 	if err != nil {
 		return problem.OfTenant(err)
