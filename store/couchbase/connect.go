@@ -62,12 +62,13 @@ func (c *client) close() error {
 // connect makes one attempt to connect to the cluster and to verify the bucket. It starts gocb only after a direct
 // connection has succeeded, since gocb would not report why it failed.
 func (s *Store) connect(ctx context.Context) (*client, error) {
-	ctx, cancel := context.WithTimeout(ctx, s.opts.ConnectTimeout)
-	defer cancel()
-	seeds, err := s.resolveSeeds()
+	// An unanswered SRV lookup can outlast the timeout, so it comes first.
+	seeds, fromSRV, err := s.resolveSeeds()
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrMisconfigured, err)
 	}
+	ctx, cancel := context.WithTimeout(ctx, s.opts.ConnectTimeout)
+	defer cancel()
 	err = s.onServers(ctx, seeds, 1, func(context.Context, *direct.Conn, int) error { return nil })
 	if errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) {
 		return nil, fmt.Errorf("%w. It also hangs up if only one side uses TLS: %s", err, portAdvice)
@@ -79,7 +80,10 @@ func (s *Store) connect(ctx context.Context) (*client, error) {
 	if err != nil {
 		return nil, err
 	}
-	c, err := s.newClient(ctx, s.opts.Hosts, s.verify)
+	if fromSRV {
+		seeds = s.opts.Hosts // gocb then follows changes of the record; with ports, it looks up none
+	}
+	c, err := s.newClient(ctx, seeds, s.verify)
 	if err != nil {
 		return nil, err
 	}
@@ -114,16 +118,16 @@ func (s *Store) newClient(ctx context.Context, seeds []string, verify verifyFunc
 }
 
 // resolveSeeds returns the hosts of the URL as host:port. A single host may name a DNS SRV record.
-func (s *Store) resolveSeeds() (seeds []string, err error) {
+func (s *Store) resolveSeeds() (seeds []string, fromSRV bool, err error) {
 	spec, err := connstr.Parse(s.opts.seeds())
 	if err != nil {
-		return nil, err
+		return nil, false, err
 	}
 	resolved, err := connstr.Resolve(spec)
 	for _, seed := range resolved.MemdHosts {
 		seeds = append(seeds, seed.Host+":"+strconv.Itoa(seed.Port)) // an IPv6 host has its brackets
 	}
-	return seeds, err
+	return seeds, resolved.SrvRecord != nil, err
 }
 
 // openBucket waits for the cluster map, and verifies a majority of its servers.
