@@ -116,9 +116,10 @@ fetch_shop_libraries() {
 	rm -rf "$downloads/src"
 	mkdir -p "$downloads/src"
 	cp --parents clients/node/package.json examples/express/{package.json,.npmrc} "$downloads/src"
-	npm_install "$downloads/src/examples/express" --cache "$downloads/npm"
+	npm_install "$downloads/src/examples/express" --cache "$downloads/npm-cache"
+	npm config get registry >"$downloads/npm-registry" # part of the cache's keys
 	(cd examples/django && ../../bin/python/bin/python -m pip -q --disable-pip-version-check download \
-		-d "$downloads/pip" -c ../../clients/python/requirements-dev.txt -r requirements.txt setuptools)
+		-d "$downloads/wheels" -c ../../clients/python/requirements-dev.txt -r requirements.txt setuptools)
 }
 
 npm_install() { # DIRECTORY [ARGUMENT…]

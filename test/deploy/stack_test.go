@@ -24,8 +24,7 @@ func TestStack(t *testing.T) {
 	version := uniqueName()
 	t.Cleanup(func() { docker(t, "image", "rm", "--force", "klatch:"+version) })
 	p := newProject(t, version)
-	p.useTestPage()
-	p.compose("up", "--no-start") // must build the image before it creates any container
+	p.compose("up", "--no-start") // must build the images before it creates any container
 	p.checkImage(version)
 
 	// These run alone, because Chromium aborts its requests when another project creates a network.

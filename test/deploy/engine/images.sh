@@ -99,10 +99,10 @@ import_host_image tomcat "$java" "$start_quickly CATALINA_HOME=$tomcat PATH=$tom
 	"WORKDIR $tomcat" 'CMD ["catalina.sh", "run"]'
 
 node=$(node --print 'path.resolve(process.execPath, "../..")')
-import_host_image node "$node:ro,$downloads/npm:rw" "ENV PATH=$node/bin:/usr/bin npm_config_offline=true \
-	npm_config_cache=$downloads/npm npm_config_registry=$(npm config get registry)"
+import_host_image node "$node:ro,$downloads/npm-cache:rw" "ENV PATH=$node/bin:/usr/bin npm_config_offline=true \
+	npm_config_cache=$downloads/npm-cache npm_config_registry=$(cat "$downloads/npm-registry")"
 
 python=$(realpath bin/python/bin/python)
 install -d "$root/usr/local/bin"
 ln -s "$python" "$root/usr/local/bin/python"
-import_host_image python "${python%/bin/*}:ro,$downloads/pip:ro" "ENV PIP_NO_INDEX=1 PIP_FIND_LINKS=$downloads/pip"
+import_host_image python "${python%/bin/*}:ro,$downloads/wheels:ro" "ENV PIP_NO_INDEX=1 PIP_FIND_LINKS=$downloads/wheels"
