@@ -850,6 +850,27 @@ paths:
                         name: { type: string }
                         nodes: { type: array, items: { type: string } }
                         text: { type: string, description: The problem and its remedy. }
+  /v1/store:
+    get:
+      operationId: getStore
+      security: [{ token: [admin] }]
+      summary: Get the location of this node's store
+      description: The `klatch store` commands call this if the operator names no store.
+      responses:
+        "200":
+          description: The settings that open the store on the node's host. Paths are absolute. No field is a secret.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [url]
+                properties:
+                  url: { type: string }
+                  user: { type: string }
+                  passwordFile: { type: string }
+                  keyFile: { type: string }
+                  secretFile: { type: string }
+                  id: { type: string, description: Identifies the store. Absent if the node cannot read the store. }
   /v1/store/backup:
     get:
       operationId: getBackup

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -52,18 +51,5 @@ func TestStoreStatCountsRecords(t *testing.T) {
 	}
 	if largest == nil || largest[0] != "shop/d/"+strings.Repeat("d", 100) {
 		t.Errorf("the largest record: %q in\n%s", largest, out)
-	}
-}
-
-func TestStoreAcceptDoesNotCreateTheDefaultStore(t *testing.T) {
-	t.Chdir(t.TempDir())
-	if _, err := run(t, "store", "accept"); err == nil || !strings.Contains(err.Error(), "--store") {
-		t.Errorf("store accept = %v, want an error that names --store", err)
-	}
-	if err := os.Mkdir("klatch-data", 0o700); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := run(t, "store", "accept"); err != nil {
-		t.Errorf("store accept in the working directory of a node = %v, want nil", err)
 	}
 }

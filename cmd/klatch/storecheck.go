@@ -19,26 +19,24 @@ import (
 )
 
 func newStoreCheck() *cobra.Command {
-	var out cli.Printer
+	target := cli.StoreTarget{Schema: schema()}
 	cmd := &cobra.Command{
 		Use:   "check",
 		Short: "Check the store for corruption",
-		Long: `Read all records and list the corrupt ones. The command finds the store as klatch serve does: by --store,
-KLATCH_STORE or --config. For SQLite, run it on the machine with the file. Nodes can keep running. Users with corrupt
-sessions get new ones; restore a backup if you need the old data.
+		Long: `Read all records and list the corrupt ones. For SQLite, run it on the machine with the file.
+Nodes can keep running. Users with corrupt sessions get new ones; restore a backup if you need the old data.
 
 The exit status is 1 if a record is corrupt.`,
 		Example: `  klatch store check
   klatch store check --store sqlite:/var/lib/klatch/klatch.db -o json`,
 		Args: cli.Arguments(0, 0),
 	}
-	cli.AddStoreFlags(cmd)
-	return out.Command(cmd, func(context.Context, []string) error {
-		checked, err := checkStore(cmd)
+	return target.Command(cmd, func(ctx context.Context, _ []string) error {
+		checked, err := checkStore(ctx, &target)
 		if err != nil {
 			return err
 		}
-		if err := out.Print(checked, checked.table); err != nil || len(checked.Corrupt) == 0 {
+		if err := target.Print(checked, checked.table); err != nil || len(checked.Corrupt) == 0 {
 			return err
 		}
 		return errors.New("the store is corrupt: check its disk, and restore a backup if you need what is listed")
@@ -57,9 +55,9 @@ type corruptPart struct {
 	Fault string `json:"fault"`
 }
 
-func checkStore(cmd *cobra.Command) (checkedStore, error) {
+func checkStore(ctx context.Context, target *cli.StoreTarget) (checkedStore, error) {
 	checked := checkedStore{Corrupt: []corruptPart{}}
-	config, err := cli.ReadConfig(cmd, schema())
+	config, err := target.Config(ctx)
 	if err != nil {
 		return checked, err
 	}
@@ -97,14 +95,14 @@ func checkStore(cmd *cobra.Command) (checkedStore, error) {
 		}
 	}
 	if checker, ok := connector.(store.Checker); ok {
-		err := checker.Check(cmd.Context(), visit)
+		err := checker.Check(ctx, visit)
 		return checked, errors.Join(err, missing)
 	}
-	opened, err := node.OpenExistingStore(cmd.Context(), config, zap.NewNop())
+	opened, err := node.OpenExistingStore(ctx, config, zap.NewNop())
 	if err != nil {
 		return checked, err
 	}
-	err = store.Scan(cmd.Context(), opened, func(key proto.Key, value []byte, _ time.Time) error {
+	err = store.Scan(ctx, opened, func(key proto.Key, value []byte, _ time.Time) error {
 		visit(key, value, nil)
 		return nil
 	})

@@ -22,22 +22,21 @@ import (
 const maxLargest = 10
 
 func newStoreStat() *cobra.Command {
-	var out cli.Printer
+	target := cli.StoreTarget{Schema: schema()}
 	cmd := &cobra.Command{
 		Use:   "stat",
 		Short: "Count the records and bytes in the store, by tenant and kind",
 		Long: `Count the records and bytes in the store, by tenant and kind, and list the largest records. Nodes can
-keep running. The command finds the store as klatch serve does: by --store, KLATCH_STORE or --config.
+keep running.
 
 Sizes cover keys and values, without the store's overhead.`,
 		Example: `  klatch store stat
   klatch store stat -o json`,
 		Args: cli.NoArguments,
 	}
-	cli.AddStoreFlags(cmd)
-	return out.Command(cmd, func(ctx context.Context, _ []string) error {
+	return target.Command(cmd, func(ctx context.Context, _ []string) error {
 		stat := storeStat{At: time.Now().UTC().Truncate(time.Second)}
-		config, err := cli.ReadConfig(cmd, schema())
+		config, err := target.Config(ctx)
 		if err != nil {
 			return err
 		}
@@ -49,7 +48,7 @@ Sizes cover keys and values, without the store's overhead.`,
 		if err := errors.Join(err, opened.Close()); err != nil {
 			return err
 		}
-		return out.Print(stat, stat.table)
+		return target.Print(stat, stat.table)
 	})
 }
 

@@ -14,11 +14,13 @@ import (
 	"klatch/internal/admin/agent"
 	"klatch/internal/admin/timeline"
 	"klatch/internal/api/access"
+	"klatch/internal/config"
 	"klatch/internal/events"
 	"klatch/internal/node"
 	"klatch/internal/purge"
 	"klatch/internal/telemetry/health"
 	"klatch/internal/tenant"
+	"klatch/store"
 )
 
 // Cluster is the part of the cluster that the service uses.
@@ -39,6 +41,8 @@ type Tenants interface {
 // Service administers the cluster from one node. All exported fields are required. It is safe for concurrent use.
 type Service struct {
 	Node     agent.Node
+	Config   *config.Config
+	Driver   store.Store // see node.Parts
 	Cluster  Cluster
 	Problems *health.Problems
 	Timeline *timeline.Timeline

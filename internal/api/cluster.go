@@ -23,6 +23,10 @@ func getTimeline(c Call) error {
 	return c.writeJSON(http.StatusOK, map[string]any{"events": c.api.Service.Timeline.Events()})
 }
 
+func getStore(c Call) error {
+	return c.writeJSON(http.StatusOK, c.api.Service.Store(c.Context()))
+}
+
 func (c Call) getMetrics() error {
 	c.api.Metrics.ServeHTTP(c.W, c.Request)
 	return nil

@@ -83,6 +83,7 @@ func adminRoutes() Routes {
 		"POST /v1/caches/purge": feature(admin.ManageCaches, Call.purgeGoCache),
 
 		"GET /v1/overview": feature(admin.ViewCluster, Call.getOverview, anyQuery),
+		"GET /v1/store":    OfNode(access.Admin, getStore),
 
 		"GET /v1/keyring":          OfNode(access.Admin, Call.getKeyring),
 		"POST /v1/keyring/install": OfNode(access.Admin, Call.installSecret),

@@ -59,10 +59,10 @@ func newStorage(
 	logger *zap.Logger,
 ) *storage {
 	s := &storage{driver: conn, keys: keys, scans: &encryption.Store{Store: conn, Keys: keys.get}}
-	url, flags := storeFlags(cfg)
+	location := LocateStore(cfg)
 	_, local := cfg.StoreDir()
 	s.identity = identity.NewWatcher(identity.Options{
-		Store: conn, Placeholder: placeholder, Local: local, URL: url, Flags: flags,
+		Store: conn, Placeholder: placeholder, Local: local, URL: location.URL, Flags: location.ShellFlags(),
 		History:   identity.History(historyFile(cfg)),
 		Reopen:    func(ctx context.Context) (store.Conn, error) { return OpenExistingStore(ctx, *cfg, logger) },
 		Refuse:    func(refusal *store.RefusedError) { s.observed.Refuse(refusal) },

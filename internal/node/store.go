@@ -90,24 +90,58 @@ func historyFile(c *config.Config) string {
 	return filepath.Join(dir, fmt.Sprintf("known-store-%08x", crc32.ChecksumIEEE([]byte(name))))
 }
 
-// storeFlags returns the store's URL for display, and the flags with which a command finds the store.
-func storeFlags(c *config.Config) (url, flags string) {
-	url = store.Redact(c.Store)
-	if dir, _ := c.StoreDir(); dir != "" { // the commands must work in any directory
-		scheme, path, _ := strings.Cut(url, ":")
-		if full, err := filepath.Abs(path); err == nil {
-			url = scheme + ":" + full
+// StoreLocation holds the settings with which a command on a node's host opens the node's store, from any directory.
+// It names the files with secrets, but contains none.
+type StoreLocation struct {
+	URL          string `json:"url"`
+	User         string `json:"user,omitempty"`
+	PasswordFile string `json:"passwordFile,omitempty"`
+	KeyFile      string `json:"keyFile,omitempty"`
+	SecretFile   string `json:"secretFile,omitempty"`
+}
+
+// LocateStore returns the location of the configured store.
+func LocateStore(c *config.Config) StoreLocation {
+	l := StoreLocation{
+		URL: store.Redact(c.Store), User: c.StoreUser,
+		PasswordFile: absolute(c.StorePasswordFile), KeyFile: absolute(c.StoreKeyFile),
+	}
+	if dir, _ := c.StoreDir(); dir != "" {
+		scheme, path, _ := strings.Cut(l.URL, ":")
+		l.URL = scheme + ":" + absolute(path)
+	}
+	if c.Peered() {
+		l.SecretFile = absolute(c.SecretFile)
+	}
+	return l
+}
+
+// Flags yields the name and value of each command-line flag that the location sets.
+func (l StoreLocation) Flags(yield func(name, value string) bool) {
+	for _, flag := range []struct{ name, value string }{
+		{"store", l.URL}, {"store.user", l.User}, {"store.password-file", l.PasswordFile},
+		{"store.key-file", l.KeyFile}, {"secret-file", l.SecretFile},
+	} {
+		if flag.value != "" && !yield(flag.name, flag.value) {
+			return
 		}
 	}
-	flags = platform.ShellQuote("--store=" + url)
-	if c.StoreUser != "" {
-		flags += " " + platform.ShellQuote("--store.user="+c.StoreUser)
+}
+
+// ShellFlags returns the flags, quoted for a shell.
+func (l StoreLocation) ShellFlags() string {
+	var words []string
+	for name, value := range l.Flags {
+		words = append(words, platform.ShellQuote("--"+name+"="+value))
 	}
-	if c.StorePasswordFile != "" {
-		flags += " " + platform.ShellQuote("--store.password-file="+c.StorePasswordFile)
+	return strings.Join(words, " ")
+}
+
+// absolute makes a path absolute, unless it is empty or the working directory is unknown.
+func absolute(path string) string {
+	full, err := filepath.Abs(path)
+	if path == "" || err != nil {
+		return path
 	}
-	if c.Peered() && c.SecretFile != "" {
-		flags += " " + platform.ShellQuote("--secret-file="+c.SecretFile)
-	}
-	return url, flags
+	return full
 }

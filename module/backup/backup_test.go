@@ -157,7 +157,7 @@ func TestStoreBackupWithStoreNeedsNoNode(t *testing.T) {
 		if err != nil || !strings.Contains(out, want) {
 			t.Errorf("store backup %s = %q, %v, want %s", target, out, err, want)
 		}
-		if _, err := moduletest.Run(t, New(), "store", "backup", "--store", "memory:", target); err == nil {
+		if _, err := moduletest.Run(t, New(), "store", "backup", "--store", "basic:", target); err == nil {
 			t.Errorf("store backup %s of an unused store = nil, want an error", target)
 		}
 	}

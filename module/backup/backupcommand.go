@@ -22,8 +22,8 @@ import (
 )
 
 func newStoreBackup(schema config.Schema) *cobra.Command {
-	var client cli.Client
-	cmd := cli.AddStoreFlags(&cobra.Command{
+	target := cli.StoreTarget{Schema: schema}
+	return target.Command(&cobra.Command{
 		Use:   "backup FILE",
 		Short: "Back up the store",
 		Long: `Write a consistent snapshot of the store to a file: sessions, users, documents, Redis keys, tenants
@@ -37,28 +37,27 @@ If some records are corrupt, the others go to FILE.incomplete, the older backup 
 Without a store.key-file, the backup exposes all sessions and Redis keys. Redis keys may contain session cookies,
 so the command warns about them.
 
-With --store or --config, the command reads the store itself instead of calling a node. Couchbase can be backed up
+If you name a store, the command reads that store itself instead of calling a node. Couchbase can be backed up
 only this way, and only while no node runs; use cbbackupmgr otherwise.`,
 		Example: `  klatch store backup klatch.backup
   klatch store backup --admin http://web1:7071 --token-file ops.token /backup/klatch.backup
   klatch store backup --store couchbase://db1/klatch --store.user klatch klatch.backup`,
 		Args: cli.Arguments(1, 1),
-	})
-	return client.Command(cmd, func(ctx context.Context, args []string) error {
-		write := func(out io.Writer) error { return downloadBackup(ctx, &client, out) }
-		if cmd.Flags().Changed("store") || cmd.Flags().Changed("config") {
-			write = func(out io.Writer) error { return writeBackup(ctx, cmd, schema, out) }
+	}, func(ctx context.Context, args []string) error {
+		write := func(out io.Writer) error { return downloadBackup(ctx, &target.Client, out) }
+		if target.Named() {
+			write = func(out io.Writer) error { return writeBackup(ctx, &target, out) }
 		}
 		if args[0] == "-" {
-			return streamBackup(&client, write)
+			return streamBackup(&target.Client, write)
 		}
-		return saveBackup(&client, args[0], write)
+		return saveBackup(&target.Client, args[0], write)
 	})
 }
 
-// writeBackup writes a backup of the store that the flags of cmd name.
-func writeBackup(ctx context.Context, cmd *cobra.Command, schema config.Schema, out io.Writer) error {
-	cfg, err := cli.ReadConfig(cmd, schema)
+// writeBackup writes a backup of the store that the operator has named.
+func writeBackup(ctx context.Context, target *cli.StoreTarget, out io.Writer) error {
+	cfg, err := target.Config(ctx)
 	if err != nil {
 		return err
 	}

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
-	"strings"
 	"testing"
 	"time"
 
@@ -129,13 +128,5 @@ func TestRestoreNeedsTheKeyOfTheBackup(t *testing.T) {
 	visit(second.Node, cookies, func(s *session.Current) { got = s.String("cart") })
 	if got != cart {
 		t.Errorf("cart after the restore = %q, want %q", got, cart)
-	}
-}
-
-func TestRestoreReplaceDoesNotCreateTheDefaultStore(t *testing.T) {
-	t.Chdir(t.TempDir())
-	_, err := moduletest.Run(t, New(), "store", "restore", "--replace", "klatch.backup")
-	if err == nil || !strings.Contains(err.Error(), "--store") {
-		t.Errorf("got %v, want an error that names --store", err)
 	}
 }

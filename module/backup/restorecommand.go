@@ -30,8 +30,7 @@ func newStoreRestore(schema config.Schema) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "restore FILE",
 		Short: "Restore a backup, while nodes run",
-		Long: `Make the store hold exactly the records of a backup. The command finds the store as klatch serve
-does: by --store, KLATCH_STORE or --config. If FILE is -, the backup comes from standard input.
+		Long: `Make the store hold exactly the records of a backup. If FILE is -, it is read from standard input.
 
 The store must be empty, unless you add --replace. Its records are then saved first, as a backup in the directory of
 the store, or in the working directory if the store is a database server. Restore that file to undo the command.
@@ -45,39 +44,35 @@ time of the backup: users who have logged out since then are logged in again, un
   klatch store restore --replace --store cluster:/var/lib/klatch - < klatch.backup
   klatch store restore --store couchbase://db1/klatch --store.user klatch klatch.backup`,
 		Args: cli.Arguments(1, 1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if restorer.SaveTo != "" && !restorer.Replace {
-				return cli.Usagef("--save-to needs --replace")
-			}
-			load := cli.ReadConfig
-			if restorer.Replace {
-				load = cli.NodesConfig
-			}
-			cfg, err := load(cmd, schema)
-			if err != nil {
-				return err
-			}
-			records, err := restore(cmd, restorer, cfg, args[0])
-			switch {
-			case errors.Is(err, archive.ErrUnfinished):
-				return fmt.Errorf("%w. To finish it, run: %s", err, replaceCommand(cmd, args[0]))
-			case errors.Is(err, archive.ErrInUse):
-				return fmt.Errorf("%w. To save its records to a file and replace them, run: %s",
-					err, replaceCommand(cmd, args[0]))
-			case err != nil:
-				return err
-			}
-			return cli.Printf(cmd, "%d records are restored in %s\n",
-				records, store.Redact(cfg.Store))
-		},
 	}
-	cli.AddStoreFlags(cmd)
 	cmd.Flags().BoolVar(&restorer.Replace, "replace", false,
 		"save the records of the store to a file, and replace them")
 	cmd.Flags().StringVar(&restorer.SaveTo, "save-to", "", "new `file` for the records that --replace replaces")
 	cmd.Flags().BoolVar(&restorer.SkipCorrupt, "skip-corrupt", false,
 		"leave out encrypted records that fail authentication, instead of failing")
-	return cmd
+	target := cli.StoreTarget{Schema: schema}
+	return target.Command(cmd, func(ctx context.Context, args []string) error {
+		if restorer.SaveTo != "" && !restorer.Replace {
+			return cli.Usagef("--save-to needs --replace")
+		}
+		cfg, err := target.Config(ctx)
+		if err != nil {
+			return err
+		}
+		records, err := restore(cmd, restorer, cfg, args[0])
+		switch {
+		case errors.Is(err, archive.ErrUnfinished):
+			return fmt.Errorf("%w. To finish it, run: %s", err, replaceCommand(cmd, args[0]))
+		case errors.Is(err, archive.ErrInUse):
+			return fmt.Errorf("%w. To save its records to a file and replace them, run: %s",
+				err, replaceCommand(cmd, args[0]))
+		case err != nil:
+			return err
+		}
+		url := node.LocateStore(&cfg).URL
+		result := map[string]any{"store": url, "records": records}
+		return target.Printf(result, "%d records are restored in %s\n", records, url)
+	})
 }
 
 func restore(cmd *cobra.Command, r archive.Restorer, cfg config.Config, path string) (records int, err error) {
@@ -142,11 +137,12 @@ func openSeekable(in io.Reader, path, dir string) (*os.File, error) {
 }
 
 // replaceCommand returns the current command line, shell-quoted, with --replace added. It omits --save-to, whose file
-// may exist by now. Drivers reject URLs with passwords, so no flag contains a secret.
+// may exist by now, and --admin, because the flags name the node's store by now. Drivers reject URLs with passwords, so
+// no flag contains a secret.
 func replaceCommand(cmd *cobra.Command, path string) string {
 	words := []string{"klatch store restore --replace"}
 	cmd.Flags().Visit(func(flag *pflag.Flag) {
-		if flag.Name != "replace" && flag.Name != "save-to" {
+		if flag.Name != "replace" && flag.Name != "save-to" && flag.Name != "admin" {
 			words = append(words, "--"+flag.Name+"="+platform.ShellQuote(flag.Value.String()))
 		}
 	})

@@ -34,6 +34,7 @@ var operatorSamples = []routeSample{
 	{`GET /v1/cluster/timeline`, 200, growth.Constant},
 	{`GET /v1/caches`, 200, growth.Constant},
 	{`POST /v1/caches/purge {"name":"prices","tags":[<"#",>"a"]}`, 404, growth.Constant},
+	{`GET /v1/store`, 200, growth.Constant},
 	{`GET /v1/store/backup`, 200, growth.Linear},
 	{`POST /v1/explain {"url":"http://localhost</#>","headers":["Upgrade:a"<,"A#:1">]}`, 200, growth.Constant},
 	{`GET /v1/keyring`, 200, growth.Constant},

@@ -219,7 +219,7 @@ func (w *Watcher) enter(s state) state {
 	case restoring:
 		w.opts.Refuse(errRestoring)
 		w.report(health.StoreRestoring, "records are being copied into the store: this node becomes ready when that "+
-			"has ended. If it was interrupted, run it again: klatch store restore --replace FILE")
+			"has ended. If it was interrupted, run it again: klatch store restore --replace "+w.opts.Flags+" FILE")
 	case fenced:
 		w.opts.Refuse(errRestoring)
 		w.report(health.StoreRestoring, "the store was restored: this node becomes ready in a moment")
