@@ -38,6 +38,7 @@ paths:
       summary: List live sessions by ID, without their attributes
       description: Admin listener only. Listing does not reset idle timeouts.
       parameters:
+        - $ref: "#/components/parameters/Prefix"
         - { name: user, in: query, description: Read only the sessions of this user., schema: { type: string } }
         - name: minAge
           in: query
@@ -761,8 +762,9 @@ paths:
     post:
       operationId: drainNode
       security: [{ token: [admin] }]
-      summary: Drain the node from load balancers, then shut it down
+      summary: Drain a node from load balancers, then shut it down
       parameters:
+        - $ref: "#/components/parameters/Node"
         - name: now
           in: query
           schema: { type: boolean }
@@ -770,6 +772,38 @@ paths:
       responses:
         "202": { description: The node is shutting down. }
         "400": { $ref: "#/components/responses/Problem" }
+        "404": { $ref: "#/components/responses/Problem" }
+        "409": { $ref: "#/components/responses/Problem" }
+        "502": { $ref: "#/components/responses/Problem" }
+  /v1/cluster/log-level:
+    post:
+      operationId: setLogLevel
+      security: [{ token: [admin] }]
+      summary: Change a node's log level until it restarts
+      description: A node in a Go program refuses with 502, because the program controls its logging.
+      parameters:
+        - $ref: "#/components/parameters/Node"
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [level]
+              properties:
+                level: { type: string, enum: [debug, info, warn, error] }
+      responses:
+        "200":
+          description: The node logs at the new level.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties: { node: { type: string }, level: { type: string }, previous: { type: string } }
+        "400": { $ref: "#/components/responses/Problem" }
+        "404": { $ref: "#/components/responses/Problem" }
+        "409": { $ref: "#/components/responses/Problem" }
+        "502": { $ref: "#/components/responses/Problem" }
   /v1/cluster/remove:
     post:
       operationId: removeMember
@@ -1056,6 +1090,7 @@ paths:
       operationId: getTenant
       security: [{ token: [read] }]
       summary: Get a tenant
+      description: For `default`, the response has this node's hosts and per-tenant settings, version 0, and no ETag.
       parameters:
         - { name: If-None-Match, in: header, schema: { type: string } }
       responses:
@@ -1303,6 +1338,11 @@ components:
       name: cursor
       in: query
       description: The `next` field of the previous page. Send the same filters with it.
+      schema: { type: string }
+    Node:
+      name: node
+      in: query
+      description: The name of a live member. Without it, the operation applies to the node that receives the request.
       schema: { type: string }
     Prefix:
       name: prefix

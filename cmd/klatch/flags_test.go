@@ -63,7 +63,7 @@ func TestUsageErrorsSuggestWhatWasMeant(t *testing.T) {
 		"serve --idle 1h":        `mean "--session.idle"`,
 		"serve -c a.yaml":        `mean "--config"`,
 		"serve --data a":         "--data (see", // nothing is close
-		"drain n2":               "--admin selects the node",
+		"status n2":              "--admin selects the node",
 		"demo --port 9000":       `"--base-port"`,
 		"serve a.yaml":           "--config FILE",
 		"check config a.yaml":    "--config FILE",

@@ -111,7 +111,7 @@ Start with: klatch demo`,
 	root.Flags().Bool("version", false, "print the version") // declared explicitly so that cobra does not claim -v
 	addGroup(root, "Run nodes",
 		demo.Command(newServe, hasModule, outliveTerminal), newInit(), newServe(server.Options{}), newCheck())
-	addGroup(root, "Monitor a cluster", newStatus(), newTimeline(), newHealth())
+	addGroup(root, "Monitor a cluster", newStatus(), newTimeline(), newHealth(), newLogLevel())
 	addGroup(root, "Manage membership", newMembers(), newJoin(), newDrain())
 	data := addGroup(root, "Manage data", newSession(), newUser(), newTenant(), newPurge(), newStore())
 	addModuleCommands(root, data)

@@ -49,15 +49,10 @@ node replaces it immediately. A node that was stopped with SIGTERM or klatch dra
 		Example: "  klatch members remove n3",
 		Args:    cli.Arguments(1, 1),
 	}, func(ctx context.Context, args []string) error {
-		return changeCluster(ctx, &client, "remove", map[string]any{"name": args[0]}, "removed")
+		text, err := client.Call(ctx, http.MethodPost, "/v1/cluster/remove", map[string]any{"name": args[0]}, nil)
+		if err != nil {
+			return err
+		}
+		return client.Printf(text, "removed\n")
 	})
-}
-
-// changeCluster posts a membership operation and, if it succeeds, prints message.
-func changeCluster(ctx context.Context, c *cli.Client, operation string, body any, message string) error {
-	text, err := c.Call(ctx, http.MethodPost, "/v1/cluster/"+operation, body, nil)
-	if err != nil {
-		return err
-	}
-	return c.Printf(text, "%s\n", message)
 }

@@ -58,7 +58,8 @@ Flags (--session.idle) override environment variables (KLATCH_SESSION_IDLE), whi
 			}
 			limitMemory(cfg.Memory)
 			signal.Ignore(syscall.SIGPIPE) // a closed log pipe must not kill the node
-			logger, out := newLogger(cfg.LogLevel, cfg.LogFormat)
+			cfg.LiveLogLevel = new(zap.NewAtomicLevelAt(cfg.LogLevel))
+			logger, out := newLogger(cfg.LiveLogLevel, cfg.LogFormat)
 			defer out.Flush(maxFlush)
 			logger = logger.With(zap.String("node", cfg.Name))
 			captureCouchbaseLog(logger)

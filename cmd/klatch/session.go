@@ -20,7 +20,8 @@ import (
 func idsLast(args []string) []string {
 	var ids []string
 	others := slices.DeleteFunc(slices.Clone(args), func(arg string) bool {
-		isID := strings.HasPrefix(arg, "-") && sessiondb.ValidID(arg)
+		_, short := sessiondb.ParseShortID(arg)
+		isID := strings.HasPrefix(arg, "-") && (sessiondb.ValidID(arg) || short && !strings.HasPrefix(arg, "--"))
 		if isID {
 			ids = append(ids, arg)
 		}
@@ -42,14 +43,24 @@ func newSession() *cobra.Command {
 	}, newSessionList(), newSessionGet(), newSessionDelete())
 }
 
-// sessionIDs returns the IDs that arg may stand for. arg is a session's ID, its cookie or the cookie's secret. A secret
-// looks like an ID, and is tried first to keep it out of URLs.
-func sessionIDs(arg string) ([]string, error) {
+// sessionIDs returns the IDs that arg may stand for. arg is a session's ID, which may be shortened as in the console,
+// its cookie or the cookie's secret. A secret looks like an ID, and is tried first to keep it out of URLs.
+func sessionIDs(ctx context.Context, c *cli.Client, arg string) ([]string, error) {
+	if prefix, ok := sessiondb.ParseShortID(arg); ok {
+		var found sessionList
+		if _, err := c.Get(ctx, "/v1/sessions?prefix="+prefix, &found); err != nil {
+			return nil, err
+		}
+		if len(found.Sessions) == 0 {
+			return nil, fmt.Errorf("this tenant has no live session whose ID starts with %s", prefix)
+		}
+		return []string{found.Sessions[0].ID}, nil
+	}
 	value := sessiondb.PastedValue(arg)
 	token, ok := sessiondb.ParseToken(value)
 	switch {
 	case !ok:
-		return nil, cli.Usagef("use a cookie value, or a whole session ID as klatch session list prints it")
+		return nil, cli.Usagef("use a cookie value, or a session ID as klatch session list or the console shows it")
 	case sessiondb.ValidID(value):
 		return []string{token.Secret.ID(), value}, nil
 	}
@@ -75,7 +86,7 @@ func newSessionGet() *cobra.Command {
 		Example: "  klatch session get Zk3J…",
 		Args:    cli.Arguments(1, 1),
 	}, func(ctx context.Context, args []string) error {
-		ids, err := sessionIDs(args[0])
+		ids, err := sessionIDs(ctx, &client, args[0])
 		if err != nil {
 			return err
 		}
@@ -99,7 +110,7 @@ func newSessionDelete() *cobra.Command {
 		Example: "  klatch session delete Zk3J…",
 		Args:    cli.Arguments(1, 1),
 	}, func(ctx context.Context, args []string) error {
-		ids, err := sessionIDs(args[0])
+		ids, err := sessionIDs(ctx, &client, args[0])
 		if err != nil {
 			return err
 		}

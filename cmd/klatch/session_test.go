@@ -10,7 +10,7 @@ import (
 
 func TestSessionGetAcceptsLeadingHyphen(t *testing.T) {
 	const id = "-yNw31ZyYO7req6kruWb18yKxWs"
-	for _, args := range [][]string{{id}, {id, "-o", "json"}, {"--", id}} {
+	for _, args := range [][]string{{id}, {id, "-o", "json"}, {"--", id}, {id[:12]}} {
 		_, err := run(t, append([]string{"session", "get", "--admin", "http://127.0.0.1:1"}, args...)...)
 		if err == nil || !strings.Contains(err.Error(), "no node is listening") {
 			t.Errorf("session get %v = %v, want a connection error", args, err)
@@ -20,7 +20,7 @@ func TestSessionGetAcceptsLeadingHyphen(t *testing.T) {
 
 func TestSessionDeleteReportsWhatItDid(t *testing.T) {
 	node, admin := openAdmin(t)
-	for _, form := range []string{"ID", "cookie", "named cookie", "secret", "short ID", "user"} {
+	for _, form := range []string{"ID", "cookie", "named cookie", "secret", "truncated ID", "user"} {
 		s, cookie, err := node.Sessions().Create(t.Context(), session.Draft{User: "ann"})
 		if err != nil {
 			t.Fatal(err)
@@ -28,9 +28,9 @@ func TestSessionDeleteReportsWhatItDid(t *testing.T) {
 		secret, _, _ := strings.Cut(cookie, "~")
 		arg := map[string]string{
 			"ID": s.ID(), "cookie": cookie, "named cookie": "sid=" + cookie, "secret": secret,
-			"short ID": s.ID()[:12], "user": "ann",
+			"truncated ID": s.ID()[:11], "user": "ann",
 		}[form]
-		valid := form != "short ID" && form != "user"
+		valid := form != "truncated ID" && form != "user"
 		for _, want := range []string{"deleted\n", "no such session"} {
 			out, err := run(t, "session", "delete", "--admin", admin, "--", arg)
 			if (err == nil) != valid || strings.Contains(out, want) != valid {
@@ -41,5 +41,22 @@ func TestSessionDeleteReportsWhatItDid(t *testing.T) {
 		if cli.IsProblem(err, "session-gone") != valid {
 			t.Errorf("session get after a delete by %s = %v, want gone: %t", form, err, valid)
 		}
+	}
+}
+
+func TestSessionCommandsAcceptTheShortIDOfTheConsole(t *testing.T) {
+	node, admin := openAdmin(t)
+	var id string
+	for range 10 {
+		s, _, err := node.Sessions().Create(t.Context(), session.Draft{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		id = s.ID()
+		wantWords(t, mustRun(t, "session", "get", "--admin", admin, "--", id[:12]+"…"), id)
+	}
+	wantWords(t, mustRun(t, "session", "delete", "--admin", admin, "--", id[:12]), "deleted")
+	if out, err := run(t, "session", "delete", "--admin", admin, "--", id[:12]); err == nil {
+		t.Errorf("session delete with a short ID that matches nothing = %q, want an error", out)
 	}
 }

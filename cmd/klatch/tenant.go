@@ -15,6 +15,7 @@ import (
 	"klatch/internal/admin"
 	"klatch/internal/cli"
 	"klatch/internal/config/setting"
+	"klatch/proto"
 )
 
 func newTenant() *cobra.Command {
@@ -65,6 +66,9 @@ func newTenantSet() *cobra.Command {
 	cmd.Flags().StringArrayVar(&settings, "set", nil, "`key=value` to set; may be repeated")
 	cmd.Flags().StringArrayVar(&unset, "unset", nil, "`key` to reset to the nodes' value; may be repeated")
 	return client.Command(cmd, func(ctx context.Context, args []string) error {
+		if args[0] == proto.DefaultTenant {
+			return cli.Usagef("the default tenant has the hosts and settings of the nodes: change their configuration")
+		}
 		var known admin.Tenant
 		if _, err := client.Get(ctx, tenantPath(args[0]), &known); err != nil {
 			return err
@@ -106,6 +110,7 @@ func newTenantList() *cobra.Command {
 		}
 		return client.Print(map[string]any{"tenants": all}, func(w io.Writer) {
 			fmt.Fprintln(w, "NAME\tHOSTS\tSETTINGS")
+			fmt.Fprintln(w, proto.DefaultTenant+"\t(of the nodes)\t(of the nodes)")
 			for _, t := range all {
 				fmt.Fprintf(w, "%s\t%s\t%s\n", t.Name, cli.OrDash(t.Hosts), cli.OrDash(tenantSettings(t, "=")))
 			}
@@ -118,7 +123,7 @@ func newTenantShow() *cobra.Command {
 	return client.Command(&cobra.Command{
 		Use:     "show NAME",
 		Short:   "Show one tenant",
-		Example: "  klatch tenant show shop",
+		Example: "  klatch tenant show shop\n  klatch tenant show default   # the settings of the node",
 		Args:    cli.Arguments(1, 1),
 	}, func(ctx context.Context, args []string) error {
 		var known admin.Tenant

@@ -39,3 +39,19 @@ func TestTenantLogoutEndsOnlyThatTenantsSessions(t *testing.T) {
 		}
 	}
 }
+
+func TestTenantCommandsKnowTheDefaultTenant(t *testing.T) {
+	admin := "--admin=127.0.0.1:" + startNode(t, "--host", "shop.test,*.shop.test", "--session.idle", "2h")
+	shown := mustRun(t, "tenant", "show", "default", admin)
+	for _, want := range []string{"hosts *.shop.test shop.test", "session.idle 2h", "session.conflict merge"} {
+		wantWords(t, shown, want)
+	}
+	wantWords(t, mustRun(t, "tenant", "list", admin), "default")
+	for command, want := range map[string]string{
+		"add": "reserved", "set": "change their configuration", "remove": "cannot be removed",
+	} {
+		if _, err := run(t, "tenant", command, "default", admin); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("tenant %s default = %v, want an error with %q", command, err, want)
+		}
+	}
+}

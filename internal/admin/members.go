@@ -3,6 +3,8 @@ package admin
 import (
 	"context"
 	"fmt"
+	"slices"
+	"time"
 
 	"klatch/cluster"
 	"klatch/internal/admin/agent"
@@ -63,8 +65,39 @@ func (s *Service) Member(name string) (cluster.Member, error) {
 	return cluster.Member{}, fmt.Errorf("there is no node %.40q", name)
 }
 
-// Drain makes a member wait for the load balancers, finish its requests and exit. It does not wait for that.
-func (s *Service) Drain(ctx context.Context, member string) error {
-	_, err := cluster.Call(ctx, s.Cluster, member, agent.DrainMethod, struct{}{})
+// controlTimeout bounds a call that controls a member.
+const controlTimeout = 5 * time.Second
+
+// Drain makes a member finish its requests and exit. It does not wait for that.
+func (s *Service) Drain(ctx context.Context, member string, r agent.DrainRequest) error {
+	ctx, cancel := context.WithTimeout(ctx, controlTimeout)
+	defer cancel()
+	_, err := cluster.Call(ctx, s.Cluster, member, agent.DrainMethod, r)
 	return err
+}
+
+// LogLevels returns the levels that an operator can choose, starting with the most verbose.
+func LogLevels() []string { return []string{"debug", "info", "warn", "error"} }
+
+// CheckLogLevel returns an error unless level is one of [LogLevels].
+func CheckLogLevel(level string) error {
+	if !slices.Contains(LogLevels(), level) {
+		return fmt.Errorf("there is no log level %.40q: use debug, info, warn or error", level)
+	}
+	return nil
+}
+
+// LogLevelChange is the result of [Service.SetLogLevel].
+type LogLevelChange struct {
+	Node     string `json:"node"`
+	Level    string `json:"level"`
+	Previous string `json:"previous"`
+}
+
+// SetLogLevel changes a member's log level until it restarts. level must have passed [CheckLogLevel].
+func (s *Service) SetLogLevel(ctx context.Context, member, level string) (LogLevelChange, error) {
+	ctx, cancel := context.WithTimeout(ctx, controlTimeout)
+	defer cancel()
+	previous, err := cluster.Call(ctx, s.Cluster, member, agent.LogLevelMethod, level)
+	return LogLevelChange{Node: member, Level: level, Previous: previous}, err
 }

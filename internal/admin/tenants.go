@@ -27,6 +27,15 @@ func DescribeTenant(t *proto.Tenant) Tenant {
 	return Tenant{Name: t.Name, Version: t.Version.String(), Hosts: t.Hosts, Settings: t.Settings}
 }
 
+// DefaultTenant describes the default tenant. It has no record, so its hosts and settings are those of this node.
+func (s *Service) DefaultTenant() Tenant {
+	settings := map[string]string{}
+	for _, effective := range s.Config.Explain(nil) {
+		settings[effective.Key] = effective.Value
+	}
+	return DescribeTenant(&proto.Tenant{Name: proto.DefaultTenant, Hosts: s.Config.Hosts.List(), Settings: settings})
+}
+
 // ListTenants returns up to limit tenants whose names sort after the given one, without the default tenant.
 func (s *Service) ListTenants(ctx context.Context, after string, limit int) (pager.Page[Tenant], error) {
 	all, more, err := s.Registry.List(ctx, after, limit)

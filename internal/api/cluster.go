@@ -1,11 +1,12 @@
 package api
 
 import (
-	"cmp"
 	"errors"
 	"net/http"
 
 	"klatch/cluster"
+	"klatch/internal/admin"
+	"klatch/internal/admin/agent"
 	"klatch/internal/http/problem"
 	"klatch/internal/telemetry/redact"
 	"klatch/store"
@@ -67,11 +68,8 @@ func (c Call) removeMember() error {
 	refused, permanent := errors.AsType[*store.RefusedError](err)
 	switch {
 	case errors.Is(err, cluster.ErrAlive):
-		member, _ := c.api.Service.Member(body.Name) // it may have left since
 		return problem.New(http.StatusConflict, "node-alive", "The node is alive",
-			"%s is a live member. To stop it, use its own admin address: "+
-				"klatch drain --admin %s, or POST /v1/cluster/drain.",
-			body.Name, cmp.Or(member.DialAddress(member.Meta.Admin), "URL"))
+			"%s is a live member. To stop it, use klatch drain %[1]s, or POST /v1/cluster/drain?node=%[1]s.", body.Name)
 	case errors.Is(err, cluster.ErrNotMissed):
 		return problem.New(http.StatusNotFound, "node-unknown", "There is no such node to remove",
 			"%.40q is not among the failed nodes. GET /v1/cluster and klatch members list them.", body.Name)
@@ -86,13 +84,69 @@ func (c Call) removeMember() error {
 	}
 }
 
-// drain makes this node finish its requests, leave the cluster and exit. Unless the query has now, the node first waits
+// drain makes a node finish its requests, leave the cluster and exit. Unless the query has now, the node first waits
 // for load balancers to stop using it.
-func (c Call) drain() error {
+func drain(c Call) error {
 	now, err := boolParameter(c.query, "now")
 	if err != nil {
 		return err
 	}
-	c.api.Service.Node.Drain(!now)
-	return c.writeJSON(http.StatusAccepted, map[string]any{"node": c.api.Service.Node.Name(), "state": "draining"})
+	name, err := selectedNode(c)
+	if err != nil {
+		return err
+	}
+	if name == c.api.Service.Node.Name() {
+		c.api.Service.Node.Drain(!now)
+	} else if err := c.api.Service.Drain(c.Context(), name, agent.DrainRequest{Now: now}); err != nil {
+		return controlFailed(err)
+	}
+	return c.writeJSON(http.StatusAccepted, map[string]any{"node": name, "state": "draining"})
+}
+
+// setLogLevel changes a node's log level until it restarts.
+func setLogLevel(c Call) error {
+	var body struct {
+		Level string `json:"level"`
+	}
+	if err := c.readJSON(&body); err != nil {
+		return err
+	}
+	if err := admin.CheckLogLevel(body.Level); err != nil {
+		return problem.BadRequest(`Field "level": %v.`, err)
+	}
+	c.annotate(nameField("log_level", body.Level))
+	name, err := selectedNode(c)
+	if err != nil {
+		return err
+	}
+	change, err := c.api.Service.SetLogLevel(c.Context(), name, body.Level)
+	if err != nil {
+		return controlFailed(err)
+	}
+	return c.writeJSON(http.StatusOK, change)
+}
+
+// selectedNode returns the live member that the query parameter node names. Only without that parameter is it this
+// node, so that an empty variable in a script selects none.
+func selectedNode(c Call) (string, error) {
+	if !c.query.Has("node") {
+		return c.api.Service.Node.Name(), nil
+	}
+	name := c.query.Get("node")
+	c.annotate(nameField("member", name))
+	member, err := c.api.Service.Member(name)
+	if err != nil {
+		return "", problem.New(http.StatusNotFound, "node-unknown", "There is no such node",
+			"%.40q is not a member. GET /v1/cluster and klatch members list the members.", name)
+	}
+	if !member.Alive {
+		return "", problem.New(http.StatusConflict, "node-failed", "The node has failed",
+			"%s has crashed or is partitioned. If it is gone for good, use klatch members remove %[1]s.", name)
+	}
+	return name, nil
+}
+
+// controlFailed returns the problem for a failed call to the selected node.
+func controlFailed(err error) error {
+	return problem.New(http.StatusBadGateway, "node-call-failed", "The node did not confirm the change", "%v.", err)
 }

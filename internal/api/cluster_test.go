@@ -26,6 +26,19 @@ func TestClusterEndpoints(t *testing.T) {
 	}
 }
 
+func TestNodeOperationsNeedALiveMember(t *testing.T) {
+	r := newRig(t)
+	for path, body := range map[string]string{"/v1/cluster/drain": "", "/v1/cluster/log-level": `{"level":"warn"}`} {
+		r.expectProblem(http.StatusNotFound, "node-unknown", http.MethodPost, path+"?node=", body)
+		r.expectProblem(http.StatusNotFound, "node-unknown", http.MethodPost, path+"?node=typo", body)
+		r.expectProblem(http.StatusConflict, "node-failed", http.MethodPost, path+"?node=n2", body)
+	}
+	if len(r.node.drained) > 0 {
+		t.Error("the node drains, want it to stay")
+	}
+	r.expectProblem(http.StatusBadRequest, "bad-request", http.MethodPost, "/v1/cluster/log-level", `{"level":"fatal"}`)
+}
+
 func TestPublicListenerOmitsAdminEndpoints(t *testing.T) {
 	r := newRig(t)
 	public := httptest.NewServer(r.api.Public())

@@ -69,8 +69,9 @@ func (c Call) listSessions(paging pager.Paging) error {
 	if maxAge > 0 && minAge > maxAge {
 		return problem.BadRequest("The minimum age %v exceeds the maximum age %v.", minAge, maxAge)
 	}
-	user := c.query.Get("user")
-	filter := sessiondb.Filter{User: user, MinAge: minAge, MaxAge: maxAge, MinBytes: minBytes}
+	filter := sessiondb.Filter{
+		IDPrefix: c.query.Get("prefix"), User: c.query.Get("user"), MinAge: minAge, MaxAge: maxAge, MinBytes: minBytes,
+	}
 	page, err := admin.ListSessions(c.Context(), c.tenant, filter, paging)
 	if err != nil {
 		return err

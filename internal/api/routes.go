@@ -61,7 +61,7 @@ func tenantRoutes() Routes {
 // adminRoutes returns the operations that only the admin listener serves.
 func adminRoutes() Routes {
 	return Routes{
-		"GET /v1/sessions":  listing(Call.listSessions, "user", "minAge", "maxAge", "minBytes"),
+		"GET /v1/sessions":  listing(Call.listSessions, "prefix", "user", "minAge", "maxAge", "minBytes"),
 		"GET /v1/documents": listing(Call.listDocuments, "prefix"),
 
 		"GET /v1/tenants":           OfNode(admin.ViewTenant.Scope, Call.getTenants, "after", "limit"),
@@ -74,10 +74,11 @@ func adminRoutes() Routes {
 
 		"GET /v1/cluster":         feature(admin.ViewCluster, Call.getCluster, anyQuery),
 		"POST /v1/cluster/join":   feature(admin.ManageMembers, Call.joinCluster, anyQuery),
-		"POST /v1/cluster/drain":  feature(admin.ManageMembers, Call.drain, "now"),
+		"POST /v1/cluster/drain":  feature(admin.ManageMembers, drain, "node", "now"),
 		"POST /v1/cluster/remove": feature(admin.ManageMembers, Call.removeMember),
 
-		"GET /v1/cluster/timeline": feature(admin.ViewCluster, getTimeline),
+		"GET /v1/cluster/timeline":   feature(admin.ViewCluster, getTimeline),
+		"POST /v1/cluster/log-level": feature(admin.ManageMembers, setLogLevel, "node"),
 
 		"GET /v1/caches":        feature(admin.ViewTenant, Call.getCaches),
 		"POST /v1/caches/purge": feature(admin.ManageCaches, Call.purgeGoCache),

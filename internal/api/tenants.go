@@ -12,6 +12,7 @@ import (
 	"klatch/internal/http/problem"
 	"klatch/internal/telemetry/redact"
 	"klatch/internal/tenant"
+	"klatch/proto"
 )
 
 // draftBody is the request body that creates or replaces a tenant.
@@ -87,7 +88,11 @@ func (c Call) putTenants() error {
 }
 
 func (c Call) getTenant() error {
-	known, err := c.api.Service.Registry.Get(c.Context(), c.Request.PathValue("name"))
+	name := c.Request.PathValue("name")
+	if name == proto.DefaultTenant {
+		return c.writeJSON(http.StatusOK, c.api.Service.DefaultTenant())
+	}
+	known, err := c.api.Service.Registry.Get(c.Context(), name)
 	if err != nil {
 		return problem.OfTenant(err)
 	}

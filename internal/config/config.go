@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"go.opentelemetry.io/otel/trace"
+	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
 
 	"klatch/cluster"
@@ -39,7 +40,8 @@ type Config struct {
 	Admin         string
 	App           string
 	DrainGrace    time.Duration
-	LogLevel      zapcore.Level // minimum log level; the caller of Start applies it to the logger
+	LogLevel      zapcore.Level    // minimum log level; the caller of Start applies it to the logger
+	LiveLogLevel  *zap.AtomicLevel // the logger's level, for operators to change; nil in a Go program
 	LogFormat     string
 	AccessLog     string // none, combined or json
 

@@ -52,6 +52,15 @@ func PastedValue(cookie string) string {
 	return strings.TrimPrefix(strings.TrimPrefix(value, "s%3A"), "s:")
 }
 
+// ShortIDChars is the length of a session ID in the console's lists. That is 72 random bits, so it is unique too.
+const ShortIDChars = 12
+
+// ParseShortID returns the start of a session ID that an operator has copied from the console, without its ellipsis.
+func ParseShortID(text string) (prefix string, ok bool) {
+	prefix = strings.TrimRight(text, ".…")
+	return prefix, len(prefix) == ShortIDChars && isBase64URL(prefix)
+}
+
 // maxCookieAge is the cap that browsers put on a cookie's lifetime.
 const maxCookieAge = 400 * 24 * time.Hour
 

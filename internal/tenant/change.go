@@ -145,6 +145,9 @@ func (d *Draft) parse() (*proto.Tenant, error) {
 // It waits a bounded time for all live nodes to acknowledge, and returns the names of those that did not, which may
 // briefly keep serving the tenant. It returns ErrNotFound if the tenant does not exist.
 func (r *Registry[T]) Remove(ctx context.Context, name string, condition Condition) (unconfirmed []string, err error) {
+	if name == proto.DefaultTenant {
+		return nil, fmt.Errorf("%w: the default tenant cannot be removed", ErrInvalid)
+	}
 	changed, err := r.change(ctx, func(known *state[T]) ([]*proto.Tenant, error) {
 		site := known.names.get(name)
 		if site == nil {

@@ -1,6 +1,7 @@
 package tenant
 
 import (
+	"slices"
 	"strings"
 
 	"klatch/internal/http/authority"
@@ -20,6 +21,19 @@ func ParseHosts(texts []string) (Hosts, error) {
 		h[strings.TrimPrefix(host, "*")] = true
 	}
 	return h, nil
+}
+
+// List returns the hosts as they are configured, sorted. The result is never nil.
+func (h Hosts) List() []string {
+	hosts := []string{}
+	for host := range h {
+		if strings.HasPrefix(host, ".") {
+			host = "*" + host
+		}
+		hosts = append(hosts, host)
+	}
+	slices.Sort(hosts)
+	return hosts
 }
 
 // Has reports whether a request's host, as returned by authority.Parse, matches the set. It does not allocate.

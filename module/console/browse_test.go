@@ -123,7 +123,7 @@ func TestEndSessionTrustsOnlyTheStore(t *testing.T) {
 		t.Fatal(err)
 	}
 	b := open(t, server)
-	for _, id := range []string{string(s.Token().Secret), s.ID()[:shortIDChars], ""} {
+	for _, id := range []string{string(s.Token().Secret), s.ID()[:sessiondb.ShortIDChars], ""} {
 		_, body := b.send(http.MethodPost, "/sessions/end?user=ann&id="+id, nil)
 		if !strings.Contains(body, "no session with this ID") || logs.Len() > 0 {
 			t.Errorf("ending session %q = %s and logged %v, want an error and no log", id, body, logs.All())

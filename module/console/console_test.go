@@ -76,7 +76,7 @@ func (f *fakeCluster) Invoke(ctx context.Context, member string, m cluster.Metho
 		}
 		return r, nil
 	})
-	cluster.Handle(&mux, agent.DrainMethod, func(context.Context, struct{}) (struct{}, error) {
+	cluster.Handle(&mux, agent.DrainMethod, func(context.Context, agent.DrainRequest) (struct{}, error) {
 		f.drained = append(f.drained, member)
 		return struct{}{}, nil
 	})

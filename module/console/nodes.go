@@ -1,10 +1,12 @@
 package console
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
 	"klatch/internal/admin"
+	"klatch/internal/admin/agent"
 	"klatch/internal/admin/page"
 	"klatch/internal/telemetry/vitals"
 )
@@ -29,6 +31,9 @@ func rowsOf(nodes []admin.Node, now time.Time) (rows []row) {
 // Started returns the node's start time.
 func (n row) Started() time.Time { return time.UnixMilli(int64(n.Meta.Started)) }
 
+// LogLevels returns the levels that the row offers.
+func (row) LogLevels() []string { return admin.LogLevels() }
+
 func drain(r page.Request) (page.Plan, error) {
 	n, err := r.Admin.Member(r.Query.Get("node"))
 	return page.Plan{
@@ -36,7 +41,7 @@ func drain(r page.Request) (page.Plan, error) {
 		Text: "The node fails its readiness check, finishes its requests and exits. Users stay logged in. " +
 			"To bring it back, restart it on its machine.",
 		Do:  "Drain " + n.Name,
-		Run: func() (string, error) { return "", r.Admin.Drain(r.Context(), n.Name) },
+		Run: func() (string, error) { return "", r.Admin.Drain(r.Context(), n.Name, agent.DrainRequest{}) },
 	}, err
 }
 
@@ -52,6 +57,20 @@ func removeMember(r page.Request) (page.Plan, error) {
 		Do:  "Remove " + n.Name,
 		Run: func() (string, error) { return "", r.Admin.Cluster.RemoveMember(r.Context(), n.Name) },
 	}, err
+}
+
+func setLogLevel(r page.Request) (page.Plan, error) {
+	n, err := r.Admin.Member(r.Query.Get("node"))
+	level := r.Query.Get("level")
+	return page.Plan{
+		Title: fmt.Sprintf("Set the log level of %s to %s?", n.Name, level),
+		Text:  "The node will log at this level and above. A restart restores the configured level.",
+		Do:    "Set log level",
+		Run: func() (string, error) {
+			_, err := r.Admin.SetLogLevel(r.Context(), n.Name, level)
+			return "", err
+		},
+	}, cmp.Or(err, admin.CheckLogLevel(level))
 }
 
 // load is a node's activity during one interval.

@@ -36,6 +36,7 @@ func (c *console) ownPages() page.Set {
 		Actions: []page.Action{
 			{Path: "/nodes/drain", Need: admin.ManageMembers, Prepare: drain},
 			{Path: "/nodes/remove", Need: admin.ManageMembers, Prepare: removeMember},
+			{Path: "/nodes/log-level", Need: admin.ManageMembers, Prepare: setLogLevel},
 			{Path: "/sessions/end", Need: admin.ManageData, Prepare: endSessions},
 			{Path: "/sessions/logout", Need: admin.ManageData, Prepare: logoutAll},
 			{Path: "/cache/go", Need: admin.ManageCaches, Prepare: purgeGoCache},

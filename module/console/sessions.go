@@ -14,9 +14,6 @@ import (
 	"klatch/store"
 )
 
-// shortIDChars is the length of a session ID in pages/sessions.html. That is 72 random bits, so it is unique too.
-const shortIDChars = 12
-
 // maxLookups limits the store reads for one pasted Cookie header.
 const maxLookups = 32
 
@@ -102,7 +99,7 @@ func sessionIn(r page.Request, tenant *node.Tenant, text string) (string, error)
 			return id, nil
 		}
 	}
-	if short := strings.TrimRight(value, ".…"); len(short) == shortIDChars {
+	if short, ok := sessiondb.ParseShortID(value); ok {
 		found, err := tenant.Sessions.Browse(r.Context(), sessiondb.Filter{IDPrefix: short}, pager.Paging{Limit: 1})
 		if err != nil || len(found.Items) == 0 {
 			return "", err

@@ -34,6 +34,7 @@ var operatorSamples = []routeSample{
 	{`GET /v1/cluster/timeline`, 200, growth.Constant},
 	{`GET /v1/caches`, 200, growth.Constant},
 	{`POST /v1/caches/purge {"name":"prices","tags":[<"#",>"a"]}`, 404, growth.Constant},
+	{`POST /v1/cluster/log-level {"level":"<#>"}`, 400, growth.Constant},
 	{`GET /v1/store`, 200, growth.Constant},
 	{`GET /v1/store/backup`, 200, growth.Linear},
 	{`POST /v1/explain {"url":"http://localhost</#>","headers":["Upgrade:a"<,"A#:1">]}`, 200, growth.Constant},
@@ -57,6 +58,8 @@ var consoleSamples = []routeSample{
 	{`POST /nodes/drain?node=<#>`, 400, growth.Constant},
 	{`GET /nodes/remove?node=n1`, 400, growth.Constant},
 	{`POST /nodes/remove?node=<#>`, 400, growth.Constant},
+	{`GET /nodes/log-level?node=n1&level=warn`, 200, growth.Constant},
+	{`POST /nodes/log-level?node=n1&level=warn`, 502, growth.Constant}, // a Go program controls logging
 	{`GET /sessions/detail?id=ID`, 200, growth.Constant},
 	{`GET /sessions?user=bob`, 200, growth.Constant},
 	{`GET /sessions`, 200, growth.Linear}, // up to a full page

@@ -122,6 +122,33 @@ func TestCLIOperatorCommands(t *testing.T) {
 	cluster[1].WaitMembers(1)
 }
 
+func TestCLIControlsANodeByName(t *testing.T) {
+	t.Parallel()
+	all := startNodes(t, 3)
+	run := func(want string, args ...string) {
+		t.Helper()
+		if code, stdout, stderr := all[0].command(args...); code != 0 || !strings.Contains(stdout, want) {
+			t.Fatalf("%v: exit code %d: %s%s, want %q", args, code, stdout, stderr, want)
+		}
+	}
+	run("node n1 logs at level error", "log-level", "error")
+	run("node n2 logs at level debug", "log-level", "debug", "n2")
+	run("joined", "join", all[1].Gossip) // memberlist logs each connection
+	testcluster.Eventually(t, func() error {
+		if !strings.Contains(all[1].Log(), "\tdebug\t") || !strings.Contains(all[0].Log(), `"log_level": "debug"`) {
+			return errors.New("want a debug line from n2, and an audit line from n1")
+		}
+		return nil
+	})
+	run("the level was info", "log-level", "info", "n3")
+
+	run("node n3 is leaving", "drain", "n3")
+	check(t, all[2].Wait())
+	run("node n2 is leaving", "drain", "n2", "--now")
+	check(t, all[1].Wait())
+	run("node n1 is ready", "health")
+}
+
 func TestCLIShowsCrashOfAnotherNode(t *testing.T) {
 	t.Parallel()
 	all := startNodes(t, 2)

@@ -188,7 +188,7 @@ func TestMembersRemoveDropsFailedNode(t *testing.T) {
 	cluster := startNodes(t, 3)
 	a, b, c := cluster[0], cluster[1], cluster[2]
 	for name, why := range map[string]string{
-		"n3": "klatch drain --admin " + c.Admin, "typo": "no such node to remove",
+		"n3": "klatch drain n3", "typo": "no such node to remove",
 	} {
 		if code, _, stderr := a.command("members", "remove", name); code != 1 || !strings.Contains(stderr, why) {
 			t.Errorf("members remove %s: exit code %d, want a refusal with %q: %s", name, code, why, stderr)

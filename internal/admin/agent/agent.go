@@ -4,7 +4,10 @@ package agent
 
 import (
 	"context"
+	"errors"
 	"time"
+
+	"go.uber.org/zap"
 
 	"klatch/cluster"
 	"klatch/internal/cache"
@@ -46,7 +49,7 @@ func (all *Sources) Add(s Source) { all.counts = append(all.counts, s) }
 // AddCache is like Add, for a module's cache.
 func (all *Sources) AddCache(s CacheSource) { all.caches = append(all.caches, s) }
 
-// Options configures an [Agent]. All fields except Sources are required.
+// Options configures an [Agent]. All fields except LogLevel and Sources are required.
 type Options struct {
 	Node     Node
 	Cluster  *cluster.Cluster
@@ -55,6 +58,7 @@ type Options struct {
 	GoCaches *cache.Hub
 	Traffic  *traffic.Meter
 	Problems *health.Problems
+	LogLevel *zap.AtomicLevel // nil if a Go program controls logging
 	Sources  Sources
 	Now      func() time.Time
 
@@ -81,8 +85,17 @@ func (a *Agent) Run(ctx context.Context) { a.vitals.Run(ctx) }
 func (a *Agent) Register(mux *cluster.Mux) {
 	cluster.Handle(mux, ReportMethod, a.report)
 	cluster.Handle(mux, CachesMethod, a.caches)
-	cluster.Handle(mux, DrainMethod, func(context.Context, struct{}) (struct{}, error) {
-		a.Node.Drain(true)
+	cluster.Handle(mux, LogLevelMethod, a.setLogLevel)
+	cluster.Handle(mux, DrainMethod, func(_ context.Context, r DrainRequest) (struct{}, error) {
+		a.Node.Drain(!r.Now)
 		return struct{}{}, nil
 	})
+}
+
+func (a *Agent) setLogLevel(_ context.Context, level string) (previous string, err error) {
+	if a.LogLevel == nil {
+		return "", errors.New("the node is part of a Go program, which controls its logging")
+	}
+	previous = a.LogLevel.String()
+	return previous, a.LogLevel.UnmarshalText([]byte(level))
 }

@@ -11,9 +11,16 @@ import (
 var (
 	// ReportMethod takes the number of the caller's latest sample.
 	ReportMethod = cluster.Method[int64, Report]{Name: "admin.report", AnyMember: true}
-	DrainMethod  = cluster.Method[struct{}, struct{}]{Name: "admin.drain", AnyMember: true}
+	DrainMethod  = cluster.Method[DrainRequest, struct{}]{Name: "admin.drain", AnyMember: true}
 	CachesMethod = cluster.Method[CacheQuery, []Cache]{Name: "admin.caches"}
+	// LogLevelMethod sets the log level, and returns the previous one.
+	LogLevelMethod = cluster.Method[string, string]{Name: "admin.log-level", AnyMember: true}
 )
+
+// DrainRequest is the request of [DrainMethod].
+type DrainRequest struct {
+	Now bool `json:"now,omitempty"` // do not wait for load balancers
+}
 
 // Report is a node's self-reported status.
 type Report struct {
@@ -26,6 +33,7 @@ type Report struct {
 	Samples  []vitals.Sample `json:"samples"`
 
 	Applications []Application `json:"applications"`
+	LogLevel     string        `json:"logLevel"` // empty if it cannot be changed
 }
 
 // Problem is an active health problem on a node.

@@ -25,11 +25,15 @@ func (a *Agent) report(ctx context.Context, after int64) (Report, error) {
 	ahead, _ := a.Cluster.Clock()
 	ctx, cancel := context.WithTimeout(ctx, describeTimeout)
 	defer cancel()
-	return Report{
+	r := Report{
 		Ready: ready, State: state, Store: a.Node.DescribeStore(ctx), Ahead: ahead,
 		Samples: a.vitals.After(after), Problems: ActiveProblems(a.Problems),
 		Usage: describeUsage(a.Records.Quotas.Tenants()), Applications: a.Applications.Connected(),
-	}, nil
+	}
+	if a.LogLevel != nil {
+		r.LogLevel = a.LogLevel.String()
+	}
+	return r, nil
 }
 
 // counts returns the node's cumulative counters.
