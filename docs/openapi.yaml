@@ -323,6 +323,30 @@ paths:
         "204": { description: The claim no longer exists. }
         "400": { $ref: "#/components/responses/Problem" }
         "503": { $ref: "#/components/responses/Problem" }
+  /v1/users:
+    get:
+      operationId: listUsers
+      security: [{ token: [admin] }]
+      summary: List the users who have live sessions, by name
+      description: Admin listener only. Listing does not reset idle timeouts.
+      parameters:
+        - $ref: "#/components/parameters/Prefix"
+        - $ref: "#/components/parameters/Limit"
+        - $ref: "#/components/parameters/Cursor"
+      responses:
+        "200":
+          description: One page of users.
+          content:
+            application/json:
+              schema:
+                allOf:
+                  - $ref: "#/components/schemas/Page"
+                  - type: object
+                    required: [users]
+                    properties:
+                      users: { type: array, items: { $ref: "#/components/schemas/UserSummary" } }
+        "400": { $ref: "#/components/responses/Problem" }
+        "503": { $ref: "#/components/responses/Problem" }
   /v1/users/{name}/sessions:
     parameters:
       - { name: name, in: path, required: true, schema: { type: string, maxLength: 256 } }
@@ -1519,6 +1543,14 @@ components:
         lastAccess: { type: string, format: date-time, description: May lag by a tenth of the idle timeout. }
         expires: { type: string, format: date-time, description: When the session expires if left idle. }
         bytes: { type: integer, description: The size of the stored record. }
+    UserSummary:
+      type: object
+      required: [name, sessions, loggedIn, lastAccess]
+      properties:
+        name: { type: string }
+        sessions: { type: integer, description: The number of live sessions. }
+        loggedIn: { type: string, format: date-time, description: The latest login of those sessions. }
+        lastAccess: { type: string, format: date-time, description: It may lag by a tenth of the idle timeout. }
     DocumentSummary:
       type: object
       required: [id, version, contentType, bytes, modified]

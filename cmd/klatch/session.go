@@ -47,7 +47,7 @@ func newSession() *cobra.Command {
 // its cookie or the cookie's secret. A secret looks like an ID, and is tried first to keep it out of URLs.
 func sessionIDs(ctx context.Context, c *cli.Client, arg string) ([]string, error) {
 	if prefix, ok := sessiondb.ParseShortID(arg); ok {
-		var found sessionList
+		var found struct{ Sessions []struct{ ID string } }
 		if _, err := c.Get(ctx, "/v1/sessions?prefix="+prefix, &found); err != nil {
 			return nil, err
 		}

@@ -35,6 +35,22 @@ func ListSessions(
 	}), err
 }
 
+// User describes a logged-in user in a listing.
+type User struct {
+	Name       string    `json:"name"`
+	Sessions   int       `json:"sessions"`
+	LoggedIn   time.Time `json:"loggedIn"`
+	LastAccess time.Time `json:"lastAccess"`
+}
+
+// ListUsers returns a page of a tenant's logged-in users whose names start with prefix.
+func ListUsers(ctx context.Context, t *node.Tenant, prefix string, p pager.Paging) (pager.Page[User], error) {
+	page, err := t.Sessions.Users().Browse(ctx, prefix, p)
+	return convert(page, func(u sessiondb.UserSummary) User {
+		return User{Name: u.Name, Sessions: u.Sessions, LoggedIn: u.LoggedIn.UTC(), LastAccess: u.LastAccess.UTC()}
+	}), err
+}
+
 // Document describes a document in a listing.
 type Document struct {
 	ID          string    `json:"id"`

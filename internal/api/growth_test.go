@@ -35,6 +35,7 @@ var samples = map[string][]string{
 	"POST /v1/sessions/{id}/rotate": {`{"user":"bob"}`},
 
 	"GET /v1/sessions":  {""},
+	"GET /v1/users":     {""},
 	"GET /v1/documents": {""},
 
 	"GET /v1/users/{name}/sessions":    {""},
@@ -112,7 +113,7 @@ func TestRouteGrowth(t *testing.T) {
 				}
 				check("records", 10, want, func(n int) (data, int) { return data{n, 1, 0}, 1 })
 			}
-			if strings.Contains(route, "/v1/users/") || strings.Contains(body, "user") {
+			if strings.Contains(route, "/v1/users") || strings.Contains(body, "user") {
 				check("devices", 20, growth.Linear, func(n int) (data, int) { return data{0, 1, n}, 1 })
 			}
 			switch {

@@ -79,6 +79,14 @@ func (c Call) listSessions(paging pager.Paging) error {
 	return writePage(c, "sessions", page)
 }
 
+func listUsers(c Call, paging pager.Paging) error {
+	page, err := admin.ListUsers(c.Context(), c.tenant, c.query.Get("prefix"), paging)
+	if err != nil {
+		return err
+	}
+	return writePage(c, "users", page)
+}
+
 func (c Call) listDocuments(paging pager.Paging) error {
 	page, err := admin.ListDocuments(c.Context(), c.tenant, c.query.Get("prefix"), paging)
 	if err != nil {

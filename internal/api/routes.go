@@ -62,6 +62,7 @@ func tenantRoutes() Routes {
 func adminRoutes() Routes {
 	return Routes{
 		"GET /v1/sessions":  listing(Call.listSessions, "prefix", "user", "minAge", "maxAge", "minBytes"),
+		"GET /v1/users":     listing(listUsers, "prefix"),
 		"GET /v1/documents": listing(Call.listDocuments, "prefix"),
 
 		"GET /v1/tenants":           OfNode(admin.ViewTenant.Scope, Call.getTenants, "after", "limit"),

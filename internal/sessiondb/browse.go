@@ -88,6 +88,56 @@ func (m *Manager) Browse(ctx context.Context, filter Filter, paging pager.Paging
 // listed reports whether a listing in the given epoch has the record. A rotated session is listed under its new ID.
 func (r *revision) listed(epoch proto.Version) bool { return r.End == nil && r.TenantEpoch == epoch }
 
+// UserSummary describes a user who has live sessions.
+type UserSummary struct {
+	Name       string
+	Sessions   int
+	LoggedIn   time.Time // the latest login of those sessions
+	LastAccess time.Time // the latest [Summary.LastAccess]
+}
+
+// Browse returns a page of the users who have live sessions and whose names start with prefix, ordered by their keys.
+// It reads only those users and their sessions, and does not count as an access. See [pager.Prefix] for very long
+// names, and [pager.List] for the guarantees and errors.
+func (u UserIndex) Browse(ctx context.Context, prefix string, paging pager.Paging) (pager.Page[UserSummary], error) {
+	epoch, err := u.sessions.epochs.get(ctx, u.tenant)
+	if err != nil {
+		return pager.Page[UserSummary]{}, err
+	}
+	pick := func(user pager.Listed[*userRecord], follow pager.Follow) (UserSummary, bool) {
+		s := u.summarize(user, epoch, follow)
+		return s, s.Sessions > 0 && strings.HasPrefix(s.Name, prefix)
+	}
+	return pager.ListIndex(ctx, u.users.table, pager.Prefix(u.tenant, proto.KindUser, prefix), paging, pick)
+}
+
+// summarize reads a user's sessions. The user's record is not enough: it also lists sessions that have ended, and its
+// key may have only a hash of the name.
+func (u UserIndex) summarize(user pager.Listed[*userRecord], epoch proto.Version, follow pager.Follow) (s UserSummary) {
+	keys := make([]proto.Key, len(user.Value.Sessions))
+	for i, listed := range user.Value.Sessions {
+		keys[i] = sessionKey(u.tenant, listed.ID)
+	}
+	follow(keys, func(key proto.Key, stored store.Record) {
+		if stored.CAS == store.Absent {
+			return
+		}
+		r, live := u.sessions.table.DecodeLive(key, stored.Value)
+		if !live || !r.listed(epoch) || r.userKey() != user.Key || user.Value.revokes(r.UserEpoch) {
+			return
+		}
+		s.Name = r.User
+		s.Sessions++
+		if r.LoggedIn().After(s.LoggedIn) {
+			s.LoggedIn = r.LoggedIn()
+		}
+		if r.LastAccess.After(s.LastAccess) {
+			s.LastAccess = r.LastAccess
+		}
+	})
+	return s
+}
+
 // withoutRevoked removes the sessions that RevokeAll has revoked but not yet deleted.
 func (u UserIndex) withoutRevoked(ctx context.Context, sessions []Summary) ([]Summary, error) {
 	var names []string

@@ -1,8 +1,12 @@
 package sessiondb
 
 import (
+	"errors"
+	"fmt"
+	"maps"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -109,6 +113,86 @@ func TestBrowseByUserNeedsNoLister(t *testing.T) {
 		if err != nil || len(page.Items) != 1 || page.Items[0].ID != s.ID() ||
 			page.Items[0].Label != "phone" {
 			t.Errorf("Browse() = %+v, %v, want the session on the phone, from the store", page, err)
+		}
+	})
+}
+
+// browseUsers returns the number of sessions of each user on all pages of a listing.
+func (n *nodes) browseUsers(prefix string, limit int) map[string]int {
+	n.t.Helper()
+	counts := map[string]int{}
+	for paging, more := (pager.Paging{Limit: limit}), true; more; more = paging.Cursor != "" {
+		page, err := n.all[1].Users().Browse(n.t.Context(), prefix, paging)
+		if err != nil {
+			n.t.Fatal(err)
+		}
+		for _, user := range page.Items {
+			counts[user.Name] += user.Sessions
+		}
+		paging.Cursor = page.Next
+	}
+	return counts
+}
+
+func TestBrowseUsersAgreesWithTheSessions(t *testing.T) {
+	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
+		random := rand.New(rand.NewPCG(1, 2))
+		users := []string{"ann", "ann@shop.example", "bob", "#7", "#8", "é/ü", strings.Repeat("z", maxUserBytes)}
+		m := n.all[0]
+		for step := range 150 {
+			user := users[random.IntN(len(users))]
+			var err error
+			switch action := random.IntN(5); {
+			case step%50 == 49:
+				_, err = m.LogoutAll(t.Context())
+			case action == 0:
+				n.revokeAll(0, user)
+			case action == 1:
+				n.rotate(0, n.login(0, user, ""))
+			case action == 2:
+				_, err = m.Delete(t.Context(), n.login(0, user, "").ID())
+			default:
+				_, err = m.Create(t.Context(), Draft{User: user, Absolute: 5 * time.Second})
+			}
+			if err != nil {
+				t.Fatal(err)
+			}
+			for _, prefix := range []string{"", "an", "ann@", "#7", "é", "x"} {
+				want := map[string]int{}
+				for _, name := range users {
+					if ids := n.browse(Filter{User: name}, 0); len(ids) > 0 && strings.HasPrefix(name, prefix) {
+						want[name] = len(ids)
+					}
+				}
+				if got := n.browseUsers(prefix, 1+random.IntN(3)); !maps.Equal(got, want) {
+					t.Fatalf("step %d: Browse(%q) = %v, want %v", step, prefix, got, want)
+				}
+			}
+			time.Sleep(time.Second)
+		}
+	})
+}
+
+func TestBrowseUsersOnASlowOrFailingStore(t *testing.T) {
+	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
+		const users = 40
+		for i := range users {
+			n.login(0, fmt.Sprint("user", i), "")
+		}
+		var failure error
+		n.store.Inject(fake.Get, func(op *fake.Op) error {
+			if failure != nil {
+				return failure
+			}
+			time.Sleep(500 * time.Millisecond) // one page for all users would time out
+			return op.Apply()
+		})
+		if got := n.browseUsers("", users); len(got) != users {
+			t.Errorf("Browse() has %d users, want %d", len(got), users)
+		}
+		failure = store.ErrUnavailable
+		if page, err := n.all[1].Users().Browse(t.Context(), "", pager.Paging{}); !errors.Is(err, failure) {
+			t.Errorf("Browse() = %v, %v, want the store's error", page, err)
 		}
 	})
 }

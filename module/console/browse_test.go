@@ -65,10 +65,39 @@ func TestListsKeepFilterAndTenantAcrossPages(t *testing.T) {
 	}
 }
 
+func TestUsersAreFoundByPrefix(t *testing.T) {
+	f, server, _ := start(t, "")
+	shop, _ := f.ByName("shop")
+	var want []string
+	var secret string
+	for i := range pager.DefaultLimit + 1 {
+		want = append(want, fmt.Sprintf("a&%02d@shop.example", i))
+		for _, user := range []string{want[i], "bob", ""} {
+			s, err := shop.Sessions.Create(t.Context(), sessiondb.Draft{User: user})
+			if err != nil {
+				t.Fatal(err)
+			}
+			secret = string(s.Token().Secret)
+		}
+	}
+	b := open(t, server)
+	for path, field := range map[string]string{"/users/find": "prefix", "/sessions/find": "user"} {
+		response, _ := b.send(http.MethodPost, path, url.Values{field: {"a&"}, "tenant": {"shop"}})
+		if got := b.listed(response.Request.URL.RequestURI()); !slices.Equal(got, want) {
+			t.Errorf("%s leads to %q, want %q", path, got, want)
+		}
+		response, body := b.send(http.MethodPost, path, url.Values{field: {secret}})
+		if !strings.Contains(body, "tenant matches") || strings.Contains(response.Request.URL.String()+body, secret) {
+			t.Errorf("%s with a secret leads to %s: %s, want no match and no secret", path, response.Request.URL, body)
+		}
+	}
+	b.expect("/users?tenant=default", "Nobody is logged in")
+}
+
 func TestListsRejectBadInput(t *testing.T) {
 	_, server, _ := start(t, "")
 	for path, want := range map[string]int{
-		"/sessions?cursor=x": 400, "/sessions/detail?id=x": 400,
+		"/sessions?cursor=x": 400, "/users?cursor=x": 400, "/sessions/detail?id=x": 400,
 	} {
 		if response, body := open(t, server).send(http.MethodGet, path, nil); response.StatusCode != want {
 			t.Errorf("GET %s = %s, want %d: %s", path, response.Status, want, body)
@@ -145,7 +174,7 @@ func TestPagesEscapeInvisibleCharacters(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, path := range []string{
-		"/sessions", "/sessions/detail?id=" + s.ID(),
+		"/sessions", "/users", "/sessions/detail?id=" + s.ID(),
 	} {
 		open(t, server).expect(path, `>a\u202eevil<`)
 	}

@@ -29,6 +29,7 @@ func (c *console) ownPages() page.Set {
 				Path: "/sessions/detail", Title: "Session", Need: admin.ManageData, Data: true, Form: true,
 				Load: showSession,
 			},
+			{Path: "/users", Title: "Users", Need: admin.ManageData, Data: true, Load: listUsers, Find: findUsers},
 			{Path: "/nodes", Title: "Nodes", Need: admin.ViewCluster, Live: true, Load: listNodes},
 			{Path: "/tenants", Title: "Tenants", Need: admin.ViewTenant, InUse: c.hasTenants, Load: c.showTenants},
 			{Path: "/cache", Title: "Cache", Need: admin.ManageData, Data: true, Load: c.showCaches},

@@ -34,7 +34,7 @@ func TestSearchFindsSessionWithoutEchoingSecret(t *testing.T) {
 		"connect.sid=s%3A" + secret + ".a%2Bb; connect.sid.v=1": "1 attribute", secret + ".tomcat1": "1 attribute",
 		"sessionid=" + secret + "; csrf=" + strings.Repeat("x", 32): "1 attribute", "s:" + secret + ".a": "1 attribute",
 		s.ID()[:12] + "…": "1 attribute", s.ID()[:12]: "1 attribute", secret[:12]: "No session",
-		" ann ": "Sessions of ann", "an": "No session", "": s.ID(),
+		" ann ": "Sessions of ann", "an": "Users who are logged in", "nn": "No session", "": s.ID(),
 		"bob": "No session", strings.Repeat("x", 2000): "No session", "copied badly " + cookie: "No session",
 	} {
 		response, body := open(t, server).send(http.MethodPost, "/sessions/find", url.Values{"user": {text}})

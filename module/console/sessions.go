@@ -40,7 +40,7 @@ func listSessions(r page.Request) (any, error) {
 }
 
 // findSessions redirects to the page for the filter form's input. The search text may be a secret, so it is sent by
-// POST and echoed only if it turns out to be an ID or a user name.
+// POST and echoed only if it turns out to be an ID or the start of a user name.
 func findSessions(r page.Request) (any, error) {
 	tenant, err := r.Tenant()
 	if err != nil {
@@ -68,11 +68,18 @@ func match(r page.Request, tenant *node.Tenant, text string) (string, error) {
 	case id != "":
 		return "/sessions/detail?" + url.Values{"id": {id}, "tenant": {tenant.Name}}.Encode(), nil
 	}
-	if devices, err := tenant.Sessions.Users().Devices(r.Context(), text); len(devices) == 0 {
+	switch devices, err := tenant.Sessions.Users().Devices(r.Context(), text); {
+	case len(devices) > 0:
+		filters.Set("user", text)
+		return "/sessions?" + filters.Encode(), nil
+	case err != nil:
 		return "", err
 	}
-	filters.Set("user", text)
-	return "/sessions?" + filters.Encode(), nil
+	to, err := matchUsers(r, tenant, text)
+	if errors.Is(err, errors.ErrUnsupported) { // this store finds only whole names
+		return "", nil
+	}
+	return to, err
 }
 
 // sessionIn returns the ID of the session whose cookie, secret or ID is in text, or "" if there is none. The ID may

@@ -70,6 +70,9 @@ var consoleSamples = []routeSample{
 	{`POST /sessions/end?id=ID`, 200, growth.Constant},
 	{`POST /sessions/end?user=bob`, 200, growth.Constant},
 	{`POST /sessions/logout`, 200, growth.Linear}, // deletes the sessions in the background
+	{`GET /users`, 200, growth.Linear},            // up to a full page
+	{`GET /users?prefix=bo`, 200, growth.Constant},
+	{`POST /users/find prefix=bo`, 303, growth.Constant},
 	{`GET /cache/purge?what=</#>`, 200, growth.Constant},
 	{`POST /cache/purge?by=prefix&what=</#>`, 200, growth.Constant},
 	{`GET /cache`, 200, growth.Constant},

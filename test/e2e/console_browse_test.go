@@ -17,7 +17,19 @@ func TestConsoleBrowsesData(t *testing.T) {
 	all := startShop(t)
 	o := newOperator(openBrowser(t)("http://"+all[0].Admin), all[0].Admin, all)
 
-	o.wantTabs("Overview Sessions Nodes Cache")
+	o.wantTabs("Overview Sessions Users Nodes Cache")
+	o.navigate("/nodes", "Nodes")
+	o.click(`#n2 a[href$="level=debug"]`)
+	o.waitFor("h1", "Set the log level of n2 to debug")
+	o.click("form.narrow button")
+	o.waitFor("#n2 .choice b", "debug")
+	o.shoot("log-level")
+
+	o.navigate("/users", "Users")
+	o.submit("prefix", "customer5")
+	o.waitFor("#list tbody tr:first-child", "customer50@shop.example")
+	o.shoot("users")
+
 	o.navigate("/sessions", "Sessions")
 	o.submit("user", "grace")
 	o.waitFor("h1", "Sessions of grace")

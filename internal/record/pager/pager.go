@@ -26,6 +26,8 @@ const (
 	maxExamined      = 2000
 	maxExaminedBytes = 8 << 20
 
+	// maxFollowTime ends a page of [ListIndex] on a slow store, because each of its records costs a round trip.
+	maxFollowTime = 2 * time.Second
 	// listTimeout bounds the reading of one page.
 	listTimeout = 10 * time.Second
 	// readEachBatch is the number of records in one store read of [ReadEach]. It is small because their sizes
@@ -87,12 +89,25 @@ func Prefix(tenant string, kind proto.Kind, prefix string) proto.Key {
 func List[V, T any](
 	ctx context.Context, t Table[V], prefix proto.Key, paging Paging, pick func(Listed[V]) (T, bool),
 ) (Page[T], error) {
+	return ListIndex(ctx, t, prefix, paging, func(found Listed[V], _ Follow) (T, bool) { return pick(found) })
+}
+
+// Follow reads the records that an index record refers to, as [ReadEach] does.
+type Follow func(keys []proto.Key, visit func(proto.Key, store.Record))
+
+// ListIndex is like [List], for records that refer to others. pick reads those with follow, and they count towards the
+// bounds of the page. If such a read fails, so does the listing.
+func ListIndex[V, T any](
+	ctx context.Context, t Table[V], prefix proto.Key, paging Paging, pick func(Listed[V], Follow) (T, bool),
+) (Page[T], error) {
 	ctx, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()
-	p, err := newPager(t, prefix, paging, pick)
+	p, err := newPager[V, T](t, prefix, paging, nil)
 	if err != nil {
 		return Page[T]{}, err
 	}
+	follow := func(keys []proto.Key, visit func(proto.Key, store.Record)) { p.follow(ctx, keys, visit) }
+	p.pick = func(found Listed[V]) (T, bool) { return pick(found, follow) }
 	r := store.Range{Prefix: prefix, From: p.from, Expect: p.limit + 1}
 	return p.finish(store.ListRange(ctx, t.Store(), r, p.visit))
 }
@@ -144,6 +159,9 @@ type pager[V, T any] struct {
 	page  Page[T]
 	last  string // ID of the last examined record
 	bytes int    // of the examined records
+
+	followTime time.Duration // spent in follow
+	followErr  error
 }
 
 // errPageFull stops a listing at the first record of the next page.
@@ -162,7 +180,8 @@ func newPager[V, T any](
 }
 
 func (p *pager[V, T]) visit(key proto.Key, stored store.Record) error {
-	if len(p.page.Items) == p.limit || p.page.Examined == maxExamined || p.bytes >= maxExaminedBytes {
+	if len(p.page.Items) == p.limit || p.page.Examined >= maxExamined || p.bytes >= maxExaminedBytes ||
+		p.followTime >= maxFollowTime {
 		return errPageFull
 	}
 	p.page.Examined++
@@ -178,7 +197,20 @@ func (p *pager[V, T]) visit(key proto.Key, stored store.Record) error {
 	if item, ok := p.pick(Listed[V]{key, value, stored.CAS, len(stored.Value)}); ok {
 		p.page.Items = append(p.page.Items, item)
 	}
-	return nil
+	return p.followErr
+}
+
+// follow reads further records, and charges them to the page.
+func (p *pager[V, T]) follow(ctx context.Context, keys []proto.Key, visit func(proto.Key, store.Record)) {
+	began := time.Now()
+	err := ReadEach(ctx, p.table.Store(), keys, func(key proto.Key, stored store.Record) error {
+		p.page.Examined++
+		p.bytes += len(stored.Value)
+		visit(key, stored)
+		return nil
+	})
+	p.followErr = cmp.Or(p.followErr, err)
+	p.followTime += time.Since(began)
 }
 
 // visitIDs reads and visits the records of sorted, distinct IDs.
