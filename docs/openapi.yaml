@@ -900,6 +900,16 @@ paths:
                   usage:
                     type: string
                     description: A human-readable summary of store space by class and tenant. Absent until measured.
+                  sessions:
+                    type: object
+                    properties:
+                      count: { type: integer, description: An estimate of the live sessions of all tenants. }
+                      counted:
+                        type: string
+                        format: date-time
+                        description: |
+                          When the store was counted. If absent, as on Couchbase, `count` has only the sessions that
+                          the running nodes have written.
                   problems:
                     type: array
                     items:

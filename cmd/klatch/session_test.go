@@ -60,3 +60,15 @@ func TestSessionCommandsAcceptTheShortIDOfTheConsole(t *testing.T) {
 		t.Errorf("session delete with a short ID that matches nothing = %q, want an error", out)
 	}
 }
+
+func TestStatusCountsSessionsWithoutAScan(t *testing.T) {
+	node, admin := openAdmin(t)
+	mustRun(t, "tenant", "add", "blog", "--admin", admin)
+	for _, tenant := range []string{"default", "default", "blog"} {
+		if _, _, err := node.Tenant(tenant).Sessions().Create(t.Context(), session.Draft{}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	waitForOutput(t, "Sessions: about 3 in use", "status", "--admin", admin)
+	wantWords(t, mustRun(t, "status", "--admin", admin, "-o", "json"), `"sessions":{"count":3}`)
+}

@@ -5,10 +5,12 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"klatch/internal/admin"
+	"klatch/internal/admin/agent"
 	"klatch/internal/cli"
 	"klatch/internal/platform/terminal"
 )
@@ -24,16 +26,18 @@ func newStatus() *cobra.Command {
 		Args: cli.NoArguments,
 	}, func(ctx context.Context, _ []string) error {
 		var result admin.Status
-		text, err := client.Get(ctx, "/v1/cluster", &result)
-		if err != nil {
+		if _, err := client.Get(ctx, "/v1/cluster", &result); err != nil {
 			return err
-		}
-		if client.Format == "json" {
-			return client.Print(text, nil)
 		}
 		var summary admin.Overview
 		if _, err := client.Get(ctx, "/v1/overview", &summary); err != nil {
 			return err
+		}
+		if client.Format == "json" {
+			return client.Print(struct {
+				admin.Status
+				Sessions agent.SessionCount `json:"sessions"`
+			}{result, summary.Sessions}, nil)
 		}
 		return terminal.New(client.Out).Print(statusLines(summary, result)...)
 	})
@@ -61,6 +65,7 @@ func statusLines(summary admin.Overview, result admin.Status) []terminal.Line {
 	for text := range strings.SplitSeq(node, "\n") {
 		lines = append(lines, terminal.Line{Text: text})
 	}
+	lines = append(lines, terminal.Line{Text: describeSessions(summary.Sessions, time.Now())})
 	if summary.Usage != "" {
 		lines = append(lines, terminal.Line{Text: "Stored data: " + summary.Usage})
 	}
@@ -68,4 +73,11 @@ func statusLines(summary admin.Overview, result admin.Status) []terminal.Line {
 		lines = append(lines, terminal.Line{Text: "To see when each problem began, run klatch timeline."})
 	}
 	return lines
+}
+
+func describeSessions(s agent.SessionCount, now time.Time) string {
+	if s.Counted.IsZero() {
+		return fmt.Sprintf("Sessions: about %d in use on the running nodes; the store may hold more.", s.Count)
+	}
+	return fmt.Sprintf("Sessions: about %d, counted %s ago.", s.Count, max(now.Sub(s.Counted), 0).Round(time.Second))
 }

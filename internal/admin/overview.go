@@ -1,11 +1,16 @@
 package admin
 
-import "context"
+import (
+	"context"
+
+	"klatch/internal/admin/agent"
+)
 
 // Overview is the cluster's health, as served by GET /v1/overview and displayed by klatch status.
 type Overview struct {
 	Verdict
-	Usage string `json:"usage,omitempty"` // see agent.Report
+	Usage    string             `json:"usage,omitempty"` // see agent.Report
+	Sessions agent.SessionCount `json:"sessions"`
 }
 
 // Overview returns the cluster's status. The reports are cached, so more callers cause no more RPCs.
@@ -13,11 +18,30 @@ func (s *Service) Overview(ctx context.Context) Overview { return Summarize(s.No
 
 // Summarize returns the overview of the given nodes.
 func Summarize(nodes []Node) Overview {
-	s := Overview{Verdict: judge(nodes)}
+	s := Overview{Verdict: judge(nodes), Sessions: countSessions(nodes)}
 	for _, n := range nodes {
 		if n.Alive && !n.Unregistered && n.Usage != "" {
 			s.Usage = n.Usage
 		}
 	}
 	return s
+}
+
+// countSessions returns the newest count of the store. If no node has one, as on Couchbase, where counting takes a
+// scan, it adds up the sessions that the nodes have written.
+func countSessions(nodes []Node) agent.SessionCount {
+	var stored, written agent.SessionCount
+	for _, n := range nodes {
+		switch {
+		case !n.Alive || n.Unregistered:
+		case n.Sessions.Counted.IsZero():
+			written.Count += n.Sessions.Count
+		case n.Sessions.Counted.After(stored.Counted):
+			stored = n.Sessions
+		}
+	}
+	if stored.Counted.IsZero() {
+		return written
+	}
+	return stored
 }

@@ -114,8 +114,7 @@ func (n *Node) join(ctx context.Context) error {
 	n.agent = agent.New(agent.Options{
 		Node: n, Cluster: n.cluster, Store: n.storage.observed, Records: n.records, GoCaches: n.caches,
 		Traffic: n.tenants.traffic, Problems: n.problems, Sources: *n.parts.Agent, Now: n.now,
-		Applications: n.parts.Applications,
-		LogLevel:     n.config.LiveLogLevel,
+		Applications: n.parts.Applications, LogLevel: n.config.LiveLogLevel, Sessions: n.sessions,
 	})
 	n.registerHandlers(n.parts.Mux)
 	err := n.cluster.Start(cluster.Services{

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"klatch/cluster"
+	"klatch/internal/admin/agent"
 	"klatch/internal/clock"
 	"klatch/internal/module"
 	"klatch/internal/storage/scanner"
@@ -32,18 +33,23 @@ var errSampled = errors.New("the sample is complete")
 // presentMethod succeeds on the nodes that run the console.
 var presentMethod = cluster.Method[struct{}, struct{}]{Name: "console.present"}
 
-// sessionCounter counts the live sessions for the overview's chart. Only the first ready node with a console counts.
-// The others find the result in its samples.
+// sessionCounter counts the live sessions for the overview's chart and klatch status. Only the first ready node with a
+// console counts. The others find the result in its reports.
 type sessionCounter struct {
 	host  *module.Host
-	total atomic.Pointer[int] // nil if another node counts, or the store cannot
-	peer  cluster.Member      // the last peer that was found to run the console; used only by run
+	total atomic.Pointer[agent.SessionCount] // nil if another node counts, or the store cannot
+	peer  cluster.Member                     // the last peer that was found to run the console; used only by run
 }
 
-// register adds the count to the node's samples, and lets the peers find this console.
+// register adds the count to the node's reports, and lets the peers find this console.
 func (s *sessionCounter) register(host *module.Host) {
 	s.host = host
-	host.Agent.Add(func(c *vitals.Counts) { c.Sessions = s.total.Load() })
+	host.Agent.SetStoredSessions(s.total.Load)
+	host.Agent.Add(func(c *vitals.Counts) {
+		if total := s.total.Load(); total != nil {
+			c.Sessions = &total.Count
+		}
+	})
 	cluster.Handle(host.Mux, presentMethod, func(context.Context, struct{}) (struct{}, error) {
 		return struct{}{}, nil
 	})
@@ -59,7 +65,7 @@ func (s *sessionCounter) run(ctx context.Context) {
 		}
 		began := time.Now()
 		if count, err := s.countAll(ctx); err == nil { // store outages are reported elsewhere
-			s.total.Store(&count)
+			s.total.Store(&agent.SessionCount{Count: count, Counted: began})
 		}
 		wait = pace.After(time.Since(began), 1)
 	}

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -15,10 +16,10 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/rogpeppe/go-internal/testscript"
+
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/testcluster"
-
-	"github.com/rogpeppe/go-internal/testscript"
 )
 
 // TestCLIScripts runs the scripts in testdata/script.
@@ -120,6 +121,30 @@ func TestCLIOperatorCommands(t *testing.T) {
 	run("drain")
 	check(t, cluster[0].Wait())
 	cluster[1].WaitMembers(1)
+}
+
+func TestCLICountsSessionsAndListsUsers(t *testing.T) {
+	t.Parallel()
+	for want, store := range map[string]string{
+		"Sessions: about 3, counted": testcluster.SQLite(t),
+		"Sessions: about 3 in use":   testcluster.StartCouchbase(t).URL,
+	} {
+		all := launchNodes(t, 2, store)
+		all.waitHealthy()
+		for i, body := range []string{`{}`, `{"user":"ann@shop.example"}`, `{"user":"bob"}`} {
+			all[i%2].do("POST", "/v1/sessions", body, []int{http.StatusCreated})
+		}
+		_, users, stderr := all[0].command("user", "list", "ann")
+		if !strings.Contains(users, "ann@shop.example") || strings.Contains(users, "bob") {
+			t.Errorf("user list ann on %s = %s%s, want only ann@shop.example", store, users, stderr)
+		}
+		testcluster.Eventually(t, func() error {
+			if _, status, _ := all[1].command("status"); !strings.Contains(status, want) {
+				return fmt.Errorf("status = %s, want %q", status, want)
+			}
+			return nil
+		})
+	}
 }
 
 func TestCLIControlsANodeByName(t *testing.T) {

@@ -13,6 +13,7 @@ import (
 	"klatch/internal/cache"
 	"klatch/internal/http/traffic"
 	"klatch/internal/record"
+	"klatch/internal/sessiondb"
 	"klatch/internal/storage/monitor"
 	"klatch/internal/telemetry/health"
 	"klatch/internal/telemetry/vitals"
@@ -41,6 +42,8 @@ type Source func(*vitals.Counts)
 type Sources struct {
 	counts []Source
 	caches []CacheSource
+
+	storedSessions func() *SessionCount
 }
 
 // Add adds a source. It must be called before the node joins the cluster.
@@ -55,6 +58,7 @@ type Options struct {
 	Cluster  *cluster.Cluster
 	Store    *monitor.Store
 	Records  *record.Engine
+	Sessions *sessiondb.Manager
 	GoCaches *cache.Hub
 	Traffic  *traffic.Meter
 	Problems *health.Problems

@@ -34,6 +34,7 @@ type Report struct {
 
 	Applications []Application `json:"applications"`
 	LogLevel     string        `json:"logLevel"` // empty if it cannot be changed
+	Sessions     SessionCount  `json:"sessions"`
 }
 
 // Problem is an active health problem on a node.
