@@ -96,7 +96,8 @@ func size(bytes int64) string { return humanize.IBytes(uint64(max(bytes, 0))) }
 func ActiveProblems(problems *health.Problems) []Problem {
 	all := []Problem{}
 	for _, p := range problems.Now() {
-		all = append(all, Problem{Name: p.Kind.Name, Text: p.Text, Since: p.Since.UTC().Truncate(time.Millisecond)})
+		text := strings.ReplaceAll(p.Text, "\n\t", " ") // pgx has an indented line for each attempt to connect
+		all = append(all, Problem{Name: p.Kind.Name, Text: text, Since: p.Since.UTC().Truncate(time.Millisecond)})
 	}
 	return all
 }
