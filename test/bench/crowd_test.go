@@ -21,20 +21,29 @@ const (
 	pacedClients = 250 // of a load with a fixed rate
 )
 
+// maxIdle is how long klatch's clients keep an unused connection. A node closes it after two minutes.
+const maxIdle = 30 * time.Second
+
+// connection is a client's connection to one node.
+type connection struct {
+	loadgen.Conn
+	used time.Time
+}
+
 // crowd is a set of logged-in users, whose requests reach a cluster through its HTTP API. Clients, nodes and users are
 // identified by their indexes. Different clients may send concurrently.
 type crowd struct {
 	cluster   testcluster.Cluster
-	conns     [pacedClients][]*loadgen.Conn // by client and node
-	cookies   []string                      // by user
-	anonymous []string                      // the cookies of visitors who have yet to log in
+	conns     [pacedClients][]*connection // by client and node
+	cookies   []string                    // by user
+	anonymous []string                    // the cookies of visitors who have yet to log in
 }
 
 func newCrowd(b *testing.B, users int, cluster testcluster.Cluster) *crowd {
 	c := &crowd{cluster: cluster, cookies: make([]string, users)}
 	for client := range c.conns {
 		for _, n := range cluster {
-			conn := &loadgen.Conn{Address: n.API, Timeout: testcluster.Timeout}
+			conn := &connection{Conn: loadgen.Conn{Address: n.API, Timeout: testcluster.Timeout}}
 			b.Cleanup(conn.Close)
 			c.conns[client] = append(c.conns[client], conn)
 		}
@@ -54,6 +63,10 @@ func (c *crowd) pick(client, count int) int { return client + count*rand.N(len(c
 // send sends a request with a cookie, and updates the cookie as a browser would.
 func (c *crowd) send(client, node int, cookie *string, method, target, body string, headers ...string) error {
 	conn := c.conns[client][node]
+	if time.Since(conn.used) > maxIdle {
+		conn.Close()
+	}
+	conn.used = time.Now()
 	conn.Header = "Host: localhost\r\nKlatch-Session: " + *cookie + "\r\n"
 	for _, header := range headers {
 		conn.Header += header + "\r\n"
@@ -123,9 +136,6 @@ func (c *crowd) browse(b *testing.B, nodes int, think, duration time.Duration) l
 	start := time.Now()
 	load.Do = func(client, n int) {
 		node := rand.N(nodes)
-		if load.Period > time.Second { // the node may have closed the idle connection
-			c.conns[client][node].Close()
-		}
 		err := c.visit(client, node, c.pick(client, pacedClients))
 		recorder.Add(time.Since(start)-time.Duration(n*pacedClients+client)*interval, err)
 	}

@@ -23,7 +23,8 @@ import (
 )
 
 var (
-	saveRate     = flag.Int("rate", 100, "saves per second in LargeSessions")
+	// With random values, three nodes write about 60 MB a second at this rate, all to one disk.
+	saveRate     = flag.Int("rate", 50, "saves per second in LargeSessions")
 	sessionBytes = flag.Int("session-size", 100_000, "`bytes` per session in LargeSessions")
 	roam         = flag.Bool("roam", false, "send each visit of LargeSessions to the next node, not to its home")
 )
