@@ -28,7 +28,8 @@ func (a *Agent) report(ctx context.Context, after int64) (Report, error) {
 	r := Report{
 		Ready: ready, State: state, Store: a.Node.DescribeStore(ctx), Ahead: ahead,
 		Samples: a.vitals.After(after), Problems: ActiveProblems(a.Problems),
-		Usage: describeUsage(a.Records.Quotas.Tenants()), Applications: a.Applications.Connected(), Sessions: a.sessions(),
+		Usage: describeUsage(a.Records.Quotas.Tenants()), Applications: a.Applications.Connected(),
+		Sessions: a.sessions(),
 	}
 	if a.LogLevel != nil {
 		r.LogLevel = a.LogLevel.String()
