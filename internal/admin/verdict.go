@@ -45,13 +45,15 @@ var worstFirst = []string{
 	health.StoreDown.Name, health.StandbyMissing.Name, health.StoreReadOnly.Name, health.StorePartial.Name,
 	health.CPULow.Name,
 	// Data is lost.
-	health.StoreRolledBack.Name, health.StoreCorrupt.Name,
+	health.StoreCorrupt.Name,
 	// Writes are refused, or soon will be.
 	health.StoreFull.Name, health.QuotaFull.Name,
 	// A node is out of service, and the others do its work.
 	failed, health.OtherStore.Name, health.StoreKey.Name, health.NameTaken.Name, health.ClockOff.Name,
 	health.Unreachable.Name, health.MemberFailed.Name, health.DiskSlow.Name, health.Isolated.Name,
 	health.StoreDegraded.Name, health.StoreWaiting.Name, silent,
+	// The harm is over. This warning lasts for 15 minutes after every restore, and must not hide a new failure.
+	health.StoreRolledBack.Name,
 	// Requests may soon fail, or data is at risk.
 	health.DiskLow.Name, health.FilesLow.Name, health.StoreUnconfirmed.Name, health.MemberAway.Name, unranked,
 	health.StoreUnsafe.Name, health.NetworkFile.Name,

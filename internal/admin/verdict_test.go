@@ -24,8 +24,8 @@ func TestHeadlineIsTheWorstProblem(t *testing.T) {
 		return n
 	}
 	order := []string{
-		"store-lost", "no-quorum", "store-down", "cpu-low", "store-full", failed, "store-degraded", "member-away",
-		"backup-failed", "udp-blocked",
+		"store-lost", "no-quorum", "store-down", "cpu-low", "store-full", failed, "store-degraded", "store-rolled-back",
+		"member-away", "backup-failed", "udp-blocked",
 	}
 	for i, worse := range order {
 		for _, milder := range order[i+1:] {
