@@ -107,6 +107,7 @@ func (w *responseWriter) settle(o outcome) {
 
 func (w *responseWriter) addCookie(header http.Header, o outcome) {
 	header.Add("Set-Cookie", w.current.tenant.Policy.Cookie(w.current.request, o.session).String())
+	w.current.tenant.Policy.ReportPlainHTTP(w.current.request)
 }
 
 // fail replaces the handler's response, including its headers, with an error page. That still has the cookie of an

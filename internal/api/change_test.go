@@ -4,6 +4,7 @@ import (
 	"crypto/rand"
 	"fmt"
 	"net/http"
+	"net/http/httptest"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -189,6 +190,23 @@ func TestSaveAfterLoginNeedsProofOfEarlierRead(t *testing.T) {
 		}
 		r.expectAttributes("Klatch-Session: "+secret, `{"b":1,"c":1,"shipto":"home"}`)
 	})
+}
+
+func TestCreateWarnsOnlyAboutTheNodesOwnCookie(t *testing.T) {
+	for body, want := range map[string]bool{
+		`{}`:                                   true,
+		`{"secret":"` + rand.Text() + `"}`:     false,
+		`{"weakSecret":"` + rand.Text() + `"}`: false,
+	} {
+		r, warned := newRig(t), false
+		r.tenant.Policy.OnPlainHTTP = func(*http.Request) { warned = true }
+		request := httptest.NewRequest(http.MethodPost, "http://localhost/v1/sessions", strings.NewReader(body))
+		response := httptest.NewRecorder()
+		r.api.Admin().ServeHTTP(response, request)
+		if response.Code != http.StatusCreated || warned != want {
+			t.Errorf("POST %s = %d with a warning: %t, want 201 and %t", body, response.Code, warned, want)
+		}
+	}
 }
 
 func TestSuppliedSecretMakesRetriesIdempotent(t *testing.T) {

@@ -84,6 +84,7 @@ type rig struct {
 	problems *health.Problems
 	store    store.Store
 	manager  *sessiondb.Manager
+	tenant   *Tenant
 	api      *API
 	server   *httptest.Server
 
@@ -125,6 +126,7 @@ func newRigOn(t *testing.T, records store.Store, writer uint64) *rig {
 	t.Cleanup(documents.Close)
 	served := only{&Tenant{Policy: sessionhttp.WithDefaults(sessionhttp.Policy{}), Space: proto.DefaultTenant,
 		Sessions: *r.manager, Documents: documents}}
+	r.tenant = served.Tenant
 	registry := tenant.New(tenant.Options[Tenant]{
 		Records: record.Options{Store: r.store, Publisher: fake.Publisher{}, Writer: 1},
 		Make:    func(*tenant.Site[Tenant]) Tenant { return Tenant{} },

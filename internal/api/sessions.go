@@ -97,6 +97,9 @@ func (c Call) createSession() error {
 	c.SetHeader("Location", "/v1/sessions/"+s.ID())
 	c.setETag(s.Version())
 	c.setCookie(s)
+	if ch.Secret == "" { // a framework that chooses the secret also sets its own cookie, whatever cookie.secure says
+		c.tenant.Policy.ReportPlainHTTP(c.Request)
+	}
 	// This is the only response body that contains the secret.
 	return c.writeSession(http.StatusCreated, sessionBody{Session: s, secret: s.Token().Secret})
 }

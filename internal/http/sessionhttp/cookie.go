@@ -77,14 +77,18 @@ func (p *Policy) secure(r *http.Request) bool {
 	if p.Secure != SecureAuto || p.needsSecure() {
 		return p.Secure != SecureNever
 	}
-	if OverTLS(r) {
-		return true
+	return OverTLS(r)
+}
+
+// ReportPlainHTTP calls OnPlainHTTP if SecureAuto gives r's client a cookie without Secure, unless that client is on
+// loopback. Call it only for a cookie that will reach a browser.
+func (p *Policy) ReportPlainHTTP(r *http.Request) {
+	if p.OnPlainHTTP == nil || p.Secure != SecureAuto || p.secure(r) {
+		return
 	}
-	from, err := netip.ParseAddrPort(r.RemoteAddr)
-	if p.OnPlainHTTP != nil && (err != nil || !from.Addr().Unmap().IsLoopback()) {
+	if from, err := netip.ParseAddrPort(r.RemoteAddr); err != nil || !from.Addr().Unmap().IsLoopback() {
 		p.OnPlainHTTP(r)
 	}
-	return false
 }
 
 // OverTLS reports whether the client connects over TLS, either directly or through a proxy that sets X-Forwarded-Proto.
