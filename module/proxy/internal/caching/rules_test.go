@@ -179,6 +179,25 @@ func TestRulesSetLifetime(t *testing.T) {
 	}
 }
 
+func TestRulesGeneralLifetimeSparesTemporaryRedirects(t *testing.T) {
+	for _, general := range []string{"{ttl: 7d}", "{default-ttl: 7d}"} {
+		for _, own := range []string{"{ttl: 5s, match: {status: 302}}", "{default-ttl: 5s, match: {status: 3xx}}"} {
+			for _, list := range []string{general + "," + own, own + "," + general} {
+				t.Run(list, func(t *testing.T) {
+					synctest.Test(t, func(t *testing.T) {
+						s := newRuledSite(t, "["+list+"]")
+						s.status = http.StatusFound
+						s.miss("/")
+						s.hit("/")
+						time.Sleep(5 * time.Second)
+						s.miss("/")
+					})
+				})
+			}
+		}
+	}
+}
+
 func TestRulesLifetimeDoesNotShareWithCredentials(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newRuledSite(t, `[{ttl: 1h}]`)

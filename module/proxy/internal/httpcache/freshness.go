@@ -34,7 +34,7 @@ func freshnessLifetime(c control, status int, header http.Header, date time.Time
 		}
 		return max(0, at.Sub(date))
 	}
-	if c.public || heuristic(status) {
+	if c.public || Heuristic(status) {
 		return guess(header, date)
 	}
 	return 0
@@ -52,8 +52,8 @@ func guess(header http.Header, date time.Time) time.Duration {
 	return min(max(0, date.Sub(modified)/10), maxHeuristic)
 }
 
-// heuristic reports whether status is heuristically cacheable (RFC 9110, section 15.1).
-func heuristic(status int) bool {
+// Heuristic reports whether status is heuristically cacheable (RFC 9110, section 15.1).
+func Heuristic(status int) bool {
 	return slices.Contains([]int{200, 203, 204, 300, 301, 308, 404, 405, 410, 414, 501}, status)
 }
 

@@ -112,7 +112,7 @@ func (r *Response) override() {
 	if !r.statesLifetime() {
 		lifetime = cmp.Or(lifetime, o.DefaultLifetime)
 	}
-	if lifetime != nil && (o.AnyStatus || heuristic(r.Status)) {
+	if lifetime != nil && (o.AnyStatus || Heuristic(r.Status)) {
 		r.lifetime = min(*lifetime, r.limit)
 	}
 	if o.MaxLifetime != nil {

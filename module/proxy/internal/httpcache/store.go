@@ -111,7 +111,7 @@ func (p *Policy) forbidden(c control, x Exchange) string {
 		return "private"
 	case x.Header["Set-Cookie"] != nil && !c.sharesCookies():
 		return "set-cookie"
-	case !explicit && !override.AnyStatus && !heuristic(x.Status):
+	case !explicit && !override.AnyStatus && !Heuristic(x.Status):
 		return "status"
 	}
 	return ""

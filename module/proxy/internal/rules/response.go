@@ -1,6 +1,7 @@
 package rules
 
 import (
+	"cmp"
 	"maps"
 	"net/http"
 	"net/url"
@@ -31,8 +32,9 @@ func (e *Effect) Respond(status int, header http.Header) Outcome {
 	if e.onResponse {
 		matched = e.matchResponse(status, header)
 		a = new(e.list.combine(&matched))
-		for i, r := range e.list.rules {
-			anyStatus = anyStatus || matched.has(i) && r.Match.Status != nil && (r.TTL != nil || r.DefaultTTL != nil)
+		if !httpcache.Heuristic(status) {
+			a.TTL, a.DefaultTTL = e.list.lifetimesByStatus(&matched)
+			anyStatus = a.TTL != nil || a.DefaultTTL != nil
 		}
 	}
 	httpcache.Override{
@@ -49,6 +51,18 @@ func (e *Effect) Respond(status int, header http.Header) Outcome {
 	}
 	addVary(header, a.Vary)
 	return Outcome{SkipInvalidation: a.Invalidate != nil && !*a.Invalidate, PurgeTags: a.PurgeTags, matched: matched}
+}
+
+// lifetimesByStatus merges the lifetimes of those given rules that match on the status. The others are meant for pages,
+// and would keep a temporary redirect for just as long.
+func (l *List) lifetimesByStatus(rules *set) (ttl, defaultTTL *duration) {
+	for i, r := range l.rules {
+		if rules.has(i) && r.Match.Status != nil {
+			ttl = cmp.Or(r.TTL, ttl)
+			defaultTTL = cmp.Or(r.DefaultTTL, defaultTTL)
+		}
+	}
+	return ttl, defaultTTL
 }
 
 // RestoreQuery adds the parameters that ignore-query hid from the origin to the Location of a redirect within the site,
