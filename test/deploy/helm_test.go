@@ -29,6 +29,7 @@ const imageValues = "image: {repository: registry.example/klatch, tag: '1.0'}\n"
 type release struct {
 	nodes    apps.StatefulSet
 	settings core.ConfigMap
+	monitor  map[string]any
 	rules    map[string]any
 	notes    string
 }
@@ -104,7 +105,7 @@ func render(t *testing.T, values string, installed *apps.StatefulSet) (r release
 		object := map[string]any{
 			"StatefulSet": &r.nodes, "ConfigMap": &r.settings,
 			"Secret": new(core.Secret), "Service": new(core.Service),
-			"PodDisruptionBudget": new(policy.PodDisruptionBudget), "ServiceMonitor": new(map[string]any),
+			"PodDisruptionBudget": new(policy.PodDisruptionBudget), "ServiceMonitor": &r.monitor,
 			"PrometheusRule": &r.rules,
 		}[header.Kind]
 		if problems, err := strict.UnmarshalStrict(text, object); err != nil || problems != nil {
@@ -232,6 +233,14 @@ func TestHelmAlertsSelectTheJobOfTheRelease(t *testing.T) {
 	got := fmt.Sprint(mustRender(t, "serviceMonitor: true\n", nil).rules["spec"])
 	if want := `-nodes",namespace="`; !strings.Contains(got, want) || strings.Contains(got, `job="klatch"`) {
 		t.Errorf("rules = %s, want every job selector to contain %s", got, want)
+	}
+}
+
+func TestHelmMonitorVerifiesTheNodes(t *testing.T) {
+	got := fmt.Sprint(mustRender(t, "serviceMonitor: true\ntls: certs\n", nil).monitor["spec"])
+	want := "tlsConfig:map[ca:map[secret:map[key:ca.crt name:certs]] serverName:klatch-nodes]"
+	if !strings.Contains(got, want) {
+		t.Errorf("ServiceMonitor = %s, want it to contain %s", got, want)
 	}
 }
 

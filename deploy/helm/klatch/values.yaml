@@ -26,6 +26,7 @@ role: ""
 secret: ""
 
 # A kubernetes.io/tls Secret with the nodes' certificate. Without it, they serve plain HTTP inside the cluster.
+# With serviceMonitor, the Secret also needs ca.crt, and the certificate must cover the name RELEASE-nodes.
 tls: ""
 
 # An upgrade does not change existing volumes. If you raise the size, it prints the commands that grow them.

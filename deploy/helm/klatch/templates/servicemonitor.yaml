@@ -15,7 +15,10 @@ spec:
       authorization:
         credentials: {name: {{ include "klatch.secret" . }}, key: metrics_token}
       {{- if .Values.tls }}
-      tlsConfig: {insecureSkipVerify: true} # the certificate does not name individual nodes
+      tlsConfig:
+        serverName: {{ .Release.Name }}-nodes # Prometheus connects to pod addresses, which no certificate names
+        ca:
+          secret: {name: {{ .Values.tls }}, key: ca.crt}
       {{- end }}
 ---
 apiVersion: monitoring.coreos.com/v1
