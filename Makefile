@@ -34,7 +34,7 @@ run: build ## start the demo: three nodes, load balancers, and a casino to play 
 
 .PHONY: build
 build: ## build bin/klatch (PGO=cmd/klatch/release.pgo optimizes it like a release)
-	@echo "Building $(or $(BINARY),bin/klatch). The first build downloads and compiles all dependencies: 3 to 5 minutes on two cores. Later builds take seconds."
+	@echo "Building $(or $(BINARY),bin/klatch). The first build downloads and compiles all dependencies: 3 to 6 minutes on two cores. Later builds take seconds."
 	@$(GO) build -pgo=$(or $(PGO),off) -ldflags "-s -w -X main.release=$(VERSION)" -o $(or $(BINARY),bin/klatch) ./cmd/klatch
 
 # gotestsum prints a line per package, and repeats the failures at the end.
