@@ -5,7 +5,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 echo "== shell scripts"
-shellcheck deploy/*.sh deploy/*/*.sh test/deploy/engine/*.sh test/tools.sh test/race.sh .ci/*
+shellcheck deploy/*.sh deploy/*/*.sh examples/*.sh test/deploy/engine/*.sh test/tools.sh test/race.sh .ci/*
 
 echo "== haproxy.cfg with fixed nodes"
 STICKY=:8081 NONSTICKY=:8082 NODE1=127.0.0.1:8011 NODE2=127.0.0.1:8021 NODE3=127.0.0.1:8031 \

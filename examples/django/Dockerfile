@@ -9,6 +9,7 @@ FROM python:3.13.9-slim
 WORKDIR /app
 COPY --from=build /opt/venv /opt/venv
 COPY --chown=65532:65532 examples/django .
+COPY --chown=65532:65532 examples/drain.sh /
 USER 65532:65532
 EXPOSE 8080
-CMD ["/opt/venv/bin/gunicorn", "--bind", "0.0.0.0:8080"]
+CMD ["sh", "/drain.sh", "/opt/venv/bin/gunicorn", "--bind", "0.0.0.0:8080"]

@@ -1,6 +1,7 @@
 """The shop's views and URLs."""
 
 import logging
+from pathlib import Path
 
 from django.conf import settings
 from django.http import HttpResponse, HttpResponseBadRequest
@@ -36,6 +37,10 @@ def response_headers(get_response):
         return response
 
     return middleware
+
+
+def ready(request):
+    return HttpResponse(status=503 if Path("/tmp/draining").exists() else 200)  # see ../drain.sh
 
 
 def devices_of(user):
@@ -102,6 +107,6 @@ urlpatterns = [
     path("logout", logout),
     path("logout-everywhere", logout, {"everywhere": True}),
     # These do not use the session, so they make no call to klatch, and work during an outage.
-    path("readyz", lambda request: HttpResponse("ok\n")),
+    path("readyz", ready),
     path("shop.css", cache_control(max_age=600)(style_sheet)),
 ]

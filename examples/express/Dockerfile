@@ -10,6 +10,7 @@ WORKDIR /app
 COPY --from=build /src/examples/express/node_modules node_modules
 COPY --chown=65532:65532 examples/express .
 ENV NODE_ENV=production HOST=0.0.0.0 PORT=8080
+COPY --chown=65532:65532 examples/drain.sh /
 USER 65532:65532
 EXPOSE 8080
-CMD ["node", "shop.js"]
+CMD ["sh", "/drain.sh", "node", "shop.js"]

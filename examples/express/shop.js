@@ -1,5 +1,5 @@
 import { createHmac } from "node:crypto";
-import { readFileSync } from "node:fs";
+import { existsSync, readFileSync } from "node:fs";
 import { hostname } from "node:os";
 import { promisify } from "node:util";
 import { KlatchStore } from "connect-klatch";
@@ -40,7 +40,7 @@ app.use((req, res, next) => {
 });
 
 // These come before the sessions, so they make no call to klatch, and work during an outage.
-app.get("/readyz", (req, res) => res.send("ok\n"));
+app.get("/readyz", (req, res) => res.sendStatus(existsSync("/tmp/draining") ? 503 : 200)); // see ../drain.sh
 app.use(express.static("public", { maxAge: "10m" }));
 
 app.use(express.urlencoded());

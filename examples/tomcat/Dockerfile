@@ -13,4 +13,6 @@ ENV CATALINA_TMPDIR=/tmp
 COPY --chown=65532:65532 examples/tomcat/server.xml conf/
 COPY --from=build /src/clients/java/target/klatch-tomcat-*.jar lib/
 COPY --from=build --chown=65532:65532 /src/examples/tomcat/target/ROOT webapps/ROOT
+COPY --chown=65532:65532 examples/drain.sh /
 USER 65532:65532
+CMD ["sh", "/drain.sh", "catalina.sh", "run"]

@@ -3,11 +3,16 @@
 package deploy
 
 import (
+	"context"
 	"fmt"
 	"maps"
+	"net/http"
+	"net/url"
 	"os/exec"
+	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 )
 
@@ -58,7 +63,7 @@ func testShop(t *testing.T, p *project, variables []string) {
 	p.up("--scale", "app=3", "--scale", "klatch-extra=2")
 	p.awaitNodes(5)
 	keepShopping(3)
-	p.up("--scale", "app=1", "--scale", "klatch-extra=0")
+	orderDuring(t, w, func() { p.up("--scale", "app=1", "--scale", "klatch-extra=0") })
 	keepShopping(1)
 	p.awaitNodes(3)
 
@@ -72,6 +77,57 @@ func testShop(t *testing.T, p *project, variables []string) {
 	bob.reload()
 	w.wantSessions(t, w.api+"/v1/users/ann/sessions", w.appToken, 0)
 	p.checkLogsOmitSecrets()
+}
+
+// orderDuring has customers order tea without a pause while change runs. HAProxy cannot repeat a POST, so none may
+// reach a server that is about to close its connections.
+func orderDuring(t *testing.T, w welcome, change func()) {
+	var customers sync.WaitGroup
+	defer customers.Wait()
+	ctx, stop := context.WithCancel(t.Context())
+	defer stop()
+	for i, address := range slices.Repeat([]string{w.sticky, w.roundRobin}, 6) {
+		b := newBrowser()
+		b.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
+		b.Transport = &http.Transport{DisableKeepAlives: i < 6}
+		page, err := body(b.Get(address))
+		check(t, err)
+		form := url.Values{"item": {"tea"}}
+		if token := regexp.MustCompile(`"(csrfmiddlewaretoken)" value="(\w+)"`).FindStringSubmatch(page); token != nil {
+			form.Set(token[1], token[2])
+		}
+		customers.Go(func() {
+			defer b.CloseIdleConnections()
+			if err := b.keepOrdering(ctx, address, form); err != nil {
+				t.Errorf("customer %d of %s: %v", i, address, err)
+			}
+		})
+	}
+	change()
+}
+
+// keepOrdering submits form until ctx is done, and then checks that the cart has each order once.
+func (b *browser) keepOrdering(ctx context.Context, address string, form url.Values) error {
+	orders := 0
+	for ctx.Err() == nil {
+		orders++
+		response, err := b.PostForm(address+"/cart/add", form)
+		if err != nil {
+			return fmt.Errorf("order %d: %w", orders, err)
+		}
+		if _, err := body(response, nil); response.StatusCode != http.StatusFound {
+			return fmt.Errorf("order %d was not redirected: %v", orders, err)
+		}
+	}
+	page, err := body(b.Get(address))
+	if err != nil {
+		return err
+	}
+	got := regexp.MustCompile(`id="cart-count"[^>]*>\d+`).FindString(page)
+	if !strings.HasSuffix(got, fmt.Sprint(">", orders)) {
+		return fmt.Errorf("the page has %s, want %d items", got, orders)
+	}
+	return nil
 }
 
 // buildShop updates the shop's image if an earlier run has left one. Otherwise, up must build it.
