@@ -62,11 +62,13 @@ bin/go.work: Makefile $(MODULES:=go.mod)
 # Tests that run the go command must see their own module, not the workspace.
 TEST_WORKSPACE = $(GOENV) $(WORKSPACE) "$(GOTESTSUM)" --format-hide-empty-pkg -- -count=1 -p 3 -timeout 20m -exec 'env GOWORK=off'
 
+# The workspace hides a requirement that only one module lacks, so each module is also loaded by itself.
 .PHONY: vet
 vet: bin/go.work ## run gofmt and go vet on all Go modules
 	@files=$$(git ls-files -co --exclude-standard '*.go' | grep -vxFf <(git ls-files --deleted) | xargs gofmt -l) || exit 1; \
 	test -z "$$files" || { echo "Run: gofmt -w" $$files; exit 1; }
 	$(WORKSPACE) $(GO) vet -tags e2e,manual,lint work
+	@for module in $(MODULES); do GOWORK=off $(GO) list -C $$module -test -deps -tags e2e,manual,lint ./... >/dev/null || exit 1; done
 
 .PHONY: test-all
 test-all: test-integration test-race ## run the next two
