@@ -14,6 +14,7 @@ import (
 	"syscall"
 	"testing"
 
+	"klatch/internal/testkit"
 	"klatch/internal/testkit/testcluster"
 )
 
@@ -93,6 +94,40 @@ func TestIsolatedNodesServePagesThroughHAProxy(t *testing.T) {
 			for _, probe := range passed {
 				send(t, http.MethodGet, "http://"+probe, "", unavailable)
 			}
+		})
+	}
+}
+
+// Each of HAProxy's backends checks the servers at another moment.
+func TestHAProxyServesAllBackendsWhileServersRecover(t *testing.T) {
+	t.Parallel()
+	var isolated atomic.Bool
+	var checks atomic.Int64
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.RequestURI != "/readyz" {
+			return
+		}
+		checks.Add(1)
+		if isolated.Load() {
+			w.WriteHeader(http.StatusServiceUnavailable)
+		}
+	}))
+	t.Cleanup(server.Close)
+	urls := testcluster.StartBalancer(t, "haproxy", slices.Repeat([]string{server.Listener.Addr().String()}, 3))
+	const round = 4 * 3 // checks: backends times servers
+	for offset := range int64(round) {
+		isolated.Store(true)
+		checks.Store(0)
+		testkit.WaitFor(t, maxWait, "failed checks", func() bool { return checks.Load() > 2*round+offset })
+		isolated.Store(false)
+		checks.Store(0)
+		testkit.WaitFor(t, maxWait, "passed checks", func() bool {
+			for _, url := range urls {
+				for _, path := range []string{"/", "/logout", "/v1/events"} {
+					send(t, http.MethodGet, url+path, "", ok)
+				}
+			}
+			return checks.Load() > round
 		})
 	}
 }
