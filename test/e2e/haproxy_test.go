@@ -6,6 +6,8 @@ import (
 	"bufio"
 	"bytes"
 	"cmp"
+	"crypto/tls"
+	"crypto/x509"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -23,6 +25,7 @@ import (
 	"time"
 
 	"klatch/internal/testkit"
+	"klatch/internal/testkit/testcert"
 	"klatch/internal/testkit/testcluster"
 )
 
@@ -220,6 +223,31 @@ func TestHAProxyBalancesAnyApplication(t *testing.T) {
 				return nil
 			})
 		})
+	}
+}
+
+func TestHAProxyServesTLSWithASecureCookie(t *testing.T) {
+	t.Parallel()
+	ca, cert := testcert.New(t), filepath.Join(t.TempDir(), "site.pem")
+	ca.Issue(t, cert, cert+".key", time.Now().Add(time.Hour), "shop", "shop.example")
+	sticky, nonsticky := testkit.ReserveAddress(t), testkit.ReserveAddress(t)
+	env := startPlainServers(t, func(int, http.ResponseWriter) {})
+	env = append(env, "STICKY="+sticky, "NONSTICKY="+nonsticky, "TLS_CERT="+cert)
+	startProgram(t, nonsticky, env, "haproxy", "-db", "-f", "../../deploy/haproxy/haproxy.cfg")
+
+	root, err := os.ReadFile(ca.File)
+	check(t, err)
+	config := &tls.Config{RootCAs: x509.NewCertPool(), ServerName: "shop.example"}
+	config.RootCAs.AppendCertsFromPEM(root)
+	client := &http.Client{Transport: &http.Transport{TLSClientConfig: config}, Timeout: maxWait}
+	for address, want := range map[string]int{sticky: 1, nonsticky: 0} {
+		response, err := client.Get("https://" + address)
+		check(t, err)
+		response.Body.Close()
+		cookies := response.Cookies()
+		if response.StatusCode != http.StatusOK || len(cookies) != want || want > 0 && !cookies[0].Secure {
+			t.Errorf("GET %s = %s with %v, want 200 with %d Secure cookies", address, response.Status, cookies, want)
+		}
 	}
 }
 
