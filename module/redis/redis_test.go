@@ -1,6 +1,7 @@
 package redis
 
 import (
+	"crypto/rand"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -99,6 +100,33 @@ func TestMaxMemoryAppliesPerTenant(t *testing.T) {
 			t.Errorf("limits of shop = %+v, want 1 MiB and allkeys-lru", got)
 		}
 	})
+}
+
+func TestFlushMakesRoomOnAllNodes(t *testing.T) {
+	for _, flush := range []string{"FLUSHDB", "FLUSHALL"} {
+		for flusher := range 3 {
+			onSite(t, 1, func(_ *testing.T, s *site) {
+				var all []*member
+				for i := range 3 {
+					all = append(all, s.start(i+1, serving, "redis.maxmemory=3KiB"))
+				}
+				s.await(all...)
+				value := " " + strings.Repeat("x", 1<<10)
+				set := "SET k" + value
+				for _, m := range all {
+					for range 3 { // a node learns of the others' writes only after some of its own
+						m.connect().do("SET " + rand.Text() + value)
+					}
+					m.connect().expect(set, "-OOM")
+				}
+				all[flusher].connect().expect(flush, "OK")
+				for _, m := range all {
+					m.connect().expect(set, "OK")
+					m.connect().expect("DEL k", "1")
+				}
+			})
+		}
+	}
 }
 
 func TestSessionQuotaSparesShortLocks(t *testing.T) {

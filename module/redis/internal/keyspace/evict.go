@@ -133,6 +133,7 @@ const (
 // Register registers the manager's RPC handlers, for all tenants.
 func (m *Manager) Register(mux *cluster.Mux) {
 	cluster.Handle(mux, flushingMethod, m.serveFlushing)
+	cluster.Handle(mux, flushedMethod, m.serveFlushed)
 	cluster.Handle(mux, contendedMethod, m.turns.mark)
 	cluster.Handle(mux, beginTurnMethod, m.turns.begin)
 	cluster.Handle(mux, endTurnMethod, m.turns.end)

@@ -65,12 +65,31 @@ func (m *Manager) completeFlush(ctx context.Context, marked map[int]header) erro
 		return err
 	})
 	if err == nil {
-		m.records.Quotas.Invalidate(m.opts.Tenant, Kind)
+		m.invalidateUsage()
 		for database := range marked {
 			m.startSweep(database)
 		}
 	}
 	return err
+}
+
+// flushedMethod makes a node measure the named tenant's keys again before it refuses a write for their quota.
+var flushedMethod = cluster.Method[string, struct{}]{Name: "keyspace.flushed"}
+
+func (m *Manager) serveFlushed(_ context.Context, tenant string) (struct{}, error) {
+	m.records.Quotas.Invalidate(tenant, Kind)
+	return struct{}{}, nil
+}
+
+// invalidateUsage tells all nodes that a flush has made room. One that misses this finds out at its next measurement.
+func (m *Manager) invalidateUsage() {
+	if m.opts.Peers == nil {
+		m.records.Quotas.Invalidate(m.opts.Tenant, Kind)
+		return
+	}
+	ctx, cancel := context.WithTimeout(m.life, flushedTimeout)
+	defer cancel()
+	cluster.CallAll(ctx, m.opts.Peers, flushedMethod, m.opts.Tenant)
 }
 
 // flushingMethod makes a node read some marked headers, and returns a version above those of its earlier writes.
@@ -113,6 +132,8 @@ const (
 	maxSkew = time.Second
 	// flushTakeover is how long a write waits for a flush before it completes the flush itself.
 	flushTakeover = maxSkew + time.Second/2
+	// flushedTimeout is how long a completed flush waits for the replies to flushedMethod.
+	flushedTimeout = time.Second / 4
 )
 
 // checkFlushes returns store.ErrConflict if a database has been flushed during the latest attempt, or if the attempt
