@@ -406,10 +406,31 @@ func (c *clients) cacheAbsence() (key string) {
 
 // createAndDelete creates a Redis key on one node and deletes it on another. The deletion must fail or find the key.
 func (c *clients) createAndDelete(key string, writer, deleter *process) {
-	if _, err := writer.redis(requestTimeout, "INCR", key); !c.count(err) {
-		return
+	if _, err := writer.redis(requestTimeout, "INCR", key); c.count(err) {
+		c.deleteExisting(key, writer, deleter)
 	}
+}
+
+// deleteOnceVisible is like createAndDelete, but deletes the key as soon as the writer serves it. Behind a partition,
+// the acknowledgment would be too late, because it waits until the deleter bypasses its cache.
+func (c *clients) deleteOnceVisible(key string, writer, deleter *process) {
+	created := make(chan error, 1)
+	go func() {
+		_, err := writer.redis(requestTimeout, "INCR", key)
+		created <- err
+	}()
+	for done := false; !done; time.Sleep(10 * time.Millisecond) {
+		done = len(created) > 0
+		if found, err := writer.redis(probeTimeout, "EXISTS", key); err == nil && found == 1 {
+			c.deleteExisting(key, writer, deleter)
+			break
+		}
+	}
+	c.count(<-created)
+}
+
+func (c *clients) deleteExisting(key string, writer, deleter *process) {
 	if deleted, err := deleter.redis(probeTimeout, "DEL", key); c.count(err) && deleted != 1 {
-		c.site.violation("DEL on %s = %d, but %s has acknowledged the key", deleter.name, deleted, writer.name)
+		c.site.violation("DEL on %s = %d, but %s has created the key", deleter.name, deleted, writer.name)
 	}
 }

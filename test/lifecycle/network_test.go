@@ -20,7 +20,7 @@ func partition(begin func(s *site, victim *machine, others []*machine)) func(*si
 		victim, others := s.victim()
 		key := s.clients.cacheAbsence()
 		begin(s, victim, others)
-		s.clients.createAndDelete(key, others[0].process, victim.process) // before the victim detects the fault
+		s.clients.deleteOnceVisible(key, others[0].process, victim.process) // before the victim detects the fault
 		s.endure(true)
 		s.heal()
 	}
