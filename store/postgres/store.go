@@ -46,6 +46,7 @@ type Store struct {
 	reader       *driver.Reader
 	writes       *batch.Queue[*write]
 	transactions *batch.Queue[*write]
+	conflicts    conflictHistory // used only by the writer of transactions
 
 	open       context.Context    // canceled when Close begins
 	stop       context.CancelFunc // cancels open

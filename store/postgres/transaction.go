@@ -3,7 +3,9 @@ package postgres
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"math/bits"
 	"slices"
 	"time"
 
@@ -48,13 +50,18 @@ func (conflictError) Unwrap() error { return store.ErrConflict }
 
 // commitTransactions is the commitFunc for transactions. A failed precondition triggers a division by zero, which rolls
 // back all of them, so the others are sent again. Every round finishes at least one.
+//
+// While conflicts are frequent, as under overload, it reads the revisions first. That takes a round trip, but each
+// conflict would take one too, with all the values.
 func (s *Store) commitTransactions(ctx context.Context, conn *pgxpool.Conn, pending []*write) {
-	for round := 0; len(pending) > 0; round++ {
-		if round >= 2 && len(pending) > 1 { // conflicts are frequent, and each would take a round
+	for len(pending) > 0 {
+		before := len(pending)
+		if before > 1 && s.conflicts.frequent() {
 			pending = refuseOutdated(ctx, conn, pending)
 		}
 		group, rest := splitIndependent(pending)
 		_, err := s.commit(ctx, conn, stepsOf(group))
+		s.conflicts.add(len(pending) < before || len(rest) > 0 || errors.Is(err, store.ErrConflict))
 		if err == nil {
 			batch.Finish(group, nil)
 			pending = rest
@@ -68,6 +75,18 @@ func (s *Store) commitTransactions(ctx context.Context, conn *pgxpool.Conn, pend
 		}
 	}
 }
+
+// conflictHistory has a bit for each of the last rounds of transactions, which is set if the round had a conflict.
+type conflictHistory uint8
+
+func (h *conflictHistory) add(conflict bool) {
+	*h <<= 1
+	if conflict {
+		*h |= 1
+	}
+}
+
+func (h *conflictHistory) frequent() bool { return bits.OnesCount8(uint8(*h)) >= 2 }
 
 // splitIndependent returns transactions that can share a commit, and the rest. No precondition in the group depends on
 // a change in it, which may yet be rolled back. No shared lock is upgraded, which could deadlock with another node.

@@ -177,3 +177,23 @@ func TestTransactionsShareACommit(t *testing.T) {
 		t.Errorf("records in commits = %s, want 32 in 1", got)
 	}
 }
+
+func TestFrequentConflictsDoNotRollBatchesBack(t *testing.T) {
+	t.Parallel()
+	url, user := database(t)
+	s := connect(t, url+slowMachine+"&pool_max_conns=1", user)
+	must(t, server, user, "ALTER TABLE klatch.records ADD attempt serial") // a sequence survives rollbacks
+	const batches, size = 10, 8
+	for batch := range batches {
+		transactions := [][]store.Change{{{Verb: store.Put, Key: key("stale"), PutOptions: hourly(12345)}}}
+		for i := range size {
+			change := store.Change{Verb: store.Put, Key: key(fmt.Sprint(batch, i)), PutOptions: hourly(store.Absent)}
+			transactions = append(transactions, []store.Change{change})
+		}
+		transactTogether(t, s, transactions)
+	}
+	got := must(t, server, user, "SELECT count(*) || ' of ' || max(attempt) FROM klatch.records")
+	if want := fmt.Sprint(batches*size, " of ", (batches+2)*size); got != want {
+		t.Errorf("committed inserts = %s, want %s", got, want)
+	}
+}
