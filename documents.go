@@ -292,7 +292,7 @@ func (t *Tenant) Once(ctx context.Context, key string, change func(*Tx) error) e
 	}
 	err = transact(ctx, m, operation, change)
 	if err != nil { // a concurrent call with the same key may have caused the failure
-		if done, _ := operation.Find(ctx); done != nil {
+		if done, _ := operation.FindAfter(ctx, err); done != nil {
 			return nil
 		}
 	}

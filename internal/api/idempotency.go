@@ -58,11 +58,15 @@ func (c Call) applyOnce(handle Handler) error {
 		return c.replay(done, content, body, handle)
 	}
 	resp := &bufferedResponse{to: c.W, header: http.Header{}}
-	c.respond(resp, handle)
+	var failure error
+	c.respond(resp, func(c Call) error {
+		failure = handle(c)
+		return failure
+	})
 	if resp.status >= http.StatusBadRequest ||
 		errors.Is(c.operation.Keep(c.Context(), c.toRecord(resp, content)), record.ErrApplied) {
 		// Another node may have applied the request concurrently, or the store's response may have been lost.
-		switch done, err := c.operation.Find(c.Context()); {
+		switch done, err := c.operation.FindAfter(c.Context(), failure); {
 		case errors.Is(err, store.ErrAmbiguous):
 			return err
 		case err == nil && done != nil:

@@ -306,6 +306,22 @@ func TestIdempotencyWithAmbiguousWrite(t *testing.T) {
 	}
 }
 
+func TestIdempotencyReadsNothingAfterAWriteIsShed(t *testing.T) {
+	overloaded := fake.NewStore(newRig(t).store)
+	r := newRigOn(t, overloaded, 2)
+	path, _ := r.create(`{"attributes":{"n":0}}`)
+	overloaded.Inject(fake.Transact, func(*fake.Op) error {
+		overloaded.Inject(fake.Get, func(op *fake.Op) error {
+			if op.Key.Kind == proto.KindOperation {
+				t.Error("the idempotency record was read after the write was shed")
+			}
+			return op.Apply()
+		})
+		return fmt.Errorf("%w: %w", store.ErrUnavailable, store.ErrOverloaded)
+	})
+	r.expectProblem(http.StatusServiceUnavailable, "overloaded", http.MethodPost, path+"/add", `{"n":1}`, opKey)
+}
+
 func TestIdempotencyRejectsRetryInFlight(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)

@@ -67,6 +67,15 @@ func (o *Operation) Find(ctx context.Context) (*proto.Operation, error) {
 	return proto.DecodeOperation(stored.Value)
 }
 
+// FindAfter is like Find, for an attempt that has ended with err, possibly because another one has won. If the attempt
+// was shed, it returns nil without a read, which would add to the overload. The retry then finds the record.
+func (o *Operation) FindAfter(ctx context.Context, err error) (*proto.Operation, error) {
+	if errors.Is(err, store.ErrOverloaded) {
+		return nil, nil
+	}
+	return o.Find(ctx)
+}
+
 // Prepare returns the change that writes the idempotency record, which the caller must commit atomically with its own.
 // After a conflict, call it again: it returns ErrApplied if another attempt has won.
 func (o *Operation) Prepare(ctx context.Context, result any) ([]store.Change, error) {
