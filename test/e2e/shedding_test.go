@@ -90,12 +90,13 @@ func TestOverloadOfCPU(t *testing.T) {
 	for _, c := range []struct {
 		name     string
 		pool     int // connections, or 0 for no limit
+		cpu      int // percent of a core
 		share    float64
 		recovery time.Duration
 	}{
-		{"bounded", 256, 0.7, 5 * time.Second},
-		{"pool", 2000, 0, 15 * time.Second},
-		{"dialing", 0, 0, 15 * time.Second},
+		{"bounded", 256, 15, 0.7, 5 * time.Second},
+		{"pool", 2000, 15, 0, 15 * time.Second},
+		{"dialing", 0, 10, 0, 15 * time.Second}, // the generator can dial only about 7,000 times a second
 	} {
 		for _, saves := range []int{100, 20} {
 			t.Run(fmt.Sprintf("%s,saves=%d", c.name, saves), func(t *testing.T) {
@@ -104,7 +105,7 @@ func TestOverloadOfCPU(t *testing.T) {
 				if c.pool > 0 {
 					g.openPool(t, c.pool)
 				}
-				limitCPU(t, n.PID(), 15)
+				limitCPU(t, n.PID(), c.cpu)
 				g.checkOverload(t, 5, c.share, c.recovery)
 			})
 		}
