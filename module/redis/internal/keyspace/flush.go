@@ -81,7 +81,7 @@ func (m *Manager) serveFlushed(_ context.Context, tenant string) (struct{}, erro
 	return struct{}{}, nil
 }
 
-// invalidateUsage tells all nodes that a flush has made room. One that misses this finds out at its next measurement.
+// invalidateUsage invalidates the measured usage on all nodes. An unreachable one keeps it until its next measurement.
 func (m *Manager) invalidateUsage() {
 	if m.opts.Peers == nil {
 		m.records.Quotas.Invalidate(m.opts.Tenant, Kind)
