@@ -41,7 +41,12 @@ const (
 	tabs       = 3                     // concurrent tabs per visitor
 	stepsOfTab = 15                    // requests between login and logout
 	pauseOfTab = 50 * time.Millisecond // think time
-	failOver   = 3 * time.Second       // a node failure may cause errors for this long
+	failOver   = 3 * time.Second       // writes pause for this long after a node failure
+
+	// Only requests that are under way when a node dies may fail. Their responses can outlast the pause of writes,
+	// because libraries still touch the session or release its lock after an error.
+	lastFailedRequest  = time.Second     // after the kill
+	lastFailedResponse = 5 * time.Second // the read timeout that docs/reference/redis.md advises
 )
 
 // This test is not parallel, because its applications need all the CPU time of a small machine.
@@ -73,8 +78,9 @@ func checkRedisApps(t *testing.T, lasts time.Duration) []*appRun {
 			t.Errorf("%s: got %+v, want no lost updates or resurrected sessions", app.name, r.tally)
 		}
 		for _, failure := range r.failures {
-			if failure.at.Before(began) || failure.at.After(began.Add(failOver)) {
-				t.Errorf("%s: %v after the kill: %v", app.name, failure.at.Sub(began), failure.err)
+			start, end := failure.start.Sub(began), failure.end.Sub(began)
+			if end < 0 || start > lastFailedRequest || end > lastFailedResponse {
+				t.Errorf("%s: from %v to %v after the kill: %v", app.name, start, end, failure.err)
 				break
 			}
 		}
@@ -102,8 +108,8 @@ type tally struct {
 }
 
 type appFailure struct {
-	at  time.Time
-	err error
+	start, end time.Time
+	err        error
 }
 
 // runRedisApps runs all applications against the server at address, calling disturb while the visitors are active.
@@ -150,12 +156,13 @@ func (r *appRun) get(cookie, page string) (body string, response *http.Response,
 
 // load loads a page and counts the request.
 func (r *appRun) load(cookie, page string) (string, *http.Response, error) {
+	start := time.Now()
 	body, response, err := r.get(cookie, page)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.requests++
 	if err != nil {
-		r.failures = append(r.failures, appFailure{time.Now(), err})
+		r.failures = append(r.failures, appFailure{start, time.Now(), err})
 	}
 	return body, response, err
 }
