@@ -43,7 +43,7 @@ const (
 	pauseOfTab = 50 * time.Millisecond // think time
 	failOver   = 3 * time.Second       // writes pause for this long after a node failure
 
-	// Only requests that are under way when a node dies may fail. Their responses can outlast the pause of writes,
+	// Only requests that are in flight when a node crashes may fail. Their responses can outlast the pause of writes,
 	// because libraries still touch the session or release its lock after an error.
 	lastFailedRequest  = time.Second     // after the kill
 	lastFailedResponse = 5 * time.Second // the read timeout that docs/reference/redis.md advises
