@@ -3,7 +3,7 @@
 //
 // Every node numbers its own events consecutively and broadcasts them. Each node's [Log] orders them before delivery:
 // events from one sender are released in sequence, and an event also waits for its record's previous event, which may
-// come from another node.
+// come from another node. Where the two orders conflict, that of the record wins.
 //
 // A subscriber's position is a vector of the last event number from each sender. Event IDs encode the position, so a
 // client can resume on any node that still retains the later events.

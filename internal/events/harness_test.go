@@ -47,16 +47,25 @@ func onVirtualTime(t *testing.T, test func(t *testing.T, c *cluster)) {
 
 // publish publishes an event on a node and returns its version.
 func (c *cluster) publish(node int, id string, previous proto.Version) proto.Version {
-	version := c.clock.Next(previous)
+	e := c.change(id, previous)
+	c.announce(node, e)
+	return e.Version
+}
+
+// change returns the event of the change that follows a session's previous version.
+func (c *cluster) change(id string, previous proto.Version) proto.Event {
 	cause := proto.Changed
 	if previous == 0 {
 		cause = proto.Created
 	}
-	c.logs[node].Publish(proto.Event{
-		Key: proto.NewKey("default", proto.KindSession, id), Cause: cause, Version: version, Previous: previous,
-		User: "ann",
-	}, func(e proto.Event) { c.sent = append(c.sent, sent{node, e}) })
-	return version
+	return proto.Event{
+		Key: proto.NewKey("default", proto.KindSession, id), Cause: cause, Version: c.clock.Next(previous),
+		Previous: previous, User: "ann",
+	}
+}
+
+func (c *cluster) announce(node int, e proto.Event) {
+	c.logs[node].Publish(e, func(e proto.Event) { c.sent = append(c.sent, sent{node, e}) })
 }
 
 // deliver delivers all queued events to all nodes, in send order.

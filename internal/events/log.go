@@ -41,6 +41,7 @@ type Log struct {
 
 	mu          sync.Mutex // guards the fields below
 	senders     map[uint64]*sender
+	holders     map[change]*sender // the sender of each held event
 	reached     position           // last released event per sender
 	recent      map[proto.Key]last // last released event per record
 	older       map[proto.Key]last // the previous generation of recent
@@ -53,13 +54,15 @@ type Log struct {
 
 // sender is the state kept for one incarnation of a node.
 type sender struct {
-	next     uint64        // number of the next event to release
-	first    uint64        // the ring is complete from this number on
-	received uint64        // highest number received directly from the sender
-	reported uint64        // highest number reported in peers' cursors
-	held     []proto.Event // events waiting for predecessors, sorted by number
-	since    time.Time     // when the wait for next began; zero if not waiting
-	lastSeen time.Time     // when the sender was last known to be alive
+	incarnation uint64
+
+	next     uint64      // number of the next event to release
+	first    uint64      // the ring is complete from this number on
+	received uint64      // highest number received directly from the sender
+	reported uint64      // highest number reported in peers' cursors
+	held     []heldEvent // events waiting for predecessors, sorted by number
+	since    time.Time   // when the wait for next began; zero if not waiting
+	lastSeen time.Time   // when the sender was last known to be alive
 }
 
 // last describes a record's latest event. dead is set if the event deleted the record for good.
@@ -72,7 +75,7 @@ type last struct {
 func New(self proto.Sender, now func() time.Time) *Log {
 	return &Log{
 		self: self.Incarnation, now: now, senders: map[uint64]*sender{}, reached: position{},
-		recent: map[proto.Key]last{}, subscribers: map[*Subscriber]bool{},
+		recent: map[proto.Key]last{}, holders: map[change]*sender{}, subscribers: map[*Subscriber]bool{},
 	}
 }
 
@@ -88,8 +91,7 @@ func (l *Log) Publish(e proto.Event, send func(proto.Event)) {
 	o := l.sender(l.self, 1)
 	e.Number = o.next + uint64(len(o.held))
 	send(e)
-	o.held = append(o.held, e)
-	l.releaseNext(l.self, o)
+	l.accept(o, len(o.held), e)
 }
 
 // Receive processes an event from a peer. Duplicates are ignored.
@@ -107,21 +109,19 @@ func (l *Log) Receive(from proto.Sender, e proto.Event) {
 	if o.disprovesNext(e.Number) {
 		o.next = e.Number
 		o.reported, o.received = 0, 0
+		for _, held := range o.held {
+			delete(l.holders, held.change())
+		}
 		o.held = nil
 		l.reset()
 	}
 	o.received = max(o.received, e.Number)
-	i, known := slices.BinarySearchFunc(o.held, e.Number, func(held proto.Event, number uint64) int {
+	i, known := slices.BinarySearchFunc(o.held, e.Number, func(held heldEvent, number uint64) int {
 		return cmp.Compare(held.Number, number)
 	})
-	if e.Number < o.next || known {
-		return
+	if e.Number >= o.next && !known {
+		l.accept(o, i, e)
 	}
-	o.held = slices.Insert(o.held, i, e) // first, or skipMissing could skip past e, which would then block the rest
-	if len(o.held) > maxHeld {
-		l.skipMissing()
-	}
-	l.releaseNext(from.Incarnation, o)
 }
 
 // Cursors returns the last released event number of each sender, for a newly joined node to pass to Join.
@@ -219,77 +219,16 @@ func (l *Log) sender(incarnation, first uint64) *sender {
 				}
 			}
 		}
-		o = &sender{next: first, first: first}
+		o = &sender{incarnation: incarnation, next: first, first: first}
 		l.senders[incarnation] = o
 	}
 	o.lastSeen = l.now()
 	return o
 }
 
-// releaseNext releases all events that are unblocked by the arrival of an event from o.
-func (l *Log) releaseNext(incarnation uint64, o *sender) {
-	now := l.now()
-	if l.overdue == nil && len(o.held) == 1 && l.releasable(o, now) {
-		l.release(incarnation, o) // fast path: nothing else is held, so nothing depends on this event
-		return
-	}
-	l.releaseAll(now)
-}
-
-func (l *Log) releaseAll(now time.Time) {
-	for progress := true; progress; {
-		progress = false
-		for incarnation, o := range l.senders {
-			for len(o.held) > 0 && l.releasable(o, now) {
-				l.release(incarnation, o)
-				progress = true
-			}
-		}
-	}
-	var next time.Time // earliest deadline of a held event
-	for _, o := range l.senders {
-		if len(o.held) == 0 && !o.misses() {
-			o.since = time.Time{}
-			continue
-		}
-		if o.since.IsZero() {
-			o.since = now
-		}
-		if at := o.since.Add(maxWait); next.IsZero() || at.Before(next) {
-			next = at
-		}
-	}
-	switch {
-	case next.IsZero() && l.overdue != nil:
-		l.overdue.Stop()
-		l.overdue = nil
-	case !next.IsZero() && l.overdue == nil && !l.closed:
-		l.overdue = time.AfterFunc(next.Sub(now), l.giveUp)
-	}
-}
-
-// releasable reports whether a sender's first held event may be released. An event waits for the sender's previous
-// event. It also waits for its record's previous event, unless that is old enough to have certainly been released, but
-// never for longer than maxWait.
-func (l *Log) releasable(o *sender, now time.Time) bool {
-	e := o.held[0]
-	last, known := l.last(e.Key)
-	switch {
-	case e.Number != o.next:
-		return false
-	case known && (last.dead || last.version >= e.Previous), e.Previous == 0:
-		return true
-	case !known && now.Sub(e.Previous.Time()) > maxWait:
-		return true
-	default:
-		return o.timedOut(now)
-	}
-}
-
-// release delivers a sender's first held event to the subscribers.
-func (l *Log) release(incarnation uint64, o *sender) {
-	e := o.held[0]
-	o.held = slices.Delete(o.held, 0, 1)
+// release delivers a sender's next event to the subscribers.
+func (l *Log) release(o *sender, e proto.Event) {
+	incarnation := o.incarnation
 	o.next = e.Number + 1
 	o.since = time.Time{}
 	limit := proto.VersionAt(l.now().Add(maxSkew))
@@ -348,38 +287,6 @@ func (l *Log) remember(e proto.Event, limit proto.Version) {
 	} else {
 		l.recent[e.Key] = last{e.Version, false}
 	}
-}
-
-// giveUp skips missing events that have timed out and, if there were any, resets the subscribers.
-func (l *Log) giveUp() {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.closed {
-		return
-	}
-	l.overdue = nil
-	now := l.now()
-	for _, o := range l.senders {
-		if o.misses() && o.timedOut(now) {
-			l.skipMissing()
-			break
-		}
-	}
-	l.releaseAll(now)
-}
-
-// skipMissing skips the missing events of all senders and resets the subscribers.
-func (l *Log) skipMissing() {
-	for _, o := range l.senders {
-		switch {
-		case len(o.held) > 0:
-			o.next = o.held[0].Number
-		case o.misses() && o.timedOut(l.now()): // a cursor may precede its events
-			o.next = o.reported + 1
-			o.since = time.Time{}
-		}
-	}
-	l.reset()
 }
 
 // reset sends a reset to all subscribers. Clients that later resume from an older ID are reset too.
