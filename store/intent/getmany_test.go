@@ -165,6 +165,7 @@ func TestGetManyOfManyKeysLocksOnlyHotKeys(t *testing.T) {
 				time.Sleep(time.Millisecond) // a is read first
 				n++
 				setAll(t, writer, n, a, b)
+				time.Sleep(time.Millisecond) // the writer unlocks in the background, and a race with it costs a write
 			}
 		}
 		got, err := reader.GetMany(t.Context(), keys)
