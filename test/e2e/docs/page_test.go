@@ -40,7 +40,7 @@ type page struct {
 	address  string               // of the application
 	servers  []server             // in the order in which they were started
 	shell    *testcluster.Process // its log has the output of the servers, and the standard error of all commands
-	commands io.Writer
+	commands io.WriteCloser
 	statuses *os.File // the exit status of each command
 }
 
@@ -101,7 +101,10 @@ func (p *page) startShell() {
 	check(p.T, stdout.Close())
 	p.statuses = statuses
 	p.Cleanup(func() {
-		p.shell.Signal(syscall.SIGTERM)
+		_ = p.commands.Close() // ends an idle shell
+		if p.Failed() {
+			p.shell.Signal(syscall.SIGTERM) // a command may still be running
+		}
 		_ = p.shell.Wait() // reports the signal
 		_ = statuses.Close()
 	})
