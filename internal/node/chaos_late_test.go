@@ -108,7 +108,7 @@ func lateWriteWorkload(s *simulation) {
 	})
 	s.inject(append([]fault{a.killWriter, a.killWriter, a.killWriter, a.restartReader}, commonFaults...)...)
 	a.returnBriefly(pick(s.random, s.nodes...)) // last, because it outlasts the clients
-	// Packet loss and ambiguous writes can keep every record out of the caches. If so, go on in the healed cluster.
+	// Heavy packet loss can keep all nodes from serving their caches. If so, go on in the healed cluster.
 	for i := 0; i < 50 && a.served.Load() == 0; i++ {
 		a.goWrite(writers[0], false)
 		s.clients.Wait()
