@@ -7,6 +7,7 @@ import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
+import java.util.TreeMap;
 import java.util.stream.Collectors;
 import java.util.stream.Stream;
 
@@ -150,6 +151,40 @@ final class View {
 
     /** Encodes the values that the request may have changed. It runs application code, so the caller holds no lock. */
     void encode(boolean last) {
+        try (var locks = new VaadinLocks(manager)) {
+            vaadinSessions().forEach(locks::acquire);
+            if (locks.holdsAny()) {
+                useWhatOthersUse(); // their clicks are saved as processed, so all their effects must be saved too
+            }
+            encodeOwn(last);
+        }
+    }
+
+    /** Returns the VaadinSessions that it saves, in the order in which to lock them. */
+    private Map<String, Object> vaadinSessions() {
+        var sessions = new TreeMap<String, Object>();
+        synchronized (session.lock) {
+            own().filter(attribute -> !attribute.excluded && VaadinLocks.isSession(attribute.value))
+                    .forEach(attribute -> sessions.put(attribute.name, attribute.value));
+        }
+        return sessions;
+    }
+
+    /** Has the effect of reading the attributes that other requests have used, unless only they may save them. */
+    private void useWhatOthersUse() {
+        synchronized (session.lock) {
+            session.views
+                    .others(this)
+                    .flatMap(other -> state.select(other::shares).stream())
+                    .forEach(attribute -> used.putIfAbsent(attribute.name, attribute));
+        }
+    }
+
+    private boolean shares(Attribute attribute) {
+        return attribute.decoded && uses(attribute) && !exclusive && !setsUser(attribute);
+    }
+
+    private void encodeOwn(boolean last) {
         var values = new HashMap<String, Object>();
         List<Attribute> attributes;
         long number;

@@ -29,6 +29,14 @@ final class Warnings {
         once("busy " + name, "A thread keeps changing session attribute \"%s\", so it is saved later.", name);
     }
 
+    void stillLocked(String name) {
+        once(
+                "locked " + name,
+                "Vaadin keeps session attribute \"%s\" locked, so it is saved halfway through a change. "
+                        + "Move slow work out of listeners and UI.access.",
+                name);
+    }
+
     void unreadable(String name, Throwable cause) {
         once("unreadable " + name, "Ignoring session attribute \"%s\", which cannot be read: %s", name, cause);
     }
