@@ -183,8 +183,8 @@ class SessionStore(db.SessionStore):
         return await sync_to_async(self.load)()
 
     def save(self, must_create=False):
-        if not must_create and self.session_key != self.known_key and not self.exists(self.session_key):
-            self._session_key = None  # in place of UpdateError
+        if not must_create and self.session_key != self.known_key:
+            self.load()  # drops an unknown key, in place of UpdateError
         super().save(must_create)
         self.known_key = self.session_key
 
