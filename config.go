@@ -18,9 +18,9 @@ import (
 
 	"klatch/cluster"
 	"klatch/internal/config"
-	"klatch/internal/http/sessionhttp"
 	"klatch/internal/node"
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessionhttp"
 )
 
 // Config configures an embedded node. The zero value runs a standalone node that opens no ports.

@@ -6,8 +6,8 @@ import (
 	"iter"
 
 	"klatch/internal/events"
-	"klatch/internal/http/sessionhttp"
 	"klatch/internal/node"
+	"klatch/internal/sessionhttp"
 	"klatch/internal/tenant"
 	"klatch/proto"
 	"klatch/session"

@@ -19,9 +19,9 @@ import (
 	"klatch/bench/internal/report"
 	"klatch/bench/internal/sessions"
 	"klatch/bench/internal/tenants"
-	"klatch/bench/loadgen"
 	"klatch/internal/cli"
 	"klatch/internal/clock"
+	"klatch/internal/loadgen"
 )
 
 // Command returns klatch bench. Its reports name release as the version of klatch. preRun runs before each benchmark.

@@ -272,21 +272,21 @@ func AwaitUnconfirmed(ctx context.Context, unconfirmed []string) error {
 // [Cluster.StoreDown]. A call takes a few nanoseconds.
 func (c *Cluster) InSync(now time.Time) bool { return c.health.inSync(now) }
 
-// Present supplies the nodes that have an unexpired record in the store, as of a read that began at the given time.
+// SetRegisteredNodes supplies the nodes that have an unexpired record in the store, as of a read that began at the given time.
 // A failed member counts as dead only once its record has expired. InSync is false unless such a read began less than
 // [MaxLag] ago, or the store is down for all nodes.
-func (c *Cluster) Present(at time.Time, alive []proto.Sender) {
+func (c *Cluster) SetRegisteredNodes(at time.Time, alive []proto.Sender) {
 	c.peerStreams.present(alive)
 	c.receiver.enqueue(arrival{records: &records{at: at, ended: c.now(), alive: alive}})
 }
 
-// Missed raises the staleness barrier, because a node has registered and left between two reads of the node records.
-// Call it before Present.
-func (c *Cluster) Missed() { c.receiver.enqueue(arrival{missed: true}) }
+// ReportMissedNode raises the staleness barrier, because a node has registered and left between two reads of the node records.
+// Call it before SetRegisteredNodes.
+func (c *Cluster) ReportMissedNode() { c.receiver.enqueue(arrival{missed: true}) }
 
-// Seek sets additional IP:port addresses to join, replacing those of the previous call. They belong to nodes that are
+// SetJoinAddresses sets additional IP:port addresses to join, replacing those of the previous call. They belong to nodes that are
 // registered in the store but unreachable. This lets nodes that share a store discover each other without seeds.
-func (c *Cluster) Seek(addresses []string) {
+func (c *Cluster) SetJoinAddresses(addresses []string) {
 	addrs := make([]netip.AddrPort, 0, len(addresses))
 	for _, a := range addresses {
 		if addr, err := netip.ParseAddrPort(a); err == nil && addr.Port() != 0 {
@@ -296,11 +296,11 @@ func (c *Cluster) Seek(addresses []string) {
 	c.members.record(addrs)
 }
 
-// Searched returns a channel that is closed once every seed has been tried, successfully or not.
-func (c *Cluster) Searched() <-chan struct{} { return c.searched }
+// SeedsTried returns a channel that is closed once every seed has been tried, successfully or not.
+func (c *Cluster) SeedsTried() <-chan struct{} { return c.searched }
 
 // Refused returns ErrOtherKey if the first join round found no member and a seed had different keys, and nil otherwise.
-// Call it only after the Searched channel is closed.
+// Call it only after the SeedsTried channel is closed.
 func (c *Cluster) Refused() error { return c.refused }
 
 // Incarnation returns the incarnation number of the named live member, or false if there is none.
@@ -311,9 +311,9 @@ func (c *Cluster) Incarnation(name string) (incarnation uint64, ok bool) {
 	return 0, false
 }
 
-// Gone reports whether an incarnation is known to have exited: it either left gracefully or was superseded by a later
+// IncarnationExited reports whether an incarnation is known to have exited: it either left gracefully or was superseded by a later
 // incarnation of the same node.
-func (c *Cluster) Gone(incarnation proto.Sender) bool {
+func (c *Cluster) IncarnationExited(incarnation proto.Sender) bool {
 	switch {
 	case incarnation == c.self:
 		return false
@@ -328,8 +328,8 @@ func (c *Cluster) Gone(incarnation proto.Sender) bool {
 	}
 }
 
-// Left reports whether an incarnation has announced its graceful shutdown.
-func (c *Cluster) Left(incarnation proto.Sender) bool { return c.senders.left(incarnation) }
+// IncarnationLeft reports whether an incarnation has announced its graceful shutdown.
+func (c *Cluster) IncarnationLeft(incarnation proto.Sender) bool { return c.senders.left(incarnation) }
 
 // InContact returns this node and the incarnations from which it receives heartbeats, in a new map. Unlike Members, it
 // omits those that are only known from gossip, which may have crashed before this node started.

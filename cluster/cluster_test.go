@@ -132,8 +132,8 @@ func TestJoinRaisesBarrierOnlyIfNotificationsMayBeMissing(t *testing.T) {
 			a.members.put(&peer{node: &memberlist.Node{Addr: netsim.Addr(9).Addr().AsSlice()}, sender: unknown})
 		}},
 		"predecessor only had a record": {barrier: true, after: func(a, _ *testNode) {
-			a.Present(time.Now(), []proto.Sender{unknown}) // read before c replaced the record
-			a.Present(time.Now().Add(time.Millisecond), nil)
+			a.SetRegisteredNodes(time.Now(), []proto.Sender{unknown}) // read before c replaced the record
+			a.SetRegisteredNodes(time.Now().Add(time.Millisecond), nil)
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -281,7 +281,7 @@ func TestJoinRejectsWrongLabelOrKey(t *testing.T) {
 					t.Errorf("joined %d, %v; want %v", n, err, tt.want)
 				}
 			}
-			<-b.Searched()
+			<-b.SeedsTried()
 			if refused := b.Refused(); errors.Is(refused, ErrOtherKey) != (tt.want == ErrOtherKey) {
 				t.Errorf("Refused() = %v, want ErrOtherKey only for a key mismatch", refused)
 			}

@@ -172,10 +172,10 @@ func (c *connections) sendPacket(packet []byte, address string) bool {
 	return out != nil && out.send(c.guard.seal(kindPacket, packet))
 }
 
-// Unreached returns the names of the members that cannot connect to [Cluster.Address]: they have accepted this node's
+// MembersUnableToConnect returns the names of the members that cannot connect to [Cluster.Address]: they have accepted this node's
 // connections for three seconds, but have sent nothing. It returns nil if any member can connect, since the fault then
 // lies with the others.
-func (c *Cluster) Unreached() (names []string) {
+func (c *Cluster) MembersUnableToConnect() (names []string) {
 	c.conns.mu.Lock()
 	defer c.conns.mu.Unlock()
 	for peer, state := range c.conns.peers {

@@ -23,7 +23,7 @@
 //  1. Call [Cluster.Publish] only after the store has committed the write.
 //  2. Implement [Handler]: apply notifications idempotently, and when the staleness barrier is raised, revalidate all
 //     older cache entries before their next use.
-//  3. Keep a record of this node in the store, and pass those of all nodes to [Cluster.Present] every second.
+//  3. Keep a record of this node in the store, and pass those of all nodes to [Cluster.SetRegisteredNodes] every second.
 //  4. Check [Cluster.InSync] before serving from the cache.
 //
 // # Membership
@@ -87,7 +87,7 @@
 // read is therefore never staler than MaxLag, whatever the network does.
 //
 // "Every peer" must include nodes that gossip has not found, because they can write too. Each node therefore keeps a
-// record in the store, and the caller passes the live records to [Cluster.Present]. A registered node that is
+// record in the store, and the caller passes the live records to [Cluster.SetRegisteredNodes]. A registered node that is
 // unreachable keeps this one out of sync until it responds or its record expires. If the records cannot be read, the
 // node stays in sync only while its peers confirm that the store is down for them too; see [Cluster.StoreDown].
 //

@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	// livesWithin is the timeout of Lives.
+	// livesWithin is the timeout of IncarnationRunning.
 	livesWithin = 500 * time.Millisecond
 	// maxAccepted caps the inbound bus connections and streams.
 	maxAccepted = 2048
@@ -82,8 +82,8 @@ func openBus(
 	return nil, err
 }
 
-// Lives reports whether the given incarnation is still running at address (IP:port). It works before Start.
-func (c *Cluster) Lives(ctx context.Context, address string, incarnation uint64) bool {
+// IncarnationRunning reports whether the given incarnation is still running at address (IP:port). It works before Start.
+func (c *Cluster) IncarnationRunning(ctx context.Context, address string, incarnation uint64) bool {
 	addr, err := netip.ParseAddrPort(address)
 	if err != nil || addr.Port() == 0 {
 		return false

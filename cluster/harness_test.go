@@ -181,7 +181,7 @@ func (n *testNode) Start() {
 	if err := n.Cluster.Start(n.services); err != nil {
 		n.t.Fatal(err)
 	}
-	n.record = noderecords.Start(n.t, proto.Sender{Node: n.name, Incarnation: n.opts.Incarnation}, n.Present)
+	n.record = noderecords.Start(n.t, proto.Sender{Node: n.name, Incarnation: n.opts.Incarnation}, n.SetRegisteredNodes)
 }
 
 // Leave deregisters the node and leaves the cluster.

@@ -50,15 +50,15 @@ func TestUnreachedReportsWrongAdvertiseAddress(t *testing.T) {
 	a := startNode(t, "a", nil)
 	b := startNode(t, "b", func(o *setup) { seeds(a)(o); listenOn(t, testkit.ReserveAddress(t), "127.0.0.1:1")(o) })
 	testkit.WaitFor(t, maxWait, "b knows that a cannot reach it", func() bool {
-		return slices.Equal(b.Unreached(), []string{"a"})
+		return slices.Equal(b.MembersUnableToConnect(), []string{"a"})
 	})
-	if got := a.Unreached(); len(got) > 0 {
-		t.Errorf("a.Unreached() = %v, want none", got)
+	if got := a.MembersUnableToConnect(); len(got) > 0 {
+		t.Errorf("a.MembersUnableToConnect() = %v, want none", got)
 	}
 	c := startNode(t, "c", seeds(a))
 	introduced(t, a, c)
-	if got := c.Unreached(); len(got) > 0 {
-		t.Errorf("c.Unreached() = %v, want none", got)
+	if got := c.MembersUnableToConnect(); len(got) > 0 {
+		t.Errorf("c.MembersUnableToConnect() = %v, want none", got)
 	}
 }
 

@@ -29,7 +29,7 @@ type outage struct {
 // StoreDown records that a read of the node records, begun at the given time, has failed or stalled. voters names the
 // store's voting members if the store is embedded, and is nil otherwise.
 //
-// Until the next call to [Cluster.Present], this node confirms the outage to its peers, and [Cluster.InSync] depends on
+// Until the next call to [Cluster.SetRegisteredNodes], this node confirms the outage to its peers, and [Cluster.InSync] depends on
 // their confirmations. Call StoreDown for every such read, because its effect expires after [MaxLag].
 func (c *Cluster) StoreDown(at time.Time, voters []string) {
 	if began := c.health.storeDown(at, voters); began {

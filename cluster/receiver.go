@@ -48,7 +48,7 @@ type arrival struct {
 	gone    *proto.Sender // removed by memberlist
 	silent  *proto.Sender // unresponsive, but not yet removed by memberlist
 	records *records
-	missed  bool // see Cluster.Missed
+	missed  bool // see Cluster.ReportMissedNode
 }
 
 // enqueueMessage adds a message to the inbox. It does not retain p.

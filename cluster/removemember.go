@@ -29,9 +29,9 @@ func (c *Cluster) RemoveMember(ctx context.Context, name string) error {
 	return failed
 }
 
-// Unseen returns the names of the cluster's unreachable nodes: members that failed in the last 24 hours, and nodes that
+// UnreachableNodes returns the names of the cluster's unreachable nodes: members that failed in the last 24 hours, and nodes that
 // are registered in the store but not in contact. Nodes removed with RemoveMember are omitted.
-func (c *Cluster) Unseen() []string {
+func (c *Cluster) UnreachableNodes() []string {
 	names := c.health.unreachableNames()
 	for _, m := range c.Members() {
 		if !m.Alive {

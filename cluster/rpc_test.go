@@ -91,7 +91,7 @@ func TestJoinWaitsForStart(t *testing.T) {
 		}
 		Handle(mux, echoMethod, echo)
 		b.Start()
-		<-a.Searched()
+		<-a.SeedsTried()
 		if got, err := Call(t.Context(), a, "b", echoMethod, "hello"); got != "hello" || err != nil {
 			t.Errorf("Call = %q, %v, want hello", got, err)
 		}

@@ -36,12 +36,12 @@ func (c *Cluster) Join(ctx context.Context, addrs ...string) (joined int, failed
 	return 0, failed
 }
 
-// maxSought caps the addresses that [Cluster.JoinSought] tries. One live member is enough to learn of all others.
+// maxSought caps the addresses that [Cluster.JoinAddresses] tries. One live member is enough to learn of all others.
 const maxSought = 64
 
-// JoinSought tries to join the addresses given to [Cluster.Seek], and returns when all attempts have ended or ctx is
+// JoinAddresses tries to join the addresses given to [Cluster.SetJoinAddresses], and returns when all attempts have ended or ctx is
 // done. The attempts are concurrent, so any number of dead addresses costs one timeout.
-func (c *Cluster) JoinSought(ctx context.Context) {
+func (c *Cluster) JoinAddresses(ctx context.Context) {
 	sought := c.members.lost()
 	rand.Shuffle(len(sought), func(a, b int) { sought[a], sought[b] = sought[b], sought[a] })
 	sought = sought[:min(len(sought), maxSought)]
@@ -63,8 +63,8 @@ func (c *Cluster) JoinSought(ctx context.Context) {
 	}
 }
 
-// SeekError returns the error of the last attempt to join an address given to [Cluster.Seek], or nil.
-func (c *Cluster) SeekError(address string) error {
+// JoinError returns the error of the last attempt to join an address given to [Cluster.SetJoinAddresses], or nil.
+func (c *Cluster) JoinError(address string) error {
 	addr, _ := netip.ParseAddrPort(address)
 	c.members.mu.Lock()
 	defer c.members.mu.Unlock()

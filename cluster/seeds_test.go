@@ -55,7 +55,7 @@ func TestJoinRejectsSelf(t *testing.T) {
 func TestSeekJoinsWithoutSeeds(t *testing.T) {
 	t.Parallel()
 	a, b := startNode(t, "a", nil), startNode(t, "b", nil)
-	a.Seek([]string{"127.0.0.1:0", "no address", b.address()})
+	a.SetJoinAddresses([]string{"127.0.0.1:0", "no address", b.address()})
 	introduced(t, a, b)
 }
 

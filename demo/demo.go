@@ -14,9 +14,9 @@ import (
 	"sync"
 	"time"
 
-	"klatch/bench/loadgen"
 	"klatch/demo/internal/shop"
 	"klatch/internal/cli"
+	"klatch/internal/loadgen"
 )
 
 // errOptions is returned for invalid options.

@@ -11,9 +11,9 @@ import (
 	"go.uber.org/zap"
 
 	"klatch"
+	"klatch/internal/access"
 	"klatch/internal/admin"
 	"klatch/internal/api"
-	"klatch/internal/api/access"
 	"klatch/internal/budget"
 	"klatch/internal/config"
 	"klatch/internal/http/inbound"

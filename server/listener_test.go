@@ -12,7 +12,7 @@ import (
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest/observer"
 
-	"klatch/internal/api/access"
+	"klatch/internal/access"
 	"klatch/internal/listener/preauth"
 	"klatch/internal/testkit/netsim"
 )

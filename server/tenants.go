@@ -4,7 +4,7 @@ import (
 	"errors"
 	"net/netip"
 
-	"klatch/internal/http/authority"
+	"klatch/internal/listener/authority"
 	"klatch/internal/node"
 	"klatch/internal/tenant"
 )

@@ -3,7 +3,7 @@ package server
 import (
 	"go.uber.org/zap"
 
-	"klatch/internal/api/access"
+	"klatch/internal/access"
 	"klatch/internal/config"
 	"klatch/internal/node"
 	"klatch/internal/secret"

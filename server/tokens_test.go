@@ -7,7 +7,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"klatch/internal/api/access"
+	"klatch/internal/access"
 	"klatch/internal/config"
 	"klatch/internal/module"
 )

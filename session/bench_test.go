@@ -5,9 +5,9 @@ import (
 	"net/http/httptest"
 	"testing"
 
-	"klatch/internal/http/sessionhttp"
 	"klatch/internal/record"
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessionhttp"
 	"klatch/internal/testkit/fake"
 	"klatch/store"
 	"klatch/store/memory"

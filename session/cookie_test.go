@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"klatch/internal/http/sessionhttp"
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessionhttp"
 )
 
 func TestCookieSecureAuto(t *testing.T) {

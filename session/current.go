@@ -10,8 +10,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"klatch/internal/http/sessionhttp"
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessionhttp"
 	"klatch/proto"
 )
 

@@ -4,8 +4,8 @@ import (
 	"errors"
 	"net/http"
 
-	"klatch/internal/http/sessionhttp"
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessionhttp"
 )
 
 // The errors of this package may be wrapped; test for them with [errors.Is]. A write that fails with any of them,

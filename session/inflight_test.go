@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"klatch/internal/http/sessionhttp"
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessionhttp"
 )
 
 // An in-flight request keeps its session alive from its first use, even far beyond the idle timeout.

@@ -12,8 +12,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"klatch/internal/http/sessionhttp"
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessionhttp"
 	"klatch/internal/testkit/fake"
 	"klatch/internal/testkit/netsim"
 )

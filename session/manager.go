@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"klatch/cluster"
-	"klatch/internal/http/sessionhttp"
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessionhttp"
 	"klatch/proto"
 )
 

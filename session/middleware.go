@@ -5,8 +5,8 @@ import (
 	"net/http"
 	"slices"
 
-	"klatch/internal/http/sessionhttp"
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessionhttp"
 )
 
 // exchange holds all per-request state in a single allocation, and doubles as the handler's context. It cannot be

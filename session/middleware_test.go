@@ -9,8 +9,8 @@ import (
 	"strings"
 	"testing"
 
-	"klatch/internal/http/sessionhttp"
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessionhttp"
 	"klatch/internal/testkit/fake"
 	"klatch/store"
 	"klatch/store/memory"

@@ -13,8 +13,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"klatch/internal/http/sessionhttp"
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessionhttp"
 )
 
 type (

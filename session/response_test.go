@@ -15,7 +15,7 @@ import (
 	"testing/iotest"
 	"testing/synctest"
 
-	"klatch/internal/http/sessionhttp"
+	"klatch/internal/sessionhttp"
 )
 
 // The module test/routers compares whole responses on real routers. These tests cover what it cannot observe.

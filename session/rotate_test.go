@@ -11,9 +11,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"klatch/internal/http/sessionhttp"
 	"klatch/internal/record"
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessionhttp"
 )
 
 func (n *nodes) rotate(node int, s *sessiondb.Session) {

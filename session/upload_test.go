@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"klatch/internal/http/sessionhttp"
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessionhttp"
 )
 
 // upload sends node 0 a request with a body of length bytes, pausing for stall after the first byte.

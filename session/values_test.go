@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"klatch/internal/http/sessionhttp"
+	"klatch/internal/sessionhttp"
 	"klatch/internal/testkit/fake"
 	"klatch/store"
 )

@@ -10,9 +10,9 @@ import (
 
 	"go.uber.org/zap"
 
-	"klatch/internal/http/sessionhttp"
 	"klatch/internal/record/quota"
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessionhttp"
 	"klatch/internal/telemetry/health"
 	"klatch/internal/testkit/fake"
 	"klatch/proto"

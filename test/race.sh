@@ -38,7 +38,7 @@ core)
 	race_fast_tests ./cluster/... ./internal/record/... ./internal/sessiondb/... ./session
 	;;
 product)
-	product=$(go list work | grep -Ev '/(docs|examples|bench/(internal|launch|loadgen)|internal/testkit|test/(compat|module|couchbase/.*))(/|$)')
+	product=$(go list work | grep -Ev '/(docs|examples|bench/(internal|launch)|internal/(loadgen|testkit)|test/(compat|module|couchbase/.*))(/|$)')
 	# shellcheck disable=SC2086 # one argument per package
 	race_fast_tests $product
 	race -cpu 1 -run '^TestChaos$' ./internal/node ./module/redis -chaos.runs 1

@@ -12,8 +12,8 @@ import (
 	"syscall"
 	"time"
 
-	"klatch/bench/loadgen"
 	"klatch/internal/listener/reserve"
+	"klatch/internal/loadgen"
 )
 
 const (

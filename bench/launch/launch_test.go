@@ -14,7 +14,7 @@ import (
 
 	"go.uber.org/goleak"
 
-	"klatch/bench/loadgen"
+	"klatch/internal/loadgen"
 	"klatch/internal/testkit"
 )
 

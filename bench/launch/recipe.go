@@ -11,7 +11,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"klatch/bench/loadgen"
+	"klatch/internal/loadgen"
 	"klatch/internal/secret"
 )
 

@@ -14,9 +14,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"klatch/internal/admin"
-	"klatch/internal/admin/agent"
 	"klatch/internal/cli"
 	"klatch/internal/clock"
+	"klatch/internal/node/agent"
 )
 
 func newHealth() *cobra.Command {

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"unicode"
 
-	"klatch/internal/api/access"
+	"klatch/internal/access"
 	"klatch/internal/cli"
 	"klatch/internal/platform/atomicfile"
 	"klatch/internal/secret"

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"klatch/internal/api/access"
+	"klatch/internal/access"
 )
 
 // provision runs provisionSecrets and returns the resulting files and the report.

@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"klatch/internal/config/setting"
+	"klatch/internal/setting"
 )
 
 func TestEveryFlagAccumulatesOrRejectsRepeats(t *testing.T) {

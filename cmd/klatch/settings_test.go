@@ -12,8 +12,8 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"klatch/internal/config"
-	"klatch/internal/config/setting"
 	"klatch/internal/membership/drift"
+	"klatch/internal/setting"
 )
 
 //go:generate go test -run ^TestSettingsReferenceIsComplete$ . -update

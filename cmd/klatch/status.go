@@ -10,8 +10,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"klatch/internal/admin"
-	"klatch/internal/admin/agent"
 	"klatch/internal/cli"
+	"klatch/internal/node/agent"
 	"klatch/internal/platform/terminal"
 )
 

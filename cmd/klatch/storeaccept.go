@@ -8,8 +8,8 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/internal/cli"
+	"klatch/internal/membership/identity"
 	"klatch/internal/node"
-	"klatch/internal/storage/identity"
 )
 
 func newStoreAccept() *cobra.Command {

@@ -8,8 +8,8 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/internal/cli"
+	"klatch/internal/cli/bulk"
 	"klatch/internal/node"
-	"klatch/internal/storage/bulk"
 )
 
 func newStoreEncrypt() *cobra.Command {

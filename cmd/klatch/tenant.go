@@ -14,7 +14,7 @@ import (
 
 	"klatch/internal/admin"
 	"klatch/internal/cli"
-	"klatch/internal/config/setting"
+	"klatch/internal/setting"
 	"klatch/proto"
 )
 

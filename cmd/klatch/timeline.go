@@ -8,8 +8,8 @@ import (
 	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
 
-	"klatch/internal/admin/timeline"
 	"klatch/internal/cli"
+	"klatch/internal/node/timeline"
 	"klatch/internal/platform/terminal"
 )
 

@@ -11,7 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"klatch/internal/api/access"
+	"klatch/internal/access"
 	"klatch/internal/cli"
 	"klatch/internal/secret"
 )

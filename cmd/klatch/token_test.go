@@ -12,7 +12,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"klatch/internal/api/access"
+	"klatch/internal/access"
 	"klatch/internal/cli"
 )
 

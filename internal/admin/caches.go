@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"klatch/cluster"
-	"klatch/internal/admin/agent"
 	"klatch/internal/cache"
 	"klatch/internal/http/problem"
+	"klatch/internal/node/agent"
 )
 
 // cachesTimeout is how long a node has to report its caches.

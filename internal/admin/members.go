@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"klatch/cluster"
-	"klatch/internal/admin/agent"
+	"klatch/internal/node/agent"
 )
 
 // Readiness tells whether a node should receive requests.

@@ -3,7 +3,7 @@ package admin
 import (
 	"context"
 
-	"klatch/internal/admin/agent"
+	"klatch/internal/node/agent"
 )
 
 // Overview is the cluster's health, as served by GET /v1/overview and displayed by klatch status.

@@ -3,7 +3,7 @@ package admin
 import (
 	"net/http"
 
-	"klatch/internal/api/access"
+	"klatch/internal/access"
 )
 
 // Permission is the access that a feature requires.

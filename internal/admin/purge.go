@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"klatch/cluster"
-	"klatch/internal/http/authority"
 	"klatch/internal/http/problem"
+	"klatch/internal/listener/authority"
 	"klatch/internal/node"
 	"klatch/internal/purge"
 	"klatch/proto"

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"klatch/cluster"
-	"klatch/internal/admin/agent"
+	"klatch/internal/node/agent"
 	"klatch/internal/telemetry/vitals"
 )
 

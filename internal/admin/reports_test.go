@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"klatch/cluster"
-	"klatch/internal/admin/agent"
+	"klatch/internal/node/agent"
 )
 
 // readyCluster has three members, which report that they are ready.

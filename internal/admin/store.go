@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
+	"klatch/internal/membership/identity"
 	"klatch/internal/node"
-	"klatch/internal/storage/identity"
 )
 
 // storeIDTimeout bounds the read of the store's ID.

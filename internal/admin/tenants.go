@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"klatch/internal/api/access"
+	"klatch/internal/access"
 	"klatch/internal/record/pager"
 	"klatch/internal/tenant"
 	"klatch/proto"

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"klatch/cluster"
-	"klatch/internal/admin/agent"
+	"klatch/internal/node/agent"
 	"klatch/internal/telemetry/health"
 )
 

@@ -11,8 +11,8 @@ import (
 
 	"go.uber.org/zap"
 
+	"klatch/internal/access"
 	"klatch/internal/admin"
-	"klatch/internal/api/access"
 	"klatch/internal/events"
 	"klatch/internal/tenant"
 	"klatch/proto"

@@ -12,11 +12,11 @@ import (
 	"time"
 
 	"klatch/internal/admin"
-	"klatch/internal/admin/agent"
 	"klatch/internal/budget"
 	"klatch/internal/http/inbound"
 	"klatch/internal/http/problem"
 	"klatch/internal/membership/keyring"
+	"klatch/internal/node/agent"
 	"klatch/internal/telemetry/health"
 	"klatch/proto"
 )

@@ -7,7 +7,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"klatch/internal/api/access"
+	"klatch/internal/access"
 	"klatch/internal/http/problem"
 	"klatch/internal/telemetry/redact"
 )

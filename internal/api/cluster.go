@@ -6,8 +6,8 @@ import (
 
 	"klatch/cluster"
 	"klatch/internal/admin"
-	"klatch/internal/admin/agent"
 	"klatch/internal/http/problem"
+	"klatch/internal/node/agent"
 	"klatch/internal/telemetry/redact"
 	"klatch/store"
 )

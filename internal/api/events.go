@@ -8,7 +8,7 @@ import (
 	"net/http"
 	"time"
 
-	"klatch/internal/api/access"
+	"klatch/internal/access"
 	"klatch/internal/events"
 	"klatch/internal/http/problem"
 	"klatch/proto"

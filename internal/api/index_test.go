@@ -8,8 +8,8 @@ import (
 
 	"go.uber.org/zap"
 
+	"klatch/internal/access"
 	"klatch/internal/admin"
-	"klatch/internal/api/access"
 )
 
 // The API must be discoverable from its address alone, without a token.

@@ -12,8 +12,8 @@ import (
 
 	"go.uber.org/zap"
 
+	"klatch/internal/access"
 	"klatch/internal/admin"
-	"klatch/internal/api/access"
 	"klatch/internal/record"
 	"klatch/internal/sessiondb"
 	"klatch/internal/testkit/fake"

@@ -10,8 +10,8 @@ import (
 	"slices"
 	"strings"
 
+	"klatch/internal/access"
 	"klatch/internal/admin"
-	"klatch/internal/api/access"
 	"klatch/internal/http/problem"
 	"klatch/internal/http/traffic"
 	"klatch/internal/node"

@@ -7,8 +7,8 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/internal/admin"
-	"klatch/internal/admin/agent"
 	"klatch/internal/http/problem"
+	"klatch/internal/node/agent"
 	"klatch/internal/purge"
 	"klatch/internal/telemetry/redact"
 	"klatch/store"

@@ -5,10 +5,10 @@ import (
 	"net/http"
 	"strings"
 
+	"klatch/internal/access"
 	"klatch/internal/admin"
-	"klatch/internal/admin/agent"
-	"klatch/internal/api/access"
 	"klatch/internal/membership/keyring"
+	"klatch/internal/node/agent"
 	"klatch/proto"
 )
 

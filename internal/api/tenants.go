@@ -7,8 +7,8 @@ import (
 	"fmt"
 	"net/http"
 
+	"klatch/internal/access"
 	"klatch/internal/admin"
-	"klatch/internal/api/access"
 	"klatch/internal/http/problem"
 	"klatch/internal/telemetry/redact"
 	"klatch/internal/tenant"

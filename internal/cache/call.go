@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"klatch/internal/clock"
-	"klatch/internal/http/sessionhttp"
+	"klatch/internal/sessionhttp"
 )
 
 const (

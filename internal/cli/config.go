@@ -17,7 +17,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"klatch/internal/config"
-	"klatch/internal/config/setting"
+	"klatch/internal/setting"
 )
 
 const (

@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"klatch/internal/config"
-	"klatch/internal/config/setting"
+	"klatch/internal/setting"
 )
 
 // settingFlag holds a setting's raw value. Validation is deferred to config.Parse, so that one error can list all

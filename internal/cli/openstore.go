@@ -11,9 +11,9 @@ import (
 
 	"klatch/internal/admin"
 	"klatch/internal/config"
+	"klatch/internal/membership/identity"
 	"klatch/internal/node"
 	"klatch/internal/platform/terminal"
-	"klatch/internal/storage/identity"
 )
 
 // StoreTarget selects the store of a klatch store command: the one that the operator has named, or else the one that

@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"klatch/internal/config"
-	"klatch/internal/config/setting"
+	"klatch/internal/setting"
 )
 
 // A value that is given twice is never dropped silently: lists accumulate, and for anything else a different value is

@@ -20,11 +20,11 @@ import (
 	"go.uber.org/zap/zapcore"
 
 	"klatch/cluster"
-	"klatch/internal/http/sessionhttp"
 	"klatch/internal/platform/disk"
 	"klatch/internal/record"
 	"klatch/internal/record/quota"
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessionhttp"
 	"klatch/internal/tenant"
 	"klatch/store"
 )

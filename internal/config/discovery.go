@@ -5,7 +5,7 @@ import (
 	"net"
 	"strings"
 
-	"klatch/internal/config/setting"
+	"klatch/internal/setting"
 	"klatch/store"
 )
 

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"sync/atomic"
 
-	"klatch/internal/config/setting"
+	"klatch/internal/setting"
 )
 
 // File is a configuration file from which a running node reloads its live settings; see [setting.Setting].Live. All

@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"os"
 
-	"klatch/internal/config/setting"
 	"klatch/internal/platform"
+	"klatch/internal/setting"
 )
 
 // minMemory is the lowest value of the memory setting.

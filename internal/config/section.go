@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strings"
 
-	"klatch/internal/config/setting"
 	"klatch/internal/record/quota"
+	"klatch/internal/setting"
 )
 
 // Section holds the settings of a module. It is a pointer to a struct, and may also implement [MemoryUser], [Checker],

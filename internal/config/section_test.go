@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"klatch/internal/config/setting"
+	"klatch/internal/setting"
 )
 
 // mail is the section of an imaginary module.

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"klatch/internal/config/setting"
+	"klatch/internal/setting"
 	"klatch/proto"
 )
 

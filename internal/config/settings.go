@@ -10,9 +10,9 @@ import (
 	"go.uber.org/zap/zapcore"
 
 	"klatch/cluster"
-	"klatch/internal/config/setting"
-	"klatch/internal/http/sessionhttp"
 	"klatch/internal/record"
+	"klatch/internal/sessionhttp"
+	"klatch/internal/setting"
 	"klatch/internal/tenant"
 )
 

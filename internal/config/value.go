@@ -14,8 +14,8 @@ import (
 
 	"github.com/miekg/dns"
 
-	"klatch/internal/config/setting"
-	"klatch/internal/http/sessionhttp"
+	"klatch/internal/sessionhttp"
+	"klatch/internal/setting"
 	"klatch/proto"
 )
 

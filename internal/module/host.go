@@ -6,9 +6,9 @@ import (
 
 	"go.uber.org/zap"
 
+	"klatch/internal/access"
 	"klatch/internal/admin"
 	"klatch/internal/admin/page"
-	"klatch/internal/api/access"
 	"klatch/internal/budget"
 	"klatch/internal/config"
 	"klatch/internal/node"

@@ -11,7 +11,7 @@ import (
 	"klatch/internal/cache"
 	"klatch/internal/document"
 	"klatch/internal/events"
-	"klatch/internal/storage/identity"
+	"klatch/internal/membership/identity"
 	"klatch/internal/telemetry/health"
 	"klatch/internal/testkit/fake"
 	"klatch/proto"

@@ -11,11 +11,11 @@ import (
 	"klatch/cluster"
 	"klatch/internal/clock"
 	"klatch/internal/config"
+	"klatch/internal/membership/identity"
+	"klatch/internal/membership/keyregistry"
 	"klatch/internal/membership/keyring"
 	"klatch/internal/secret"
 	"klatch/internal/storage/encryption"
-	"klatch/internal/storage/identity"
-	"klatch/internal/storage/keyregistry"
 	"klatch/store"
 )
 
@@ -150,7 +150,7 @@ func (d *discovery) tryRegisteredNodes(ctx context.Context, peers *cluster.Clust
 		if !await(ctx, registered) {
 			return
 		}
-		peers.JoinSought(ctx)
+		peers.JoinAddresses(ctx)
 	}
 	close(d.tried)
 }

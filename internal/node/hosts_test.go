@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"klatch/internal/api/access"
+	"klatch/internal/access"
 	"klatch/internal/tenant"
 )
 

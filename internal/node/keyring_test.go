@@ -171,7 +171,7 @@ func TestSecretRotationRefusesToLockOutANode(t *testing.T) {
 		}
 		// The store lists n3 as alive until its record expires.
 		r.await(time.Minute, "not missed any more", func() bool {
-			return len(a.running().cluster.Unseen()) == 0 && len(b.running().cluster.Unseen()) == 0
+			return len(a.running().cluster.UnreachableNodes()) == 0 && len(b.running().cluster.UnreachableNodes()) == 0
 		})
 		if err := a.running().cluster.RemoveMember(context.Background(), "n2"); !errors.Is(err, cluster.ErrAlive) {
 			t.Errorf("RemoveMember(live node) = %v, want ErrAlive", err)
@@ -197,8 +197,8 @@ func TestMissingNodeIsRememberedWhileAnyPeerKnowsIt(t *testing.T) {
 		a.crash()                   // after the restart, only b remembers c
 		a.start()
 		r.await(time.Minute, "a and b reach each other", func() bool { return a.alive() == 2 && b.alive() == 2 })
-		if unseen := a.running().cluster.Unseen(); len(unseen) > 0 {
-			t.Fatalf("Unseen() after a restart = %v, want none", unseen)
+		if unseen := a.running().cluster.UnreachableNodes(); len(unseen) > 0 {
+			t.Fatalf("UnreachableNodes() after a restart = %v, want none", unseen)
 		}
 		b.refuses(keyring.Change{Step: keyring.Use, Fingerprint: fresh.Fingerprint()}, "n3 is unreachable")
 	})

@@ -193,7 +193,7 @@ func (n *Node) serve(ctx context.Context, spawn func(task func(context.Context))
 
 // watchStore checks the identity of the store, once the store and the peers can be asked.
 func (n *Node) watchStore(ctx context.Context) {
-	if await(ctx, n.storage.observed.Up()) && await(ctx, n.cluster.Searched()) {
+	if await(ctx, n.storage.observed.Up()) && await(ctx, n.cluster.SeedsTried()) {
 		n.storage.identity.Run(ctx, n.cluster, n.rollbacks)
 	}
 }
@@ -201,7 +201,7 @@ func (n *Node) watchStore(ctx context.Context) {
 // warmUp fills the near cache once the peers are known, and then closes n.warm.
 func (n *Node) warmUp(ctx context.Context) {
 	defer close(n.warm)
-	if n.replicates() && await(ctx, n.cluster.Searched()) && await(ctx, n.discovery.tried) {
+	if n.replicates() && await(ctx, n.cluster.SeedsTried()) && await(ctx, n.discovery.tried) {
 		n.warmer().run(ctx)
 	}
 }
@@ -210,7 +210,7 @@ func (n *Node) warmUp(ctx context.Context) {
 // the tenants, confirmed that its peers use the same store, and warmed up.
 func (n *Node) becomeReady(ctx context.Context) {
 	for _, done := range []<-chan struct{}{
-		n.cluster.Searched(), n.storage.observed.Up(), n.liveness.Ready(), n.tenants.Loaded(),
+		n.cluster.SeedsTried(), n.storage.observed.Up(), n.liveness.Ready(), n.tenants.Loaded(),
 		n.storage.identity.Agreed(), n.discovery.tried, n.warm,
 	} {
 		if !await(ctx, done) {

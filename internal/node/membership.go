@@ -11,14 +11,14 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/cluster"
-	"klatch/internal/admin/agent"
 	"klatch/internal/config"
+	"klatch/internal/membership/identity"
+	"klatch/internal/membership/keyregistry"
 	"klatch/internal/membership/keyring"
 	"klatch/internal/membership/liveness"
 	"klatch/internal/membership/trust"
+	"klatch/internal/node/agent"
 	"klatch/internal/secret"
-	"klatch/internal/storage/identity"
-	"klatch/internal/storage/keyregistry"
 	"klatch/internal/telemetry/health"
 	"klatch/proto"
 )
@@ -89,7 +89,7 @@ func (n *Node) claimName(ctx context.Context) error {
 		return nil
 	}
 	other, err := liveness.Find(ctx, n.storage.driver, n.storage.keys.get, n.config.Name)
-	if err == nil && n.cluster.Lives(ctx, other.Address, other.Incarnation) {
+	if err == nil && n.cluster.IncarnationRunning(ctx, other.Address, other.Incarnation) {
 		return n.nameTaken(other)
 	}
 	return nil
@@ -163,8 +163,8 @@ func (n *Node) startLiveness() {
 		API:         n.apiEndpoint(),
 		Keys:        n.storage.keys.get,
 		Incarnation: n.cluster.Incarnation,
-		Report:      n.cluster.Present,
-		Missed:      n.cluster.Missed,
+		Report:      n.cluster.SetRegisteredNodes,
+		Missed:      n.cluster.ReportMissedNode,
 		Down:        func(at time.Time) { n.cluster.StoreDown(at, n.storage.voters()) },
 		Unreachable: others.seek,
 		Listed:      n.reviewMembers,

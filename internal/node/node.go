@@ -9,11 +9,11 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/cluster"
-	"klatch/internal/admin/agent"
 	"klatch/internal/cache"
 	"klatch/internal/config"
 	"klatch/internal/document"
 	"klatch/internal/membership/drift"
+	"klatch/internal/node/agent"
 	"klatch/internal/sessiondb"
 	"klatch/internal/telemetry/health"
 	"klatch/proto"

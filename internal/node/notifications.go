@@ -18,7 +18,7 @@ type publisher struct {
 	*cluster.Cluster
 	events  *events.Log
 	storage *storage
-	ended   sync.Map // incarnations for which Gone has returned true
+	ended   sync.Map // incarnations for which IncarnationExited has returned true
 }
 
 // Publish implements record.Publisher. The event log numbers each event and delivers it to local subscribers.
@@ -59,13 +59,13 @@ func (p *publisher) InSync(now time.Time) bool {
 	return p.storage.identity.Holds(now) && p.Cluster.InSync(now)
 }
 
-// Gone reports whether an incarnation has definitely exited: the cluster must know that it is gone, and the store must
+// IncarnationExited reports whether an incarnation has definitely exited: the cluster must know that it is gone, and the store must
 // have no record of it.
-func (p *publisher) Gone(incarnation proto.Sender) bool {
+func (p *publisher) IncarnationExited(incarnation proto.Sender) bool {
 	if _, known := p.ended.Load(incarnation); known {
 		return true
 	}
-	gone := p.Cluster.Gone(incarnation) && liveness.Ended(p.storage.driver, incarnation)
+	gone := p.Cluster.IncarnationExited(incarnation) && liveness.Ended(p.storage.driver, incarnation)
 	if gone {
 		p.ended.Store(incarnation, nil)
 	}

@@ -10,7 +10,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"klatch/internal/storage/identity"
+	"klatch/internal/membership/identity"
 	"klatch/internal/telemetry/health"
 	"klatch/proto"
 )

@@ -11,8 +11,8 @@ import (
 	"klatch/internal/membership/keyring"
 	"klatch/internal/platform"
 	"klatch/internal/secret"
-	"klatch/internal/storage/embedding"
 	"klatch/store"
+	"klatch/store/embedding"
 )
 
 // openSocket binds the gossip address. It must precede opening the store, which may share the socket.

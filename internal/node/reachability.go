@@ -39,12 +39,12 @@ func (r reachability) seek(nodes []liveness.Node) {
 			living = append(living, r.diagnose(n))
 		}
 	}
-	r.cluster.Seek(addresses)
+	r.cluster.SetJoinAddresses(addresses)
 	text := ""
 	if len(living) > 0 {
 		text = "these nodes use the same store, but are unreachable from this node, so all reads go to the store: " +
 			strings.Join(living, "; ")
-	} else if triedBy := r.cluster.Unreached(); len(triedBy) > 0 && r.config.SeedsInStore() {
+	} else if triedBy := r.cluster.MembersUnableToConnect(); len(triedBy) > 0 && r.config.SeedsInStore() {
 		text = fmt.Sprintf("no other node can connect to this node at %s (tried by %s), so all reads go to the store: "+
 			"open that port for TCP and UDP. If the address is loopback, %s; behind NAT, set --advertise",
 			r.cluster.Address(), strings.Join(triedBy, ", "), listenAdvice)
@@ -58,7 +58,7 @@ func (r reachability) diagnose(n liveness.Node) string {
 	own, _ := netip.ParseAddrPort(r.cluster.Address())
 	advice := fmt.Sprintf("open port %d on %s for TCP and UDP, and port %d on %s, the address of this node",
 		at.Port(), at.Addr(), own.Port(), own.Addr())
-	switch err := r.cluster.SeekError(n.Address); {
+	switch err := r.cluster.JoinError(n.Address); {
 	case invalid != nil:
 		return n.Name + " has an unreadable address in the store: give all nodes the same --store.key-file"
 	case at.Port() == 0:

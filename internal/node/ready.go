@@ -76,7 +76,7 @@ func (n *Node) checkCluster() {
 
 	// A node that its peers cannot reach sees their changes only through the store. Without seeds, that is a valid
 	// deployment, so reachability reports it and the node stays ready.
-	triedBy := n.cluster.Unreached()
+	triedBy := n.cluster.MembersUnableToConnect()
 	n.problems.SetIf(len(triedBy) > 0 && !n.config.SeedsInStore(), health.Unreachable,
 		"no other node can connect to this node at %s (tried by %s): start it with --advertise=IP:PORT, "+
 			"the address at which they reach it, and let them connect by TCP and UDP",

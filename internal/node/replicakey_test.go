@@ -11,10 +11,10 @@ import (
 	"time"
 
 	"klatch/cluster"
+	"klatch/internal/membership/identity"
 	"klatch/internal/membership/liveness"
 	"klatch/internal/secret"
 	"klatch/internal/sessiondb"
-	"klatch/internal/storage/identity"
 	"klatch/internal/telemetry/metrics"
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/fake"

@@ -6,9 +6,9 @@ import (
 	"net/http"
 
 	"klatch/internal/events"
-	"klatch/internal/http/authority"
-	"klatch/internal/http/sessionhttp"
+	"klatch/internal/listener/authority"
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessionhttp"
 	"klatch/internal/tenant"
 	"klatch/proto"
 	"klatch/session"

@@ -301,7 +301,7 @@ func startTapped(t *testing.T, dir string, found *evidence) (a, b *Node, listene
 	listener = tap(t, secret.GossipKeys(a.secrets)[0], found)
 	config.Transport = listener
 	c := start(config)
-	<-c.cluster.Searched()
+	<-c.cluster.SeedsTried()
 	for _, n := range []*Node{a, b} { // nodes only notify members that they know
 		for deadline := time.Now().Add(10 * time.Second); ; time.Sleep(time.Millisecond) {
 			if _, ok := n.cluster.Incarnation("c"); ok {

@@ -9,13 +9,13 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/cluster"
-	"klatch/internal/admin/agent"
-	"klatch/internal/admin/timeline"
 	"klatch/internal/config"
 	"klatch/internal/events"
+	"klatch/internal/membership/identity"
+	"klatch/internal/node/agent"
+	"klatch/internal/node/timeline"
 	"klatch/internal/purge"
 	"klatch/internal/record"
-	"klatch/internal/storage/identity"
 	"klatch/internal/telemetry/health"
 	"klatch/proto"
 	"klatch/store"
@@ -131,8 +131,8 @@ type Bus interface {
 	cluster.Peers
 	Publish(...proto.Notification)
 	Confirm(context.Context, ...proto.Notification) (unconfirmed []string)
-	// Gone reports whether an incarnation of a node has certainly exited.
-	Gone(proto.Sender) bool
+	// IncarnationExited reports whether an incarnation of a node has certainly exited.
+	IncarnationExited(proto.Sender) bool
 }
 
 func (s *services) newParts(meta *proto.NodeMeta, onStop *closers) *Parts {

@@ -87,7 +87,8 @@ func (s *services) startRecords(onStop *closers) (err error) {
 	}
 	onStop.pushFunc(s.documents.Close)
 	s.sessions, err = sessiondb.New(sessiondb.Options{
-		Records: s.records, Settings: cfg.Session.Settings, Gone: s.publisher.Gone, Serving: s.publisher.Serving,
+		Records: s.records, Settings: cfg.Session.Settings,
+		Gone: s.publisher.IncarnationExited, Serving: s.publisher.Serving,
 		Writable:    func(key proto.Key) error { return store.Writable(s.storage.driver, key) },
 		Compression: s.schemas.compression,
 	})

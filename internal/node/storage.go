@@ -10,11 +10,11 @@ import (
 
 	"klatch/internal/clock"
 	"klatch/internal/config"
+	"klatch/internal/membership/identity"
+	"klatch/internal/membership/keyregistry"
 	"klatch/internal/membership/liveness"
 	"klatch/internal/record/corruption"
 	"klatch/internal/storage/encryption"
-	"klatch/internal/storage/identity"
-	"klatch/internal/storage/keyregistry"
 	"klatch/internal/storage/monitor"
 	"klatch/internal/telemetry/health"
 	"klatch/proto"

@@ -12,10 +12,10 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/internal/config"
+	"klatch/internal/membership/identity"
 	"klatch/internal/platform"
-	"klatch/internal/storage/embedding"
-	"klatch/internal/storage/identity"
 	"klatch/store"
+	"klatch/store/embedding"
 	"klatch/store/memory"
 	_ "klatch/store/sqlite" // every node has this driver
 )

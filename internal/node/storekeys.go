@@ -6,11 +6,11 @@ import (
 	"sync/atomic"
 
 	"klatch/internal/config"
+	"klatch/internal/membership/identity"
+	"klatch/internal/membership/keyregistry"
 	"klatch/internal/record"
 	"klatch/internal/secret"
 	"klatch/internal/storage/encryption"
-	"klatch/internal/storage/identity"
-	"klatch/internal/storage/keyregistry"
 	"klatch/store"
 )
 

@@ -14,12 +14,12 @@ import (
 
 	"go.uber.org/zap"
 
+	"klatch/internal/cli/bulk"
+	"klatch/internal/membership/identity"
+	"klatch/internal/membership/keyregistry"
 	"klatch/internal/secret"
 	"klatch/internal/sessiondb"
-	"klatch/internal/storage/bulk"
 	"klatch/internal/storage/encryption"
-	"klatch/internal/storage/identity"
-	"klatch/internal/storage/keyregistry"
 	"klatch/internal/testkit"
 	"klatch/proto"
 	"klatch/store"

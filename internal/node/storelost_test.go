@@ -9,8 +9,8 @@ import (
 
 	"go.uber.org/zap"
 
+	"klatch/internal/membership/identity"
 	"klatch/internal/sessiondb"
-	"klatch/internal/storage/identity"
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/fake"
 	"klatch/store"

@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"klatch/internal/admin/timeline"
+	"klatch/internal/node/timeline"
 	"klatch/internal/testkit/netsim"
 )
 

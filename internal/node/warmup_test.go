@@ -175,7 +175,7 @@ func TestWarmUpDelaysReadinessLittle(t *testing.T) {
 			n := s.start(nil, 3)[0]
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
-			if !await(ctx, n.cluster.Searched()) || !await(ctx, n.discovery.tried) {
+			if !await(ctx, n.cluster.SeedsTried()) || !await(ctx, n.discovery.tried) {
 				t.Fatalf("%s: the node has not joined", name)
 			}
 			began := time.Now()

@@ -172,7 +172,7 @@ func startBenchCluster(b *testing.B, nodes int) *benchCluster {
 
 func (c *benchCluster) whole() bool {
 	behind := func(n *cluster.Cluster) bool {
-		n.Present(time.Now(), nil) // there are no nodes besides the members
+		n.SetRegisteredNodes(time.Now(), nil) // there are no nodes besides the members
 		return len(n.Members()) < len(c.nodes) || !n.InSync(time.Now())
 	}
 	return c.nodes[0].Stats().Streams.Peers == len(c.nodes)-1 && !slices.ContainsFunc(c.nodes, behind)

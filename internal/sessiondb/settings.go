@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"klatch/internal/clock"
-	"klatch/internal/config/setting"
 	"klatch/internal/record/quota"
+	"klatch/internal/setting"
 )
 
 // Never disables a timeout. A session without timeouts lives until it is deleted.

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"klatch/internal/http/authority"
+	"klatch/internal/listener/authority"
 	"klatch/proto"
 )
 

@@ -8,7 +8,7 @@ import (
 
 	"golang.org/x/net/idna"
 
-	"klatch/internal/http/authority"
+	"klatch/internal/listener/authority"
 )
 
 // wildcard is the prefix of a host such as *.example.com, which matches a.example.com but not a.b.example.com.

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"klatch/internal/http/authority"
+	"klatch/internal/listener/authority"
 	"klatch/proto"
 )
 

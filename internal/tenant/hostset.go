@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"klatch/internal/http/authority"
+	"klatch/internal/listener/authority"
 )
 
 // Hosts is a set of configured hosts, such as shop.example and *.example.com. Wildcards are keyed without the asterisk.

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"sync"
 
-	"klatch/internal/http/authority"
+	"klatch/internal/listener/authority"
 	"klatch/proto"
 )
 

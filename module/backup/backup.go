@@ -13,8 +13,8 @@ import (
 
 	"klatch/internal/cli"
 	"klatch/internal/config"
+	"klatch/internal/membership/identity"
 	"klatch/internal/module"
-	"klatch/internal/storage/identity"
 	"klatch/internal/telemetry/metrics"
 	"klatch/module/backup/internal/archive"
 	"klatch/server"

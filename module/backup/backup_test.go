@@ -16,10 +16,10 @@ import (
 	"time"
 
 	"klatch"
-	"klatch/internal/api/access"
+	"klatch/internal/access"
 	"klatch/internal/config"
+	"klatch/internal/membership/identity"
 	"klatch/internal/module"
-	"klatch/internal/storage/identity"
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/moduletest"
 	"klatch/module/backup/internal/archive"

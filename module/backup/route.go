@@ -7,8 +7,8 @@ import (
 
 	"go.uber.org/zap"
 
+	"klatch/internal/access"
 	"klatch/internal/api"
-	"klatch/internal/api/access"
 	"klatch/internal/http/problem"
 )
 

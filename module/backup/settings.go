@@ -3,7 +3,7 @@ package backup
 import (
 	"time"
 
-	"klatch/internal/config/setting"
+	"klatch/internal/setting"
 )
 
 // settings configures scheduled backups.

@@ -11,8 +11,8 @@ import (
 	"strings"
 	"testing"
 
+	"klatch/internal/access"
 	"klatch/internal/admin"
-	"klatch/internal/api/access"
 	"klatch/internal/record/pager"
 	"klatch/internal/sessiondb"
 )

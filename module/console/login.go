@@ -13,9 +13,9 @@ import (
 	"sync"
 	"time"
 
+	"klatch/internal/access"
 	"klatch/internal/admin"
 	"klatch/internal/admin/page"
-	"klatch/internal/api/access"
 	"klatch/internal/listener/preauth"
 	"klatch/proto"
 )

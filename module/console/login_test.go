@@ -11,7 +11,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"klatch/internal/api/access"
+	"klatch/internal/access"
 )
 
 // newLoginHandler returns a console without a cluster, and a token that it accepts.

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"klatch/internal/admin"
-	"klatch/internal/admin/agent"
 	"klatch/internal/admin/page"
+	"klatch/internal/node/agent"
 	"klatch/internal/telemetry/vitals"
 )
 

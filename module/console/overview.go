@@ -9,7 +9,7 @@ import (
 
 	"klatch/internal/admin"
 	"klatch/internal/admin/page"
-	"klatch/internal/admin/timeline"
+	"klatch/internal/node/timeline"
 	"klatch/internal/telemetry/vitals"
 )
 

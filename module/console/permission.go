@@ -6,9 +6,9 @@ import (
 	"net/http"
 	"net/url"
 
+	"klatch/internal/access"
 	"klatch/internal/admin"
 	"klatch/internal/admin/page"
-	"klatch/internal/api/access"
 )
 
 // authorize calls serve if the visitor has the permission.

@@ -10,7 +10,7 @@ import (
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest/observer"
 
-	"klatch/internal/api/access"
+	"klatch/internal/access"
 )
 
 func TestPermissionsConfineTokenToTenants(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"klatch/internal/admin"
-	"klatch/internal/admin/agent"
+	"klatch/internal/node/agent"
 	"klatch/internal/telemetry/health"
 )
 

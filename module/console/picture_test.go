@@ -9,7 +9,7 @@ import (
 
 	"klatch/cluster"
 	"klatch/internal/admin"
-	"klatch/internal/admin/agent"
+	"klatch/internal/node/agent"
 )
 
 // calledBy returns a cluster on PostgreSQL whose nodes are all called from the given addresses.

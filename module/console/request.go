@@ -8,8 +8,8 @@ import (
 
 	"go.uber.org/zap"
 
+	"klatch/internal/access"
 	"klatch/internal/admin/page"
-	"klatch/internal/api/access"
 )
 
 // requestTimeout is the timeout for an action or a page load.

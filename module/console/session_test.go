@@ -9,7 +9,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"klatch/internal/api/access"
+	"klatch/internal/access"
 	"klatch/internal/sessiondb"
 )
 

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"klatch/cluster"
-	"klatch/internal/admin/agent"
 	"klatch/internal/clock"
 	"klatch/internal/module"
+	"klatch/internal/node/agent"
 	"klatch/internal/storage/scanner"
 	"klatch/internal/telemetry/vitals"
 	"klatch/proto"

@@ -7,7 +7,7 @@ import (
 
 	"klatch/cluster"
 	"klatch/internal/admin"
-	"klatch/internal/admin/agent"
+	"klatch/internal/node/agent"
 	"klatch/internal/telemetry/vitals"
 )
 

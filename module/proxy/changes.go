@@ -171,7 +171,8 @@ func (f *feeds) follow(space string, cfg *feedSettings) (*changefeed.Watcher, er
 	database := *cfg.Feed
 	database.User = f.logins.find(cfg.Feed)
 	return changefeed.Start(changefeed.Options{
-		Database: &database, Mapping: mapping, Store: f.Store, Tenant: space, Self: f.Self, Gone: f.Bus.Gone,
+		Database: &database, Mapping: mapping, Store: f.Store, Tenant: space, Self: f.Self,
+		Gone:      f.Bus.IncarnationExited,
 		Purge:     func(ctx context.Context, paths []string) error { return f.purge(ctx, space, paths) },
 		Publisher: f.Bus, Clock: f.Versions, Stats: f.stats, Now: f.Now,
 		Logger: f.Logger.Named("changes").With(zap.String("database", cfg.Feed.String())),

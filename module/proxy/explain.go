@@ -12,13 +12,13 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/net/http/httpguts"
 
+	"klatch/internal/access"
 	"klatch/internal/api"
-	"klatch/internal/api/access"
 	"klatch/internal/cli"
 	"klatch/internal/config"
-	"klatch/internal/http/authority"
 	"klatch/internal/http/inbound"
 	"klatch/internal/http/problem"
+	"klatch/internal/listener/authority"
 	"klatch/internal/node"
 	"klatch/module/proxy/internal/caching"
 )

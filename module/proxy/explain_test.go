@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"klatch/internal/api/access"
+	"klatch/internal/access"
 	"klatch/internal/testkit/moduletest"
 )
 

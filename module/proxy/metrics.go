@@ -4,9 +4,9 @@ import (
 	"slices"
 	"sync"
 
-	"klatch/internal/admin/agent"
 	"klatch/internal/http/traffic"
 	"klatch/internal/node"
+	"klatch/internal/node/agent"
 	"klatch/internal/telemetry/metrics"
 	"klatch/internal/telemetry/vitals"
 	"klatch/module/proxy/internal/caching"

@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"klatch/internal/api/access"
+	"klatch/internal/access"
 	"klatch/internal/node"
 	"klatch/proto"
 )

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"klatch/internal/config"
-	"klatch/internal/config/setting"
+	"klatch/internal/setting"
 	"klatch/module/proxy/internal/changefeed"
 	"klatch/module/proxy/internal/httpcache"
 	"klatch/module/proxy/internal/origins"

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"sync"
 
-	"klatch/internal/admin/agent"
 	"klatch/internal/http/traffic"
+	"klatch/internal/node/agent"
 	"klatch/internal/record/quota"
 	"klatch/internal/telemetry/metrics"
 	"klatch/internal/telemetry/vitals"

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"klatch/internal/api/access"
+	"klatch/internal/access"
 	"klatch/internal/config"
 	"klatch/internal/secret"
 	"klatch/proto"

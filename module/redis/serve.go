@@ -3,7 +3,7 @@ package redis
 import (
 	"context"
 
-	"klatch/internal/api/access"
+	"klatch/internal/access"
 	"klatch/internal/tenant"
 	"klatch/module/redis/internal/keyspace"
 	"klatch/module/redis/internal/resp"

@@ -2,8 +2,8 @@ package redis
 
 import (
 	"klatch/internal/config"
-	"klatch/internal/config/setting"
 	"klatch/internal/record/quota"
+	"klatch/internal/setting"
 )
 
 // protectedKeys matches the default key names of PHP, Express, Flask, Rack, Spring, Symfony, Django, scs, redistore and

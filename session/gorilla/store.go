@@ -10,8 +10,8 @@ import (
 	"github.com/gorilla/securecookie"
 	"github.com/gorilla/sessions"
 
-	"klatch/internal/http/sessionhttp"
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessionhttp"
 	"klatch/session"
 	"klatch/store"
 )

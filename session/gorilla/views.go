@@ -7,8 +7,8 @@ import (
 
 	"github.com/gorilla/sessions"
 
-	"klatch/internal/http/sessionhttp"
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessionhttp"
 )
 
 // view is the klatch session behind a gorilla session.

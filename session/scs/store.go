@@ -12,8 +12,8 @@ import (
 
 	upstream "github.com/alexedwards/scs/v2"
 
-	"klatch/internal/http/sessionhttp"
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessionhttp"
 	"klatch/session"
 )
 

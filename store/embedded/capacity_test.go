@@ -7,11 +7,11 @@ import (
 
 	"go.uber.org/zap"
 
-	"klatch/internal/storage/embedding"
 	"klatch/internal/telemetry/health"
 	"klatch/internal/testkit"
 	"klatch/proto"
 	"klatch/store"
+	"klatch/store/embedding"
 	"klatch/store/internal/remote"
 )
 

@@ -17,12 +17,12 @@ import (
 	"go.uber.org/zap/zaptest"
 
 	"klatch/internal/secret"
-	"klatch/internal/storage/embedding"
 	"klatch/internal/telemetry/health"
 	"klatch/internal/testkit"
 	"klatch/proto"
 	"klatch/store"
 	"klatch/store/embedded"
+	"klatch/store/embedding"
 )
 
 // testCluster is a set of nodes that share a secret and a list of seeds.

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"klatch/internal/secret"
-	"klatch/internal/storage/embedding"
 	"klatch/store"
+	"klatch/store/embedding"
 	"klatch/store/internal/remote"
 )
 

@@ -10,8 +10,8 @@ import (
 	"go.etcd.io/etcd/client/pkg/v3/fileutil"
 
 	"klatch/internal/clock"
-	"klatch/internal/storage/outlier"
 	"klatch/internal/telemetry/health"
+	"klatch/internal/telemetry/outlier"
 )
 
 const (

@@ -3,8 +3,8 @@ package embedded
 import (
 	"context"
 
-	"klatch/internal/storage/embedding"
 	"klatch/store"
+	"klatch/store/embedding"
 	"klatch/store/internal/remote"
 )
 

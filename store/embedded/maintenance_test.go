@@ -16,11 +16,11 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/internal/secret"
-	"klatch/internal/storage/embedding"
 	"klatch/internal/telemetry/health"
 	"klatch/internal/testkit"
 	"klatch/proto"
 	"klatch/store"
+	"klatch/store/embedding"
 )
 
 // openAlone opens a single-node store, and waits until its member serves. On a slow disk, open returns before that.

@@ -10,8 +10,8 @@ import (
 	"go.uber.org/zap"
 	"golang.org/x/sys/unix"
 
-	"klatch/internal/storage/embedding"
 	"klatch/store"
+	"klatch/store/embedding"
 	"klatch/store/internal/remote"
 )
 

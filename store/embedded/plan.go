@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"klatch/internal/storage/embedding"
+	"klatch/store/embedding"
 	"klatch/store/internal/remote"
 )
 

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"klatch/internal/storage/embedding"
+	"klatch/store/embedding"
 )
 
 // modelNode is a process in the model.

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"klatch/internal/storage/embedding"
+	"klatch/store/embedding"
 )
 
 func TestPlan(t *testing.T) {

@@ -11,12 +11,12 @@ import (
 
 	"go.uber.org/zap"
 
-	"klatch/internal/storage/embedding"
 	"klatch/internal/telemetry/health"
 	"klatch/internal/testkit"
 	"klatch/proto"
 	"klatch/store"
 	"klatch/store/embedded"
+	"klatch/store/embedding"
 )
 
 var storeIDKey = proto.StoreIDKey("t")

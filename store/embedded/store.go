@@ -18,8 +18,8 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/internal/secret"
-	"klatch/internal/storage/embedding"
 	"klatch/store"
+	"klatch/store/embedding"
 	"klatch/store/internal/remote"
 )
 

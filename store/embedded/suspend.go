@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"klatch/internal/platform/disk"
-	"klatch/internal/storage/outlier"
+	"klatch/internal/telemetry/outlier"
 	"klatch/store/internal/remote"
 )
 

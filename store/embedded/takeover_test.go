@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"klatch/internal/storage/outlier"
+	"klatch/internal/telemetry/outlier"
 )
 
 func TestLeaderWatchTakesOverOnlyWithAQuorumOfFasterVoters(t *testing.T) {

@@ -9,8 +9,8 @@ import (
 
 	"go.uber.org/zap"
 
-	"klatch/internal/storage/embedding"
 	"klatch/store"
+	"klatch/store/embedding"
 	"klatch/store/internal/remote"
 )
 

@@ -18,7 +18,7 @@ import (
 	"time"
 
 	"klatch"
-	"klatch/internal/api/access"
+	"klatch/internal/access"
 	"klatch/internal/testkit"
 	_ "klatch/store/sqlite"
 )

@@ -8,8 +8,8 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"klatch/internal/access"
 	"klatch/internal/api"
-	"klatch/internal/api/access"
 	"klatch/internal/module"
 )
 

@@ -19,7 +19,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"klatch/bench/loadgen"
+	"klatch/internal/loadgen"
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/testcluster"
 )

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"klatch/bench/loadgen"
+	"klatch/internal/loadgen"
 )
 
 // result is the outcome of one request.

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"testing"
 
-	"klatch/bench/loadgen"
+	"klatch/internal/loadgen"
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/testcluster"
 )

@@ -17,7 +17,7 @@ import (
 
 	"github.com/prometheus/procfs"
 
-	"klatch/bench/loadgen"
+	"klatch/internal/loadgen"
 	"klatch/internal/testkit/pgtest"
 	"klatch/internal/testkit/testcluster"
 	"klatch/test/applications"

@@ -12,7 +12,7 @@ import (
 
 	"github.com/prometheus/procfs"
 
-	"klatch/bench/loadgen"
+	"klatch/internal/loadgen"
 )
 
 // turnTime is how long a contender takes the load in each round.

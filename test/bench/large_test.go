@@ -17,7 +17,7 @@ import (
 
 	"github.com/prometheus/procfs"
 
-	"klatch/bench/loadgen"
+	"klatch/internal/loadgen"
 	"klatch/internal/testkit/payload"
 	"klatch/internal/testkit/testcluster"
 )

@@ -11,7 +11,7 @@ import (
 	"os/exec"
 	"testing"
 
-	"klatch/bench/loadgen"
+	"klatch/internal/loadgen"
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/testcluster"
 )

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"text/template"
 
-	"klatch/bench/loadgen"
+	"klatch/internal/loadgen"
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/testcluster"
 	"klatch/test/applications"

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"klatch/bench/launch"
-	"klatch/bench/loadgen"
+	"klatch/internal/loadgen"
 	"klatch/internal/testkit/testcluster"
 )
 

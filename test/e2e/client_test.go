@@ -17,8 +17,8 @@ import (
 
 	"github.com/gomodule/redigo/redis"
 
-	"klatch/bench/loadgen"
 	"klatch/cluster"
+	"klatch/internal/loadgen"
 )
 
 var (

@@ -17,7 +17,7 @@ import (
 	"testing"
 	"time"
 
-	"klatch/bench/loadgen"
+	"klatch/internal/loadgen"
 	"klatch/internal/secret"
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/testcluster"

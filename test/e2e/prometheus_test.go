@@ -21,7 +21,7 @@ import (
 
 	redigo "github.com/gomodule/redigo/redis"
 
-	"klatch/bench/loadgen"
+	"klatch/internal/loadgen"
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/testcert"
 	"klatch/internal/testkit/testcluster"

@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"klatch/bench/loadgen"
+	"klatch/internal/loadgen"
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/testcluster"
 	"klatch/test/etcdtest"

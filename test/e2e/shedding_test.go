@@ -18,7 +18,7 @@ import (
 	"testing"
 	"time"
 
-	"klatch/bench/loadgen"
+	"klatch/internal/loadgen"
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/pgtest"
 )

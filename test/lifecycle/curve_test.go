@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"klatch/bench/loadgen"
+	"klatch/internal/loadgen"
 )
 
 const (

@@ -17,7 +17,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"klatch/bench/loadgen"
+	"klatch/internal/loadgen"
 	"klatch/internal/testkit/history"
 	"klatch/proto"
 )

@@ -13,7 +13,7 @@ import (
 	"strings"
 	"time"
 
-	"klatch/bench/loadgen"
+	"klatch/internal/loadgen"
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/netns"
 	"klatch/internal/testkit/testcluster"

@@ -14,34 +14,36 @@ import (
 )
 
 // layers lists the directories of the main module from the top down. Each entry includes its subdirectories, except
-// for ".", the root package. A package may import packages in its own row and in lower rows; the compiler rules out
-// cycles. Test files may import any row.
+// for ".", the root package. A package may import packages in its own row and in lower rows. Test files may import any
+// row.
 var layers = [][]string{
-	{"internal/testkit", "store/storetest"}, // at the top, so only tests can import them
+	{"internal/testkit", storetest}, // at the top, so only tests can import them
 	{"cmd"},
 	{"demo", "bench"},
 	{"module"},
 	{"internal/cli"},
 	{"server", "klatchtest"},
-	{"internal/module", "internal/api", "internal/admin"},
+	{"internal/module", "internal/api", "internal/admin", "internal/access"},
 	{"."},
 	{"internal/node", "internal/config"},
-	{"internal/http", "internal/admin/agent", "internal/admin/timeline"}, // a node without listeners needs them too
+	{"internal/http"},
 	{"session"},
 	{
-		"internal/sessiondb", "internal/document", "internal/cache", "internal/purge", "internal/tenant",
-		"internal/events", "internal/membership", "internal/http/sessionhttp",
-		"internal/storage/bulk", "internal/storage/keyregistry", "internal/storage/identity", // built on the engine
+		"internal/sessionhttp", "internal/sessiondb", "internal/document", "internal/cache", "internal/purge",
+		"internal/tenant", "internal/events", "internal/membership",
 	},
 	{"internal/record"},
 	{"internal/storage"},
-	{"cluster", "store", "internal/storage/embedding", "internal/storage/outlier"}, // shared with the embedded store
+	{"cluster", "store"},
 	{"proto"},
 	{
-		"internal/telemetry", "internal/secret", "internal/concurrency", "internal/platform", "internal/listener",
-		"internal/budget", "internal/clock", "internal/config/setting", "internal/http/authority",
+		"internal/setting", "internal/telemetry", "internal/secret", "internal/concurrency", "internal/platform",
+		"internal/listener", "internal/budget", "internal/clock", "internal/loadgen",
 	},
 }
+
+// storetest is the only package in another layer than its parent. It is public, for the authors of drivers.
+const storetest = "store/storetest"
 
 // owners lists, for some libraries, the only directories that may import them.
 var owners = map[string][]string{
@@ -60,31 +62,50 @@ var owners = map[string][]string{
 // edge is an import. Packages of the main module are named by their directory, and others by their import path.
 type edge struct{ from, to string }
 
-func (e edge) within(other edge) bool { return under(e.from, other.from) && under(e.to, other.to) }
-
 // under reports whether pkg is dir or a package below it.
 func under(pkg, dir string) bool { return strings.HasPrefix(pkg+"/", dir+"/") }
 
-// exceptions are the known violations of the rules above. Remove entries; do not add any.
-var exceptions = []edge{}
-
 func TestImportsFollowTheLayers(t *testing.T) {
-	used := map[edge]bool{}
 	for e, file := range imports(t, isProduct) {
-		rule := brokenRule(e)
-		if rule == "" {
-			continue
-		}
-		if i := slices.IndexFunc(exceptions, e.within); i >= 0 {
-			used[exceptions[i]] = true
-		} else {
+		if rule := brokenRule(e); rule != "" {
 			t.Errorf("%s imports %s: %s", file, e.to, rule)
 		}
 	}
-	for _, e := range exceptions {
-		if !used[e] {
-			t.Errorf("the exception for %s importing %s is obsolete; remove it", e.from, e.to)
+}
+
+func TestEachFolderIsOneLayer(t *testing.T) {
+	folders := slices.Concat(layers...)
+	for _, folder := range folders {
+		if parent := closest(path.Dir(folder), folders); parent != "" && parent != "." && folder != storetest {
+			t.Errorf("%s has its own entry in the layers, but is below %s; move the package", folder, parent)
 		}
+	}
+}
+
+// The compiler rules out cycles between packages, but not between folders: a/x may import b while b/y imports a.
+func TestFoldersFormNoCycle(t *testing.T) {
+	folders := slices.Concat(layers...)
+	imported := map[string][]string{}
+	for e := range imports(t, isProduct) {
+		if from, to := closest(e.from, folders), closest(e.to, folders); to != "" && to != from {
+			imported[from] = append(imported[from], to)
+		}
+	}
+	acyclic := map[string]bool{}
+	var visit func(importers []string, folder string)
+	visit = func(importers []string, folder string) {
+		if i := slices.Index(importers, folder); i >= 0 {
+			t.Fatalf("these folders import each other: %s → %s", strings.Join(importers[i:], " → "), folder)
+		}
+		for _, next := range imported[folder] {
+			if !acyclic[next] {
+				visit(append(importers, folder), next)
+			}
+		}
+		acyclic[folder] = true
+	}
+	for _, folder := range folders {
+		visit(nil, folder)
 	}
 }
 

@@ -18,7 +18,7 @@ import (
 	"go.uber.org/goleak"
 
 	"klatch/bench/internal/report"
-	"klatch/bench/loadgen"
+	"klatch/internal/loadgen"
 	"klatch/internal/testkit"
 )
 

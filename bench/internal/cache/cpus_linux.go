@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"klatch/bench/launch"
-	"klatch/bench/loadgen"
+	"klatch/internal/loadgen"
 )
 
 // splitCPUs divides the CPUs between this process and the cache until the benchmark ends, so that neither slows down

@@ -6,7 +6,7 @@ import (
 	"runtime"
 
 	"klatch/bench/launch"
-	"klatch/bench/loadgen"
+	"klatch/internal/loadgen"
 )
 
 // splitCPUs does nothing without Linux's CPU affinity: the load generator and the cache share all CPUs.

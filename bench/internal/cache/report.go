@@ -6,7 +6,7 @@ import (
 
 	"klatch/bench/internal/report"
 	"klatch/bench/launch"
-	"klatch/bench/loadgen"
+	"klatch/internal/loadgen"
 )
 
 // Result is the outcome of [Options.Measure].

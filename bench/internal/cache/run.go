@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"klatch/bench/launch"
-	"klatch/bench/loadgen"
 	"klatch/internal/clock"
+	"klatch/internal/loadgen"
 	"klatch/internal/platform"
 )
 

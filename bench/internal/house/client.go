@@ -7,8 +7,8 @@ import (
 	"net/http"
 	"time"
 
-	"klatch/bench/loadgen"
 	"klatch/internal/clock"
+	"klatch/internal/loadgen"
 )
 
 const (

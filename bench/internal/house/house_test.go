@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"klatch/bench/internal/report"
-	"klatch/bench/loadgen"
+	"klatch/internal/loadgen"
 	"klatch/internal/testkit"
 )
 

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"klatch/bench/loadgen"
+	"klatch/internal/loadgen"
 )
 
 // Result is the outcome of [Options.Measure].

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"klatch/bench/launch"
-	"klatch/bench/loadgen"
+	"klatch/internal/loadgen"
 )
 
 // Options configure [Options.Measure].

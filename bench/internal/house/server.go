@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"klatch"
-	"klatch/bench/loadgen"
 	"klatch/demo/casino"
+	"klatch/internal/loadgen"
 	"klatch/proto"
 	"klatch/store"
 	"klatch/store/sqlite"

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"klatch/bench/loadgen"
+	"klatch/internal/loadgen"
 )
 
 // The causes of a slow request, as named in the report.

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"klatch/bench/loadgen"
+	"klatch/internal/loadgen"
 )
 
 const (

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"klatch/bench/internal/report"
-	"klatch/bench/loadgen"
+	"klatch/internal/loadgen"
 )
 
 // The experiments.

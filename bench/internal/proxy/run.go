@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"klatch/bench/launch"
-	"klatch/bench/loadgen"
+	"klatch/internal/loadgen"
 )
 
 // Options configure [Options.Measure].

@@ -6,7 +6,7 @@ import (
 	"math"
 	"slices"
 
-	"klatch/bench/loadgen"
+	"klatch/internal/loadgen"
 )
 
 // Chart is a line or bar chart. The web page also shows its values as a table.

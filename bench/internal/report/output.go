@@ -11,7 +11,7 @@ import (
 	"strings"
 	"text/tabwriter"
 
-	"klatch/bench/loadgen"
+	"klatch/internal/loadgen"
 )
 
 // Output configures [Run].

@@ -21,7 +21,7 @@ import (
 	"math"
 	"slices"
 
-	"klatch/bench/loadgen"
+	"klatch/internal/loadgen"
 )
 
 // Report presents the results of a benchmark.

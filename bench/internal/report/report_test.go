@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"klatch/bench/loadgen"
+	"klatch/internal/loadgen"
 )
 
 // caches is the result of a benchmark of two caches.

@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"klatch/bench/loadgen"
+	"klatch/internal/loadgen"
 )
 
 // The operations.

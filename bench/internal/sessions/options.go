@@ -12,7 +12,7 @@ import (
 	"strings"
 
 	"klatch/bench/internal/report"
-	"klatch/bench/loadgen"
+	"klatch/internal/loadgen"
 )
 
 const (

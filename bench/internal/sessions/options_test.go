@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"klatch/bench/internal/report"
-	"klatch/bench/loadgen"
+	"klatch/internal/loadgen"
 )
 
 func TestParseOptionsDefaults(t *testing.T) {

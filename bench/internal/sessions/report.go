@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"klatch/bench/internal/report"
-	"klatch/bench/loadgen"
+	"klatch/internal/loadgen"
 )
 
 // result is the outcome of a run.

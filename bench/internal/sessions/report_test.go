@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"klatch/bench/loadgen"
+	"klatch/internal/loadgen"
 )
 
 func TestResultReport(t *testing.T) {

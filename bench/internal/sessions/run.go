@@ -15,7 +15,7 @@ import (
 	"golang.org/x/term"
 
 	"klatch/bench/internal/report"
-	"klatch/bench/loadgen"
+	"klatch/internal/loadgen"
 )
 
 // Main parses the command line and runs the benchmark through [report.Run], whose results it returns. If ctx is

@@ -7,9 +7,9 @@ import (
 	"io"
 	"time"
 
-	"klatch/bench/loadgen"
 	"klatch/demo"
 	"klatch/internal/listener/reserve"
+	"klatch/internal/loadgen"
 )
 
 // situation is a kind of cluster to measure.

@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"klatch/bench/internal/report"
-	"klatch/bench/loadgen"
 	"klatch/internal/clock"
+	"klatch/internal/loadgen"
 	"klatch/proto"
 )
 

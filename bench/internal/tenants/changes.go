@@ -8,8 +8,8 @@ import (
 	"slices"
 	"time"
 
-	"klatch/bench/loadgen"
 	"klatch/internal/clock"
+	"klatch/internal/loadgen"
 )
 
 const (

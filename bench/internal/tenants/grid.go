@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"klatch/bench/loadgen"
+	"klatch/internal/loadgen"
 	"klatch/internal/platform"
 )
 

@@ -5,7 +5,7 @@ import (
 	"net/http"
 	"time"
 
-	"klatch/bench/loadgen"
+	"klatch/internal/loadgen"
 )
 
 const (

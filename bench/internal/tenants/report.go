@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"klatch/bench/internal/report"
-	"klatch/bench/loadgen"
+	"klatch/internal/loadgen"
 )
 
 // Result is the outcome of [Options.Measure].

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"klatch/bench/loadgen"
+	"klatch/internal/loadgen"
 )
 
 // Options configure [Options.Measure].

@@ -6,7 +6,7 @@ import (
 	"math/rand/v2"
 	"testing"
 
-	"klatch/bench/loadgen"
+	"klatch/internal/loadgen"
 	"klatch/internal/testkit"
 )
 

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"klatch"
-	"klatch/bench/loadgen"
 	"klatch/internal/clock"
+	"klatch/internal/loadgen"
 	"klatch/server"
 	"klatch/session"
 )

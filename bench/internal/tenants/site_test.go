@@ -6,7 +6,7 @@ import (
 	"net/http"
 	"testing"
 
-	"klatch/bench/loadgen"
+	"klatch/internal/loadgen"
 	"klatch/internal/platform"
 )
 

@@ -10,8 +10,8 @@ import (
 	"sync"
 	"time"
 
-	"klatch/bench/loadgen"
 	"klatch/internal/clock"
+	"klatch/internal/loadgen"
 )
 
 const (

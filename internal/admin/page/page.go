@@ -9,8 +9,8 @@ import (
 	"net/http"
 	"net/url"
 
+	"klatch/internal/access"
 	"klatch/internal/admin"
-	"klatch/internal/api/access"
 	"klatch/internal/node"
 	"klatch/proto"
 )

@@ -5,8 +5,8 @@ import (
 	"net/http"
 	"strings"
 
-	"klatch/internal/http/authority"
 	"klatch/internal/http/problem"
+	"klatch/internal/listener/authority"
 )
 
 // Check rejects TRACE and CONNECT, closes the connection if [ClosesConnection] requires it, and applies [CheckHost].

@@ -4,8 +4,8 @@ import (
 	"net/http"
 	"net/netip"
 
-	"klatch/internal/http/authority"
 	"klatch/internal/http/problem"
+	"klatch/internal/listener/authority"
 )
 
 // LocalOnly accepts a request only if its host is:

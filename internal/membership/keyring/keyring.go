@@ -14,7 +14,7 @@ import (
 // Peers sends RPCs to cluster members.
 type Peers interface {
 	cluster.Peers
-	Unseen() []string
+	UnreachableNodes() []string
 }
 
 // Ring holds the keys that encrypt this node's traffic.
@@ -265,7 +265,7 @@ type report struct {
 
 // localReport returns the report of this node. failed is the error of the step that was just applied, or nil.
 func (r *Rotation) localReport(failed error) report {
-	n := report{Node: Node{Secrets: secret.Fingerprints(r.Secrets())}, Unseen: r.opts.Peers.Unseen()}
+	n := report{Node: Node{Secrets: secret.Fingerprints(r.Secrets())}, Unseen: r.opts.Peers.UnreachableNodes()}
 	n.Restarting = r.opts.Restarting != nil && r.opts.Restarting()
 	saved, err := r.saved()
 	if err == nil {

@@ -18,12 +18,12 @@ import (
 
 	"go.uber.org/zap"
 
+	"klatch/internal/access"
 	"klatch/internal/admin"
-	"klatch/internal/admin/agent"
 	"klatch/internal/api"
-	"klatch/internal/api/access"
-	"klatch/internal/http/sessionhttp"
+	"klatch/internal/node/agent"
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessionhttp"
 	"klatch/internal/telemetry/health"
 	"klatch/internal/testkit/pair"
 	"klatch/proto"

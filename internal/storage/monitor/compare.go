@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"klatch/internal/clock"
-	"klatch/internal/storage/outlier"
 	"klatch/internal/telemetry/health"
+	"klatch/internal/telemetry/outlier"
 	"klatch/proto"
 	"klatch/store"
 )

@@ -16,8 +16,8 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/internal/clock"
-	"klatch/internal/storage/outlier"
 	"klatch/internal/telemetry/health"
+	"klatch/internal/telemetry/outlier"
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/fake"
 	"klatch/proto"

@@ -71,7 +71,7 @@ func start(t testing.TB, network *netsim.Network, i int) *member {
 	if err != nil {
 		t.Fatal(err)
 	}
-	m.record = noderecords.Start(t, proto.Sender{Node: m.name, Incarnation: uint64(i)}, m.Present)
+	m.record = noderecords.Start(t, proto.Sender{Node: m.name, Incarnation: uint64(i)}, m.SetRegisteredNodes)
 	return m
 }
 

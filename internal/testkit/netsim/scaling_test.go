@@ -195,7 +195,7 @@ func newScaled(t *testing.T, network *netsim.Network, nodes int) *scaled {
 		if err != nil {
 			t.Fatal(err)
 		}
-		noderecords.Start(t, proto.Sender{Node: fmt.Sprint("n", i+1), Incarnation: uint64(i + 1)}, c.Present)
+		noderecords.Start(t, proto.Sender{Node: fmt.Sprint("n", i+1), Incarnation: uint64(i + 1)}, c.SetRegisteredNodes)
 		s.clusters = append(s.clusters, c)
 		time.Sleep(10 * time.Millisecond)
 	}

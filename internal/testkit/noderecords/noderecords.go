@@ -48,7 +48,7 @@ type Record struct {
 }
 
 // Start registers a member. Until Stop or the end of the test, it renews the record and passes those of all the test's
-// members to present, which is the member's Cluster.Present.
+// members to present, which is the member's Cluster.SetRegisteredNodes.
 func Start(t testing.TB, self proto.Sender, present func(at time.Time, alive []proto.Sender)) *Record {
 	shared, loaded := tables.LoadOrStore(t, &table{renewed: map[proto.Sender]time.Time{}})
 	if !loaded {

@@ -12,9 +12,9 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"klatch/internal/http/sessionhttp"
 	"klatch/internal/record"
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessionhttp"
 	"klatch/internal/testkit/fake"
 	"klatch/proto"
 	"klatch/session"

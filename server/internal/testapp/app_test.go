@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"klatch/internal/http/problem"
-	"klatch/internal/http/sessionhttp"
 	"klatch/internal/record"
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessionhttp"
 	"klatch/internal/testkit/fake"
 	"klatch/proto"
 	"klatch/session"

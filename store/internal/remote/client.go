@@ -21,9 +21,9 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/internal/platform/atomicfile"
-	"klatch/internal/storage/embedding"
 	"klatch/internal/telemetry/health"
 	"klatch/store"
+	"klatch/store/embedding"
 	"klatch/store/etcd"
 )
 

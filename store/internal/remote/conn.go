@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"klatch/internal/clock"
-	"klatch/internal/storage/embedding"
 	"klatch/internal/telemetry/health"
 	"klatch/store"
+	"klatch/store/embedding"
 )
 
 // followInterval is how often a client refreshes its list of voters.

@@ -15,10 +15,10 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/internal/secret"
-	"klatch/internal/storage/embedding"
 	"klatch/internal/testkit"
 	"klatch/proto"
 	"klatch/store"
+	"klatch/store/embedding"
 )
 
 // maxWait is how long a test repeats Find, which skips a server that has not replied within StateTimeout.

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"strings"
 
-	"klatch/internal/storage/embedding"
 	"klatch/store"
+	"klatch/store/embedding"
 )
 
 func init() { store.Register("cluster", parse) }

@@ -17,9 +17,9 @@ import (
 
 	"klatch/internal/listener/connqueue"
 	"klatch/internal/secret"
-	"klatch/internal/storage/embedding"
 	"klatch/internal/testkit"
 	"klatch/store"
+	"klatch/store/embedding"
 )
 
 // The cluster secret is the only credential of the embedded store.

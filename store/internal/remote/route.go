@@ -11,7 +11,7 @@ import (
 	"go.uber.org/zap"
 
 	"klatch/internal/clock"
-	"klatch/internal/storage/outlier"
+	"klatch/internal/telemetry/outlier"
 )
 
 const (

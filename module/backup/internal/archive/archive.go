@@ -17,9 +17,9 @@ import (
 	"io"
 	"time"
 
-	"klatch/internal/storage/bulk"
+	"klatch/internal/cli/bulk"
+	"klatch/internal/membership/identity"
 	"klatch/internal/storage/encryption"
-	"klatch/internal/storage/identity"
 	"klatch/proto"
 	"klatch/store"
 )

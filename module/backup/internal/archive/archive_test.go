@@ -12,9 +12,9 @@ import (
 	"testing"
 	"time"
 
+	"klatch/internal/membership/identity"
 	"klatch/internal/secret"
 	"klatch/internal/storage/encryption"
-	"klatch/internal/storage/identity"
 	"klatch/module/backup/internal/archive"
 	"klatch/proto"
 	"klatch/store"

@@ -6,8 +6,8 @@ import (
 	"errors"
 	"strings"
 
-	"klatch/internal/storage/bulk"
-	"klatch/internal/storage/identity"
+	"klatch/internal/cli/bulk"
+	"klatch/internal/membership/identity"
 	"klatch/proto"
 	"klatch/store"
 )

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"klatch/internal/storage/bulk"
+	"klatch/internal/cli/bulk"
 	"klatch/proto"
 	"klatch/store"
 )

@@ -9,11 +9,11 @@ import (
 	"os"
 	"time"
 
+	"klatch/internal/cli/bulk"
 	"klatch/internal/clock"
-	"klatch/internal/storage/bulk"
+	"klatch/internal/membership/identity"
+	"klatch/internal/membership/keyregistry"
 	"klatch/internal/storage/encryption"
-	"klatch/internal/storage/identity"
-	"klatch/internal/storage/keyregistry"
 	"klatch/proto"
 	"klatch/store"
 )

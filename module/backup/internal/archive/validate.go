@@ -8,10 +8,10 @@ import (
 	"os"
 	"time"
 
-	"klatch/internal/storage/bulk"
+	"klatch/internal/cli/bulk"
+	"klatch/internal/membership/identity"
+	"klatch/internal/membership/keyregistry"
 	"klatch/internal/storage/encryption"
-	"klatch/internal/storage/identity"
-	"klatch/internal/storage/keyregistry"
 	"klatch/proto"
 	"klatch/store"
 )

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"klatch/internal/http/authority"
+	"klatch/internal/listener/authority"
 	"klatch/module/proxy/internal/httpcache/identity"
 )
 

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"klatch/internal/http/authority"
+	"klatch/internal/listener/authority"
 	"klatch/module/proxy/internal/httpcache"
 	"klatch/module/proxy/internal/rules"
 )

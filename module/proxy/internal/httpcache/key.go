@@ -4,7 +4,7 @@ import (
 	"net/url"
 	"strings"
 
-	"klatch/internal/http/authority"
+	"klatch/internal/listener/authority"
 )
 
 // Key returns the cache key for a request, which is its normalized URL. Target supplies the path and query.

@@ -33,7 +33,7 @@ var addMethod = cluster.Method[[]observation, struct{}]{Name: "timeline.add", An
 type Cluster interface {
 	cluster.Caller
 	InContact() map[proto.Sender]proto.NodeMeta
-	Left(proto.Sender) bool
+	IncarnationLeft(proto.Sender) bool
 }
 
 // Options configures a [Timeline]. All fields are required.

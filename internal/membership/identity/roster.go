@@ -80,7 +80,7 @@ func (w *Watcher) AwaitFormerNodes(ctx context.Context, r *Roster) bool {
 // formerNode describes a node that may have used the store before it was emptied, or returns "" if there is none.
 func (r *Roster) formerNode(ctx context.Context) string {
 	for _, node := range *r.absent.Load() {
-		if node.Address == "" || errors.Is(r.Cluster.SeekError(node.Address), cluster.ErrOtherKey) {
+		if node.Address == "" || errors.Is(r.Cluster.JoinError(node.Address), cluster.ErrOtherKey) {
 			return "it lists " + node.Name + ", which does not use it"
 		}
 	}

@@ -31,7 +31,7 @@ func (o *observer) observeMembers(at time.Time) {
 			continue
 		}
 		ended := observation{At: endOf(member, members, at).UnixMilli(), Kind: Left, Member: member}
-		if !o.Cluster.Left(member) {
+		if !o.Cluster.IncarnationLeft(member) {
 			ended.Kind = Failed
 			ended.By = o.Self.Node
 		}

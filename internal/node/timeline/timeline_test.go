@@ -27,7 +27,7 @@ type pair struct {
 	requests [][]byte
 }
 
-func (*pair) Left(proto.Sender) bool { return false }
+func (*pair) IncarnationLeft(proto.Sender) bool { return false }
 
 func (*pair) InContact() map[proto.Sender]proto.NodeMeta {
 	return map[proto.Sender]proto.NodeMeta{n1: {Started: 1}, n2: {Started: 2}}

@@ -8,8 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"klatch/internal/membership/keyregistry"
 	"klatch/internal/storage/encryption"
-	"klatch/internal/storage/keyregistry"
 	"klatch/proto"
 	"klatch/store"
 )
