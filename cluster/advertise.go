@@ -113,18 +113,19 @@ func hostInterfaces(seeds []string) interfaces {
 // autoPorts is the number of consecutive ports, starting at the default, that [ListenNear] tries.
 const autoPorts = 10
 
-// autoBinds returns the addresses that [ListenNear] tries, in order. The seeds of h are the store's servers.
+// autoBinds returns the addresses that [ListenNear] tries, in order. h must come from hostInterfaces, called with the
+// store's servers in place of seeds.
 func autoBinds(advertise string, h interfaces) (binds []netip.AddrPort) {
 	ip, err := h.toSeed, error(nil)
 	switch {
-	case advertise != "": // it may be the address of a NAT gateway
+	case advertise != "": // it may belong to a NAT gateway, so it cannot be bound
 		ip = netip.IPv4Unspecified()
 		if public, err := netip.ParseAddrPort(advertise); err == nil && public.Port() != 0 {
 			return []netip.AddrPort{netip.AddrPortFrom(ip, defaultPort)} // only this port is forwarded
 		}
 	case !ip.IsValid(): // the servers are local, or their names do not resolve yet
 		ip, err = h.private()
-		if h.seedsHere || err != nil { // no firewall needs a fixed port
+		if h.seedsHere || err != nil { // loopback passes no firewall, so any port will do
 			return []netip.AddrPort{netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, 0, 1}), 0)}
 		}
 	}

@@ -29,21 +29,23 @@ func (c *Cluster) CatchUp(now time.Time) {
 	}
 }
 
-// backlog counts the messages between the sockets and the Handler.
+// backlog counts the messages that have been read from a socket but not yet applied, so that [Cluster.CatchUp] can wait
+// for them.
 type backlog struct {
 	messages atomic.Int32
 	drained  atomic.Pointer[chan struct{}] // closed when messages next reaches zero; nil if there is no waiter
 	paused   atomic.Bool
 
 	mu      sync.Mutex // guards sockets
-	sockets []uintptr  // of the inbound bus connections; elements are never overwritten
+	sockets []uintptr  // file descriptors of the inbound bus connections; elements are never overwritten
 }
 
-// watch makes await cover a connection, until release is called. The caller must read from the returned reader, and
-// counts as one message except while it does.
+// watch makes await also wait for the messages on conn, until release is called. The caller must read conn through the
+// returned reader. Between two reads, the caller may hold messages that are in neither the socket nor the inbox, so the
+// backlog is one higher for that time.
 func (b *backlog) watch(conn net.Conn) (_ io.Reader, release func()) {
 	accepted, ok := conn.(*inbound)
-	if !ok { // simulated
+	if !ok { // a simulated connection has no socket to poll
 		return conn, func() {}
 	}
 	socket := accepted.descriptor()
@@ -90,7 +92,8 @@ func (b *backlog) done() {
 
 // await waits until there are no messages in the socket or the backlog, or for catchUpWithin.
 func (b *backlog) await(inSocket func() bool) {
-	empty := func() bool { return !inSocket() && b.messages.Load() == 0 } // in the order in which messages move
+	// Check the socket first. In the other order, a message that is read between the checks would escape both.
+	empty := func() bool { return !inSocket() && b.messages.Load() == 0 }
 	if b.paused.Load() || empty() {
 		return
 	}

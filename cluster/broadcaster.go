@@ -42,7 +42,7 @@ type broadcaster struct {
 	urgent     bool                  // a client may be waiting on a queued notification
 	lingering  bool                  // run has seen the queue and is waiting for more
 	flushed    chan struct{}         // closed after the next round; nil unless Flush is waiting
-	overdue    bool                  // Flush was over the limit, so send as soon as that allows
+	overdue    bool                  // the rate limit has refused a Flush; send as soon as it allows
 	limit      flushLimit            // rate limit of Flush
 	waiters    []*waiter             // Confirm calls waiting on queued notifications
 	heartbeats map[proto.Sender]bool // peers due an immediate heartbeat
@@ -109,8 +109,9 @@ func (s *broadcaster) queueAck(peer proto.Sender) {
 	signal(s.wake)
 }
 
-// sendAcks sends the pending acknowledgements, as heartbeats without an echo. An echo would assert that the queue has
-// been flushed, so every logout would force a flush from every node to every other.
+// sendAcks sends the pending acknowledgements, as heartbeats without an echo. An echo promises that everything this
+// node has published so far has been sent (see link). With echoes, every logout would force every node to flush its
+// queue to every other.
 func (s *broadcaster) sendAcks() {
 	s.mu.Lock()
 	peers := slices.Collect(maps.Keys(s.acks))
@@ -201,7 +202,8 @@ func (s *broadcaster) round() {
 		requested, s.heartbeats = s.heartbeats, map[proto.Sender]bool{}
 	}
 	s.mu.Unlock()
-	// Draft the heartbeats before taking the queue, so that their batch number covers everything published so far.
+	// Draft the heartbeats before taking the queue. An echo promises the peer everything that was published before the
+	// echoed heartbeat arrived, and the other order could leave some of that for the next round.
 	heartbeats := s.draft(requested, now)
 
 	s.mu.Lock()
@@ -272,8 +274,8 @@ func (s *broadcaster) sendHeartbeat(m outgoing) {
 	}
 }
 
-// sendBatches sends items. With confirm, it makes sure that the last batch sent has requested an acknowledgement, which
-// takes an empty batch if the items to confirm have left already.
+// sendBatches sends items to all live peers. If confirm is set, it makes sure that the last batch requests an
+// acknowledgement. If the items to confirm went out earlier without that request, it sends an empty batch.
 func (s *broadcaster) sendBatches(items [][]byte, confirm bool) {
 	for ask := confirm && s.lastConfirm < s.seq.Load(); ask || len(items) > 0; ask = false {
 		message, packed := proto.PackBatch(s.self, s.seq.Add(1), items, confirm, maxBatchBytes)

@@ -24,7 +24,8 @@ const (
 	maxRequestBytes = 256 << 10
 	// maxReplyBytes is the largest reply that fits in a frame.
 	maxReplyBytes = maxStreamBytes - sealOverhead - 1
-	// smallReplyBytes is the largest reply that is queued like a batch. Those of all long calls fill half the queue.
+	// smallReplyBytes is the largest reply that is queued like a batch, without waiting for an idle connection. Even if
+	// all long calls finish at once, such replies fill only half of the connection's queue.
 	smallReplyBytes = maxUnsentBytes / maxLongCalls / 2
 	// maxInLane limits the requests in flight in one lane.
 	maxInLane = 3
@@ -53,8 +54,8 @@ type calls struct {
 	lanes    map[laneKey]*lane
 }
 
-// A lane paces the traffic of one service to one peer. Without it, a burst of cache misses would overflow the peer's
-// inbox and occupy all its handlers.
+// A lane limits the requests in flight from one service to one peer, for methods with an AckTimeout. Without it, a
+// burst of cache misses would overflow the peer's inbox and occupy all its handlers.
 type lane struct {
 	slots    chan struct{}             // one element for each message in flight
 	failedAt atomic.Pointer[time.Time] // when the peer last missed an AckTimeout
@@ -165,7 +166,8 @@ func (c *calls) roundTrip(ctx context.Context, call *call) (proto.Reply, error) 
 	}
 }
 
-// pacedRoundTrip is roundTrip for a method with an AckTimeout.
+// pacedRoundTrip is roundTrip for a method with an AckTimeout. Within that timeout, it waits for a slot in the lane and
+// retries while the peer is busy. After a failed request, the lane's calls fail fast for suspendLane.
 func (c *calls) pacedRoundTrip(parent context.Context, call *call) (proto.Reply, error) {
 	service, _, _ := strings.Cut(call.method.Name, ".")
 	lane := c.lane(call.to, service)

@@ -25,7 +25,7 @@ type Cluster struct {
 	*shared
 	opts        Options
 	memberlist  *memberlist.Memberlist
-	address     string // cached at startup, because memberlist mutates its copy without a lock
+	address     string // copied at startup, because memberlist mutates its nodes; see newPeer
 	broadcaster *broadcaster
 	receiver    *receiver
 	peerStreams *peerStreams
@@ -42,7 +42,7 @@ type Cluster struct {
 	catchUpUntil atomic.Int64 // see CatchUp; in Unix nanoseconds
 
 	joins       task.Group      // runs keepJoining and the calls of Join
-	joining     context.Context // of keepJoining
+	joining     context.Context // canceled by Leave and Close, to stop keepJoining
 	stopJoining context.CancelFunc
 	searched    chan struct{} // closed when each seed has been tried once
 	refused     error         // see Refused; set before searched is closed
@@ -109,7 +109,7 @@ func (c *Cluster) Start(services Services) error {
 	c.attach(services)
 	conf := c.configure(c.opts)
 	c.memberlist, err = memberlist.Create(conf)
-	c.transport.listen(c.accept) // Shutdown needs it too
+	c.transport.listen(c.accept) // even if Create failed: Shutdown may wait for connections to be accepted
 	if err != nil {
 		return errors.Join(fmt.Errorf("start membership: %w", err), conf.Transport.Shutdown())
 	}
@@ -123,7 +123,8 @@ func (c *Cluster) Start(services Services) error {
 	return nil
 }
 
-// attach hands the services to the components. They use them only on behalf of members, of which there are none yet.
+// attach hands the services to the components. It needs no lock although the broadcaster is running: the services are
+// used only to deal with members, and there are none yet.
 func (c *Cluster) attach(s Services) {
 	Handle(s.Mux, removeMethod, func(_ context.Context, name string) (bool, error) {
 		return c.members.removeFailed(name)
@@ -272,20 +273,24 @@ func AwaitUnconfirmed(ctx context.Context, unconfirmed []string) error {
 // [Cluster.StoreDown]. A call takes a few nanoseconds.
 func (c *Cluster) InSync(now time.Time) bool { return c.health.inSync(now) }
 
-// SetRegisteredNodes supplies the nodes that have an unexpired record in the store, as of a read that began at the given time.
-// A failed member counts as dead only once its record has expired. InSync is false unless such a read began less than
-// [MaxLag] ago, or the store is down for all nodes.
+// SetRegisteredNodes reports a successful read of the node records in the store. at is when the read began, and alive
+// lists the nodes whose records have not expired.
+//
+// A failed member may still be writing, so it counts as dead only once its record has expired. [Cluster.InSync] is
+// false unless such a read began less than [MaxLag] ago, or the store is down for all nodes.
 func (c *Cluster) SetRegisteredNodes(at time.Time, alive []proto.Sender) {
 	c.peerStreams.present(alive)
 	c.receiver.enqueue(arrival{records: &records{at: at, ended: c.now(), alive: alive}})
 }
 
-// ReportMissedNode raises the staleness barrier, because a node has registered and left between two reads of the node records.
-// Call it before SetRegisteredNodes.
+// ReportMissedNode reports that a node has registered and left between two reads of the node records. Its notifications
+// may never have reached this node, so the staleness barrier is raised. Call it before passing the second read to
+// [Cluster.SetRegisteredNodes].
 func (c *Cluster) ReportMissedNode() { c.receiver.enqueue(arrival{missed: true}) }
 
-// SetJoinAddresses sets additional IP:port addresses to join, replacing those of the previous call. They belong to nodes that are
-// registered in the store but unreachable. This lets nodes that share a store discover each other without seeds.
+// SetJoinAddresses sets the IP:port addresses to join besides the seeds, replacing those of the previous call. Pass the
+// addresses of the nodes that are registered in the store but not in contact. This lets nodes that share a store
+// discover each other without seeds.
 func (c *Cluster) SetJoinAddresses(addresses []string) {
 	addrs := make([]netip.AddrPort, 0, len(addresses))
 	for _, a := range addresses {
@@ -311,8 +316,8 @@ func (c *Cluster) Incarnation(name string) (incarnation uint64, ok bool) {
 	return 0, false
 }
 
-// IncarnationExited reports whether an incarnation is known to have exited: it either left gracefully or was superseded by a later
-// incarnation of the same node.
+// IncarnationExited reports whether an incarnation is known to have exited: it either left gracefully or was superseded
+// by a later incarnation of the same node.
 func (c *Cluster) IncarnationExited(incarnation proto.Sender) bool {
 	switch {
 	case incarnation == c.self:

@@ -48,7 +48,8 @@ type connection struct {
 	out     *outbound // the open connection, or else the next one
 	opened  time.Time // zero unless out is open
 
-	// The peer has accepted every connection since acceptedSince, when this node had received receivedBefore frames.
+	// The peer has accepted every connection since acceptedSince. receivedBefore is the value of connections.received
+	// at that time. See Cluster.MembersUnableToConnect.
 	acceptedSince  time.Time
 	receivedBefore uint64
 }
@@ -150,7 +151,8 @@ func (c *connections) send(message []byte, peers ...*peer) {
 	}
 }
 
-// sendWhenIdle sends a message that yields to all others. broken is closed if the connection that took it breaks.
+// sendWhenIdle waits until nothing is queued for the peer, and then sends a message. broken is closed if the connection
+// that carried the message breaks.
 func (c *connections) sendWhenIdle(ctx context.Context, message []byte, to *peer) (broken <-chan struct{}, err error) {
 	out := c.to(to.sender)
 	if out == nil {
@@ -172,9 +174,9 @@ func (c *connections) sendPacket(packet []byte, address string) bool {
 	return out != nil && out.send(c.guard.seal(kindPacket, packet))
 }
 
-// MembersUnableToConnect returns the names of the members that cannot connect to [Cluster.Address]: they have accepted this node's
-// connections for three seconds, but have sent nothing. It returns nil if any member can connect, since the fault then
-// lies with the others.
+// MembersUnableToConnect returns the names of the members that cannot connect to [Cluster.Address]: they have accepted
+// this node's connections for three seconds, but have sent nothing. It returns nil if any member can connect, because
+// this node's address is then not at fault.
 func (c *Cluster) MembersUnableToConnect() (names []string) {
 	c.conns.mu.Lock()
 	defer c.conns.mu.Unlock()

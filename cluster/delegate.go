@@ -22,7 +22,7 @@ type delegate struct{ *Cluster }
 // NodeMeta implements memberlist.Delegate.
 func (d delegate) NodeMeta(int) []byte { return d.meta.Load().Encode() }
 
-// NotifyMsg implements memberlist.Delegate. Nodes send only probes and the numbers of overdue batches this way.
+// NotifyMsg implements memberlist.Delegate. It receives the datagrams of sendProbes and announceStalls.
 func (d delegate) NotifyMsg(p []byte) { d.receiver.enqueueMessage(p) }
 
 // GetBroadcasts implements memberlist.Delegate. It returns nil, because the broadcaster sends notifications directly.

@@ -69,9 +69,13 @@ func (r *receiver) compareRecords(seen records) {
 		}
 	}
 	r.health.present(seen, func(o proto.Sender) bool {
-		// Ignore the record of a node that left after the read began: a node deletes its record before sending
-		// proto.Leave. If a read that began after proto.Leave still finds the record, the node is alive.
-		// Also ignore that of a replaced incarnation, unless it has sent no message: then no barrier has covered it.
+		// A registered node that is not a member keeps this node out of sync, because it may be writing. Three kinds of
+		// record are exempt:
+		//   - A record with this node's own name.
+		//   - The record of a node that left after the read began. A node deletes its record before it sends
+		//     proto.Leave, so if a read that began later still finds the record, the node is alive.
+		//   - The record of an incarnation whose name now belongs to a live member, provided that a message from the
+		//     old incarnation has arrived. Only then does expect raise a barrier for its lost notifications.
 		return o.Node == r.self.Node || r.senders.leftSince(o, seen.at) ||
 			r.members.named(o.Node) != nil && r.senders.knows(o)
 	})

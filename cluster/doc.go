@@ -23,7 +23,7 @@
 //  1. Call [Cluster.Publish] only after the store has committed the write.
 //  2. Implement [Handler]: apply notifications idempotently, and when the staleness barrier is raised, revalidate all
 //     older cache entries before their next use.
-//  3. Keep a record of this node in the store, and pass those of all nodes to [Cluster.SetRegisteredNodes] every second.
+//  3. Register this node in the store, and pass all registered nodes to [Cluster.SetRegisteredNodes] every second.
 //  4. Check [Cluster.InSync] before serving from the cache.
 //
 // # Membership
@@ -87,18 +87,20 @@
 // read is therefore never staler than MaxLag, whatever the network does.
 //
 // "Every peer" must include nodes that gossip has not found, because they can write too. Each node therefore keeps a
-// record in the store, and the caller passes the live records to [Cluster.SetRegisteredNodes]. A registered node that is
-// unreachable keeps this one out of sync until it responds or its record expires. If the records cannot be read, the
-// node stays in sync only while its peers confirm that the store is down for them too; see [Cluster.StoreDown].
+// node record (its registration) in the store, and the caller passes the live records to [Cluster.SetRegisteredNodes].
+// A registered node that is unreachable keeps this one out of sync until it responds or its record expires. If the
+// records cannot be read, the node stays in sync only while its peers confirm that the store is down for them too; see
+// [Cluster.StoreDown].
 //
 // [Cluster.Confirm] is a synchronous Publish, for writes such as a logout that should take effect everywhere before
 // they are acknowledged. It waits up to a second for each peer's acknowledgement and names the peers that sent none.
 // These stop serving the old record within MaxLag.
 //
-// [Cluster.Settle] also waits for that. An echo is in effect a read lease (Gray and Cheriton, 1989): it lets A use its
-// cache until t + MaxLag, and B knows that t is before the heartbeat arrived. So B stops echoing a peer that is late,
-// and waits until the last lease has run out. Later writes need not wait, because A gets no new lease until it has
-// acknowledged, and the heartbeat that carries one also reveals what A has missed.
+// [Cluster.Settle] goes further, and waits until those peers have stopped. An echo is in effect a read lease (Gray and
+// Cheriton, 1989): it lets A use its cache until t + MaxLag, and B knows that t is before A's heartbeat arrived. So if
+// A does not acknowledge B's write, B stops echoing A's heartbeats, and waits until A's last lease has run out. B's
+// later writes need not wait: A gets no new lease until it has acknowledged, and the heartbeat that carries the lease
+// also reveals which batches A has missed.
 //
 // # RPC
 //

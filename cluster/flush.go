@@ -83,7 +83,8 @@ func (l *flushLimit) allows(now time.Time, peers int) bool {
 	return l.tokens >= 1
 }
 
-// spend takes a token, or what there is of one: urgent batches count against the limit, but are not subject to it.
+// spend takes a token, or empties the bucket if it holds less than one. Urgent batches use up tokens, but are sent even
+// if there are none.
 func (l *flushLimit) spend(now time.Time, peers int) {
 	l.refill(now, peers)
 	l.tokens = max(l.tokens-1, 0)
@@ -105,14 +106,15 @@ func (s *broadcaster) flush() <-chan struct{} {
 		signal(s.wake)
 	case !s.overdue && len(s.queue) > 0:
 		s.overdue = true
-		if s.limit.interval(now, peers) < linger { // otherwise the timer is right already
+		if s.limit.interval(now, peers) < linger { // otherwise the timer for linger fires soon enough
 			signal(s.wake)
 		}
 	}
 	return s.flushed
 }
 
-// expedite handles a peer's request to raise the rate limit. Heartbeats repeat the request, so it lapses soon.
+// expedite handles a peer's request to raise the rate limit. The request lasts only for MaxLag, because the peer
+// repeats it in every heartbeat.
 func (s *broadcaster) expedite(now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

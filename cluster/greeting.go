@@ -82,7 +82,8 @@ func openBus(
 	return nil, err
 }
 
-// IncarnationRunning reports whether the given incarnation is still running at address (IP:port). It works before Start.
+// IncarnationRunning dials address (IP:port) and reports whether the given incarnation replies there. It may be called
+// before Start.
 func (c *Cluster) IncarnationRunning(ctx context.Context, address string, incarnation uint64) bool {
 	addr, err := netip.ParseAddrPort(address)
 	if err != nil || addr.Port() == 0 {

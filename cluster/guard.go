@@ -16,7 +16,8 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// The memberlist message types (first byte) that the guard must recognize.
+// The memberlist message types (first byte) that the guard must recognize. memberlist does not export them; see
+// messageType in https://github.com/hashicorp/memberlist/blob/v0.7.0/net.go.
 const (
 	kindCompound   = 7
 	kindUser       = 8 // followed by a bus message
@@ -47,7 +48,8 @@ var (
 // safe for concurrent use.
 //
 // It also rejects compressed messages before they reach memberlist, which decompresses them even with compression
-// disabled and reads no other packets meanwhile. One packet can hold many of them, each expanding to 40 MiB.
+// disabled and reads no other packets meanwhile. One packet can hold many of them, each expanding to 40 MiB. See
+// handleCompressed in memberlist's net.go.
 type guard struct {
 	label []byte
 	ring  *memberlist.Keyring
@@ -161,7 +163,8 @@ func (g *guard) labelHeader() []byte {
 // An acceptFunc takes over a connection after its greeting, or returns false.
 type acceptFunc func(net.Conn, greeting) bool
 
-// guardedConn is a TCP connection carrying one message, which it buffers in full before memberlist sees any of it.
+// guardedConn is a TCP connection as memberlist sees it. The first Read buffers one whole message, so that the guard
+// can inspect it. If the message is a greeting, the connection goes to accept, and memberlist's Close does nothing.
 type guardedConn struct {
 	net.Conn
 	guard  *guard

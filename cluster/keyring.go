@@ -58,7 +58,7 @@ func (c *Cluster) SetKeys(keys [][]byte) error {
 	defer c.peerStreams.restart() // a stream must not outlive the key that opened it
 	// memberlist removes a key by shifting the rest of its slice, which races with concurrent decryption unless the key
 	// is last. Pop keys off the end back to the first unwanted one, then re-add the wanted ones. A message that needs
-	// one of them in between is lost.
+	// one of them in between is lost. See RemoveKey in https://github.com/hashicorp/memberlist/blob/v0.7.0/keyring.go.
 	behind := slices.Clone(present[first:])
 	for _, key := range slices.Backward(behind) {
 		if err := c.guard.ring.RemoveKey(key); err != nil {

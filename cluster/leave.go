@@ -38,7 +38,7 @@ func (c *Cluster) Leave(ctx context.Context) error {
 }
 
 // announceLeave sends proto.Leave and then memberlist's own notice. A member that got the notice first would treat this
-// node as failed, so it waits for the acknowledgements in between.
+// node as failed, so announceLeave waits for the acknowledgements in between.
 func (c *Cluster) announceLeave(ctx context.Context) error {
 	w := newWaiter()
 	c.broadcaster.queueLeave(w)
@@ -52,8 +52,9 @@ func (c *Cluster) announceLeave(ctx context.Context) error {
 }
 
 // endMembership delivers memberlist's leave notice to all members. memberlist.Leave would wait until the notice has
-// been gossiped several times, which fails if the other members are leaving too. Instead, the notice is only queued and
-// then piggybacked on a ping to each member, whose ack confirms delivery. Unresponsive members get it through gossip.
+// been gossiped several times, which fails if the other members are leaving too, and is slow in a large cluster
+// (https://github.com/hashicorp/consul/issues/8435). Instead, the notice is only queued and then piggybacked on a ping
+// to each member, whose ack confirms delivery. Unresponsive members get it through gossip.
 func (c *Cluster) endMembership(ctx context.Context) error {
 	_ = c.memberlist.Leave(time.Nanosecond) // an error only means that the notice has not been sent yet
 	for range noticeTries {

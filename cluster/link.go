@@ -46,8 +46,8 @@ type link struct {
 	pendingSince time.Time // time of the oldest outstanding poll; zero if none
 	silent       time.Time // when the peer was marked as failed; zero if it is responsive
 	lost         bool      // memberlist has removed the peer, but depart has not run yet
-	// unechoedSince is like pendingSince, but only an echo clears it. An ack does not show that the connection to the
-	// peer works, because the numbers of overdue batches also travel by UDP.
+	// unechoedSince is like pendingSince, but an acknowledgement does not clear it; only an echo does. A peer can
+	// acknowledge a batch although the connection to it is stalled, because announceStalls sends the number by UDP.
 	unechoedSince time.Time
 	// replaced is when another incarnation with the same node name was first seen, or zero. Usually this peer has
 	// exited and memberlist has yet to notice, but two live nodes may share a name by mistake. A reply to a heartbeat
@@ -58,13 +58,15 @@ type link struct {
 	nSent      int                           // total heartbeats sent
 	lastSent   uint64                        // highest Sent received from the peer
 	receivedAt time.Time
-	// echoed is when the last heartbeat arrived that this node has echoed. The peer's knownUntil is no later.
+	// echoed is the arrival time of the latest heartbeat that this node has echoed. The peer sent it before then, so
+	// this node's echoes keep the peer in sync until echoed + MaxLag at most. See Cluster.Settle.
 	echoed time.Time
 
-	// storeDownAt is like knownUntil for the peer's confirmation that it cannot read the store; zero if there is none.
+	// storeDownAt dates the peer's latest confirmation that it cannot read the store either, and is zero if there is
+	// none. Like knownUntil, it is the time at which this node sent the heartbeat that the peer echoed.
 	storeDownAt time.Time
 
-	lostProbes    int       // in a row; see Cluster.UDPBlocked
+	lostProbes    int       // consecutive probes that arrived by TCP but not by UDP; see Cluster.UDPBlocked
 	expediteUntil time.Time // see Cluster.Expedite
 
 	acked  uint64        // highest batch number acknowledged by the peer (cumulative)
@@ -103,7 +105,7 @@ func (l *link) aliveAfter(mark time.Time, m proto.Heartbeat) bool {
 	return !mark.IsZero() && ok && !sent.Before(mark)
 }
 
-// owesAck reports whether [Cluster.Settle] has found the peer late, and it has not caught up.
+// owesAck reports whether the peer has yet to acknowledge a batch that [Cluster.Settle] has waited for in vain.
 func (l *link) owesAck() bool { return l.acked < l.owed }
 
 // suspected reports whether the peer may be dead.

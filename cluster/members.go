@@ -52,8 +52,9 @@ func (m Member) StateName() string {
 const (
 	// rejoinTimeout is how long this node keeps trying to rejoin a failed member.
 	rejoinTimeout = 24 * time.Hour
-	// applicationRejoinTimeout is the same for an application node without a live record in the store. Its replacement
-	// has another name, so it would stay listed. If it was only partitioned, its record leads the others back to it.
+	// applicationRejoinTimeout replaces rejoinTimeout for a node that runs inside an application, once its record in
+	// the store has expired. Such a node restarts under a new name, so the old name would be listed as failed for a
+	// day. If the node was only partitioned, it registers again, and its peers find its address in the store.
 	applicationRejoinTimeout = 10 * time.Second
 	// maxFailed caps the number of failed members remembered.
 	maxFailed = 64
@@ -66,7 +67,8 @@ type peer struct {
 	meta   proto.NodeMeta
 }
 
-// newPeer copies node, because memberlist mutates the nodes it hands out.
+// newPeer copies node, because memberlist mutates the nodes it hands out
+// (https://github.com/hashicorp/memberlist/issues/306).
 func newPeer(node *memberlist.Node) (*peer, bool) {
 	sender, ok := parseMemberName(node.Name)
 	if !ok {

@@ -22,15 +22,16 @@ type outage struct {
 	registered map[proto.Sender]bool // the other nodes at the last successful read, without those that have left
 	failed     time.Time             // when the last failed read began
 	voters     []string              // the embedded store's voters; nil for an external store
-	// A majority of the voters has confirmed the outage without interruption between these times. Zero if it has not.
+	// A majority of the voters has confirmed the outage without interruption between these times. Both are zero until a
+	// majority confirms.
 	noQuorumFrom, noQuorumUntil time.Time
 }
 
 // StoreDown records that a read of the node records, begun at the given time, has failed or stalled. voters names the
 // store's voting members if the store is embedded, and is nil otherwise.
 //
-// Until the next call to [Cluster.SetRegisteredNodes], this node confirms the outage to its peers, and [Cluster.InSync] depends on
-// their confirmations. Call StoreDown for every such read, because its effect expires after [MaxLag].
+// Until the next call to [Cluster.SetRegisteredNodes], this node confirms the outage to its peers, and [Cluster.InSync]
+// depends on their confirmations. Call StoreDown for every such read, because its effect expires after [MaxLag].
 func (c *Cluster) StoreDown(at time.Time, voters []string) {
 	if began := c.health.storeDown(at, voters); began {
 		for _, peer := range c.members.live() {
@@ -99,8 +100,9 @@ func (h *peerHealth) storeDownFor(now time.Time) time.Duration {
 	return max(now.Sub(h.lastRead), time.Microsecond) // very long if no read has succeeded yet
 }
 
-// noteStore reports whether a heartbeat confirms the outage. It does not if the peer could read the store for longer
-// than this node: nodes may have registered and written in that time. The caller holds the lock.
+// noteStore records and reports whether a heartbeat confirms the outage. It does not if the peer's last successful read
+// of the store was MaxLag or more after this node's: other nodes may have registered and written in between. The caller
+// holds the lock.
 func (h *peerHealth) noteStore(l *link, m proto.Heartbeat, at time.Time) (confirms bool) {
 	sent, ok := l.sentAt(m.Echo)
 	if !ok || m.StoreDownFor == 0 || at.Sub(h.lastRead)-m.StoreDownFor >= MaxLag {
@@ -110,8 +112,9 @@ func (h *peerHealth) noteStore(l *link, m proto.Heartbeat, at time.Time) (confir
 	return true
 }
 
-// joinedInOutage reports whether a peer has just joined during an outage. Such a peer has MaxLag for its first
-// heartbeat, like any other peer for its next one. The caller holds the lock.
+// joinedInOutage reports whether a peer has joined during a store outage and has not echoed a heartbeat yet. Normally a
+// new peer puts this node out of sync until its first echo, but in an outage that would fail reads. So the peer gets
+// MaxLag to confirm the outage; see confirmations. The caller holds the lock.
 func (h *peerHealth) joinedInOutage(peer proto.Sender, l *link) bool {
 	return h.down() && l.knownUntil.IsZero() && !h.outage.registered[peer]
 }
@@ -143,8 +146,10 @@ func (h *peerHealth) nodesKnownUntil() time.Time {
 	return later(h.lastRead, confirmed)
 }
 
-// extendByQuorum moves knownUntil forward by the time in which the store had no quorum. This time must have begun while
-// the cache was still usable. Otherwise invalidations from before it may be missing. The caller holds the lock.
+// extendByQuorum advances knownUntil to the last time at which the embedded store is known to have had no quorum. No
+// node can write without a quorum, so not even an unreachable one has published anything in that period. The period
+// must have begun while this node was still in sync, or invalidations from before it may be missing. The caller holds
+// the lock.
 func (h *peerHealth) extendByQuorum(knownUntil time.Time) time.Time {
 	o := &h.outage
 	if !h.down() || len(o.voters) == 0 {

@@ -32,8 +32,9 @@ type peerHealth struct {
 	lastBarrier time.Time // when the staleness barrier was last raised
 	outage      outage
 	waiters     []*waiter
-	// vouched is the last time at which a peer may have been kept in sync by something other than a current link: by a
-	// link that has failed since, or by the voters during an outage.
+	// vouched is like link.echoed for the nodes that have no link: they may stay in sync until vouched + MaxLag. It
+	// covers the echoes sent to members that have since failed, and the last outage of an embedded store, in which
+	// nodes needed no echo from this one. See mayServeStale.
 	vouched time.Time
 
 	accounted   time.Time         // when account last updated bypassed
@@ -222,8 +223,10 @@ func (h *peerHealth) onHeartbeat(m proto.Heartbeat, at time.Time) (first bool) {
 	}
 	before := link.knownUntil
 	measured := link.onHeartbeat(m, at)
+	// The barrier may stand for a lost warning of a future change, which the peer has not repeated yet (see
+	// RepeatWithin). Until it has had time to, its notifications count as complete only up to the barrier.
 	if since := link.knownUntil.Sub(h.lastBarrier); 0 < since && since < RepeatWithin {
-		link.knownUntil = h.lastBarrier // the peer may not have repeated its lost warnings yet
+		link.knownUntil = h.lastBarrier
 	}
 	confirms := h.noteStore(link, m, at)
 	if first || confirms || link.knownUntil.After(before) && h.dependsOn(before) {
@@ -299,7 +302,8 @@ func (h *peerHealth) lapsed(r records) bool {
 	return false
 }
 
-// present reconciles unreachable with the live node records, skipping those that ignore reports as outdated.
+// present applies a successful read of the node records. An unreachable node whose record has expired is forgotten. A
+// registered node without a link becomes unreachable, unless ignore returns true for it.
 func (h *peerHealth) present(r records, ignore func(proto.Sender) bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

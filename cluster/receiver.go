@@ -163,7 +163,7 @@ func (r *receiver) raiseBarrier(reason string) {
 // A new sender that has used no number needs no staleness barrier. Every notification takes a number, even a dropped
 // one, and all of them are tracked from here on, so a loss shows as a gap. There are two exceptions:
 //   - The sender replaces an incarnation that failed, whose last notifications nothing else accounts for.
-//   - This node has raised no barrier yet, from which the Handler learns that it has peers. That does not apply during
+//   - This node has raised no barrier yet. The Handler needs one to learn that the node has peers. This is skipped in
 //     a store outage, when a barrier disables the cache until the outage ends.
 func (r *receiver) expect(from proto.Sender, last uint64) {
 	switch {
@@ -190,7 +190,9 @@ func (r *receiver) receiveHeartbeat(m proto.Heartbeat, at time.Time) {
 		return
 	}
 	for _, predecessor := range r.health.replacedBy(m.Sender) {
-		if !r.senders.knows(predecessor) { // expect covers those that have sent a message
+		// A predecessor's notifications may be lost. expect has raised the barrier for that only if some message from
+		// the predecessor had arrived.
+		if !r.senders.knows(predecessor) {
 			r.raiseBarrier(BarrierFirstContact)
 		}
 	}

@@ -17,7 +17,7 @@ const (
 // rejection describes one reason for rejecting a message.
 type rejection struct {
 	reason    string
-	fragments []string // of memberlist's log lines; memberlist reports rejections nowhere else
+	fragments []string // substrings of memberlist's log lines; it reports rejections nowhere else
 	advice    string   // for the operator
 }
 

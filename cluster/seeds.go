@@ -39,8 +39,9 @@ func (c *Cluster) Join(ctx context.Context, addrs ...string) (joined int, failed
 // maxSought caps the addresses that [Cluster.JoinAddresses] tries. One live member is enough to learn of all others.
 const maxSought = 64
 
-// JoinAddresses tries to join the addresses given to [Cluster.SetJoinAddresses], and returns when all attempts have ended or ctx is
-// done. The attempts are concurrent, so any number of dead addresses costs one timeout.
+// JoinAddresses makes one attempt to join each failed member and each address given to [Cluster.SetJoinAddresses], up
+// to 64 in all. It returns when all attempts have ended or ctx is done. The attempts are concurrent, so any number of
+// dead addresses costs one timeout.
 func (c *Cluster) JoinAddresses(ctx context.Context) {
 	sought := c.members.lost()
 	rand.Shuffle(len(sought), func(a, b int) { sought[a], sought[b] = sought[b], sought[a] })

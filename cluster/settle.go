@@ -36,8 +36,8 @@ func (c *Cluster) Settle(ctx context.Context, registered time.Time) {
 	}
 }
 
-// withholdEchoes lets the peers that lack a batch fall out of sync, unless they acknowledge it. Otherwise a peer whose
-// heartbeats still arrive would get a new deadline with each of them.
+// withholdEchoes stops echoing the heartbeats of each peer until it has acknowledged batch. Every echo can keep a peer
+// in sync for another MaxLag, so Settle would otherwise have to wait anew after each heartbeat of a late peer.
 func (h *peerHealth) withholdEchoes(batch uint64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -48,7 +48,9 @@ func (h *peerHealth) withholdEchoes(batch uint64) {
 	}
 }
 
-// mayServeStale reports whether some node may be in sync although it lacks a batch.
+// mayServeStale reports whether some node may still serve from its cache although it has not applied batch. Such a node
+// stays in sync for up to MaxLag after this node last echoed it, or after this node registered, since it may not have
+// read the new record yet. There is no such limit while this node is unregistered, or if mayLackQuorum.
 func (h *peerHealth) mayServeStale(batch uint64, registered, now time.Time) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -60,7 +62,9 @@ func (h *peerHealth) mayServeStale(batch uint64, registered, now time.Time) bool
 			vouched = later(vouched, link.echoed)
 		}
 	}
-	if !lacking { // among the nodes that this one knows
+	// If all known nodes have the batch, only an unknown one can lack it. That takes an outdated list of nodes here,
+	// and a registration so recent that the unknown node may not have read it.
+	if !lacking {
 		return clock.Elapsed(h.lastRead, now) >= MaxLag && now.Sub(registered) < MaxLag
 	}
 	return registered.IsZero() || h.mayLackQuorum() || now.Sub(vouched) < MaxLag

@@ -35,7 +35,7 @@ type Socket struct {
 	udp     *net.UDPConn
 	address netip.AddrPort // advertised address
 	secured *connqueue.Listener
-	streams *connqueue.Listener // for the bus
+	streams *connqueue.Listener // all connections but TLS: memberlist's, the bus and streams
 	log     *zap.Logger
 
 	unproven *preauth.Limit

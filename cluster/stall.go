@@ -27,7 +27,8 @@ func (c *Cluster) announceStalls() {
 		sent[i] = c.seq.Load()
 		for _, peer := range c.members.live() {
 			if c.health.lacks(peer.sender, overdue) {
-				// Without an addressee, a heartbeat carries only its number, and is no sign of a working connection.
+				// The heartbeat has no To, so the peer only checks Last for a gap, and does not conclude that the
+				// connection works.
 				c.sendDatagram(proto.EncodeMessage(proto.Heartbeat{Sender: c.self, Last: overdue}), peer)
 			}
 		}

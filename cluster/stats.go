@@ -13,7 +13,7 @@ type Stats struct {
 	BatchesSent, ItemsSent         uint64 // counted once, not per peer
 	BatchesReceived, ItemsReceived uint64
 
-	SendErrors   uint64            // messages that a congested or departed peer was not sent
+	SendErrors   uint64            // messages not sent because the peer was congested or had departed
 	SendDrops    uint64            // notifications dropped from a full queue; peers detect a gap
 	ReceiveDrops uint64            // arrivals dropped from a full inbox
 	Unknown      uint64            // messages and notifications of unknown type

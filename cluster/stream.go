@@ -71,11 +71,11 @@ type peerStreams struct {
 	broken  map[proto.Sender]bool // peers that may be broadcasting while their stream is down
 }
 
-// streamPeer is a member, until its streams are restarted.
+// streamPeer is the state of the streams to and from one member. peerStreams.restart replaces it.
 type streamPeer struct {
 	*peer
-	key    *pinnedKey      // survives restarts
-	ctx    context.Context // of the streams in both directions
+	key    *pinnedKey      // kept by peerStreams.restart
+	ctx    context.Context // canceled to close the streams in both directions
 	cancel context.CancelFunc
 
 	opening context.Context // done once the first frame has arrived, or after openWithin
@@ -128,7 +128,8 @@ func (s *peerStreams) leave(peer proto.Sender) {
 	}
 }
 
-// restart closes all streams, so that the peers have to authenticate again. It needs no lookups.
+// restart closes all streams, so that the peers have to authenticate again. Their public keys are kept, so this works
+// without the store.
 func (s *peerStreams) restart() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -14,7 +14,8 @@ import (
 	"klatch/internal/clock"
 )
 
-// lookupPause precedes each call of Services.PeerKey. It bounds the store reads that invented members can cause.
+// lookupPause precedes each call of Services.PeerKey. It limits the store reads that an attacker with a gossip key can
+// cause by announcing fake members.
 const lookupPause = 20 * time.Millisecond
 
 var errOtherPublicKey = errors.New("the peer does not have the published key")
@@ -65,7 +66,8 @@ func (s *peerStreams) lookUp(p streamPeer) bool {
 	case <-p.ctx.Done():
 		return false
 	}
-	if clock.Sleep(p.ctx, lookupPause) == nil && !p.key.isKnown() { // a lookup from before a restart may have succeeded
+	// Check again: after peerStreams.restart, the previous goroutine for p may have just obtained the key.
+	if clock.Sleep(p.ctx, lookupPause) == nil && !p.key.isKnown() {
 		if public, err := s.peerKey(p.ctx, p.sender); err == nil {
 			p.key.public = public
 			close(p.key.known)
@@ -74,8 +76,9 @@ func (s *peerStreams) lookUp(p streamPeer) bool {
 	return p.key.isKnown()
 }
 
-// handshake authenticates both ends of conn, and leaves it without a deadline. end is [tls.Client] or [tls.Server]. The
-// client does not know yet whether the server has accepted it.
+// handshake authenticates both ends of conn, and leaves it without a deadline. end is [tls.Client] or [tls.Server]. In
+// TLS 1.3 the client finishes before the server checks its certificate, so a client may still be rejected after
+// handshake has succeeded.
 func (s *peerStreams) handshake(
 	conn net.Conn, end func(net.Conn, *tls.Config) *tls.Conn, peer ed25519.PublicKey,
 ) (*streamConn, error) {
@@ -91,7 +94,8 @@ func (s *peerStreams) handshake(
 			}
 			return nil
 		},
-		// A node keeps its key when it moves to another store. The handshake fails without a common protocol.
+		// A node keeps its key when it moves to another store, so the key does not prove that both ends share one. The
+		// ALPN protocol name therefore depends on the store ID, and the handshake fails if the names differ.
 		NextProtos:                  []string{fmt.Sprintf("klatch/%x", sha256.Sum256([]byte(s.storeID())))},
 		SessionTicketsDisabled:      true,
 		DynamicRecordSizingDisabled: true,

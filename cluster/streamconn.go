@@ -13,10 +13,10 @@ import (
 )
 
 const (
-	// maxFrameBytes limits the content of a frame, and with it the buffer that each end of a stream keeps.
-	// Only a frame with a single message can be larger.
+	// maxFrameBytes limits the content of a frame, and with it the buffer that each end of a stream keeps. The
+	// exception is a large payload of Broadcast or SendTo, which gets a frame to itself.
 	maxFrameBytes = budget.Small
-	// lengthBytes precede the content of a frame.
+	// lengthBytes is the size of a frame's length prefix.
 	lengthBytes = 4
 )
 

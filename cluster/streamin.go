@@ -75,7 +75,9 @@ func (s *peerStreams) readFrames(ctx context.Context, p streamPeer, in *streamCo
 		case endFrame:
 			return
 		}
-		if proto.Channel(frame[0]) != proto.ChannelMessages { // which have frames of their own, and no times
+		// Only the payloads of Send carry a time, and so need frequent ticks. They never share a frame with those of
+		// Broadcast, so the first entry decides.
+		if proto.Channel(frame[0]) != proto.ChannelMessages {
 			signal(busy)
 		}
 		if s.deliver(p.sender, frame, sent) != nil {

@@ -20,7 +20,8 @@ const (
 	endWithin = 500 * time.Millisecond
 )
 
-// Control frames tell the receiver whether it has all of the sender's messages. They are shorter than any entry.
+// Control frames let the receiver detect the loss of messages, that is, of payloads of Broadcast and SendTo. They are
+// shorter than any encoded entry, so they cannot be mistaken for one.
 const (
 	startFrame = ""  // the stream carries the messages from now on
 	gapFrame   = "G" // some earlier ones were not sent on this stream
@@ -67,8 +68,9 @@ func (s *peerStreams) noteStart(p streamPeer) {
 	p.opened()
 }
 
-// noteBreak reports a stream that has ended without an endFrame. What the peer broadcasts from now on is reported when
-// the outage is over: by a gapFrame if the peer returns, and otherwise by present.
+// noteBreak calls Services.MessagesLost for a stream that has ended without an endFrame. The peer may keep broadcasting
+// while the stream is down, so a second call follows: for the gapFrame if the peer reconnects, or from present once its
+// node record is gone.
 func (s *peerStreams) noteBreak(peer proto.Sender) {
 	s.mu.Lock()
 	s.broken[peer] = true
@@ -76,7 +78,8 @@ func (s *peerStreams) noteBreak(peer proto.Sender) {
 	s.lost()
 }
 
-// present reports the peers with a broken stream whose node records are gone.
+// present takes the nodes that are registered in the store, and calls Services.MessagesLost if a peer with a broken
+// stream is no longer among them. That peer will not reconnect to report the gap itself.
 func (s *peerStreams) present(alive []proto.Sender) {
 	s.mu.Lock()
 	before := len(s.broken)
@@ -88,7 +91,8 @@ func (s *peerStreams) present(alive []proto.Sender) {
 	}
 }
 
-// silence breaks the stream of messages from an unresponsive peer, which would otherwise look idle.
+// silence closes the stream from an unresponsive peer, so that the possible loss of its messages is reported. The
+// stream would otherwise just look idle.
 func (s *peerStreams) silence(peer proto.Sender) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -49,7 +49,7 @@ type outbox struct {
 
 	mu              sync.Mutex // guards the fields below
 	filled, trimmed sync.Cond
-	congested       bool    // a peer has outlasted maxBackpressure, and has not caught up
+	congested       bool    // awaitRoom has timed out, and the queue has not emptied since
 	used            bool    // there has been an entry for all peers, which a new stream has missed
 	ring            []entry // allocated for the first stream
 	first, end      uint64  // the positions of the queued entries
@@ -105,9 +105,9 @@ func (o *outbox) trim() {
 	o.trimmed.Broadcast()
 }
 
-// drain passes the entries that are put from now on to send, until it fails or ctx is done. Each batch is whatever has
-// queued up, as far as it fits in a frame. The first after a quiet period leaves at once. The very first is
-// empty, and marks the start. gap means that entries before the batch were not passed.
+// drain passes the entries that are put from now on to send, until send fails or ctx is done. It begins with an empty
+// batch, which marks the start. Each further batch holds as many queued entries as fit in a frame. After emptying the
+// queue, drain sleeps for o.pause. gap is true if this stream has missed entries before the batch.
 func (o *outbox) drain(ctx context.Context, send func(batch []entry, gap bool) error) {
 	defer context.AfterFunc(ctx, func() {
 		o.mu.Lock()
@@ -210,7 +210,8 @@ func (s *peerStreams) send(p streamPeer, conn net.Conn) (opened bool) {
 		for readTick() {
 		}
 	})
-	// The outboxes take turns, a frame at a time. A write may block, and a wait for a mutex would stop virtual time.
+	// writing is a lock with which the two outboxes take turns, a frame at a time. It is a channel because its holder
+	// may block in a write, and a blocked mutex would stop the synctest clock.
 	writing := make(chan struct{}, 1)
 	if p.meta.Channels.Has(proto.ChannelMessages) {
 		reading.Go(func() {

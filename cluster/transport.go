@@ -77,7 +77,8 @@ func (c *Cluster) newTransport(logger *log.Logger) *guardedTransport {
 }
 
 // listen starts reading from the network. Call it after memberlist.Create, which accepts joins before it lists its own
-// node: a peer that is already waiting would join successfully, and learn of no member.
+// node: a peer that is already waiting would join successfully, and learn of no member. See Create in
+// https://github.com/hashicorp/memberlist/blob/v0.7.0/memberlist.go.
 func (t *guardedTransport) listen(accept acceptFunc) {
 	switch network := t.Transport.(type) {
 	case alone:
@@ -176,7 +177,7 @@ func (t *guardedTransport) StreamCh() <-chan net.Conn { return t.streams }
 
 // Shutdown implements memberlist.Transport.
 func (t *guardedTransport) Shutdown() error {
-	err := t.Transport.Shutdown() // may wait until its last connection has been taken
+	err := t.Transport.Shutdown() // before cancel: it may wait for forward to take a pending connection
 	t.cancel()
 	t.tasks.Close()
 	return err

@@ -16,8 +16,8 @@ const (
 	maxLostProbes = 5
 )
 
-// UDPBlocked returns the names of the members that reach this node over TCP, but whose datagrams do not arrive, or only
-// if they are small. No guarantee depends on datagrams.
+// UDPBlocked returns the names of the members that reach this node over TCP, but whose full-size datagrams do not
+// arrive. No guarantee depends on datagrams.
 func (c *Cluster) UDPBlocked() (names []string) {
 	blocked := func(_ proto.Sender, l *link) bool { return l.lostProbes > maxLostProbes && l.silent.IsZero() }
 	for _, peer := range c.health.peersWhere(blocked) {
@@ -26,7 +26,8 @@ func (c *Cluster) UDPBlocked() (names []string) {
 	return sortedSet(names)
 }
 
-// sendProbes sends each [proto.Probe] over both TCP and UDP, until the cluster closes.
+// sendProbes sends each [proto.Probe] over both TCP and UDP, until the cluster closes. The TCP copy lets the peer count
+// the datagrams that it should have received.
 func (c *Cluster) sendProbes() {
 	notice := proto.EncodeMessage(proto.Probe{Sender: c.self})
 	datagram := proto.EncodeMessage(proto.Probe{Sender: c.self, Padding: make([]byte, probePadding)})

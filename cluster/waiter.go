@@ -12,13 +12,13 @@ import (
 // waiter waits for the peers to acknowledge a batch. The peerHealth lock guards all fields except done.
 type waiter struct {
 	done    chan struct{}
-	seq     uint64         // unsent until pending and silent are set
+	seq     uint64         // the batch to acknowledge; unsent until addWaiter has run
 	pending []proto.Sender // peers that have not acknowledged
 	silent  []proto.Sender // unresponsive nodes; not waited for, but reported as unconfirmed
 	over    bool           // done is closed, or the caller has given up
 }
 
-// unsent stands for the number of a batch that has not left yet.
+// unsent is the placeholder for the number of a batch that has not been sent yet.
 const unsent = math.MaxUint64
 
 func newWaiter() *waiter { return &waiter{done: make(chan struct{}), seq: unsent} }
@@ -68,7 +68,7 @@ func (h *peerHealth) addWaiter(w *waiter, seq uint64, now time.Time) {
 	w.closeIfDone()
 }
 
-// hasChecked reports whether the initial check for other nodes has completed.
+// hasChecked reports whether the node records have been read at least once.
 func (h *peerHealth) hasChecked() bool {
 	select {
 	case <-h.checked:
@@ -107,7 +107,7 @@ func (h *peerHealth) hasWaiters() bool {
 func (h *peerHealth) removeWaiter(w *waiter) []string {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if w.seq == unsent { // the caller gives up before its batch has left
+	if w.seq == unsent { // the caller has given up before its batch was sent
 		w.over = true
 		return []string{UnknownNodes}
 	}

@@ -59,8 +59,8 @@ func (p *publisher) InSync(now time.Time) bool {
 	return p.storage.identity.Holds(now) && p.Cluster.InSync(now)
 }
 
-// IncarnationExited reports whether an incarnation has definitely exited: the cluster must know that it is gone, and the store must
-// have no record of it.
+// IncarnationExited reports whether an incarnation has definitely exited: the cluster must know that it is gone, and
+// the store must have no record of it.
 func (p *publisher) IncarnationExited(incarnation proto.Sender) bool {
 	if _, known := p.ended.Load(incarnation); known {
 		return true
