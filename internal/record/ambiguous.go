@@ -95,7 +95,7 @@ func commit[V any](ctx context.Context, records Records[V], w Write[V]) (entry *
 	var found outcome
 	resolve := func(ctx context.Context, sendErr error) (_ outcome, err error) {
 		if !isTracked(w.Value) {
-			return failed, sendErr // the record cannot show the outcome
+			return failed, sendErr // only a Tracked value shows whether a write was applied
 		}
 		entry, found, err = readBack(ctx, records, &w, sinceSent)
 		if found == applied || found == overtaken {
@@ -113,7 +113,9 @@ func commit[V any](ctx context.Context, records Records[V], w Write[V]) (entry *
 func track[V any](pending *pendingWrites, w *Write[V]) proto.Version {
 	mine := last(w.Value)
 	if w.Base != nil {
-		pending.noteApplied(lastOf(mine.Writer, w.Base.Value).Version) // Value no longer lists this write
+		// This write displaces the node's previous one from the record's list. If that one is still being resolved, it
+		// can no longer be found there, so record that it was applied.
+		pending.noteApplied(lastOf(mine.Writer, w.Base.Value).Version)
 	}
 	pending.begin(mine.Version)
 	return mine.Version
@@ -130,14 +132,16 @@ const (
 )
 
 // readBack reads the record to resolve an ambiguous write. A visible write counts as applied only once it is durable.
-// sinceSent is a barrier from before the first attempt.
+// sinceSent is a durability barrier (not a staleness barrier) that was created before the write was first sent.
 func readBack[V any](
 	ctx context.Context, records Records[V], w *Write[V], sinceSent store.Barrier,
 ) (*Entry[V], outcome, error) {
 	barrier := records.durability()
 	entry, found, err := findWrite(ctx, records, w)
 	if found == overtaken {
-		barrier = sinceSent // the evidence may be an earlier read, by another write of this node
+		// findWrite may have relied on pendingWrites, and so on an earlier read by another request. A barrier covers
+		// only the reads after its creation, so use the older one.
+		barrier = sinceSent
 	}
 	if found == applied || found == overtaken {
 		if err := barrier.Wait(ctx); err != nil {
@@ -172,8 +176,9 @@ func findWrite[V any](ctx context.Context, records Records[V], w *Write[V]) (*En
 		return &Entry[V]{Value: w.Value, CAS: current.CAS}, overtaken, nil
 	case w.Base != nil && current.CAS == w.Base.CAS:
 		return nil, open, nil
-	// Had this write been applied, it would have replaced this node's earlier entry in the list. A full list evicts the
-	// lowest version first.
+	// The record has changed, and does not list this write. That proves a conflict, unless the write was applied and
+	// then evicted from the list. Each of these rules that out: the list is not full; it still has a lower version,
+	// which would have been evicted first; it still has this node's earlier write, which this one would have replaced.
 	case len(writes) < proto.MaxWrites, writes[0].Version < mine.Version,
 		lastOf(mine.Writer, current.Value) != proto.Write{}:
 		return nil, failed, fmt.Errorf("%w: another write came first", store.ErrConflict)

@@ -18,15 +18,15 @@ func (t *Table[V]) charge(w *Write[V]) quota.Charge {
 	switch w.Base.cas() {
 	case store.Absent:
 	case store.Any: // the old value is unknown
-		c.Old = max(c.New, 1) // a tombstone still counts as a delete
+		c.Old = max(c.New, 1) // at least 1, so that isDelete recognizes a tombstone
 	default:
 		c.Old = t.weigh(w.Base.Value)
 	}
 	return c
 }
 
-// charges appends the charges of a transaction. The records that accompany a delete are exempt, so that deletes always
-// work.
+// charges appends the charges of a transaction to all. If the transaction only deletes, its idempotency record is
+// exempt from the quota, so that deletes always work.
 func (tx *Txn) charges(all []quota.Charge) []quota.Charge {
 	deletes := len(tx.writes) > 0
 	for _, w := range tx.writes {
@@ -48,7 +48,8 @@ func (tx *Txn) charges(all []quota.Charge) []quota.Charge {
 // isDelete reports whether a charge is that of a write that replaces a value with a tombstone.
 func isDelete(c quota.Charge) bool { return c.Old > 0 && c.New == 0 }
 
-// inLane returns the context for a write with the given charges, of which the first selects the lane.
+// inLane returns a context that selects the write's lane in the store's admission control; see [monitor.Lane]. In a
+// transaction, the first charge decides.
 func inLane(ctx context.Context, charges ...quota.Charge) context.Context {
 	switch {
 	case len(charges) == 0:

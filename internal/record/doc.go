@@ -48,10 +48,10 @@
 // # Replicas
 //
 // After the store has acknowledged a write, the writer sends the record and its CAS to its peers. A write that the
-// store has not acknowledged is never sent, even if it is then found in the store. Touches, lease writes and the
-// tombstones of reused keys are, because a peer with an old CAS would pay for a conflict and a read. Replicas may be
-// lost, repeated and reordered, and arrive before or after the invalidation of the same write. Correctness rests on the
-// invalidations alone.
+// store has not acknowledged is never sent, even if it is then found in the store. Writes that only update an access
+// time or a lock are sent too, as are the tombstones of reused keys, because a peer with an old CAS would pay for a
+// conflict and a read. Replicas may be lost, repeated and reordered, and arrive before or after the invalidation of the
+// same write. Correctness rests on the invalidations alone.
 //
 // A replica is a fill that another node has performed. It comes with a time, began, on the receiver's clock, and the
 // engine assumes only that the revision was the current one in the store at some moment after began. Its entry counts
@@ -64,9 +64,10 @@
 //   - raises its key's mark to its version, or
 //   - advances a horizon to the present, if it has no version to compare: a deletion, a missing record, a failed write.
 //
-// A key that displaces another's mark advances the horizon of that place to when the other was last seen. A barrier,
-// which includes the node's first contact with a peer, and a reset advance a horizon for all keys. There are no marks,
-// and no replica is accepted, before the first barrier.
+// A horizon is a time up to which the evidence is incomplete. Each bucket of the table has one. When a key displaces
+// another key's mark, the bucket's horizon advances to the time at which the displaced key was last seen. A second
+// horizon covers all keys. It advances at [Engine.Reset] and at every staleness barrier, including the one for the
+// node's first contact with a peer. Before the first barrier, no marks are kept and no replica is accepted.
 //
 // A replica is accepted only if began is after both horizons, and its version is not below its key's mark. Suppose that
 // this node has seen a later revision or a deletion, at time s. It was committed before s, and after the moment when
@@ -85,11 +86,11 @@
 // A replica stays encoded until its first use. It counts against the memory budget, and competes for it like an entry
 // that was read once: the cache (W-TinyLFU) does not evict a frequently used entry for it.
 //
-// A replica grants nothing but a cached read and a CAS to try. A kind whose entries mean more must exclude those
-// records with [Kind.Replicable].
+// A replica grants nothing but a cached read and a CAS to try. If a service infers more from having an entry, such as
+// that this node wrote it, the service must exclude those records with [Kind.Replicable].
 //
-// Records over 16 KiB and those that [Kind.Replicable] excludes are not replicated. The others are for as long as the
-// peers report that they use them; see ledger.
+// Records over 16 KiB and those that [Kind.Replicable] excludes are not replicated. All others are replicated for as
+// long as the peers report that they use them; see ledger.
 //
 // # Changes without an invalidation
 //
@@ -100,6 +101,7 @@
 //   - The store may go back in time, which causes [Engine.Reset]. In case that is missed, a barrier also follows every
 //     outage.
 //
-// After a barrier, each node reads the entries that it expects to use, unless the store fails or is slow. An entry that
-// reaches MaxAge is read by its next request and sent to the peers, so it costs the whole cluster one read.
+// After a barrier, each node rereads in the background the entries that it expects to use, unless the store fails or is
+// slow. When an entry reaches MaxAge, the next request for it reads the store, and the result goes to the peers as a
+// replica. The whole cluster thus pays for one read.
 package record

@@ -94,17 +94,17 @@ type Engine struct {
 	inUse   *budget.Budget // see Reserve
 
 	unsettled    unsettledWrites
-	repeatUntil  atomic.Pointer[time.Time] // the barrier is repeated until it has passed this time
+	repeatUntil  atomic.Pointer[time.Time] // watch keeps raising barriers until one is later than this
 	finalBarrier atomic.Pointer[time.Time] // one more barrier is due at this time
-	lastSync     atomic.Pointer[syncPoint] // the last one at which the store was up
+	lastSync     atomic.Pointer[syncPoint] // the last time that the node was in sync and the store was up
 	longOutage   atomic.Bool               // the store has been down for more than StaleIfError
 
 	created time.Time
 	joined  atomic.Bool               // Replicate is set and a barrier was raised, as on first contact with a peer
-	horizon atomic.Pointer[time.Time] // no replica from before this time is accepted; none at all while nil
-	reset   atomic.Pointer[time.Time] // of the last Reset
+	horizon atomic.Pointer[time.Time] // replicas that began before it are dropped; all are while it is nil
+	reset   atomic.Pointer[time.Time] // when Reset was last called
 	ledger  ledger
-	peers   atomic.Int64 // live peers, as of the last report
+	peers   atomic.Int64 // number of live peers; updated by keepAccounts
 
 	life   context.Context // for store reads, which several callers may share; canceled by Close
 	cancel context.CancelFunc
@@ -226,7 +226,9 @@ func (e *Engine) Apply(from proto.Sender, notification proto.Notification) {
 // before its next use. Call it when invalidations may have been lost. Its cost does not depend on the size of the
 // cache.
 func (e *Engine) RaiseBarrier() {
-	e.joined.Store(e.Replicate != nil) // first, so that the horizon covers everything that has left no mark
+	// Marks are kept only once joined is set. Set it before reading the clock, so that every version that this node has
+	// seen either is before the horizon or has left a mark.
+	e.joined.Store(e.Replicate != nil)
 	now := e.Now()
 	advance(&e.horizon, now)
 	advance(&e.barrier, now)
@@ -242,7 +244,8 @@ func advance(limit *atomic.Pointer[time.Time], now time.Time) {
 	}
 }
 
-// rejectReplicasInFlight advances the horizon, unless the node has yet to join.
+// rejectReplicasInFlight makes the engine drop all replicas whose store operation has already begun. Before the first
+// staleness barrier it leaves the horizon nil, which rejects every replica.
 func (e *Engine) rejectReplicasInFlight() {
 	if e.joined.Load() {
 		advance(&e.horizon, e.Now())
@@ -272,17 +275,19 @@ const retentionMargin = 10 * time.Minute
 // Retention returns the store TTL for a record that expires at deadline, if its kind reuses keys and therefore deletes
 // by writing tombstones. For a tombstone, deadline is zero.
 //
-// The record must outlive older replicas in flight, and entries that are served although they may have missed its
-// invalidation. If a wrong clock has put its version in the future, it must also outlive that time, so that the next
-// record with its key gets a higher version.
+// Caches compare versions, so a key that is created again must continue from the version of its tombstone or expired
+// record. The store must therefore keep that record while an older revision may still be in use: as a replica in
+// flight, or as an entry that is served although it may have missed the invalidation. If a wrong clock has put the
+// version in the future, the record must also outlive that time.
 func (e *Engine) Retention(deadline time.Time, version proto.Version) time.Duration {
 	now := e.Now()
 	return max(deadline.Sub(now), version.Time().Sub(now), 0) + e.ShortAge() + e.StaleIfError + retentionMargin
 }
 
-// Reserve extends held to the largest of some records, before the caller reads them. That bounds the large records in
-// use, which the cache may not count, to InUseBytes. A record counts with the size that it had when it was last
-// seen. Reserve waits for room like [budget.Reservation.Await]. The caller must release held.
+// Reserve grows the memory reservation held to the size of the largest record among keys. Call it before reading them.
+// Requests keep records in memory even if the cache does not, and Reserve limits the large ones to InUseBytes in total.
+// A record counts with the size that it had when it was last seen. Reserve waits for room like
+// [budget.Reservation.Await]. The caller must release held.
 func (e *Engine) Reserve(ctx context.Context, held *budget.Reservation, keys ...proto.Key) error {
 	largest := 0
 	for _, key := range keys {
@@ -290,7 +295,7 @@ func (e *Engine) Reserve(ctx context.Context, held *budget.Reservation, keys ...
 		largest = max(largest, e.sizes.Of(key))
 	}
 	if monitor.LaneOf(ctx) == monitor.LogoutLane {
-		held.Account += "/logouts" // an account that has used up its share leaves room for others
+		held.Account += "/logouts" // a separate share, so that the tenant's other requests cannot block a logout
 	}
 	return e.ReserveBytes(ctx, held, largest)
 }
@@ -298,5 +303,5 @@ func (e *Engine) Reserve(ctx context.Context, held *budget.Reservation, keys ...
 // ReserveBytes is like Reserve, for records that are never cached. The caller sets held.Account.
 func (e *Engine) ReserveBytes(ctx context.Context, held *budget.Reservation, bytes int) error {
 	held.Budget = e.inUse
-	return held.Await(ctx, min(bytes, int(e.inUse.Limit()/2))) // any record fits alone
+	return held.Await(ctx, min(bytes, int(e.inUse.Limit()/2))) // capped, or a huge record would never fit
 }

@@ -10,7 +10,8 @@ import (
 	"klatch/proto"
 )
 
-// fill is a store operation in flight whose result may be cached. Only a read of one key is waited for.
+// fill is a store read or write in flight whose result may be cached. While open, it collects the invalidations of its
+// key, so that it does not cache a result that is already stale. Readers wait only for the fills of Table.read.
 type fill[V Value] struct {
 	singleflight.Call
 	entry *Entry[V] // the result; set before Finish
@@ -31,7 +32,7 @@ type shard[V Value] struct {
 	open  map[proto.Key][]*fill[V]
 	holds map[proto.Key]hold
 	marks *[marksPerShard]mark // nil until the table replicates
-	// reads holds the open reads that no invalidation has overtaken.
+	// reads holds the open reads that a new reader may join. An invalidation removes the read of its key.
 	reads singleflight.Group[proto.Key, *fill[V]]
 }
 
@@ -55,7 +56,8 @@ func (s *shard[V]) begin(key proto.Key, began time.Time) *fill[V] {
 	return f
 }
 
-// joinWithin is the maximum age of a read that another may join while invalidations may be missing.
+// joinWithin is the maximum age of a store read that another reader may join while the node is out of sync. A write may
+// then have overtaken the read without this node receiving the invalidation.
 const joinWithin = 100 * time.Millisecond
 
 // close ends a fill and reports whether its result may be kept. The caller holds the lock.

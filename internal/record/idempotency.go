@@ -67,8 +67,9 @@ func (o *Operation) Find(ctx context.Context) (*proto.Operation, error) {
 	return proto.DecodeOperation(stored.Value)
 }
 
-// FindAfter is like Find, for an attempt that has ended with err, possibly because another one has won. If the attempt
-// was shed, it returns nil without a read, which would add to the overload. The retry then finds the record.
+// FindAfter is like Find, after the caller's own attempt has ended with err, possibly because a concurrent attempt has
+// applied the operation. If err is store.ErrOverloaded, FindAfter returns nil, because a read would add to the
+// overload. The client's retry then finds the record.
 func (o *Operation) FindAfter(ctx context.Context, err error) (*proto.Operation, error) {
 	if errors.Is(err, store.ErrOverloaded) {
 		return nil, nil
@@ -135,7 +136,8 @@ func WithOperation(ctx context.Context, o *Operation) context.Context {
 	return context.WithValue(ctx, contextKey{}, o)
 }
 
-// WithoutOperation returns a context for the writes that follow the one that has applied the operation in ctx.
+// WithoutOperation removes the operation from ctx. Only one write of a request can commit the idempotency record, so
+// use the result for any further writes.
 func WithoutOperation(ctx context.Context) context.Context {
 	return context.WithValue(ctx, contextKey{}, nil)
 }

@@ -9,8 +9,8 @@ import (
 	"klatch/proto"
 )
 
-// Kind describes one kind of record to the engine. ID and Decode are required. What holds for the kind even without
-// a table, such as its quota and its partition of the cache, is declared with [proto.Register].
+// Kind describes one kind of record to the engine. ID and Decode are required. Properties that apply even on a node
+// without a table for the kind, such as its quota class and cache partition, are declared with [proto.Register].
 type Kind[V Value] struct {
 	ID proto.Kind
 

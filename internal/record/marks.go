@@ -7,17 +7,20 @@ import (
 	"klatch/proto"
 )
 
-// marksPerShard sizes a kind's marks at 2 MiB. A replica is lost to a collision only if another key used its mark
-// between began and its arrival: for 100 ms and 5,000 writes per second, less than one in a hundred.
+// marksPerShard sizes a kind's marks at 2 MiB. A hash collision drops a replica only if another key used the same
+// bucket between the start of the peer's write and the replica's arrival. With 100 ms between them and 5,000 writes per
+// second, that affects less than one replica in a hundred.
 const marksPerShard = 1024
 
-// A mark remembers the highest version seen of one key. Keys that hash to the same place take it from each other. Two
-// keys with the same hash count as one, which can only reject more replicas. Times count from [Engine.created].
+// A mark remembers the highest version that this node has seen of one key, so that an older replica that arrives late
+// is dropped; see Replicas in the package documentation. Each mark is one bucket of a hash table, and keys that share a
+// bucket displace each other. Two keys with the same hash count as one, which can only reject more replicas. Times
+// count from [Engine.created].
 type mark struct {
 	hash    uint64
 	version proto.Version
 	seen    time.Duration // when any version of the key was last seen
-	horizon time.Duration // nothing is known about what was seen up to this time, for any key of this place
+	horizon time.Duration // for all keys of this bucket, replicas that began up to this time are dropped
 }
 
 // unordered is the version for evidence that cannot be compared with a replica's: a deletion, a missing or corrupt
@@ -42,7 +45,7 @@ func (m *mark) admits(hash uint64, version proto.Version, began time.Duration) b
 	return began > m.horizon && (hash != m.hash || version >= m.version)
 }
 
-// markOf returns the place of a key among the marks, and its hash. The caller holds the lock of the key's shard.
+// markOf returns the bucket and the hash of a key. The caller holds the lock of the key's shard.
 func (f *fills[V]) markOf(key proto.Key) (*mark, uint64) {
 	hash, shards := maphash.Comparable(f.seed, key), uint64(len(f.shards))
 	shard := &f.shards[hash%shards]

@@ -43,10 +43,11 @@ type slot struct {
 const (
 	// used is set by the first hit.
 	used uint32 = 1 << iota
-	// ahead is set if a use is expected: the entry is a replica, was prefetched, or has replaced one that was used.
+	// ahead is set if the entry is likely to be used, and so is worth rereading after a staleness barrier: it is a
+	// replica, was prefetched, or has replaced an entry that was used.
 	ahead
-	// spared is set if the entry was read again after a barrier although it was never used. That is done only twice:
-	// after a node has failed, and when its last writes can no longer land.
+	// spared is set if the entry was reread after a barrier although no request had used it. It gets one more such
+	// read, because a node's failure causes two sweeps: one soon, and one after lateWindow. See expectUse.
 	spared
 	// outdated is set if a peer has rewritten the record without changing its content, as for a new access time. The
 	// entry is then served only up to [Engine.ShortAge].
@@ -56,7 +57,7 @@ const (
 // has reports whether any of the flags is set.
 func (s *slot) has(flags uint32) bool { return s.flags.Load()&flags != 0 }
 
-// set sets a flag. The readers of a hot entry do not write to it.
+// set sets a flag. It checks first, so that the readers of a hot entry do not contend for its CPU cache line.
 func (s *slot) set(flag uint32) {
 	if !s.has(flag) {
 		s.flags.Or(flag)
@@ -108,8 +109,8 @@ func (m *entryCache) size() (bytes uint64, entries int) {
 	return bytes, entries
 }
 
-// get returns the slot of a key. A call through the interface would make key escape, and inlining would expose the
-// type.
+// get returns the slot of a key. It asserts the concrete type, because a call through the interface would make key
+// escape to the heap. Inlining would make importing packages compile that type; see partition.
 //
 //go:noinline
 func (m *entryCache) get(key proto.Key) (*slot, bool) {
@@ -131,7 +132,7 @@ func (t *Table[V]) Peek(key proto.Key) (*Entry[V], bool) {
 		return nil, false
 	}
 	if replica, ok := found.entry.(*Entry[*encoded]); ok {
-		return t.firstUse(replica.Value.key) // the caller's key must not escape
+		return t.firstUse(replica.Value.key) // passing key would make it escape to the heap
 	}
 	entry, ok := found.entry.(*Entry[V])
 	return entry, ok

@@ -23,7 +23,8 @@ const (
 	// allowance is what an account may spend per reportInterval without earning it. Light traffic is therefore always
 	// replicated, and a node notices when its peers begin to use replicas again.
 	allowance = 100
-	// maxDebt bridges the time between a burst of writes and the first uses of their replicas.
+	// maxDebt is how much an account may spend before it earns anything. It lets a burst of writes be replicated
+	// although the peers report their uses only later.
 	maxDebt = 1 << 15
 
 	reportInterval = time.Second
@@ -39,14 +40,15 @@ type account struct {
 
 func accountOf(key proto.Key) account { return account{key.Tenant, key.Kind} }
 
-// ledger limits each account's replicas to those that pay. An account is a token bucket that the peers refill by
-// reporting their uses. Idle accounts take no memory. The zero value is ready to use, and safe for concurrent use.
+// ledger stops the replication of records that the peers do not read. An account is a token bucket that the peers
+// refill by reporting their uses. Idle accounts take no memory. The zero value is ready to use, and safe for concurrent
+// use.
 //
 // While peers use at least one in useValue of their replicas, all writes are replicated. Otherwise the rate falls to
 // about the allowance, whether the cause is a sticky load balancer, keys that are only written, or the number of peers.
 type ledger struct {
 	mu    sync.Mutex
-	debts map[account]int64      // deliveries that have not been earned
+	debts map[account]int64      // deliveries spent, less those earned
 	uses  map[peerAccount]uint32 // this node's unreported uses of replicas
 }
 
@@ -70,7 +72,7 @@ func (l *ledger) spend(a account, bytes int, peers int64) bool {
 	return true
 }
 
-// credit books a peer's report.
+// credit refills the accounts whose replicas a peer reports having used.
 func (l *ledger) credit(report []replicaUses) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -98,7 +100,8 @@ func (l *ledger) use(node string, a account) {
 	l.uses[peerAccount{node, a}]++
 }
 
-// settle ends a reportInterval, and returns the reports for the given peers.
+// settle ends a reportInterval. It pays each account its allowance, and returns this node's unreported uses of the
+// given peers' replicas, by peer.
 func (l *ledger) settle(peers []string) map[string][]replicaUses {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -124,7 +127,8 @@ type replicaUses struct {
 	Count   uint32
 }
 
-// A report that is lost or repeated only makes the policy less accurate.
+// reportUsesMethod tells a peer how many of its replicas were used. A report that is lost or repeated only makes its
+// ledger less accurate.
 var reportUsesMethod = cluster.Method[[]replicaUses, struct{}]{Name: "record.replica-uses"}
 
 // Register adds the engine's RPC handlers to mux.

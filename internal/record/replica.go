@@ -75,8 +75,8 @@ func (t *Table[V]) applyReplica(from proto.Sender, r proto.Replica, began time.T
 	return true
 }
 
-// sameRevision returns the value in old, which may be nil, if it is the decoded form of r. Reusing it preserves what
-// its service has noted in it.
+// sameRevision returns the value in old, which may be nil, if it is the decoded form of r. Reusing the value preserves
+// the local state that a service keeps in its mutable fields; see [Value].
 func sameRevision[V Value](old *slot, r revision) (value V, same bool) {
 	if old == nil {
 		return value, false
@@ -105,8 +105,8 @@ func (e *encoded) Expired(time.Time) bool { return false }
 // Size implements [Value].
 func (e *encoded) Size() int { return cap(e.data) + 96 }
 
-// firstUse replaces a replica with its decoded form. It drops one that cannot be decoded, without a report: the stored
-// record may well be intact.
+// firstUse replaces a replica with its decoded form. It drops a replica that cannot be decoded, but does not report
+// corruption: the stored record may well be intact.
 func (t *Table[V]) firstUse(key proto.Key) (*Entry[V], bool) {
 	shard := t.fills.shard(key)
 	shard.mu.Lock()
@@ -121,7 +121,8 @@ func (t *Table[V]) firstUse(key proto.Key) (*Entry[V], bool) {
 		return entry, ok
 	}
 	entry, ok := t.decodeReplica(replica)
-	// Reset removes entries without this lock, so keep could put one back.
+	// Engine.Reset clears the cache without the shard's lock, and may have done so since the lookup above. Do not put a
+	// replica from before the reset back.
 	if reset := t.engine.reset.Load(); !ok || reset != nil && !replica.began.After(*reset) {
 		t.evict(key)
 		return nil, false

@@ -15,7 +15,8 @@ import (
 )
 
 const (
-	// sweepInterval is the shortest time between two sweeps.
+	// sweepInterval is the shortest time between two sweeps. A sweep rereads the entries in use after a staleness
+	// barrier, so that requests do not have to.
 	sweepInterval = 5 * time.Second
 	// sweepPoll is the delay of the sweep that follows a staleness barrier.
 	sweepPoll = 250 * time.Millisecond
@@ -23,7 +24,8 @@ const (
 	maxSweepKeys = 1 << 16
 	// maxRevalidatedBytes is the size of the largest entry that is read ahead of its use.
 	maxRevalidatedBytes = 64 << 10
-	// maxOversizedBytes is how much of larger records one pass reads before it stops. Sizes are unknown until the read.
+	// maxOversizedBytes stops a Prefetch once it has read this many bytes of records over maxRevalidatedBytes. They
+	// cannot be skipped, because a record's size is unknown until it is read.
 	maxOversizedBytes = 4 << 20
 	// slowBatch is the latency at which the store counts as overloaded.
 	slowBatch = 250 * time.Millisecond

@@ -27,7 +27,8 @@ func (t *Table[V]) Get(ctx context.Context, key proto.Key, want Want) (*Entry[V]
 		}
 	}
 	t.engine.stats.misses.Add(1)
-	// Callers report an outage only if it was known when the request arrived, so decide before the read.
+	// Call ServeStale before the read. The caller warns its client only of an outage that was known when the request
+	// arrived, so an outage that is detected during the read must not yield a stale entry.
 	stale := t.engine.ServeStale()
 
 	f, joined := t.read(ctx, key, want.Level, arrived, time.Time{})
@@ -55,8 +56,8 @@ func (t *Table[V]) Get(ctx context.Context, key proto.Key, want Want) (*Entry[V]
 	return f.entry.found()
 }
 
-// Lookup is the part of Get that needs no store. On a miss, it returns the entry that does not satisfy want, or nil.
-// Such an entry is only a hint at what else the caller needs to read. want.Arrived is required.
+// Lookup is the part of Get that needs no store. want.Arrived is required. On a miss, it still returns the cache entry,
+// if there is one. That entry must not be served, but can tell the caller which related records to read with it.
 func (t *Table[V]) Lookup(key proto.Key, want Want) (entry *Entry[V], hit bool) {
 	if want.Level != Latest {
 		t.engine.CatchUp(want.Arrived)
@@ -84,8 +85,8 @@ func (t *Table[V]) Hit(key proto.Key, now time.Time) (entry *Entry[V], ok bool) 
 	return entry, true
 }
 
-// Recent is like Hit for a record that every request consults besides its own, so it does not count as a read. It also
-// accepts an entry that may have missed an invalidation, up to the age maxAge.
+// Recent is like Hit, for a record that nearly every request consults, such as a tenant's epoch. It does not count as a
+// hit in the statistics. It also accepts an entry that may have missed an invalidation, up to the age maxAge.
 func (t *Table[V]) Recent(key proto.Key, now time.Time, maxAge time.Duration) (entry *Entry[V], ok bool) {
 	entry, ok = t.Peek(key)
 	if !ok || entry.Age(now) > maxAge && !t.usable(entry, Want{}, now) {
@@ -120,7 +121,7 @@ func (t *Table[V]) Hits(dst []*Entry[V], keys []proto.Key, now time.Time) []*Ent
 		dst = append(dst, entry)
 	}
 	for i, entry := range dst[first:] {
-		if entry.Value.Expired(now) { // usable checks it again, but by then the value has been loaded
+		if entry.Value.Expired(now) { // usable checks it again; this loop gets the values into the CPU cache
 			dst = dst[:first+i]
 			break
 		}
@@ -199,8 +200,9 @@ func (f *fill[V]) await(ctx context.Context) error {
 }
 
 // read joins a store read of the key, or starts one. If since is set, it accepts only reads and cache entries that
-// began after it. A reader at level Latest never joins, because every open read predates it. Nor does a logout, because
-// the open read may be shed. The read outlives ctx, but is part of its trace.
+// began after since. A reader at level Latest never joins, because every open read began before that reader arrived.
+// Nor does a logout, because an overloaded store may shed a read that is not in the logout lane. The read outlives ctx,
+// but is part of its trace.
 func (t *Table[V]) read(
 	ctx context.Context, key proto.Key, level Level, arrived, since time.Time,
 ) (f *fill[V], joined bool) {
@@ -208,7 +210,7 @@ func (t *Table[V]) read(
 	shard := t.fills.shard(key)
 	shard.mu.Lock()
 	defer shard.mu.Unlock()
-	overtaken := shard.heldBelow(key, arrived) != 0 // a late write may have overtaken the open reads
+	overtaken := shard.heldBelow(key, arrived) != 0 // an ambiguous write may have landed during an open read
 	if level == Latest || overtaken || lane == monitor.LogoutLane {
 		shard.reads.Forget(key)
 	} else if !since.IsZero() {
@@ -241,7 +243,8 @@ func (t *Table[V]) read(
 	return f, false
 }
 
-// cutoff accepts reads that began after since and after the staleness barrier.
+// cutoff returns the condition for joining an open read: the read must have begun after since and after the staleness
+// barrier and, if the node is out of sync, within joinWithin.
 func (t *Table[V]) cutoff(now, since time.Time) singleflight.Cutoff {
 	cutoff := singleflight.Cutoff{After: since, Now: now}
 	if barrier := t.engine.barrier.Load(); barrier != nil && barrier.After(since) {
@@ -266,7 +269,8 @@ func (t *Table[V]) load(ctx context.Context, key proto.Key, began time.Time) (en
 		return &Entry[V]{Value: t.kind.Missing(), CAS: store.Absent, began: began}, nil
 	}
 	if errors.Is(err, store.ErrCorrupt) {
-		if known, ok := t.Peek(key); ok && known.CAS == record.CAS { // the next write repairs the record
+		// If the same revision is still intact in the cache, use that. The next write repairs the stored record.
+		if known, ok := t.Peek(key); ok && known.CAS == record.CAS {
 			return &Entry[V]{Value: known.Value, CAS: known.CAS, began: began}, nil
 		}
 		record.Value, err = nil, nil // let Decode handle the corruption
@@ -279,7 +283,8 @@ func (t *Table[V]) load(ctx context.Context, key proto.Key, began time.Time) (en
 		return nil, err
 	}
 	entry = &Entry[V]{Value: value, CAS: record.CAS, began: began}
-	if t.replicating() && record.Value != nil && t.agedOut(key, began) { // so have the peers' entries
+	// If this node's entry has reached MaxAge, the peers' entries probably have too. A replica saves them the read.
+	if t.replicating() && record.Value != nil && t.agedOut(key, began) {
 		t.replicate(key, entry, record.Value)
 	}
 	return entry, nil
@@ -312,7 +317,7 @@ func (t *Table[V]) finish(key proto.Key, f *fill[V]) {
 		}
 		keep(t.engine, key, f.entry)
 	default:
-		t.evict(key) // the entry is older than this result, which may not be cached
+		t.evict(key) // this result cannot be cached, but shows that any cached entry is outdated
 		t.engine.sizes.Note(key, f.entry.Value.Size())
 	}
 }

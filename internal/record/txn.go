@@ -55,12 +55,13 @@ func (e *Engine) TryTxn(ctx context.Context, level Level, prepare func(*Txn) err
 	case errors.Is(err, store.ErrNotFound):
 		return store.ErrConflict
 	case level != Latest && quota.Refused(err):
-		return ErrStale // the stored records may be larger than this attempt assumed
+		return ErrStale // a stale entry may have overstated the growth, so check against the store
 	}
 	return err
 }
 
-// Stage adds a write to a transaction. At least one of its values must be [Tracked].
+// Stage adds a write to a transaction. At least one value in the transaction must be [Tracked], so that an ambiguous
+// commit can be resolved.
 func Stage[V Value](tx *Txn, t *Table[V], w Write[V]) *Staged[V] {
 	staged := &Staged[V]{Write: w, table: t}
 	tx.writes = append(tx.writes, staged)

@@ -18,8 +18,11 @@ const (
 	maxHolds = 1024
 )
 
-// A hold keeps the revisions of a key that an ambiguous write may still replace out of the cache. It has no effect once
-// that write or a later one is in the store, so nothing needs to release it.
+// A hold keeps the revisions of a key that an ambiguous write may still replace out of the cache. Suppose that the
+// write of version 8 times out, a peer then reads version 7, and the write lands after that. No invalidation follows,
+// so the peer must not have cached version 7.
+//
+// A hold does not affect version 8 or later, so nothing needs to release it when the write lands.
 type hold struct {
 	below proto.Version
 	until time.Time
@@ -57,7 +60,7 @@ func (t *Table[V]) hold(write proto.Unsettled) {
 		maps.DeleteFunc(shard.holds, func(_ proto.Key, h hold) bool { return now.After(h.until) })
 	}
 	if below == 0 && len(shard.holds) >= maxHolds {
-		advance(&t.engine.repeatUntil, now.Add(lateWindow)) // barriers cover every key
+		advance(&t.engine.repeatUntil, now.Add(lateWindow)) // no room for a hold; repeated barriers cover all keys
 		return
 	}
 	shard.holds[key] = hold{below: max(below, write.Version), until: now.Add(lateWindow)}
@@ -77,8 +80,8 @@ func (u *unsettledWrites) add(write proto.Unsettled, now time.Time) {
 	}
 }
 
-// list returns the writes that may still land, and forgets the others. An impaired store may be holding them back, so
-// their window then starts again.
+// list returns the writes that may still land, and forgets the others. Writes may be queued in an impaired store for
+// any length of time, so their lateWindow starts again while impaired is set.
 func (u *unsettledWrites) list(now time.Time, impaired bool) (writes []proto.Unsettled) {
 	u.mu.Lock()
 	defer u.mu.Unlock()

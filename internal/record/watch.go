@@ -15,8 +15,9 @@ const (
 	repeatInterval = 2 * time.Second
 )
 
-// NodeFailed repeats the staleness barrier that the caller raises next, because the last writes of a failed node
-// may land after it: every repeatInterval until their deadline has passed, and once more after lateWindow.
+// NodeFailed schedules further staleness barriers after a peer's failure. The caller raises the first one. The peer's
+// writes in flight may land after that, and no invalidation will follow. So the barrier is repeated every
+// repeatInterval until those writes have timed out (maxWait), and once more after lateWindow.
 func (e *Engine) NodeFailed() {
 	now := e.Now()
 	advance(&e.repeatUntil, now.Add(maxWait))
@@ -26,7 +27,8 @@ func (e *Engine) NodeFailed() {
 // barrierBefore reports whether no staleness barrier has been raised since a time. It is false for nil.
 func (e *Engine) barrierBefore(due *time.Time) bool { return due != nil && e.afterBarrier(*due) }
 
-// watch covers for the changes that no invalidation announces, until the engine is closed.
+// watch guards against store changes that no invalidation announces, until the engine is closed. It raises the
+// scheduled staleness barriers, and repeats the announcements of this node's ambiguous writes.
 func (e *Engine) watch() {
 	var contact time.Time // when the store was last up
 	for clock.Sleep(e.life, watchInterval) == nil {
@@ -44,7 +46,8 @@ func (e *Engine) watch() {
 
 		impaired := down || e.Impaired()
 		if impaired && !e.barrierBefore(e.finalBarrier.Load()) {
-			// The store may come back with the stalled writes of a dead node, or without its last ones.
+			// When the store recovers, it may apply the stalled writes of a dead node, or have lost recent writes in a
+			// failover. Neither causes an invalidation, so schedule a barrier.
 			advance(&e.finalBarrier, now.Add(lateWindow))
 		}
 		for _, write := range e.unsettled.list(now, impaired) {
@@ -53,9 +56,9 @@ func (e *Engine) watch() {
 	}
 }
 
-// repeatBarrier raises the staleness barrier if one is due. The final one waits for the store, or no entry could be
-// read again. The others cannot wait: the staleness bound rests on them, and a node that has lost the store may use its
-// cache again before this loop learns that the store is back.
+// repeatBarrier raises the staleness barrier if one is due. finalBarrier is postponed while the store is down, because
+// no entry could be revalidated, and all reads would fail. The barriers up to repeatUntil cannot wait: the staleness
+// bound rests on them, and the node may use its cache again before watch learns that the store is back.
 func (e *Engine) repeatBarrier(now time.Time, down bool) {
 	final := e.finalBarrier.Load()
 	repeatDue := e.barrierBefore(e.repeatUntil.Load()) && e.afterBarrier(now.Add(-repeatInterval))
@@ -65,7 +68,8 @@ func (e *Engine) repeatBarrier(now time.Time, down bool) {
 	}
 }
 
-// syncPoint is a moment at which the entries from after barrier had missed no invalidation.
+// syncPoint records that the node was in sync at some time, and its staleness barrier at that time. The entries that
+// began after that barrier were then valid.
 type syncPoint struct {
 	at      time.Time
 	barrier *time.Time // nil if there was none
@@ -90,7 +94,8 @@ func (e *Engine) recentlyValid(began, now time.Time) bool {
 	return last.barrier == nil || began.After(*last.barrier)
 }
 
-// ShortAge returns the maximum age of cached state that may change without an event.
+// ShortAge returns the maximum age of cached state that may change without an invalidation, such as a session's access
+// time.
 func (e *Engine) ShortAge() time.Duration { return min(e.MaxAge, time.Minute) }
 
 // maxAge returns the current maximum age of cache entries.

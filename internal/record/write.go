@@ -37,7 +37,7 @@ func (t *Table[V]) Put(ctx context.Context, w Write[V]) (*Entry[V], error) {
 	f := t.beginFill(w.Key)
 	cas, err := t.engine.Store.Put(inLane(ctx, charge), w.Key, w.Encoded, w.options())
 	if errors.Is(err, store.ErrConflict) && t.Newer(w.Key, w.Base) != nil {
-		t.finish(w.Key, f) // the entry explains the conflict
+		t.finish(w.Key, f) // keep the cache entry: it is newer than w.Base, and the retry can start from it
 	} else {
 		t.endWrite(w.Key, f, w.Value, cas, err)
 	}
@@ -101,12 +101,13 @@ func (t *Table[V]) endWrite(key proto.Key, f *fill[V], value V, cas store.CAS, e
 	}
 	shard.mu.Unlock()
 	t.finish(key, f)
-	if err == nil { // an ambiguous write gets a hold
+	if err == nil { // after an ambiguous write, Table.hold calls changed
 		t.changed(key)
 	}
 }
 
-// drop removes an entry that the store has contradicted without naming a version, and rejects the replicas in flight.
+// drop removes an entry that the store has shown to be stale, by a CAS conflict or a missing record. The current
+// version is then unknown, so the key's replicas in flight are rejected too.
 func (t *Table[V]) drop(key proto.Key) {
 	shard := t.fills.shard(key)
 	shard.mu.Lock()

@@ -14,9 +14,10 @@
 // either. Errors do not accumulate, and a crash or a network partition loses nothing. A node also measures after its
 // estimate has grown by a quarter of the limit, which bounds the overshoot while peers write unevenly.
 //
-// A cache's owner measures it by reading all records, and evicts some in the same pass. Meanwhile its
-// estimate may exceed the limit by a quarter before writes wait. Other kinds are extrapolated from a sample, except for
-// documents with a quota.
+// Class [Cache] holds evictable records in the store, such as Redis keys; it is unrelated to the near cache. A
+// [Reclaimer] measures it by reading all records, and evicts some in the same pass. Meanwhile the estimate may exceed
+// the limit by a quarter before writes wait. Other kinds are extrapolated from a sample, except for documents and
+// notices with a quota.
 //
 // What a logout writes is never refused, and never waits. Its classes are trimmed in the background instead: see
 // [Trimmer].

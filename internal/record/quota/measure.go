@@ -16,7 +16,8 @@ import (
 const (
 	// minInterval is the shortest time after which a measurement is repeated.
 	minInterval = 20 * time.Second
-	// A measurement justifies refusals for minFresh, or for freshShare times its duration.
+	// Writes are refused without a new measurement while the last one is fresh: for minFresh, or for freshShare times
+	// its duration if that is longer.
 	minFresh   = time.Second
 	freshShare = 10
 	// An extrapolation reads sampleRecords records, or sampleBytes if that comes first.
@@ -36,7 +37,7 @@ type gauge struct {
 	due, fresh atomic.Int64         // deadlines in Unix nanoseconds; see minInterval and minFresh
 	running    atomic.Pointer[pass] // nil if there is none; changed under mu
 	exhausted  atomic.Bool          // the last pass could not evict enough
-	wanted     atomic.Bool          // a write has found it due, and has left it to the next survey
+	wanted     atomic.Bool          // a write found a measurement due, and left the scan to Meter.survey
 
 	mu       sync.Mutex // guards the fields below
 	usage    Usage
@@ -134,7 +135,8 @@ func (m *Meter) run(a *account, g *gauge, need int64) error {
 		pace = cachePace
 		usage, err = (*m.reclaimer.Load())(ctx, limits.reclaim(a.tenant, need))
 	} else {
-		biased := class == Documents || class == Notices // a sample is, because their IDs are not random
+		// A sample takes the first keys, so it is representative only if the IDs are random.
+		biased := class == Documents || class == Notices
 		exact := biased && limits.Of(class) > 0
 		usage, err = m.size(ctx, proto.Key{Tenant: a.tenant, Kind: g.kind}, exact)
 	}
@@ -177,8 +179,9 @@ func (l *Limits) reclaim(tenant string, need int64) Reclaim {
 	if !l.evicts(Cache) {
 		return Reclaim{Tenant: tenant, Policy: NoEviction, Above: math.MaxInt64}
 	}
-	// Peers write unevenly, so the estimate that started this pass may be too high. Evicting from halfway between the
-	// two marks keeps such passes from following each other ever faster.
+	// A pass starts when the estimate exceeds evictAbovePercent, but the estimate is too high if the peers write less
+	// than this node. If the pass then evicted nothing, the next one would start even sooner. So it already evicts when
+	// the usage is halfway between evictTargetPercent and evictAbovePercent.
 	return Reclaim{
 		Tenant: tenant, Policy: l.Policy,
 		Above:  min(l.Cache/200*(evictAbovePercent+evictTargetPercent), l.Cache-need),

@@ -15,11 +15,11 @@ import (
 
 // Options configure a [Meter]. Store is required.
 type Options struct {
-	// Store is the store to measure. Unless it is a [store.Counter] and a [store.Lister], no limit applies. None
-	// does either while they return errors.ErrUnsupported.
+	// Store is the store to measure. Limits apply only if it is a [store.Counter] and a [store.Lister], and are
+	// suspended while those return errors.ErrUnsupported.
 	Store store.Store
-	// Class returns the class of a stored record outside the cache. That of a tombstone or an expired record is not
-	// the class of its kind. Default: [ClassOf] its kind.
+	// Class returns the class of a stored record, which for a tombstone or an expired record differs from the class of
+	// its kind. It is not called for the records that a [Reclaimer] measures. Default: [ClassOf] the kind.
 	Class func(key proto.Key, stored []byte) Class
 	// Nodes returns the number of nodes that may write, and whether this is the one that measures idle tenants.
 	// Default: one node.
@@ -119,9 +119,9 @@ type account struct {
 // counter is the usage of one class, in bytes. Writes are counted only if the class has a limit.
 type counter struct {
 	measured  atomic.Int64 // the result of the last measurement
-	written   atomic.Int64 // net growth by this node's writes that it may have missed, including those in flight
+	written   atomic.Int64 // net growth by this node's writes that measured may lack, including those in flight
 	committed atomic.Int64 // the part of written that the next measurement is sure to see
-	overlap   atomic.Int64 // the part of written that was committed during the last one, and so may count twice
+	overlap   atomic.Int64 // the part of written committed during the last measurement; it may count twice
 	trimming  atomic.Bool
 }
 
@@ -293,8 +293,8 @@ const (
 	evictTargetPercent = 85
 	// maxWait is how long a write waits for measurements.
 	maxWait = 3 * time.Second
-	// repeatPause precedes each further measurement for one write. If writes in flight keep the result open, it would
-	// otherwise scan the store without a break until they end.
+	// repeatPause separates the measurements for one write. While other writes are in flight, a measurement may not
+	// settle whether this one fits. Without a pause, makeRoom would scan the store nonstop until they end.
 	repeatPause = 10 * time.Millisecond
 )
 
@@ -313,7 +313,8 @@ func (m *Meter) makeRoom(ctx context.Context, a *account, c Class, growth int64)
 		assumed := max(written, written*m.nodes.Load())
 		full := measured+min(written-used.overlap.Load(), 0)+growth > limit // by the lowest estimate
 		above := limit / 100 * evictAbovePercent
-		canEvict := limits.evicts(c) && measured <= above // if the last pass could not, the next one would fail too
+		// If the last pass could not evict down to the threshold, assume that the next one cannot either.
+		canEvict := limits.evicts(c) && measured <= above
 		ceiling := limit
 		if canEvict && measured+written+growth <= limit {
 			ceiling += limit / 4 // the peers may be idle, and eviction undoes the overshoot if they are not

@@ -16,7 +16,7 @@ const (
 	Sessions      Class = iota
 	Documents           // also kinds of client data that this release does not know
 	Cache               // the records of the kind with proto.CacheQuota, which may be evicted
-	CacheSessions       // those of its records that are declared as sessions or locks
+	CacheSessions       // the records of that same kind that are declared as sessions or locks
 	Idempotency         // idempotency records
 	Notices             // the reminders in the listeners' queues
 	Users               // the lists of each user's sessions
@@ -25,10 +25,10 @@ const (
 	classes
 )
 
-// classInfo describes the classes. Their stops form the reserve: each class leaves room for those that stop later, and
-// the last 5 % are for the writes that are never refused.
+// classInfo describes the classes. The stop values implement the reserve (see the package documentation): as the store
+// fills up, less important classes stop growing first. The last 5 % are for the writes that are never refused.
 var classInfo = [classes]struct {
-	declared proto.QuotaClass // by the kind whose records are measured
+	declared proto.QuotaClass // the kind that declares this quota class holds the records
 	stop     float64          // the fullness of the store from which the class cannot grow, or is trimmed
 }{
 	Sessions:      {proto.SessionQuota, 0.95},
@@ -140,8 +140,8 @@ type Charge struct {
 	Exempt bool
 }
 
-// refusable reports whether the write needs room in its quota and in the store. Existing sessions may always grow.
-// So may existing users, on whose records saves and revocations depend.
+// refusable reports whether the write needs room in its quota and in the store. Existing sessions may always grow. So
+// may existing user records, because saving or revoking a session depends on them.
 func (c Charge) refusable() bool {
 	saved := c.Old > 0 && (c.Class == Sessions || c.Class == CacheSessions || c.Class == Users)
 	return c.New > c.Old && c.Class != Internal && !c.Class.trimmed() && !saved && !c.Exempt

@@ -74,7 +74,7 @@ func (m *Meter) round() (some bool) {
 	for _, a := range accounts {
 		measured := m.measureDue(a)
 		some = some || measured
-		if m.unsupported.Load() { // one tenant is enough to find out whether the server has been upgraded
+		if m.unsupported.Load() { // the store cannot be measured; one attempt per round detects an upgrade
 			break
 		}
 		if measured && !m.scans && clock.Sleep(m.life, tenantPause) != nil {
@@ -145,8 +145,8 @@ type Tenant struct {
 	Limits Limits
 }
 
-// Tenants returns the last measurements of the tenants that store anything, largest first. It returns nil on all nodes
-// but the first, because they measure only what they write.
+// Tenants returns the last measurements of the tenants that store anything, largest first. It returns nil unless this
+// is the node that measures idle tenants (see [Options.Nodes]); the others measure only what they write.
 func (m *Meter) Tenants() (all []Tenant) {
 	if m == nil || !m.first.Load() {
 		return nil

@@ -25,7 +25,8 @@ var (
 	futilePace = scanner.Pace{Interval: time.Second, Share: 20}
 )
 
-// trimmed reports whether the class is kept within its limit afterwards, because its writes must not fail or wait.
+// trimmed reports whether the class is kept within its limit by a [Trimmer], and not by refusing writes. Logouts write
+// to these classes, and must not fail or wait.
 func (c Class) trimmed() bool { return c == Notices || c == Ended }
 
 // SetTrimmer sets the function that keeps Notices and Ended within their limits.
@@ -106,7 +107,7 @@ func (m *Meter) trimOnce(a *account, request Trim) time.Duration {
 	case freed && request.Class == Ended:
 		a.dropped.Store(time.Now().Unix())
 		pace = trimPace
-	case freed && !m.mayExceed(a, request.Class): // otherwise the rest is in use
+	case freed && !m.mayExceed(a, request.Class): // if it is still over the limit, the rest is in use
 		pace = trimPace
 	}
 	return pace.After(time.Since(began), int(m.nodes.Load()))
