@@ -283,9 +283,9 @@ func (c *Cluster) SetRegisteredNodes(at time.Time, alive []proto.Sender) {
 	c.receiver.enqueue(arrival{records: &records{at: at, ended: c.now(), alive: alive}})
 }
 
-// ReportMissedNode reports that a node has registered and left between two reads of the node records. Its notifications
-// may never have reached this node, so the staleness barrier is raised. Call it before passing the second read to
-// [Cluster.SetRegisteredNodes].
+// ReportMissedNode raises the staleness barrier as for a failed member. Call it when a read of the node records shows
+// that a node may have written unnoticed: for example, it has registered and left since the previous read, or has
+// restarted after a crash. Call it before passing that read to [Cluster.SetRegisteredNodes].
 func (c *Cluster) ReportMissedNode() { c.receiver.enqueue(arrival{missed: true}) }
 
 // SetJoinAddresses sets the IP:port addresses to join besides the seeds, replacing those of the previous call. Pass the
