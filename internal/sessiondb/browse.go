@@ -85,7 +85,8 @@ func (m *Manager) Browse(ctx context.Context, filter Filter, paging pager.Paging
 	return page, err
 }
 
-// listed reports whether a listing in the given epoch has the record. A rotated session is listed under its new ID.
+// listed reports whether listings show the record, given the tenant's current epoch. A rotated session is listed only
+// under its new ID.
 func (r *revision) listed(epoch proto.Version) bool { return r.End == nil && r.TenantEpoch == epoch }
 
 // UserSummary describes a user who has live sessions.
@@ -191,7 +192,8 @@ func (m *Manager) List(ctx context.Context, visit func(*Session) error) error {
 			return err
 		}
 		for i, found := range page.Items {
-			page.Items[i] = nil // only the stored size of a page is bounded
+			// A page is bounded by its stored size, so let each session be freed before the next is expanded.
+			page.Items[i] = nil
 			revoker, err := m.sessions.users.revoker(ctx, found.Value, record.Want{Level: Latest})
 			if err == nil && revoker == nil && found.Value.Attributes.Expand() == nil {
 				err = visit(view(found))

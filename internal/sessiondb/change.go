@@ -21,7 +21,7 @@ const (
 type edit struct {
 	changes  changes
 	timeouts timeouts
-	cleared  bool // changes deletes all other attributes that the request could see
+	cleared  bool // Replace was called: changes deletes every visible attribute that it does not set
 }
 
 // hasChanges reports whether there is anything to save.
@@ -87,7 +87,7 @@ func (c change) then(next change) change {
 	}
 }
 
-// beyond returns what was added to c since its earlier state saved, or false if nothing was.
+// beyond returns the part of c that is still unsaved, or false if there is none. saved is what c was when a save began.
 func (c change) beyond(saved change) (change, bool) {
 	switch {
 	case c.kind != saved.kind:
@@ -111,7 +111,7 @@ func (c changes) add(later changes) {
 	}
 }
 
-// beyond returns what was added to c since its earlier state saved.
+// beyond returns the changes that are still unsaved. saved is what c was when a save began.
 func (c changes) beyond(saved changes) changes {
 	rest := maps.Clone(c)
 	for name, old := range saved {

@@ -20,7 +20,8 @@ type Draft struct {
 	Request string
 	// Replaces is the ID in the request's cookie. If that still has a session, a draft with a User ends it.
 	Replaces string
-	// Proof is that of the session that the request had before, if any. A login is checked against it.
+	// Proof is the [Session.Proof] of the session that the request had before, if any. With it, a login that would undo
+	// another request's logout is refused.
 	Proof string
 
 	Attributes map[string]Value

@@ -27,9 +27,11 @@ func (m *Manager) Delete(ctx context.Context, id string) (unconfirmed []string, 
 
 // DeleteOptions configures [Manager.DeleteWith].
 type DeleteOptions struct {
-	// Proof is that of the request's earlier read. The deletion follows the rotations since then.
+	// Proof is the [Session.Proof] of the request's earlier read. If the ID has been rotated since that read, the
+	// session is deleted under its new ID.
 	Proof string
-	// IfMatch, unless zero, is the required version. Another results in a ConflictError, and none in ErrNotFound.
+	// IfMatch, unless zero, is the required version. A session at another version results in a ConflictError, and a
+	// missing session in ErrNotFound.
 	IfMatch proto.Version
 	// Handled means that the caller does the work of the session's listener itself. If there is a listener, the session
 	// is queued as that caller's [Claim]. All callers but the one that ends it get ErrNotFound.
@@ -39,7 +41,7 @@ type DeleteOptions struct {
 // Deleted is the result of [Manager.DeleteWith].
 type Deleted struct {
 	Unconfirmed []string // as for Delete
-	Receipt     string   // of the claim, after a handled deletion
+	Receipt     string   // for [Listeners.Acknowledge], if DeleteOptions.Handled has resulted in a claim
 }
 
 // DeleteWith is like Delete, with options.
@@ -76,7 +78,8 @@ func (m *Manager) delete(ctx context.Context, id string, d deletion) (Deleted, e
 		if d.IfMatch == 0 || target.CAS != store.Any {
 			err = m.sessions.erase(ctx, target, proto.Destroyed)
 		}
-		if errors.Is(err, store.ErrNoSpace) && d.IfMatch == 0 && target.CAS != store.Any { // the CAS needs a read
+		// A full store may refuse even the read that a conditional delete needs, so delete unconditionally.
+		if errors.Is(err, store.ErrNoSpace) && d.IfMatch == 0 && target.CAS != store.Any {
 			err = m.sessions.erase(ctx, &storedRevision{Value: target.Value, CAS: store.Any}, proto.Destroyed)
 		}
 		if errors.Is(err, store.ErrConflict) && ctx.Err() == nil { // the cache entry was stale, and has been dropped
@@ -89,10 +92,12 @@ func (m *Manager) delete(ctx context.Context, id string, d deletion) (Deleted, e
 	if err != nil && !errors.Is(err, ErrNotFound) {
 		return Deleted{}, err
 	}
-	if d.Handled && target.Value.End != nil { // only a grace period has ended
+	if d.Handled && target.Value.End != nil { // the ID had already ended, so this caller has not ended the session
 		err = ErrNotFound
 	}
 	gone := proto.Invalidate{Key: target.Value.key, Version: m.Begin(m.Now()), Dead: true}
-	m.sessions.table.Invalidate(gone) // an unconditional write may have replaced a higher version
+	// An unconditional write may have replaced a revision with a higher version than the tombstone's, which this node
+	// would otherwise keep in its cache.
+	m.sessions.table.Invalidate(gone)
 	return Deleted{Unconfirmed: m.records.Confirm(ctx, gone), Receipt: p.receipt}, err
 }

@@ -11,15 +11,17 @@ import (
 	"klatch/store"
 )
 
-// A session records its tenant's epoch when it begins, and keeps that through all saves, rotations and logins that
-// carry its values over. It is valid only while the tenant has the same epoch. So one write ends all sessions, and what
-// a request in flight makes of one has ended too. Validity rests only on equality, so clocks do not matter.
+// A tenant's epoch is the version of its last LogoutAll. A session records the epoch when it begins, and keeps it
+// through all saves, rotations and logins that carry its values over. It is valid only while the tenant has the same
+// epoch. So one write ends all sessions, including any that a request in flight derives from them. Epochs are compared
+// only for equality to decide that, so clocks do not matter.
 
 const (
 	// epochMaxAge is how long a node that may be missing invalidations relies on one read of an epoch. It is within the
 	// staleness bound.
 	epochMaxAge = time.Second
-	// maxEarlierEpochs limits proto.TenantEpoch.Earlier. A session from before them seems to have ended later.
+	// maxEarlierEpochs limits proto.TenantEpoch.Earlier, which tells when a session was logged out. A session from a
+	// still older epoch is just as invalid, but its tombstone gets a later time.
 	maxEarlierEpochs = 8
 	// corruptEpoch stands in for an epoch that cannot be decoded. That ends the sessions, and allows new ones.
 	corruptEpoch proto.Version = 1
@@ -79,8 +81,8 @@ func (l epochLookup) wait() (proto.Version, error) {
 	return l.epoch, l.err
 }
 
-// lookup finds a tenant's epoch, nearly always in memory. Otherwise it starts a read, which shares the round trip of
-// the caller's own. The caller must wait for the result.
+// lookup finds a tenant's epoch, nearly always in memory. Otherwise it starts a store read in the background, so that
+// the caller can read another record in the same round trip. The caller must call wait on the result.
 func (t *epochTable) lookup(ctx context.Context, tenant string, now time.Time) epochLookup {
 	if entry, ok := t.table.Recent(proto.TenantEpochKey(tenant), now, epochMaxAge); ok {
 		return epochLookup{epoch: entry.Value.Version}
@@ -99,7 +101,7 @@ func (t *epochTable) get(ctx context.Context, tenant string) (proto.Version, err
 	return current.Version, err
 }
 
-// successor reads the store, and returns the epoch that has ended the given one, or that one if it is still current.
+// successor reads the store, and returns the epoch that followed epoch, or epoch itself if it is still current.
 func (t *epochTable) successor(ctx context.Context, tenant string, epoch proto.Version) (proto.Version, error) {
 	current, err := t.read(ctx, tenant, Latest)
 	for _, earlier := range current.Earlier {
@@ -110,8 +112,8 @@ func (t *epochTable) successor(ctx context.Context, tenant string, epoch proto.V
 	return current.Version, err
 }
 
-// prefetch caches a tenant's epoch in the background, unless it is busy. A node needs it to serve the replicas of that
-// tenant's sessions during a store outage.
+// prefetch caches a tenant's epoch in the background, unless another prefetch is running. A node needs the epoch to
+// serve the replicas of that tenant's sessions during a store outage.
 func (t *epochTable) prefetch(tenant string) {
 	key := proto.TenantEpochKey(tenant)
 	now := t.records.Now()

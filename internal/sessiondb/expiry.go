@@ -37,7 +37,8 @@ func (t *sessionTable) scheduleExpiry(r *revision) {
 	}
 }
 
-// mayHaveEnded makes a session's timer, if it has one, check it as soon as a deletion can no longer be in flight.
+// mayHaveEnded is called when a session may have been deleted. It brings the session's expiry timer, if there is one,
+// forward to when that deletion can no longer be in flight, so that the timer is not kept for a session that is gone.
 func (t *sessionTable) mayHaveEnded(key proto.Key) {
 	now := t.records.Now()
 	t.deadlines.Advance(key, now, now.Add(ttlSlack))
@@ -83,7 +84,7 @@ func (t *sessionTable) reap(
 	switch {
 	case errors.Is(err, store.ErrNoSpace):
 		err = cmp.Or(t.erase(ctx, entry, cause), ErrNotFound)
-	case errors.Is(err, ErrOutcomeUnknown): // which a read must not report
+	case errors.Is(err, ErrOutcomeUnknown): // the caller is reading, and must not conclude that it may have written
 		err = fmt.Errorf("%w: ending the session: %v", store.ErrUnavailable, err)
 	}
 	return ended, err
@@ -114,10 +115,11 @@ func (t *sessionTable) unlistLater(last *revision) {
 		return
 	}
 	if epoch, ok := t.epochs.peek(last.key.Tenant); ok && epoch != last.TenantEpoch {
-		return // the sweep rewrites each list once, not once for each of its sessions
+		return // after a LogoutAll, sweep rewrites each user's list once for all of its sessions
 	}
 	user, id := last.userKey(), last.key.ID
-	timer := proto.Key{Tenant: user.Tenant, Kind: user.Kind, ID: id} // not the session's, which its end cancels
+	// The retry timer needs its own key, because the session's timer is canceled when the session ends.
+	timer := proto.Key{Tenant: user.Tenant, Kind: user.Kind, ID: id}
 	t.cleanUp(timer, func(ctx context.Context) error { return t.users.unlist(ctx, user, id) })
 }
 

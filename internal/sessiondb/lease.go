@@ -185,7 +185,8 @@ func (l *Lease) finish(over bool) {
 }
 
 // beginMove is called during a save that may move the lease to a new ID. It takes the head of that ID's queue before
-// other requests can learn of it, since they would share the lease. The caller must call finish before endSave.
+// other requests can learn the ID. Otherwise a local request could become the head, and reuse this node's lease while
+// it is still held. The caller must call finish before endSave.
 func (l *Lease) beginMove(key proto.Key) (finish func(moved bool)) {
 	spare := l.locker.queues.enqueue(key)
 	return func(moved bool) {

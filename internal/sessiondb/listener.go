@@ -27,7 +27,7 @@ const (
 	// The limits of ClaimOptions.
 	maxNamed     = 1000
 	maxHeadStart = 10 * time.Minute
-	// copies is how often a session is in memory while it is claimed: as it was read, decoded, and encoded again.
+	// copies is the number of copies of a session in memory during a claim: as read, decoded, and encoded again.
 	copies = 3
 )
 
@@ -38,7 +38,7 @@ var listenerPattern = regexp.MustCompile(`^[\w-]{1,64}$`)
 // Listeners is a small handle that is passed by value. It is safe for concurrent use.
 type Listeners struct {
 	tenant   string
-	maxBytes int // of a session
+	maxBytes int // the size limit of a session
 	sessions *sessionTable
 }
 
@@ -96,7 +96,7 @@ func (l Listeners) Claim(
 		more, err = l.sessions.reminders.Poll(ctx, reminder.Name{Tenant: l.tenant, Listener: listener}, c)
 	}
 	if len(c.claims) > 0 {
-		return c.claims, more || c.full, nil // what has failed is still queued
+		return c.claims, more || c.full, nil // the sessions that caused err stay queued for the next call
 	}
 	if c.full && err == nil && c.taken == 0 {
 		err = budget.ErrExhausted
@@ -184,7 +184,7 @@ type consumer struct {
 
 	mu           sync.Mutex // guards the fields below, and opts.Memory
 	claims       []Claim
-	taken, bytes int  // of the claims, including those that are in flight or have failed
+	taken, bytes int  // the number and size of the claims, including those in flight or failed
 	full         bool // a session was left for lack of room
 }
 
@@ -273,7 +273,8 @@ func (c *consumer) take(ended *revision) bool {
 	bytes := c.bytes + ended.Size()
 	memory := int64(copies * bytes)
 	if c.taken == 0 {
-		memory = min(memory, c.opts.Memory.Budget.Limit()/2) // any session fits alone
+		// Cap the first reservation, or a session that is large for the budget could never be claimed.
+		memory = min(memory, c.opts.Memory.Budget.Limit()/2)
 	}
 	if c.taken == maxClaims || c.bytes >= maxClaimBytes || !c.opts.Memory.Grow(int(memory)) {
 		c.full = true

@@ -51,8 +51,8 @@ func (m *Manager) Load(ctx context.Context, id string, opts LoadOptions) (*Sessi
 	return nil, ErrNotFound
 }
 
-// loadInto is like Load, but fills and returns s, which must be empty. It returns ErrNotFound only if the request may
-// start a new session, and otherwise a hidden view.
+// loadInto is like Load, but fills and returns s, which must be empty. If the session has ended, it returns ErrNotFound
+// only to a request that may start a new session. Any other request gets a hidden view; see [Session.Hide].
 func (m *Manager) loadInto(ctx context.Context, s *Session, id string, opts LoadOptions) (*Session, error) {
 	if !ValidID(id) {
 		return nil, ErrNotFound
@@ -98,7 +98,8 @@ func (m *Manager) loadInto(ctx context.Context, s *Session, id string, opts Load
 // expand expands the compressed attributes of r for a request, once there is memory for them. After that, only the
 // near cache counts that memory. expand returns budget.ErrExhausted or ErrCorrupt.
 func (t *sessionTable) expand(ctx context.Context, r *revision) error {
-	if !r.Attributes.Compressed() || monitor.LaneOf(ctx) == monitor.LogoutLane { // nothing may keep a logout out
+	// A logout skips the expansion, so that a lack of memory cannot refuse it.
+	if !r.Attributes.Compressed() || monitor.LaneOf(ctx) == monitor.LogoutLane {
 		return nil
 	}
 	held := &budget.Reservation{Account: r.key.Tenant}

@@ -34,7 +34,7 @@ type lockTable struct {
 	observed  observedLeases
 	ambiguous atomic.Uint64 // see noteAmbiguousWrite
 
-	holders  task.Group // renewals and releases, which are never skipped; the locks that are held bound them
+	holders  task.Group // runs renewals and releases; bounded by the number of held locks, so it skips none
 	handOffs *pool
 
 	// The remaining fields are reported by Manager.Stats.

@@ -53,7 +53,8 @@ func (m *Manager) transit(ctx context.Context, s *Session, t *transition) (uncon
 	t.nonce = newNonce()
 	secret := t.view.secret
 	t.key = m.key(t.view.id)
-	if !t.inPlace && (t.view.base != nil || t.Secret != "") { // no browser has the secret of an unsaved session
+	// An unsaved session can keep the secret that Start has drawn, because no browser has seen it.
+	if !t.inPlace && (t.view.base != nil || t.Secret != "") {
 		secret = m.chooseSecret(t.Secret)
 		t.key = m.key(secret.ID())
 	}
@@ -72,7 +73,9 @@ func (m *Manager) transit(ctx context.Context, s *Session, t *transition) (uncon
 	next := view(saved)
 	next.secret = secret
 	next.origin = t.nextOrigin(saved.Value, cmp.Or(t.view.origin.request, newRequestID()))
-	provedFresh := t.User != "" && !t.KeepSecret // although the retry of a bind has an outdated proof
+	// Without KeepSecret, SetUser succeeds only for the request that has issued the secret. The view of a retry does
+	// not show that: the first attempt has changed the nonce, so the request's proof no longer matches.
+	provedFresh := t.User != "" && !t.KeepSecret
 	if !t.inPlace || provedFresh || t.view.access == mayBind {
 		next.access = mayBind
 	}
@@ -126,7 +129,10 @@ func (m *Manager) tryTransition(
 		func(level Level) (snapshot, error) { return m.readForTransition(ctx, t, level) },
 		func(read snapshot) (plan, error) { return m.rules().transition(read, t) })
 	if errors.Is(err, ErrOutcomeUnknown) && t.Secret == "" && t.authenticates() && !t.inPlace {
-		cas := store.Absent // a repeated login replaces the session
+		// The caller gets an error, so no browser will learn the new secret. If the login was applied to a stored
+		// session, leave the result: a repeated login needs the chain to be live in order to keep the attributes. A
+		// session without a predecessor is of no use to anyone, so end it in any case.
+		cas := store.Absent
 		if t.view.base == nil {
 			cas = store.Any
 		}
@@ -203,13 +209,16 @@ func (m *Manager) readOrigin(ctx context.Context, t *transition, old chain) (cha
 // stays listed until it is deleted, so the next login evicts it again.
 func (m *Manager) cleanUp(ctx context.Context, t *transition, p plan, user string, began proto.Version) {
 	ctx = record.WithoutOperation(ctx)
-	ctx = monitor.WithLane(ctx, monitor.ReleaseLane) // or a flood of logins would fill the lane of the logouts
+	// Evictions would otherwise use LogoutLane, where a flood of logins could crowd out real logouts.
+	ctx = monitor.WithLane(ctx, monitor.ReleaseLane)
 	for _, id := range p.evicted {
 		if _, err := m.delete(ctx, id, deletion{began: began}); err != nil && !errors.Is(err, ErrNotFound) {
 			break
 		}
 	}
-	if t.Lease != 0 && p.lockedID != "" { // only now, or a waiter could lock a session that is being evicted
+	// The request's lock has stayed with the session of a concurrent login. Release it only after the evictions, or a
+	// waiter could lock a session that is about to be deleted.
+	if t.Lease != 0 && p.lockedID != "" {
 		_ = m.Locker().Release(ctx, p.lockedID, t.Lease)
 	}
 	if t.LogoutOthers {

@@ -115,8 +115,8 @@ func (m *Manager) Users() UserIndex { return UserIndex{m.tenant, m.sessions, m.s
 // Listeners returns the tenant's listeners.
 func (m *Manager) Listeners() Listeners { return Listeners{m.tenant, m.settings.MaxBytes, m.sessions} }
 
-// replicates reports whether the records of key's tenant are of use to peers. With sticky routing, they are only after
-// a failover.
+// replicates reports whether to send replicas of the records of key's tenant. With sticky routing, peers would use them
+// only after a failover, so none are sent by default.
 func (m *Manager) replicates(key proto.Key) bool {
 	return m.records.ReplicateAlways || !m.of(key).settings.Sticky
 }

@@ -9,14 +9,17 @@ import (
 	"klatch/proto"
 )
 
-// A proof carries what klatch knows about a request from one call to the next: ACCESS.ORIGIN. Either part may be empty.
-// The origin needs no signature. Only the application has it, which may log in whomever it likes.
+// An application makes several API calls for one web request, perhaps to different nodes. A proof carries what klatch
+// knows about that request from one call to the next. Its form is ACCESS.ORIGIN, and either part may be empty.
+//
+// ACCESS is a hash of the request's access and the record's nonce. ORIGIN needs no signature: only the application sees
+// it, and the application may log in whomever it likes.
 
 // originBytes is the size of an encoded origin: five numbers and an ID.
 const originBytes = 5*8 + idChars
 
-// Proof returns a value with which a later call for the same request gets this view's access, and is refused a login
-// that would undo a logout; see [LoadOptions.Proof]. It cannot be derived from the cookie.
+// Proof returns the value to pass as [LoadOptions.Proof] in later calls for the same request. Those calls then have
+// this view's access, and their login is refused if it would undo a logout. A proof cannot be derived from the cookie.
 func (s *Session) Proof() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -11,7 +11,7 @@ import (
 	"klatch/proto"
 )
 
-// This file orders the reminders of a plan with its commit.
+// This file decides when the reminders of a plan are written: before its commit, or concurrently with it.
 
 // logoutWait is how long the end of a session waits for its listener's queue.
 const logoutWait = 500 * time.Millisecond

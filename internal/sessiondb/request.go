@@ -17,7 +17,8 @@ type Request struct {
 	IfMatch proto.Version
 	// Conflict overrides the tenant's setting.
 	Conflict Conflict
-	// Seen is what the request has read, if that is not the view. It makes Strict the default.
+	// Seen has the digests of the attributes that the request has read in an earlier call, as over the HTTP API. It
+	// makes Strict the default.
 	Seen Digests
 
 	// Wait is how long to wait if another request holds the lock; see LeaseOptions.
@@ -34,8 +35,8 @@ type Request struct {
 	Passive bool
 	// Visited means that the request's cookie identifies this session.
 	Visited bool
-	// ID is the same for a request and its retries, which write nothing; see maxSaves. A repeated login succeeds, and a
-	// repeated save returns record.ErrApplied.
+	// ID is an idempotency key: it is the same for a request and its retries, which write nothing; see maxSaves. A
+	// retried login succeeds, and a retried save returns record.ErrApplied.
 	ID string
 }
 
@@ -68,9 +69,9 @@ func (l *Login) logsOut() bool { return l.Unbind || l.LogoutOthers }
 
 // request is all that the rules know about a request.
 type request struct {
-	Login           // for a save, only its Request
+	Login           // a save sets only Login.Request
 	view  state     // what the request has loaded and changed
-	lock  heldLease // under which it writes
+	lock  heldLease // the lease under which the request writes, if any
 }
 
 // editOf returns the request's changes to latest.

@@ -187,5 +187,6 @@ func (r *revision) userKey() proto.Key { return userKey(r.key.Tenant, r.User) }
 // successorKey returns the key of the ID that has replaced this one.
 func (r *revision) successorKey() proto.Key { return sessionKey(r.key.Tenant, r.End.Successor) }
 
-// listened reports whether a listener awaits the end of this record. A rotation passes that on to the new ID.
+// listened reports whether the record is a live session with a listener. An alias is not: its listener waits for the
+// end of the successor.
 func (r *revision) listened() bool { return r.Listener != "" && r.End == nil }

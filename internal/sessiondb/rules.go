@@ -22,11 +22,11 @@ type rules struct {
 	compression Compression
 }
 
-// commonRules are those that depend on no setting.
+// commonRules are the rules that depend on none of a tenant's settings, so background work can apply them too.
 type commonRules struct {
 	self  proto.Sender
 	now   time.Time
-	clock *proto.Clock // issues the versions of that moment
+	clock *proto.Clock // issues the versions of the records to write
 }
 
 // snapshot is what one attempt of a request has read.
@@ -36,26 +36,26 @@ type snapshot struct {
 	// current is false if the records may be stale cache entries. That is good enough for a write, which is a
 	// compare-and-swap, but cannot prove that a request must fail or has nothing to do.
 	current bool
-	// starved is set if other writers keep winning.
+	// starved is set if the request has lost several compare-and-swaps in a row; see starvedAfter.
 	starved bool
 
 	leaseLapsed bool         // the holder of the session's lease has failed to renew it
 	nextHolder  proto.Sender // the node that gets the lease if the request releases it
 
 	// The remaining fields are read only for a transition.
-	epoch        proto.Version   // the tenant's
-	origin       chain           // the records of the origin of a login
+	epoch        proto.Version   // the tenant's current epoch; see epochtable.go
+	origin       chain           // for a login, the records of the session from which the request knows its user
 	taken        *storedRevision // the record that already has the new ID
-	user         *storedUser     // the user that the session is to have
-	previousUser *storedUser     // the user that it leaves
-	dead         []string        // the ended sessions on the list of user, if that is full
+	user         *storedUser     // the record of the user that the session is to have
+	previousUser *storedUser     // the record of the user that the session is taken from
+	dead         []string        // the IDs on user's list whose sessions have ended; read only if the list is full
 }
 
 // plan is what the rules have decided. Its writes are committed atomically.
 type plan struct {
-	sessions []revisionWrite // the first is the result
+	sessions []revisionWrite // the first is the revision that the request sees afterwards
 	users    []userWrite
-	logsOut  bool // no quota may refuse the writes
+	logsOut  bool // the writes log a user out, so no quota may refuse them
 
 	reminders []reminderWrite // not part of the atomic commit; see withReminders
 
@@ -63,16 +63,16 @@ type plan struct {
 	repeated  bool            // an earlier attempt of the same request has done the work
 
 	// The remaining fields say what follows the commit.
-	quiet      bool                 // it need not wait until its invalidations have been sent
+	quiet      bool                 // the commit need not wait until its invalidations have been sent
 	confirm    []proto.Notification // the invalidations that the peers must confirm
-	receipt    string               // of the claim on a handled deletion
-	startsOver bool                 // the session has inherited nothing
-	evicted    []string             // the sessions to delete
+	receipt    string               // see Deleted.Receipt
+	startsOver bool                 // the new session has none of the old session's attributes
+	evicted    []string             // the IDs of the sessions to delete, because the user has too many
 	others     []proto.UserSession  // the user's other sessions
-	lockedID   string               // the session that keeps the request's lock, if that does not move
+	lockedID   string               // the ID that a concurrent login has moved the lock to; see Manager.cleanUp
 }
 
-// put adds a write of a session record to p.
+// put adds a write of a session record to p, together with a reminder if the session needs a new one.
 func (r commonRules) put(p *plan, w revisionWrite) {
 	p.sessions = append(p.sessions, w)
 	if r.needsReminder(w.Base, w.Value) {
@@ -87,7 +87,8 @@ func (r commonRules) replace(base *storedRevision, next *proto.Session, notifica
 	return p
 }
 
-// confirm has the peers confirm that they have received what p publishes about key. That also sends it.
+// confirm makes the request wait, after the commit, until the peers have invalidated their cache entries for key. That
+// wait also sends the commit's own invalidations, so the commit can be quiet.
 func (r commonRules) confirm(p *plan, key proto.Key) {
 	p.confirm = append(p.confirm, proto.Invalidate{Key: key, Version: r.clock.Read(r.now)})
 	p.quiet = true
@@ -101,7 +102,8 @@ func (r commonRules) newWrite(
 	needed := durability(base, rec)
 	if r.needsReminder(base, next) {
 		rec.RemindedUntil = r.reminderLife(next)
-		needed = store.Durable // the reminder of base becomes obsolete
+		// The new reminder makes the old one obsolete. If the store lost this write, base could be left with neither.
+		needed = store.Durable
 	}
 	return revisionWrite{
 		Key: key, Base: base, Value: next, Encoded: rec.Encode(), Notifications: notifications,
@@ -109,8 +111,8 @@ func (r commonRules) newWrite(
 	}
 }
 
-// durability returns the durability of the write that replaces base, which may be nil, with next. Only the attributes
-// and the access time of an unlocked session may be lost.
+// durability returns the durability of the write that replaces base, which may be nil, with next. A store with relaxed
+// durability may lose recent changes to the attributes or the access time of an unlocked session, but nothing else.
 func durability(base *storedRevision, next *proto.Session) store.Durability {
 	if base == nil || next.End != nil || next.Lease != nil || base.Value.Lease != nil || changesTerms(base, next) {
 		return store.Durable
@@ -125,10 +127,10 @@ func changesTerms(base *storedRevision, next *proto.Session) bool {
 }
 
 // ttlSlack is how long the store retains an expired session, giving a node time to publish the expiry event. Aliases
-// and tombstones stay as long, which exceeds the duration of any write.
+// and tombstones are retained as long, so they outlast any write that was in flight when their ID ended.
 const ttlSlack = time.Minute
 
-// ttl returns the record's store TTL. For a session, it is only a backstop: that expires by the timeouts in its record.
+// ttl returns the record's store TTL. That is only a backstop: a session expires by the timeouts in its record.
 func (r commonRules) ttl(rev *revision) time.Duration {
 	deadline, ok := rev.deadline()
 	if !ok {

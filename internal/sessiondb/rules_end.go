@@ -22,7 +22,8 @@ type deletion struct {
 	began proto.Version
 }
 
-// delete ends a session. It follows the rotations since the request began.
+// delete ends a session. If the ID was rotated after the request began, delete ends the last successor. A request that
+// began after the rotation could be an attacker's, and ends only the alias.
 func (r commonRules) delete(read snapshot, d deletion) (plan, error) {
 	own := read.chain[0]
 	target := read.chain.last()
@@ -40,11 +41,13 @@ func (r commonRules) delete(read snapshot, d deletion) (plan, error) {
 	if err := checkVersion(own.Value.Session, d.IfMatch); err != nil {
 		return plan{}, err
 	}
-	if read.starved && d.IfMatch == 0 { // whoever has stolen the session must not be able to hold off its end
+	// A thief could keep a stolen session alive by saving so often that the logout loses every compare-and-swap. So a
+	// starved logout writes unconditionally.
+	if read.starved && d.IfMatch == 0 {
 		target = &storedRevision{Value: target.Value, CAS: store.Any}
-		by = origin{} // the write may replace the tombstone of another logout
+		by = origin{} // the write may replace another request's tombstone, so this request may not undo it
 	}
-	p := plan{quiet: true} // the caller has the peers confirm
+	p := plan{quiet: true} // Manager.delete waits for the peers itself
 	tombstone := r.logoutTombstone(target.Value, by)
 	if d.Handled && tombstone.Notice != nil {
 		tombstone.Notice.Claimed = r.clock.Next(0)
@@ -74,14 +77,16 @@ func (r commonRules) deleteAgain(entry *storedRevision, by origin) plan {
 func (r commonRules) logoutTombstone(last *revision, by origin) *proto.Session {
 	tombstone := r.tombstone(last)
 	tombstone.DeletedBy = by.deleter()
-	if last.End != nil { // the tombstone of an alias does not show what becomes of the session
+	// The session continues under its successor, where another request may log out. The tombstone of an alias would not
+	// show that, so no request may undo this logout.
+	if last.End != nil {
 		tombstone.DeletedBy = otherRequests
 	}
 	return tombstone
 }
 
-// reap ends a session that has expired, is not of its tenant's epoch or, unless revoker is nil, was revoked. The
-// earliest of these is the cause.
+// reap ends a session that a read has found invalid: it has expired, LogoutAll has ended its epoch, or its user has
+// revoked it. revoker is the user's record in the last case, and otherwise nil. Whichever happened first is the cause.
 func (r commonRules) reap(entry *storedRevision, revoker *userRecord, epoch proto.Version) (p plan, cause proto.Cause) {
 	last := entry.Value
 	tombstone := r.tombstone(last)
@@ -94,7 +99,7 @@ func (r commonRules) reap(entry *storedRevision, revoker *userRecord, epoch prot
 	expiredAt := max(proto.VersionAt(deadline), last.Changed) // a save may have set a deadline in the past
 	expiredBefore := func(at proto.Version) bool { return last.Expired(r.now) && expiredAt < at }
 	revoked := revoker != nil && !expiredBefore(proto.Version(revoker.Epoch))
-	if revoked && revoker.lost { // the user's record may have expired with the session
+	if revoked && revoker.lost { // a missing user's record may simply have expired along with the session
 		revoked = !last.Expired(r.now)
 	}
 	cause = proto.Destroyed
@@ -123,7 +128,8 @@ func (r commonRules) tombstone(last *revision) *proto.Session {
 		Nonce: last.Nonce, Unbound: last.Unbound, Parent: last.Parent, Request: last.Request, End: &end,
 	}
 	tombstone.DeletedBy = last.DeletedBy
-	// The record keeps its place in the chain, for the logins and logouts that are in flight.
+	// A chain stops before a record without Grace. Logins and logouts in flight under the previous ID must still reach
+	// this tombstone.
 	if last.Grace != nil {
 		tombstone.Grace = &proto.Grace{Cleared: true}
 	}

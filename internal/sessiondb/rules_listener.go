@@ -9,13 +9,14 @@ import (
 
 // This file holds the rules for listeners, from which applications receive their ended sessions.
 //
-// The session's record decides. Its tombstone keeps the last state and has a notice, so ending a session and queueing
-// it are one write. A claim and its acknowledgement are compare-and-swaps of that tombstone.
+// The session's record is the source of truth. Its tombstone keeps the last state and has a notice (proto.Notice), so
+// ending a session and queueing it are one write. A claim and its acknowledgement are compare-and-swaps of that
+// tombstone.
 //
-// The listener's queue has only reminders, which say when to look at a record. An orphaned or duplicate one costs a
-// read, so none needs a transaction. A live session always has a reminder that is due by its deadline. Using the
-// session does not move that reminder; the check does. A session that ends early gets another, without which it is
-// merely delivered later.
+// The listener's queue has only reminders, which say when to look at a record. An orphaned or duplicate reminder costs
+// a read, so none needs a transaction. A live session always has a reminder that is due by its deadline. Requests do
+// not move that reminder: a consumer postpones it when it finds the session still live. A session that ends early, as
+// by a logout, gets a second reminder that is due at once. If that one is lost, the session is merely delivered later.
 
 const (
 	// noticeRetention is how long an ended session waits for its listener.
@@ -33,7 +34,7 @@ type reminderWrite struct {
 	proto.Reminder
 	tenant   string
 	listener string
-	optional bool // the record has another reminder
+	optional bool // the session has another reminder, so losing this one only delays its delivery
 }
 
 // needsReminder reports whether the write of next over base, which may be nil, must come with a new reminder.
@@ -57,8 +58,8 @@ func (r commonRules) needsReminder(base *storedRevision, next *revision) bool {
 // shorter compares two stored timeouts, of which zero means none.
 func shorter(a, b time.Duration) bool { return cmp.Or(a, maxTimeout) < cmp.Or(b, maxTimeout) }
 
-// reminderLife returns how long the store must keep a new reminder of a live session. The result also tells that
-// reminder from all earlier ones, which become obsolete.
+// reminderLife returns until when the store must keep a new reminder of a live session. The result is greater than for
+// any earlier reminder of the session, so it also identifies the current one; nextCheck drops the others.
 func (r commonRules) reminderLife(session *revision) proto.Version {
 	deadline, expires := session.deadline()
 	if !expires {
@@ -67,8 +68,8 @@ func (r commonRules) reminderLife(session *revision) proto.Version {
 	return max(proto.VersionAt(deadline.Add(noticeRetention+reminderSlack)), session.RemindedUntil+1)
 }
 
-// markUnreminded records that a session which p writes may have no reminder. Its next write or its end then adds one,
-// and until then any of its reminders counts.
+// markUnreminded notes in the session that p writes under id that its new reminder may not have been stored. The
+// session's next write or its end then adds one. Until then, nextCheck keeps all of its reminders.
 func (p *plan) markUnreminded(id string) {
 	for i := range p.sessions {
 		if w := &p.sessions[i]; w.Key.ID == id {
@@ -98,7 +99,9 @@ func (r commonRules) nextCheck(
 ) proto.Version {
 	age := r.now.Sub(entry.Since.Time())
 	switch {
-	case r.awaits(found, listener): // a claim by name may time out before the head start ends
+	case r.awaits(found, listener):
+		// Check at least once per claimTimeout. During a long head start, another consumer may claim the session by its
+		// ID, and then fail to acknowledge it.
 		return min(proto.VersionAt(found.claimableAt(headStart)), proto.VersionAt(r.now.Add(claimTimeout)))
 	case found != nil && found.End != nil:
 		return 0
@@ -156,7 +159,8 @@ func (r commonRules) acknowledge(entry *storedRevision) plan {
 	if entry.Value.User == "" {
 		return r.discard(entry)
 	}
-	next := r.nextRecord(entry) // the request that revoked the session may still log in again
+	// The session was revoked. Keep its attributes, because the request that revoked it may still log in again.
+	next := r.nextRecord(entry)
 	next.Notice = nil
 	return r.replace(entry, next)
 }

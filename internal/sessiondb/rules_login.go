@@ -14,11 +14,11 @@ import (
 // session, the record of its old ID and the user's list in one transaction.
 type transition struct {
 	request
-	creation bool // for Commit
-	inPlace  bool // for SetUser
+	creation bool // the first Commit of a new session
+	inPlace  bool // SetUser: the user changes, and the ID stays
 
-	key   proto.Key // of the resulting session
-	nonce uint64    // random
+	key   proto.Key // the key of the resulting session
+	nonce uint64    // the session's next Nonce, drawn in advance because the rules use no randomness
 }
 
 // oldID returns the ID in the request's cookie, or "" if it has none.
@@ -65,7 +65,9 @@ func (r rules) transition(read snapshot, t *transition) (plan, error) {
 	case read.taken != nil:
 		return r.repeatTransition(read, t)
 	case t.inPlace && current && hasSaved(old[0].Value.Session, t.ID):
-		if old[0].Value.User != t.User { // the retry must not gain access to the next user's session
+		// This is a retry. If the user has changed again since the first attempt, success would give the request access
+		// to that other user's session.
+		if old[0].Value.User != t.User {
 			return plan{}, ErrGone
 		}
 		p := plan{unchanged: old[0], repeated: true}
@@ -83,7 +85,8 @@ func (r rules) transition(read snapshot, t *transition) (plan, error) {
 		next = r.startOver(next, t.nonce)
 	}
 	made, err := t.editOf(next)
-	hasRead := t.Change == nil || t.Seen != nil // otherwise nothing says what the login has seen
+	// With Change, the view may be newer than what the application has read. Only Seen can then reveal a conflict.
+	hasRead := t.Change == nil || t.Seen != nil
 	if err == nil && current && !startsOver && hasRead {
 		err = r.checkStrict(&t.request, made, next)
 	}
@@ -91,10 +94,14 @@ func (r rules) transition(read snapshot, t *transition) (plan, error) {
 		return plan{}, err
 	}
 	if startsOver && t.User == "" && !made.cleared && t.view.accessTo(old[0].Value) != mayRead {
-		return plan{}, old[0].Value.gone() // the user is among the values, which are gone
+		// An application that names no user keeps the user in the attributes. This request counts on the ones that it
+		// has read, but they have ended with the session.
+		return plan{}, old[0].Value.gone()
 	}
 	if current && read.starved && t.lock.token == 0 {
-		return plan{}, ErrLocked // take the lock, since a login is slower than the saves that it competes with
+		// A login is slower than the saves that it competes with, and could lose to them forever. ErrLocked makes
+		// commitOrWait take the session's lock.
+		return plan{}, ErrLocked
 	}
 
 	p := plan{startsOver: startsOver, logsOut: t.logsOut() && current && !startsOver && old[0].Value.User != ""}
@@ -104,12 +111,16 @@ func (r rules) transition(read snapshot, t *transition) (plan, error) {
 		rememberSave(next, t.ID)
 	} else {
 		r.issue(next, old, t, startsOver)
-		if startsOver || t.view.base == nil { // neither a secret nor a value passes from one epoch to the next
+		// Only a session that inherits nothing joins the current epoch. Any other keeps the old session's epoch, so
+		// that a concurrent LogoutAll ends it too.
+		if startsOver || t.view.base == nil {
 			next.TenantEpoch = read.epoch
 		}
 	}
 	var inherited proto.Attributes
-	if t.view.base != nil { // those of a draft have passed no check
+	// fit tolerates stored attributes that already exceed the size limit. The attributes of an unsaved session have
+	// never been checked against the limit, so they must count as new.
+	if t.view.base != nil {
 		inherited = next.Attributes
 	}
 	r.revise(next, made, t)
@@ -147,10 +158,10 @@ func (r rules) repeatTransition(read snapshot, t *transition) (plan, error) {
 	}
 	p := plan{unchanged: read.taken, repeated: true}
 	p.startsOver = len(read.chain) > 0 && read.chain[0].Value.isTombstone()
-	if t.oldID() != "" { // that attempt may have failed before it published its invalidations
+	if t.oldID() != "" { // the earlier attempt may have failed before it published its invalidations
 		r.confirm(&p, sessionKey(t.key.Tenant, t.oldID()))
 	}
-	if taken.listened() && taken.RemindedUntil != 0 { // or before its reminder was durable
+	if taken.listened() && taken.RemindedUntil != 0 { // it may also have failed before its reminder was durable
 		p.reminders = append(p.reminders, r.reminderOf(taken))
 	}
 	if t.LogoutOthers {
@@ -159,47 +170,80 @@ func (r rules) repeatTransition(read snapshot, t *transition) (plan, error) {
 	return p, nil
 }
 
-// inherit returns a clone of the record from which the session continues, or an error if the request is too late. If
-// startsOver is set, the content of that record must not carry over.
+// inherit decides what the resulting session takes over from the old one. It returns a clone of the record to continue
+// from, or an error that refuses the transition. If startsOver is set, the caller must drop that record's content.
+//
+// checkOrigin has already refused the logins that would undo another request's logout.
 func inherit(read snapshot, t *transition) (next *proto.Session, startsOver bool, err error) {
 	view, old := &t.view, read.chain
+	// A login with a new ID can do without a live session, because the application has authenticated the user. A mere
+	// rotation or a change in place has nothing to go on but the old session.
 	isLogin := t.authenticates() && !t.inPlace
 	switch {
 	case view.base == nil && !t.inPlace && (isLogin || t.creation || t.oldID() == ""):
+		// The request has started a session and not saved it yet, so the view is all there is. This excludes a mere
+		// rotation of a cookie that has no session: success would tell the caller that its session still exists.
 		return view.record.Clone(), false, nil
 	case len(old) == 0 && isLogin && t.User != "":
+		// The request has loaded a session, but the store no longer has even a tombstone of it. The attributes are
+		// lost, but the login names its user and does not need them.
 		return &proto.Session{}, true, nil
 	case len(old) == 0 || view.base == nil:
+		// There is no stored session to rotate or to change in place. An unnamed login fails too, because its user may
+		// have been in the lost attributes.
 		return nil, false, ErrGone
 	}
 	own := old[0].Value
+	// A request is early if it began before the ID ended, and no other request has changed the user in place since.
 	early := view.accessTo(own) != mayRead
+	// Of all tombstones, only that of a revoked session has a User. What it keeps must not outlast a LogoutAll.
 	revoked := own.isTombstone() && own.User != "" && own.TenantEpoch == read.epoch
+	// A login form that keeps the secret was submitted twice, and the other request has already set the same user.
 	submittedTwice := t.KeepSecret && t.User == own.User
 	next = own.Clone()
 	switch {
 	case !isLogin && (own.End != nil || !early && !submittedTwice):
+		// If the ID has ended, going on would undo a logout, or turn an old cookie into a lasting one. If the user has
+		// changed in place, the request would act on a login that it has never seen. A double submit is exempt from the
+		// latter, because it asks for the user that the session already has.
 		return nil, false, own.gone()
 	case t.inPlace && own.User != "" && cmp.Or(read.previousUser, read.user).Value.revokes(own.UserEpoch):
-		return nil, false, ErrGone // a revoked secret never comes back
+		// The user has logged out everywhere, which writes only the user's record, so this session has no tombstone
+		// yet. Setting or removing its user would make the revoked secret valid again, for a thief too.
+		return nil, false, ErrGone
 	case t.inPlace && t.User != "" && view.access != mayBind && !t.KeepSecret:
+		// The secret came from a cookie, which an attacker may have planted (session fixation). Binding a user to it
+		// would log the attacker in too.
 		return nil, false, ErrNotFresh
 	case own.End == nil:
+		// The usual case: the session is live, and continues. Like a save, the request must respect IfMatch and the
+		// lock.
 		if err := cmp.Or(checkVersion(next, t.IfMatch), checkLease(next, t.lock, read)); err != nil {
 			return nil, false, err
 		}
 	case old.live(), revoked && early && t.logsInAs(own.User):
+		// The ID has ended, but its record still has attributes that this login may keep.
+		//
+		// Either the record is an alias: the form was submitted twice, or the first response was lost. The login
+		// continues from the alias and never from the successor, because the old cookie may be an attacker's.
+		//
+		// Or the session was revoked during the request: Ann changes her password, and that request revokes all her
+		// sessions and logs her in again.
 		next.End = nil
 		next.Notice = nil
 		next.DeletedBy = 0
 	default:
+		// The session was logged out, has expired, or was revoked before the request began. The user may log in, but
+		// that must not bring the attributes back.
 		return next, true, nil
 	}
+	// Bob logs in on a browser that still has Ann's session, and must not get her attributes. A change in place keeps
+	// them, because the framework that asks for it decides by itself what to clear.
 	otherUser := own.User != "" && t.User != "" && t.User != own.User
 	return next, otherUser && !t.inPlace, nil
 }
 
-// startOver returns an empty record that has only the lock and the history of old.
+// startOver returns an empty record that keeps only the lock, the versions and the list of recent writes of old.
 func (r rules) startOver(old *proto.Session, nonce uint64) *proto.Session {
 	next := r.blankRecord(nonce)
 	next.Version, next.Changed = old.Version, old.Changed
@@ -220,13 +264,16 @@ func (r rules) issue(next *proto.Session, old chain, t *transition, startsOver b
 	next.Grace = nil
 	switch {
 	case t.resumes(old) && !t.LogoutOthers:
+		// Requests with the old ID can save nothing, but their logout must still find the new session.
 		next.Grace = &proto.Grace{Cleared: true}
 	case startsOver, t.LogoutOthers, t.view.base == nil:
+		// No grace period: the new session does not continue the old one, or the old cookie is to be logged out.
 	case t.isCurrent(old):
 		next.Grace = &proto.Grace{Until: r.now.Add(rotateGrace)}
 	case len(old) == 2 && old.live() && t.User != "" && t.User == old.last().Value.User:
-		// The browser probably ends up with the cookie of the repeated login, so that takes over the grace period.
-		// But another client may need the old ID to release its lock on the earlier successor.
+		// The same user logs in a second time from the old ID. The browser probably ends up with the second cookie, so
+		// the second session takes over the grace period. The exception is a first session that another API client has
+		// locked: that client knows only the old ID, and needs it to release the lock.
 		earlier := old.last().Value
 		if lease := earlier.Lease; lease == nil || lease.Writer != 0 || lease.Token == t.Lease {
 			next.Grace = earlier.Grace
@@ -246,20 +293,25 @@ func (r rules) revise(next *proto.Session, made edit, t *transition) {
 	if (t.Unbind || t.inPlace) && next.User != t.User {
 		r.changeUser(next, t)
 	}
-	if made.cleared { // including what an attacker with the old secret has saved since the request's read
+	// A request that clears the session deletes only the attributes that it has seen. Also drop those that were saved
+	// since, perhaps by an attacker who has the old secret.
+	if made.cleared {
 		next.Attributes = proto.Attributes{}
 	}
 	made.applyTo(next)
 	made.protect(next, r.now)
 }
 
-// changeUser gives next another user, or none, and shuts out the requests that have read the session before. Otherwise
-// a slow "the second factor is verified" would reach the next user.
+// changeUser gives next another user, or none. The new nonce keeps requests that have read the session earlier from
+// saving. Otherwise a slow request could save "the second factor is verified" into the next user's session.
 func (r rules) changeUser(next *proto.Session, t *transition) {
 	switch {
 	case next.User != "":
+		// The previous user is logged out, so the ID from before the last rotation loses its access too.
 		next.Grace = nil
-	case next.Grace != nil && t.view.access != mayBind: // otherwise this completes the login that has rotated the ID
+	case next.Grace != nil && t.view.access != mayBind:
+		// Requests with the ID from before the last rotation may no longer change attributes. But if this request has
+		// made that rotation itself (mayBind), both steps are one login, and its grace period stays.
 		next.Grace = &proto.Grace{Cleared: true}
 	}
 	next.User = t.User
@@ -294,7 +346,8 @@ func (r rules) list(p *plan, next *proto.Session, read snapshot, t *transition) 
 	case i >= 0 && !t.authenticates():
 		user.Sessions[i] = own
 	default:
-		// After a lost response, the login form may have started a session. This still repeats that login.
+		// Ann logs in from cookie A, but the response is lost. The login form then replaces A with a new session B,
+		// from which she logs in again. Give both logins the same parent, so that overLimit evicts the lost one first.
 		for i, s := range p.others {
 			if len(read.chain) > 0 && s.Parent != 0 && s.Parent == read.chain[0].Value.Parent {
 				p.others[i].Parent = own.Parent
@@ -325,17 +378,22 @@ func (r rules) retire(p *plan, old chain, next *proto.Session, t *transition) {
 	retired := r.nextRecord(entry)
 	retired.End = end
 	retired.Lease = nil
-	if p.logsOut && next.Grace == nil { // no request can read them, and no quota would limit their duplicates
+	// Without a grace period, no request can read the alias's attributes. A logout is exempt from quotas, so keeping
+	// them would let repeated logouts fill the store.
+	if p.logsOut && next.Grace == nil {
 		retired.Attributes = proto.Attributes{}
 	}
 	if t.Unnamed && t.isCurrent(old) && next.Grace != nil && next.Grace.Cleared {
-		retired.Attributes = proto.Attributes{} // for all that klatch knows, this is a logout
+		// A new ID with no user name and cleared attributes may be a framework's logout. The old cookie must then stop
+		// showing the attributes, which may say that the user is logged in.
+		retired.Attributes = proto.Attributes{}
 	}
 	if len(old) > 1 {
 		p.lockedID = old.last().Value.key.ID
 	}
 	switch {
 	case t.isCurrent(old) && p.startsOver, t.creation && own.End == nil:
+		// The new session does not continue the old one, as when another user logs in. The old session ends.
 		end.Deleted = true
 		tombstone := r.tombstone(own)
 		tombstone.End = end
@@ -347,17 +405,21 @@ func (r rules) retire(p *plan, old chain, next *proto.Session, t *transition) {
 		r.put(p, r.newWrite(own.key, entry, retired, proto.Event{
 			Key: own.key, Cause: proto.Rotated, Version: retired.Version, Previous: own.Changed, User: own.User,
 		}))
-	case next.Grace != nil && !own.isTombstone(): // a repeated login
+	case next.Grace != nil && !own.isTombstone():
+		// A repeated login takes over the alias, without extending the grace period; see issue.
 		end.At, end.Until = own.End.At, own.End.Until
 		r.put(p, r.newWrite(own.key, entry, retired))
 	case own.isTombstone() && !own.replaced():
+		// This is the first login since the session ended. The record stays a tombstone, and gains a successor.
 		end.At = own.End.At
 		end.Deleted = true
-		if next.Grace != nil { // see resumes
+		if next.Grace != nil { // the request's own logout was only the first step of this login; see resumes
 			retired.DeletedBy = 0
 		}
 		r.put(p, r.newWrite(own.key, entry, retired))
-	case p.startsOver && old.live(): // a change of user includes a logout
+	case p.startsOver && old.live():
+		// Another user logs in from an alias, which logs the previous user out. As in delete, a request that began
+		// before the rotation ends the successor, and a later one only the alias.
 		if t.view.accessTo(own) != mayRead {
 			entry = old.last()
 		}

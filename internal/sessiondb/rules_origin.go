@@ -19,7 +19,7 @@ import (
 // origin is the session from which a request knows its user. The request keeps it when that session ends. It is zero if
 // the request has seen no session.
 type origin struct {
-	request     uint64 // random, and greater than otherRequests
+	request     uint64 // identifies the request; random, and greater than otherRequests
 	id          string
 	user        uint64 // see hashUser
 	userEpoch   uint64
@@ -27,7 +27,8 @@ type origin struct {
 	unbound     proto.Version
 }
 
-// otherRequests stands for unknown or several requests in a tombstone.
+// otherRequests is the DeletedBy of a session that several requests have logged out of, or an unidentified one. It
+// matches no request, so none may undo that logout.
 const otherRequests = 1
 
 // originAt returns the origin of a request that sees r.
@@ -38,7 +39,8 @@ func originAt(r *revision, request uint64) origin {
 	}
 }
 
-// hashUser keeps proofs short. It runs on every read, and need not be secure: a collision only refuses a login.
+// hashUser returns a hash of a user's name, or zero for no user. A proof carries the hash, because a name can be long.
+// It is computed on every read, and need not be secure: a collision only refuses a login.
 func hashUser(name string) uint64 {
 	if name == "" {
 		return 0
@@ -51,7 +53,7 @@ func hashUser(name string) uint64 {
 // hasUser reports whether the request has read that user, or no user if name is empty.
 func (o origin) hasUser(name string) bool { return o.user == hashUser(name) }
 
-// predatesUserOf reports whether the request has read r before another changed its user in place.
+// predatesUserOf reports whether another request has changed the user of r in place since this request read it.
 func (o origin) predatesUserOf(r *revision) bool { return o.id == r.key.ID && o.unbound != r.Unbound }
 
 // deleter returns the DeletedBy of the request's logout.
@@ -64,7 +66,8 @@ func (o origin) revokedIn(user *userRecord) bool {
 
 // loggedOutIn reports whether another request has logged out of the session. records is the chain of o.id.
 func (o origin) loggedOutIn(records chain) bool {
-	if len(records) == 0 { // nothing says that it has merely expired
+	// Without a tombstone, a logout cannot be told from an expiry. Assuming a logout is the safe choice.
+	if len(records) == 0 {
 		return true
 	}
 	for _, r := range records {
@@ -73,7 +76,8 @@ func (o origin) loggedOutIn(records chain) bool {
 		}
 	}
 	last := records.last().Value
-	return last.replaced() && !last.isTombstone() // a logout has cut the link to the successor
+	// A chain ends at an alias if the successor is missing or grants no grace period, as after LogoutOthers or Unbind.
+	return last.replaced() && !last.isTombstone()
 }
 
 // checkOrigin returns ErrLoggedOut if a login would undo what another request has done since this one read its session.
@@ -89,7 +93,9 @@ func (t *transition) checkOrigin(read snapshot) error {
 			return ErrLoggedOut
 		}
 	}
-	if t.User != "" && !o.hasUser(t.User) { // without a name, any value may stand for the user
+	// The request logs in a user that it has not read from the session, so the application must have authenticated that
+	// user. An unnamed login gets no such credit, because any attribute that it has read may stand for the user.
+	if t.User != "" && !o.hasUser(t.User) {
 		return nil
 	}
 	user, _ := t.userNames(read.chain)
@@ -100,7 +106,8 @@ func (t *transition) checkOrigin(read snapshot) error {
 	return nil
 }
 
-// logsInAs reports whether t is a login for a session of user, which checkOrigin may let outlast a revocation.
+// logsInAs reports whether t is a login that may continue a revoked session of user: it names a user, or it is unnamed
+// and the request has read that user. Whether the request may log in at all is for checkOrigin to decide.
 func (t *transition) logsInAs(user string) bool {
 	return t.User != "" || t.Unnamed && t.view.origin.hasUser(user)
 }
@@ -124,7 +131,9 @@ func (t *transition) nextOrigin(saved *revision, request uint64) origin {
 	switch {
 	case o.hasUser(""), o.hasUser(saved.User):
 		return originAt(saved, request)
-	case o.id == t.view.id && (t.inPlace || !t.authenticates()): // so the session was live, and goes on as saved
+	case o.id == t.view.id && (t.inPlace || !t.authenticates()):
+		// A change in place or a mere rotation succeeds only on a live session, which continues as saved. The origin
+		// keeps its user, but follows the session, so that the request does not take its own change for another's.
 		o.id = saved.key.ID
 		o.unbound = saved.Unbound
 	}

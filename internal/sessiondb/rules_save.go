@@ -73,7 +73,8 @@ func (r rules) save(read snapshot, req *request) (plan, error) {
 		current.LastAccess = later(current.LastAccess, r.now)
 	}
 
-	// Some frameworks rotate the ID first, and then save the user as an attribute.
+	// Some frameworks rotate the ID first, and then save the user as an attribute. That save is part of the login, so
+	// it must succeed on a full session too; see fit.
 	completesLogin := req.view.access == mayBind && own.Value.Parent != 0
 	p := plan{quiet: !changed}
 	for i, base := range records {
@@ -96,7 +97,9 @@ func (r rules) save(read snapshot, req *request) (plan, error) {
 // applyToChain returns clones of the records with e applied, and whether any of them has changed.
 func (e edit) applyToChain(records chain, now time.Time) (next []*proto.Session, changed bool) {
 	if len(records) > 1 {
-		e.timeouts = timeouts{} // they only repeat the old ones, which the login may have changed
+		// checkPrecedes has made sure that the request only repeats the alias's timeouts. Applying them would undo a
+		// change that the login has made to the successor's.
+		e.timeouts = timeouts{}
 	}
 	next = make([]*proto.Session, len(records))
 	for i, entry := range records {
@@ -130,9 +133,9 @@ const (
 type access uint8
 
 const (
-	mayRead access = iota // the request began after the ID had ended
-	maySave               // it began before
-	mayBind               // it issued the secret, so no attacker can have planted that
+	mayRead access = iota // the request began after the ID had ended, or the user has since changed in place
+	maySave               // the request began while the ID was current
+	mayBind               // the request has issued the secret itself, so no attacker can have planted it
 )
 
 // accessTo returns the access of a request that began at the given time, or that presents the proof of an earlier read.
@@ -149,13 +152,14 @@ func accessTo(r *revision, began proto.Version, proof string) access {
 	return mayRead
 }
 
-// forgotten reports whether a request overlaps neither the life of the ID nor the login that has replaced it. Only such
-// a request may start a new session.
+// forgotten reports whether a request began after its ID had ended, and after any grace period. Its cookie then counts
+// as unknown. Only such a request may start a new session in place of r.
 func forgotten(r *revision, a access, began proto.Version) bool {
 	return r.End != nil && a == mayRead && !began.Time().Before(r.End.Until)
 }
 
-// accessTo returns the view's access to a later revision of its record.
+// accessTo returns the view's access to a later revision of its record. The nonce differs if another request has
+// changed the user in place; see changeUser.
 func (s *state) accessTo(r *revision) access {
 	if s.record.Nonce != r.Nonce {
 		return mayRead
@@ -168,7 +172,8 @@ func (a access) proof(nonce uint64) string {
 	return base64.RawURLEncoding.EncodeToString(sum[:16])
 }
 
-// chain is the record of an ID, followed by its successors.
+// chain is the record of an ID, followed by the records of the IDs that have replaced it, one for each rotation.
+// Usually it is a single live session. See [sessionTable.follow].
 type chain []*storedRevision
 
 func (c chain) last() *storedRevision { return c[len(c)-1] }
@@ -191,7 +196,8 @@ func (c chain) writable(a access, now time.Time) error {
 	return nil
 }
 
-// checkPrecedes returns an error unless e can count as made before the rotations in records.
+// checkPrecedes returns an error unless e can be treated as if it had been saved before the rotations in records. It
+// must change neither the timeouts nor an attribute that has been written since.
 func (e edit) checkPrecedes(records chain) error {
 	for _, successor := range records[1:] {
 		if e.timeouts.applyTo(records[0].Value.Clone()) {

@@ -29,8 +29,8 @@ type Compression int32
 // The levels of compression.
 const (
 	CompressNone      Compression = iota // some node cannot read the result
-	CompressOversized                    // only those that would be refused otherwise, since some node is unknown
-	CompressLarge                        // all that gain from it
+	CompressOversized                    // only sessions that are otherwise too large; some node's release is unknown
+	CompressLarge                        // all sessions that gain from it
 )
 
 // maxExpandedBytes returns the limit of a session's attributes before compression.
@@ -50,14 +50,16 @@ func (r rules) fit(next *proto.Session, old proto.Attributes, essential bool) er
 		return tooLarge(next.Attributes, limit, "before compression")
 	}
 	compression := r.compression
-	if old.Compressed() { // without compression, such a session might not even shrink
+	// A compressed session stays compressed. Otherwise even a save that removes data could exceed the limit.
+	if old.Compressed() {
 		compression = CompressLarge
 	}
 	if compression == CompressLarge {
 		next.Attributes = next.Attributes.CompressChanged(old)
 	}
 	allowed := allowance(r.settings.MaxBytes, old.StoredSize(), essential)
-	if compression != CompressNone && next.Attributes.StoredSize() > allowed { // now even a slight gain counts
+	// CompressChanged skips values that gain little. Before refusing the save, compress those too.
+	if compression != CompressNone && next.Attributes.StoredSize() > allowed {
 		next.Attributes = next.Attributes.Compress()
 	}
 	if next.Attributes.StoredSize() > allowed {

@@ -20,10 +20,11 @@ import (
 // remembers that time, so other writes need not read the user.
 
 const (
-	// A listing outlasts its session by the idle timeout, within these bounds. So about every tenth touch extends it.
+	// A user's record outlasts a session's deadline by the session's idle timeout, within these bounds. So only about
+	// every tenth touch has to extend the user's record.
 	minListingSlack = time.Hour
 	maxListingSlack = 30 * 24 * time.Hour
-	// listedForever is the end of the listing of a session without a deadline.
+	// listedForever is the ListedUntil of a session without a deadline.
 	listedForever = proto.MaxVersion
 )
 
@@ -37,8 +38,9 @@ type userWrite struct {
 // revokes reports whether a session that logged in under epoch is revoked.
 func (u *userRecord) revokes(epoch uint64) bool { return u.lost || u.Epoch != epoch }
 
-// revoke returns the record that revokes all sessions of a user. by is the origin of the calling request, if that has
-// read this user. It stays exempt unless another revocation has come first.
+// revoke returns the record that revokes all sessions of a user. by is the origin of the calling request, or zero if
+// that request has not read this user. The caller may log in again afterwards, unless another request has already
+// revoked the user: a thief must not regain that right by revoking once more.
 func (r commonRules) revoke(old *userRecord, by origin) *proto.User {
 	next := old.Clone()
 	next.Epoch = uint64(r.clock.Next(proto.Version(old.Epoch)))
@@ -108,7 +110,8 @@ func cover(user *proto.User, i int, session *revision) (changed bool) {
 	return changed
 }
 
-// needsRelisting reports whether a session would outlive its listing, or is listed forever although it expires.
+// needsRelisting reports whether a write of session must update its user's record: the session would outlive that
+// record, or it now has a deadline and no longer needs the record forever.
 func needsRelisting(session *revision) bool {
 	if session.User == "" || session.End != nil {
 		return false
@@ -128,7 +131,7 @@ func (p *plan) relist(w *revisionWrite, known *storedUser) error {
 	}
 	user := known.Value.Clone()
 	i := slices.IndexFunc(user.Sessions, func(s proto.UserSession) bool { return s.ID == w.Key.ID })
-	unlisted := i < 0 // as after a partial rollback of the store
+	unlisted := i < 0 // the store may have lost the write that listed the session
 	if unlisted {
 		i = len(user.Sessions)
 		user.Sessions = append(user.Sessions, proto.UserSession{ID: w.Key.ID, Bound: w.Value.LoggedIn()})

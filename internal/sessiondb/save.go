@@ -45,12 +45,15 @@ func (m *Manager) Commit(ctx context.Context, s *Session, req Request) error {
 func (m *Manager) Update(
 	ctx context.Context, id string, load LoadOptions, req Request, change func(*Session) error,
 ) (*Session, error) {
-	load.Lazy = true // the save may wait for the store or the lock, and outlast the cache entry
+	// Do not expand the attributes. The save may wait for the store or the lock until the cache entry is evicted, and
+	// no budget would then count their memory.
+	load.Lazy = true
 	s, err := m.loadInto(ctx, new(Session), id, load)
 	if err != nil {
 		return nil, err
 	}
-	if req.Lease != 0 { // only a request that may save gets the lock, and the rules check the token
+	// A lock token serves as a proof, because only a request that may save gets the lock. checkLease verifies it.
+	if req.Lease != 0 {
 		s.access = max(s.access, maySave)
 	}
 	req.Change = rememberFailure(change)
@@ -62,7 +65,8 @@ func (m *Manager) Update(
 	return s, nil
 }
 
-// rememberFailure spares change a second call on the revision that it has refused, when the store confirms the cache.
+// rememberFailure wraps change so that it is not called again on a revision for which it has failed. After a failure on
+// a cached revision, the write loop reads the store, and usually finds the same revision.
 func rememberFailure(change func(*Session) error) func(*Session) error {
 	var version proto.Version
 	var err error
@@ -116,8 +120,8 @@ func (m *Manager) trySave(ctx context.Context, req *request, from *Session) (sav
 		}
 		defer func() { from.lease.endSave(req.Release && saved != nil, err) }() // even if Change panics
 	}
-	// A lease does not prove that a revision is current, because another node may have taken it over. But if the view
-	// has not been changed, it is as good as it was for the request's reads.
+	// A lease does not prove that a revision is current, because another node may have taken the lease over. But a
+	// request that has changed nothing has no write to lose, so it need not confirm the revision with a store read.
 	trusted := from.lease != nil && !from.hasChanges() && req.ID == ""
 	base := from.base
 	read := func(level Level) (snapshot, error) {
@@ -140,7 +144,9 @@ func (m *Manager) trySave(ctx context.Context, req *request, from *Session) (sav
 // Settle waits until no node can serve what this node's writes have replaced, or a version older than saved, which may
 // be nil. It takes a round trip, or up to three seconds if a peer has just become unreachable.
 func (m *Manager) Settle(saved *Session) {
-	if saved != nil { // a repeated save writes nothing, and the node of the first one may have failed to announce it
+	// A retried save writes nothing, and the node that served its first attempt may have failed before it published the
+	// invalidation.
+	if saved != nil {
 		m.records.Publish(proto.Invalidate{Key: m.key(saved.ID()), Version: saved.Version()})
 	}
 	m.records.Propagate(true)

@@ -26,7 +26,7 @@ func JSON(text []byte) Value { return Value{Kind: proto.JSON, Data: text} }
 // Session is one request's view of a session. Changes are local to the view until [Manager.Commit] saves them. A
 // Session is safe for concurrent use, even during a save.
 type Session struct {
-	ended atomic.Pointer[storedRevision] // the base whose ID KeepLatestAlive has found to have ended
+	ended atomic.Pointer[storedRevision] // set to base once KeepLatestAlive has found that its ID has ended
 
 	mu   sync.Mutex // guards the fields below; not held during a save, which works on a fork
 	late Callbacks  // set after the request's final save, to report late changes
@@ -35,6 +35,7 @@ type Session struct {
 	state
 }
 
+// state is the part of a view that a save works on; see [Session.fork].
 type state struct {
 	id     string
 	secret Secret // empty if the session was loaded by ID
@@ -91,8 +92,8 @@ func (s *Session) fork() *Session {
 	return forked
 }
 
-// join updates s with the result of saving fork, whose state was before when the save started. Changes made to s during
-// the save are kept and remain unsaved.
+// join updates s with the result of saving fork. before is the state of fork when the save started. Changes made to s
+// during the save are kept and remain unsaved.
 func (s *Session) join(fork *Session, before state) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -252,7 +253,8 @@ func (s *Session) Token() Token {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	newest := s.record
-	if s.base != nil && s.base.Value.Changed > newest.Changed && !s.hidden { // see popped
+	// After a Pop, base is newer than the visible record, and the cookie must carry the newer version.
+	if s.base != nil && s.base.Value.Changed > newest.Changed && !s.hidden {
 		newest = s.base.Value.Session
 	}
 	return Token{Secret: s.secret, Version: newest.Changed, Route: newest.Route, Remember: s.remember}

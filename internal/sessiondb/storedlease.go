@@ -20,7 +20,7 @@ import (
 // waitLimit determines when a request stops waiting for a lock.
 type waitLimit struct {
 	until time.Time
-	polls bool // the caller chose a short wait, so its end is no sign of contention
+	polls bool // the caller chose a short wait, so a timeout does not count in Stats.LeasesRefused
 }
 
 // acquire waits for the head of the local queue and then for the lease in the store. The caller must dequeue the waiter

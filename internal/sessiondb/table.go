@@ -23,7 +23,7 @@ type sessionTable struct {
 	epochs    *epochTable
 	reminders *reminder.Queues
 
-	// What follows the fate of each record.
+	// These are updated whenever a session is written or ends, on this node or on a peer.
 	locks     lockObserver
 	watches   *watches
 	touches   *touches
@@ -43,7 +43,7 @@ type lockObserver interface {
 	noteAmbiguousWrite(proto.Version)
 }
 
-// tableOptions connect a sessionTable to its users. All fields are required.
+// tableOptions connect a sessionTable to the Manager. All fields are required.
 type tableOptions struct {
 	locks      lockObserver
 	writable   func(proto.Key) error                  // see Options.Writable
@@ -157,7 +157,8 @@ func (t *sessionTable) fetch(ctx context.Context, key proto.Key, want record.Wan
 			return nil
 		case epochErr != nil:
 			return epochErr
-		case epoch != entry.Value.TenantEpoch: // the epoch that was found may predate the session
+		case epoch != entry.Value.TenantEpoch:
+			// The cached epoch may be older than the session, so ask the store before ending the session.
 			epoch, err = t.epochs.successor(ctx, key.Tenant, entry.Value.TenantEpoch)
 		}
 		r := entry.Value
@@ -169,8 +170,8 @@ func (t *sessionTable) fetch(ctx context.Context, key proto.Key, want record.Wan
 	return entry, err
 }
 
-// getWithUser returns a session's record and, if it is revoked, its user's. Even a cache entry that may not be served
-// names the user, which rarely changes. Both records are then read concurrently, in one round trip.
+// getWithUser returns a session's record, and its user's record if that has revoked the session. A stale cache entry of
+// the session still names the user, which rarely changes. With one, both records are read in one round trip.
 func (t *sessionTable) getWithUser(
 	ctx context.Context, key proto.Key, want record.Want,
 ) (entry *storedRevision, revoker *userRecord, err error) {
@@ -193,7 +194,7 @@ func (t *sessionTable) getWithUser(
 	return entry, revoker, err
 }
 
-// getConcurrently rereads a session while it checks whether its user has revoked the revision known.
+// getConcurrently rereads a session. At the same time, it checks whether the cached revision known has been revoked.
 func (t *sessionTable) getConcurrently(
 	ctx context.Context, known *revision, want record.Want,
 ) (entry *storedRevision, revoker *userRecord, err error) {
@@ -245,7 +246,8 @@ func (t *sessionTable) readChain(ctx context.Context, key proto.Key, level Level
 	return snapshot{chain: records, current: level == Latest || entry.Value.isTombstone()}, err
 }
 
-// reread is like readChain for a session that the request has read as base. It spares the read if it can.
+// reread is like readChain for a session that the request has already read as base. It avoids the store if base, or a
+// cached revision that differs only by a touch, is likely to be current. The compare-and-swap detects if it is not.
 func (t *sessionTable) reread(ctx context.Context, base *storedRevision, level Level) (snapshot, error) {
 	if !t.outdated(base) {
 		if touched := t.touchedSince(base); touched != nil {
@@ -258,7 +260,7 @@ func (t *sessionTable) reread(ctx context.Context, base *storedRevision, level L
 	return t.readChain(ctx, base.Value.key, Latest)
 }
 
-// outdated reports whether a write must not rely on entry, by what this node knows without a read.
+// outdated reports whether this node knows, without a store read, that entry may no longer be a valid session.
 func (t *sessionTable) outdated(entry *storedRevision) bool {
 	r := entry.Value
 	if r.superseded || r.End != nil || r.Expired(t.records.Now()) {

@@ -39,7 +39,7 @@ func ParseToken(s string) (Token, bool) {
 	}
 	t.Secret = Secret(secret)
 	version, t.Remember = strings.CutSuffix(version, persistent)
-	if version != "" { // the clients send none, and an error is costly
+	if version != "" { // the API's clients send no version, and a parse error allocates
 		t.Version, _ = proto.ParseVersion(version)
 	}
 	return t, true

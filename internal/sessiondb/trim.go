@@ -16,7 +16,8 @@ import (
 	"klatch/store"
 )
 
-// This file keeps what ended sessions leave in the store within the quota. No request waits for it.
+// This file enforces the quota on what ended sessions leave in the store: the attributes in their tombstones, and their
+// reminders. It runs in the background, so no request waits for it.
 
 // trim is the [quota.Trimmer].
 func (m *Manager) trim(ctx context.Context, request quota.Trim) (freed bool, err error) {
@@ -75,8 +76,8 @@ func (l Listeners) discardOldest(ctx context.Context, request quota.Trim) (freed
 	return discarded.Load(), err
 }
 
-// eachRetained visits the records of class quota.Ended. ended is in Unix seconds. For a record that no listener
-// awaits, it is earlier by noticeRetention, so that those are dropped first.
+// eachRetained visits the records of class quota.Ended. ended is when the session ended, in Unix seconds. Records that
+// no listener awaits are backdated by noticeRetention, so that discardOldest drops them first.
 func (l Listeners) eachRetained(ctx context.Context, visit func(id string, ended, bytes int64)) error {
 	records := l.sessions.records
 	return scanner.Each(ctx, records.Store, sessionKey(l.tenant, ""), func(key proto.Key, stored store.Record) error {

@@ -109,14 +109,16 @@ func (u UserIndex) RevokeAllFor(ctx context.Context, name, proof string) (unconf
 	version, err := u.users.update(ctx, u.key(name), func(old *userRecord) *proto.User {
 		ended = append(ended, old.Sessions...) // append, because an earlier attempt may have been applied
 		attempts++
-		if attempts > starvedAfter { // whoever has stolen a session must not be able to hold off its end
+		// A thief could keep the user's record changing, so that the revocation loses every compare-and-swap. Give up,
+		// and delete the record instead.
+		if attempts > starvedAfter {
 			return nil
 		}
 		return u.sessions.rules().revoke(old, caller)
 	})
 	if errors.Is(err, store.ErrNoSpace) || err == nil && attempts > starvedAfter {
 		version = 0
-		err = u.users.erase(ctx, u.key(name)) // a missing record revokes too
+		err = u.users.erase(ctx, u.key(name)) // a missing record also revokes all sessions
 	}
 	if err != nil {
 		return nil, err

@@ -82,7 +82,7 @@ func (u *userRecord) Size() int {
 // Expired implements record.Value. A record needs no exact deadline, because its sessions have their own.
 func (u *userRecord) Expired(time.Time) bool { return false }
 
-// get returns a user's record, which may be lost.
+// get returns a user's record. For one that is missing or corrupt, it returns a placeholder with lost set.
 func (t *userTable) get(ctx context.Context, key proto.Key, want record.Want) (*storedUser, error) {
 	entry, err := t.table.Get(ctx, key, want)
 	if errors.Is(err, store.ErrNotFound) {
@@ -93,14 +93,14 @@ func (t *userTable) get(ctx context.Context, key proto.Key, want record.Want) (*
 
 // revoker returns the record of a session's user if that has revoked the session, and otherwise nil.
 func (t *userTable) revoker(ctx context.Context, r *revision, want record.Want) (*userRecord, error) {
-	if r.User == "" || r.End != nil { // an alias ends with its successor
+	if r.User == "" || r.End != nil { // an alias needs no check, because it is usable only while its successor is
 		return nil, nil
 	}
 	user, err := t.get(ctx, r.userKey(), record.Want{Level: want.Level, Arrived: want.Arrived})
 	switch {
 	case err != nil || !user.Value.revokes(r.UserEpoch):
 		return nil, err
-	case want.Level != Latest: // the record may predate the session's login
+	case want.Level != Latest: // the cached record may be older than the session's login, so ask the store
 		return t.revoker(ctx, r, record.Want{Level: Latest})
 	}
 	return user.Value, nil

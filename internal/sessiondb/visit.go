@@ -11,7 +11,7 @@ import (
 
 // This file holds the operations on behalf of a visitor's request, which package session builds on.
 
-// Callbacks are those of an HTTP request that has a session.
+// Callbacks is how the manager calls back into an HTTP request that has a session. Package session implements it.
 type Callbacks interface {
 	// Tick is called periodically while the request is tracked; see [Manager.Track]. It must not block.
 	Tick()
@@ -36,7 +36,8 @@ func (m *Manager) Open(ctx context.Context, token Token, opts LoadOptions) (*Ses
 		return m.Start(Draft{Replaces: token.Secret.ID(), Proof: opts.Proof})
 	}
 	if err == nil {
-		s.origin = parseOrigin(opts.Proof) // the application does not see this read
+		// The application never sees what Open has read, so only its earlier reads can have told it the user.
+		s.origin = parseOrigin(opts.Proof)
 	}
 	return s, err
 }
@@ -51,7 +52,9 @@ func (m *Manager) LoadCookie(ctx context.Context, spare *Session, token Token, o
 		return nil, err
 	}
 	if opts.Began != 0 && max(opts.Began, token.Version) < s.base.Value.Unbound {
-		s.access = mayRead // as if the request had loaded the session before that change of user
+		// The request began before the user changed in place, but loads only now. It must not save into the new user's
+		// session, just as if it had loaded earlier.
+		s.access = mayRead
 	}
 	s.secret, s.remember = token.Secret, token.Remember
 	return s, nil

@@ -44,7 +44,7 @@ func (m *Manager) Watch(ctx context.Context, id string, s *Session) error {
 	woken := make(chan struct{}, 1)
 	m.sessions.watches.add(keys, woken)
 	defer m.sessions.watches.remove(keys, woken)
-	var failing time.Time // since when; zero if the last check succeeded
+	var failing time.Time // when the checks began to fail; zero if the last check succeeded
 	for {
 		entry, err := m.sessions.read(ctx, keys[0], record.Session)
 		now := m.records.Now()
@@ -63,7 +63,7 @@ func (m *Manager) Watch(ctx context.Context, id string, s *Session) error {
 			return err
 		}
 		pause := watchPause(known, now)
-		if pause <= 0 && err != nil { // the absolute timeout needs no store
+		if pause <= 0 && err != nil { // the store is failing, but the absolute timeout is known to have passed
 			return ErrGone
 		}
 		select {

@@ -20,7 +20,8 @@ func (t *sessionTable) rules() commonRules {
 	return commonRules{self: self, now: t.records.Now(), clock: t.records.Clock}
 }
 
-// starvedAfter is the number of attempts after which a request counts as starved.
+// starvedAfter is the number of attempts after which a request counts as starved: other writers keep winning the
+// compare-and-swap. A starved login takes the session's lock, and a starved logout writes unconditionally.
 const starvedAfter = 3
 
 // run is the loop around the rules. It reads, decides, and commits the plan by compare-and-swap, together with the
@@ -30,7 +31,8 @@ const starvedAfter = 3
 func (t *sessionTable) run(
 	ctx context.Context, read func(Level) (snapshot, error), decide func(snapshot) (plan, error),
 ) (p plan, result *storedRevision, err error) {
-	var refusal error // may be the application's, so Retry must not interpret it
+	// A refusal may be any error from the application's Change. Keep it from Retry, which could take it for a conflict.
+	var refusal error
 	attempts := 0
 	barrier := store.NewBarrier(t.records.Store)
 	err = record.Retry(ctx, func(level Level) error {
@@ -46,7 +48,9 @@ func (t *sessionTable) run(
 			result, err = t.commit(ctx, level, p, record.OperationFrom(ctx) != nil)
 		case !records.current:
 			err = record.ErrStale
-		case refusal == nil: // an earlier attempt with an unknown outcome may have done the work
+		case refusal == nil:
+			// There is nothing to write, perhaps because an earlier attempt with an unknown outcome has done the work.
+			// That write is readable, but it must also be durable before it is acknowledged.
 			result = p.unchanged
 			err = record.AwaitDurable(ctx, barrier)
 			for _, w := range p.reminders {
@@ -86,7 +90,9 @@ func (t *sessionTable) commitRecords(ctx context.Context, level Level, p plan, o
 	err := t.records.TryTxn(ctx, level, func(tx *record.Txn) error {
 		tx.Exempt = p.logsOut
 		tx.CallerPropagates = p.quiet
-		t.users.stage(tx, p.users[:loginUsers]) // admission control tells a login from a save by its first write
+		// Admission control classifies a transaction by its first write. A login starts with the user's record, and a
+		// save with the session's, so that a flood of one does not shed the other.
+		t.users.stage(tx, p.users[:loginUsers])
 		for _, w := range p.sessions {
 			first = cmp.Or(first, record.Stage(tx, t.table, w))
 		}
@@ -111,8 +117,8 @@ func (t *sessionTable) commitRecords(ctx context.Context, level Level, p plan, o
 	return first.Entry, nil
 }
 
-// relist reads the user of a session that p would make outlive its listing, and lets the rules amend p. That is rare,
-// and only the plan shows it, so the user is not part of the snapshot.
+// relist adds a write of the user's record to p, if p would make a session outlive that record. This is rare, and known
+// only once there is a plan, so relist reads the user itself instead of finding it in the snapshot.
 func (t *sessionTable) relist(ctx context.Context, p *plan) error {
 	i := slices.IndexFunc(p.sessions, func(w revisionWrite) bool { return needsRelisting(w.Value) })
 	if i < 0 {
@@ -128,7 +134,7 @@ func (t *sessionTable) relist(ctx context.Context, p *plan) error {
 
 // superseded returns the entry for a write that was applied, but may not be the latest one.
 func superseded(written *revision) *storedRevision {
-	r := newRevision(written.key, written.Session) // written may be in the cache
+	r := newRevision(written.key, written.Session) // a copy, because other requests may share written
 	r.superseded = true
 	return &storedRevision{Value: r}
 }
@@ -166,7 +172,8 @@ func (t *sessionTable) afterWrite(w revisionWrite, err error) {
 			return
 		}
 		t.records.Quotas.Count(w.Key.Tenant, quota.Ended, next.retained()-w.Base.Value.retained())
-		if next.isTombstone() && next.User == "" { // a revocation has already emptied the list
+		// A tombstone with a User is that of a revoked session, and the revocation has already emptied the user's list.
+		if next.isTombstone() && next.User == "" {
 			t.unlistLater(w.Base.Value)
 		}
 		return

@@ -88,9 +88,9 @@ func (q *Queues) take(name Name, waiting *batch.Queue[*Pending]) []*Pending {
 	return added
 }
 
-// append writes a batch to any head. A node keeps to one head, whose CAS it then knows. It moves on after a conflict
-// or a failure, which spreads the nodes over the working heads, and when the head overflows, which lets the spill and
-// the consumers in.
+// append writes a batch to one of the queue's heads. A node keeps using the same head, because it has that head cached
+// and needs no read. It moves on after a conflict or a failure, which spreads the nodes over the working heads. It also
+// moves on when the head overflows, so that its writes do not keep conflicting with the spill and the consumers.
 func (q *Queues) append(name Name, added []*Pending) error {
 	ctx, cancel := context.WithTimeout(context.Background(), writeTimeout)
 	defer cancel()
@@ -101,7 +101,7 @@ func (q *Queues) append(name Name, added []*Pending) error {
 			var overflows bool
 			overflows, err = q.appendTo(ctx, name, name.head(uint32(hash>>32)+current.Load()), added)
 			if ctx.Err() == nil && (errors.Is(err, store.ErrPartial) || errors.Is(err, store.ErrAmbiguous)) {
-				current.Add(1) // a duplicate is harmless
+				current.Add(1) // try the next head; if the write was applied after all, the duplicates are harmless
 				continue
 			}
 			if overflows || err != nil {
@@ -147,8 +147,8 @@ func (q *Queues) spillLater(name Name, key proto.Key, head *storedPage) bool {
 	return true
 }
 
-// definite turns store.ErrAmbiguous into store.ErrUnavailable. Every step can be repeated, so the outcome does not
-// matter, and the caller must not take it for that of its own write.
+// definite turns store.ErrAmbiguous into store.ErrUnavailable. Every write to a queue is safe to repeat, so its outcome
+// does not matter. A caller that saw ErrAmbiguous would conclude that its session may have been written.
 func definite(err error) error {
 	if errors.Is(err, store.ErrAmbiguous) {
 		return fmt.Errorf("%w: writing to the listener's queue: %v", store.ErrUnavailable, err)

@@ -32,7 +32,7 @@ type Consumer interface {
 	// Room returns how many reminders to check next. Zero ends the poll.
 	Room() int
 	// Check returns when a reminder is due again, or zero to remove it. It is called concurrently. Other consumers may
-	// check the same reminder, even after that.
+	// check the same reminder, even after this one has returned zero.
 	Check(context.Context, proto.Reminder) (due proto.Version, err error)
 }
 
@@ -108,7 +108,7 @@ type round struct {
 	emptied          []emptiedPage
 }
 
-// check is a due reminder, with the swap for the entry of the head under which it was found.
+// check is a due reminder. swap replaces the head's entry that led to it: the reminder itself, or a page.
 type check struct {
 	reminder proto.Reminder
 	swap     *swap
@@ -134,7 +134,8 @@ func (r *round) run(ctx context.Context, key proto.Key, head *storedPage) (*stor
 	}
 	r.checkAll(ctx)
 
-	ctx, cancel := context.WithTimeout(ctx, pollTime) // the consumer's results are waiting
+	// The consumer gets its results only when the poll returns, so a slow write must not hold them up for long.
+	ctx, cancel := context.WithTimeout(ctx, pollTime)
 	defer cancel()
 	head, err := r.commit(ctx, key, head, swaps...)
 	if err != nil {
@@ -154,7 +155,8 @@ func (r *round) takes(e proto.Reminder) bool {
 	return r.isDue(e) && r.reminders > 0 && (e.Level == 0 || r.pages > 0)
 }
 
-// collect takes the due reminders for which e stands, as far as there is room. It adds what remains of e to s.
+// collect adds the due reminders under e to the round, as far as there is room. e is a reminder or the entry of a page.
+// If a page is not used up, collect adds an entry for its remainder to s.
 func (r *round) collect(ctx context.Context, e proto.Reminder, s *swap) {
 	if e.Level == 0 {
 		r.reminders--
@@ -165,14 +167,14 @@ func (r *round) collect(ctx context.Context, e proto.Reminder, s *swap) {
 	key := r.name.key(e.ID)
 	found, err := r.read(ctx, key, record.Latest)
 	if r.failed(err) {
-		r.pages = 0 // each failure may take a timeout
+		r.pages = 0 // read no more pages in this round, because each could take a full timeout to fail
 		e.Due = r.retryTime()
 		s.add = append(s.add, e)
 		return
 	}
 	for _, child := range found.Value.Entries {
 		switch {
-		case child.Due < e.Since:
+		case child.Due < e.Since: // consumed by an earlier round
 		case r.takes(child):
 			r.collect(ctx, child, s)
 		default:

@@ -39,9 +39,10 @@ import (
 )
 
 const (
-	// heads is part of the stored format.
+	// heads is the number of heads of a queue. It is part of the stored format.
 	heads = 16
-	// pageEntries weighs the bytes that each write of a head repeats against the number of spills.
+	// pageEntries is the number of entries of one level at which a head spills. A higher number means fewer spills, but
+	// more bytes in each write of a head.
 	pageEntries = 32
 	// maxHeadEntries is reached only if spills keep failing.
 	maxHeadEntries = 1024
@@ -49,7 +50,7 @@ const (
 	maxSpilling = 64
 	// writeTimeout bounds an append or a spill, with all its attempts.
 	writeTimeout = 5 * time.Second
-	// ttlSlack allows for clock skew.
+	// ttlSlack is added to the TTL of each record, to allow for clock skew.
 	ttlSlack = time.Minute
 )
 
@@ -105,7 +106,7 @@ func (q *Queues) Close() { q.tasks.Close() }
 // page is a decoded head or page. It is shared and immutable.
 type page struct {
 	proto.ReminderPage
-	stored int64 // bytes
+	stored int64 // the record's size in the store, in bytes
 }
 
 // storedPage is a page together with its CAS in the store.
@@ -187,8 +188,8 @@ func with(entries []proto.Reminder, e proto.Reminder) []proto.Reminder {
 	return entries
 }
 
-// swap replaces some entries of a head with others. It is void if any of the former is gone, because another spill or
-// consumer has then taken care of it.
+// swap replaces some entries of a head with others. It does nothing if an entry to remove is already gone, because
+// another spill or consumer has then handled that entry.
 type swap struct {
 	remove, add []proto.Reminder
 	applied     bool
@@ -261,11 +262,13 @@ func (q *Queues) writePage(
 	ctx context.Context, name Name, entries []proto.Reminder,
 ) (entry proto.Reminder, written *storedPage, err error) {
 	entries = slices.SortedFunc(slices.Values(entries), byDue)
-	for i := len(entries) - 2; i >= 0; i-- { // without ties, Since can point between any two entries
+	// Make the due times distinct. A consumer records its position in the page as a time (Reminder.Since), which could
+	// not point between two entries that are due together.
+	for i := len(entries) - 2; i >= 0; i-- {
 		entries[i].Due = min(entries[i].Due, entries[i+1].Due-1)
 	}
 	entry = proto.Reminder{Level: entries[0].Level + 1, Due: entries[0].Due, Until: until(entries)}
-	for range heads { // another name may be on another server
+	for range heads { // if the page's shard is down, another random name may map to a working one
 		entry.ID = rand.Text()[:16]
 		if err = q.writable(name.key(entry.ID)); err == nil {
 			written, err = q.write(ctx, name.key(entry.ID), absent(), entries)
