@@ -45,8 +45,11 @@ type runningNode interface {
 	Err() error
 }
 
-// FromInternal is for klatch's own packages, which start nodes themselves. Programs call [Open].
-func FromInternal(n *node.Node) *Node {
+func init() {
+	node.Facade = func(n *node.Node) any { return newNode(n) }
+}
+
+func newNode(n *node.Node) *Node {
 	return &Node{
 		node:    n,
 		caches:  n.Caches(),
@@ -72,7 +75,7 @@ func startNode(c *Config, settings config.Config) (*Node, error) {
 	if err != nil {
 		return nil, fmt.Errorf("klatch: %w", err)
 	}
-	return FromInternal(started), nil
+	return newNode(started), nil
 }
 
 // Middleware attaches a session to each request and calls next. Handlers access the session with [session.From]. It is

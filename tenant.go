@@ -38,7 +38,7 @@ type Tenant struct {
 }
 
 func newTenant(scope *node.Scope) *Tenant {
-	t := &Tenant{scope: scope, sessions: session.NewManager(scope)}
+	t := &Tenant{scope: scope, sessions: (*session.Manager)(sessionhttp.NewHandle(scope))}
 	t.documents.tenant = t
 	return t
 }

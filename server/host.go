@@ -218,7 +218,7 @@ func (h *host) application() http.Handler {
 	stopping, h.stopSite = context.WithCancel(context.Background())
 	mux := http.NewServeMux()
 	mux.Handle("/app", test)
-	mux.Handle("/", endStreams(stopping, h.site(klatch.FromInternal(h.Node))))
+	mux.Handle("/", endStreams(stopping, h.site(node.Facade(h.Node).(*klatch.Node))))
 	return mux
 }
 

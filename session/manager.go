@@ -12,15 +12,9 @@ import (
 
 // Manager gives access to sessions by ID or by user. The one from klatch.Node.Sessions acts on the tenant of the
 // request whose context it is given; klatch.Tenant has the rules. A Manager is safe for concurrent use.
-type Manager struct {
-	tenants any // a sessionhttp.Tenants; see "Keeping klatch cheap to import" in CONTRIBUTING.md
-}
+type Manager sessionhttp.Handle
 
-// NewManager is for klatch's own packages. Programs get a Manager from klatch.Node.Sessions.
-func NewManager(tenants sessionhttp.Tenants) *Manager { return &Manager{tenants} }
-
-// TenantsOf returns the argument of [NewManager]. It is for klatch's own adapters.
-func TenantsOf(m *Manager) sessionhttp.Tenants { return m.tenants.(sessionhttp.Tenants) }
+func tenantsOf(m *Manager) sessionhttp.Tenants { return (*sessionhttp.Handle)(m).Tenants() }
 
 // Options control how a [Manager] accesses a session. With the zero value, a read may be served from the node's cache,
 // and the access resets the idle timeout.
@@ -55,7 +49,7 @@ type Draft struct {
 // be retrieved later. Create fails with [ErrInvalid], [ErrTooLarge], [ErrTooMany], [ErrOutcomeUnknown] or a store
 // error.
 func (m *Manager) Create(ctx context.Context, draft Draft) (s *Session, cookie string, err error) {
-	db, err := TenantsOf(m).OfContext(ctx)
+	db, err := tenantsOf(m).OfContext(ctx)
 	if err != nil {
 		return nil, "", err
 	}
@@ -77,7 +71,7 @@ func (m *Manager) Create(ctx context.Context, draft Draft) (s *Session, cookie s
 
 // Load returns the session with the given ID. It fails with [ErrNotFound] or a store error.
 func (m *Manager) Load(ctx context.Context, id string, opts Options) (*Session, error) {
-	db, err := TenantsOf(m).OfContext(ctx)
+	db, err := tenantsOf(m).OfContext(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -92,7 +86,7 @@ func (m *Manager) Load(ctx context.Context, id string, opts Options) (*Session, 
 // in first, Update calls change again with the newer state, so change must have no side effects. If change returns an
 // error, nothing is written and Update returns that error, wrapped.
 func (m *Manager) Update(ctx context.Context, id string, opts Options, change func(*Session) error) (*Session, error) {
-	db, err := TenantsOf(m).OfContext(ctx)
+	db, err := tenantsOf(m).OfContext(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -112,7 +106,7 @@ func (m *Manager) Update(ctx context.Context, id string, opts Options, change fu
 func (m *Manager) UpdateLocked(
 	ctx context.Context, id string, opts Options, change func(context.Context, *Session) error,
 ) (*Session, error) {
-	db, err := TenantsOf(m).OfContext(ctx)
+	db, err := tenantsOf(m).OfContext(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -147,7 +141,7 @@ func (m *Manager) UpdateLocked(
 // because it has just crashed, Delete waits up to four seconds, until that node can no longer use its cache. If ctx
 // ends during that wait, Delete returns its error although the session is deleted.
 func (m *Manager) Delete(ctx context.Context, id string) error {
-	db, err := TenantsOf(m).OfContext(ctx)
+	db, err := tenantsOf(m).OfContext(ctx)
 	if err != nil {
 		return err
 	}
@@ -161,7 +155,7 @@ func (m *Manager) Delete(ctx context.Context, id string) error {
 // List calls visit for every live session, in no particular order, and stops at the first error. It scans the store,
 // so keep it off the request path. It returns [errors.ErrUnsupported] if the store cannot list its records.
 func (m *Manager) List(ctx context.Context, visit func(*Session) error) error {
-	db, err := TenantsOf(m).OfContext(ctx)
+	db, err := tenantsOf(m).OfContext(ctx)
 	if err != nil {
 		return err
 	}
@@ -179,7 +173,7 @@ type Device struct {
 
 // Devices returns the live sessions of user, oldest first.
 func (m *Manager) Devices(ctx context.Context, user string) ([]Device, error) {
-	db, err := TenantsOf(m).OfContext(ctx)
+	db, err := tenantsOf(m).OfContext(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -197,7 +191,7 @@ func (m *Manager) Devices(ctx context.Context, user string) ([]Device, error) {
 // Requests in flight that have loaded one of these sessions cannot log in as user again. The exception is the request
 // whose context is ctx, so that a password change can keep its caller logged in.
 func (m *Manager) RevokeAll(ctx context.Context, user string) error {
-	db, err := TenantsOf(m).OfContext(ctx)
+	db, err := tenantsOf(m).OfContext(ctx)
 	if err != nil {
 		return err
 	}

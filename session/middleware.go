@@ -45,7 +45,7 @@ func (e *exchange) GoString() string { return e.String() }
 // A handler may use its session and ResponseWriter from multiple goroutines. Only the map returned by
 // ResponseWriter.Header needs external synchronization.
 func (m *Manager) Serve(w http.ResponseWriter, r *http.Request, next http.Handler) {
-	bound := TenantsOf(m).OfRequest(r)
+	bound := tenantsOf(m).OfRequest(r)
 	if outer := enclosing(bound.DB, r); outer != nil && bound.TenantErr == nil {
 		outer.serveAgain(w, r, next)
 		return

@@ -358,7 +358,7 @@ func TestMiddlewareExposesSentHeaders(t *testing.T) {
 
 // middleware binds a middleware with the given options to m.
 func middleware(db *sessiondb.Manager, opts sessionhttp.Policy) func(http.Handler) http.Handler {
-	m := NewManager(&sessionhttp.Binding{DB: db, Policy: sessionhttp.WithDefaults(opts)})
+	m := (*Manager)(sessionhttp.NewHandle(&sessionhttp.Binding{DB: db, Policy: sessionhttp.WithDefaults(opts)}))
 	return func(next http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { m.Serve(w, r, next) })
 	}

@@ -235,7 +235,7 @@ func (c *machine) tryStart() (err error) {
 		c.rig.network.Crash(c.addr) // frees the address
 		return err
 	}
-	e.public = klatch.FromInternal(e.Node)
+	e.public = node.Facade(e.Node).(*klatch.Node)
 	e.api = servers.API(func(*http.Request) bool { return true })
 	c.rig.startedMu.Lock()
 	c.rig.started = append(c.rig.started, e)

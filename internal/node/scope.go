@@ -127,7 +127,7 @@ func (s *Tenants) only() (*Tenant, error) {
 // bind connects the session middleware to t. at is where t will be stored.
 func (s *Tenants) bind(t, at *Tenant) {
 	t.binding = sessionhttp.Binding{DB: &at.Sessions, Policy: t.Policy, Key: &s.contextKey, Space: t.Space}
-	t.middleware = *session.NewManager(&at.binding)
+	t.middleware = session.Manager(*sessionhttp.NewHandle(&at.binding))
 }
 
 // failing returns the binding for a request whose tenant is unknown because of err.

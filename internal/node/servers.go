@@ -69,6 +69,10 @@ func ServersOf(handle Sealed) Servers {
 	return handle.(interface{ unwrap() Servers }).unwrap()
 }
 
+// Facade returns a *klatch.Node for n, which package server passes to a program's site. Package klatch sets the
+// variable once, in its init function, and so keeps that constructor out of its public API.
+var Facade func(n *Node) any
+
 // Parts are the components of a node that servers build on.
 type Parts struct {
 	Self     proto.Sender

@@ -269,7 +269,7 @@ func (n *Node) SessionHandler(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch t, err := n.tenantOf(w, r); {
 		case errors.Is(err, errTenantsUnknown): // the node has started during an outage
-			session.NewManager(n.tenants.failing(err)).Serve(w, r, next)
+			(*session.Manager)(sessionhttp.NewHandle(n.tenants.failing(err))).Serve(w, r, next)
 		case err != nil:
 			problem.OfTenant(err).WriteToVisitor(w, r)
 		case t.Admit(w, r):

@@ -21,6 +21,18 @@ type Tenants interface {
 	OfRequest(r *http.Request) *Binding
 }
 
+// Handle is the type from which session.Manager is defined. klatch's own packages convert between the two, so package
+// session needs no public constructor or accessor that programs could not use.
+type Handle struct {
+	tenants any // a Tenants; see "Keeping klatch cheap to import" in CONTRIBUTING.md
+}
+
+// NewHandle returns a handle for tenants.
+func NewHandle(tenants Tenants) *Handle { return &Handle{tenants} }
+
+// Tenants returns the argument of [NewHandle].
+func (h *Handle) Tenants() Tenants { return h.tenants.(Tenants) }
+
 // Binding is one tenant's sessions and its policy. As [Tenants], it always selects itself.
 type Binding struct {
 	DB     *sessiondb.Manager

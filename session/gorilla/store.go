@@ -45,7 +45,7 @@ func New(m *session.Manager, keyPairs ...[]byte) *Store {
 	s := &Store{
 		Codecs:  securecookie.CodecsFromPairs(keyPairs...),
 		Options: &sessions.Options{Path: "/", HttpOnly: true, SameSite: http.SameSiteLaxMode},
-		tenants: session.TenantsOf(m),
+		tenants: (*sessionhttp.Handle)(m).Tenants(),
 	}
 	s.MaxAge(30 * 24 * 60 * 60)
 	return s

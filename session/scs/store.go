@@ -58,7 +58,7 @@ func idOf(token string) string {
 
 // New returns a Store that keeps its sessions in m.
 func New(m *session.Manager, opts Options) *Store {
-	s := &Store{tenants: session.TenantsOf(m), codec: opts.Codec}
+	s := &Store{tenants: (*sessionhttp.Handle)(m).Tenants(), codec: opts.Codec}
 	if s.codec == nil {
 		s.codec = upstream.GobCodec{}
 	}

@@ -18,6 +18,7 @@ import (
 
 	"klatch/internal/config"
 	embedded "klatch/internal/node"
+	"klatch/internal/sessionhttp"
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/testcluster"
 	"klatch/server"
@@ -67,7 +68,7 @@ func TestAdaptersShareSessionsBehindHAProxy(t *testing.T) {
 				mux := http.NewServeMux()
 				mux.HandleFunc("/readyz", func(http.ResponseWriter, *http.Request) {})
 				mux.Handle("/app", http.NotFoundHandler()) // runHAProxy waits for a 404 from /app
-				mux.Handle("/", program(session.NewManager(n.RequestScope())))
+				mux.Handle("/", program((*session.Manager)(sessionhttp.NewHandle(n.RequestScope()))))
 				server := httptest.NewServer(mux)
 				t.Cleanup(server.Close)
 				servers = append(servers, fmt.Sprintf("NODE%d=%s", i+1, server.Listener.Addr()))

@@ -27,7 +27,7 @@ type Nodes [2]*session.Manager
 
 // Internal returns the manager of node i with its internal API, which exposes raw attributes.
 func (n *Nodes) Internal(i int) *sessiondb.Manager {
-	return session.TenantsOf(n[i]).(*sessionhttp.Binding).DB
+	return (*sessionhttp.Handle)(n[i]).Tenants().(*sessionhttp.Binding).DB
 }
 
 // New returns two nodes that end with the test. If on is nil, they use a new store in memory.
@@ -56,7 +56,7 @@ func NewWith(t testing.TB, on store.Store, opts sessiondb.Options) *Nodes {
 		}
 		engines[i] = engine
 		policy := sessionhttp.WithDefaults(sessionhttp.Policy{})
-		nodes[i] = session.NewManager(&sessionhttp.Binding{DB: m, Policy: policy})
+		nodes[i] = (*session.Manager)(sessionhttp.NewHandle(&sessionhttp.Binding{DB: m, Policy: policy}))
 		t.Cleanup(engine.Close)
 		t.Cleanup(func() { m.Close() })
 	}

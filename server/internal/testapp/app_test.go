@@ -51,7 +51,7 @@ func newClient(t *testing.T) *client {
 	policy := sessionhttp.WithDefaults(sessionhttp.Policy{
 		OnError: func(w http.ResponseWriter, _ *http.Request, err error) { problem.Of(err).Write(w) },
 	})
-	sessions := session.NewManager(&sessionhttp.Binding{DB: m, Policy: policy})
+	sessions := (*session.Manager)(sessionhttp.NewHandle(&sessionhttp.Binding{DB: m, Policy: policy}))
 	middleware := func(next http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { sessions.Serve(w, r, next) })
 	}
