@@ -10,7 +10,7 @@ import java.io.IOException;
 import java.time.ZoneOffset;
 import java.time.format.DateTimeFormatter;
 import java.util.List;
-import klatch.tomcat.KlatchException;
+import klatch.client.KlatchException;
 import klatch.tomcat.UserSession;
 import klatch.tomcat.UserSessions;
 

@@ -6,7 +6,7 @@ import jakarta.servlet.http.HttpServletRequest;
 import jakarta.servlet.http.HttpServletResponse;
 import jakarta.servlet.http.HttpSession;
 import java.io.IOException;
-import klatch.tomcat.KlatchException;
+import klatch.client.KlatchException;
 import klatch.tomcat.UserSessions;
 
 /** Ends this session, or all sessions of its user. */

@@ -8,7 +8,7 @@ import java.util.ArrayList;
 import java.util.Collections;
 import java.util.HashSet;
 import java.util.List;
-import klatch.tomcat.KlatchException;
+import klatch.client.KlatchException;
 import klatch.tomcat.SessionNotes;
 import klatch.tomcat.UserAliases;
 import klatch.tomcat.UserSession;

@@ -1,12 +1,14 @@
 package klatch.tomcat;
 
+import klatch.client.Call;
+
 /**
  * One attribute of a {@link State}, on its way from {@link #value} through {@link #encoded} and {@link #sending} to
  * {@link #stored}. It is guarded by the session's lock.
  */
 final class Attribute {
     /** The encoded form of an attribute that klatch does not have. */
-    static final Object REMOVED = new Object();
+    static final Object REMOVED = Call.REMOVED;
 
     final String name;
 

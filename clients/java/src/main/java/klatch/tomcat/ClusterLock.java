@@ -3,6 +3,8 @@ package klatch.tomcat;
 import java.util.Map;
 import java.util.concurrent.Future;
 import java.util.concurrent.TimeUnit;
+import klatch.client.Call;
+import klatch.client.KlatchException;
 
 /** A request's cluster-wide lock on a session. It renews itself until it is released. */
 final class ClusterLock {

@@ -1,5 +1,7 @@
 package klatch.tomcat;
 
+import klatch.client.Reply;
+
 /**
  * What a request has read and ended. It outlasts {@code invalidate()}, so that klatch can refuse a login that would
  * undo another request's logout.

@@ -16,6 +16,7 @@ import java.util.Map;
 import java.util.Set;
 import java.util.TreeMap;
 import java.util.TreeSet;
+import klatch.client.KlatchException;
 
 /**
  * Converts some of a session's values to the form that klatch stores.

@@ -12,6 +12,9 @@ import java.util.Set;
 import java.util.concurrent.Future;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicBoolean;
+import klatch.client.Call;
+import klatch.client.KlatchException;
+import klatch.client.Reply;
 import org.apache.catalina.Session;
 import org.apache.catalina.connector.Request;
 import org.apache.catalina.connector.Response;
@@ -256,7 +259,7 @@ final class Exchange implements AsyncListener {
         }
         try {
             Reply reply = manager.client.send(new Call("GET /v1/session?passive", key.secret()));
-            return !reply.orThrow().session().isReplaced();
+            return !Snapshot.of(reply.orThrow()).isReplaced();
         } catch (KlatchException e) {
             return false; // the next request changes the route
         }

@@ -3,6 +3,7 @@ package klatch.tomcat;
 import java.lang.management.ManagementFactory;
 import javax.management.JMException;
 import javax.management.ObjectName;
+import klatch.client.ClientHealth;
 import org.apache.catalina.Context;
 import org.apache.catalina.util.ContextName;
 

@@ -1,5 +1,6 @@
 package klatch.tomcat;
 
+import java.lang.System.Logger.Level;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Objects;
@@ -8,6 +9,10 @@ import java.util.concurrent.TimeUnit;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 import java.util.stream.Collectors;
+import klatch.client.Client;
+import klatch.client.ClientHealth;
+import klatch.client.ClientSettings;
+import klatch.client.KlatchException;
 import org.apache.catalina.Container;
 import org.apache.catalina.LifecycleException;
 import org.apache.catalina.LifecycleState;
@@ -16,6 +21,7 @@ import org.apache.catalina.Session;
 import org.apache.catalina.connector.CoyoteAdapter;
 import org.apache.catalina.connector.Request;
 import org.apache.catalina.session.ManagerBase;
+import org.apache.juli.logging.Log;
 import org.apache.tomcat.util.threads.TaskThreadFactory;
 
 /**
@@ -148,7 +154,7 @@ public final class KlatchManager extends ManagerBase {
         super.startInternal();
         try {
             applySettings();
-            client = new Client(clientSettings, getContext().getLogger());
+            client = new Client(clientSettings, this::logForClient);
         } catch (IllegalArgumentException e) {
             throw new LifecycleException("klatch: " + e.getMessage(), e);
         }
@@ -295,6 +301,20 @@ public final class KlatchManager extends ManagerBase {
             code.run();
         } finally {
             thread.setContextClassLoader(loader);
+        }
+    }
+
+    /** Writes an entry of the client to the application's log. */
+    void logForClient(Level level, String message, Throwable cause) {
+        Log logger = getContext().getLogger();
+        if (level == Level.ERROR) {
+            logger.error(message, cause);
+        } else if (level == Level.WARNING) {
+            logger.warn(message, cause);
+        } else if (level == Level.INFO) {
+            logger.info(message, cause);
+        } else {
+            logger.debug(message, cause);
         }
     }
 

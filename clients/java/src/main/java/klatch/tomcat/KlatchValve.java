@@ -2,6 +2,7 @@ package klatch.tomcat;
 
 import jakarta.servlet.ServletException;
 import java.io.IOException;
+import klatch.client.KlatchException;
 import org.apache.catalina.connector.Request;
 import org.apache.catalina.connector.Response;
 import org.apache.catalina.valves.ValveBase;

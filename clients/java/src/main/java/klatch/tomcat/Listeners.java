@@ -14,6 +14,9 @@ import java.util.Objects;
 import java.util.Set;
 import java.util.concurrent.TimeUnit;
 import java.util.stream.Stream;
+import klatch.client.Call;
+import klatch.client.KlatchException;
+import klatch.client.Reply;
 import org.apache.catalina.Context;
 
 /**

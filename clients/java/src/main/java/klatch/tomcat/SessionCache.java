@@ -8,6 +8,7 @@ import java.util.Map;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.function.Predicate;
 import java.util.stream.Collectors;
+import klatch.client.KlatchException;
 import org.apache.catalina.Session;
 
 /** The sessions that this server has in memory. It is thread-safe. */

@@ -3,6 +3,8 @@ package klatch.tomcat;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import klatch.client.Call;
+import klatch.client.Reply;
 import org.apache.catalina.Session;
 
 /**

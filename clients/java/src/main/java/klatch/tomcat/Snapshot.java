@@ -9,6 +9,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.Objects;
 import java.util.stream.Collectors;
+import klatch.client.Reply;
 
 /** One version of a session, as klatch returned it. */
 final class Snapshot {
@@ -18,6 +19,12 @@ final class Snapshot {
     Snapshot(Map<String, Object> json, ByteBuffer trailer) {
         this.json = json;
         this.trailer = trailer;
+    }
+
+    /** Returns the session in a reply, which is either the field "session" or the whole body. */
+    static Snapshot of(Reply reply) {
+        Map<String, Object> body = reply.json();
+        return new Snapshot(Reply.object(body.getOrDefault("session", body)), reply.trailer());
     }
 
     /** Reports whether another request has changed the ID, so that the browser may have newer cookies. */

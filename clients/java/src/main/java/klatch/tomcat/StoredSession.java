@@ -5,6 +5,9 @@ import java.util.Map;
 import java.util.concurrent.TimeUnit;
 import java.util.stream.Collectors;
 import java.util.stream.Stream;
+import klatch.client.Call;
+import klatch.client.KlatchException;
+import klatch.client.Reply;
 
 /** The calls that one request, or one task of the manager, makes for one session. It must be closed. */
 final class StoredSession {
@@ -60,7 +63,7 @@ final class StoredSession {
         if (exclusive && reply.isError("session-replaced")) {
             return load(after, false);
         }
-        replaced = reply.session().isReplaced();
+        replaced = Snapshot.of(reply).isReplaced();
         if (reply.isGone()) {
             return false;
         }
@@ -70,7 +73,7 @@ final class StoredSession {
         }
         synchronized (session.lock) {
             if (reply.status() != 304) {
-                session.refresh(state, reply.session(), newest);
+                session.refresh(state, Snapshot.of(reply), newest);
             }
             if (replaced) {
                 view.state = state.fork(state.key); // its changes will be refused
@@ -155,7 +158,7 @@ final class StoredSession {
         if (seen != null || reply.isGone() || reply.status() == 409) {
             return false;
         }
-        Snapshot latest = reply.orThrow().session();
+        Snapshot latest = Snapshot.of(reply.orThrow());
         List<String> lost;
         synchronized (session.lock) {
             session.refresh(view.state, latest, newestBefore);
@@ -286,7 +289,7 @@ final class StoredSession {
         if (reply.status() != 200) {
             return; // the save reports it
         }
-        Map<String, Object> latest = reply.session().attributes();
+        Map<String, Object> latest = Snapshot.of(reply).attributes();
         change.expected.forEach((name, expected) -> {
             Object stored = latest.getOrDefault(name, Attribute.REMOVED);
             if (!stored.equals(expected) && !stored.equals(change.values.get(name))) {
@@ -297,12 +300,12 @@ final class StoredSession {
 
     private void saved(Reply reply, List<Attribute> attributes, boolean released) {
         credentials.update(reply);
-        replaced = reply.session().isReplaced();
-        seen = reply.session().text("seen");
+        replaced = Snapshot.of(reply).isReplaced();
+        seen = Snapshot.of(reply).text("seen");
         confirmed = view.state;
         List<Attribute> overwritten;
         synchronized (session.lock) {
-            view.state.saved(reply.session(), attributes);
+            view.state.saved(Snapshot.of(reply), attributes);
             view.saved();
             view.exclusive &= !released;
             overwritten = attributes.stream()

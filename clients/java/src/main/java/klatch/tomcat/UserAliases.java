@@ -7,6 +7,8 @@ import java.util.List;
 import java.util.Map;
 import java.util.Set;
 import java.util.TreeSet;
+import klatch.client.Call;
+import klatch.client.Reply;
 
 /**
  * Finds users by other names, such as an identity provider's. Each alias is one document. This class serves

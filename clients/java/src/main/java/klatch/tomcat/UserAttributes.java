@@ -7,6 +7,7 @@ import java.util.HashMap;
 import java.util.List;
 import java.util.Objects;
 import java.util.UUID;
+import klatch.client.KlatchException;
 
 /** Finds the logged-in user in a session's attributes. */
 final class UserAttributes {

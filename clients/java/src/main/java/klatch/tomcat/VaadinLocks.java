@@ -5,6 +5,7 @@ import java.util.IdentityHashMap;
 import java.util.Map;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.locks.Lock;
+import klatch.client.KlatchException;
 
 /**
  * The locks of the VaadinSessions that one thread is serializing.

@@ -10,6 +10,7 @@ import java.util.Set;
 import java.util.TreeMap;
 import java.util.stream.Collectors;
 import java.util.stream.Stream;
+import klatch.client.KlatchException;
 
 /**
  * One request's use of a session: which attributes it may have changed, and which of them it must save. It is guarded

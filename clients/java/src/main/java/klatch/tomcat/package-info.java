@@ -7,7 +7,7 @@
  *   <li>{@code KlatchSession} is that object. Its {@code State} has an {@code Attribute} for each name.
  *   <li>An {@code Exchange} is one request. It loads the session, and saves it before the response is committed.
  *   <li>The request's {@code View} knows which attributes it has used, and so which changes it must save.
- *   <li>Its {@code StoredSession} makes the calls, through the {@code Client}.
+ *   <li>Its {@code StoredSession} makes the calls, through {@link klatch.client.Client}.
  *   <li>{@code Listeners} finds the sessions that have ended without {@code invalidate()}.
  * </ul>
  *

@@ -19,6 +19,8 @@ import java.util.logging.Logger;
 import java.util.logging.StreamHandler;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
+import klatch.client.Client;
+import klatch.client.ClientSettings;
 import org.apache.catalina.util.ServerInfo;
 import org.junit.jupiter.api.AfterAll;
 import org.junit.jupiter.api.BeforeAll;
@@ -96,7 +98,7 @@ abstract class ClusterFixture {
         var settings = new ClientSettings();
         settings.nodes = nodes;
         settings.timeoutSeconds = timeoutSeconds;
-        return new Client(settings, a.manager.getContext().getLogger());
+        return new Client(settings, a.manager::logForClient);
     }
 
     static byte[] randomBytes(int size) {

@@ -4,6 +4,7 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import com.google.gson.Gson;
 import com.nimbusds.jose.JWSAlgorithm;
 import com.nimbusds.jose.JWSHeader;
 import com.nimbusds.jose.JWSObject;
@@ -21,6 +22,7 @@ import java.util.Map;
 import java.util.Set;
 import java.util.UUID;
 import java.util.concurrent.CopyOnWriteArrayList;
+import klatch.client.FakeNode;
 import org.junit.jupiter.api.AfterAll;
 import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.Tag;
@@ -175,7 +177,8 @@ class SpringOidcTest extends ClusterFixture {
         SERVERS.get(0).get(phone, "/stay");
         SERVERS.get(1).get(phone, "/user");
         String alias = api("GET", "/v1/documents/tomcat-alias-" + UserAliases.of(issuer, "shop", "sub", subject));
-        Instant expires = Instant.parse((String) Reply.parse(alias).get("expires"));
+        Instant expires =
+                Instant.parse((String) new Gson().fromJson(alias, Map.class).get("expires"));
         assertTrue(expires.isAfter(Instant.now().plusSeconds(30 * 86_400)), alias);
 
         String session = api(

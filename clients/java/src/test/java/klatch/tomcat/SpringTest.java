@@ -5,6 +5,7 @@ import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import com.google.gson.Gson;
 import jakarta.annotation.PreDestroy;
 import java.io.IOException;
 import java.io.Serializable;
@@ -14,9 +15,11 @@ import java.nio.file.Files;
 import java.nio.file.Path;
 import java.util.List;
 import java.util.Locale;
+import java.util.Map;
 import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.LinkedBlockingQueue;
 import javax.management.ObjectName;
+import klatch.client.FakeCluster;
 import org.junit.jupiter.api.AfterAll;
 import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.Tag;
@@ -203,7 +206,8 @@ class SpringTest extends ClusterFixture {
             for (String path : List.of("", "/liveness", "/readiness")) {
                 assertEquals(
                         "UP",
-                        Reply.parse(server.get(browser, "/actuator/health" + path))
+                        new Gson()
+                                .fromJson(server.get(browser, "/actuator/health" + path), Map.class)
                                 .get("status"));
             }
             String health = server.get(browser, "/actuator/health/klatch");

@@ -1,4 +1,4 @@
-package klatch.tomcat;
+package klatch.client;
 
 import java.net.InetAddress;
 import java.net.InetSocketAddress;

@@ -1,8 +1,8 @@
-package klatch.tomcat;
+package klatch.client;
 
 /**
  * A session could not be loaded, saved or ended. The request fails even if the application catches this, unless it
- * comes from {@link UserSessions}.
+ * comes from {@code UserSessions}.
  */
 public final class KlatchException extends RuntimeException {
     private static final long serialVersionUID = 1;
@@ -10,7 +10,8 @@ public final class KlatchException extends RuntimeException {
     private final int status;
     private boolean logged;
 
-    KlatchException(int status, String message, Throwable cause) {
+    /** Creates an exception with a {@linkplain #getStatus status}. The cause may be null. */
+    public KlatchException(int status, String message, Throwable cause) {
         super(message, cause);
         this.status = status;
     }
@@ -22,7 +23,8 @@ public final class KlatchException extends RuntimeException {
         return e;
     }
 
-    boolean isLogged() {
+    /** Reports whether the cause is an outage that the client has logged already. */
+    public boolean isLogged() {
         return logged;
     }
 

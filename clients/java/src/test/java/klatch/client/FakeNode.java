@@ -1,4 +1,4 @@
-package klatch.tomcat;
+package klatch.client;
 
 import static java.nio.charset.StandardCharsets.UTF_8;
 
@@ -18,14 +18,14 @@ import java.util.concurrent.Executors;
 import javax.net.ssl.SSLContext;
 
 /** A node that responds as a test says, and records its requests. */
-final class FakeNode implements AutoCloseable {
+public final class FakeNode implements AutoCloseable {
     static final Response OK = new Response(200, Map.of());
 
-    record Request(String target, Headers headers, String body, int port) {}
+    public record Request(String target, Headers headers, String body, int port) {}
 
-    record Response(int status, Object json) {}
+    public record Response(int status, Object json) {}
 
-    interface Handler {
+    public interface Handler {
         Response handle(Request request) throws Exception;
     }
 
@@ -37,7 +37,7 @@ final class FakeNode implements AutoCloseable {
     volatile int droppedPort;
     volatile int listingStatus = 200;
     volatile List<Map<String, String>> members = List.of();
-    volatile Handler handler = request -> OK;
+    public volatile Handler handler = request -> OK;
 
     private final HttpServer server;
     private final ExecutorService threads = Executors.newCachedThreadPool();
@@ -46,7 +46,7 @@ final class FakeNode implements AutoCloseable {
         System.setProperty("sun.net.httpserver.nodelay", "true");
     }
 
-    FakeNode(String id, SSLContext tls) throws IOException {
+    public FakeNode(String id, SSLContext tls) throws IOException {
         this.id = id;
         server = tls == null ? HttpServer.create() : HttpsServer.create();
         if (server instanceof HttpsServer secure) {
@@ -66,7 +66,7 @@ final class FakeNode implements AutoCloseable {
         return server.getAddress().getPort();
     }
 
-    String address() {
+    public String address() {
         return "127.0.0.1:" + port();
     }
 

@@ -1,4 +1,4 @@
-package klatch.tomcat;
+package klatch.client;
 
 import static java.nio.charset.StandardCharsets.UTF_8;
 

@@ -1,7 +1,7 @@
-package klatch.tomcat;
+package klatch.client;
 
 import java.io.IOException;
-import java.lang.reflect.Proxy;
+import java.lang.System.Logger.Level;
 import java.net.InetAddress;
 import java.util.ArrayList;
 import java.util.List;
@@ -14,7 +14,6 @@ import java.util.function.BooleanSupplier;
 import java.util.stream.Collectors;
 import java.util.stream.Stream;
 import javax.net.ssl.SSLContext;
-import org.apache.juli.logging.Log;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Timeout;
@@ -22,7 +21,7 @@ import org.junit.jupiter.api.Timeout;
 /** A client with fake nodes. For the key "secret", the IDs sort as d, b, a, c. */
 @Tag("any-tomcat")
 @Timeout(120)
-abstract class FakeCluster {
+public abstract class FakeCluster {
     final ClientSettings settings = new ClientSettings();
     final List<String> log = new CopyOnWriteArrayList<>();
     final ExecutorService threads = Executors.newCachedThreadPool();
@@ -46,12 +45,13 @@ abstract class FakeCluster {
 
     void start(String urls) {
         settings.nodes = urls;
-        Object logger = Proxy.newProxyInstance(
-                Log.class.getClassLoader(),
-                new Class<?>[] {Log.class},
-                (proxy, method, arguments) -> method.getName().equals("debug") || log.add((String) arguments[0]));
+        Client.Log logger = (level, message, cause) -> {
+            if (level != Level.DEBUG) {
+                log.add(message);
+            }
+        };
         long never = TimeUnit.HOURS.toNanos(1); // so that nothing times out on a slow machine
-        client = new Client(settings, (Log) logger, host -> resolver.resolve(host), new Timing(interval, never, never));
+        client = new Client(settings, logger, host -> resolver.resolve(host), new Timing(interval, never, never));
     }
 
     /** Starts the client, and waits for its first probes. */
@@ -89,7 +89,7 @@ abstract class FakeCluster {
     }
 
     /** Waits until the condition holds, or the test times out. */
-    static void await(BooleanSupplier condition) throws InterruptedException {
+    public static void await(BooleanSupplier condition) throws InterruptedException {
         while (!condition.getAsBoolean()) {
             Thread.sleep(5);
         }

@@ -1,5 +1,6 @@
-package klatch.tomcat;
+package klatch.client;
 
+import java.lang.System.Logger.Level;
 import java.net.UnknownHostException;
 import java.util.ArrayList;
 import java.util.HashMap;
@@ -7,15 +8,14 @@ import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.TimeUnit;
-import klatch.tomcat.Address.Readiness;
-import org.apache.juli.logging.Log;
+import klatch.client.Address.Readiness;
 
 /** Logs changes instead of requests. It is thread-safe. */
 final class ClientLog {
     private static final long RECOVERY_NANOS = TimeUnit.SECONDS.toNanos(10);
     private static final int MAX_NODES = 10_000;
 
-    private final Log log;
+    private final Client.Log log;
     private final Addresses addresses;
     private final List<Endpoint> configured;
     private final Map<Endpoint, String> lookupFailures = new HashMap<>();
@@ -27,7 +27,7 @@ final class ClientLog {
     private volatile boolean failing;
     private long lastFailure;
 
-    ClientLog(Log log, Addresses addresses) {
+    ClientLog(Client.Log log, Addresses addresses) {
         this.log = log;
         this.addresses = addresses;
         this.configured = addresses.endpoints();
@@ -57,10 +57,12 @@ final class ClientLog {
         if (!started) {
             logStart();
         } else if (changed && ready) {
-            log.info("klatch: node " + address + " is ready again");
+            log(Level.INFO, "klatch: node " + address + " is ready again");
         } else if (changed) {
-            log.warn("klatch: node " + address + " is " + (address.isUnreachable() ? "unreachable: " : "not ready: ")
-                    + address.cause);
+            log(
+                    Level.WARNING,
+                    "klatch: node " + address + " is " + (address.isUnreachable() ? "unreachable: " : "not ready: ")
+                            + address.cause);
         }
         checkCluster();
     }
@@ -72,8 +74,10 @@ final class ClientLog {
         for (Address other : ready) {
             if (!mismatchLogged && !other.cluster().equals(ready.get(0).cluster())) {
                 mismatchLogged = true;
-                log.error("klatch: " + ready.get(0) + " and " + other + " are in different clusters, so users will"
-                        + " lose their sessions. Configure only nodes that share one store.");
+                log(
+                        Level.ERROR,
+                        "klatch: " + ready.get(0) + " and " + other + " are in different clusters, so users will"
+                                + " lose their sessions. Configure only nodes that share one store.");
             }
         }
     }
@@ -97,21 +101,21 @@ final class ClientLog {
         ready.removeIf(address -> !address.isReady());
         String line = ready.isEmpty() ? "klatch: no node is ready" : "klatch: ready nodes: " + ready;
         if (problems.isEmpty()) {
-            log.info(line);
+            log(Level.INFO, line);
         } else {
-            log.warn(line + "; " + String.join("; ", problems));
+            log(Level.WARNING, line + "; " + String.join("; ", problems));
         }
     }
 
     void discoveryFailed(Address source, Exception e) {
-        log.debug("klatch: cannot list the members at " + source, e);
+        log.write(Level.DEBUG, "klatch: cannot list the members at " + source, e);
     }
 
     synchronized void callFailed(String cause) {
         lastFailure = System.nanoTime();
         if (!failing) {
             failing = true;
-            log.warn("klatch: calls are failing: " + cause);
+            log(Level.WARNING, "klatch: calls are failing: " + cause);
         }
     }
 
@@ -124,7 +128,11 @@ final class ClientLog {
     private synchronized void logRecovery() {
         if (failing && System.nanoTime() - lastFailure >= RECOVERY_NANOS) {
             failing = false;
-            log.info("klatch: calls succeed again");
+            log(Level.INFO, "klatch: calls succeed again");
         }
+    }
+
+    private void log(Level level, String message) {
+        log.write(level, message, null);
     }
 }

@@ -1,4 +1,4 @@
-package klatch.tomcat;
+package klatch.client;
 
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;

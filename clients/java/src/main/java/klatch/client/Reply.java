@@ -1,4 +1,4 @@
-package klatch.tomcat;
+package klatch.client;
 
 import static java.nio.charset.StandardCharsets.UTF_8;
 
@@ -16,7 +16,7 @@ import org.apache.hc.core5.http.ClassicHttpResponse;
 import org.apache.hc.core5.http.Header;
 
 /** A response of klatch. Its JSON consists of Map, List, String, BigDecimal, Boolean and null. */
-final class Reply {
+public final class Reply {
     private static final TypeAdapter<Object> JSON = new GsonBuilder()
             .setObjectToNumberStrategy(ToNumberPolicy.BIG_DECIMAL)
             .create()
@@ -81,40 +81,40 @@ final class Reply {
 
     /** Casts a JSON value to an object. A missing one is empty. */
     @SuppressWarnings("unchecked")
-    static Map<String, Object> object(Object value) {
+    public static Map<String, Object> object(Object value) {
         return value == null ? Map.of() : (Map<String, Object>) value;
     }
 
-    int status() {
+    public int status() {
         return status;
     }
 
-    String proof() {
+    public String proof() {
         return proof;
     }
 
-    String etag() {
+    public String etag() {
         return etag;
     }
 
-    String receipt() {
+    public String receipt() {
         return receipt;
     }
 
-    Map<String, Object> json() {
+    public Map<String, Object> json() {
         return json;
     }
 
-    Snapshot session() {
-        return new Snapshot(object(json.getOrDefault("session", json)), trailer);
+    public ByteBuffer trailer() {
+        return trailer;
     }
 
-    boolean isError(String name) {
+    public boolean isError(String name) {
         return status >= 400 && ("urn:klatch:error:" + name).equals(json.get("type"));
     }
 
     /** Reports whether klatch has no such session. A 404 alone may come from a wrong address. */
-    boolean isGone() {
+    public boolean isGone() {
         return isError("session-gone") || isError("session-corrupt");
     }
 
@@ -152,12 +152,12 @@ final class Reply {
         return status == 429 || (status >= 500 && status != 501 && status != 507 && !isGone());
     }
 
-    String describe() {
+    public String describe() {
         return "klatch responded " + status + ": " + json.getOrDefault("detail", "no details");
     }
 
     /** Returns this reply if it is a success, and otherwise throws KlatchException. */
-    Reply orThrow() {
+    public Reply orThrow() {
         if (status < 300 || status == 304) {
             return this;
         }

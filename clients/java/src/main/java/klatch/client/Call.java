@@ -1,4 +1,4 @@
-package klatch.tomcat;
+package klatch.client;
 
 import static java.nio.charset.StandardCharsets.UTF_8;
 
@@ -20,7 +20,10 @@ import org.apache.hc.core5.http.io.entity.ByteArrayEntity;
 import org.apache.hc.core5.http.message.BasicClassicHttpRequest;
 
 /** One operation of the API. Its attempts differ only in their address, and in how long they wait for a lock. */
-final class Call {
+public final class Call {
+    /** The value of an attribute that a {@link #change} deletes. */
+    public static final Object REMOVED = new Object();
+
     static final String MEDIA_TYPE = "application/vnd.klatch.session";
     private static final Pattern WAITING_PATHS = Pattern.compile("/v1/session(s/[^/]+)?/(lock|save|rotate)(\\?.*)?");
     private static final Gson GSON =
@@ -37,7 +40,7 @@ final class Call {
     private boolean waits = true;
 
     /** Creates a call such as "GET /v1/session". The session's secret may be null. */
-    Call(String methodAndPath, String secret) {
+    public Call(String methodAndPath, String secret) {
         int space = methodAndPath.indexOf(' ');
         method = methodAndPath.substring(0, space);
         path = methodAndPath.substring(space + 1);
@@ -48,23 +51,23 @@ final class Call {
     }
 
     /** Sets a header, unless the value is null. */
-    Call header(String name, Object value) {
+    public Call header(String name, Object value) {
         if (value != null) {
             headers.put(name, value);
         }
         return this;
     }
 
-    Call after(long version) {
+    public Call after(long version) {
         return header("Klatch-After", version == 0 ? null : version);
     }
 
-    Call ifMatch(long version) {
+    public Call ifMatch(long version) {
         return header("If-Match", "\"" + version + "\"");
     }
 
     /** Sets the key that selects the node, so that all servers use the same cache. The default is the secret. */
-    Call affinity(String key) {
+    public Call affinity(String key) {
         affinity = key;
         return this;
     }
@@ -74,7 +77,7 @@ final class Call {
     }
 
     /** Marks a logout or a revocation, which is attempted even in an outage. */
-    Call logout() {
+    public Call logout() {
         logout = true;
         return this;
     }
@@ -84,7 +87,7 @@ final class Call {
     }
 
     /** Marks a POST that may succeed without a write, and so does not show whether writes work. */
-    Call readOnly() {
+    public Call readOnly() {
         write = false;
         return this;
     }
@@ -94,7 +97,7 @@ final class Call {
     }
 
     /** Makes the call return 423 at once if another request has the lock. */
-    Call withoutWaiting() {
+    public Call withoutWaiting() {
         waits = false;
         return this;
     }
@@ -108,20 +111,20 @@ final class Call {
         return method.equals("POST") && WAITING_PATHS.matcher(path).matches();
     }
 
-    Call json(Map<String, Object> fields) {
+    public Call json(Map<String, Object> fields) {
         json = fields;
         body = line(fields);
         return header("Content-Type", "application/json");
     }
 
-    /** Sets the body of a create, save or rotate. The values are encoded, or {@link Attribute#REMOVED}. */
-    Call change(Map<String, Object> fields, Map<String, Object> values) {
+    /** Sets the body of a create, save or rotate. The values are encoded, or {@link #REMOVED}. */
+    public Call change(Map<String, Object> fields, Map<String, Object> values) {
         var removed = new ArrayList<String>();
         var readable = new HashMap<String, Object>();
         var binary = new HashMap<String, Object>();
         var trailer = new ByteArrayOutputStream();
         values.forEach((name, value) -> {
-            if (value == Attribute.REMOVED) {
+            if (value == REMOVED) {
                 removed.add(name);
             } else if (value instanceof ByteBuffer) {
                 byte[] bytes = ((ByteBuffer) value).array();

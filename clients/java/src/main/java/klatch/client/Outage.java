@@ -1,4 +1,4 @@
-package klatch.tomcat;
+package klatch.client;
 
 import java.util.concurrent.TimeUnit;
 import java.util.function.BooleanSupplier;

@@ -1,14 +1,20 @@
-package klatch.tomcat;
+package klatch.client;
 
+import java.lang.System.Logger.Level;
 import java.net.InetAddress;
 import java.util.List;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.LongAdder;
 import java.util.stream.Collectors;
-import org.apache.juli.logging.Log;
 
 /** Sends calls to a cluster, as docs/reference/clients.md specifies. It is thread-safe. */
-final class Client implements ClientHealth, AutoCloseable {
+public final class Client implements ClientHealth, AutoCloseable {
+    /** Receives the client's log entries, from any thread. */
+    public interface Log {
+        /** Writes an entry at the level DEBUG, INFO, WARNING or ERROR. The cause may be null. */
+        void write(Level level, String message, Throwable cause);
+    }
+
     /** How long a partial outage of the store is assumed to last. */
     private static final long PARTIAL_NANOS = TimeUnit.MINUTES.toNanos(1);
 
@@ -27,7 +33,7 @@ final class Client implements ClientHealth, AutoCloseable {
     private volatile boolean closed;
 
     /** Starts a client, without waiting for the cluster. It throws IllegalArgumentException for an invalid setting. */
-    Client(ClientSettings settings, Log logger) {
+    public Client(ClientSettings settings, Log logger) {
         this(settings, logger, InetAddress::getAllByName, Timing.DEFAULT);
     }
 
@@ -42,7 +48,7 @@ final class Client implements ClientHealth, AutoCloseable {
     }
 
     /** Returns the first definite reply, which may be an error. It throws KlatchException if none comes in time. */
-    Reply send(Call call) {
+    public Reply send(Call call) {
         if (closed) {
             throw new KlatchException(503, "The application has stopped", null);
         }
@@ -78,7 +84,7 @@ final class Client implements ClientHealth, AutoCloseable {
     }
 
     /** Returns false if the secret maps to a store server that is down. It makes a call only in such an outage. */
-    boolean canStore(String secret) {
+    public boolean canStore(String secret) {
         if (System.nanoTime() - partialUntil >= 0) {
             return true;
         }

@@ -1,4 +1,4 @@
-package klatch.tomcat;
+package klatch.client;
 
 import java.io.FileInputStream;
 import java.io.IOException;
@@ -18,12 +18,12 @@ import javax.net.ssl.TrustManagerFactory;
  * The settings of a {@link Client}. A null or blank field falls back on the environment. The methods return the
  * effective values, and throw IllegalArgumentException for invalid ones.
  */
-final class ClientSettings {
-    String nodes;
-    String token;
-    String ca;
-    String discovery;
-    int timeoutSeconds = 10;
+public final class ClientSettings {
+    public String nodes;
+    public String token;
+    public String ca;
+    public String discovery;
+    public int timeoutSeconds = 10;
 
     List<Endpoint> endpoints() {
         var endpoints = new ArrayList<Endpoint>();

@@ -1,4 +1,4 @@
-package klatch.tomcat;
+package klatch.client;
 
 import java.io.IOException;
 import java.io.InterruptedIOException;

@@ -1,4 +1,4 @@
-package klatch.tomcat;
+package klatch.client;
 
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertTrue;

@@ -1,7 +1,7 @@
-package klatch.tomcat;
+package klatch.client;
 
-import static klatch.tomcat.FakeNode.OK;
-import static klatch.tomcat.FakeNode.error;
+import static klatch.client.FakeNode.OK;
+import static klatch.client.FakeNode.error;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;

@@ -1,4 +1,4 @@
-package klatch.tomcat;
+package klatch.client;
 
 import java.io.IOException;
 import java.io.InterruptedIOException;
@@ -8,7 +8,7 @@ import java.util.ArrayList;
 import java.util.Comparator;
 import java.util.List;
 import java.util.concurrent.TimeUnit;
-import klatch.tomcat.Address.Readiness;
+import klatch.client.Address.Readiness;
 
 /** Resolves names, probes addresses and discovers members. Each step has its own thread, so none waits for another. */
 final class Monitor {

@@ -1,4 +1,4 @@
-package klatch.tomcat;
+package klatch.client;
 
 /** What a client knew about one address at one moment. */
 public final class NodeHealth {

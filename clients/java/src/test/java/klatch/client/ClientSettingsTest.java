@@ -1,4 +1,4 @@
-package klatch.tomcat;
+package klatch.client;
 
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;

@@ -1,0 +1,42 @@
+package klatch.client;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import java.io.PrintWriter;
+import java.io.StringWriter;
+import java.net.URL;
+import java.nio.file.Path;
+import java.util.List;
+import java.util.regex.Pattern;
+import java.util.spi.ToolProvider;
+import org.junit.jupiter.api.Tag;
+import org.junit.jupiter.api.Test;
+
+@Tag("any-tomcat")
+class DependenciesTest {
+    private static final List<String> ALLOWED =
+            List.of("java.", "javax.management", "javax.net", "org.apache.hc.", "com.google.gson");
+
+    @Test
+    void transportUsesOnlyTheJdkHttpCoreAndGson() throws Exception {
+        assertTrue(otherDependencies("klatch.tomcat").contains("org.apache.catalina"), "jdeps shows no use of Tomcat");
+        assertEquals(List.of(), otherDependencies("klatch.client"));
+    }
+
+    /** Returns the packages that the compiled classes of a package use, except the allowed ones. */
+    private static List<String> otherDependencies(String packageName) throws Exception {
+        URL classes = Client.class.getProtectionDomain().getCodeSource().getLocation();
+        String folder = Path.of(classes.toURI()).toString();
+        var report = new StringWriter();
+        var out = new PrintWriter(report);
+        ToolProvider jdeps = ToolProvider.findFirst("jdeps").orElseThrow();
+        assertEquals(0, jdeps.run(out, out, "-verbose:package", folder), report::toString);
+        return Pattern.compile(Pattern.quote(packageName) + " +-> (\\S+)")
+                .matcher(report.toString())
+                .results()
+                .map(match -> match.group(1))
+                .filter(used -> ALLOWED.stream().noneMatch(used::startsWith))
+                .toList();
+    }
+}
