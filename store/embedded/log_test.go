@@ -20,6 +20,7 @@ func TestQuietDemotesEtcdLog(t *testing.T) {
 	logger.Warn("a complaint")
 	logger.Warn("slow fdatasync")
 	logger.Warn("apply request took too long", zap.String("request", `key:"a session"`))
+	logger.Warn("failed to apply request", zap.String("request", `key:"a session"`))
 	logger.Error("the end of a listener", zap.Error(&net.OpError{Op: "accept", Err: net.ErrClosed}))
 	for range 100 {
 		logger.Error("an error")

@@ -32,7 +32,7 @@ var (
 
 	// dropped lists messages that contain keys, and errors that are benign or that a caller also logs.
 	dropped = []string{
-		"trace", "apply request took too long", "failed to update storage version",
+		"trace", "apply request took too long", "failed to apply request", "failed to update storage version",
 		"rejecting promote learner: learner is not ready",
 	}
 )
