@@ -2,11 +2,13 @@ package redis
 
 import (
 	"context"
+	"fmt"
 
 	"klatch/internal/access"
 	"klatch/internal/tenant"
 	"klatch/module/redis/internal/keyspace"
 	"klatch/module/redis/internal/resp"
+	"klatch/module/redis/internal/resp/script"
 )
 
 // Serve implements module.Server.
@@ -14,6 +16,9 @@ func (p *port) Serve() error {
 	socket := p.host.Listener(listener)
 	if socket == nil {
 		return nil
+	}
+	if err := script.CheckLayout(); err != nil {
+		return fmt.Errorf("starting the Redis port: %w", err)
 	}
 	options := resp.Options{
 		Login: p.login, Tenant: p.usage, Topology: p.topology,

@@ -19,7 +19,7 @@ from django.views import debug, defaults
 
 from .client import KlatchError
 from .conf import get_client, get_options, user_of
-from .store import SessionStore, current_request
+from .store import SessionStore, check_django, current_request
 
 _VERSION = re.compile(r"[0-9]{1,18}")
 
@@ -35,6 +35,7 @@ class SessionMiddleware(middleware.SessionMiddleware):
     def __init__(self, get_response: Callable[[HttpRequest], Any]) -> None:
         super().__init__(get_response)
         if issubclass(self.SessionStore, SessionStore):
+            check_django()
             get_client()  # report wrong settings at startup
         self._lock_paths = tuple(path.rstrip("/") + "/" for path in get_options()["LOCK_PATHS"])
 

@@ -10,10 +10,12 @@ from contextvars import ContextVar
 from datetime import datetime
 from typing import Any
 
+import django
 from asgiref.sync import sync_to_async
 from django.contrib.auth import SESSION_KEY as USER_KEY
 from django.contrib.sessions.backends.base import VALID_KEY_CHARS, SessionBase, UpdateError
 from django.contrib.sessions.exceptions import SessionInterrupted
+from django.core.exceptions import ImproperlyConfigured
 from django.http import HttpRequest
 from django.utils import timezone
 from django.utils.crypto import get_random_string
@@ -30,6 +32,18 @@ MAX_DRAWS = 16  # of a key, while a server of the store is down
 logger = logging.getLogger("klatch")
 
 current_request: ContextVar[HttpRequest | None] = ContextVar("klatch_request", default=None)  # set by the middleware
+
+
+def check_django() -> None:
+    """Raise ImproperlyConfigured if SessionBase lacks a private member that SessionStore uses or overrides."""
+    session = SessionBase()
+    session.clear()  # creates the cache
+    for name in ("_session_cache", "_session_key", "_session", "_get_session", "_aget_session", "_get_new_session_key"):
+        if name not in dir(session):
+            raise ImproperlyConfigured(
+                f"klatch-django does not support Django {django.get_version()}, which has no SessionBase.{name}. "
+                "Upgrade klatch-django, or use an earlier Django."
+            )
 
 
 class SessionStore(SessionBase):

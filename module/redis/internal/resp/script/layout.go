@@ -1,6 +1,8 @@
 package script
 
 import (
+	"errors"
+	"fmt"
 	"reflect"
 	"unsafe"
 
@@ -8,7 +10,7 @@ import (
 )
 
 // gopher-lua's API hides much of what its values keep alive, such as spare capacity, deleted keys and popped frames.
-// The types in this file mirror its unexported fields. TestLayoutMatchesInterpreter fails if an upgrade changes them.
+// The types in this file mirror its unexported fields. CheckLayout fails if an upgrade changes them.
 
 // tableLayout mirrors lua.LTable.
 type tableLayout struct {
@@ -46,6 +48,67 @@ type frame struct {
 	_        *frame
 	_        [6]int
 	TailCall int
+}
+
+// CheckLayout returns an error if the program was built with a version of gopher-lua whose unexported fields differ
+// from their mirrors. A script could then corrupt memory, so the caller must not run any.
+func CheckLayout() error {
+	l := lua.NewState(lua.Options{SkipOpenLibs: true})
+	defer l.Close()
+	err := errors.Join(
+		checkMirror[tableLayout](reflect.TypeFor[lua.LTable](), wholeStruct),
+		checkMirror[upvalueLayout](reflect.TypeFor[lua.Upvalue](), startOfStruct),
+		checkState(reflect.ValueOf(l).Elem()),
+	)
+	if err != nil {
+		return fmt.Errorf("unsupported version of gopher-lua; build with the one in klatch's go.mod: %w", err)
+	}
+	return nil
+}
+
+// checkState checks the fields of a lua.LState that stacksOf and openUpvaluesOf read.
+func checkState(state reflect.Value) error {
+	upvalues := state.FieldByName("uvcache")
+	values := state.FieldByName("reg")
+	calls := state.FieldByName("stack")
+	if !upvalues.IsValid() || upvalues.Type() != reflect.TypeFor[*lua.Upvalue]() || values.Kind() != reflect.Pointer ||
+		calls.Kind() != reflect.Interface || calls.Elem().Kind() != reflect.Pointer {
+		return fmt.Errorf("the field uvcache, reg or stack of %v has changed", state.Type())
+	}
+	return errors.Join(
+		checkMirror[registers](values.Type().Elem(), startOfStruct),
+		checkMirror[frames](calls.Elem().Type().Elem(), wholeStruct),
+	)
+}
+
+// extent is how much of a struct a mirror covers.
+type extent int
+
+const (
+	startOfStruct extent = iota
+	wholeStruct
+)
+
+// checkMirror checks that each named field of Mirror has the same offset and type in original.
+func checkMirror[Mirror any](original reflect.Type, covers extent) error {
+	mirror := reflect.TypeFor[Mirror]()
+	if original.Kind() != reflect.Struct || covers == wholeStruct && original.Size() != mirror.Size() {
+		return fmt.Errorf("the type %v has changed", original)
+	}
+	for want := range mirror.Fields() {
+		got, found := original.FieldByName(want.Name)
+		inPlace := found && len(got.Index) == 1 && got.Offset == want.Offset
+		switch {
+		case want.Name == "_":
+		case inPlace && want.Type == reflect.TypeFor[[]frame]() && got.Type.Kind() == reflect.Slice:
+			if err := checkMirror[frame](got.Type.Elem(), wholeStruct); err != nil {
+				return err
+			}
+		case !inPlace || got.Type != want.Type:
+			return fmt.Errorf("the field %s of %v has changed", want.Name, original)
+		}
+	}
+	return nil
 }
 
 func stacksOf(l *lua.LState) (*registers, *frames) {

@@ -2,37 +2,42 @@ package script
 
 import (
 	"reflect"
+	"slices"
 	"testing"
-
-	lua "github.com/yuin/gopher-lua"
 )
 
 func TestLayoutMatchesInterpreter(t *testing.T) {
-	l := reflect.ValueOf(newPool().newState("").LState).Elem()
-	stack := l.FieldByName("stack").Elem().Elem()
-	if got, want := l.FieldByName("uvcache").Type(), reflect.TypeFor[*lua.Upvalue](); got != want {
-		t.Errorf("the open upvalues have the type %v, want %v", got, want)
+	if err := CheckLayout(); err != nil {
+		t.Error(err)
 	}
-	for _, c := range []struct {
-		mirror, original reflect.Type
-		whole            bool
-	}{
-		{reflect.TypeFor[tableLayout](), reflect.TypeFor[lua.LTable](), true},
-		{reflect.TypeFor[upvalueLayout](), reflect.TypeFor[lua.Upvalue](), false},
-		{reflect.TypeFor[registers](), l.FieldByName("reg").Type().Elem(), false},
-		{reflect.TypeFor[frames](), stack.Type(), true},
-		{reflect.TypeFor[frame](), stack.FieldByName("array").Type().Elem(), true},
+	// The type of the call stack depends on the interpreter's options.
+	if err := checkState(reflect.ValueOf(newPool().newState("").LState).Elem()); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestLayoutCheckDetectsChanges(t *testing.T) {
+	fields := slices.Collect(reflect.TypeFor[frames]().Fields())
+	array, sp := fields[0], fields[1]
+	if err := checkMirror[frames](reflect.StructOf(fields), wholeStruct); err != nil {
+		t.Fatalf("the same fields: got %v, want no error", err)
+	}
+	field := func(name string, value any) reflect.StructField {
+		return reflect.StructField{Name: name, PkgPath: sp.PkgPath, Type: reflect.TypeOf(value)}
+	}
+	for change, fields := range map[string][]reflect.StructField{
+		"removed":         {array},
+		"added":           {array, sp, field("limit", 0)},
+		"moved":           {sp, array},
+		"renamed":         {array, field("top", 0)},
+		"another type":    {array, field("sp", uint(0))},
+		"another element": {field("array", []*frame{}), sp},
 	} {
-		if got, want := c.mirror.Size(), c.original.Size(); c.whole && got != want {
-			t.Errorf("%v has %d bytes, want %d", c.mirror, got, want)
+		if checkMirror[frames](reflect.StructOf(fields), wholeStruct) == nil {
+			t.Errorf("%s: got no error, want one", change)
 		}
-		for got := range c.mirror.Fields() {
-			want, found := c.original.FieldByName(got.Name)
-			same := found && got.Offset == want.Offset &&
-				(got.Type == want.Type || got.Type == reflect.TypeFor[[]frame]() && want.Type.Kind() == reflect.Slice)
-			if got.Name != "_" && !same {
-				t.Errorf("%v has the field %+v, want %+v", c.mirror, got, want)
-			}
-		}
+	}
+	if checkState(reflect.ValueOf(struct{}{})) == nil {
+		t.Error("an interpreter without the fields: got no error, want one")
 	}
 }

@@ -27,7 +27,7 @@ import klatch.client.KlatchException;
 final class Encoder {
     private static final int MAX_ATTEMPTS = 10;
     /** Spring's destruction callbacks all contain the same post-processors, which may well be copied. */
-    private static final String SPRING_CALLBACK = ".DESTRUCTION_CALLBACK.";
+    static final String SPRING_CALLBACK = ".DESTRUCTION_CALLBACK.";
 
     /** The result for each name, except those in {@link #failures}. */
     final Map<String, Object> encoded = new HashMap<>();

@@ -40,6 +40,7 @@ import org.springframework.security.web.session.HttpSessionEventPublisher;
 import org.springframework.web.bind.annotation.GetMapping;
 import org.springframework.web.bind.annotation.RestController;
 import org.springframework.web.context.annotation.SessionScope;
+import org.springframework.web.context.request.ServletRequestAttributes;
 
 @Tag("slow")
 @Tag("any-tomcat")
@@ -218,6 +219,12 @@ class SpringTest extends ClusterFixture {
             assertEquals(false, mbeans.getAttribute(name, "Available"));
         }
         assertFalse(mbeans.isRegistered(name));
+    }
+
+    @Test
+    void destructionCallbacksHaveTheExpectedName() {
+        String prefix = ServletRequestAttributes.DESTRUCTION_CALLBACK_NAME_PREFIX;
+        assertTrue(prefix.contains(Encoder.SPRING_CALLBACK), prefix);
     }
 
     @Test
