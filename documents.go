@@ -7,7 +7,6 @@ import (
 	"errors"
 	"time"
 
-	"klatch/cluster"
 	"klatch/internal/document"
 	"klatch/internal/record"
 	"klatch/proto"
@@ -153,10 +152,10 @@ func (d *Documents) Delete(ctx context.Context, id string) error {
 		return err
 	}
 	_, unconfirmed, err := m.Delete(ctx, id, document.Condition{})
-	if err != nil {
+	if err != nil || len(unconfirmed) == 0 {
 		return err
 	}
-	return cluster.AwaitUnconfirmed(ctx, unconfirmed)
+	return m.Settle(ctx)
 }
 
 // Tx is an optimistic transaction that reads and writes documents atomically. The function that receives a Tx is

@@ -7,7 +7,6 @@ import (
 	"log"
 	"net/netip"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -15,7 +14,6 @@ import (
 	"github.com/hashicorp/memberlist"
 	"go.uber.org/zap"
 
-	"klatch/internal/clock"
 	"klatch/internal/concurrency/task"
 	"klatch/proto"
 )
@@ -253,19 +251,6 @@ func (c *Cluster) confirm(ctx context.Context, items []proto.Notification) (unco
 	}
 	unconfirmed = c.health.removeWaiter(w)
 	return c.health.orUnknown(unconfirmed, c.now()), w.seq
-}
-
-// AwaitUnconfirmed waits until the nodes that [Cluster.Confirm] has just returned can no longer serve stale entries,
-// which takes [MaxLag] unless there are none. It fails only if ctx is done first.
-func AwaitUnconfirmed(ctx context.Context, unconfirmed []string) error {
-	if len(unconfirmed) == 0 {
-		return nil
-	}
-	if err := clock.Sleep(ctx, MaxLag); err != nil {
-		return fmt.Errorf("applied, but %s may serve the old state for up to %v: %w",
-			strings.Join(unconfirmed, ", "), MaxLag, err)
-	}
-	return nil
 }
 
 // InSync reports whether cached records may be served without checking the store. It is true while this node has

@@ -2,6 +2,8 @@ package cluster
 
 import (
 	"context"
+	"fmt"
+	"strings"
 	"time"
 
 	"klatch/internal/clock"
@@ -12,28 +14,26 @@ const settlePoll = 25 * time.Millisecond
 
 // Settle waits until each peer has applied all that this node has published, or is out of sync. That takes a round trip
 // if all peers respond, and at most [MaxLag]. Calls that wait for the same peer share a deadline, after which calls no
-// longer wait for that peer. Settle returns early if ctx is done.
+// longer wait for that peer. Settle fails only if ctx is done first, with an error that names the late peers.
 //
 // registered is the time since which the store has had a live record of this node without interruption, or zero if it
 // may have none. A peer that has not read this record stays in sync without this node's heartbeats.
-func (c *Cluster) Settle(ctx context.Context, registered time.Time) {
-	began := c.now()
+func (c *Cluster) Settle(ctx context.Context, registered time.Time) error {
+	deadline := time.Now().Add(MaxLag)
 	unconfirmed, batch := c.confirm(ctx, nil)
 	if len(unconfirmed) == 0 {
-		return
+		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, MaxLag-c.now().Sub(began))
-	defer cancel()
-	if batch == unsent {
-		<-ctx.Done()
-		return
+	if batch != unsent {
+		c.health.withholdEchoes(batch)
 	}
-	c.health.withholdEchoes(batch)
-	for c.health.mayServeStale(batch, registered, c.now()) {
-		if clock.Sleep(ctx, settlePoll) != nil {
-			return
+	for time.Now().Before(deadline) && (batch == unsent || c.health.mayServeStale(batch, registered, c.now())) {
+		if err := clock.Sleep(ctx, min(settlePoll, time.Until(deadline))); err != nil {
+			return fmt.Errorf("applied, but %s may serve the old state for up to %v: %w",
+				strings.Join(unconfirmed, ", "), MaxLag, err)
 		}
 	}
+	return nil
 }
 
 // withholdEchoes stops echoing the heartbeats of each peer until it has acknowledged batch. Every echo can keep a peer

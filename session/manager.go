@@ -4,7 +4,6 @@ import (
 	"context"
 	"time"
 
-	"klatch/cluster"
 	"klatch/internal/sessiondb"
 	"klatch/internal/sessionhttp"
 	"klatch/proto"
@@ -146,10 +145,10 @@ func (m *Manager) Delete(ctx context.Context, id string) error {
 		return err
 	}
 	unconfirmed, err := db.Delete(ctx, id)
-	if err != nil {
+	if err != nil || len(unconfirmed) == 0 {
 		return err
 	}
-	return cluster.AwaitUnconfirmed(ctx, unconfirmed)
+	return db.Settle(ctx)
 }
 
 // List calls visit for every live session, in no particular order, and stops at the first error. It scans the store,
@@ -200,8 +199,8 @@ func (m *Manager) RevokeAll(ctx context.Context, user string) error {
 		proof = stateOf(caller).proof()
 	}
 	unconfirmed, err := db.Users().RevokeAllFor(ctx, user, proof)
-	if err != nil {
+	if err != nil || len(unconfirmed) == 0 {
 		return err
 	}
-	return cluster.AwaitUnconfirmed(ctx, unconfirmed)
+	return db.Settle(ctx)
 }

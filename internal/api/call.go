@@ -134,7 +134,7 @@ func (c Call) setUnconfirmed(nodes []string) {
 // a logout.
 func (c Call) settle(saved *sessiondb.Session) {
 	if c.confirm {
-		c.tenant.Sessions.Settle(saved)
+		c.tenant.Sessions.SettleSave(saved)
 	}
 }
 

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 
-	"klatch/cluster"
 	"klatch/internal/purge"
 )
 
@@ -29,14 +28,11 @@ func (c *core) InvalidateAll(ctx context.Context) error {
 	return c.invalidate(ctx, []string{AllScope})
 }
 
-// invalidate purges scopes, and waits out the nodes that have not confirmed it.
+// invalidate calls purge in a span.
 func (c *core) invalidate(ctx context.Context, scopes []string) error {
 	ctx, span := c.startSpan(ctx, "invalidate cache entries")
 	defer span.End()
-	unconfirmed, err := c.purge(ctx, scopes)
-	if err == nil {
-		err = cluster.AwaitUnconfirmed(ctx, unconfirmed)
-	}
+	err := c.purge(ctx, scopes)
 	span.Fail(err)
 	if err != nil {
 		return fmt.Errorf("cache %s: invalidate: %w", c.name, err)
@@ -44,17 +40,20 @@ func (c *core) invalidate(ctx context.Context, scopes []string) error {
 	return nil
 }
 
-// purge purges any number of scopes. It returns the sorted names of the nodes that have not confirmed in time.
-func (c *core) purge(ctx context.Context, scopes []string) (unconfirmed []string, err error) {
+// purge purges any number of scopes, and waits until no node can serve their values.
+func (c *core) purge(ctx context.Context, scopes []string) error {
+	confirmed := true
 	for chunk := range slices.Chunk(scopes, purge.MaxScopes) {
 		receipt, err := c.purges.PurgeWait(ctx, c.space, chunk...)
 		if err != nil {
-			return nil, err
+			return err
 		}
-		unconfirmed = append(unconfirmed, receipt.Unconfirmed...)
+		confirmed = confirmed && len(receipt.Unconfirmed) == 0
 	}
-	slices.Sort(unconfirmed)
-	return slices.Compact(unconfirmed), nil
+	if confirmed {
+		return nil
+	}
+	return c.purges.Settle(ctx)
 }
 
 // AllScope is the purge scope of all values.

@@ -2,6 +2,7 @@ package document
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 
 	"klatch/internal/clock"
@@ -94,3 +95,7 @@ func decode(_ proto.Key, data []byte) (*revision, error) {
 func corrupt(err error) (*revision, error) {
 	return &revision{Document: &proto.Document{}, corrupt: fmt.Errorf("%w: %w", ErrCorrupt, err)}, nil
 }
+
+// Settle waits until the nodes that have not confirmed a deletion can no longer serve the document. It fails only if
+// ctx is done first.
+func (m *Manager) Settle(ctx context.Context) error { return m.records.Settle(ctx) }

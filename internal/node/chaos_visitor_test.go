@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"klatch"
-	"klatch/cluster"
+	"klatch/internal/clock"
 	"klatch/internal/node"
 	"klatch/session"
 )
@@ -167,7 +167,10 @@ func (v *visitor) revoke(user string) bool {
 			}))
 		}
 		r, err := p.call(ctx, v.site, "DELETE /v1/users/"+user+"/sessions", "", "Idempotency-Key: "+v.next())
-		return errors.Join(err, cluster.AwaitUnconfirmed(ctx, r.unconfirmed()))
+		if err == nil && len(r.unconfirmed()) > 0 {
+			return clock.Sleep(ctx, lag)
+		}
+		return err
 	})
 }
 

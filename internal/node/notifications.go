@@ -46,12 +46,12 @@ func (p *publisher) Confirm(ctx context.Context, items ...proto.Notification) (u
 }
 
 // Settle implements record.Publisher.
-func (p *publisher) Settle(ctx context.Context) {
+func (p *publisher) Settle(ctx context.Context) error {
 	var registered time.Time
 	if m := p.storage.liveness.Load(); m != nil {
 		registered = m.RegisteredSince()
 	}
-	p.Cluster.Settle(ctx, registered)
+	return p.Cluster.Settle(ctx, registered)
 }
 
 // InSync reports whether cache entries may be served without revalidation.

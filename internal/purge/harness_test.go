@@ -38,7 +38,7 @@ func (l line) Publish(...proto.Notification) {}
 
 func (l line) Flush() {}
 
-func (l line) Settle(context.Context) {}
+func (l line) Settle(context.Context) error { return nil }
 
 func (l line) Confirm(_ context.Context, items ...proto.Notification) (unconfirmed []string) {
 	for i, to := range l.peers.registers {

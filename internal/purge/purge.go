@@ -69,6 +69,10 @@ func (r *Register) PurgeWait(ctx context.Context, tenant string, scopes ...strin
 	return r.purge(ctx, tenant, &request{scopes: scopes, waits: true})
 }
 
+// Settle waits until the nodes in [Receipt.Unconfirmed] can no longer serve the purged objects. It fails only if ctx is
+// done first.
+func (r *Register) Settle(ctx context.Context) error { return r.engine.Settle(ctx) }
+
 func (r *Register) purge(ctx context.Context, tenant string, one *request) (Receipt, error) {
 	if err := validate(one.scopes); err != nil {
 		return Receipt{}, err

@@ -41,8 +41,8 @@ const DefaultLifetime = 30 * 24 * time.Hour
 const (
 	// storeTimeout bounds one read of a tenant's record, or one write including retries.
 	storeTimeout = 5 * time.Second
-	// joinWithin is how long after its start a store read can still be joined. It must be short: the result may be as
-	// old as the start of the read, and the store is an out-of-sync node's only source of new purges.
+	// joinWithin is how long after its start a store read can still be joined. It is short, so that a read that hangs
+	// holds up few callers.
 	joinWithin = 100 * time.Millisecond
 	// lookAhead is how long Holds relies on one check of the time limits.
 	lookAhead = time.Millisecond
@@ -163,7 +163,16 @@ func (r *Register) ensureFresh(ctx context.Context, t *tenant) error {
 		r.engine.ServeStale() && clock.Elapsed(readAt, now) <= maxStale {
 		return nil
 	}
-	return r.refresh(ctx, t, now)
+	inSync := r.engine.InSync(now)
+	if err := r.refresh(ctx, t, now); err != nil {
+		return err
+	}
+	// A peer acknowledges a purge without waiting for a node that is out of sync. If such a node has joined a read that
+	// was already in flight, the read may predate that purge. All who waited for it share a second read.
+	if !inSync && t.view.Load().readAt.Before(now) {
+		return r.refresh(ctx, t, r.engine.Now())
+	}
+	return nil
 }
 
 // usable reports whether a store read that began at readAt can still be trusted: it is at most maxAge old, it began

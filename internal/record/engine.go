@@ -24,8 +24,9 @@ type Publisher interface {
 	// Confirm publishes the notifications, if any, and waits for a bounded time until every peer has applied all that
 	// this node has published. It returns the nodes that did not confirm. Such a node soon bypasses its cache.
 	Confirm(ctx context.Context, notifications ...proto.Notification) (unconfirmed []string)
-	// Settle waits until every peer has applied all that this node has published, or bypasses its cache.
-	Settle(ctx context.Context)
+	// Settle waits until every peer has applied all that this node has published, or bypasses its cache. It fails only
+	// if ctx is done first.
+	Settle(ctx context.Context) error
 }
 
 // Options configure an [Engine]. Store and Publisher are required.

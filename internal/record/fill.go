@@ -56,8 +56,8 @@ func (s *shard[V]) begin(key proto.Key, began time.Time) *fill[V] {
 	return f
 }
 
-// joinWithin is the maximum age of a store read that another reader may join while the node is out of sync. A write may
-// then have overtaken the read without this node receiving the invalidation.
+// joinWithin is the maximum age of a store read that another reader may join while the node is out of sync. That reader
+// needs a second read afterwards (see fill.mayMissWrite), so it should not queue behind one that hangs.
 const joinWithin = 100 * time.Millisecond
 
 // close ends a fill and reports whether its result may be kept. The caller holds the lock.

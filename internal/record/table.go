@@ -31,13 +31,13 @@ func (t *Table[V]) Get(ctx context.Context, key proto.Key, want Want) (*Entry[V]
 	// arrived, so an outage that is detected during the read must not yield a stale entry.
 	stale := t.engine.ServeStale()
 
+	inSync := t.engine.InSync(arrived)
 	f, joined := t.read(ctx, key, want.Level, arrived, time.Time{})
 	if err := f.await(ctx); err != nil {
 		return nil, err
 	}
-	if joined && want.Level == Session && f.below(want.After) && !f.Began().After(arrived) {
-		// The joined read may predate the write in the reader's token, so read again. The second read starts after this
-		// call, which makes its result final.
+	if joined && f.mayMissWrite(want, inSync) {
+		// The second read starts after this call, which makes its result final. All who waited for the first share it.
 		f, _ = t.read(ctx, key, want.Level, t.engine.Now(), arrived)
 		if err := f.await(ctx); err != nil {
 			return nil, err
@@ -177,6 +177,16 @@ func (t *Table[V]) within(entry *Entry[V], want Want, now time.Time, maxAge time
 	}
 	_, changed := entry.Value.Versions()
 	return want.Level == Local || changed >= want.After
+}
+
+// mayMissWrite reports whether a finished read, which a reader has joined, may predate a write that this reader must
+// see. That is the write in the reader's token or, if the node was not in sync, any write at all: a peer acknowledges a
+// logout without waiting for such a node, because it relies on that node reading the store.
+func (f *fill[V]) mayMissWrite(want Want, inSync bool) bool {
+	if !inSync && f.Began().Before(want.Arrived) {
+		return f.Err() == nil || errors.Is(f.Err(), store.ErrNotFound)
+	}
+	return want.Level == Session && f.below(want.After) && !f.Began().After(want.Arrived)
 }
 
 // below reports whether the result of a read is older than after, the version that the reader has seen.

@@ -268,11 +268,12 @@ func TestOutOfSyncGetJoinsOnlyRecentRead(t *testing.T) {
 	for _, tt := range []struct {
 		outOfSync bool
 		after     time.Duration
+		inFlight  int
 		reads     int
 	}{
-		{false, readTimeout - 1, 1}, // in sync, so any open read may be joined
-		{true, joinWithin, 1},
-		{true, joinWithin + 1, 2},
+		{false, readTimeout - 1, 1, 1}, // in sync, so any open read may be joined
+		{true, joinWithin, 1, 2},       // the joined read may predate a write, so another follows
+		{true, joinWithin + 1, 2, 2},
 	} {
 		run(t, func(f *fixture) {
 			f.outOfSync.Store(tt.outOfSync)
@@ -280,6 +281,7 @@ func TestOutOfSyncGetJoinsOnlyRecentRead(t *testing.T) {
 			f.goGet(Want{})
 			time.Sleep(tt.after)
 			f.goGet(Want{Level: Local})
+			f.expectReads(tt.inFlight)
 			release()
 			synctest.Wait()
 			f.expectReads(tt.reads)

@@ -13,7 +13,7 @@ import (
 // [Table.Commit], [Update] and [Engine.Txn] call it with [Options.ConfirmWrites].
 func (e *Engine) Propagate(confirm bool) {
 	if confirm {
-		e.Settle(e.life)
+		_ = e.Settle(e.life) // fails only when the engine closes
 	} else {
 		e.Flush()
 	}

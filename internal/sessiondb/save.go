@@ -141,9 +141,12 @@ func (m *Manager) trySave(ctx context.Context, req *request, from *Session) (sav
 	return saved, err
 }
 
-// Settle waits until no node can serve what this node's writes have replaced, or a version older than saved, which may
-// be nil. It takes a round trip, or up to three seconds if a peer has just become unreachable.
-func (m *Manager) Settle(saved *Session) {
+// Settle waits until no node can serve what this node's writes have replaced. It takes a round trip, or up to three
+// seconds if a peer has just become unreachable, and fails only if ctx is done first.
+func (m *Manager) Settle(ctx context.Context) error { return m.records.Settle(ctx) }
+
+// SettleSave is like Settle, but cannot be canceled. It also covers the versions before saved, which may be nil.
+func (m *Manager) SettleSave(saved *Session) {
 	// A retried save writes nothing, and the node that served its first attempt may have failed before it published the
 	// invalidation.
 	if saved != nil {

@@ -138,7 +138,9 @@ func (n *node) do(method, path, body string, statuses []int, headers ...string) 
 func (n *node) deleteEverywhere(path string) {
 	n.t.Helper()
 	deleted := n.do(http.MethodDelete, path, "", []int{http.StatusNoContent})
-	check(n.t, cluster.AwaitUnconfirmed(n.t.Context(), deleted.unconfirmed))
+	if len(deleted.unconfirmed) > 0 {
+		time.Sleep(cluster.MaxLag)
+	}
 }
 
 func send(t *testing.T, method, url, body string, statuses []int, headers ...string) reply {

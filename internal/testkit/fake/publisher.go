@@ -29,7 +29,7 @@ func (p Publisher) Publish(notifications ...proto.Notification) {
 func (Publisher) Flush() {}
 
 // Settle does nothing, like Flush.
-func (Publisher) Settle(context.Context) {}
+func (Publisher) Settle(context.Context) error { return nil }
 
 // Confirm delivers the notifications and returns p.Unconfirmed.
 func (p Publisher) Confirm(_ context.Context, notifications ...proto.Notification) []string {
