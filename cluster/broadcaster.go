@@ -32,6 +32,7 @@ const linger = 20 * time.Millisecond
 // live peer. A single goroutine sends; notifications published in the meantime share the next batch.
 type broadcaster struct {
 	*shared
+	relay  *relay
 	silent func(proto.Sender) // called when a peer has become unresponsive
 
 	wake chan struct{} // signals pending work
@@ -278,12 +279,14 @@ func (s *broadcaster) sendHeartbeat(m outgoing) {
 // acknowledgement. If the items to confirm went out earlier without that request, it sends an empty batch.
 func (s *broadcaster) sendBatches(items [][]byte, confirm bool) {
 	for ask := confirm && s.lastConfirm < s.seq.Load(); ask || len(items) > 0; ask = false {
-		message, packed := proto.PackBatch(s.self, s.seq.Add(1), items, confirm, maxBatchBytes)
+		seq := s.seq.Add(1)
+		message, packed := proto.PackBatch(s.self, seq, items, confirm, maxBatchBytes)
 		items = items[packed:]
 		s.sendAll(message)
 		s.stats.add(&s.stats.BatchesSent, 1)
 		s.stats.add(&s.stats.ItemsSent, packed)
 		s.lastBatch = s.now()
+		s.relay.retain(sentBatch{seq, s.lastBatch, message})
 		s.step = 0
 		if confirm {
 			s.lastConfirm = s.seq.Load()

@@ -142,6 +142,7 @@ func FuzzReceive(f *testing.F) {
 		Sender: alice, Last: 7, To: self.Incarnation, Sent: 5, Poll: true,
 	}))
 	f.Add(proto.EncodeMessage(proto.Probe{Sender: alice}))
+	f.Add(proto.EncodeMessage(proto.Relay{Target: alice, HopLimit: 1, Items: []proto.Notification{invalidate("1")}}))
 	f.Add(proto.EncodeMessage(proto.Request{From: alice, ID: 1, Method: "none"}))
 	f.Add([]byte{proto.WireVersion, 0x92, 0x63, 0xc0})
 	f.Fuzz(func(t *testing.T, p []byte) {

@@ -26,6 +26,7 @@ type Cluster struct {
 	address     string // copied at startup, because memberlist mutates its nodes; see newPeer
 	broadcaster *broadcaster
 	receiver    *receiver
+	relay       *relay
 	peerStreams *peerStreams
 	transport   *guardedTransport
 	calls       *calls
@@ -114,7 +115,7 @@ func (c *Cluster) Start(services Services) error {
 	c.address = c.memberlist.LocalNode().Address()
 	c.working.Go(func() { c.receiver.run(c.stopWorkers) })
 	c.working.Go(c.sendProbes)
-	c.working.Go(c.announceStalls)
+	c.working.Go(c.watchLinks)
 	c.joins.Go(c.keepJoining)
 	c.log.Info("cluster started", zap.String("name", c.self.Node), zap.String("label", c.opts.Label),
 		zap.String("address", c.address))
@@ -156,6 +157,7 @@ func newCluster(opts Options, keyring *memberlist.Keyring) *Cluster {
 	c := &Cluster{
 		shared:      parts,
 		opts:        opts,
+		relay:       newRelay(parts),
 		guard:       newGuard(opts.Label, keyring),
 		memberLog:   newLogWriter(opts.Logger, opts.Now, stats),
 		searched:    make(chan struct{}),
@@ -168,7 +170,7 @@ func newCluster(opts Options, keyring *memberlist.Keyring) *Cluster {
 		c.receiver.enqueue(arrival{silent: &peer})
 	}
 	c.broadcaster = &broadcaster{
-		shared: parts, silent: silent, wake: make(chan struct{}, 1),
+		shared: parts, relay: c.relay, silent: silent, wake: make(chan struct{}, 1),
 		heartbeats: map[proto.Sender]bool{}, acks: map[proto.Sender]bool{},
 	}
 	c.calls = newCalls(parts)
@@ -176,6 +178,7 @@ func newCluster(opts Options, keyring *memberlist.Keyring) *Cluster {
 		shared:      parts,
 		broadcaster: c.broadcaster,
 		calls:       c.calls,
+		relay:       c.relay,
 		inbox:       make(chan arrival, maxInbox),
 	}
 	c.conns = &connections{

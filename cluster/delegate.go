@@ -22,11 +22,13 @@ type delegate struct{ *Cluster }
 // NodeMeta implements memberlist.Delegate.
 func (d delegate) NodeMeta(int) []byte { return d.meta.Load().Encode() }
 
-// NotifyMsg implements memberlist.Delegate. It receives the datagrams of sendProbes and announceStalls.
+// NotifyMsg implements memberlist.Delegate. It receives gossip, and the datagrams of sendProbes and watchLinks.
 func (d delegate) NotifyMsg(p []byte) { d.receiver.enqueueMessage(p) }
 
-// GetBroadcasts implements memberlist.Delegate. It returns nil, because the broadcaster sends notifications directly.
-func (d delegate) GetBroadcasts(int, int) [][]byte { return nil }
+// GetBroadcasts implements memberlist.Delegate. It returns nothing unless a link is broken.
+func (d delegate) GetBroadcasts(overhead, limit int) [][]byte {
+	return d.relay.queue.take(overhead, limit)
+}
 
 // LocalState implements memberlist.Delegate. The state for a push/pull sync consists of the notifications from
 // Services.Recent.

@@ -54,8 +54,8 @@
 // sticky load balancing, so Flush has a low rate limit until a peer calls [Cluster.Expedite], which sets a flag in its
 // heartbeats. On that peer, [Cluster.CatchUp] keeps a request from overtaking an invalidation that has arrived.
 //
-// TCP repairs lost packets. A batch is lost only if a connection breaks or a queue overflows, and is not sent again. To
-// detect that, each sender numbers its batches consecutively, and heartbeats carry the last number:
+// TCP repairs lost packets. A batch is lost only if a connection breaks or a queue overflows. To detect that, each
+// sender numbers its batches consecutively, and heartbeats carry the last number:
 //
 //	A                              B
 //	|-- Batch 7 ------------------>|  applied
@@ -64,6 +64,24 @@
 //
 // A sender that drops notifications, because its queue is full or it has no peer yet, skips a number. If a connection
 // stalls for over a second, the number also travels as a datagram.
+//
+// # Relaying
+//
+// If only the link between A and B is broken, memberlist keeps both alive by probing through C. The staleness bound
+// still holds, but B would get no event from A, and would not learn that a session has ended or a lock is free. So A
+// keeps its recent batches, and hands the notifications that B has not acknowledged within 1.2 seconds to memberlist's
+// broadcast queue. Once A suspects B, it does so without waiting.
+//
+//	A                              C                              B
+//	|-- Batch 7 -------------------|----------------x             |
+//	|-- Relay for B, by gossip --->|-- the same, over TCP ------->|  applied as coming from A
+//
+// A member that cannot reach B either gossips the [proto.Relay] in turn, once. The message expires after two seconds in
+// any one queue, or after four queues. Relaying for a crashed peer ends when memberlist declares it dead.
+//
+// Gossip carries only a few kilobytes per second. Ends of sessions and lock messages go first, and what does not fit is
+// dropped. A relayed message therefore proves nothing: it has no batch number, is not acknowledged, and plays no part
+// in the next two sections. B stays out of sync, and finds the gap when the link heals.
 //
 // # The staleness barrier
 //

@@ -47,7 +47,7 @@ type link struct {
 	silent       time.Time // when the peer was marked as failed; zero if it is responsive
 	lost         bool      // memberlist has removed the peer, but depart has not run yet
 	// unechoedSince is like pendingSince, but an acknowledgement does not clear it; only an echo does. A peer can
-	// acknowledge a batch although the connection to it is stalled, because announceStalls sends the number by UDP.
+	// acknowledge a batch although the connection to it is stalled, because watchLinks sends the number by UDP.
 	unechoedSince time.Time
 	// replaced is when another incarnation with the same node name was first seen, or zero. Usually this peer has
 	// exited and memberlist has yet to notice, but two live nodes may share a name by mistake. A reply to a heartbeat
@@ -69,10 +69,11 @@ type link struct {
 	lostProbes    int       // consecutive probes that arrived by TCP but not by UDP; see Cluster.UDPBlocked
 	expediteUntil time.Time // see Cluster.Expedite
 
-	acked  uint64        // highest batch number acknowledged by the peer (cumulative)
-	owed   uint64        // the peer gets no echo until it has acknowledged this batch
-	rtt    time.Duration // last measured round-trip time; zero if none
-	offset time.Duration // how far the peer's clock is ahead of this node's clock
+	acked   uint64        // highest batch number acknowledged by the peer (cumulative)
+	relayed uint64        // highest batch number whose notifications were relayed for the peer
+	owed    uint64        // the peer gets no echo until it has acknowledged this batch
+	rtt     time.Duration // last measured round-trip time; zero if none
+	offset  time.Duration // how far the peer's clock is ahead of this node's clock
 }
 
 type sentHeartbeat struct {

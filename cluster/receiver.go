@@ -34,6 +34,7 @@ type receiver struct {
 	handler     Handler
 	broadcaster *broadcaster
 	calls       *calls
+	relay       *relay
 
 	inbox   chan arrival
 	backlog backlog
@@ -115,6 +116,8 @@ func (r *receiver) receive(p []byte, at time.Time) {
 		r.receiveLeave(m, at)
 	case proto.State:
 		r.receiveState(m)
+	case proto.Relay:
+		r.relay.receive(m, r.handler)
 	case proto.Probe:
 		r.health.onProbe(m)
 	case proto.Request:

@@ -7,15 +7,19 @@ import (
 )
 
 const (
-	// overdueAfter is how long a batch may go unacknowledged before its connection counts as stalled.
+	// overdueAfter is how long a batch may go unacknowledged before its connection counts as stalled. A healthy peer
+	// acknowledges with its next heartbeat, so within heartbeatEvery.
 	overdueAfter = 1200 * time.Millisecond
 	// stallCheckEvery is the interval of the check, and of the datagrams to a peer behind a stalled connection.
 	stallCheckEvery = 100 * time.Millisecond
 )
 
-// announceStalls sends the number of an overdue batch as a datagram, until the cluster closes. Under heavy packet loss,
-// TCP backs off for seconds. The peer then finds a gap and raises its staleness barrier, well before [MaxLag].
-func (c *Cluster) announceStalls() {
+// watchLinks looks for peers that the direct connection does not reach, until the cluster closes. It relays the
+// notifications for such a peer through the other members.
+//
+// It also sends the number of an overdue batch as a datagram. Under heavy packet loss, TCP backs off for seconds. The
+// peer then finds a gap and raises its staleness barrier, well before [MaxLag].
+func (c *Cluster) watchLinks() {
 	var sent [overdueAfter / stallCheckEvery]uint64 // the last batch number at each recent check
 	for i := 0; ; i = (i + 1) % len(sent) {
 		select {
@@ -26,12 +30,17 @@ func (c *Cluster) announceStalls() {
 		overdue := sent[i]
 		sent[i] = c.seq.Load()
 		for _, peer := range c.members.live() {
-			if c.health.lacks(peer.sender, overdue) {
+			stalled := c.health.lacks(peer.sender, overdue)
+			if stalled {
 				// The heartbeat has no To, so the peer only checks Last for a gap, and does not conclude that the
 				// connection works.
 				c.sendDatagram(proto.EncodeMessage(proto.Heartbeat{Sender: c.self, Last: overdue}), peer)
 			}
+			if stalled || c.relay.broken(peer.sender) {
+				c.relay.sendUnacknowledged(peer.sender)
+			}
 		}
+		c.relay.release(overdue)
 	}
 }
 

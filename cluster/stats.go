@@ -30,7 +30,15 @@ type Stats struct {
 	// queueing delay.
 	Propagation Histogram
 
+	Relay   RelayStats
 	Streams StreamStats
+}
+
+// RelayStats counts the notifications that took a detour around a broken link.
+type RelayStats struct {
+	Sent      uint64 // offered to gossip by this node, once per target; under load, most are then dropped
+	Forwarded uint64 // passed on for other nodes
+	Received  uint64 // applied by this node as their target
 }
 
 // Histogram is a snapshot of measured durations.

@@ -14,7 +14,7 @@ type Message interface {
 
 // Messages returns the zero value of every message type, for exhaustive tests.
 func Messages() []Message {
-	return []Message{Batch{}, Heartbeat{}, Leave{}, State{}, Probe{}, Request{}, Reply{}}
+	return []Message{Batch{}, Heartbeat{}, Leave{}, State{}, Probe{}, Relay{}, Request{}, Reply{}}
 }
 
 var messageTypes = Messages()

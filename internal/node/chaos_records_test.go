@@ -13,13 +13,18 @@ import (
 	"klatch/proto"
 )
 
-// recordWorkload uses sessions, locks, documents and registers, and checks the history against every guarantee.
-// Meanwhile, visitors log in and out, and editors update documents that expire.
+// recordWorkload runs useRecords under all faults.
 func recordWorkload(s *simulation) {
 	s.sticky = s.random.IntN(2) == 0
 	s.disturbReplicas(s.seed)
 	s.begin()
+	s.useRecords(slices.Concat(commonFaults, []fault{startNamesake})...)
+	s.wantReplicasUsed()
+}
 
+// useRecords uses sessions, locks, documents and registers, and checks the history against every guarantee. Meanwhile,
+// visitors log in and out, and editors update documents that expire.
+func (s *simulation) useRecords(faults ...fault) {
 	recorder := history.NewRecorder(time.Now)
 	var clients uint64
 	client := func(prefix string) *chaosClient {
@@ -57,7 +62,7 @@ func recordWorkload(s *simulation) {
 		e := &editor{owner: owner{client("e"), s, at}}
 		s.clients.Go(func() { e.repeat(s.until, calm, e.step) })
 	}
-	s.inject(slices.Concat(commonFaults, []fault{startNamesake})...)
+	s.inject(faults...)
 	time.Sleep(2 * time.Second)
 
 	logins := 0
@@ -71,7 +76,6 @@ func recordWorkload(s *simulation) {
 		s.t.Error("no login has succeeded, want some")
 	}
 	h := recorder.History()
-	s.wantReplicasUsed()
 	s.check(h, pool)
 	if s.t.Failed() {
 		dump(s.t, h)

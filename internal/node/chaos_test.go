@@ -46,6 +46,7 @@ func TestChaos(t *testing.T) {
 		"late-writes": lateWriteWorkload,
 		"purges":      purgeWorkload,
 		"latest":      latestWorkload,
+		"links":       linkWorkload,
 	} {
 		t.Run(name, func(t *testing.T) {
 			failed := t.Failed

@@ -143,6 +143,13 @@ func writeClusterMetrics(c *cluster.Cluster, out metrics.Writer) {
 	out.Counters("klatch_bus_batches_total",
 		"Batches of notifications.",
 		"direction", metrics.Counts{"sent": bus.BatchesSent, "received": bus.BatchesReceived})
+	out.Gauge("klatch_bus_relayed_links",
+		"Members that do not respond directly, so that notifications for them are relayed by gossip.",
+		float64(len(c.RelayedMembers())))
+	out.Counters("klatch_bus_relayed_notifications_total",
+		"Notifications relayed around a broken link. Those that one node sent and no node received were dropped.",
+		"direction",
+		metrics.Counts{"sent": bus.Relay.Sent, "forwarded": bus.Relay.Forwarded, "received": bus.Relay.Received})
 	out.Counters("klatch_bus_drops_total",
 		"Messages dropped from a full queue; each raises a staleness barrier.",
 		"direction", metrics.Counts{"send": bus.SendDrops, "receive": bus.ReceiveDrops})

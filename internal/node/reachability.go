@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"slices"
 	"strings"
 
 	"klatch/cluster"
@@ -76,6 +77,9 @@ func (r reachability) diagnose(n liveness.Node) string {
 	case at == own:
 		advice = "this node has the same address, as containers on different hosts may: publish the port for TCP and " +
 			"UDP, and set --advertise on each node to the address of its host"
+	}
+	if slices.Contains(r.cluster.RelayedMembers(), n.Name) {
+		advice += ". Until then, notifications for " + n.Name + " are relayed by gossip"
 	}
 	return fmt.Sprintf("%s at %s: %s", n.Name, n.Address, advice)
 }
