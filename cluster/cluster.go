@@ -43,8 +43,8 @@ type Cluster struct {
 	joins       task.Group      // runs keepJoining and the calls of Join
 	joining     context.Context // canceled by Leave and Close, to stop keepJoining
 	stopJoining context.CancelFunc
-	searched    chan struct{} // closed when each seed has been tried once
-	refused     error         // see Refused; set before searched is closed
+	seedsTried  chan struct{} // closed when each seed has been tried once
+	refused     error         // see Refused; set before seedsTried is closed
 
 	stopWorkers chan struct{} // closed to stop the broadcaster and receiver
 	working     sync.WaitGroup
@@ -160,7 +160,7 @@ func newCluster(opts Options, keyring *memberlist.Keyring) *Cluster {
 		relay:       newRelay(parts),
 		guard:       newGuard(opts.Label, keyring),
 		memberLog:   newLogWriter(opts.Logger, opts.Now, stats),
-		searched:    make(chan struct{}),
+		seedsTried:  make(chan struct{}),
 		update:      make(chan struct{}, 1),
 		stopWorkers: make(chan struct{}),
 	}
@@ -267,7 +267,7 @@ func (c *Cluster) InSync(now time.Time) bool { return c.health.inSync(now) }
 // A failed member may still be writing, so it counts as dead only once its record has expired. [Cluster.InSync] is
 // false unless such a read began less than [MaxLag] ago, or the store is down for all nodes.
 func (c *Cluster) SetRegisteredNodes(at time.Time, alive []proto.Sender) {
-	c.peerStreams.present(alive)
+	c.peerStreams.setRegistered(alive)
 	c.receiver.enqueue(arrival{records: &records{at: at, ended: c.now(), alive: alive}})
 }
 
@@ -290,7 +290,7 @@ func (c *Cluster) SetJoinAddresses(addresses []string) {
 }
 
 // SeedsTried returns a channel that is closed once every seed has been tried, successfully or not.
-func (c *Cluster) SeedsTried() <-chan struct{} { return c.searched }
+func (c *Cluster) SeedsTried() <-chan struct{} { return c.seedsTried }
 
 // Refused returns ErrOtherKey if the first join round found no member and a seed had different keys, and nil otherwise.
 // Call it only after the SeedsTried channel is closed.

@@ -68,7 +68,7 @@ func (r *receiver) compareRecords(seen records) {
 			seen.left = append(seen.left, o)
 		}
 	}
-	r.health.present(seen, func(o proto.Sender) bool {
+	r.health.setRegistered(seen, func(o proto.Sender) bool {
 		// A registered node that is not a member keeps this node out of sync, because it may be writing. Three kinds of
 		// record are exempt:
 		//   - A record with this node's own name.

@@ -34,7 +34,8 @@ func newGossipQueue(nodes func() int) *gossipQueue {
 	}
 }
 
-// add queues a message, unless it is too large for a packet. A full queue drops the message that it has sent most often.
+// add queues a message, unless it is too large for a packet. A full queue drops the message that it has sent most
+// often.
 func (q *gossipQueue) add(message []byte, priority bool) {
 	if len(message) > maxGossipBytes {
 		return

@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	// livesWithin is the timeout of IncarnationRunning.
-	livesWithin = 500 * time.Millisecond
+	// runningCheckTimeout is the timeout of IncarnationRunning.
+	runningCheckTimeout = 500 * time.Millisecond
 	// maxAccepted caps the inbound bus connections and streams.
 	maxAccepted = 2048
 )
@@ -89,7 +89,7 @@ func (c *Cluster) IncarnationRunning(ctx context.Context, address string, incarn
 	if err != nil || addr.Port() == 0 {
 		return false
 	}
-	conn, err := openBus(ctx, c.opts.dial, c.guard, addr, incarnation, livesWithin)
+	conn, err := openBus(ctx, c.opts.dial, c.guard, addr, incarnation, runningCheckTimeout)
 	if err == nil {
 		conn.Close()
 	}

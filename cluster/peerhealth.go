@@ -290,7 +290,7 @@ func (r records) expired(sender proto.Sender, node unreachable) bool {
 }
 
 // lapsed reports whether an unreachable node's record has expired. If so, the caller must raise the staleness barrier
-// before calling present, because the dead node's last notifications may have been lost.
+// before calling setRegistered, because the dead node's last notifications may have been lost.
 func (h *peerHealth) lapsed(r records) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -302,9 +302,9 @@ func (h *peerHealth) lapsed(r records) bool {
 	return false
 }
 
-// present applies a successful read of the node records. An unreachable node whose record has expired is forgotten. A
-// registered node without a link becomes unreachable, unless ignore returns true for it.
-func (h *peerHealth) present(r records, ignore func(proto.Sender) bool) {
+// setRegistered applies a successful read of the node records. An unreachable node whose record has expired is
+// forgotten. A registered node without a link becomes unreachable, unless ignore returns true for it.
+func (h *peerHealth) setRegistered(r records, ignore func(proto.Sender) bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	maps.DeleteFunc(h.unreachable, r.expired)

@@ -22,7 +22,7 @@ func newPair() *pair {
 	p.self.track(live(alice), p.now)
 	p.peer.track(live(self), p.now)
 	// The node records stay current throughout, so that only the link limits how long this node is in sync.
-	p.self.present(records{at: start.Add(24 * time.Hour)}, nil)
+	p.self.setRegistered(records{at: start.Add(24 * time.Hour)}, nil)
 	return p
 }
 
@@ -107,7 +107,7 @@ func TestInSyncRequiresEcho(t *testing.T) {
 func TestInSyncExpiresAfterSuspend(t *testing.T) {
 	p := newPair()
 	p.now = time.Now()
-	p.self.present(records{at: p.now}, nil)
+	p.self.setRegistered(records{at: p.now}, nil)
 	p.receive(p.send(true))
 	p.receive(p.send(false))
 	slept := p.now.Add(time.Hour).Round(0) // only the wall clock advances, as during system suspend
@@ -205,28 +205,28 @@ func TestInSyncWithUnreachableNodes(t *testing.T) {
 		lapses  bool // expected lapsed result after ten seconds with no other records
 	}{
 		{"before the first search for records", func(l *peerHealth) {}, false, false},
-		{"no other node", func(l *peerHealth) { l.present(look(1, self), onlySelf) }, true, false},
+		{"no other node", func(l *peerHealth) { l.setRegistered(look(1, self), onlySelf) }, true, false},
 		{
-			"a node that was never a member", func(l *peerHealth) { l.present(look(1, self, bob), onlySelf) }, false,
+			"a node that was never a member", func(l *peerHealth) { l.setRegistered(look(1, self, bob), onlySelf) }, false,
 			true,
 		},
 		{"one whose record is known to be out of date", func(l *peerHealth) {
-			l.present(look(1, self, bob), func(proto.Sender) bool { return true })
+			l.setRegistered(look(1, self, bob), func(proto.Sender) bool { return true })
 		}, true, false},
 		{"a member that failed", func(l *peerHealth) {
 			l.track(live(bob), start)
 			l.track(live(), start)
 			l.depart(bob, false, start.Add(1))
-			l.present(look(2, self, bob), onlySelf)
+			l.setRegistered(look(2, self, bob), onlySelf)
 		}, false, true},
 		{"a member that failed after the search began", func(l *peerHealth) {
 			l.track(live(bob), start)
 			l.track(live(), start)
 			l.depart(bob, false, start.Add(2))
-			l.present(look(1, self), onlySelf)
+			l.setRegistered(look(1, self), onlySelf)
 		}, false, true},
 		{"a member that left", func(l *peerHealth) {
-			l.present(look(1, self), onlySelf)
+			l.setRegistered(look(1, self), onlySelf)
 			l.track(live(bob), start)
 			l.track(live(), start)
 			l.depart(bob, true, start.Add(1))
@@ -243,7 +243,7 @@ func TestInSyncWithUnreachableNodes(t *testing.T) {
 			if got := l.lapsed(later); got != tt.lapses {
 				t.Errorf("lapsed() = %v, want %v", got, tt.lapses)
 			}
-			if l.present(later, onlySelf); !l.inSync(start.Add(10 * time.Second)) {
+			if l.setRegistered(later, onlySelf); !l.inSync(start.Add(10 * time.Second)) {
 				t.Error("inSync() with no other node left = false, want true")
 			}
 		})
@@ -321,7 +321,7 @@ func TestWaiterSkipsAndReportsSuspectedPeer(t *testing.T) {
 func TestPeerHealthCountsTimeOutOfSync(t *testing.T) {
 	l := newPeerHealth(self, start)
 	l.account(start.Add(2 * time.Second))
-	l.present(records{at: start.Add(4 * time.Second)}, nil)
+	l.setRegistered(records{at: start.Add(4 * time.Second)}, nil)
 	l.account(start.Add(5 * time.Second))
 	if bypassed, _ := l.measured(); bypassed != 2*time.Second {
 		t.Errorf("bypassed = %v, want 2s", bypassed)

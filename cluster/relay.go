@@ -82,9 +82,11 @@ func (r *relay) sendUnacknowledged(target proto.Sender) {
 		message, _ := proto.DecodeMessage(sent.message) // on failure, a peer could not have read it either
 		batch, _ := message.(proto.Batch)
 		for _, item := range batch.Items {
-			if hasPriority(item) {
+			switch _, touched := item.(proto.Touched); {
+			case touched: // new access times are frequent, and nobody waits for them
+			case hasPriority(item):
 				first = append(first, item)
-			} else if _, touched := item.(proto.Touched); !touched { // access times are frequent, and nobody waits for them
+			default:
 				rest = append(rest, item)
 			}
 		}

@@ -43,15 +43,15 @@ func TestRelayDeliversOnceAndProvesNothing(t *testing.T) {
 		nodes := network.startMembers(t, 3)
 		a, b := nodes[0], nodes[1]
 		network.breakLink(a, b)
-		const notifications = 10
-		for i := range notifications {
+		const sent = 10
+		for i := range sent {
 			a.say(fmt.Sprint(i))
 			time.Sleep(2 * time.Second)
 			if !b.received(a.name, fmt.Sprint(i)) {
 				t.Errorf("notification %d has not arrived after two seconds", i)
 			}
 		}
-		for i, want := range []RelayStats{{Sent: notifications}, {Received: notifications}, {Forwarded: notifications}} {
+		for i, want := range []RelayStats{{Sent: sent}, {Received: sent}, {Forwarded: sent}} {
 			if got := nodes[i].Stats().Relay; got != want {
 				t.Errorf("%s counts %+v, want %+v", nodes[i].name, got, want)
 			}
@@ -105,8 +105,8 @@ func TestRelayIsIdleInAHealthyCluster(t *testing.T) {
 		<-done
 		time.Sleep(2 * overdueAfter)
 		nodes[0].Close()
-		if got, retained := nodes[0].Stats().Relay, nodes[0].relay.retainedBytes; got != (RelayStats{}) || retained > 0 {
-			t.Errorf("relayed %+v, and retains %d bytes; want nothing", got, retained)
+		if got, kept := nodes[0].Stats().Relay, nodes[0].relay.retainedBytes; got != (RelayStats{}) || kept > 0 {
+			t.Errorf("relayed %+v, and retains %d bytes; want nothing", got, kept)
 		}
 	})
 }

@@ -36,8 +36,9 @@ func (c *Cluster) Join(ctx context.Context, addrs ...string) (joined int, failed
 	return 0, failed
 }
 
-// maxSought caps the addresses that [Cluster.JoinAddresses] tries. One live member is enough to learn of all others.
-const maxSought = 64
+// maxJoinAddresses caps the addresses that [Cluster.JoinAddresses] tries. One live member is enough to learn of all
+// others.
+const maxJoinAddresses = 64
 
 // JoinAddresses makes one attempt to join each failed member and each address given to [Cluster.SetJoinAddresses], up
 // to 64 in all. It returns when all attempts have ended or ctx is done. The attempts are concurrent, so any number of
@@ -45,7 +46,7 @@ const maxSought = 64
 func (c *Cluster) JoinAddresses(ctx context.Context) {
 	sought := c.members.lost()
 	rand.Shuffle(len(sought), func(a, b int) { sought[a], sought[b] = sought[b], sought[a] })
-	sought = sought[:min(len(sought), maxSought)]
+	sought = sought[:min(len(sought), maxJoinAddresses)]
 	ended := make(chan struct{}, len(sought))
 	for _, addr := range sought {
 		if !c.joins.Go(func() {
@@ -88,7 +89,7 @@ func (c *Cluster) keepJoining() {
 			if len(c.members.live()) == 0 { // with a live peer, one seed's rejection does not matter
 				c.refused = refused
 			}
-			close(c.searched)
+			close(c.seedsTried)
 		}
 		if c.rejoinLost(ctx) && joined {
 			eager = eagerPause

@@ -69,8 +69,8 @@ func (s *peerStreams) noteStart(p streamPeer) {
 }
 
 // noteBreak calls Services.MessagesLost for a stream that has ended without an endFrame. The peer may keep broadcasting
-// while the stream is down, so a second call follows: for the gapFrame if the peer reconnects, or from present once its
-// node record is gone.
+// while the stream is down, so a second call follows: for the gapFrame if the peer reconnects, or from setRegistered
+// once its node record is gone.
 func (s *peerStreams) noteBreak(peer proto.Sender) {
 	s.mu.Lock()
 	s.broken[peer] = true
@@ -78,9 +78,9 @@ func (s *peerStreams) noteBreak(peer proto.Sender) {
 	s.lost()
 }
 
-// present takes the nodes that are registered in the store, and calls Services.MessagesLost if a peer with a broken
-// stream is no longer among them. That peer will not reconnect to report the gap itself.
-func (s *peerStreams) present(alive []proto.Sender) {
+// setRegistered takes the nodes that are registered in the store, and calls Services.MessagesLost if a peer with a
+// broken stream is no longer among them. That peer will not reconnect to report the gap itself.
+func (s *peerStreams) setRegistered(alive []proto.Sender) {
 	s.mu.Lock()
 	before := len(s.broken)
 	maps.DeleteFunc(s.broken, func(peer proto.Sender, _ bool) bool { return !slices.Contains(alive, peer) })
