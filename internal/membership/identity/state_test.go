@@ -1,8 +1,6 @@
 package identity
 
 import (
-	"os"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -10,6 +8,7 @@ import (
 	"time"
 
 	"klatch/cluster"
+	"klatch/internal/testkit/tracetest"
 	"klatch/proto"
 )
 
@@ -23,27 +22,13 @@ import (
 //
 // A STORE is ID or ID@FILE. The ID A:50 is that of a store that a node initialized at time 50.
 func TestStateFollowsTraces(t *testing.T) {
-	files, _ := filepath.Glob("testdata/*.txt")
-	if len(files) == 0 {
-		t.Fatal("found no traces")
-	}
-	for _, file := range files {
-		text, err := os.ReadFile(file)
-		if err != nil {
-			t.Fatal(err)
-		}
+	tracetest.Each(t, func(t *testing.T, script tracetest.Trace) {
 		var tr trace
-		for i, line := range strings.Split(string(text), "\n") {
-			if line == "" || line[0] == '#' {
-				continue
-			}
-			command, want, checked := strings.Cut(line, "-> ")
-			tr.run(t, strings.Fields(command))
-			if got := tr.describe(); checked && got != want {
-				t.Errorf("%s:%d: got %q, want %q", file, i+1, got, want)
-			}
-		}
-	}
+		script.Run(t, func(words []string) string {
+			tr.run(t, words)
+			return tr.describe()
+		})
+	})
 }
 
 type trace struct {

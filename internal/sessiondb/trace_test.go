@@ -1,0 +1,217 @@
+package sessiondb
+
+import (
+	"errors"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"klatch/internal/testkit/tracetest"
+)
+
+// TestLoginsFollowTraces runs the stories in testdata on three nodes. Cookies are named A, B, C and so on, in the order
+// in which they are issued. A result is an error, or a session: its cookie, its user in parentheses, and its values.
+//
+//	given [USER] [NAME=VALUE…]   creates a session
+//	check COOKIE                 shows what a new request with the cookie would read
+//	wait DURATION
+//	logout-all                   the operator logs out everyone
+//	stop-cleanup                 from now on, only a read gives a revoked session its tombstone
+//
+// The other commands start with the name of a request and a colon. Consecutive requests go to different nodes. Any
+// NAME=VALUE is set in the request's view first.
+//
+//	start                        the request begins without a cookie
+//	read COOKIE                  the request begins, and the application reads its session
+//	open COOKIE                  the same, but the application sees nothing, as when its first API call is a rotation
+//	login [USER]                 a login with a new secret; without USER, an unnamed one
+//	bind USER [keep-secret]      a login in place
+//	revoke USER                  "log out everywhere"
+//	save | rotate | unbind | logout | lock
+func TestLoginsFollowTraces(t *testing.T) {
+	tracetest.Each(t, func(t *testing.T, trace tracetest.Trace) {
+		onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
+			s := &story{nodes: n, requests: map[string]*storyRequest{}}
+			trace.Run(t, s.execute)
+		})
+	})
+}
+
+// story is the state of one trace.
+type story struct {
+	*nodes
+	cookies  []Secret // A, B, C and so on
+	requests map[string]*storyRequest
+}
+
+// storyRequest is a request in flight.
+type storyRequest struct {
+	node *Manager
+	view *Session
+}
+
+// storyCommand is a parsed line of a trace.
+type storyCommand struct {
+	request, verb, argument string
+	keepSecret              bool
+	values                  map[string]Value
+}
+
+func parseStoryCommand(t *testing.T, words []string) storyCommand {
+	c := storyCommand{values: map[string]Value{}}
+	if name, ok := strings.CutSuffix(words[0], ":"); ok {
+		c.request = name
+		words = words[1:]
+	}
+	c.verb = words[0]
+	for _, word := range words[1:] {
+		switch name, value, isValue := strings.Cut(word, "="); {
+		case isValue:
+			c.values[name] = Bytes([]byte(value))
+		case word == "keep-secret":
+			c.keepSecret = true
+		case c.argument == "":
+			c.argument = word
+		default:
+			t.Fatalf("too many arguments in %q", words)
+		}
+	}
+	return c
+}
+
+func (s *story) execute(words []string) string {
+	time.Sleep(time.Millisecond) // so that the clocks of all nodes agree on the order of the commands
+	defer synctest.Wait()
+	c := parseStoryCommand(s.t, words)
+	if c.request == "" {
+		return s.describe(s.runOnCluster(c))
+	}
+	if r := s.requests[c.request]; r != nil {
+		return s.describe(s.runInRequest(r, c))
+	}
+	node := s.all[len(s.requests)%len(s.all)]
+	view, err := s.beginRequest(node, c)
+	s.requests[c.request] = &storyRequest{node, view}
+	return s.describe(view, err)
+}
+
+func (s *story) runOnCluster(c storyCommand) (_ *Session, err error) {
+	ctx, node := s.t.Context(), s.all[0]
+	switch c.verb {
+	case "given":
+		return node.Create(ctx, Draft{User: c.argument, Attributes: c.values})
+	case "check":
+		return node.LoadCookie(ctx, new(Session), s.cookie(c.argument), LoadOptions{})
+	case "wait":
+		duration, err := time.ParseDuration(c.argument)
+		if err != nil {
+			s.t.Fatal(err)
+		}
+		time.Sleep(duration)
+	case "logout-all":
+		_, err = node.LogoutAll(ctx)
+	case "stop-cleanup":
+		for _, m := range s.all {
+			m.sessions.cleanups.Close()
+		}
+	default:
+		s.t.Fatalf("unknown command %q", c.verb)
+	}
+	return nil, err
+}
+
+func (s *story) beginRequest(node *Manager, c storyCommand) (view *Session, err error) {
+	switch c.verb {
+	case "start":
+		view, err = node.Start(Draft{})
+	case "open":
+		view, err = node.Open(s.t.Context(), s.cookie(c.argument), LoadOptions{})
+	case "read":
+		cookie := s.cookie(c.argument)
+		view, err = node.LoadCookie(s.t.Context(), new(Session), cookie, LoadOptions{})
+		if errors.Is(err, ErrNotFound) {
+			view, err = node.Start(Draft{Replaces: cookie.Secret.ID()})
+		}
+	default:
+		s.t.Fatalf("request %s cannot begin with %q", c.request, c.verb)
+	}
+	return view, err
+}
+
+func (s *story) runInRequest(r *storyRequest, c storyCommand) (_ *Session, err error) {
+	ctx := s.t.Context()
+	for name, value := range c.values {
+		r.view.Set(name, value)
+	}
+	switch c.verb {
+	case "save":
+		err = r.node.Commit(ctx, r.view, Request{})
+	case "login":
+		_, err = r.node.Rotate(ctx, r.view, Login{User: c.argument, Unnamed: c.argument == ""})
+	case "rotate":
+		_, err = r.node.Rotate(ctx, r.view, Login{})
+	case "bind":
+		_, err = r.node.SetUser(ctx, r.view, Login{User: c.argument, KeepSecret: c.keepSecret})
+	case "unbind":
+		_, err = r.node.SetUser(ctx, r.view, Login{Unbind: true})
+	case "logout":
+		_, err = r.node.DeleteWith(ctx, r.view.ID(), DeleteOptions{Proof: r.view.Proof()})
+		return nil, err
+	case "revoke":
+		_, err = r.node.Users().RevokeAllFor(ctx, c.argument, r.view.Proof())
+		return nil, err
+	case "lock":
+		_, _, err = r.node.Locker().AcquireForClient(ctx, r.view.ID(), LeaseOptions{})
+		return nil, err
+	default:
+		s.t.Fatalf("unknown command %q in request %s", c.verb, c.request)
+	}
+	return r.view, err
+}
+
+func (s *story) cookie(name string) Token { return Token{Secret: s.cookies[name[0]-'A']} }
+
+// describe returns the result of a command, and names the view's cookie if that is new.
+func (s *story) describe(view *Session, err error) string {
+	switch {
+	case err != nil:
+		return errorName(err)
+	case view == nil:
+		return "ok"
+	case view.Hidden():
+		return "hidden"
+	case !view.Saved():
+		return "no session"
+	}
+	secret := view.Token().Secret
+	if !slices.Contains(s.cookies, secret) {
+		s.cookies = append(s.cookies, secret)
+	}
+	words := []string{string(rune('A' + slices.Index(s.cookies, secret)))}
+	if user := view.User(); user != "" {
+		words = append(words, "("+user+")")
+	}
+	for name, value := range view.All() {
+		words = append(words, name+"="+string(value.Data))
+	}
+	return strings.Join(words, " ")
+}
+
+// errorName returns the name of the most specific error that err wraps.
+func errorName(err error) string {
+	for _, known := range []struct {
+		name string
+		err  error
+	}{
+		{"ErrReplaced", ErrReplaced}, {"ErrLoggedOut", ErrLoggedOut}, {"ErrGone", ErrGone},
+		{"ErrNotFresh", ErrNotFresh}, {"ErrConflict", ErrConflict},
+		{"ErrNotFound", ErrNotFound}, {"ErrLocked", ErrLocked},
+	} {
+		if errors.Is(err, known.err) {
+			return known.name
+		}
+	}
+	return err.Error()
+}
