@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"klatch/internal/document"
@@ -103,10 +104,6 @@ func (d *Documents) Put(ctx context.Context, id string, doc *Document) error {
 	if err != nil {
 		return err
 	}
-	return putDocument(ctx, m, id, doc)
-}
-
-func putDocument(ctx context.Context, m *document.Manager, id string, doc *Document) error {
 	written, _, err := m.Put(ctx, id, *doc.draft(), doc.unchanged())
 	if err != nil {
 		return err
@@ -124,24 +121,16 @@ func (doc *Document) draft() *document.Draft {
 
 // Update performs an atomic read-modify-write. It calls change with the current document, or an empty one if none
 // exists, and writes the result. On a conflict with a concurrent write, it calls change again. If change returns an
-// error, Update writes nothing and returns that error.
+// error, Update writes nothing and returns that error once the store has confirmed that the document was current.
 func (d *Documents) Update(ctx context.Context, id string, change func(*Document) error) error {
-	m, err := managerOf(ctx, d)
-	if err != nil {
-		return err
-	}
-	for {
-		doc, err := getOrEmpty(ctx, m, id)
+	return d.Transact(ctx, func(tx *Tx) error {
+		doc, err := tx.load(id)
 		if err != nil {
 			return err
 		}
-		if err := change(doc); err != nil {
-			return err
-		}
-		if err := putDocument(ctx, m, id, doc); !errors.Is(err, ErrConflict) {
-			return err
-		}
-	}
+		doc.written = true
+		return change(doc.current)
+	})
 }
 
 // Delete deletes the document with the given ID. Deleting a nonexistent document is not an error. Like
@@ -177,20 +166,29 @@ type txDocument struct {
 // Get returns a copy of the document with the given ID, reflecting the transaction's earlier writes. If the document
 // does not exist, Get returns an empty one with Version zero.
 func (tx *Tx) Get(id string) (*Document, error) {
-	d := tx.used[id]
-	if d == nil {
-		found, err := tx.read(id)
-		if err != nil {
-			return nil, err
-		}
-		d = tx.use(id)
-		d.current = found
-		d.condition = found.unchanged()
+	d, err := tx.load(id)
+	if err != nil {
+		return nil, err
 	}
 	if d.current == nil {
 		return &Document{}, nil
 	}
 	return d.current.clone(), nil
+}
+
+// load returns a document's state. On first use, it reads the document and makes the commit depend on that version.
+func (tx *Tx) load(id string) (*txDocument, error) {
+	if d := tx.used[id]; d != nil {
+		return d, nil
+	}
+	found, err := tx.read(id)
+	if err != nil {
+		return nil, err
+	}
+	d := tx.use(id)
+	d.current = found
+	d.condition = found.unchanged()
+	return d, nil
 }
 
 // Put writes the document when the transaction commits. It ignores doc.Version.
@@ -259,6 +257,10 @@ func transact(ctx context.Context, m *document.Manager, operation *record.Operat
 		}
 		switch _, _, err := m.Transact(commit, tx.changes(abort != nil)); {
 		case errors.Is(err, ErrConflict):
+			if ctx.Err() != nil { // neither a cache hit nor a commit notices a cancellation
+				return fmt.Errorf("%w: gave up after a conflict with another writer: %w",
+					store.ErrUnavailable, ctx.Err())
+			}
 		case abort != nil && errors.Is(err, store.ErrUnavailable) && len(tx.ids) > 0:
 			// The abort may be based on stale reads.
 			return err
