@@ -48,6 +48,7 @@ type Manager struct {
 	listings chan struct{} // semaphore; see maxListings
 	queues   *queues
 	turns    *turns
+	tickets  *sequencer
 	sweeps   *sweeps
 	stats    *tenantStats
 	pending  *pendingTrees
@@ -79,6 +80,7 @@ func New(opts Options) (*Manager, error) {
 		sweeps:   &sweeps{next: map[sweepKey]bool{}},
 		stats:    &tenantStats{all: map[string]Stats{}},
 		queues:   &queues{byKey: map[proto.Key]*queue{}},
+		tickets:  &sequencer{byKey: map[proto.Key][]*ticket{}},
 		turns:    &turns{until: map[proto.Key]time.Time{}},
 	}
 	m.expiries.deadlines.Limit = m.records.MaxTimers

@@ -35,7 +35,7 @@ type request struct {
 }
 
 // queues implement group commit for this node's writes with overlapping keys. Without them, all but one would conflict
-// and retry. They affect only speed, so work may use other keys than it was queued with.
+// and retry. No commit relies on them, so work may use other keys than it was queued with.
 type queues struct {
 	mu    sync.Mutex // guards byKey and its queues
 	byKey map[proto.Key]*queue

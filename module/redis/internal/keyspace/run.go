@@ -49,7 +49,7 @@ func (m *Manager) Do(ctx context.Context, work func(*Txn) error) error {
 	r.leave() // the next write need not wait for the peers
 	if err == nil {
 		r.last.collectLater()
-		r.last.committed(r.wrote)
+		r.committed()
 	}
 	outcome = err
 	return cmp.Or(w.err, err)
@@ -75,6 +75,7 @@ type runner struct {
 	aheadAttempts int                // that have written ahead in vain
 	abandoned     []reservation      // by those attempts
 	wrote         bool               // the last attempt has staged writes
+	ticket        *ticket            // of the latest attempt, if it has effects
 }
 
 // lead commits w together with the requests that wait behind it.
@@ -130,6 +131,7 @@ func (r *runner) commit() error {
 		err = m.records.Txn(r.ctx, r.attempt)
 	}
 	if err != nil {
+		r.releaseTicket()
 		r.abandonLast()
 		if u := r.last; u != nil && (len(u.effects) > 0 || slices.ContainsFunc(u.order, u.replacesExpired)) {
 			m.unpublished(err)
@@ -179,7 +181,13 @@ func (r *runner) attempt(tx *record.Txn) error {
 	for _, page := range pages {
 		record.Stage(tx, r.manager.table, page)
 	}
-	return r.checkFlushes()
+	if err := r.checkFlushes(); err != nil {
+		return err
+	}
+	if u.hasEffects() {
+		r.ticket = r.manager.tickets.take(u.commitKeys())
+	}
+	return nil
 }
 
 // run runs the batch in a new transaction, r.last. If some work fails, it starts over without it. It cuts the batch
@@ -234,16 +242,15 @@ func (r *runner) run(level record.Level) error {
 }
 
 // enqueue enters a queue if the latest attempt was a write. It reports whether that attempt must not be committed.
+//
+// A script that only reads a key and publishes its value enters the queue too. If it ran beside a commit to that key,
+// it could read the old value and yet get the later ticket.
 func (r *runner) enqueue() bool {
 	u, w := r.last, r.batch[0]
-	if !u.writes() && u.torn == nil {
+	if !u.writes() && !u.hasEffects() && u.torn == nil {
 		return false
 	}
-	for _, v := range u.order {
-		if v.written || u.writer && (v.isCondition() || v.decides) {
-			w.keys = append(w.keys, v.key)
-		}
-	}
+	w.keys = u.commitKeys()
 	if len(w.keys) == 0 {
 		return false
 	}
@@ -256,6 +263,7 @@ func (r *runner) enqueue() bool {
 // prepareRetry learns from the latest attempt, which has failed.
 func (r *runner) prepareRetry() (err error) {
 	m, u := r.manager, r.last
+	r.releaseTicket()
 	r.abandonLast()
 	if r.aheadAttempts >= maxAheadAttempts {
 		return errAheadAttempts
@@ -324,11 +332,22 @@ func (r *runner) leave() {
 
 // finish delivers the outcome of the commit to the rest of the batch.
 func (r *runner) finish(outcome error) {
+	r.releaseTicket()
 	r.leave()
 	for _, w := range r.batch[1:] {
 		w.err = cmp.Or(w.err, outcome)
 		w.leads <- false
 	}
+}
+
+// commitKeys returns the keys that the transaction writes, or that the store must confirm as unchanged.
+func (u *Txn) commitKeys() (keys []proto.Key) {
+	for _, v := range u.order {
+		if v.written || u.writer && (v.isCondition() || v.decides) {
+			keys = append(keys, v.key)
+		}
+	}
+	return keys
 }
 
 // readKeys returns the keys and pages that the transaction has read, for the next attempt to read in one batch.
