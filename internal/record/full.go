@@ -13,8 +13,8 @@ import (
 // resendWindow is how long after a write its node may still resend it, allowing for one second of clock skew.
 const resendWindow = maxWait + time.Second
 
-// needsTombstone reports whether a record is so new that the write that created it may still be resent. The resend
-// requires only that the key is absent, so without a tombstone it would bring the deleted record back.
+// needsTombstone reports whether a record's last write may still be resent. If that write created the record, the
+// resend requires only that the key is absent, so without a tombstone it would bring the deleted record back.
 func (t *Table[V]) needsTombstone(entry *Entry[V]) bool {
 	version, _ := entry.Value.Versions()
 	return t.engine.Now().Sub(version.Time()) < resendWindow

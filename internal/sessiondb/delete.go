@@ -78,7 +78,8 @@ func (m *Manager) delete(ctx context.Context, id string, d deletion) (Deleted, e
 		if d.IfMatch == 0 || target.CAS != store.Any {
 			err = m.sessions.erase(ctx, target, proto.Destroyed)
 		}
-		// A full store may refuse even the read that a conditional delete needs, so delete unconditionally.
+		// Package store/intent reads a record before a conditional delete, and a Couchbase bucket that is out of memory
+		// may refuse even that read. An unconditional delete works without it.
 		if errors.Is(err, store.ErrNoSpace) && d.IfMatch == 0 && target.CAS != store.Any {
 			err = m.sessions.erase(ctx, &storedRevision{Value: target.Value, CAS: store.Any}, proto.Destroyed)
 		}

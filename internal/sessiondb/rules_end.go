@@ -77,8 +77,9 @@ func (r commonRules) deleteAgain(entry *storedRevision, by origin) plan {
 func (r commonRules) logoutTombstone(last *revision, by origin) *proto.Session {
 	tombstone := r.tombstone(last)
 	tombstone.DeletedBy = by.deleter()
-	// The session continues under its successor, where another request may log out. The tombstone of an alias would not
-	// show that, so no request may undo this logout.
+	// No request may undo the logout of an alias. If Ann logs out of the successor with Unbind, the only sign of that
+	// is a chain that ends at an alias; see loggedOutIn. A thief could otherwise erase that sign with a logout of his
+	// own, and then log in again.
 	if last.End != nil {
 		tombstone.DeletedBy = otherRequests
 	}

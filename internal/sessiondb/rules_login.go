@@ -186,7 +186,8 @@ func inherit(read snapshot, t *transition) (next *proto.Session, startsOver bool
 		return view.record.Clone(), false, nil
 	case len(old) == 0 && isLogin && t.User != "":
 		// The request has loaded a session, but the store no longer has even a tombstone of it. The attributes are
-		// lost, but the login names its user and does not need them.
+		// lost, but the login names its user and does not need them. If the request had read that same user from the
+		// session, checkOrigin has refused it, because the session may have ended by a logout.
 		return &proto.Session{}, true, nil
 	case len(old) == 0 || view.base == nil:
 		// There is no stored session to rotate or to change in place. An unnamed login fails too, because its user may
@@ -210,6 +211,7 @@ func inherit(read snapshot, t *transition) (next *proto.Session, startsOver bool
 	case t.inPlace && own.User != "" && cmp.Or(read.previousUser, read.user).Value.revokes(own.UserEpoch):
 		// The user has logged out everywhere, which writes only the user's record, so this session has no tombstone
 		// yet. Setting or removing its user would make the revoked secret valid again, for a thief too.
+		// The record of own.User is read.previousUser if the user changes, and otherwise read.user.
 		return nil, false, ErrGone
 	case t.inPlace && t.User != "" && view.access != mayBind && !t.KeepSecret:
 		// The secret came from a cookie, which an attacker may have planted (session fixation). Binding a user to it
@@ -233,8 +235,9 @@ func inherit(read snapshot, t *transition) (next *proto.Session, startsOver bool
 		next.Notice = nil
 		next.DeletedBy = 0
 	default:
-		// The session was logged out, has expired, or was revoked before the request began. The user may log in, but
-		// that must not bring the attributes back.
+		// The session was logged out, has expired, or was revoked and the case above does not apply. Or the ID is an
+		// alias whose successor has ended or grants it no access. The user may log in, but that must not bring the
+		// attributes back.
 		return next, true, nil
 	}
 	// Bob logs in on a browser that still has Ann's session, and must not get her attributes. A change in place keeps

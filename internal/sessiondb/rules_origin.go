@@ -106,8 +106,9 @@ func (t *transition) checkOrigin(read snapshot) error {
 	return nil
 }
 
-// logsInAs reports whether t is a login that may continue a revoked session of user: it names a user, or it is unnamed
-// and the request has read that user. Whether the request may log in at all is for checkOrigin to decide.
+// logsInAs reports whether t is a login that may continue a revoked session of user: it names any user, or it is
+// unnamed and the request has read that user. If it names another user, inherit makes it start over. Whether the
+// request may log in at all is for checkOrigin to decide.
 func (t *transition) logsInAs(user string) bool {
 	return t.User != "" || t.Unnamed && t.view.origin.hasUser(user)
 }

@@ -20,8 +20,8 @@ import (
 // remembers that time, so other writes need not read the user.
 
 const (
-	// A user's record outlasts a session's deadline by the session's idle timeout, within these bounds. So only about
-	// every tenth touch has to extend the user's record.
+	// A user's record outlasts a session's deadline by the session's idle timeout, within these bounds. So most touches
+	// need not extend the user's record.
 	minListingSlack = time.Hour
 	maxListingSlack = 30 * 24 * time.Hour
 	// listedForever is the ListedUntil of a session without a deadline.
