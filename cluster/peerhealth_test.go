@@ -207,8 +207,8 @@ func TestInSyncWithUnreachableNodes(t *testing.T) {
 		{"before the first search for records", func(l *peerHealth) {}, false, false},
 		{"no other node", func(l *peerHealth) { l.setRegistered(look(1, self), onlySelf) }, true, false},
 		{
-			"a node that was never a member", func(l *peerHealth) { l.setRegistered(look(1, self, bob), onlySelf) }, false,
-			true,
+			"a node that was never a member", func(l *peerHealth) { l.setRegistered(look(1, self, bob), onlySelf) },
+			false, true,
 		},
 		{"one whose record is known to be out of date", func(l *peerHealth) {
 			l.setRegistered(look(1, self, bob), func(proto.Sender) bool { return true })

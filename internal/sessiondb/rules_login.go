@@ -417,7 +417,7 @@ func (r rules) retire(p *plan, old chain, next *proto.Session, t *transition) {
 		end.At = own.End.At
 		end.Deleted = true
 		if next.Grace != nil { // the request's own logout was only the first step of this login; see resumes
-			retired.DeletedBy = 0
+			retired.DeletedBy = resumed
 		}
 		r.put(p, r.newWrite(own.key, entry, retired))
 	case p.startsOver && old.live():

@@ -2,6 +2,7 @@ package sessiondb
 
 import (
 	"hash/fnv"
+	"math"
 
 	"klatch/proto"
 )
@@ -30,6 +31,10 @@ type origin struct {
 // otherRequests is the DeletedBy of a session that several requests have logged out of, or an unidentified one. It
 // matches no request, so none may undo that logout.
 const otherRequests = 1
+
+// resumed is the DeletedBy of a session whose logout was only the first step of a login; see transition.resumes. Like
+// an alias, such a tombstone stands for a session that lives on under its successor's ID.
+const resumed = math.MaxUint64
 
 // originAt returns the origin of a request that sees r.
 func originAt(r *revision, request uint64) origin {
@@ -71,13 +76,14 @@ func (o origin) loggedOutIn(records chain) bool {
 		return true
 	}
 	for _, r := range records {
-		if by := r.Value.DeletedBy; by != 0 && by != o.request {
+		if by := r.Value.DeletedBy; by != 0 && by != resumed && by != o.request {
 			return true
 		}
 	}
 	last := records.last().Value
 	// A chain ends at an alias if the successor is missing or grants no grace period, as after LogoutOthers or Unbind.
-	return last.replaced() && !last.isTombstone()
+	// The same goes for a resumed session. Any other tombstone's successor is a separate session.
+	return last.replaced() && (!last.isTombstone() || last.DeletedBy == resumed)
 }
 
 // checkOrigin returns ErrLoggedOut if a login would undo what another request has done since this one read its session.

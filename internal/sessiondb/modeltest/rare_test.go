@@ -66,6 +66,10 @@ func TestRareScenariosAgreeWithTheModel(t *testing.T) {
 		"a logout counts although another request has unbound the user": {1, []step{
 			start(2, plainAPI), start(3, plainAPI), do(2, unbind), do(2, logout), do(3, logout), logIn(2, nothing),
 		}},
+		"an unbind is final although the login before it has deleted the session": {2, []step{
+			start(2, plainAPI), start(3, plainAPI), do(3, logout), logIn(3, nothing), do(3, respond), do(3, deliver),
+			start(4, plainAPI), do(4, unbind), logIn(2, nothing),
+		}},
 		"a login clears a revoked session": {1, []step{
 			start(2, middleware), revokeAll, logIn(2, change{clear: true}),
 		}},
