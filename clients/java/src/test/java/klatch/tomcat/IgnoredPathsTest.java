@@ -33,6 +33,16 @@ class IgnoredPathsTest extends ClusterFixture {
         assertEquals("kept", browser.get(b, "x"));
     }
 
+    /** Given two session cookies, Tomcat's connector asks the manager about the first, before any valve runs. */
+    @Test
+    void makeNoCallForTwoCookies() throws Exception {
+        browser.set(a, "x", 1);
+        browser.cookies.compute("JSESSIONID", (name, value) -> value + "; JSESSIONID=other");
+        long calls = b.manager.getHealth().getCalls();
+        assertEquals(200, browser.send("GET", b.url + "/assets/logo", NOTHING).status());
+        assertEquals(calls, b.manager.getHealth().getCalls());
+    }
+
     @ParameterizedTest
     @CsvSource({
         "/private/a.css, /login null",
