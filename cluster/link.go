@@ -74,6 +74,8 @@ type link struct {
 	owed    uint64        // the peer gets no echo until it has acknowledged this batch
 	rtt     time.Duration // last measured round-trip time; zero if none
 	offset  time.Duration // how far the peer's clock is ahead of this node's clock
+
+	measuredAt time.Time // when rtt and offset were measured
 }
 
 type sentHeartbeat struct {
@@ -81,10 +83,17 @@ type sentHeartbeat struct {
 	at   time.Time
 }
 
-// send records an outgoing heartbeat and returns its Sent value, which is strictly increasing even if the clock is not.
+// send records an outgoing heartbeat and returns its Sent value, which is unique among the recent ones. It increases,
+// unless the clock has been set far back: the peer measures this node's clock by it, and must see that correction.
 func (l *link) send(now time.Time) uint64 {
 	last := l.sent[(l.nSent+sentHeartbeats-1)%sentHeartbeats].sent
-	m := sentHeartbeat{max(uint64(now.UnixMicro()), last+1), now}
+	m := sentHeartbeat{uint64(now.UnixMicro()), now}
+	if last < uint64(now.Add(clock.Tolerance).UnixMicro()) {
+		m.sent = max(m.sent, last+1)
+	}
+	for slices.ContainsFunc(l.sent[:], func(old sentHeartbeat) bool { return old.sent == m.sent }) {
+		m.sent++
+	}
 	l.sent[l.nSent%sentHeartbeats] = m
 	l.nSent++
 	return m.sent
@@ -150,6 +159,7 @@ func (l *link) onHeartbeat(m proto.Heartbeat, at time.Time) (measured bool) {
 		return false
 	}
 	l.rtt = rtt
+	l.measuredAt = at
 	// RFC 5905, section 8: theta = ((T2 - T1) + (T3 - T4)) / 2, with wall clocks.
 	t2, t3 := int64(m.Sent)-m.Held.Microseconds(), int64(m.Sent)
 	l.offset = time.Duration((t2-sent.UnixMicro())+(t3-at.UnixMicro())) * time.Microsecond / 2

@@ -414,6 +414,24 @@ func (h *peerHealth) account(now time.Time) {
 	h.accounted = now
 }
 
+// ClockOffsets returns how far each peer's wall clock is ahead of this node's. It omits the peers that no prompt
+// heartbeat has measured within [MaxLag].
+func (c *Cluster) ClockOffsets() map[proto.Sender]time.Duration {
+	return c.health.clockOffsets(c.now())
+}
+
+func (h *peerHealth) clockOffsets(now time.Time) map[proto.Sender]time.Duration {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	offsets := map[proto.Sender]time.Duration{}
+	for peer, link := range h.known {
+		if now.Sub(link.measuredAt) < MaxLag && link.rtt < clock.Tolerance {
+			offsets[peer] = link.offset
+		}
+	}
+	return offsets
+}
+
 // Clock returns how far this node's wall clock is ahead of the cluster median, and the number of clocks compared. With
 // two clocks it returns their difference; either one may be wrong.
 func (c *Cluster) Clock() (ahead time.Duration, clocks int) { return c.health.clock() }

@@ -327,3 +327,12 @@ func TestPeerHealthCountsTimeOutOfSync(t *testing.T) {
 		t.Errorf("bypassed = %v, want 2s", bypassed)
 	}
 }
+
+func TestHeartbeatShowsThatClockWasSetBack(t *testing.T) {
+	var l link
+	first := l.send(start)
+	l.send(start.Add(2 * time.Hour))
+	if got := l.send(start); got != first+1 {
+		t.Errorf("Sent = %d, want %d: the corrected time, but no earlier heartbeat's", got, first+1)
+	}
+}

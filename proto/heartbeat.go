@@ -9,7 +9,7 @@ type Heartbeat struct {
 	Sender Sender
 	Last   uint64
 	To     uint64 // the recipient's incarnation
-	Sent   uint64 // sender's wall clock in microseconds; strictly increasing per peer
+	Sent   uint64 // sender's wall clock in microseconds; increases per peer, unless the clock is set back
 	// Echo is the Sent of the latest heartbeat received from the peer. It is 0 if there is none, and in a pure
 	// acknowledgement. The sender reads Echo before Last, so Last covers everything published up to that point.
 	Echo uint64

@@ -7,6 +7,9 @@ type NodeRecord struct {
 	// PublicKey is the Ed25519 key that authenticates this incarnation's streams; encrypted if the store is.
 	PublicKey string
 	API       APIEndpoint // each field is encrypted if the store is
+	// Renewed is the node's wall clock when it wrote the record, in decimal Unix milliseconds; encrypted if the store
+	// is.
+	Renewed string
 }
 
 // APIEndpoint is where clients reach a node's HTTP API.
@@ -53,7 +56,9 @@ func DecodeNodeRecord(p []byte) (NodeRecord, error) {
 
 func (r *NodeRecord) wire(c *Codec) {
 	extra := 0
-	if r.API != (APIEndpoint{}) {
+	if r.Renewed != "" {
+		extra = 3
+	} else if r.API != (APIEndpoint{}) {
 		extra = 2
 	}
 	c.Record(nodeSchema, nodeRecordFields, extra)
@@ -63,6 +68,9 @@ func (r *NodeRecord) wire(c *Codec) {
 	if c.appended(2) {
 		c.String(&r.API.Address)
 		c.String(&r.API.ServerName)
+		if c.appended(1) {
+			c.String(&r.Renewed)
+		}
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 func FuzzDecodeRecords(f *testing.F) {
 	for _, record := range []interface{ Encode() []byte }{
 		NodeRecord{Incarnation: 7, Address: "192.0.2.1:7946", PublicKey: "\xffkey"},
+		NodeRecord{Incarnation: 7, Renewed: "946684800000"},
 		&Operation{Content: []byte("hash"), Status: 200, Header: []string{"ETag", `"7"`}, Body: []byte("{}")},
 		&Operation{Content: []byte("hash"), Status: 200, Versions: []Version{7, 8}},
 		NodeIndex{Names: []string{"n1", "n2"}, Registrations: 5, Recent: []Sender{{"n2", 7}}},

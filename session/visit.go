@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"klatch/internal/record"
 	"klatch/internal/sessiondb"
 	"klatch/store"
 )
@@ -38,10 +39,11 @@ func (cur *Current) Load(ctx context.Context) error {
 	return c.loadErr
 }
 
-// loadForLogout is like Load, but no other traffic can shed its reads. It repeats an earlier load that was shed.
+// loadForLogout is like Load, but no other traffic can shed its reads. It repeats an earlier load that was shed,
+// or that could not tell whether the session had expired.
 func (c *requestState) loadForLogout(ctx context.Context) error {
 	c.mu.Lock()
-	if errors.Is(c.loadErr, store.ErrOverloaded) && !c.over {
+	if (errors.Is(c.loadErr, store.ErrOverloaded) || errors.Is(c.loadErr, record.ErrClockSkew)) && !c.over {
 		c.used = false
 		c.spare = new(sessiondb.Session)
 	}

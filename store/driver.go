@@ -60,14 +60,35 @@ type FileConn interface {
 	Locate() (url, identity string, err error)
 }
 
+// Clocks returns the present by the slowest and the fastest clock that may be right. The two are equal unless the
+// clocks of the nodes differ. A TTL counts from latest, and a record has expired only if it has at earliest. earliest
+// is zero until the node has compared clocks.
+type Clocks func() (earliest, latest time.Time)
+
+// Or returns c or, if c is nil, Clocks that trust now.
+func (c Clocks) Or(now func() time.Time) Clocks {
+	if c != nil {
+		return c
+	}
+	return func() (earliest, latest time.Time) {
+		t := now()
+		return t, t
+	}
+}
+
 // OpenOptions are the options that a node passes to a driver along with the URL. Drivers ignore those they do not need.
 type OpenOptions struct {
 	// User and Password are the database credentials. They must not appear in URLs, logs or errors.
 	User     string
 	Password Password
 
-	// Now is the clock used for record expiry. It is ignored if the database server expires records itself.
+	// Now is the clock used for record expiry. It is ignored if the database has a clock that all nodes share: that of
+	// its server or, for a file, of the machine.
 	Now func() time.Time
+
+	// Clocks takes the place of Now wherever a driver sets or judges a deadline that other machines judge too. It may
+	// be nil.
+	Clocks Clocks
 
 	// Logger receives errors that the driver cannot return to a caller.
 	Logger *zap.Logger

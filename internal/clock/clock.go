@@ -1,5 +1,5 @@
-// Package clock provides elapsed-time measurement, cancelable sleep, keyed deadlines and the syntax of durations.
-// Elapsed time stays correct across process pauses, system suspend and clock adjustments.
+// Package clock provides elapsed-time measurement, cancelable sleep, keyed deadlines, the syntax of durations, and
+// the present as an interval. Elapsed time stays correct across process pauses, system suspend and clock adjustments.
 package clock
 
 import (

@@ -1,10 +1,12 @@
 package document
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
 
+	"klatch/internal/clock"
 	"klatch/internal/record"
 	"klatch/proto"
 	"klatch/store"
@@ -21,15 +23,15 @@ type Draft struct {
 }
 
 // deadline returns when the document expires if it is written at now, or the zero time if it never does.
-func (d *Draft) deadline(now time.Time) time.Time {
+func (d *Draft) deadline(now clock.Interval) time.Time {
 	end := d.Expires
 	switch {
 	case d.TTL > 0:
-		end = now.Add(d.TTL)
+		end = now.Latest.Add(d.TTL)
 	case end.IsZero():
 		return end
-	case !end.After(now): // a record cannot hold every past time
-		return now.Truncate(time.Millisecond)
+	case now.Until(end) <= 0: // a record cannot hold every past time
+		return cmp.Or(now.Earliest, now.Latest).Truncate(time.Millisecond)
 	}
 	// Round up to the record's precision, to avoid expiring early.
 	return end.Add(time.Millisecond - 1).Truncate(time.Millisecond)
@@ -95,11 +97,11 @@ func (m *Manager) change(
 ) (saved *revision, created bool, err error) {
 	if record.OperationFrom(ctx) == nil {
 		saved, err = m.table.Update(ctx, m.key(id), func(old *revision) (*revisionWrite, error) {
-			exists := old.exists(m.records.Now())
-			created = !exists
-			if err := condition.check(id, old, exists); err != nil {
+			exists, err := m.checkCondition(id, old, condition)
+			if err != nil {
 				return nil, err
 			}
+			created = !exists
 			return m.revise(id, old, exists, draft), nil
 		})
 		if err == nil {
@@ -129,6 +131,18 @@ func (m *Manager) revise(id string, old *revision, exists bool, draft *Draft) *r
 	}
 }
 
+// checkCondition returns an error unless old meets a write's condition, and reports whether old is a live document.
+func (m *Manager) checkCondition(id string, old *revision, c Condition) (exists bool, err error) {
+	exists, err = m.exists(old, m.records.Now())
+	switch {
+	case err == nil:
+		return exists, c.check(id, old, exists)
+	case c == Condition{}: // the write replaces the document, whether or not that has expired
+		return true, nil
+	}
+	return false, err
+}
+
 func (c Condition) check(id string, old *revision, exists bool) error {
 	var current proto.Version
 	if exists {
@@ -145,7 +159,7 @@ func (c Condition) check(id string, old *revision, exists bool) error {
 
 // expiryWrite returns the write that replaces an expired document with a tombstone, or nil if old has not expired.
 func (m *Manager) expiryWrite(id string, old *revision) *revisionWrite {
-	if old == nil || !old.Expired(m.records.Now()) {
+	if old == nil || !old.Expired(m.records.Skew.Now().Earliest) {
 		return nil
 	}
 	return m.next(id, old, proto.Expired, nil)
@@ -191,7 +205,7 @@ func (m *Manager) next(id string, old *revision, cause proto.Cause, draft *Draft
 	next.Expires = time.Time{}
 	if draft != nil {
 		next.ContentType, next.Body = draft.ContentType, draft.Body
-		next.Expires = draft.deadline(m.records.Now())
+		next.Expires = draft.deadline(m.records.Skew.Now())
 	}
 	write := m.newWrite(next)
 	write.Notifications = events

@@ -1,6 +1,7 @@
 package document
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math/rand/v2"
@@ -36,10 +37,21 @@ func (m *Manager) Get(ctx context.Context, id string, opts ReadOptions) (*Docume
 		return nil, &AbsentError{}
 	case r.corrupt != nil:
 		return nil, r.corrupt
-	case !r.exists(now):
-		return nil, &AbsentError{Since: r.Version}
+	}
+	if exists, err := m.exists(r, now); !exists {
+		return nil, cmp.Or[error](err, &AbsentError{Since: r.Version})
 	}
 	return r.Document, nil
+}
+
+// exists reports whether r, which is nil if there is no record, holds a live document. Its error is that of
+// [record.Engine.Expired].
+func (m *Manager) exists(r *revision, now time.Time) (bool, error) {
+	if r == nil || r.Deleted {
+		return false, nil
+	}
+	expired, err := m.records.Expired(r, now)
+	return !expired && err == nil, err
 }
 
 const (
@@ -79,7 +91,7 @@ func (m *Manager) expire(id string) {
 		switch {
 		case errors.Is(err, store.ErrUnavailable):
 			retry()
-		case err == nil && r.exists(m.records.Now()) && r.Writer == m.records.Writer:
+		case err == nil && r != nil && !r.Deleted && !r.Expired(m.records.Now()) && r.Writer == m.records.Writer:
 			m.watch(id, r)
 		}
 	})
@@ -97,8 +109,9 @@ func (m *Manager) find(ctx context.Context, id string, want record.Want) (*revis
 		return nil, nil
 	case err != nil:
 		return nil, err
-	case !entry.Value.Expired(want.Arrived):
-		return entry.Value, nil
+	}
+	if expired, err := m.records.Expired(entry.Value, want.Arrived); !expired {
+		return entry.Value, err
 	}
 	limited, cancel := context.WithTimeout(ctx, tombstoneTimeout)
 	defer cancel()

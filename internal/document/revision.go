@@ -43,6 +43,3 @@ func weigh(r *revision) int {
 func (r *revision) Expired(now time.Time) bool {
 	return !r.Expires.IsZero() && !now.Before(r.Expires)
 }
-
-// exists reports whether the record holds a live document at now. r is nil if there is no record.
-func (r *revision) exists(now time.Time) bool { return r != nil && !r.Deleted && !r.Expired(now) }

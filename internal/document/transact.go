@@ -138,8 +138,8 @@ func (m *Manager) prepare(ctx context.Context, changes []Change, want record.Wan
 		case !errors.Is(err, store.ErrNotFound):
 			return nil, err
 		}
-		exists := old.exists(m.records.Now())
-		if err := c.Condition.check(c.ID, old, exists); err != nil {
+		exists, err := m.checkCondition(c.ID, old, c.Condition)
+		if err != nil {
 			return nil, err
 		}
 		t.written[i].ID = c.ID

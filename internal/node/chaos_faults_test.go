@@ -84,6 +84,25 @@ func changeNetwork(s *simulation, _ []*machine, d time.Duration) {
 	time.Sleep(d)
 }
 
+// jumpClock sets one clock ahead or back, by seconds or by more than any timeout. Nothing may end early for that. What
+// is written meanwhile may end late, because its deadline counts from the faster clock.
+func jumpClock(s *simulation, nodes []*machine, d time.Duration) {
+	n, right := nodes[0], nodes[0].clock
+	jump := pick(s.random, 10*time.Second, 2*time.Hour, 48*time.Hour) * pick[time.Duration](s.random, 1, -1)
+	s.clockError.Store(int64(jump.Abs()))
+	defer s.clockError.Store(0)
+	if jump > 0 && s.random.IntN(2) == 0 {
+		s.logf("the clock of %s jumps by %s, for %s", n.name, jump, d)
+		n.running().jumped.Add(int64(jump))
+	} else {
+		s.logf("%s reboots with its clock %s off, for %s", n.name, jump, d)
+		n.reboot(right + jump)
+	}
+	time.Sleep(d)
+	n.reboot(right)
+	time.Sleep(lag) // until the peers have compared clocks again
+}
+
 // pauseNode approximates SIGSTOP: the node is unreachable, and receives the store's replies only afterwards.
 func pauseNode(s *simulation, nodes []*machine, d time.Duration) {
 	s.logf("%s is paused", nodes[0].name)

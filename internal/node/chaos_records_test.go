@@ -18,7 +18,7 @@ func recordWorkload(s *simulation) {
 	s.sticky = s.random.IntN(2) == 0
 	s.disturbReplicas(s.seed)
 	s.begin()
-	s.useRecords(slices.Concat(commonFaults, []fault{startNamesake})...)
+	s.useRecords(slices.Concat(commonFaults, []fault{startNamesake, jumpClock})...)
 	s.wantReplicasUsed()
 }
 

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -79,6 +80,7 @@ type simulation struct {
 	until      time.Time // when the clients stop
 	initial    inventory
 	clients    sync.WaitGroup
+	clockError atomic.Int64    // nanoseconds by which jumpClock may prolong a lifetime that begins now
 	log        strings.Builder // printed on failure
 }
 

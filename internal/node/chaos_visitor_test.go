@@ -100,6 +100,7 @@ func (v *visitor) open(at site, cookie string, page handler) (newCookie string, 
 // logIn logs in with a new browser, for seconds or for a day.
 func (v *visitor) logIn() {
 	began, cookie := time.Now(), ""
+	clockError := v.simulation.clockError.Load()
 	if v.oneIn(2) { // the login then replaces an anonymous session
 		cookie, _ = v.open(v.site, "", func(_ context.Context, s *session.Current) error { return s.Set("cart", 1) })
 	}
@@ -108,7 +109,8 @@ func (v *visitor) logIn() {
 		return errors.Join(s.SetTimeouts(0, absolute), s.Login(ctx, v.user))
 	})
 	if ok {
-		ends := lifetime{began.Add(absolute - maxSkew), time.Now().Add(absolute + maxSkew)}
+		late := maxSkew + time.Duration(max(clockError, v.simulation.clockError.Load()))
+		ends := lifetime{began.Add(absolute - maxSkew), time.Now().Add(absolute + late)}
 		v.browsers = append(v.browsers, &browser{cookie, ends})
 	}
 }

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"klatch/internal/clock"
 	"klatch/internal/storage/rollback"
 	"klatch/proto"
 )
@@ -8,7 +9,7 @@ import (
 // The tests on the rig are in package node_test, because they import the public API. This file has the little that they
 // need and a module cannot reach.
 
-const MaxClockError = maxClockError
+const MaxClockError = clock.Tolerance
 
 var ValidConfig = valid
 

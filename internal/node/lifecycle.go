@@ -12,6 +12,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"klatch/internal/clock"
 	"klatch/internal/config"
 	"klatch/internal/telemetry/health"
 	"klatch/proto"
@@ -83,7 +84,7 @@ func Start(ctx context.Context, cfg config.Config, servers Servers, release stri
 	}
 	n := &Node{
 		instance: instance{
-			config: &cfg, now: cfg.Now, logger: logger, problems: health.New(logger),
+			config: &cfg, now: cfg.Now, skew: clock.NewSkew(cfg.Now), logger: logger, problems: health.New(logger),
 			self: proto.Sender{Node: cfg.Name, Incarnation: rand.Uint64() | 1}, // never zero
 		},
 		servers:   servers,

@@ -38,6 +38,7 @@ type membership struct {
 	gate     *trust.Gate
 	roster   *identity.Roster
 	liveness *liveness.Monitor
+	clocks   *liveness.Clocks
 }
 
 func (n *Node) loadSecrets(ctx context.Context) (err error) {
@@ -155,6 +156,7 @@ func (n *Node) registerHandlers(mux *cluster.Mux) {
 func (n *Node) startLiveness() {
 	n.roster = &identity.Roster{Name: n.config.Name, Seeds: n.config.Join, Cluster: n.cluster, Logger: n.logger}
 	others := reachability{config: n.config, cluster: n.cluster, keeper: n.keeper, problems: n.problems}
+	n.clocks = liveness.NewClocks(n.skew, n.cluster.ClockOffsets)
 	n.liveness = liveness.Start(liveness.Options{
 		Store:       n.storage.driver,
 		Self:        n.self,
@@ -172,6 +174,7 @@ func (n *Node) startLiveness() {
 		Paused:      n.storage.observed.Refuses,
 		Unsettled:   n.records.HasUnsettled,
 		Taken:       func(by proto.NodeRecord) { n.fail(n.nameTaken(by)) },
+		Clocks:      n.clocks,
 		Now:         n.now,
 		Logger:      n.logger.Named("liveness"),
 	})

@@ -10,6 +10,7 @@ import (
 
 	"klatch/cluster"
 	"klatch/internal/cache"
+	"klatch/internal/clock"
 	"klatch/internal/config"
 	"klatch/internal/document"
 	"klatch/internal/membership/drift"
@@ -25,6 +26,7 @@ type instance struct {
 	config   *config.Config
 	self     proto.Sender // the incarnation is random, and new at each start
 	now      func() time.Time
+	skew     *clock.Skew // widens now by the clocks of the peers, for deadlines
 	logger   *zap.Logger
 	problems *health.Problems
 }

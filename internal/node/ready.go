@@ -11,10 +11,6 @@ import (
 	"klatch/proto"
 )
 
-// maxClockError is the maximum skew from the cluster's median clock; beyond it, a node is not ready. Skew matters
-// because each node checks deadlines and generates record versions with its own clock.
-const maxClockError = time.Second
-
 // Ready implements agent.Node. A joined node is ready unless it has a node-local problem, in which case state is the
 // problem's name. Ready takes no locks and does no I/O, so /readyz responds even if the rest of the node hangs.
 func (n *Node) Ready() (ready bool, state string) { return n.readyDespite() }
@@ -67,12 +63,13 @@ func (n *Node) checkCluster() {
 	n.problems.SetIf(n.cluster.NameTaken(), health.NameTaken, // by an older node
 		"another live node is also named %s: start this node with another --name", n.config.Name)
 
-	ahead, clocks := n.cluster.Clock()
-	skew := ahead.Abs().Round(time.Millisecond)
-	n.problems.SetIf(skew > maxClockError && clocks > 2, health.ClockOff,
+	low, high := n.clocks.Compare()
+	skew := max(low.Abs(), high.Abs()).Round(time.Millisecond)
+	outvoted := low > 0 || high < 0
+	n.problems.SetIf(outvoted, health.ClockOff,
 		"the clock of this node differs by %s from the clocks of the other nodes: synchronize it with NTP", skew)
-	n.problems.SetIf(skew > maxClockError && clocks <= 2, health.ClocksDiffer,
-		"the clocks of this node and of the other one differ by %s: synchronize both with NTP", skew)
+	n.problems.SetIf(skew > 0 && !outvoted, health.ClocksDiffer,
+		"the clocks of the nodes differ by %s, and no majority shows which are right: synchronize all with NTP", skew)
 
 	// A node that its peers cannot reach sees their changes only through the store. Without seeds, that is a valid
 	// deployment, so reachability reports it and the node stays ready.

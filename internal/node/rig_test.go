@@ -91,6 +91,9 @@ type process struct {
 	store    *faultyStore
 	requests atomic.Int32 // of chaos clients, in flight
 	drained  atomic.Bool  // the node accepts no more of them
+	// jumped is how many nanoseconds the clock has jumped ahead. It cannot jump back while the process runs: a
+	// simulated time has no separate monotonic reading.
+	jumped atomic.Int64
 
 	// What the rigModule has found.
 	config      *config.Config
@@ -193,8 +196,8 @@ func (c *machine) start() {
 	noError(c.rig.t, c.tryStart())
 }
 
-// configure returns the configuration of an incarnation that uses link.
-func (c *machine) configure(link *faultyStore) config.Config {
+// configure returns the configuration of an incarnation.
+func (c *machine) configure(e *process) config.Config {
 	r, cfg := c.rig, node.ValidConfig()
 	cfg.Name = c.name
 	cfg.HTTP, cfg.Admin, cfg.App = "", "", ""
@@ -209,12 +212,13 @@ func (c *machine) configure(link *faultyStore) config.Config {
 		r.configure(&cfg)
 	}
 
-	var conn store.Conn = link
+	var conn store.Conn = e.store
 	if r.voters != nil {
-		conn = votingStore{link, r.voters}
+		conn = votingStore{e.store, r.voters}
 	}
 	cfg.Store = simstore.URL(r.t, conn)
-	cfg.Now = r.skewedClock(c.clock, c.drift)
+	skewed := r.skewedClock(c.clock, c.drift)
+	cfg.Now = func() time.Time { return skewed().Add(time.Duration(e.jumped.Load())) }
 	if c.noGossip {
 		cfg.Gossip, cfg.Join = "", nil
 		return cfg
@@ -229,7 +233,7 @@ func (c *machine) tryStart() (err error) {
 	e := &process{store: &faultyStore{store: c.rig.store, node: c}}
 	probe := module.Factory(func() module.Module { return &rigModule{rig: c.rig, process: e} })
 	servers := server.New(server.Options{Modules: []server.Module{probe}})
-	cfg := c.configure(e.store)
+	cfg := c.configure(e)
 	e.Node, err = node.Start(context.Background(), cfg, node.ServersOf(servers), "test", zap.NewNop())
 	if err != nil {
 		c.rig.network.Crash(c.addr) // frees the address
@@ -297,6 +301,13 @@ func (c *machine) crash() {
 	e.store.dead.Store(true)
 	c.rig.network.Crash(c.addr)
 	c.rig.discard(e)
+}
+
+// reboot crashes the node, and starts it with its clock the given time ahead.
+func (c *machine) reboot(clock time.Duration) {
+	c.crash()
+	c.clock = clock
+	c.start()
 }
 
 // discard ends an incarnation that has lost its transport.

@@ -92,10 +92,9 @@ type Parts struct {
 	// run in reverse order of registration.
 	OnStop func(func())
 
-	ScanStore    store.Store      // for background scans: it decrypts, but is not monitored
-	Cluster      *cluster.Cluster // has no members before Serve
-	Paused       func() bool      // reports whether store access is suspended
-	ClockTrusted func() bool      // reports whether the node's clock agrees with those of its peers
+	ScanStore store.Store      // for background scans: it decrypts, but is not monitored
+	Cluster   *cluster.Cluster // has no members before Serve
+	Paused    func() bool      // reports whether store access is suspended
 
 	Timeline     *timeline.Timeline
 	Applications *agent.Applications // the callers of the API
@@ -141,7 +140,7 @@ type Bus interface {
 
 func (s *services) newParts(meta *proto.NodeMeta, onStop *closers) *Parts {
 	return &Parts{
-		Self: s.self, Problems: s.problems, Now: s.now, ClockTrusted: s.clockTrusted, OnStop: onStop.pushFunc,
+		Self: s.self, Problems: s.problems, Now: s.now, OnStop: onStop.pushFunc,
 		Store: s.storage.data, Driver: s.storage.driver, ScanStore: s.storage.scans, Paused: s.storage.observed.Refuses,
 		StoreID: func(ctx context.Context) (string, error) {
 			id, err := identity.Ensure(ctx, s.storage.data, "")

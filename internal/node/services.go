@@ -72,7 +72,7 @@ func (s *services) startRecords(onStop *closers) (err error) {
 		MaxBytes: near.MaxBytes, InUseBytes: cfg.InUseBytes, MaxTimers: cfg.MaxTimers,
 		MaxAge: near.MaxAge, StaleIfError: near.StaleIfErrorOption(),
 		Down: s.storage.observed.Down, Impaired: s.isStoreImpaired,
-		InSync: s.publisher.InSync, ServeStale: s.serveStale, Now: s.now,
+		InSync: s.publisher.InSync, ServeStale: s.serveStale, Now: s.now, Skew: s.skew,
 		Quotas: s.newMeter(), Replicate: s.replicator(), ReplicateAlways: cfg.Replication == config.ReplicateAlways,
 		ConfirmWrites: near.ConfirmWrites, Superseded: s.publisher.Expedite, CatchUp: s.publisher.CatchUp,
 	})

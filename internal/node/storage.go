@@ -36,6 +36,10 @@ type storage struct {
 // openStorage opens the store, wraps it, and names it in meta.
 func (n *Node) openStorage(ctx context.Context, keys *storeKeys, meta *proto.NodeMeta) error {
 	opts := store.OpenOptions{Now: n.now, Logger: n.logger}
+	opts.Clocks = func() (earliest, latest time.Time) {
+		present := n.skew.Now()
+		return present.Earliest, present.Latest
+	}
 	conn, placeholder, err := openKnownStore(ctx, n.config, n.peering(), opts)
 	if err != nil {
 		return err

@@ -3,7 +3,6 @@ package node
 import (
 	"klatch/cluster"
 	"klatch/internal/record/quota"
-	"klatch/internal/telemetry/health"
 	"klatch/internal/telemetry/metrics"
 	"klatch/proto"
 )
@@ -39,11 +38,6 @@ func surveyor(members []cluster.Member, ready []string) (first string) {
 		}
 	}
 	return first
-}
-
-// clockTrusted reports whether this node's clock agrees with its peers', as far as it knows.
-func (s *services) clockTrusted() bool {
-	return !s.problems.Has(health.ClockOff) && !s.problems.Has(health.ClocksDiffer)
 }
 
 // labeledTenants limits the cardinality of the usage metrics.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"klatch/internal/budget"
+	"klatch/internal/clock"
 	"klatch/internal/concurrency/task"
 	"klatch/internal/record/quota"
 	"klatch/internal/storage/monitor"
@@ -80,6 +81,9 @@ type Options struct {
 
 	Clock *proto.Clock     // issues this node's versions. Default: a new clock that reads Now
 	Now   func() time.Time // default time.Now
+	// Skew is the time by which deadlines are set and judged, because other nodes set and judge them too. Now is for
+	// what only this node measures, such as the age of a cache entry. Default: Now is trusted.
+	Skew *clock.Skew
 }
 
 // Engine holds the state that all tables of a node share. It is safe for concurrent use.
@@ -153,6 +157,7 @@ func New(opts Options) *Engine {
 		opts.Now = time.Now
 	}
 	opts.Clock = cmp.Or(opts.Clock, proto.NewClock(opts.Now))
+	opts.Skew = cmp.Or(opts.Skew, clock.NewSkew(opts.Now))
 	e := &Engine{Options: opts, created: opts.Now()}
 	e.unsettled.since = map[proto.Unsettled]time.Time{}
 	e.memory.init(opts.MaxBytes)
@@ -281,8 +286,8 @@ const retentionMargin = 10 * time.Minute
 // flight, or as an entry that is served although it may have missed the invalidation. If a wrong clock has put the
 // version in the future, the record must also outlive that time.
 func (e *Engine) Retention(deadline time.Time, version proto.Version) time.Duration {
-	now := e.Now()
-	return max(deadline.Sub(now), version.Time().Sub(now), 0) + e.ShortAge() + e.StaleIfError + retentionMargin
+	now := e.Skew.Now()
+	return max(now.Until(deadline), now.Until(version.Time()), 0) + e.ShortAge() + e.StaleIfError + retentionMargin
 }
 
 // Reserve grows the memory reservation held to the size of the largest record among keys. Call it before reading them.

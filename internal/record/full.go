@@ -17,7 +17,7 @@ const resendWindow = maxWait + time.Second
 // resend requires only that the key is absent, so without a tombstone it would bring the deleted record back.
 func (t *Table[V]) needsTombstone(entry *Entry[V]) bool {
 	version, _ := entry.Value.Versions()
-	return t.engine.Now().Sub(version.Time()) < resendWindow
+	return t.engine.Skew.Now().Earliest.Sub(version.Time()) < resendWindow
 }
 
 // deleteInstead deletes the record that w would replace with a tombstone. Its results are those of [Table.Put].

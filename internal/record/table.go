@@ -172,7 +172,7 @@ func (t *Table[V]) inSync(entry *Entry[V], now time.Time) bool {
 
 // within reports whether an entry is younger than maxAge, has not expired, and satisfies the reader's token.
 func (t *Table[V]) within(entry *Entry[V], want Want, now time.Time, maxAge time.Duration) bool {
-	if clock.Elapsed(entry.began, now) > maxAge || entry.Value.Expired(now) {
+	if clock.Elapsed(entry.began, now) > maxAge || entry.Value.Expired(t.engine.Skew.Latest(now)) {
 		return false
 	}
 	_, changed := entry.Value.Versions()

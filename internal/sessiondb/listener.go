@@ -235,7 +235,7 @@ func (c *consumer) claimNamed(ctx context.Context) (more bool, err error) {
 // reportIfGone calls opts.Gone if a session and its grace period are over, and there is nothing to claim.
 func (c *consumer) reportIfGone(id string, found *revision) {
 	rules := c.listeners.sessions.rules()
-	over := found == nil || found.End != nil && found.Expired(rules.now)
+	over := found == nil || found.End != nil && found.Expired(rules.earliest)
 	if c.opts.Gone != nil && over && !c.mayClaim(rules, found) {
 		c.mu.Lock()
 		defer c.mu.Unlock()
@@ -245,7 +245,7 @@ func (c *consumer) reportIfGone(id string, found *revision) {
 
 // mayClaim reports whether a record, which may be nil, is available to the consumer.
 func (c *consumer) mayClaim(rules commonRules, found *revision) bool {
-	return rules.awaits(found, c.listener) && !rules.now.Before(found.claimableAt(c.opts.HeadStart))
+	return rules.awaits(found, c.listener) && !rules.earliest.Before(found.claimableAt(c.opts.HeadStart))
 }
 
 // tryClaim claims a session if it can be claimed and there is room for it. It returns the resulting record.

@@ -68,7 +68,8 @@ func (m *Manager) loadInto(ctx context.Context, s *Session, id string, opts Load
 	}
 	access := accessTo(entry.Value, began, opts.Proof)
 	if forgotten(entry.Value, access, began) {
-		return nil, ErrNotFound
+		_, err := m.sessions.expired(ctx, entry.Value, now) // by another clock, the grace period may still last
+		return nil, cmp.Or(err, ErrNotFound)
 	}
 	live := true
 	if entry.Value.End != nil {

@@ -1,6 +1,7 @@
 package sessiondb
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/binary"
 	"time"
@@ -24,9 +25,10 @@ type rules struct {
 
 // commonRules are the rules that depend on none of a tenant's settings, so background work can apply them too.
 type commonRules struct {
-	self  proto.Sender
-	now   time.Time
-	clock *proto.Clock // issues the versions of the records to write
+	self     proto.Sender
+	now      time.Time    // by the fastest of the cluster's clocks; deadlines count from it
+	earliest time.Time    // by the slowest, or zero if unknown; only what has expired by then may be dropped
+	clock    *proto.Clock // issues the versions of the records to write
 }
 
 // snapshot is what one attempt of a request has read.
@@ -145,7 +147,7 @@ func (r commonRules) ttl(rev *revision) time.Duration {
 	if rev.Notice != nil {
 		deadline = later(deadline, rev.noticeDeadline())
 	}
-	return max(deadline.Sub(r.now), 0) + ttlSlack
+	return max(deadline.Sub(cmp.Or(r.earliest, r.now)), 0) + ttlSlack
 }
 
 // stamp assigns record a new version written by this node.

@@ -50,7 +50,7 @@ func (r commonRules) delete(read snapshot, d deletion) (plan, error) {
 	p := plan{quiet: true} // Manager.delete waits for the peers itself
 	tombstone := r.logoutTombstone(target.Value, by)
 	if d.Handled && tombstone.Notice != nil {
-		tombstone.Notice.Claimed = r.clock.Next(0)
+		tombstone.Notice.Claimed = r.nextClaim(0)
 		p.receipt = newRevision(target.Value.key, tombstone).receipt()
 	}
 	r.end(&p, target, tombstone, proto.Destroyed)
@@ -98,10 +98,10 @@ func (r commonRules) reap(entry *storedRevision, revoker *userRecord, epoch prot
 	}
 	deadline, _ := last.deadline()
 	expiredAt := max(proto.VersionAt(deadline), last.Changed) // a save may have set a deadline in the past
-	expiredBefore := func(at proto.Version) bool { return last.Expired(r.now) && expiredAt < at }
+	expiredBefore := func(at proto.Version) bool { return last.Expired(r.earliest) && expiredAt < at }
 	revoked := revoker != nil && !expiredBefore(proto.Version(revoker.Epoch))
 	if revoked && revoker.lost { // a missing user's record may simply have expired along with the session
-		revoked = !last.Expired(r.now)
+		revoked = !last.Expired(r.earliest)
 	}
 	cause = proto.Destroyed
 	switch {
@@ -141,7 +141,8 @@ func (r commonRules) tombstone(last *revision) *proto.Session {
 	if last.listened() {
 		keepState(tombstone, last)
 		tombstone.Route = last.Route
-		tombstone.Notice = &proto.Notice{Session: last.key.ID, User: last.User, Queued: end.At}
+		queued := max(end.At, proto.VersionAt(r.now))
+		tombstone.Notice = &proto.Notice{Session: last.key.ID, User: last.User, Queued: queued}
 	}
 	return tombstone
 }

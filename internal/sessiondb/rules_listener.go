@@ -97,7 +97,7 @@ func (r commonRules) reminderOf(session *revision) reminderWrite {
 func (r commonRules) nextCheck(
 	listener string, entry proto.Reminder, found *revision, headStart time.Duration,
 ) proto.Version {
-	age := r.now.Sub(entry.Since.Time())
+	age := r.earliest.Sub(entry.Since.Time())
 	switch {
 	case r.awaits(found, listener):
 		// Check at least once per claimTimeout. During a long head start, another consumer may claim the session by its
@@ -119,7 +119,8 @@ func (r commonRules) nextCheck(
 
 // awaits reports whether a record, which may be nil, is an ended session that listener has yet to acknowledge.
 func (r commonRules) awaits(found *revision, listener string) bool {
-	return found != nil && found.Notice != nil && found.Listener == listener && r.now.Before(found.noticeDeadline())
+	return found != nil && found.Notice != nil && found.Listener == listener &&
+		r.earliest.Before(found.noticeDeadline())
 }
 
 // noticeDeadline returns when a tombstone's notice is dropped.
@@ -149,9 +150,14 @@ func (r *revision) lastState() *Session {
 func (r commonRules) claim(entry *storedRevision) plan {
 	next := r.nextRecord(entry)
 	notice := *next.Notice
-	notice.Claimed = r.clock.Next(notice.Claimed)
+	notice.Claimed = r.nextClaim(notice.Claimed)
 	next.Notice = &notice
 	return r.replace(entry, next)
+}
+
+// nextClaim returns the version of the claim that follows previous. The claim's timeout counts from that version.
+func (r commonRules) nextClaim(previous proto.Version) proto.Version {
+	return r.clock.Next(max(previous, proto.VersionAt(r.now)))
 }
 
 // acknowledge removes a tombstone's notice.

@@ -36,7 +36,7 @@ func TestRulesForSaveAfterLogin(t *testing.T) {
 	settings := Settings{}.withDefaults()
 	at := func(sinceLogin time.Duration) rules {
 		now := login.Add(sinceLogin)
-		common := commonRules{now: now, clock: proto.NewClock(func() time.Time { return now })}
+		common := commonRules{now: now, earliest: now, clock: proto.NewClock(func() time.Time { return now })}
 		return rules{common, &settings, CompressLarge}
 	}
 	setting := func(entry *storedRevision, name string) request {

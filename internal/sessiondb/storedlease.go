@@ -174,7 +174,7 @@ func (k Locker) writeLease(
 ) (*storedRevision, error) {
 	next := k.rules().nextRecord(entry)
 	if !passive {
-		next.LastAccess = later(next.LastAccess, k.records.Now())
+		next.LastAccess = later(next.LastAccess, k.records.Skew.Now().Latest)
 		next.FirstIdle = 0
 	}
 	lease.Token, lease.Renewed = next.Version, next.Version
@@ -289,7 +289,7 @@ func (k Locker) changeLease(
 func (k Locker) renewal(ttl time.Duration, passive bool) func(*proto.Session) {
 	return func(next *proto.Session) {
 		if !passive {
-			next.LastAccess = later(next.LastAccess, k.records.Now())
+			next.LastAccess = later(next.LastAccess, k.records.Skew.Now().Latest)
 		}
 		lease := *next.Lease
 		lease.TTL = cmp.Or(ttl, lease.TTL)

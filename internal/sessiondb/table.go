@@ -7,10 +7,12 @@ import (
 	"fmt"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"klatch/internal/clock"
 	"klatch/internal/record"
 	"klatch/internal/sessiondb/reminder"
+	"klatch/internal/storage/monitor"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -161,13 +163,26 @@ func (t *sessionTable) fetch(ctx context.Context, key proto.Key, want record.Wan
 			// The cached epoch may be older than the session, so ask the store before ending the session.
 			epoch, err = t.epochs.successor(ctx, key.Tenant, entry.Value.TenantEpoch)
 		}
-		r := entry.Value
-		if err == nil && (epoch != r.TenantEpoch || revoker != nil || r.Expired(want.Arrived)) {
+		ended := epoch != entry.Value.TenantEpoch || revoker != nil
+		if err == nil && !ended {
+			ended, err = t.expired(ctx, entry.Value, want.Arrived)
+		}
+		if err == nil && ended {
 			entry, err = t.reap(ctx, entry, revoker, epoch)
 		}
 		return err
 	})
 	return entry, err
+}
+
+// expired is like [record.Engine.Expired], except that a session in doubt is live for a logout, which must end it
+// whichever clock is right.
+func (t *sessionTable) expired(ctx context.Context, r *revision, now time.Time) (bool, error) {
+	expired, err := t.records.Expired(r, now)
+	if err != nil && monitor.LaneOf(ctx) == monitor.LogoutLane {
+		return false, nil
+	}
+	return expired, err
 }
 
 // getWithUser returns a session's record, and its user's record if that has revoked the session. A stale cache entry of
@@ -263,7 +278,7 @@ func (t *sessionTable) reread(ctx context.Context, base *storedRevision, level L
 // outdated reports whether this node knows, without a store read, that entry may no longer be a valid session.
 func (t *sessionTable) outdated(entry *storedRevision) bool {
 	r := entry.Value
-	if r.superseded || r.End != nil || r.Expired(t.records.Now()) {
+	if r.superseded || r.End != nil || r.Expired(t.records.Skew.Latest(t.records.Now())) {
 		return true
 	}
 	if epoch, cached := t.epochs.peek(r.key.Tenant); !cached || epoch != r.TenantEpoch {

@@ -32,6 +32,7 @@ type touches struct {
 
 // touch records an access at now. It writes asynchronously, and only if the stored access time is not recent.
 func (t *touches) touch(entry *storedRevision, now time.Time) {
+	now = t.sessions.records.Skew.Latest(now)
 	unclaim, due := entry.Value.claimTouch(now)
 	if !due {
 		return
@@ -47,7 +48,8 @@ func (t *touches) touch(entry *storedRevision, now time.Time) {
 
 // keepAlive is like touch, but only if the session is about to expire.
 func (t *touches) keepAlive(entry *storedRevision, now time.Time) {
-	if end, ok := entry.Value.deadline(); ok && end.Sub(now) < entry.Value.idle()/4+2*TickEvery {
+	latest := t.sessions.records.Skew.Latest(now)
+	if end, ok := entry.Value.deadline(); ok && end.Sub(latest) < entry.Value.idle()/4+2*TickEvery {
 		t.touch(entry, now)
 	}
 }

@@ -80,8 +80,9 @@ func (l Listeners) discardOldest(ctx context.Context, request quota.Trim) (freed
 // no listener awaits are backdated by noticeRetention, so that discardOldest drops them first.
 func (l Listeners) eachRetained(ctx context.Context, visit func(id string, ended, bytes int64)) error {
 	records := l.sessions.records
+	now := records.Skew.Now().Earliest
 	return scanner.Each(ctx, records.Store, sessionKey(l.tenant, ""), func(key proto.Key, stored store.Record) error {
-		if r, err := decode(key, stored.Value); err == nil && r.Expired(records.Now()) && r.deadClass() == quota.Ended {
+		if r, err := decode(key, stored.Value); err == nil && r.Expired(now) && r.deadClass() == quota.Ended {
 			ended, _ := r.deadline()
 			if r.End != nil {
 				ended = r.End.At.Time()

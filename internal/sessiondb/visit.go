@@ -107,7 +107,7 @@ func (m *Manager) Adopt(ctx context.Context, s *Session) {
 	next := m.rules().nextRecord(s.base)
 	next.Route = m.records.Node
 	next.FirstIdle = 0
-	next.LastAccess = later(next.LastAccess, m.records.Now())
+	next.LastAccess = later(next.LastAccess, m.records.Skew.Now().Latest)
 	touched := proto.Touched{Key: s.base.Value.key, Version: next.Version}
 	if adopted, err := m.sessions.rewrite(ctx, s.base, next, touched); err == nil {
 		s.base, s.record = adopted, adopted.Value.Session

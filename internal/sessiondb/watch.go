@@ -62,7 +62,7 @@ func (m *Manager) Watch(ctx context.Context, id string, s *Session) error {
 		case now.Sub(failing) >= watchGrace:
 			return err
 		}
-		pause := watchPause(known, now)
+		pause := watchPause(known, m.records.Skew.Now().Earliest)
 		if pause <= 0 && err != nil { // the store is failing, but the absolute timeout is known to have passed
 			return ErrGone
 		}

@@ -17,7 +17,8 @@ import (
 // rules returns the rules of the present moment.
 func (t *sessionTable) rules() commonRules {
 	self := proto.Sender{Node: t.records.Node, Incarnation: t.records.Writer}
-	return commonRules{self: self, now: t.records.Now(), clock: t.records.Clock}
+	present := t.records.Skew.Now()
+	return commonRules{self: self, now: present.Latest, earliest: present.Earliest, clock: t.records.Clock}
 }
 
 // starvedAfter is the number of attempts after which a request counts as starved: other writers keep winning the

@@ -35,7 +35,7 @@ func (r *Registry[T]) sweepRemoved() {
 }
 
 func (r *Registry[T]) settled(t *proto.Tenant) bool {
-	return r.engine.Now().Sub(t.Version.Time()) > sweepGrace
+	return r.engine.Skew.Now().Earliest.Sub(t.Version.Time()) > sweepGrace
 }
 
 // sweep deletes a removed tenant's records, which are already unreachable, to reclaim space. If sweepGrace has passed,

@@ -68,7 +68,7 @@ func (p *port) Init(h *module.Host) (err error) {
 	p.settings = config.Of[settings](h.Config)
 	p.hub.Peers = h.Cluster
 	p.values, err = keyspace.New(keyspace.Options{
-		Records: h.Records, Tenant: proto.DefaultTenant, Peers: h.Bus, ClockTrusted: h.ClockTrusted,
+		Records: h.Records, Tenant: proto.DefaultTenant, Peers: h.Bus,
 		Protected: p.settings.protected,
 		Publish:   p.publishEvent, PublishGap: p.hub.PublishGap,
 	})

@@ -28,6 +28,7 @@ func (c connector) Open(ctx context.Context, opts store.OpenOptions) (store.Conn
 	options.User = opts.User
 	options.Password = opts.Password
 	options.Logger = opts.Logger
+	options.Clocks = opts.Clocks
 	opened, err := Open(ctx, options)
 	if err != nil {
 		return nil, err // avoid returning a typed nil *Store as a non-nil Conn

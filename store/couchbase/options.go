@@ -65,6 +65,9 @@ type Options struct {
 	// Logger receives background errors. By default they are discarded. gocb's logger is global, so configuring it is
 	// left to the program; see gocb.SetLogger.
 	Logger *zap.Logger
+
+	// Clocks judges the expiry of records that take part in a transaction. By default, the system clock does.
+	Clocks store.Clocks
 }
 
 // String returns the URL of these options, without secrets.

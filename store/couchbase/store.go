@@ -68,7 +68,7 @@ func Open(ctx context.Context, opts Options) (*Store, error) {
 	s.scanner = rangescan.New(rangescan.Options{
 		Dialer: s.dialer, Collection: opts.Scope + "." + opts.Collection, Owners: s.owners,
 	})
-	s.records = intent.New(documents{s})
+	s.records = intent.New(documents{s}, s.opts.Clocks)
 	s.connectErr.Store(&errConnecting)
 	s.shutDown = sync.OnceValue(s.end)
 	s.open, s.stop = context.WithCancel(context.Background())

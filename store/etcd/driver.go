@@ -66,7 +66,8 @@ func (a *address) Open(ctx context.Context, opts store.OpenOptions) (store.Conn,
 	if (opts.User == "") != (config.Password == "") {
 		return nil, fmt.Errorf("%w: only one of user and password is given: %s", store.ErrInvalid, whereCredentials)
 	}
-	r := &remote{address: a, Store: New(Options{Prefix: a.prefix + "/", Now: opts.Now, Logger: logger, Compact: true})}
+	options := Options{Prefix: a.prefix + "/", Now: opts.Now, Clocks: opts.Clocks, Logger: logger, Compact: true}
+	r := &remote{address: a, Store: New(options)}
 	config.DialOptions = []grpc.DialOption{
 		ReconnectQuickly(), grpc.WithChainUnaryInterceptor(r.observe, withCurrentPassword(opts.Password)),
 	}

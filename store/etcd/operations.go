@@ -43,7 +43,7 @@ func (s *Store) GetMany(ctx context.Context, keys []proto.Key) ([]store.Record, 
 // revision of the first.
 func (s *Store) fetch(ctx context.Context, keys []proto.Key) ([]driver.Result, error) {
 	results := make([]driver.Result, 0, len(keys))
-	now := s.opts.Now().UnixMilli()
+	now := s.cutoff()
 	var revision int64
 	for chunk := range slices.Chunk(keys, driver.MaxBatchKeys) {
 		gets := make([]clientv3.Op, len(chunk))
@@ -60,6 +60,12 @@ func (s *Store) fetch(ctx context.Context, keys []proto.Key) ([]driver.Result, e
 		}
 	}
 	return results, nil
+}
+
+// cutoff returns the time up to which deadlines have passed by all clocks, in Unix milliseconds.
+func (s *Store) cutoff() int64 {
+	earliest, _ := s.opts.Clocks()
+	return max(earliest.UnixMilli(), 0)
 }
 
 // resultOf decodes a record, which is nil if it is missing, and caches its deadline.
@@ -200,7 +206,7 @@ func (s *Store) pages(
 	ctx context.Context, w *window, expect int, revision int64, visit func(proto.Key, *mvccpb.KeyValue) error,
 ) error {
 	start := s.opts.Prefix + records
-	now := s.opts.Now().UnixMilli()
+	now := s.cutoff()
 	limit := 64
 	listed := 0
 	for more := true; more; {

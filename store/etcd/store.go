@@ -30,8 +30,10 @@ const (
 type Options struct {
 	// Prefix is prepended to all keys.
 	Prefix string
-	// Now is the clock used for record expiry. The default is time.Now.
+	// Now is this node's clock, which the sweeper compares with those of the other writers. The default is time.Now.
 	Now func() time.Time
+	// Clocks decides which records have expired for reads and writes. By default, Now does.
+	Clocks store.Clocks
 	// Logger receives background errors.
 	Logger *zap.Logger
 	// SweepInterval is how often expired records are deleted. The default is one minute.
@@ -80,6 +82,7 @@ func New(opts Options) *Store {
 	if opts.Now == nil {
 		opts.Now = time.Now
 	}
+	opts.Clocks = opts.Clocks.Or(opts.Now)
 	opts.SweepInterval = cmp.Or(opts.SweepInterval, time.Minute)
 	opts.Logger = cmp.Or(opts.Logger, zap.NewNop())
 	s := &Store{opts: opts, queue: driver.NewQueue[*write]()}

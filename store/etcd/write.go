@@ -46,8 +46,8 @@ type change struct {
 
 // newWrite builds a write from changes. If must is set, an unconditional Delete fails if the record does not exist.
 func (s *Store) newWrite(ctx context.Context, must bool, changes ...store.Change) *write {
-	now := s.opts.Now()
-	w := &write{changes: make([]change, len(changes)), now: now.UnixMilli(), pin: store.PinOf(ctx)}
+	earliest, latest := s.opts.Clocks()
+	w := &write{changes: make([]change, len(changes)), now: max(earliest.UnixMilli(), 0), pin: store.PinOf(ctx)}
 	for i, c := range changes {
 		to := &w.changes[i]
 		*to = change{verb: c.Verb, cas: c.CAS, must: must && c.Verb == store.Delete}
@@ -56,7 +56,7 @@ func (s *Store) newWrite(ctx context.Context, must bool, changes ...store.Change
 		before := s.deadlines.of(to.key, c.CAS)
 		to.live = before > w.now
 		if c.Verb == store.Put {
-			to.deadline = deadline(now, c.TTL)
+			to.deadline = deadline(latest, c.TTL)
 			to.value = encode(c.Value, to.deadline)
 			if to.deadline != never && span(to.deadline) != span(before) {
 				to.index = s.indexPrefix(to.deadline) + wire

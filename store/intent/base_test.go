@@ -145,7 +145,7 @@ func (o opened) Close() error {
 
 func open(t *testing.T) opened {
 	b := newBase()
-	o := opened{intent.New(b), b}
+	o := opened{intent.New(b, nil), b}
 	t.Cleanup(func() { _ = o.Close() })
 	return o
 }

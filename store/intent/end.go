@@ -42,7 +42,8 @@ func (s *Store) settleAll(ctx context.Context, c *commit) error {
 
 // settle replaces an intent with the record visible to callers. It is not an error if another writer did so first.
 func (s *Store) settle(ctx context.Context, key proto.Key, v view) (store.CAS, error) {
-	v = v.current()
+	now := s.now()
+	v = v.current(now)
 	if !v.exists() {
 		if err := s.base.Delete(ctx, key, v.stored); !changed(err) {
 			return 0, err
@@ -55,7 +56,7 @@ func (s *Store) settle(ctx context.Context, key proto.Key, v view) (store.CAS, e
 	}
 	value, ttl := envelope.Encode(), store.Forever
 	if !v.expires.IsZero() {
-		ttl = max(time.Until(v.expires), time.Millisecond)
+		ttl = max(now.Until(v.expires), time.Millisecond)
 	}
 	cas, err := s.base.Put(ctx, key, value, store.PutOptions{CAS: v.stored, TTL: ttl})
 	if changed(err) {

@@ -30,7 +30,7 @@ func (r *slowReader) GetExpiry(ctx context.Context, key proto.Key) (store.Record
 func TestGetManyIsNotStarvedByWriters(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		slow := &slowReader{Base: newBase()}
-		reader, writer := intent.New(slow), intent.New(slow.Base)
+		reader, writer := intent.New(slow, nil), intent.New(slow.Base, nil)
 		defer reader.Close()
 		defer writer.Close()
 		var writing sync.WaitGroup
@@ -62,7 +62,7 @@ func TestGetManyIsNotStarvedByWriters(t *testing.T) {
 func TestGetManyWithoutSnapshotReadsEachRecordOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		slow := &slowReader{Base: newBase()}
-		reader, writer := intent.New(slow), intent.New(slow.Base)
+		reader, writer := intent.New(slow, nil), intent.New(slow.Base, nil)
 		defer reader.Close()
 		defer writer.Close()
 		setAll(t, writer, 1, key("a"), key("b"))
@@ -120,7 +120,7 @@ func TestGetManyOfManyKeysToleratesOneHotKey(t *testing.T) {
 	for joint := 1; joint <= 6; joint++ {
 		synctest.Test(t, func(t *testing.T) {
 			busy := &busyBase{Base: newBase()}
-			reader, writer := intent.New(busy), intent.New(busy.Base)
+			reader, writer := intent.New(busy, nil), intent.New(busy.Base, nil)
 			defer reader.Close()
 			defer writer.Close()
 			n := 0
@@ -156,7 +156,7 @@ func TestGetManyOfManyKeysLocksOnlyHotKeys(t *testing.T) {
 		keys := tooManyToLock()
 		a, b := keys[0], keys[700]
 		busy := &busyBase{Base: newBase()}
-		reader, writer := intent.New(busy), intent.New(busy.Base)
+		reader, writer := intent.New(busy, nil), intent.New(busy.Base, nil)
 		defer reader.Close()
 		defer writer.Close()
 		n := 0
@@ -188,7 +188,7 @@ func TestGetManyFailsIfTooManyKeysAreHot(t *testing.T) {
 			t.Errorf("Put: %v", err)
 		}
 	}
-	reader := intent.New(busy)
+	reader := intent.New(busy, nil)
 	defer reader.Close()
 	if _, err := reader.GetMany(t.Context(), tooManyToLock()); !errors.Is(err, store.ErrUnavailable) {
 		t.Errorf("GetMany = %v, want %q", err, store.ErrUnavailable)

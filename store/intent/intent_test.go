@@ -57,7 +57,7 @@ func TestTransactRecoversFromCrash(t *testing.T) {
 	for steps, done := int64(0), false; !done; steps++ {
 		synctest.Test(t, func(t *testing.T) {
 			b := newBase()
-			survivor := intent.New(b)
+			survivor := intent.New(b, nil)
 			cas := map[string]store.CAS{}
 			for _, r := range [][2]string{{"changed", "1"}, {"deleted", "3"}, {"checked", "4"}} {
 				written, err := survivor.Put(t.Context(), key(r[0]), []byte(r[1]), hourly(store.Absent))
@@ -72,7 +72,7 @@ func TestTransactRecoversFromCrash(t *testing.T) {
 					return dead
 				}
 				return fine
-			}})
+			}}, nil)
 			written, err := dying.Transact(t.Context(), []store.Change{
 				{Verb: store.Put, Key: key("changed"), Value: []byte("new"), PutOptions: hourly(cas["changed"])},
 				{Verb: store.Put, Key: key("created"), Value: []byte("new"), PutOptions: hourly(store.Absent)},
@@ -134,7 +134,7 @@ func sumStays(t *testing.T, seed uint64) {
 	var running sync.WaitGroup
 	var moved, seen atomic.Int64
 	for i := range accounts {
-		_, err := intent.New(b).Put(ctx, key(strconv.Itoa(i)), []byte(strconv.Itoa(opening)), hourly(store.Absent))
+		_, err := intent.New(b, nil).Put(ctx, key(strconv.Itoa(i)), []byte(strconv.Itoa(opening)), hourly(store.Absent))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -155,7 +155,7 @@ func sumStays(t *testing.T, seed uint64) {
 			return kind
 		}}
 		links = append(links, l)
-		s := intent.New(l)
+		s := intent.New(l, nil)
 		running.Go(func() {
 			random := rand.New(rand.NewPCG(seed, node+100))
 			for range 120 {
@@ -181,7 +181,7 @@ func sumStays(t *testing.T, seed uint64) {
 	for _, l := range links {
 		l.waiting.Wait()
 	}
-	s := intent.New(b)
+	s := intent.New(b, nil)
 	for i := range accounts { // resolves any leftover transactions
 		err := transfer(ctx, s, strconv.Itoa(i), strconv.Itoa((i+1)%accounts))
 		if err != nil && !errors.Is(err, store.ErrConflict) {

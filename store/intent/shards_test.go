@@ -23,7 +23,7 @@ func onShards(t *testing.T, test func(*testing.T, *fake.Shards, *intent.Store)) 
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		shards := new(fake.Shards)
-		s := intent.New(shards)
+		s := intent.New(shards, nil)
 		defer s.Close()
 		test(t, shards, s)
 	})
@@ -111,7 +111,7 @@ func TestUnavailableRecordDoesNotLockOthers(t *testing.T) {
 // back without its commit record.
 func TestLostUpdateDoesNotUndoTransaction(t *testing.T) {
 	onShards(t, func(t *testing.T, shards *fake.Shards, s *intent.Store) {
-		other := intent.New(shards)
+		other := intent.New(shards, nil)
 		defer other.Close()
 		var puts atomic.Int64
 		shards.Refuse = func(method fake.Method, k proto.Key) error {

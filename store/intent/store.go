@@ -34,6 +34,7 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
+	"klatch/internal/clock"
 	"klatch/internal/concurrency/task"
 	"klatch/proto"
 	"klatch/store"
@@ -57,6 +58,7 @@ type Base interface {
 // and so does the first write after another node's transaction.
 type Store struct {
 	base    Base
+	clocks  store.Clocks
 	open    context.Context // canceled by Close
 	close   context.CancelFunc
 	running task.Group // cleanUp, and the ends of transactions
@@ -71,12 +73,20 @@ type Store struct {
 
 var _ store.Store = (*Store)(nil)
 
-// New returns a transactional store on top of base. Close the Store before closing base.
-func New(base Base) *Store {
+// New returns a transactional store on top of base. Close the Store before closing base. If clocks is nil, the
+// system clock is trusted.
+func New(base Base, clocks store.Clocks) *Store {
 	s := &Store{base: base, background: semaphore.NewWeighted(maxBackground), firstWait: map[proto.Key]time.Time{}}
+	s.clocks = clocks.Or(time.Now)
 	s.settlements.seed = maphash.MakeSeed()
 	s.open, s.close = context.WithCancel(context.Background())
 	return s
+}
+
+// now returns the present, for the deadlines in intents and commit records.
+func (s *Store) now() clock.Interval {
+	earliest, latest := s.clocks()
+	return clock.Interval{Earliest: earliest, Latest: latest}
 }
 
 // Close waits for the transactions that have returned, and stops the cleanup. It does not close the Base.
@@ -95,7 +105,7 @@ func (s *Store) Get(ctx context.Context, key proto.Key) (store.Record, error) {
 		return record, err
 	}
 	if envelope, err := proto.DecodeIntent(record.Value); err == nil && envelope.Commit == (proto.Key{}) {
-		if v := (view{Record: record}).before(envelope).current(); v.exists() {
+		if v := (view{Record: record}).before(envelope).current(s.now()); v.exists() {
 			return v.Record, nil
 		}
 	}

@@ -277,7 +277,7 @@ func (t *transaction) intentTTL(i int) time.Duration {
 	if forever {
 		return store.Forever
 	}
-	return max(time.Until(old.expires), c.TTL, 0) + 2*undecidedTTL
+	return max(t.now().Until(old.expires), c.TTL, 0) + 2*undecidedTTL
 }
 
 // decide marks the commit record as done. After ErrAmbiguous, the transaction may have committed or may still commit.
@@ -318,7 +318,7 @@ func (t *transaction) done() proto.Commit {
 	for _, c := range t.changes {
 		change := proto.CommitChange{Key: c.Key, Verb: uint8(c.Verb), Value: c.Value}
 		if c.TTL > 0 {
-			change.Expires = time.Now().Add(c.TTL)
+			change.Expires = t.now().Latest.Add(c.TTL)
 		}
 		done.Changes = append(done.Changes, change)
 	}

@@ -77,7 +77,7 @@ func (s *Store) load(ctx context.Context, key proto.Key) (view, error) {
 	if err != nil {
 		return v, fmt.Errorf("%w: %w", store.ErrCorrupt, err)
 	}
-	return v.before(intent).current(), nil
+	return v.before(intent).current(s.now()), nil
 }
 
 // inspect reads a record and, if it finds an intent, the corresponding commit record.
@@ -91,7 +91,7 @@ func (s *Store) inspect(ctx context.Context, key proto.Key) (view, error) {
 		v.commit, err = s.find(ctx, v.held)
 		switch {
 		case err == nil:
-			return v.decided(key).current(), nil
+			return v.decided(key).current(s.now()), nil
 		case !errors.Is(err, store.ErrNotFound):
 			return v, err
 		}
@@ -127,8 +127,8 @@ func (v view) decided(key proto.Key) view {
 }
 
 // current treats an expired record as absent. An intent may outlive the record it wraps.
-func (v view) current() view {
-	if v.exists() && !v.expires.IsZero() && !v.expires.After(time.Now()) {
+func (v view) current(now clock.Interval) view {
+	if v.exists() && !v.expires.IsZero() && !v.expires.After(now.Earliest) {
 		v.Record = store.Record{CAS: store.Absent}
 	}
 	return v

@@ -31,7 +31,7 @@ var _ store.LocalConnector = connector("")
 
 // Open implements store.Connector.
 func (c connector) Open(ctx context.Context, opts store.OpenOptions) (store.Conn, error) {
-	opened, err := Open(ctx, Options{Path: string(c), MustExist: opts.MustExist, Now: opts.Now, Logger: opts.Logger})
+	opened, err := Open(ctx, Options{Path: string(c), MustExist: opts.MustExist, Logger: opts.Logger})
 	if err != nil {
 		return nil, err // avoid returning a typed nil *Store as a non-nil Conn
 	}

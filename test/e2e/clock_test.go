@@ -112,3 +112,39 @@ func (n *node) increment(path string) error {
 	}
 	return errors.New("a thousand attempts failed, because other clients changed the session first")
 }
+
+// A node reboots with its clock two hours off. On the embedded store, that clock also decides which records the node's
+// driver considers expired.
+func TestWrongClockEndsNoSession(t *testing.T) {
+	t.Parallel()
+	for name, start := range map[string]func(*testing.T) nodes{
+		"sqlite": func(t *testing.T) nodes { return startNodes(t, 3) },
+		"embedded": func(t *testing.T) nodes {
+			all := newNodes(t, 3)
+			all.cluster().Start("--store", all.cluster().InitEmbedded())
+			all.cluster().WaitThreeVoters()
+			return all
+		},
+	} {
+		for off, want := range map[string][]int{"2h": {http.StatusServiceUnavailable}, "-2h": ok} {
+			t.Run(name+" "+off, func(t *testing.T) {
+				t.Parallel()
+				cluster := start(t)
+				right, wrong := cluster[0], cluster[2]
+				path, _ := right.create(`{}`)
+				wrong.Kill()
+				wrong.Program = testcluster.Binary(t, "klatch-clockoffset")
+				wrong.Env = append(wrong.Env, "TEST_CLOCK_OFFSET="+off)
+				wrong.Restart()
+				testcluster.Eventually(t, wrong.clockOff)
+
+				wrong.do(http.MethodGet, path, "", want)
+				right.do(http.MethodGet, path+"?consistency=latest", "", ok)
+				created, _ := wrong.create(`{}`)
+				right.do(http.MethodGet, created+"?consistency=latest", "", ok)
+				wrong.do(http.MethodDelete, path, "", []int{http.StatusNoContent})
+				right.do(http.MethodGet, path+"?consistency=latest", "", []int{http.StatusNotFound})
+			})
+		}
+	}
+}

@@ -25,12 +25,15 @@ func (m *Monitor) check(began time.Time) error {
 	alive := []proto.Sender{m.opts.Self}
 	var unreachable []Node
 	var stale []string
+	renewals := map[proto.Sender]time.Time{}
 	for _, name := range names {
 		if name == m.opts.Self.Node {
 			continue
 		}
 		if incarnation, ok := m.opts.Incarnation(name); ok {
-			alive = append(alive, proto.Sender{Node: name, Incarnation: incarnation})
+			member := proto.Sender{Node: name, Incarnation: incarnation}
+			alive = append(alive, member)
+			renewals[member] = m.readClock(member)
 			delete(m.seen, name)
 			continue
 		}
@@ -40,12 +43,16 @@ func (m *Monitor) check(began time.Time) error {
 			return err
 		case record.CAS != 0 && age <= recordTTL:
 			decoded, _ := m.opts.Keys.decode(name, record.Value) // the node is alive even if this fails
-			alive = append(alive, proto.Sender{Node: name, Incarnation: decoded.Incarnation})
+			peer := proto.Sender{Node: name, Incarnation: decoded.Incarnation}
+			alive = append(alive, peer)
+			renewals[peer] = renewedAt(decoded)
 			unreachable = append(unreachable, Node{name, decoded.Address, m.seen[name].renewals >= minRenewals})
 		case age > pruneAfter:
 			stale = append(stale, name)
 		}
 	}
+	m.opts.Clocks.observe(began, m.opts.Now(), renewals)
+	m.opts.Clocks.Compare()
 	if m.missed(index, alive) {
 		m.opts.Missed()
 	}
@@ -62,6 +69,15 @@ func (m *Monitor) check(began time.Time) error {
 	m.unlisted.Store(!slices.Contains(names, m.opts.Self.Node))
 	m.stale.Store(&stale)
 	return nil
+}
+
+// readClock returns the time in the record of a member whose clock no heartbeat has measured, and otherwise zero.
+func (m *Monitor) readClock(member proto.Sender) time.Time {
+	if !m.opts.Clocks.needsRecord(member) {
+		return time.Time{}
+	}
+	record, _ := Find(m.ctx, m.opts.Store, m.opts.Keys, member.Node) // the next check tries again
+	return renewedAt(record)
 }
 
 // missed reports whether a node has registered and left again since the previous check. It also reports true if the

@@ -84,6 +84,8 @@ type Options struct {
 	Unsettled func() bool
 	// Taken is called if another live node has this node's name. This node must then exit.
 	Taken func(by proto.NodeRecord)
+	// Clocks receives the live nodes of each check, and the times in their records.
+	Clocks *Clocks
 
 	Logger *zap.Logger
 	Now    func() time.Time

@@ -11,6 +11,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"klatch/internal/clock"
 	"klatch/internal/testkit/fake"
 	"klatch/proto"
 	"klatch/store"
@@ -55,6 +56,7 @@ func options(backing store.Store, name string, incarnation uint64) Options {
 		Down:        func(time.Time) {},
 		Unreachable: func([]Node) {},
 		Taken:       func(proto.NodeRecord) {},
+		Clocks:      NewClocks(clock.NewSkew(time.Now), func() map[proto.Sender]time.Duration { return nil }),
 		Logger:      zap.NewNop(),
 		Now:         time.Now,
 	}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"strconv"
 	"time"
 
 	"klatch/internal/clock"
@@ -30,6 +31,7 @@ func (m *Monitor) write(now time.Time) (store.CAS, error) {
 			Incarnation: m.opts.Self.Incarnation,
 			Address:     string(keys.Seal(key, []byte(m.opts.Address))),
 			PublicKey:   string(keys.Seal(key, m.opts.PublicKey)),
+			Renewed:     string(keys.Seal(key, strconv.AppendInt(nil, m.opts.Now().UnixMilli(), 10))),
 		}
 		if m.opts.API != nil {
 			api := m.opts.API()
@@ -66,6 +68,15 @@ func (m *Monitor) write(now time.Time) (store.CAS, error) {
 		}
 	}
 	return put(store.Any)
+}
+
+// renewedAt returns the time in a decoded record, or zero if it has none.
+func renewedAt(record proto.NodeRecord) time.Time {
+	ms, err := strconv.ParseInt(record.Renewed, 10, 64)
+	if err != nil {
+		return time.Time{}
+	}
+	return time.UnixMilli(ms)
 }
 
 // Find reads a node's liveness record. It returns store.ErrNotFound if there is none.
@@ -106,7 +117,9 @@ func (k Keys) get() encryption.Keys {
 // IP:port.
 func (k Keys) decode(name string, value []byte) (proto.NodeRecord, error) {
 	record, err := proto.DecodeNodeRecord(value)
-	for _, field := range []*string{&record.Address, &record.PublicKey, &record.API.Address, &record.API.ServerName} {
+	for _, field := range []*string{
+		&record.Address, &record.PublicKey, &record.API.Address, &record.API.ServerName, &record.Renewed,
+	} {
 		text, _ := k.get().Open(nodeKey(name), []byte(*field))
 		*field = string(text)
 	}

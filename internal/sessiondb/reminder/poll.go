@@ -41,7 +41,8 @@ type poll struct {
 	*Queues
 	name     Name
 	consumer Consumer
-	now      time.Time
+	began    time.Time
+	dueBy    time.Time // began, by the slowest of the cluster's clocks
 	rounds   int
 	err      error // the first failure that is not confined to some shards
 }
@@ -59,7 +60,7 @@ func (q *Queues) Poll(ctx context.Context, name Name, consumer Consumer) (more b
 	if !slices.Contains(errs[:], nil) {
 		return false, errs[0]
 	}
-	p := &poll{Queues: q, name: name, consumer: consumer, now: q.records.Now()}
+	p := &poll{Queues: q, name: name, consumer: consumer, began: q.records.Now(), dueBy: q.records.Skew.Now().Earliest}
 	for _, i := range rand.Perm(heads) {
 		if !p.failed(errs[i]) && p.consume(ctx, name.head(uint32(i)), found[i]) {
 			return true, p.err
@@ -76,7 +77,7 @@ func (p *poll) failed(err error) bool {
 	return err != nil
 }
 
-func (p *poll) isDue(e proto.Reminder) bool { return !e.Due.Time().After(p.now) }
+func (p *poll) isDue(e proto.Reminder) bool { return !e.Due.Time().After(p.dueBy) }
 
 func (p *poll) retryTime() proto.Version { return proto.VersionAt(p.records.Now().Add(retryAfter)) }
 
@@ -87,7 +88,7 @@ func (p *poll) consume(ctx context.Context, key proto.Key, head *storedPage) (mo
 	}
 	defer p.polled.Delete(key)
 	for slices.ContainsFunc(head.Value.Entries, p.isDue) {
-		if p.consumer.Room() == 0 || p.rounds == maxRounds || p.records.Now().Sub(p.now) > pollTime {
+		if p.consumer.Room() == 0 || p.rounds == maxRounds || p.records.Now().Sub(p.began) > pollTime {
 			return true
 		}
 		p.rounds++

@@ -153,7 +153,7 @@ func (q *Queues) write(
 		next.stored = quota.RecordBytes(key, encoded)
 		written, err = q.table.Put(ctx, record.Write[*page]{
 			Key: key, Base: base, Value: next, Encoded: encoded,
-			TTL: max(until(entries).Time().Sub(q.records.Now()), 0) + ttlSlack,
+			TTL: max(q.records.Skew.Now().Until(until(entries).Time()), 0) + ttlSlack,
 		})
 	} else if err = q.table.Delete(ctx, key, base.CAS, nil); err == nil {
 		q.records.Quotas.Count(key.Tenant, quota.Notices, -base.Value.stored)

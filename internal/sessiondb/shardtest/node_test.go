@@ -21,7 +21,7 @@ type node struct {
 
 // startNode returns a node that runs until the test ends.
 func startNode(t *testing.T, base intent.Base, opts sessiondb.Options) node {
-	transactions := intent.New(base)
+	transactions := intent.New(base, nil)
 	t.Cleanup(transactions.Close)
 	writer := rand.Uint64()
 	opts.Records = record.New(record.Options{

@@ -76,8 +76,9 @@ type Client struct {
 // NewClient returns a client that is not connected yet. Close its Store and its Network after use.
 func NewClient(dir string, peering *embedding.Peering, opts store.OpenOptions) *Client {
 	return &Client{
-		Store: etcd.New(etcd.Options{Now: opts.Now, Logger: opts.Logger}), Network: NewNetwork(peering.Secrets),
-		dir: dir, peering: peering, logger: opts.Logger, saved: ReadMembers(dir),
+		Store:   etcd.New(etcd.Options{Now: opts.Now, Clocks: opts.Clocks, Logger: opts.Logger}),
+		Network: NewNetwork(peering.Secrets),
+		dir:     dir, peering: peering, logger: opts.Logger, saved: ReadMembers(dir),
 	}
 }
 

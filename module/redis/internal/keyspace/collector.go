@@ -179,7 +179,7 @@ func (u *Txn) claimGarbage(tree uint64, deleted []span) (garbage []span, err err
 	changed, reserved := len(deleted) > 0, false
 	for i := range l.spans {
 		s := &l.spans[i]
-		if s.reserved != 0 && s.reserved < uint64(u.Now.Unix()) {
+		if s.reserved != 0 && int64(s.reserved) < u.manager.Skew().Now().Earliest.Unix() {
 			s.reserved, changed = 0, true
 		}
 		s.from = max(s.from, ends[s.from])

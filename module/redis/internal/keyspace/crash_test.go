@@ -81,7 +81,7 @@ type world struct {
 }
 
 func (w *world) start() {
-	transactions := intent.New(&w.shards)
+	transactions := intent.New(&w.shards, nil)
 	w.counter++
 	engine := record.New(record.Options{Store: transactions, Publisher: fake.Publisher{}, Node: "n", Writer: w.counter})
 	var err error

@@ -107,7 +107,7 @@ func (m *Manager) claim(ctx context.Context, number uint64, prefix string) (clai
 		if err != nil || !claimed || old != nil && old.Expires.Sub(u.Now) >= cursorLife {
 			return err
 		}
-		expires := u.Now.Add(2 * cursorLife).Truncate(time.Millisecond)
+		expires := m.Skew().Latest(u.Now).Add(2 * cursorLife).Truncate(time.Millisecond)
 		return u.Set(bookmarkDatabase, name,
 			&Value{Type: StringValue, Members: [][]byte{[]byte(prefix)}, Expires: expires})
 	})

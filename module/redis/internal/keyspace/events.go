@@ -191,7 +191,7 @@ func (u *Txn) publishExpiries() {
 
 // replacesExpired reports whether the commit of v causes the event "expired".
 func (u *Txn) replacesExpired(v *usedValue) bool {
-	return v.written && v.events.has(expiredEvents) && hasExpired(v.base, u.Now, v.flushed)
+	return v.written && !v.inDoubt && v.events.has(expiredEvents) && hasExpired(v.base, u.Now, v.flushed)
 }
 
 // hasExpired reports whether e, which may be nil, holds a value that has expired and has not been replaced.
@@ -271,11 +271,13 @@ func (m *Manager) expire(key proto.Key) {
 	database := databaseOf(key.ID)
 	now := m.records.Now()
 	h, err := m.header(ctx, now, database)
-	if err != nil || !h.events.has(expiredEvents) || !m.opts.ClockTrusted() {
+	if err != nil || !h.events.has(expiredEvents) {
 		return
 	}
 	entry, _ := m.read(ctx, key.ID, record.Want{Arrived: now}) // after an error, Reclaim takes over
-	if v := valueOf(entry, now, h.flushed); v != nil && !v.Expires.IsZero() {
+	if m.checkDeadline(entry, now, h.flushed) != nil {
+		m.expireAt(key, now.Add(expireTimeout))
+	} else if v := valueOf(entry, now, h.flushed); v != nil && !v.Expires.IsZero() {
 		m.expireAt(key, v.Expires)
 	} else if hasExpired(entry, now, h.flushed) {
 		p := reclaimer{Manager: m}

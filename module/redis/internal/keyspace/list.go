@@ -221,6 +221,7 @@ func (l Listing) first(prefix, from string, n int) (ids, names []string, err err
 // its payload, and is valid only during the visit. The arguments are those of a store.Range. IDs exclude the database.
 func (l Listing) walk(prefix, from string, expect int, visit func(id string, v *Value) error) error {
 	m, database := l.manager, databasePrefix(l.database)
+	earliest := m.Skew().Earliest(l.now) // a client that deletes keys by pattern must find all that may be live
 	flushed, err := m.flushed(l.ctx, l.now, l.database)
 	if err != nil {
 		return err
@@ -255,7 +256,7 @@ func (l Listing) walk(prefix, from string, expect int, visit func(id string, v *
 		}
 		var v *Value
 		if headers.Decode(&found.record, stored.Value) == nil { // klatch store check reports corrupt records
-			v = found.value(l.now, flushed)
+			v = found.value(earliest, flushed)
 		}
 		if v != nil && l.unit != nil && l.unit.Changed(l.database, []byte(v.Name)) {
 			v = nil

@@ -10,6 +10,7 @@ import (
 
 	"klatch/cluster"
 	"klatch/internal/budget"
+	"klatch/internal/clock"
 	"klatch/internal/concurrency/task"
 	"klatch/internal/record"
 	"klatch/proto"
@@ -30,8 +31,6 @@ type Options struct {
 	Protected []string
 	// Peers take part in flushes and evictions, and take turns on contended keys. Default: no peers.
 	Peers cluster.Peers
-	// ClockTrusted reports whether the clock is good enough to drop expired values. Default: always.
-	ClockTrusted func() bool
 	// Publish sends a keyspace event to the subscribers of a tenant's channel. Default: events are dropped.
 	Publish func(tenant, channel, message string)
 	// PublishGap tells a tenant's subscribers that they may have missed a message or event. It is optional.
@@ -66,9 +65,6 @@ func New(opts Options) (*Manager, error) {
 		return nil, errors.New("keyspace: Records and Tenant are required")
 	}
 	opts.MaxBytes = cmp.Or(opts.MaxBytes, 16<<20)
-	if opts.ClockTrusted == nil {
-		opts.ClockTrusted = func() bool { return true }
-	}
 	if opts.Publish == nil {
 		opts.Publish = func(_, _, _ string) {}
 	}
@@ -152,10 +148,29 @@ func (m *Manager) Get(ctx context.Context, database int, name []byte) (*Value, e
 		return nil, err
 	}
 	entry, err := m.read(m.inLane(ctx, database, name), own, record.Want{Arrived: now})
+	if err == nil {
+		err = m.checkDeadline(entry, now, h.flushed)
+	}
+	if err != nil {
+		return nil, err
+	}
 	m.noteExpired(own, entry, now, h)
 	noteRead(entry, now)
-	return valueOf(entry, now, h.flushed), err
+	return valueOf(entry, now, h.flushed), nil
 }
+
+// checkDeadline returns record.ErrClockSkew if e, which may be nil, holds a value that has expired by only some of the
+// cluster's clocks. Otherwise this node's clock can decide.
+func (m *Manager) checkDeadline(e *cacheEntry, now time.Time, flushed proto.Version) error {
+	if e == nil || e.Value.record.Type == 0 || e.Value.record.Version <= flushed {
+		return nil
+	}
+	_, err := m.records.Expired(e.Value, now)
+	return err
+}
+
+// Skew returns the time by which deadlines are set and judged.
+func (m *Manager) Skew() *clock.Skew { return m.records.Skew }
 
 // GetCached is like a Get of each name in turn, but never reads the store. It stops at the first name that needs the
 // store, and after [record.MaxHits] names. It appends the values to dst, and does not allocate otherwise.

@@ -225,7 +225,8 @@ func (m *Manager) reserve(ctx context.Context, w *treeWrite, count uint64) (firs
 			return err
 		}
 		first, l.next = l.next, l.next+count
-		l.spans = append(l.spans, span{first, l.next, uint64(u.Now.Add(reservationTime).Unix())})
+		until := u.manager.Skew().Latest(u.Now).Add(reservationTime)
+		l.spans = append(l.spans, span{first, l.next, uint64(until.Unix())})
 		return u.setLedger(w.tree.id, l)
 	})
 	if errors.Is(err, record.ErrOutcomeUnknown) {

@@ -82,7 +82,7 @@ func (v *usedValue) charge(m *Manager, now time.Time) quota.Charge {
 	exempt := func(value *Value) bool {
 		return class == quota.CacheSessions && value != nil && strings.HasSuffix(v.name, PHPLockSuffix) &&
 			len(v.name)+Size(value) <= maxExemptBytes &&
-			!value.Expires.IsZero() && value.Expires.Sub(now) <= maxExemptTTL
+			!value.Expires.IsZero() && value.Expires.Sub(m.Skew().Latest(now)) <= maxExemptTTL
 	}
 	if exempt(old) && v.now != nil && !exempt(v.now) {
 		old = nil // or an exempt lock would become an existing session, which may always grow
@@ -120,7 +120,7 @@ type reclaimer struct {
 	*Manager
 	source  store.Store
 	request quota.Reclaim
-	now     time.Time
+	now     time.Time      // by the slowest of the cluster's clocks
 	headers map[int]header // by database
 	unswept map[int]bool   // the databases that still hold records from before a Flush
 	usage   quota.Usage
@@ -131,7 +131,7 @@ type reclaimer struct {
 // returns the usage after that. Every replacement is a compare-and-swap, so a key that is written meanwhile survives.
 func (m *Manager) Reclaim(ctx context.Context, s store.Store, r quota.Reclaim) (quota.Usage, error) {
 	p := reclaimer{
-		Manager: m.Tenant(r.Tenant), source: s, request: r, now: m.records.Now(),
+		Manager: m.Tenant(r.Tenant), source: s, request: r, now: m.records.Skew.Now().Earliest,
 		headers: map[int]header{}, unswept: map[int]bool{},
 	}
 	var expired []victim
@@ -189,7 +189,7 @@ func (p *reclaimer) inspect(ctx context.Context, key proto.Key, stored store.Rec
 	}
 	h, known := p.headers[database]
 	if !known {
-		if h, err = p.header(ctx, p.now, database); err != nil {
+		if h, err = p.header(ctx, p.records.Now(), database); err != nil {
 			return v, err
 		}
 		p.headers[database] = h
@@ -210,7 +210,7 @@ func (p *reclaimer) inspect(ctx context.Context, key proto.Key, stored store.Rec
 		}
 	case r.record.Version > flushed:
 		v.expired = r.record.Type != 0 && (notifies || r.record.Paged || r.size >= minReclaimBytes) &&
-			r.Expired(p.now.Add(-expiryGrace)) && p.opts.ClockTrusted()
+			r.Expired(p.now.Add(-expiryGrace))
 		if v.expired && notifies {
 			v.events = h.events
 			v.named = txnKey{database, strings.Clone(r.record.Name)}

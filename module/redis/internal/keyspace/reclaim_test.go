@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"klatch/cluster"
+	"klatch/internal/clock"
 	"klatch/internal/record/quota"
 	"klatch/internal/testkit/fake"
 	"klatch/proto"
@@ -200,11 +201,12 @@ func TestPayloadLeavesStoreAndTombstoneStays(t *testing.T) {
 		"evicted": func(n *nodes) { n.reclaim(quota.VolatileTTL, 0) },
 		"expired": func(n *nodes) {
 			time.Sleep(time.Second + expiryGrace)
-			n.all[0].opts.ClockTrusted = func() bool { return false }
-			if usage := n.reclaim(quota.NoEviction, math.MaxInt64); usage[quota.Internal] < 1800 {
+			skew := n.all[0].Skew()
+			skew.Set(&clock.Offsets{Low: -time.Hour, High: -time.Hour, Base: skew.Base()})
+			if usage := n.reclaim(quota.NoEviction, math.MaxInt64); usage[quota.Cache] < 1800 {
 				n.t.Errorf("usage = %v with a wrong clock, want the payload kept", usage)
 			}
-			n.all[0].opts.ClockTrusted = func() bool { return true }
+			skew.Set(nil)
 			n.reclaim(quota.NoEviction, math.MaxInt64)
 		},
 	} {

@@ -71,6 +71,7 @@ type usedValue struct {
 	deleted bool   // by this transaction, which may have set it again
 	decides bool   // used by a write command; see Writing
 	ordered bool   // used after a write command; see Writing
+	inDoubt bool   // base has expired by only some clocks, so it can be replaced or deleted, but not read
 	fresh   bool   // base was read from the store by this attempt
 	copied  bool   // now has the tree of another key, so the commit writes all of its pages
 }
@@ -84,7 +85,19 @@ func (u *Txn) Get(database int, name []byte) (*Value, error) {
 	if err != nil {
 		return nil, err
 	}
+	if v.inDoubt && !v.written {
+		return nil, record.ErrClockSkew
+	}
 	return v.now, nil
+}
+
+// Delete deletes a key, and reports whether it existed. Unlike a Get, it works whatever the clocks say.
+func (u *Txn) Delete(database int, name []byte) (existed bool, err error) {
+	v, err := u.use(database, name)
+	if err != nil || v.now == nil {
+		return false, err
+	}
+	return true, u.set(database, name, nil)
 }
 
 // Set sets the value of a key, or deletes the key if value is nil. It retains the slices in value, which must not be
@@ -207,6 +220,10 @@ func (u *Txn) use(database int, name []byte) (*usedValue, error) {
 	v := &usedValue{
 		txnKey: txnKey{database, string(name)}, key: key, base: base, now: valueOf(base, u.Now, h.flushed),
 		flushed: h.flushed, events: h.events, decides: u.writing, ordered: u.afterWrite, fresh: fresh,
+	}
+	if m.checkDeadline(base, u.Now, h.flushed) != nil {
+		v.now = &base.Value.record
+		v.inDoubt = true
 	}
 	u.add(v)
 	return v, nil

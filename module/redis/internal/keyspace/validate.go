@@ -28,7 +28,7 @@ func (u *Txn) validate(barrier store.Barrier) error {
 	for _, v := range u.order {
 		v.checked = v.checked || v.decides
 		// An expired value is deleted, or a write in flight could still extend its life.
-		v.written = v.written || v.checked && hasExpired(v.base, u.Now, v.flushed)
+		v.written = v.written || v.checked && !v.inDoubt && hasExpired(v.base, u.Now, v.flushed)
 	}
 	writes := u.writes()
 	if err := u.reread(!writes && !u.readAtomically()); err != nil || writes {

@@ -130,7 +130,10 @@ func (c *call) put(key []byte, v *keyspace.Value) {
 	}
 }
 
-func (c *call) expired(v *keyspace.Value) bool { return !v.Expires.IsZero() && !v.Expires.After(c.now) }
+// expired reports whether v has expired by all of the cluster's clocks.
+func (c *call) expired(v *keyspace.Value) bool {
+	return !v.Expires.IsZero() && !v.Expires.After(c.now) && !v.Expires.After(c.values.Skew().Earliest(c.now))
+}
 
 // update replaces the value of the command's key, preserving its TTL.
 func (c *call) update(next *keyspace.Value) {

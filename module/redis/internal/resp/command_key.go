@@ -2,6 +2,7 @@ package resp
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"time"
 
@@ -49,9 +50,13 @@ func del(c *call) { c.out.count(c.delete(c.args)) }
 // delete removes keys and returns the number that existed.
 func (c *call) delete(keys [][]byte) (deleted int) {
 	for _, key := range keys {
-		if c.get(key) != nil {
+		if c.stopped() {
+			break
+		}
+		existed, err := c.unit.Delete(c.database, key)
+		c.err = cmp.Or(err, c.out.err, c.holdUnit())
+		if existed {
 			deleted++
-			c.set(key, nil)
 		}
 	}
 	return deleted

@@ -360,11 +360,12 @@ func (c *connection) writeTogether(rest []request) (done int) {
 	}
 	c.out.truncate(begin)
 	tooLarge := isTooLarge(err) || errors.Is(err, budget.ErrExhausted)
+	inDoubt := errors.Is(err, record.ErrClockSkew)
 	name := rest[0].name
 	deletes := name == "del" || name == "unlink"
 	switch {
 	// Pipelined commands may belong to unrelated requests, so only the one that is refused may fail.
-	case (tooLarge || quota.Refused(err) || onUnavailableShard(err)) && done > 1:
+	case (tooLarge || quota.Refused(err) || onUnavailableShard(err) || inDoubt) && done > 1:
 		return c.writeTogether(rest[:done/2])
 	// Likewise for an aborted script. The commands before it run again, but it does not: it may have taken seconds.
 	case done > 1 && isScriptLimit(err):

@@ -106,6 +106,8 @@ func replyOf(err error) errorReply {
 		return "TRYAGAIN node overloaded: not enough CPU time; command not applied"
 	case errors.Is(err, store.ErrOverloaded):
 		return "TRYAGAIN store overloaded; command not applied"
+	case errors.Is(err, record.ErrClockSkew):
+		return errorf("TRYAGAIN %s", refused.Reason)
 	case refused != nil:
 		return errorf("TRYAGAIN write not applied: %s", refused.Reason)
 	case errors.Is(err, store.ErrUnavailable):

@@ -58,9 +58,14 @@ const latest = 9_000_000_000_000 // Unix milliseconds
 
 // moment converts an expiry argument to an absolute time. The call fails on overflow.
 func (c *call) moment(n int64, format timeFormat) time.Time {
-	scale, base := format.unit.Milliseconds(), c.now.UnixMilli()
-	if format.absolute {
-		base = 0
+	scale := format.unit.Milliseconds()
+	var base int64
+	switch {
+	case format.absolute:
+	case n > 0: // in the future by all of the cluster's clocks
+		base = c.values.Skew().Latest(c.now).UnixMilli()
+	default: // in the past by all
+		base = max(c.values.Skew().Earliest(c.now).UnixMilli(), 0)
 	}
 	if n > (math.MaxInt64-base)/scale || n < math.MinInt64/scale {
 		c.fail(errExpireTime(c.name))

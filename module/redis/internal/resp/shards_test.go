@@ -24,7 +24,7 @@ func TestRefusedWritesDoNotFailOthers(t *testing.T) {
 				return &store.RefusedError{Reason: "full", Cause: store.ErrNoSpace}
 			}
 			return nil
-		}})
+		}}, nil)
 		defer transactions.Close()
 		c := connect(t, startOn(t, transactions, 1, ""))
 		const refused = "-TRYAGAIN write not applied: down | "
