@@ -82,8 +82,8 @@ func (r *relay) sendUnacknowledged(target proto.Sender) {
 		message, _ := proto.DecodeMessage(sent.message) // on failure, a peer could not have read it either
 		batch, _ := message.(proto.Batch)
 		for _, item := range batch.Items {
-			switch _, touched := item.(proto.Touched); {
-			case touched: // new access times are frequent, and nobody waits for them
+			switch {
+			case !worthRelaying(item):
 			case hasPriority(item):
 				first = append(first, item)
 			default:
@@ -93,6 +93,17 @@ func (r *relay) sendUnacknowledged(target proto.Sender) {
 	}
 	r.send(target, first)
 	r.send(target, rest)
+}
+
+// worthRelaying reports whether a notification is of any use after the delay of gossip.
+func worthRelaying(item proto.Notification) bool {
+	switch item.(type) {
+	case proto.Touched: // new access times are frequent, and nobody waits for them
+		return false
+	case proto.NextWriter: // the target would wait for a writer that has finished
+		return false
+	}
+	return true
 }
 
 // hasPriority reports whether a notification may end a session, or a request is waiting for the lock that it concerns.

@@ -21,7 +21,7 @@ type Notification interface {
 func Notifications() []Notification {
 	return []Notification{
 		Invalidate{}, Touched{}, Purge{}, LeaseFreed{}, Waiting{}, Event{}, EventCursor{}, TenantChanged{},
-		Unsettled{},
+		Unsettled{}, NextWriter{},
 	}
 }
 
@@ -252,4 +252,22 @@ func (u Unsettled) wire(c *Codec) Notification {
 	c.key(&u.Key)
 	c.Version(&u.Version)
 	return result[Notification](c, u)
+}
+
+// NextWriter announces the lowest ticket among the sender's requests that want to write the contended record at Key, or
+// zero if there is none. Requests with higher tickets wait. It is only a hint, and one that arrives late times out.
+type NextWriter struct {
+	Key    Key
+	Ticket uint64
+}
+
+// Urgent implements [Notification].
+func (NextWriter) Urgent() bool { return true }
+
+func (NextWriter) kind() (number, fields int) { return 10, 2 }
+
+func (w NextWriter) wire(c *Codec) Notification {
+	c.key(&w.Key)
+	c.Uint(&w.Ticket)
+	return result[Notification](c, w)
 }

@@ -212,6 +212,8 @@ func (e *Engine) Apply(from proto.Sender, notification proto.Notification) {
 		if s, ok := e.memory.inspect(n.Key); ok && s.entry.revision().version < n.Version {
 			s.set(outdated)
 		}
+	case proto.NextWriter:
+		about.Key = n.Key
 	case proto.Waiting:
 		about.Key = n.Key
 	}

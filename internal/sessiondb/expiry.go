@@ -117,7 +117,11 @@ func (t *sessionTable) unlistLater(last *revision) {
 	if epoch, ok := t.epochs.peek(last.key.Tenant); ok && epoch != last.TenantEpoch {
 		return // after a LogoutAll, sweep rewrites each user's list once for all of its sessions
 	}
-	user, id := last.userKey(), last.key.ID
+	t.unlistIDLater(last.userKey(), last.key.ID)
+}
+
+// unlistIDLater removes the ID of a session that has ended from a user's list in the background.
+func (t *sessionTable) unlistIDLater(user proto.Key, id string) {
 	// The retry timer needs its own key, because the session's timer is canceled when the session ends.
 	timer := proto.Key{Tenant: user.Tenant, Kind: user.Kind, ID: id}
 	t.cleanUp(timer, func(ctx context.Context) error { return t.users.unlist(ctx, user, id) })

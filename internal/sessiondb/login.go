@@ -6,7 +6,10 @@ import (
 	"errors"
 	"fmt"
 
+	"golang.org/x/sync/errgroup"
+
 	"klatch/internal/record"
+	"klatch/internal/sessiondb/turn"
 	"klatch/internal/storage/monitor"
 	"klatch/internal/telemetry/tracing"
 	"klatch/proto"
@@ -114,6 +117,13 @@ func (m *Manager) commitOrWait(ctx context.Context, t *transition) (plan, *store
 func (m *Manager) tryTransition(
 	ctx context.Context, t *transition, lease *Lease,
 ) (p plan, saved *storedRevision, err error) {
+	turns, err := m.awaitUsers(ctx, t)
+	if err != nil {
+		return plan{}, nil, err
+	}
+	for _, own := range turns {
+		defer own.End()
+	}
 	t.lock = heldLease{token: t.Lease}
 	if lease != nil {
 		if t.lock, err = lease.beginSave(false); err != nil {
@@ -125,9 +135,24 @@ func (m *Manager) tryTransition(
 		finishMove := lease.beginMove(t.key)
 		defer func() { finishMove(saved != nil && saved.Value.Lease != nil) }()
 	}
+	sent := false // whether an earlier attempt has tried to write a user
 	p, saved, err = m.sessions.run(ctx,
-		func(level Level) (snapshot, error) { return m.readForTransition(ctx, t, level) },
-		func(read snapshot) (plan, error) { return m.rules().transition(read, t) })
+		func(level Level) (snapshot, error) {
+			if sent {
+				for _, own := range turns {
+					own.Conflicted()
+				}
+			}
+			return m.readForTransition(ctx, t, level)
+		},
+		func(read snapshot) (plan, error) {
+			p, err := m.rules().transition(read, t)
+			sent = len(p.users) > 0
+			return p, err
+		})
+	if err == nil && len(p.unlisted) > 0 {
+		m.sessions.users.unlistings.complete(saved.Value.userKey(), p.unlisted)
+	}
 	if errors.Is(err, ErrOutcomeUnknown) && t.Secret == "" && t.authenticates() && !t.inPlace {
 		// The caller gets an error, so no browser will learn the new secret. If the login was applied to a stored
 		// session, leave the result: a repeated login needs the chain to be live in order to keep the attributes. A
@@ -139,6 +164,32 @@ func (m *Manager) tryTransition(
 		m.sessions.abandon(t.key, cas)
 	}
 	return p, saved, err
+}
+
+// awaitUsers waits for a turn on each user record that a transition will write, judging by what the request has loaded.
+func (m *Manager) awaitUsers(ctx context.Context, t *transition) ([]*turn.Turn, error) {
+	var loaded chain
+	if t.view.base != nil {
+		loaded = chain{t.view.base}
+	}
+	user, previous := t.userNames(loaded)
+	queues := m.sessions.users.turns
+	var turns []*turn.Turn
+	switch {
+	case user == "":
+	case t.logsOut():
+		turns = append(turns, queues.AwaitUrgent(ctx, userKey(m.tenant, user)))
+	default:
+		own, err := queues.Await(ctx, userKey(m.tenant, user))
+		if err != nil {
+			return nil, err
+		}
+		turns = append(turns, own)
+	}
+	if previous != "" { // two opposite changes of user cannot deadlock, because turns time out
+		turns = append(turns, queues.AwaitUrgent(ctx, userKey(m.tenant, previous)))
+	}
+	return turns, nil
 }
 
 // readForTransition reads the old ID, the new ID and the users. The first attempt starts from the revision that the
@@ -184,9 +235,8 @@ func (m *Manager) readForTransition(ctx context.Context, t *transition, level Le
 		return read, err
 	}
 	if read.user != nil && !t.LogoutOthers {
-		if others := t.othersOf(&read.user.Value.User); len(others) >= m.settings.MaxSessions {
-			read.dead = users.findDead(ctx, others)
-		}
+		read.dead = m.sessions.users.unlistings.pending(users.key(user))
+		read.dead = append(read.dead, users.findDead(ctx, m.rules().toCheck(read, t))...)
 	}
 	read.previousUser, err = users.get(ctx, previous, level)
 	return read, err
@@ -211,11 +261,7 @@ func (m *Manager) cleanUp(ctx context.Context, t *transition, p plan, user strin
 	ctx = record.WithoutOperation(ctx)
 	// Evictions would otherwise use LogoutLane, where a flood of logins could crowd out real logouts.
 	ctx = monitor.WithLane(ctx, monitor.ReleaseLane)
-	for _, id := range p.evicted {
-		if _, err := m.delete(ctx, id, deletion{began: began}); err != nil && !errors.Is(err, ErrNotFound) {
-			break
-		}
-	}
+	m.evict(ctx, user, p.evicted, began)
 	// The request's lock has stayed with the session of a concurrent login. Release it only after the evictions, or a
 	// waiter could lock a session that is about to be deleted.
 	if t.Lease != 0 && p.lockedID != "" {
@@ -226,4 +272,28 @@ func (m *Manager) cleanUp(ctx context.Context, t *transition, p plan, user strin
 	} else {
 		m.Users().pruneLater(user, p.others)
 	}
+}
+
+// evict deletes sessions of a user, until the store fails. Concurrent logins of that user evict some of the same
+// sessions, so it is usual for one to have ended already.
+func (m *Manager) evict(ctx context.Context, user string, ids []string, began proto.Version) {
+	if len(ids) == 0 {
+		return
+	}
+	deletes, failed := errgroup.WithContext(context.WithoutCancel(ctx))
+	deletes.SetLimit(maxChecking)
+	for _, id := range ids {
+		if failed.Err() != nil {
+			break
+		}
+		deletes.Go(func() error {
+			_, err := m.delete(ctx, id, deletion{began: began})
+			if errors.Is(err, ErrNotFound) {
+				m.sessions.unlistIDLater(userKey(m.tenant, user), id)
+				return nil
+			}
+			return err
+		})
+	}
+	_ = deletes.Wait()
 }

@@ -50,7 +50,7 @@ type snapshot struct {
 	taken        *storedRevision // the record that already has the new ID
 	user         *storedUser     // the record of the user that the session is to have
 	previousUser *storedUser     // the record of the user that the session is taken from
-	dead         []string        // the IDs on user's list whose sessions have ended; read only if the list is full
+	dead         []string        // the IDs of user's sessions that are known to have ended; see toCheck
 }
 
 // plan is what the rules have decided. Its writes are committed atomically.
@@ -70,6 +70,7 @@ type plan struct {
 	receipt    string               // see Deleted.Receipt
 	startsOver bool                 // the new session has none of the old session's attributes
 	evicted    []string             // the IDs of the sessions to delete, because the user has too many
+	unlisted   []string             // the IDs of ended sessions that the commit removes from the user's list
 	others     []proto.UserSession  // the user's other sessions
 	lockedID   string               // the ID that a concurrent login has moved the lock to; see Manager.cleanUp
 }

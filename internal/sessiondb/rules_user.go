@@ -67,6 +67,21 @@ func without(listed []proto.UserSession, ids ...string) []proto.UserSession {
 	return slices.DeleteFunc(listed, func(s proto.UserSession) bool { return slices.Contains(ids, s.ID) })
 }
 
+// toCheck returns the sessions that a login must read before it applies the limit, because the list may still have some
+// that have ended. Under a small limit, counting one of those would log out a device that is in use. Under a large
+// limit, it only evicts the oldest of many sessions early, so the reads are worth their cost only before a refusal.
+func (r rules) toCheck(read snapshot, t *transition) []proto.UserSession {
+	mayRefuse := r.settings.OverLimit == Refuse && read.current // a refusal that rests on the cache is retried
+	if r.settings.MaxSessions > maxExactLimit && !mayRefuse {
+		return nil
+	}
+	others := without(t.othersOf(&read.user.Value.User), read.dead...)
+	if len(others) < r.settings.MaxSessions {
+		return nil
+	}
+	return others
+}
+
 // overLimit returns the listed sessions that must be deleted to keep the limit. Sessions whose login has been repeated
 // go first, because their cookies have probably been lost or overwritten.
 func (r rules) overLimit(listed []proto.UserSession) (evicted []string, err error) {
@@ -82,7 +97,7 @@ func (r rules) overLimit(listed []proto.UserSession) (evicted []string, err erro
 	for _, s := range listed {
 		if s.Parent != 0 && latest[s.Parent] != s.ID {
 			repeated = append(repeated, s.ID)
-		} else {
+		} else if len(rest) < over {
 			rest = append(rest, s.ID)
 		}
 	}

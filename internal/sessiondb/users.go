@@ -34,7 +34,9 @@ const (
 	// checkedPerLogin is how many listed sessions a login checks for expiry. Each login adds one entry and prunes up to
 	// four, so expired sessions do not accumulate.
 	checkedPerLogin = 4
-	// maxChecking limits the concurrent reads with which a login checks a full list.
+	// maxExactLimit is the highest Settings.MaxSessions under which every login checks all sessions of a full list.
+	maxExactLimit = 32
+	// maxChecking limits the concurrent operations with which a login checks or evicts sessions.
 	maxChecking = 64
 	// clearTimeout bounds the deletion of revoked sessions from the store.
 	clearTimeout = time.Minute
@@ -82,10 +84,7 @@ func (u UserIndex) Devices(ctx context.Context, name string) ([]Device, error) {
 			devices = append(devices, device)
 		}
 	}
-	if len(dead) > 0 {
-		err = u.users.unlist(ctx, u.key(name), dead...)
-	}
-	return devices, err
+	return devices, u.users.unlist(ctx, u.key(name), dead...)
 }
 
 // RevokeAll revokes all of a user's sessions across the cluster with a single write, which no quota refuses. For an
@@ -106,7 +105,8 @@ func (u UserIndex) RevokeAllFor(ctx context.Context, name, proof string) (unconf
 	defer cancel()
 	var ended []proto.UserSession
 	attempts := 0
-	version, err := u.users.update(ctx, u.key(name), func(old *userRecord) *proto.User {
+	turn := u.users.turns.AwaitUrgent(ctx, u.key(name))
+	version, err := u.users.update(ctx, u.key(name), turn, func(old *userRecord) *proto.User {
 		ended = append(ended, old.Sessions...) // append, because an earlier attempt may have been applied
 		attempts++
 		// A thief could keep the user's record changing, so that the revocation loses every compare-and-swap. Give up,
@@ -120,6 +120,7 @@ func (u UserIndex) RevokeAllFor(ctx context.Context, name, proof string) (unconf
 		version = 0
 		err = u.users.erase(ctx, u.key(name)) // a missing record also revokes all sessions
 	}
+	turn.End()
 	if err != nil {
 		return nil, err
 	}
@@ -168,10 +169,12 @@ func (u UserIndex) pruneLater(name string, listed []proto.UserSession) {
 		return
 	}
 	u.sessions.cleanups.try(record.WriteTimeout, func(ctx context.Context) {
-		rand.Shuffle(len(listed), func(i, j int) { listed[i], listed[j] = listed[j], listed[i] })
-		if dead := u.findDead(ctx, listed[:min(len(listed), checkedPerLogin)]); len(dead) > 0 {
-			_ = u.users.unlist(ctx, u.key(name), dead...) // on failure, a later login prunes them
+		sample := listed[:min(len(listed), checkedPerLogin)]
+		for i := range sample { // the first steps of a Fisher-Yates shuffle
+			j := i + rand.N(len(listed)-i)
+			listed[i], listed[j] = listed[j], listed[i]
 		}
+		_ = u.users.unlist(ctx, u.key(name), u.findDead(ctx, sample)...) // on failure, a later login prunes them
 	})
 }
 

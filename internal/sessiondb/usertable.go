@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"klatch/internal/record"
+	"klatch/internal/sessiondb/turn"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -16,11 +17,14 @@ type userTable struct {
 	records *record.Engine
 	table   *record.Table[*userRecord]
 	corrupt atomic.Uint64 // reads of undecodable records
+
+	turns      *turn.Queues // all logins of a user write the same record
+	unlistings unlistings
 }
 
 // newUserTable returns a table that calls changed when a peer has written a record, which may have revoked sessions.
 func newUserTable(records *record.Engine, replicates func(proto.Key) bool, changed func(proto.Key)) *userTable {
-	t := &userTable{records: records}
+	t := &userTable{records: records, turns: turn.New(records.Writer, records.Publish)}
 	t.table = record.NewTable(records, record.Kind[*userRecord]{
 		ID: proto.KindUser, Decode: decodeUser,
 		Corrupt: func(error) (*userRecord, error) {
@@ -29,9 +33,12 @@ func newUserTable(records *record.Engine, replicates func(proto.Key) bool, chang
 		},
 		Weigh:      func(u *userRecord) int { return int(u.stored) },
 		Replicable: func(key proto.Key, _ *userRecord) bool { return replicates(key) },
-		OnNotification: func(_ proto.Sender, notification proto.Notification) {
-			if n, ok := notification.(proto.Invalidate); ok {
+		OnNotification: func(from proto.Sender, notification proto.Notification) {
+			switch n := notification.(type) {
+			case proto.Invalidate:
 				changed(n.Key)
+			case proto.NextWriter:
+				t.turns.Receive(from, n)
 			}
 		},
 	})
@@ -117,14 +124,20 @@ func (t *userTable) stage(tx *record.Txn, writes []userWrite) {
 
 // update replaces a user's record, if there is one, with the result of change, unless that is nil. change must be
 // idempotent, because it may be called again after its result was applied. update returns the record's version.
+// own is the caller's turn on the record.
 func (t *userTable) update(
-	ctx context.Context, key proto.Key, change func(*userRecord) *proto.User,
+	ctx context.Context, key proto.Key, own *turn.Turn, change func(*userRecord) *proto.User,
 ) (proto.Version, error) {
+	sent := false
 	saved, err := t.table.Update(ctx, key, func(old *userRecord) (*record.Write[*userRecord], error) {
 		if old == nil {
 			return nil, nil
 		}
 		if next := change(old); next != nil {
+			if sent {
+				own.Conflicted()
+			}
+			sent = true
 			return t.newWrite(key, next), nil
 		}
 		return nil, nil
@@ -133,12 +146,6 @@ func (t *userTable) update(
 		return 0, err
 	}
 	return saved.Version, err
-}
-
-// unlist removes sessions from a user's list.
-func (t *userTable) unlist(ctx context.Context, key proto.Key, ids ...string) error {
-	_, err := t.update(ctx, key, func(old *userRecord) *proto.User { return unlist(old, ids...) })
-	return err
 }
 
 // erase deletes a user's record, which works even if the store is full.

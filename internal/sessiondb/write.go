@@ -8,6 +8,7 @@ import (
 
 	"klatch/internal/record"
 	"klatch/internal/record/quota"
+	"klatch/internal/sessiondb/turn"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -84,11 +85,15 @@ func (t *sessionTable) commit(ctx context.Context, level Level, p plan, once boo
 // commitRecords is commit without the reminders.
 func (t *sessionTable) commitRecords(ctx context.Context, level Level, p plan, once bool) (*storedRevision, error) {
 	loginUsers := len(p.users)
-	if err := t.relist(ctx, &p); err != nil {
+	own, err := t.relist(ctx, &p)
+	if own != nil {
+		defer own.End()
+	}
+	if err != nil {
 		return nil, err
 	}
 	var first *record.Staged[*revision]
-	err := t.records.TryTxn(ctx, level, func(tx *record.Txn) error {
+	err = t.records.TryTxn(ctx, level, func(tx *record.Txn) error {
 		tx.Exempt = p.logsOut
 		tx.CallerPropagates = p.quiet
 		// Admission control classifies a transaction by its first write. A login starts with the user's record, and a
@@ -106,6 +111,9 @@ func (t *sessionTable) commitRecords(ctx context.Context, level Level, p plan, o
 		}
 		return tx.ApplyOnce(ctx, view(&storedRevision{Value: first.Value}))
 	})
+	if own != nil && errors.Is(err, store.ErrConflict) {
+		own.Conflicted() // so that the peers wait for the next attempt
+	}
 	for _, w := range p.sessions {
 		t.afterWrite(w, err)
 	}
@@ -120,17 +128,31 @@ func (t *sessionTable) commitRecords(ctx context.Context, level Level, p plan, o
 
 // relist adds a write of the user's record to p, if p would make a session outlive that record. This is rare, and known
 // only once there is a plan, so relist reads the user itself instead of finding it in the snapshot.
-func (t *sessionTable) relist(ctx context.Context, p *plan) error {
+//
+// If the user's record must change, relist waits for a turn on it. The caller must end that turn, even after an error.
+func (t *sessionTable) relist(ctx context.Context, p *plan) (*turn.Turn, error) {
 	i := slices.IndexFunc(p.sessions, func(w revisionWrite) bool { return needsRelisting(w.Value) })
 	if i < 0 {
-		return nil
+		return nil, nil
 	}
 	w := &p.sessions[i] // a plan has at most one live session
-	user, err := t.users.get(ctx, w.Value.userKey(), t.want(Latest))
-	if err != nil {
-		return err
+	amend := func() error {
+		user, err := t.users.get(ctx, w.Value.userKey(), t.want(Latest))
+		if err != nil {
+			return err
+		}
+		return p.relist(w, user)
 	}
-	return p.relist(w, user)
+	planned := p.users
+	if err := amend(); err != nil || len(p.users) == len(planned) {
+		return nil, err
+	}
+	own := t.users.turns.AwaitUrgent(ctx, w.Value.userKey())
+	if !own.Waited() {
+		return own, nil
+	}
+	p.users = planned // other writers have replaced the revision
+	return own, amend()
 }
 
 // superseded returns the entry for a write that was applied, but may not be the latest one.

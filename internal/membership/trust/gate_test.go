@@ -67,6 +67,7 @@ func TestGatePassesOnlyInvalidationsUntilItTrusts(t *testing.T) {
 		"EventCursor":   {"trusted", "EventCursor"},
 		"Touched":       {"trusted", "Touched"},
 		"Waiting":       {"trusted", "Waiting"},
+		"NextWriter":    {"trusted", "NextWriter"},
 	}
 	for _, item := range proto.Notifications() {
 		withGate(t, func(t *testing.T, f *fixture) {

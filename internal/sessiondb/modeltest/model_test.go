@@ -503,6 +503,9 @@ func (m *model) devices(user string) []*secret {
 
 // makeRoom enforces the limit on a login by r, and reports whether it may proceed. Of several logins from one cookie,
 // the browser has kept only one, so the earlier ones go first.
+//
+// Only live sessions count. Under a limit above 32, the product may evict early because it has not noticed that a
+// session has ended. No scenario has enough logins to reach such a limit.
 func (m *model) makeRoom(r *request, user string, origin *secret) bool {
 	others := slices.DeleteFunc(m.devices(user), func(s *secret) bool { return s == r.secret })
 	origins := make([]*secret, len(others), len(others)+1)

@@ -12,22 +12,30 @@ import (
 	"klatch/store/intent"
 )
 
-// node is a node without peers. Its store cannot list, so an operation that scans fails.
+// node is a node whose store cannot list, so an operation that scans fails.
 type node struct {
 	*sessiondb.Manager
 	t    *testing.T
 	base intent.Base
 }
 
-// startNode returns a node that runs until the test ends.
-func startNode(t *testing.T, base intent.Base, opts sessiondb.Options) node {
+// startEngine returns a record engine that runs until the test ends.
+func startEngine(t *testing.T, base intent.Base, publisher fake.Publisher) *record.Engine {
 	transactions := intent.New(base, nil)
 	t.Cleanup(transactions.Close)
 	writer := rand.Uint64()
-	opts.Records = record.New(record.Options{
-		Store: transactions, Publisher: fake.Publisher{}, Node: fmt.Sprint("n", writer), Writer: writer,
+	engine := record.New(record.Options{
+		Store: transactions, Publisher: publisher, Node: fmt.Sprint("n", writer), Writer: writer,
 	})
-	t.Cleanup(opts.Records.Close)
+	t.Cleanup(engine.Close)
+	return engine
+}
+
+// startNode returns a node that runs until the test ends. Unless opts has an engine, the node has no peers.
+func startNode(t *testing.T, base intent.Base, opts sessiondb.Options) node {
+	if opts.Records == nil {
+		opts.Records = startEngine(t, base, fake.Publisher{})
+	}
 	m, err := sessiondb.New(opts)
 	if err != nil {
 		t.Fatal(err)
