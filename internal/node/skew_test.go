@@ -169,3 +169,50 @@ func TestDeadPeerDelaysExpiryOnlyWhileItIsRegistered(t *testing.T) {
 		r.nodes[0].wantStatus(http.StatusNotFound, "GET", paths)
 	})
 }
+
+func TestFastClockDeletesNothingWhilePeerIsBrieflyAway(t *testing.T) {
+	t.Parallel()
+	for name, stop := range map[string]func(*machine){
+		"restart": (*machine).leave,
+		"crash":   (*machine).crash,
+		"store outage": func(c *machine) { // the registrations expire, and the fast node reconnects first
+			odd := c.rig.nodes[1]
+			c.rig.network.Partition(addrs(odd))
+			c.faults.disconnect(false)
+			odd.faults.disconnect(false)
+			time.Sleep(2 * time.Minute)
+			odd.faults.set(0, 0, false)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inRig(t, 2, func(r *rig) {
+				right, odd := r.nodes[0], r.nodes[1]
+				paths := right.createExpiring(30 * time.Minute)
+				odd.reboot(2 * time.Hour)
+				time.Sleep(5 * time.Second)
+				stop(right)
+				time.Sleep(50 * time.Second)
+				odd.wantStatus(http.StatusServiceUnavailable, "GET", paths)
+				if problems := odd.running().problems; !problems.Has(health.ClocksDiffer) {
+					r.t.Errorf("got the problems %v, want %s", problems.Now(), health.ClocksDiffer.Name)
+				}
+				time.Sleep(30 * time.Second) // the peer stays away
+				odd.wantStatus(http.StatusNotFound, "GET", paths)
+			})
+		})
+	}
+}
+
+func TestStoppingFastNodeEndsDoubtAtOnce(t *testing.T) {
+	t.Parallel()
+	inRig(t, 2, func(r *rig) {
+		right, odd := r.nodes[0], r.nodes[1]
+		paths := right.createExpiring(30 * time.Minute)
+		odd.reboot(2 * time.Hour)
+		time.Sleep(5 * time.Second)
+		right.wantStatus(http.StatusServiceUnavailable, "GET", paths)
+		odd.leave()
+		time.Sleep(lag)
+		right.wantStatus(http.StatusOK, "GET", paths)
+	})
+}

@@ -9,8 +9,12 @@ import (
 	"klatch/proto"
 )
 
-// jumpSettles is how long after a jump of this node's clock a measurement may still date from before the jump.
-const jumpSettles = 5 * time.Second
+const (
+	// jumpSettles is how long after a jump of this node's clock a measurement may still date from before the jump.
+	jumpSettles = 5 * time.Second
+	// doubtLasts is how long a node that was ahead of all its peers still goes by their clocks once they are gone.
+	doubtLasts = time.Minute
+)
 
 // Clocks compares this node's wall clock with those of the live, registered nodes, and keeps a [clock.Skew] up to date.
 // It is safe for concurrent use.
@@ -27,6 +31,8 @@ type Clocks struct {
 	lastCheck time.Time // when the last successful check of the monitor began; zero before the first
 	base      time.Time // the clock.Skew.Base to which the offsets refer
 	jumped    time.Time // when this node's clock last jumped, by the monotonic clock
+
+	alone clock.Observed[bool] // whether the checks find no live peer, and since when
 }
 
 // peerClock is what a node knows about the clock of a peer.
@@ -136,8 +142,24 @@ func (c *Clocks) observe(began, ended time.Time, renewals map[proto.Sender]time.
 		}
 		peers[sender] = peer
 	}
-	c.peers = peers
 	c.lastCheck = began
+	// The peers may only be restarting, or their records may have expired during a store outage. A node that is two
+	// hours ahead would use that moment to delete every session that it reads.
+	alone := len(peers) == 0
+	if age := c.alone.Age(alone, began); alone && age < doubtLasts && c.aheadOfAll() {
+		return
+	}
+	c.peers = peers
+}
+
+// aheadOfAll reports whether the clock of each known peer was measured to be behind this node's. The caller holds mu.
+func (c *Clocks) aheadOfAll() bool {
+	for _, peer := range c.peers {
+		if !peer.measured || peer.offset >= -clock.Tolerance {
+			return false
+		}
+	}
+	return true
 }
 
 // withRecord returns what is known after reading a record that the peer has renewed at the given time, by its clock. By
