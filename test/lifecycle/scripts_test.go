@@ -31,6 +31,7 @@ func TestScripts(t *testing.T) {
 		{"silent connections on Couchbase", onCouchbase, 1, (*site).silentConnections},
 		{"silent connections on etcd", onEtcd, 1, (*site).silentConnections},
 		{"silent connections on PostgreSQL", onPostgres, 1, (*site).silentConnections},
+		{"broken link", onPostgres, 1, (*site).brokenLink},
 		{"partitioned logout", onSQLite, 1, (*site).partitionedLogout},
 		{"partitioned PHP session", onSQLite, 1, (*site).partitionedCart},
 		{"paused lock holder", onCouchbase, 1, (*site).pausedLockHolder},
