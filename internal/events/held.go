@@ -201,11 +201,25 @@ func (l *Log) skipMissing() {
 	for _, o := range l.senders {
 		switch {
 		case len(o.held) > 0:
-			o.next = o.held[0].Number
+			l.skipToLastGap(o)
 		case o.misses() && o.timedOut(l.now()): // a cursor may precede its events
 			o.next = o.reported + 1
 			o.since = time.Time{}
 		}
 	}
 	l.reset()
+}
+
+// skipToLastGap makes a sender continue after the last gap in its held events, and drops those before it. The caller's
+// reset covers them. Events that are relayed under load have many gaps, and each would otherwise cause another reset.
+func (l *Log) skipToLastGap(o *sender) {
+	first := len(o.held) - 1
+	for first > 0 && o.held[first-1].Number+1 == o.held[first].Number {
+		first--
+	}
+	for _, dropped := range o.held[:first] {
+		delete(l.holders, dropped.change())
+	}
+	o.held = o.held[first:]
+	o.next = o.held[0].Number
 }

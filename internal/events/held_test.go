@@ -140,3 +140,20 @@ func versions(events []proto.Event) (all []proto.Version) {
 	}
 	return all
 }
+
+func TestLogResetsOnceForManyGaps(t *testing.T) {
+	onVirtualTime(t, func(t *testing.T, c *cluster) {
+		c.exchange()
+		subscriber := c.subscribe(1, "")
+		var last proto.Version
+		for range 10 {
+			c.publish(0, "lost", 0)
+			c.sent = nil
+			last = c.publish(0, "s", 0)
+			c.deliver()
+			time.Sleep(maxWait / 20)
+		}
+		time.Sleep(5 * maxWait)
+		expect(t, subscriber, 0, last)
+	})
+}
