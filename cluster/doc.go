@@ -79,9 +79,10 @@
 // A member that cannot reach B either gossips the [proto.Relay] in turn, once. The message expires after two seconds in
 // any one queue, or after four queues. Relaying for a crashed peer ends when memberlist declares it dead.
 //
-// Gossip carries only a few kilobytes per second. Ends of sessions and lock messages go first, and what does not fit is
-// dropped. A relayed message therefore proves nothing: it has no batch number, is not acknowledged, and plays no part
-// in the next two sections. B stays out of sync, and finds the gap when the link heals.
+// Gossip carries only a few kilobytes per second. What does not fit is dropped. Ends of sessions and lock messages go
+// first, and A also sends them to one other member over TCP. A relayed message proves nothing: it has no batch number,
+// is not acknowledged, and plays no part in the next two sections. B stays out of sync, and finds the gap when the link
+// heals.
 //
 // # The staleness barrier
 //

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"math/rand/v2"
 	"slices"
 	"sync"
 	"time"
@@ -15,6 +16,9 @@ const (
 	// relayItemBytes is the size at which the notifications for a peer are split into several messages. Two of these
 	// fit in a gossip packet.
 	relayItemBytes = 550
+	// maxRelayedAtOnce bounds the notifications of each priority that one check of a link relays. That limits what a
+	// crashed peer costs a busy cluster until it is declared dead.
+	maxRelayedAtOnce = 2048
 	// relayHops is the initial proto.Relay.HopLimit.
 	relayHops = 3
 	// maxSeenRelays is the number of recent messages whose duplicates a node recognizes, at least.
@@ -91,8 +95,22 @@ func (r *relay) sendUnacknowledged(target proto.Sender) {
 			}
 		}
 	}
-	r.send(target, first)
-	r.send(target, rest)
+	// Gossip finds a path if there is one, but has no room for a burst of logouts. So those also go over TCP to one
+	// member, which most likely reaches the target.
+	r.send(target, first, r.anyResponsivePeer(target))
+	r.send(target, rest, nil)
+}
+
+// anyResponsivePeer returns a random peer that responds on the direct link, other than except, or nil if there is none.
+func (r *relay) anyResponsivePeer(except proto.Sender) *peer {
+	peers := r.members.live()
+	for _, i := range rand.Perm(len(peers)) {
+		sender := peers[i].sender
+		if sender != except && !r.health.ended(sender) && !r.health.suspects(sender, r.now()) {
+			return peers[i]
+		}
+	}
+	return nil
 }
 
 // worthRelaying reports whether a notification is of any use after the delay of gossip.
@@ -120,13 +138,18 @@ func hasPriority(item proto.Notification) bool {
 	return false
 }
 
-// send packs items into messages for target, and gossips them.
-func (r *relay) send(target proto.Sender, items []proto.Notification) {
+// send packs items into messages for target, and gossips them. It also sends them directly to via, unless that is nil.
+func (r *relay) send(target proto.Sender, items []proto.Notification, via *peer) {
+	r.stats.add(&r.stats.Relay.Sent, len(items))
+	items = items[:min(len(items), maxRelayedAtOnce)]
 	for len(items) > 0 {
 		n := fitting(items, relayItemBytes)
 		r.lastID++
-		r.gossip(proto.Relay{Sender: r.self, Target: target, ID: r.lastID, HopLimit: relayHops, Items: items[:n]})
-		r.stats.add(&r.stats.Relay.Sent, n)
+		m := proto.Relay{Sender: r.self, Target: target, ID: r.lastID, HopLimit: relayHops, Items: items[:n]}
+		r.gossip(m)
+		if via != nil {
+			r.conns.send(proto.EncodeMessage(m), via)
+		}
 		items = items[n:]
 	}
 }

@@ -151,6 +151,32 @@ func TestRelayUnderLoadIsBoundedAndPutsLogoutsFirst(t *testing.T) {
 	})
 }
 
+func TestRelayCarriesABurstOfLogouts(t *testing.T) {
+	simulate(t, func(t *testing.T, network *testNetwork) {
+		nodes := network.startMembers(t, 3)
+		network.breakLink(nodes[0], nodes[1])
+		const logouts = 1000
+		for i := range logouts {
+			nodes[0].Publish(proto.Invalidate{Key: invalidate(fmt.Sprintf("%032d", i)).Key, Dead: true})
+		}
+		time.Sleep(2 * time.Second)
+		if got := nodes[1].Stats().Relay.Received; got != logouts {
+			t.Errorf("%d logouts have arrived, want %d", got, logouts)
+		}
+	})
+}
+
+func TestGossipQueueGivesAFullPacketToPriority(t *testing.T) {
+	simulate(t, func(t *testing.T, _ *testNetwork) {
+		q := newGossipQueue(func() int { return 3 })
+		q.add([]byte("logout"), true)
+		q.add([]byte("change"), false)
+		if got := fmt.Sprintf("%s", q.take(3, 12)); got != "[logout]" {
+			t.Errorf("take = %s, want [logout]", got)
+		}
+	})
+}
+
 func TestGossipQueueDropsExpiredAndOversizedMessages(t *testing.T) {
 	simulate(t, func(t *testing.T, _ *testNetwork) {
 		q := newGossipQueue(func() int { return 3 })

@@ -84,6 +84,8 @@ func judge(nodes []Node) Verdict {
 	ready, moving := 0, ""
 	for _, n := range nodes {
 		switch {
+		case !n.Alive && isRelayed(nodes, n.Name): // it has not failed; this node reports the broken link
+			continue
 		case !n.Alive:
 			note(failed, n.Name, "") // the text needs all their names
 			continue
@@ -125,6 +127,11 @@ func judge(nodes []Node) Verdict {
 		v.Ready = fmt.Sprintf("All %d nodes are ready.", ready)
 	}
 	return v
+}
+
+// isRelayed reports whether this node reaches the named one through other members.
+func isRelayed(nodes []Node, name string) bool {
+	return slices.ContainsFunc(nodes, func(n Node) bool { return n.Self && slices.Contains(n.Relayed, name) })
 }
 
 // adviseOnFailed returns what to do about failed nodes.

@@ -44,3 +44,12 @@ func TestEveryProblemHasRank(t *testing.T) {
 		}
 	}
 }
+
+func TestNodeBehindABrokenLinkHasNotFailed(t *testing.T) {
+	self := Node{Member: cluster.Member{Name: "n1", Self: true, Alive: true}}
+	self.Relayed = []string{"n2"}
+	got := judge([]Node{self, {Member: cluster.Member{Name: "n2"}}, {Member: cluster.Member{Name: "n3"}}}).Sentence
+	if want := "n3 has failed."; got != want {
+		t.Errorf("headline = %q, want %q", got, want)
+	}
+}

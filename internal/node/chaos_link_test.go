@@ -66,7 +66,7 @@ func (s *simulation) wantRelaying(a, b *machine) {
 	s.wantLogoutToEndStream(a, b)
 	s.await(10*time.Second, "the status says that the link is relayed", func() bool {
 		return slices.ContainsFunc(a.running().problems.Now(), func(p health.Problem) bool {
-			return strings.Contains(p.Text, "notifications for "+b.name+" are relayed")
+			return strings.Contains(p.Text, b.name+" is broken, so notifications are relayed")
 		})
 	})
 

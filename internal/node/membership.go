@@ -39,6 +39,9 @@ type membership struct {
 	roster   *identity.Roster
 	liveness *liveness.Monitor
 	clocks   *liveness.Clocks
+
+	// relayed has the relayed members that were still renewing their registrations at the last read of the store.
+	relayed atomic.Pointer[[]string]
 }
 
 func (n *Node) loadSecrets(ctx context.Context) (err error) {
@@ -116,6 +119,7 @@ func (n *Node) join(ctx context.Context) error {
 		Node: n, Cluster: n.cluster, Store: n.storage.observed, Records: n.records, GoCaches: n.caches,
 		Traffic: n.tenants.traffic, Problems: n.problems, Sources: *n.parts.Agent, Now: n.now,
 		Applications: n.parts.Applications, LogLevel: n.config.LiveLogLevel, Sessions: n.sessions,
+		Relayed: n.relayedPeers,
 	})
 	n.registerHandlers(n.parts.Mux)
 	err := n.cluster.Start(cluster.Services{
@@ -155,7 +159,9 @@ func (n *Node) registerHandlers(mux *cluster.Mux) {
 // startLiveness registers this node in the store and starts polling the other nodes' records.
 func (n *Node) startLiveness() {
 	n.roster = &identity.Roster{Name: n.config.Name, Seeds: n.config.Join, Cluster: n.cluster, Logger: n.logger}
-	others := reachability{config: n.config, cluster: n.cluster, keeper: n.keeper, problems: n.problems}
+	others := reachability{
+		config: n.config, cluster: n.cluster, keeper: n.keeper, problems: n.problems, relayed: &n.relayed,
+	}
 	n.clocks = liveness.NewClocks(n.skew, n.cluster.ClockOffsets)
 	n.liveness = liveness.Start(liveness.Options{
 		Store:       n.storage.driver,

@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+	"sync/atomic"
 
 	"klatch/cluster"
 	"klatch/internal/config"
@@ -21,6 +22,7 @@ type reachability struct {
 	cluster  *cluster.Cluster
 	keeper   keyring.Keeper
 	problems *health.Problems
+	relayed  *atomic.Pointer[[]string] // see membership.relayed
 }
 
 const (
@@ -33,16 +35,23 @@ const (
 // seek tries to contact nodes that share the store but are not members, and reports those that remain
 // unreachable.
 func (r reachability) seek(nodes []liveness.Node) {
-	var addresses, living []string
+	var addresses, living, relayed []string
 	for _, n := range nodes {
 		addresses = append(addresses, n.Address)
 		if n.Renews {
 			living = append(living, r.diagnose(n))
 		}
+		if n.Renews && slices.Contains(r.cluster.RelayedMembers(), n.Name) {
+			relayed = append(relayed, n.Name)
+		}
 	}
+	r.relayed.Store(&relayed)
 	r.cluster.SetJoinAddresses(addresses)
 	text := ""
-	if len(living) > 0 {
+	if len(relayed) > 0 {
+		text = fmt.Sprintf("the link from %s to %s is broken, so notifications are relayed by gossip, "+
+			"and all reads go to the store: %s", r.config.Name, health.NameNodes(relayed), strings.Join(living, "; "))
+	} else if len(living) > 0 {
 		text = "these nodes use the same store, but are unreachable from this node, so all reads go to the store: " +
 			strings.Join(living, "; ")
 	} else if triedBy := r.cluster.MembersUnableToConnect(); len(triedBy) > 0 && r.config.SeedsInStore() {
@@ -51,6 +60,14 @@ func (r reachability) seek(nodes []liveness.Node) {
 			r.cluster.Address(), strings.Join(triedBy, ", "), listenAdvice)
 	}
 	r.problems.Set(health.PeerUnreachable, text)
+}
+
+// relayedPeers returns agent.Report.Relayed.
+func (m *membership) relayedPeers() []string {
+	running := m.relayed.Load()
+	return slices.DeleteFunc(m.cluster.RelayedMembers(), func(name string) bool {
+		return running == nil || !slices.Contains(*running, name)
+	})
 }
 
 // diagnose names an unreachable node, the likely cause and the remedy.
@@ -77,9 +94,6 @@ func (r reachability) diagnose(n liveness.Node) string {
 	case at == own:
 		advice = "this node has the same address, as containers on different hosts may: publish the port for TCP and " +
 			"UDP, and set --advertise on each node to the address of its host"
-	}
-	if slices.Contains(r.cluster.RelayedMembers(), n.Name) {
-		advice += ". Until then, notifications for " + n.Name + " are relayed by gossip"
 	}
 	return fmt.Sprintf("%s at %s: %s", n.Name, n.Address, advice)
 }

@@ -21,12 +21,13 @@ func (s *site) brokenLink() {
 	created, err := callJSON[struct{ ID, Secret string }](writer.process, http.MethodPost, "/v1/sessions", "{}")
 	s.check(err)
 
+	const relayed = " is broken, so notifications are relayed"
 	s.isolate(writer, others[:1])
 	s.await("both nodes to report the link", func() error {
-		if err := writer.process.shows("/v1/cluster", reader.name+" are relayed"); err != nil {
+		if err := writer.process.shows("/v1/cluster", reader.name+relayed); err != nil {
 			return err
 		}
-		return reader.process.shows("/v1/cluster", writer.name+" are relayed")
+		return reader.process.shows("/v1/cluster", writer.name+relayed)
 	})
 
 	ctx, cancel := context.WithTimeout(s.t.Context(), healLimit)

@@ -106,7 +106,9 @@ func (g *Gate) verify(p *peer) {
 	if shared {
 		shared, err = cluster.Call(ctx, g.opts.Peers, p.Node, introduceMethod, introduction{g.opts.Self, p.Sender})
 		if err != nil && g.stateOf(p.Sender) == 0 && !p.isRefused() {
-			g.release(p, false) // a short-lived program has registered, written and left, and cannot be asked
+			// The peer is registered here, but cannot be asked. It is a short-lived program that has written and left,
+			// or the link to it has never worked and its notifications are relayed.
+			g.release(p, false)
 		}
 	}
 	switch {

@@ -64,6 +64,7 @@ type Options struct {
 	Problems *health.Problems
 	LogLevel *zap.AtomicLevel // nil if a Go program controls logging
 	Sources  Sources
+	Relayed  func() []string // see Report.Relayed
 	Now      func() time.Time
 
 	Applications *Applications

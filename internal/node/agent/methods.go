@@ -35,6 +35,8 @@ type Report struct {
 	Applications []Application `json:"applications"`
 	LogLevel     string        `json:"logLevel"` // empty if it cannot be changed
 	Sessions     SessionCount  `json:"sessions"`
+	// Relayed names the peers that are running, but that this node reaches only through other members.
+	Relayed []string `json:"relayed,omitempty"`
 }
 
 // Problem is an active health problem on a node.
