@@ -122,6 +122,40 @@ func TestRegisterDoesNotJoinOldRead(t *testing.T) {
 	})
 }
 
+// A purge commits while the reply to a store read is in flight. The callers that an out-of-sync node gets after the
+// purge join that read, and must then share another.
+func TestRegisterRereadsAfterJoiningAnEarlierRead(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newPeers(t, 2)
+		before := p.current(1)
+		p.outOfSync.Store(true)
+		p.deaf.Store(true)
+		p.store.Inject(fake.Get, func(op *fake.Op) error {
+			defer time.Sleep(joinWithin / 2)
+			return op.Apply()
+		})
+		var callers sync.WaitGroup
+		callers.Go(func() { p.current(1) })
+		time.Sleep(time.Millisecond)
+		p.store.Inject(fake.Get, nil)
+		p.request(0, "tag:red")
+
+		p.store.Inject(fake.Get, fake.Delay(time.Millisecond))
+		reads := p.store.Calls(fake.Get)
+		for range 10 {
+			callers.Go(func() {
+				if p.alive(1, before, "tag:red") {
+					t.Error("purged object is alive")
+				}
+			})
+		}
+		callers.Wait()
+		if got := p.store.Calls(fake.Get) - reads; got != 1 {
+			t.Errorf("further store reads = %d, want 1", got)
+		}
+	})
+}
+
 func TestRegisterCoalescesReads(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPeers(t, 1)
