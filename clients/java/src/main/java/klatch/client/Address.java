@@ -13,6 +13,7 @@ import java.util.Comparator;
 import java.util.List;
 import java.util.Locale;
 import java.util.Objects;
+import klatch.client.ConnectionPool.Purpose;
 import org.apache.hc.core5.net.Host;
 
 /** An IP address with a port, its connections, and what probes and attempts have shown about it. It is thread-safe. */
@@ -34,11 +35,12 @@ final class Address {
 
     final Endpoint endpoint;
     final InetSocketAddress socketAddress;
-    final ConnectionPool ordinary;
+    final ConnectionPool pool;
+    final Lane ordinary;
     /** For attempts that wait for a lock, so that they cannot starve its holder. */
-    final ConnectionPool waiting;
+    final Lane waiting;
 
-    final ConnectionPool probes;
+    final Lane probes;
 
     volatile Readiness readiness = Readiness.UNKNOWN;
     /** Why the address is not ready. */
@@ -53,12 +55,13 @@ final class Address {
     private volatile String id;
     private volatile String name;
 
-    Address(Endpoint endpoint, InetSocketAddress socketAddress, Background background) {
+    Address(Endpoint endpoint, InetSocketAddress socketAddress, Background background, Timing timing) {
         this.endpoint = endpoint;
         this.socketAddress = socketAddress;
-        ordinary = new ConnectionPool(endpoint, socketAddress, background, MAX_CONNECTIONS);
-        waiting = new ConnectionPool(endpoint, socketAddress, background, MAX_CONNECTIONS);
-        probes = new ConnectionPool(endpoint, socketAddress, background, 1);
+        pool = new ConnectionPool(endpoint, socketAddress, background, timing);
+        ordinary = new Lane(pool, Purpose.ORDINARY, this::isBlamedBy, background);
+        waiting = new Lane(pool, Purpose.LOCK_WAIT, this::isBlamedBy, background);
+        probes = new Lane(pool, Purpose.PROBE, reply -> reply.status() != 200, background);
         text = new Host(socketAddress.getAddress().getHostAddress(), socketAddress.getPort()).toString();
         local = isLocal(socketAddress.getAddress());
         id = text;
@@ -120,14 +123,15 @@ final class Address {
         return readiness == Readiness.UNREACHABLE;
     }
 
-    /** Closes the calls' connections that have been unused for at least the given time. */
-    void closeIdle(long nanos) {
-        ordinary.closeIdle(nanos);
-        waiting.closeIdle(nanos);
+    /** Reports whether the response to an attempt makes the address suspect. */
+    boolean isBlamedBy(Reply reply) {
+        return reply.blamesNode() || (reply.isDenied() && endpoint.isLearned());
     }
 
-    List<ConnectionPool> pools() {
-        return List.of(ordinary, waiting, probes);
+    /** Makes the dials and the requests in flight time out now. */
+    void abort() {
+        pool.abort();
+        List.of(ordinary, waiting, probes).forEach(Lane::abort);
     }
 
     NodeHealth health() {

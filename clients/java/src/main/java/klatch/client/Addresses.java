@@ -10,14 +10,16 @@ import java.util.Map;
 /** The current endpoints, and one {@link Address} for each place that they resolve to. It is thread-safe. */
 final class Addresses {
     private final Background background;
+    private final Timing timing;
     /** The last successful lookups. Configured endpoints come first, so an address that is also listed is theirs. */
     private final Map<Endpoint, List<InetAddress>> lookups = new LinkedHashMap<>();
 
     private volatile Map<InetSocketAddress, Address> current = Map.of();
     private boolean closed;
 
-    Addresses(List<Endpoint> configured, Background background) {
+    Addresses(List<Endpoint> configured, Background background, Timing timing) {
         this.background = background;
+        this.timing = timing;
         configured.forEach(endpoint -> lookups.put(endpoint, List.of()));
     }
 
@@ -75,7 +77,7 @@ final class Addresses {
         closed = true;
         lookups.clear();
         update();
-        last.forEach(address -> address.pools().forEach(ConnectionPool::abort));
+        last.forEach(Address::abort);
     }
 
     private void update() {
@@ -87,7 +89,7 @@ final class Addresses {
         });
         for (Address old : current.values()) {
             if (next.get(old.socketAddress) != old) {
-                old.pools().forEach(ConnectionPool::retire);
+                old.pool.retire();
             }
         }
         current = next;
@@ -95,6 +97,8 @@ final class Addresses {
 
     private Address keepOrCreate(Endpoint endpoint, InetSocketAddress place) {
         Address known = current.get(place);
-        return known != null && known.endpoint.equals(endpoint) ? known : new Address(endpoint, place, background);
+        return known != null && known.endpoint.equals(endpoint)
+                ? known
+                : new Address(endpoint, place, background, timing);
     }
 }

@@ -99,9 +99,10 @@ final class Attempts {
                 tried.clear();
                 return null;
             }
-            if (reply.isDenied() && address.endpoint.isLearned()) {
-                throw new IOException(reply.describe());
-            } else if (reply.blamesNode()) {
+            if (address.isBlamedBy(reply)) {
+                if (reply.isDenied()) {
+                    address.verified = false;
+                }
                 blame(address, reply.describe());
             } else if (reply.isBusy()) {
                 lastFailure = address + ": " + reply.describe();
@@ -121,7 +122,6 @@ final class Attempts {
     private void blame(Address address, String cause) {
         lastFailure = address + ": " + cause;
         address.suspect = true;
-        address.closeIdle(0); // a load balancer then picks a node again
     }
 
     private Reply send(Address address) throws IOException {
@@ -138,11 +138,11 @@ final class Attempts {
         long start = System.nanoTime();
         long wait = Math.min(lockWaitLeft, deadline - start);
         var request = call.request(address.endpoint, client.authorization, wait);
-        Reply reply = address.waiting.trySend(request, start + wait + client.timing.attempt);
+        Reply reply = address.waiting.trySend(request, client.timing.attempt, wait);
         if (reply != null && reply.status() != 423) {
             return reply;
         }
-        sleep(start + wait - System.nanoTime()); // time is left if no connection was free, or the node is stopping
+        sleep(start + wait - System.nanoTime()); // time is left if the lane was full, or the node is stopping
         lockWaitLeft = start + wait - System.nanoTime();
         return locked;
     }

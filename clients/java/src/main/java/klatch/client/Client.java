@@ -41,7 +41,7 @@ public final class Client implements ClientHealth, AutoCloseable {
         this.timing = timing;
         authorization = settings.authorization();
         timeoutNanos = settings.timeoutNanos();
-        addresses = new Addresses(settings.endpoints(), background);
+        addresses = new Addresses(settings.endpoints(), background, timing);
         outage = new Outage(timeoutNanos, System::nanoTime);
         log = new ClientLog(logger, addresses);
         background.every(timing.interval, new Monitor(this, resolver, settings.discovers())::refresh);

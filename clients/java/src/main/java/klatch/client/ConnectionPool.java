@@ -1,198 +1,227 @@
 package klatch.client;
 
 import java.io.IOException;
-import java.io.InterruptedIOException;
 import java.net.InetSocketAddress;
-import java.net.Proxy;
-import java.net.Socket;
 import java.net.SocketTimeoutException;
+import java.util.ArrayDeque;
+import java.util.ArrayList;
+import java.util.Comparator;
 import java.util.Deque;
+import java.util.HashSet;
+import java.util.List;
 import java.util.Set;
-import java.util.concurrent.ConcurrentHashMap;
-import java.util.concurrent.ConcurrentLinkedDeque;
+import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.Future;
-import java.util.concurrent.Semaphore;
 import java.util.concurrent.TimeUnit;
-import javax.net.ssl.SSLParameters;
-import javax.net.ssl.SSLSocket;
-import org.apache.hc.core5.http.ClassicHttpRequest;
-import org.apache.hc.core5.http.ClassicHttpResponse;
-import org.apache.hc.core5.http.HttpException;
-import org.apache.hc.core5.http.config.Http1Config;
-import org.apache.hc.core5.http.impl.DefaultConnectionReuseStrategy;
-import org.apache.hc.core5.http.impl.io.DefaultBHttpClientConnection;
-import org.apache.hc.core5.http.message.MessageSupport;
-import org.apache.hc.core5.http.protocol.HttpCoreContext;
-import org.apache.hc.core5.io.Closer;
+import java.util.function.Consumer;
+import java.util.function.Predicate;
 
 /**
- * A bounded number of connections to one address. It is thread-safe.
- *
- * <p>HttpCore speaks the protocol, but this class owns the sockets: only closing one ends a write to a frozen node, so
- * a socket's own timeouts cannot enforce a deadline.
+ * The dials and the idle connections of one address. "Connections" in docs/reference/clients.md has the rules and their
+ * reasons. It is thread-safe.
  */
 final class ConnectionPool {
-    private static final Http1Config LIMITS =
-            Http1Config.custom().setMaxLineLength(16_384).setMaxHeaderCount(100).build();
+    private static final int MAX_DIALS = 2;
+    private static final long IDLE_NANOS = TimeUnit.SECONDS.toNanos(30);
+
+    /** What a connection is needed for, in the order of service. */
+    enum Purpose {
+        PROBE,
+        ORDINARY,
+        LOCK_WAIT
+    }
+
+    /** An attempt that needs a connection. */
+    private static final class Waiter {
+        final Purpose purpose;
+        final CountDownLatch done = new CountDownLatch(1);
+        boolean dialing;
+        Connection connection;
+        IOException failure;
+
+        Waiter(Purpose purpose) {
+            this.purpose = purpose;
+        }
+    }
 
     private final Endpoint endpoint;
     private final InetSocketAddress address;
     private final Background background;
-    private final Semaphore permits;
-    private final Deque<Connection> idle = new ConcurrentLinkedDeque<>();
-    private final Set<Connection> busy = ConcurrentHashMap.newKeySet();
-    private volatile boolean retired;
+    private final Timing timing;
 
-    ConnectionPool(Endpoint endpoint, InetSocketAddress address, Background background, int size) {
+    private final List<Waiter> waiters = new ArrayList<>();
+    /** The most recently used one is first. */
+    private final Deque<Connection> idle = new ArrayDeque<>();
+    /** Idle connections to a node that has failed a request, and has not responded since. */
+    private final Deque<Connection> setAside = new ArrayDeque<>();
+    /** The connection of the last probe, if any. */
+    private final Deque<Connection> forProbes = new ArrayDeque<>();
+
+    private final Set<Connection> dials = new HashSet<>();
+    /** The last dial that got the long time limit. */
+    private Connection longDial;
+
+    private boolean retired;
+
+    ConnectionPool(Endpoint endpoint, InetSocketAddress address, Background background, Timing timing) {
         this.endpoint = endpoint;
         this.address = address;
         this.background = background;
-        this.permits = new Semaphore(size, true);
+        this.timing = timing;
     }
 
-    /**
-     * Waits for a connection, and sends the request. Each step has stepNanos, within the deadline: a request that
-     * began with little time left would only waste its connection. A timeout is an InterruptedIOException.
-     */
-    Reply send(ClassicHttpRequest request, long stepNanos, long deadline) throws IOException {
-        Reply reply = trySend(request, stepDeadline(stepNanos, deadline));
-        if (reply != null) {
-            return reply;
-        }
-        try {
-            if (!permits.tryAcquire(stepDeadline(stepNanos, deadline) - System.nanoTime(), TimeUnit.NANOSECONDS)) {
-                throw new SocketTimeoutException("all connections are in use");
+    /** Returns an open connection. It throws SocketTimeoutException at the deadline, or the error of its dial. */
+    Connection take(Purpose purpose, long deadline) throws IOException {
+        var waiter = new Waiter(purpose);
+        synchronized (this) {
+            if (purpose == Purpose.PROBE && !forProbes.isEmpty()) {
+                return forProbes.pop();
             }
-        } catch (InterruptedException e) {
-            Thread.currentThread().interrupt();
-            throw new InterruptedIOException("interrupted");
+            waiters.add(waiter);
+            waiters.sort(Comparator.comparing(each -> each.purpose)); // stable, so each purpose is served in turn
+            serveWaiters();
         }
-        return sendWithPermit(request, stepDeadline(stepNanos, deadline));
+        await(waiter, deadline);
+        synchronized (this) {
+            waiters.remove(waiter);
+            if (waiter.connection != null) {
+                return waiter.connection;
+            }
+            throw waiter.failure != null ? waiter.failure : new SocketTimeoutException("timed out while connecting");
+        }
     }
 
-    private static long stepDeadline(long stepNanos, long deadline) {
-        long now = System.nanoTime();
-        return now + Math.min(stepNanos, deadline - now);
-    }
-
-    /** Sends a request that may take until the deadline, or returns null if all connections are in use. */
-    Reply trySend(ClassicHttpRequest request, long deadline) throws IOException {
-        return !permits.hasQueuedThreads() && permits.tryAcquire() ? sendWithPermit(request, deadline) : null;
-    }
-
-    private Reply sendWithPermit(ClassicHttpRequest request, long deadline) throws IOException {
-        Connection reused = idle.poll();
-        Connection connection = reused == null ? new Connection() : reused;
-        busy.add(connection);
-        Future<?> timeout = background.at(deadline, () -> abort(connection));
-        boolean complete = false;
+    /** An earlier interrupt does not end the wait: a servlet that leaves the flag set must still save its session. */
+    private static void await(Waiter waiter, long deadline) {
+        boolean interrupted = Thread.interrupted();
         try {
-            Reply reply = connection.exchange(request);
-            complete = true;
-            return reply;
-        } catch (IOException e) {
-            throw busy.contains(connection) ? e : new SocketTimeoutException("timed out");
-        } catch (HttpException e) {
-            throw new IOException("malformed response: " + e.getMessage(), e);
+            waiter.done.await(deadline - System.nanoTime(), TimeUnit.NANOSECONDS);
+        } catch (InterruptedException e) {
+            interrupted = true;
+        }
+        if (interrupted) {
+            Thread.currentThread().interrupt();
+        }
+    }
+
+    /** Takes back a connection whose response has shown that its node works. */
+    synchronized void release(Connection connection, Purpose purpose) {
+        if (connection.node != null) {
+            move(setAside, other -> connection.node.equals(other.node), idle::add);
+        }
+        if (!connection.isClosed()) {
+            connection.expiry = System.nanoTime() + IDLE_NANOS;
+            (purpose == Purpose.PROBE ? forProbes : idle).push(connection);
+        }
+        serveWaiters();
+    }
+
+    /** Closes a connection whose node is slow, hung or faulty, and sets aside the others that may lead there. */
+    synchronized void giveUp(Connection connection) {
+        connection.close();
+        move(idle, connection::mayLeadToSameNode, setAside::add);
+    }
+
+    /** Hands out the idle connections, and dials for the waiters that get none. */
+    private void serveWaiters() {
+        while (!waiters.isEmpty() && !idle.isEmpty()) {
+            Connection connection = idle.pop();
+            if (connection.hasExpired()) {
+                connection.close();
+                continue;
+            }
+            Waiter first = waiters.remove(0);
+            first.connection = connection;
+            first.done.countDown();
+        }
+        for (Waiter waiter : waiters) {
+            if (!waiter.dialing && dials.size() < MAX_DIALS) {
+                startDial(waiter);
+            }
+        }
+        if (retired) {
+            closeIdle();
+        }
+    }
+
+    private void startDial(Waiter starter) {
+        var connection = new Connection();
+        if (!dials.contains(longDial)) {
+            longDial = connection;
+        }
+        dials.add(connection);
+        starter.dialing = true;
+        long deadline = System.nanoTime() + (connection == longDial ? timing.longDial : timing.attempt);
+        background.run(connection, () -> dial(connection, starter, deadline));
+    }
+
+    private void dial(Connection connection, Waiter starter, long deadline) {
+        Future<?> timeout = background.at(deadline, connection::timeOut);
+        try {
+            connection.open(endpoint, address);
+        } catch (SocketTimeoutException e) {
+            // The starter's own deadline has passed, and the other connections may be fine.
+        } catch (IOException | RuntimeException e) { // the latter comes from an empty trust store, for example
+            connection.close();
+            closeIdle();
+            fail(starter, new IOException(e.getMessage(), e));
         } finally {
             timeout.cancel(false);
-            release(connection, complete && System.nanoTime() - deadline < 0);
+            endDial(connection, starter);
         }
     }
 
-    private void release(Connection connection, boolean reusable) {
-        if (busy.remove(connection) && reusable && !connection.socket.isClosed()) {
-            connection.lastUsed = System.nanoTime();
+    private synchronized void endDial(Connection connection, Waiter starter) {
+        dials.remove(connection);
+        starter.dialing = false;
+        if (!connection.isClosed()) {
+            connection.expiry = System.nanoTime() + timing.attempt; // a server does not wait long for a first request
             idle.push(connection);
-        } else {
-            connection.close();
         }
-        permits.release();
-        if (retired) {
-            closeIdle(0);
+        serveWaiters();
+    }
+
+    private synchronized void fail(Waiter waiter, IOException failure) {
+        if (waiters.remove(waiter)) {
+            waiter.failure = failure;
+            waiter.done.countDown();
         }
     }
 
-    /** Closes the connections that have been unused for at least the given time. */
-    void closeIdle(long nanos) {
-        for (Connection connection : idle) {
-            if (System.nanoTime() - connection.lastUsed >= nanos && idle.remove(connection)) {
-                connection.close();
+    void closeExpired() {
+        closeIdleIf(Connection::hasExpired);
+    }
+
+    void closeIdle() {
+        closeIdleIf(connection -> true);
+    }
+
+    private synchronized void closeIdleIf(Predicate<Connection> condition) {
+        for (Deque<Connection> connections : List.of(idle, setAside, forProbes)) {
+            move(connections, condition, Connection::close);
+        }
+    }
+
+    private static void move(Deque<Connection> from, Predicate<Connection> condition, Consumer<Connection> to) {
+        for (var remaining = from.iterator(); remaining.hasNext(); ) {
+            Connection connection = remaining.next();
+            if (condition.test(connection)) {
+                remaining.remove();
+                to.accept(connection);
             }
         }
     }
 
-    /** Closes each connection as soon as it is unused. */
-    void retire() {
+    /** Closes each connection as soon as no attempt needs it. */
+    synchronized void retire() {
         retired = true;
-        closeIdle(0);
+        closeIdle();
     }
 
-    /** Makes the requests in flight time out now. */
-    void abort() {
-        busy.forEach(this::abort);
-    }
-
-    private void abort(Connection connection) {
-        if (busy.remove(connection)) {
-            connection.close();
-        }
-    }
-
-    private final class Connection {
-        final Socket socket = new Socket(Proxy.NO_PROXY);
-        final DefaultBHttpClientConnection http = new DefaultBHttpClientConnection(LIMITS);
-        volatile long lastUsed;
-
-        Reply exchange(ClassicHttpRequest request) throws IOException, HttpException {
-            if (!socket.isConnected()) {
-                socket.setTcpNoDelay(true);
-                socket.connect(address);
-                http.bind(endpoint.tls == null ? socket : handshake());
-            }
-            boolean sent = write(request);
-            ClassicHttpResponse response = http.receiveResponseHeader();
-            if (response == null) {
-                throw new IOException("the connection was closed");
-            }
-            if (MessageSupport.canResponseHaveBody(request.getMethod(), response)) {
-                http.receiveResponseEntity(response);
-            }
-            Reply reply = new Reply(response);
-            boolean keepAlive =
-                    DefaultConnectionReuseStrategy.INSTANCE.keepAlive(request, response, HttpCoreContext.create());
-            if (!sent || !keepAlive || reply.blamesNode()) {
-                close();
-            }
-            return reply;
-        }
-
-        /** Reports whether all was sent. If not, there may still be a response, such as 413. */
-        private boolean write(ClassicHttpRequest request) throws HttpException {
-            try {
-                http.sendRequestHeader(request);
-                if (request.getEntity() != null) {
-                    http.sendRequestEntity(request);
-                }
-                http.flush();
-                return true;
-            } catch (IOException e) {
-                return false;
-            }
-        }
-
-        private Socket handshake() throws IOException {
-            var secure = (SSLSocket) endpoint.tls.createSocket(socket, endpoint.serverName, address.getPort(), true);
-            SSLParameters parameters = secure.getSSLParameters();
-            parameters.setEndpointIdentificationAlgorithm("HTTPS");
-            secure.setSSLParameters(parameters);
-            secure.startHandshake();
-            return secure;
-        }
-
-        /** Closes the socket beneath TLS, which cannot block. */
-        void close() {
-            Closer.closeQuietly(socket);
-        }
+    /** Makes the waiters and the dials time out now. */
+    synchronized void abort() {
+        waiters.forEach(waiter -> waiter.done.countDown());
+        waiters.clear();
+        dials.forEach(Connection::timeOut);
     }
 }

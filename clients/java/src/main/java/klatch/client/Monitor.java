@@ -7,13 +7,10 @@ import java.net.UnknownHostException;
 import java.util.ArrayList;
 import java.util.Comparator;
 import java.util.List;
-import java.util.concurrent.TimeUnit;
 import klatch.client.Address.Readiness;
 
 /** Resolves names, probes addresses and discovers members. Each step has its own thread, so none waits for another. */
 final class Monitor {
-    private static final long IDLE_NANOS = TimeUnit.SECONDS.toNanos(30);
-
     /** Looks up all IP addresses of a host. */
     interface Resolver {
         InetAddress[] resolve(String host) throws UnknownHostException;
@@ -34,7 +31,7 @@ final class Monitor {
     void refresh() {
         client.outage.probed(System.nanoTime(), client.addresses::anyReady); // a lookup may never return
         for (Address address : client.addresses.all()) {
-            address.closeIdle(IDLE_NANOS);
+            address.pool.closeExpired();
             startProbe(address);
         }
         client.addresses.endpoints().forEach(this::startLookup);
@@ -70,13 +67,9 @@ final class Monitor {
             address.cause = e.getMessage();
             address.verified = false;
             address.readiness = Readiness.UNREACHABLE;
-            address.closeIdle(0);
             address.waiting.abort(); // to a waiter, a frozen node looks like a lock that is still held
         }
         address.suspect = false;
-        if (!address.isReady()) {
-            address.probes.closeIdle(0); // a load balancer then picks a node again
-        }
         client.outage.probed(began, client.addresses::anyReady);
         client.log.probed(address);
         if (!discovered && address.isReady()) {
@@ -92,6 +85,7 @@ final class Monitor {
         }
         if (address.endpoint.isLearned()
                 && !address.endpoint.memberId.equals(reply.json().get("id"))) {
+            address.pool.closeIdle();
             throw new IOException("it is not the listed member");
         }
         address.identify(reply);
@@ -114,7 +108,6 @@ final class Monitor {
             if (!address.isReady() || e instanceof InterruptedIOException) {
                 throw e;
             }
-            address.closeIdle(0);
             return get("/readyz", address, address.probes, null);
         }
     }
@@ -148,8 +141,8 @@ final class Monitor {
         discovered = true;
     }
 
-    private Reply get(String path, Address address, ConnectionPool pool, String authorization) throws IOException {
+    private Reply get(String path, Address address, Lane lane, String authorization) throws IOException {
         var request = new Call("GET " + path, null).request(address.endpoint, authorization, 0);
-        return pool.send(request, client.timing.attempt, System.nanoTime() + client.timing.attempt);
+        return lane.send(request, client.timing.attempt, System.nanoTime() + 2 * client.timing.attempt);
     }
 }

@@ -25,6 +25,7 @@ public final class Reply {
     private static final int MAX_BYTES = 64 << 20;
 
     private final int status;
+    private final String node;
     private final String proof;
     private final String receipt;
     private final String etag;
@@ -37,6 +38,7 @@ public final class Reply {
     /** Reads the whole body. It throws IOException if that is incomplete or malformed. */
     Reply(ClassicHttpResponse response) throws IOException {
         status = response.getCode();
+        node = header(response, "Klatch-Node");
         proof = header(response, "Klatch-Proof");
         etag = header(response, "ETag");
         receipt = header(response, "Klatch-Receipt");
@@ -87,6 +89,11 @@ public final class Reply {
 
     public int status() {
         return status;
+    }
+
+    /** Returns the name of the node that has responded, or null. A probe's response has it in the body. */
+    String node() {
+        return node != null ? node : Objects.toString(json.get("node"), null);
     }
 
     public String proof() {

@@ -7,15 +7,11 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 import java.net.InetAddress;
 import java.net.InetSocketAddress;
 import java.net.UnknownHostException;
-import java.nio.file.Files;
 import java.nio.file.Path;
-import java.security.KeyStore;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
-import javax.net.ssl.KeyManagerFactory;
-import javax.net.ssl.SSLContext;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.io.TempDir;
 import org.junit.jupiter.params.ParameterizedTest;
@@ -187,8 +183,8 @@ class DiscoveryTest extends FakeCluster {
     @Test
     void prefersThisHostWhileItIsHealthy() {
         var endpoint = new Endpoint("http://klatch.test", null);
-        var sidecar = new Address(endpoint, new InetSocketAddress("127.0.0.1", 1), null);
-        var remote = new Address(endpoint, new InetSocketAddress("203.0.113.77", 1), null);
+        var sidecar = new Address(endpoint, new InetSocketAddress("127.0.0.1", 1), null, null);
+        var remote = new Address(endpoint, new InetSocketAddress("203.0.113.77", 1), null, null);
         for (int key = 0; key < 40; key++) {
             sidecar.suspect = key % 2 == 0;
             assertEquals(sidecar.suspect ? remote : sidecar, Address.best(List.of(remote, sidecar), "key" + key));
@@ -197,7 +193,7 @@ class DiscoveryTest extends FakeCluster {
 
     @Test
     void verifiesEachCertificateForItsOwnName(@TempDir Path directory) throws Exception {
-        useCertificate(directory, "dns:seed.test,dns:member.test");
+        useCertificate(createCertificate(directory, "dns:seed.test,dns:member.test"));
         FakeNode seed = node("a");
         FakeNode named = node("b");
         FakeNode unnamed = node("d");
@@ -209,22 +205,5 @@ class DiscoveryTest extends FakeCluster {
         awaitState(named, "ready");
         awaitState(unnamed, "unreachable");
         assertEquals(List.of(), unnamed.probes);
-    }
-
-    private void useCertificate(Path directory, String names) throws Exception {
-        Path file = directory.resolve("node.p12");
-        var keytool =
-                new ProcessBuilder(System.getProperty("java.home") + "/bin/keytool", "-keystore", file.toString());
-        String arguments = "-genkeypair -keyalg EC -alias node -dname CN=node -storepass secret -ext san=" + names;
-        keytool.command().addAll(List.of(arguments.split(" ")));
-        assertEquals(0, keytool.start().waitFor());
-        var store = KeyStore.getInstance(file.toFile(), "secret".toCharArray());
-        var keys = KeyManagerFactory.getInstance(KeyManagerFactory.getDefaultAlgorithm());
-        keys.init(store, "secret".toCharArray());
-        tls = SSLContext.getInstance("TLS");
-        tls.init(keys.getKeyManagers(), null, null);
-        settings.ca = Files.write(
-                        directory.resolve("ca"), store.getCertificate("node").getEncoded())
-                .toString();
     }
 }

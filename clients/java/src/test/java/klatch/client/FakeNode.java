@@ -82,6 +82,9 @@ public final class FakeNode implements AutoCloseable {
                     new String(exchange.getRequestBody().readAllBytes(), UTF_8),
                     exchange.getRemoteAddress().getPort()));
             exchange.getResponseHeaders().set("Content-Type", "application/json");
+            if (exchange.getRequestHeaders().containsKey("Authorization")) {
+                exchange.getResponseHeaders().set("Klatch-Node", id);
+            }
             exchange.sendResponseHeaders(response.status, 0);
             exchange.getResponseBody().write(new Gson().toJson(response.json).getBytes(UTF_8));
         } catch (Exception e) {
