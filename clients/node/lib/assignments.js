@@ -26,27 +26,45 @@ const TO_JSON = {
  */
 function watchedCopy(json) {
   const copy = Array.isArray(json) ? [] : {};
-  for (const name of Object.keys(json)) watchProperty(copy, name, json[name]).unread = isReference(json[name]);
+  for (const name of Object.keys(json)) watchUnread(copy, name, json[name]);
   return makeWatchable(copy);
 }
 
 /** Returns the members of a watched value without copying the unread ones, so they must not be modified. */
 function peek(value) {
   if (!isWatchable(value)) return value;
-  const member = (name) => stateOf(value, name)?.value ?? value[name];
+  const member = (name) => peekMember(value, name);
   if (Array.isArray(value)) return Array.from(value.keys(), member);
   return Object.fromEntries(Object.keys(value).map((name) => [name, member(name)]));
 }
 
-/** Starts to record the assignments in a session. */
+/** Returns one member like `peek`. */
+function peekMember(object, name) {
+  return stateOf(object, name)?.value ?? object[name];
+}
+
+/** Starts to record the assignments in a session that already has its values. */
 function watch(session) {
+  watchAdditions(session);
+  takeAssignments(session);
+}
+
+/** Gives an empty session watched copies of the attributes. As in express-session, none hides a member such as `id`. */
+function watchLoaded(session, attributes) {
+  const names = Object.keys(attributes).filter((name) => !(name in session));
+  watchAdditions(session);
+  for (const name of names) watchUnread(session, name, attributes[name]);
+  savedNames.set(session, names);
+}
+
+function watchAdditions(session) {
   const prototype = Object.getPrototypeOf(session);
   if (prototype !== Object.prototype) {
     if (!prototypes.has(prototype))
       prototypes.set(prototype, new Proxy(Object.create(prototype), { set: addProperty }));
     Object.setPrototypeOf(session, prototypes.get(prototype));
   }
-  takeAssignments(makeWatchable(session));
+  makeWatchable(session);
 }
 
 /** Returns the paths that were assigned since the last call. Assigning the object that is there does not count. */
@@ -65,6 +83,10 @@ function takeAssignments(object, parent = [], paths = []) {
     if (isWatchable(value)) takeAssignments(value, [...parent, name], paths);
   }
   return paths;
+}
+
+function watchUnread(object, name, json) {
+  watchProperty(object, name, json).unread = isReference(json);
 }
 
 function watchProperty(object, name, value) {
@@ -97,7 +119,7 @@ function stateOf(object, name) {
   return Object.getOwnPropertyDescriptor(object, name)?.get?.[STATE];
 }
 
-/** express-session serializes every session to detect changes, which must not count as reading all of it. */
+/** Lets JSON.stringify pass over the unread members of a large value without making watched copies of them. */
 function withToJSON(object) {
   if (Object.hasOwn(object, "toJSON")) return object;
   return Object.defineProperty(object, "toJSON", TO_JSON);
@@ -133,4 +155,4 @@ function isReference(value) {
   return typeof value === "object" && value !== null;
 }
 
-module.exports = { peek, takeAssignments, watch, watchedCopy };
+module.exports = { peek, peekMember, takeAssignments, watch, watchLoaded, watchedCopy };

@@ -1,6 +1,6 @@
 "use strict";
 
-const { peek } = require("./assignments.js");
+const { peek, peekMember } = require("./assignments.js");
 
 // Deeper attributes are replaced as a whole, because klatch limits the depth of a merge.
 const MAX_DEPTH = 32;
@@ -12,7 +12,7 @@ function toAttributes(session, known = {}) {
   const attributes = {};
   for (const name of Object.keys(session)) {
     if (name === "__proto__") continue; // express-session would not restore it
-    const value = name === "cookie" ? cookieOptions(session.cookie, known.cookie) : session[name];
+    const value = name === "cookie" ? cookieOptions(session.cookie, known.cookie) : peekMember(session, name);
     if (Object.hasOwn(known, name) && equal(value, known[name])) {
       attributes[name] = known[name];
     } else {
@@ -28,18 +28,25 @@ function toAttributes(session, known = {}) {
  * from originalMaxAge, and the milliseconds by which express-session lets originalMaxAge drift.
  */
 function cookieOptions(cookie, known) {
-  const { expires, originalExpires, ...options } = cookie?.toJSON?.() ?? cookie ?? {};
+  const data = cookie?.toJSON?.() ?? cookie ?? {};
+  const { expires } = data;
+  const options = {};
+  for (const name of Object.keys(data)) {
+    if (name !== "expires" && name !== "originalExpires" && data[name] !== undefined) options[name] = data[name];
+  }
   if (!Number.isFinite(options.originalMaxAge)) {
-    options.expires = expires instanceof Date ? expires.toJSON() : expires;
+    if (expires !== undefined) options.expires = expires instanceof Date ? expires.toJSON() : expires;
   } else if (Math.ceil(options.originalMaxAge / 1000) === Math.ceil(known?.originalMaxAge / 1000)) {
     options.originalMaxAge = known.originalMaxAge;
   }
-  return Object.fromEntries(Object.entries(options).filter(([, value]) => value !== undefined));
+  return options;
 }
 
 /** Returns the names of the attributes that differ. */
 function changedNames(before, after) {
-  return Object.keys({ ...before, ...after }).filter((name) => !equal(member(after, name), member(before, name)));
+  const assigned = Object.keys(after).filter((name) => !equal(after[name], member(before, name)));
+  const deleted = Object.keys(before).filter((name) => !Object.hasOwn(after, name));
+  return [...assigned, ...deleted];
 }
 
 /** Reports whether any attribute but the cookie differs, which is when express-session calls a session modified. */

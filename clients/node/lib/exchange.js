@@ -1,12 +1,14 @@
 "use strict";
 
 const { promisify } = require("node:util");
-const { Cookie } = require("express-session");
+const { Session } = require("express-session");
+const onHeaders = require("on-headers");
+const { watchLoaded } = require("./assignments.js");
 const { changedNames, equal, isModified, toAttributes } = require("./attributes.js");
+const { isHttps, restoreCookie } = require("./cookies.js");
 const { KlatchError } = require("./errors.js");
 const { holdResponse, useDictionaryMode } = require("./response.js");
-const { StoredSession, lifetimeOf } = require("./stored-session.js");
-const { Visit } = require("./visit.js");
+const { lifetimeOf } = require("./stored-session.js");
 
 // The session cookie is sent again only once this part of its lifetime has passed, and only if klatch has just
 // confirmed it. Otherwise it could overwrite the cookie of a concurrent login.
@@ -15,76 +17,57 @@ const COOKIE_RENEWAL = 0.01;
 // The read has reset the idle timeout. Only a request that takes longer than this does so again.
 const TOUCH_AFTER_MS = 1_000;
 
-/** What the middleware adds to a request: the lock, saving before the headers, and the version cookie. */
+/**
+ * One request in the middleware. It loads or locks the session, saves it before the response starts and again before
+ * it ends, and sets the cookies.
+ */
 class Exchange {
-  visit;
   #config;
   #req;
   #res;
+  #visit;
+  #cookies;
   #began = performance.now();
-  #browser; // the version, the time and the session ID in the request's cookies
-  #initial; // the ID and the cookie of the session with which the request began
+  #initial; // the ID, the cookie and the attributes of the session with which the request began
   #savedEarly = false; // before the end of a streamed response
   #renewsCookie = false;
 
-  constructor(config, req, res) {
+  constructor(config, { req, res, visit }, cookies) {
     this.#config = config;
     this.#req = req;
     this.#res = res;
-    this.#browser = readVersionCookie(req, config.versionCookie);
-    this.visit = new Visit(config, new StoredSession(config.client));
-    this.visit.canSetCookie = Boolean(this.response);
+    this.#visit = visit;
+    this.#cookies = cookies;
   }
 
-  /** The response, unless it is a WebSocket server's stand-in, which never ends. */
-  get response() {
-    return "destroyed" in this.#res ? this.#res : undefined;
+  /** Returns the Session that klatch has under `id`, or null. */
+  async load(id) {
+    const { stored } = this.#visit;
+    stored.id = id;
+    await (this.#config.locks(this.#req) ? stored.lock(() => this.#res.destroyed) : stored.read());
+    if (!stored.exists) return null;
+    this.#visit.adopt(stored);
+    const session = new Session(this.#req);
+    session.cookie = restoreCookie(stored.toCookie(this.#cookies.issuedAt));
+    watchLoaded(session, stored.attributes);
+    return session;
   }
 
-  /** Runs express-session, but saves in its place, because it would send the headers first. */
-  handle(session, next) {
-    const req = this.#req;
-    const res = this.#res;
-    if (!this.response) return session(req, res, (error) => process.nextTick(next, error));
-    useDictionaryMode(res);
-    const { end, writeHead } = res;
-    res.writeHead = (...args) => {
-      if (this.#initial) this.#adjustCookies();
-      return writeHead.apply(res, args);
-    };
-    const proceed = (error) => {
-      if (error) {
-        this.visit.stored.unlock();
-      } else if (req.session) {
-        const options = this.visit.stored.attributes.cookie;
-        this.#initial = { id: req.sessionID, cookie: req.session.cookie.data, options };
-        this.visit.confirm = false;
-        holdResponse(res, this.#prepareResponse.bind(this), (error) => this.#config.onError(error, req));
-      }
-      next(error);
-    };
-    session(req, res, (error) => process.nextTick(proceed, error));
-    res.end = end;
-  }
-
-  /** Reads the session that the cookie names. */
-  async open(id) {
-    const stored = new StoredSession(this.#config.client, id, this.#browser.version);
-    this.#browser.id = id;
-    this.visit.stored = stored;
-    if (!this.response) await stored.peek();
-    else if (this.#config.locks(this.#req)) await stored.lock(() => this.#res.destroyed);
-    else await stored.read();
-    return stored;
-  }
-
-  get cookieTime() {
-    return this.#browser.time;
+  /** Makes the response save the session and set the cookies. The request must have its session by now. */
+  start() {
+    const { session, sessionID } = this.#req;
+    const { exists, attributes } = this.#visit.stored;
+    const onError = (error) => this.#config.onError(error, this.#req);
+    this.#initial = { id: sessionID, cookie: session.cookie.toJSON(), attributes: exists ? attributes : {} };
+    this.#visit.confirm = false;
+    useDictionaryMode(this.#res);
+    onHeaders(this.#res, () => this.#setCookies(onError));
+    holdResponse(this.#res, (output) => this.#prepareResponse(output), onError);
   }
 
   /** Returns a promise if the response has to wait. */
   #prepareResponse({ status, last }) {
-    const { visit } = this;
+    const visit = this.#visit;
     try {
       if (visit.canSetCookie) this.#req.session?.touch();
       if (!visit.pending && !visit.failure && !this.#nextOperation(last) && !this.#needsRenewal()) {
@@ -98,7 +81,7 @@ class Exchange {
   }
 
   async #commit(status, last) {
-    const { visit } = this;
+    const visit = this.#visit;
     try {
       while (visit.pending) await visit.pending;
       if (visit.failure && !this.#destroys(last)) {
@@ -115,7 +98,7 @@ class Exchange {
       throw error;
     } finally {
       if (last || visit.failure) visit.stored.unlock();
-      if (visit.failure && !(visit.failure instanceof KlatchError)) await this.#discardChanges();
+      if (visit.failure && !(visit.failure instanceof KlatchError)) await this.#endRegenerated();
     }
   }
 
@@ -123,7 +106,7 @@ class Exchange {
   #nextOperation(last) {
     const { session, sessionID } = this.#req;
     const { resave, saveUninitialized } = this.#config.options;
-    const { stored, saved } = this.visit;
+    const { stored, saved } = this.#visit;
     if (this.#destroys(last)) return "destroy";
     if (!session || typeof sessionID !== "string" || (stored.ended && stored.id === session.id)) return null;
 
@@ -134,7 +117,7 @@ class Exchange {
     }
     const savesCookie = regenerated || this.#savedEarly || (resave && !saved);
     if (changedNames(stored.attributes, attributes).some((name) => savesCookie || name !== "cookie")) return "save";
-    if (!savesCookie && sessionID !== this.#browser.id) return null;
+    if (!savesCookie && sessionID !== this.#cookies.id) return null;
     const { idle, expires } = lifetimeOf(session, this.#config.ttl);
     if (idle === stored.idle && performance.now() - this.#began < TOUCH_AFTER_MS) stored.expires = expires;
     else if (expires !== stored.expires) return "touch";
@@ -142,7 +125,7 @@ class Exchange {
   }
 
   #destroys(last) {
-    const { stored, regenerated } = this.visit;
+    const { stored, regenerated } = this.#visit;
     return !this.#req.session && stored.exists && (regenerated || (last && this.#config.options.unset === "destroy"));
   }
 
@@ -152,76 +135,88 @@ class Exchange {
     if (operation === "destroy") {
       await call("destroy", sessionID);
     } else if (operation === "save") {
-      session.cookie.serialize("name", ""); // invalid options must throw here, and not again in the error page
+      session.cookie.serialize("name", ""); // invalid options must fail the request before anything is saved
       this.#savedEarly = !last;
-      this.visit.release = last;
+      this.#visit.release = last;
       await call("set", session.id, session);
     } else {
       await call("touch", sessionID, session).catch((error) => {
-        if (session.cookie.expires && session.cookie.maxAge <= 0) throw error; // a logout
-        this.visit.failure = undefined; // a request that only reads must survive an outage of the store
+        if (hasExpired(session.cookie)) throw error; // a logout
+        this.#visit.failure = undefined; // a request that only reads must survive an outage of the store
       });
     }
   }
 
-  /** express-session would throw on the same value while the error page is sent. */
-  async #discardChanges() {
-    const { session } = this.#req;
-    if (!session) return;
-    for (const name of Object.keys(session)) delete session[name];
-    const { stored, failure, regenerated } = this.visit;
-    if (this.#isStored()) Object.assign(session, stored.toSession());
-    session.cookie = new Cookie(this.#initial.cookie);
-    if (regenerated) await this.visit.destroy(session.id); // the regenerate may be a logout
-    this.visit.failure = failure;
+  /** A regenerate may be a logout, so the old session ends even if the new one cannot be serialized. */
+  async #endRegenerated() {
+    const { failure, regenerated } = this.#visit;
+    if (!regenerated || !this.#req.session) return;
+    await this.#visit.destroy(this.#req.session.id);
+    this.#visit.failure = failure;
   }
 
   #needsRenewal() {
     const { session, sessionID } = this.#req;
-    if (!this.visit.canSetCookie || !this.#isStored() || sessionID !== this.#browser.id) return false;
-    if (!this.#config.options.rolling && !(this.visit.written && session.cookie.expires != null)) return false;
-    const { cookie } = toAttributes({ cookie: session.cookie }, { cookie: this.#initial.options });
+    if (!this.#visit.canSetCookie || !this.#isStored() || sessionID !== this.#cookies.id) return false;
+    if (!this.#config.options.rolling && !(this.#visit.written && session.cookie.expires != null)) return false;
+    const initial = this.#initial.attributes;
+    const { cookie } = toAttributes({ cookie: session.cookie }, initial);
     const interval = (cookie.originalMaxAge || this.#config.ttl * 1000) * COOKIE_RENEWAL;
-    return !equal(cookie, this.#initial.options) || Math.abs(Date.now() - this.#browser.time) > interval;
+    return !equal(cookie, initial.cookie) || Math.abs(Date.now() - this.#cookies.issuedAt) > interval;
   }
 
   #isStored() {
-    return this.visit.stored.exists && this.visit.stored.id === this.#req.session?.id;
+    return this.#visit.stored.exists && this.#visit.stored.id === this.#req.session?.id;
   }
 
-  /** Withdraws the cookie that express-session has set if it could overwrite a better one, and adds the version. */
-  #adjustCookies() {
-    const { options, versionCookie } = this.#config;
-    const { session, sessionID } = this.#req;
-    const { stored, failure, written, rotated } = this.visit;
-    this.visit.canSetCookie = false;
-    this.visit.confirm = true;
-
-    const isSessionCookie = (cookie) => cookie.startsWith(`${options.name}=s%3A`);
-    const deletion = (name) => new Cookie({ ...this.#initial.cookie, expires: new Date(0) }).serialize(name, "");
-    const isNew = sessionID !== this.#browser.id;
-    const valid = this.#isStored() && !stored.replaced && (isNew || !failure);
-    const expired = session?.cookie.expires && session.cookie.maxAge <= 0;
-    const keep = expired || (valid && (isNew || this.#renewsCookie));
-    const proposed = [this.#res.getHeader("Set-Cookie") ?? []].flat();
-    const cookies = proposed.filter((cookie) => keep || !isSessionCookie(cookie));
-    const sent = cookies.some(isSessionCookie);
-    if (valid && (sent || (written && !isNew))) {
-      const time = sent ? Date.now() : this.#browser.time;
-      cookies.push(session.cookie.serialize(versionCookie, `${stored.version}.${time}`));
-    } else if (this.#browser.hasVersionCookie && !stored.exists && !stored.replaced) {
-      cookies.push(deletion(versionCookie));
+  #setCookies(onError) {
+    this.#visit.canSetCookie = false;
+    this.#visit.confirm = true;
+    try {
+      const lines = this.#cookiesToSet();
+      if (lines.length > 0)
+        this.#res.setHeader("Set-Cookie", [].concat(this.#res.getHeader("Set-Cookie") ?? [], lines));
+    } catch (error) {
+      onError(error); // the application has given the cookie an invalid attribute, and the status is already chosen
     }
-    if (rotated && !sent) cookies.push(deletion(options.name)); // a replaced cookie could not start a new session
-    if (proposed.length > 0 || cookies.length > 0) this.#res.setHeader("Set-Cookie", cookies);
+  }
+
+  /** The session cookie is left out wherever it could overwrite a better one, such as that of a concurrent login. */
+  #cookiesToSet() {
+    const cookies = this.#cookies;
+    const { session, sessionID } = this.#req;
+    const { stored, failure, written, rotated } = this.#visit;
+    const isNew = sessionID !== cookies.id;
+    const valid = this.#isStored() && !stored.replaced && (isNew || !failure);
+    const safe = hasExpired(session?.cookie) || (valid && (isNew || this.#renewsCookie));
+    const setsId = safe && this.#optionsCallForCookie(isNew);
+
+    const lines = setsId ? [cookies.setId(session.cookie, sessionID)] : [];
+    if (valid && (setsId || (written && !isNew))) {
+      lines.push(cookies.setVersion(session.cookie, stored.version, setsId ? Date.now() : cookies.issuedAt));
+    } else if (cookies.hasVersion && !stored.exists && !stored.replaced) {
+      lines.push(cookies.deleteVersion(this.#initial.cookie));
+    }
+    // A replaced cookie could not start a new session.
+    if (rotated && !setsId) lines.push(cookies.deleteId(this.#initial.cookie));
+    return lines;
+  }
+
+  /** Reports whether express-session would send the session cookie. */
+  #optionsCallForCookie(isNew) {
+    const { session, sessionID } = this.#req;
+    const { proxy, rolling, saveUninitialized } = this.#config.options;
+    if (typeof sessionID !== "string" || (session.cookie.secure && !isHttps(this.#req, proxy))) return false;
+    if (isNew ? saveUninitialized : rolling) return true;
+    if (!isNew && session.cookie.expires == null) return false;
+    if (session.id !== this.#initial.id) return true;
+    const attributes = this.#isStored() ? this.#visit.stored.attributes : toAttributes(session);
+    return isModified(this.#initial.attributes, attributes);
   }
 }
 
-/** Returns the version of the browser's last write, and the time when its session cookie was sent. */
-function readVersionCookie(req, name) {
-  const cookie = req.headers.cookie?.split(/; */).find((pair) => pair.startsWith(`${name}=`));
-  const [, version, time = 0] = cookie?.match(/=(\d{1,18})\.(\d{1,15})$/) ?? [];
-  return { hasVersionCookie: Boolean(cookie), version, time: Number(time) };
+function hasExpired(cookie) {
+  return Boolean(cookie?.expires) && cookie.maxAge <= 0;
 }
 
 module.exports = { Exchange };

@@ -65,7 +65,10 @@ export interface ImportResult {
 /** An express-session store that keeps sessions in klatch. */
 export class KlatchStore extends Store {
   constructor(options?: KlatchStoreOptions);
-  /** Takes the place of `session({ store, ...options })`, and adds locks and saving before the headers. */
+  /**
+   * Takes the place of `session({ store, ...options })`, with the same options, classes and cookie. It adds locks, and
+   * saves before the headers are sent.
+   */
   middleware(options: SessionOptions): RequestHandler;
   /** Lists a user's sessions. */
   sessionsOf(user: string | number, req?: { session: object }): Promise<UserSession[]>;

@@ -7,6 +7,7 @@ const expressSession = require("express-session");
 const { watch } = require("./assignments.js");
 const { toAttributes } = require("./attributes.js");
 const { Client } = require("./client.js");
+const { Cookies, isInCookiePath } = require("./cookies.js");
 const { KlatchError, checkOption } = require("./errors.js");
 const { Exchange } = require("./exchange.js");
 const { Ids } = require("./ids.js");
@@ -30,10 +31,13 @@ class KlatchStore extends expressSession.Store {
   #config;
   #ids;
   #generate;
+  #connected = true; // an application can emit "disconnect" to serve its requests without sessions
   #origins = new WeakMap(); // for each session object: its ID, its Visit, and the read that it came from
-  #requests = new WeakMap(); // for each request: itself, its Visit, and its Exchange if the middleware handles it
-  #caller; // one of those, during a synchronous call on behalf of that request
-  #context = new AsyncLocalStorage(); // one of those too, but callbacks can lose it, so it is only a fallback
+  // The key under which a request keeps its entry: `{ req, res, visit }`. In a WeakMap, an entry that refers to its own
+  // key would keep each request in memory until a full garbage collection.
+  #entry = Symbol("klatch");
+  #caller; // an entry, during a synchronous call on behalf of that request
+  #context = new AsyncLocalStorage(); // an entry too, but callbacks can lose it, so it is only a fallback
 
   constructor({ lockPaths = [], user, ttl = 86_400, onError = (error) => console.error(error), ...connection } = {}) {
     super();
@@ -45,22 +49,61 @@ class KlatchStore extends expressSession.Store {
     this.#client = new Client(connection);
     this.#ids = new Ids(this.#client);
     this.#config = { client: this.#client, locks, hasLocks: lockPaths.length > 0, ttl, userOf, warn, onError };
+    this.on("connect", () => (this.#connected = true));
+    this.on("disconnect", () => (this.#connected = false));
   }
 
-  middleware({ key = "connect.sid", name = key, store = this, ...others } = {}) {
-    const genid = others.genid ?? (() => this.#ids.next());
-    const session = expressSession({ ...others, name, genid, store });
-    if (store !== this) return session;
-    const { resave = true, saveUninitialized = true, rolling, unset } = others;
-    const options = { name, resave, saveUninitialized, rolling, unset };
-    const config = { ...this.#config, options, versionCookie: `${name}.v` };
+  middleware({ store = this, ...given } = {}) {
+    const name = given.name || given.key || "connect.sid";
+    const genid = given.genid ?? (() => this.#ids.next());
+    const stock = expressSession({ ...given, genid, store }); // also checks the options, and assigns `generate`
+    if (store !== this) return stock;
+    const { resave = true, saveUninitialized = true } = given;
+    const options = { ...given, name, resave, saveUninitialized };
+    const config = { ...this.#config, options };
     return (req, res, next) => {
-      if (req.session) return next();
-      const exchange = new Exchange(config, req, res);
-      const request = { req, visit: exchange.visit, exchange };
-      this.#requests.set(req, request);
-      this.#callAs({ opening: exchange }, () => exchange.handle(session, next));
+      if (req.session || !this.#connected || !isInCookiePath(req, options.cookie)) return next();
+      if (!options.secret && !req.secret) return next(new Error("secret option required for sessions"));
+      const cookies = new Cookies(req, options);
+      const visit = this.#newVisit(cookies.id, cookies.id && cookies.version);
+      if ("destroyed" in res) return this.#serve(config, { req, res, visit }, cookies, next);
+
+      // A WebSocket server passes a stand-in for the response, made for express-session. It can neither be held back
+      // nor release a lock.
+      visit.canSetCookie = false;
+      req[this.#entry] = { req, visit };
+      this.#callAs(req[this.#entry], () => stock(req, res, (error) => process.nextTick(next, error)));
     };
+  }
+
+  /** Gives a request its session, and calls the routes. */
+  #serve(config, request, cookies, next) {
+    const { req, visit } = request;
+    const exchange = new Exchange(config, request, cookies);
+    req[this.#entry] = request;
+    req.sessionStore = this.#viewFor(request);
+    req.sessionID = cookies.id;
+    const proceed = (error, session) => {
+      try {
+        if (error && error.code !== "ENOENT") throw error; // in the Store interface, ENOENT means "no session"
+        if (!session) {
+          this.generate(req);
+        } else if (session.req === req) {
+          req.session = session; // from Exchange.load
+          this.#origins.set(session, { id: session.id, visit, stored: visit.stored });
+        } else {
+          this.createSession(req, session);
+        }
+        exchange.start();
+      } catch (failure) {
+        visit.stored.unlock();
+        return next(failure);
+      }
+      this.#context.run(request, next);
+    };
+    // The read goes through `get`, which a subclass may override, for example to fall back on an older store.
+    if (cookies.id) this.#callAs({ exchange }, () => this.get(cookies.id, proceed));
+    else proceed();
   }
 
   get generate() {
@@ -86,7 +129,7 @@ class KlatchStore extends expressSession.Store {
   }
 
   get(id, callback) {
-    return toCallback(this.#get(id, this.#caller), callback);
+    return toCallback(this.#caller?.exchange?.load(id) ?? this.#get(id, this.#caller), callback);
   }
 
   set(id, session, callback) {
@@ -97,7 +140,7 @@ class KlatchStore extends expressSession.Store {
       return toCallback(this.#newVisit().overwrite(id, session, proof), callback);
     }
     // express-session saves again below the error page of a refused login. A second error would reset the connection.
-    const reported = origin.visit.failure?.status === 409 && this.#responseOf(this.#caller?.req)?.statusCode >= 400;
+    const reported = origin.visit.failure?.status === 409 && this.#caller?.res?.statusCode >= 400;
     return toCallback(reported ? Promise.resolve() : origin.visit.save(id, session, origin.stored), callback);
   }
 
@@ -112,8 +155,8 @@ class KlatchStore extends expressSession.Store {
   }
 
   regenerate(req, callback) {
-    const { visit } = this.#attach(req);
-    const willSave = this.#responseOf(req)?.headersSent === false;
+    const { res, visit } = this.#attach(req);
+    const willSave = res?.headersSent === false;
     toCallback(
       visit.regenerate(req, () => this.generate(req), willSave),
       callback,
@@ -142,11 +185,11 @@ class KlatchStore extends expressSession.Store {
   }
 
   async logoutOthers(req) {
-    const visit = this.#requests.get(req)?.visit;
+    const { res, visit } = this.#entryOf(req) ?? {};
     checkOption(visit, "logoutOthers needs a request that express-session has handled");
     const previous = req.session;
     if (!previous || !this.#config.userOf(toAttributes(previous))) return;
-    if (this.#responseOf(req)?.headersSent) {
+    if (res?.headersSent) {
       throw new KlatchError(500, "headers-sent", "call logoutOthers before the response starts");
     }
     if (visit.stored.id !== previous.id) await visit.save(previous.id, previous);
@@ -167,14 +210,13 @@ class KlatchStore extends expressSession.Store {
     this.#client.close();
   }
 
-  async #get(id, { opening, req, visit = this.#newVisit() } = {}) {
-    const ongoing = this.#responseOf(req)?.writableEnded === false;
-    const stored = await (opening ? opening.open(id) : visit.peek(id, ongoing));
+  async #get(id, { res, visit = this.#newVisit() } = {}) {
+    const ongoing = res?.writableEnded === false;
+    const stored = await visit.peek(id, ongoing);
     if (!stored.exists) return null;
-    const data = stored.toSession(opening?.cookieTime);
+    const data = stored.toSession();
     const origin = { id, visit: new Visit(this.#config, stored), stored };
-    if (opening) this.#origins.set(data, origin);
-    else this.#track(data, origin);
+    this.#track(data, origin);
     if (!this.#generate) onCopy(data, (copy) => this.#track(copy, origin));
     return data;
   }
@@ -218,31 +260,36 @@ class KlatchStore extends expressSession.Store {
 
   /** Returns a request's entry, and makes the calls to `req.sessionStore` identify the request. */
   #attach(req) {
-    let request = this.#requests.get(req);
+    let request = this.#entryOf(req);
     if (!request) {
-      request = { req, visit: this.#newVisit(req.sessionID) };
-      this.#requests.set(req, request);
+      request = { req, res: req.res, visit: this.#newVisit(req.sessionID) };
+      req[this.#entry] = request;
       if (req.res?.headersSent === false) this.#saveBeforeResponse(request);
       if (this.#config.hasLocks && req.res) this.#config.warn("lockPaths has no effect without store.middleware");
     }
     if (req.sessionStore === this) {
-      if (this.#responseOf(req)) this.#context.enterWith(request); // express-session is about to call the routes
-      req.sessionStore = new Proxy(this, {
-        get: (store, name) => {
-          const value = store[name];
-          if (typeof value !== "function" || name === "constructor") return value;
-          return (...args) => this.#callAs(request, () => value.apply(store, args));
-        },
-        set: (store, name, value) => Reflect.set(store, name, value),
-      });
+      if (request.res) this.#context.enterWith(request); // express-session is about to call the routes
+      req.sessionStore = this.#viewFor(request);
     }
     return request;
+  }
+
+  /** Returns this store as a request's `sessionStore`, whose calls identify that request. */
+  #viewFor(request) {
+    return new Proxy(this, {
+      get: (store, name) => {
+        const value = store[name];
+        if (typeof value !== "function" || name === "constructor") return value;
+        return (...args) => this.#callAs(request, () => value.apply(store, args));
+      },
+      set: (store, name, value) => Reflect.set(store, name, value),
+    });
   }
 
   /** A connection pool can keep the context of a request long after its response. */
   #currentRequest() {
     const request = this.#context.getStore();
-    return this.#caller ?? (this.#responseOf(request?.req)?.writableEnded === false ? request : undefined);
+    return this.#caller ?? (request?.res?.writableEnded === false ? request : undefined);
   }
 
   #callAs(caller, action) {
@@ -260,17 +307,18 @@ class KlatchStore extends expressSession.Store {
     watch(session);
   }
 
-  #responseOf(req) {
-    const exchange = this.#requests.get(req)?.exchange;
-    return exchange ? exchange.response : req?.res;
+  /** A copy of a request, as in `{ ...req, sessionID }`, does not share its entry. */
+  #entryOf(req) {
+    const request = req?.[this.#entry];
+    return request?.req === req ? request : undefined;
   }
 
   #visitOf(req) {
-    return (this.#requests.get(req) ?? this.#origins.get(req?.session))?.visit;
+    return (this.#entryOf(req) ?? this.#origins.get(req?.session))?.visit;
   }
 
-  #newVisit(id) {
-    return new Visit(this.#config, new StoredSession(this.#client, id));
+  #newVisit(id, version) {
+    return new Visit(this.#config, new StoredSession(this.#client, id, version));
   }
 }
 

@@ -2,6 +2,16 @@
 
 const { STATUS_CODES } = require("node:http");
 
+const OUTPUT_METHODS = ["writeHead", "flushHeaders", "write", "end"];
+
+// What differs in a response whose headers have been sent.
+const HEADERS_SENT = Object.getOwnPropertyDescriptors({
+  headersSent: true,
+  setHeader: refuseHeader,
+  appendHeader: refuseHeader,
+  removeHeader: refuseHeader,
+});
+
 // The headers that an error must not inherit from the response that it replaces. Others, such as those of CORS, stay.
 const CONTENT_HEADER = /^(content-(?!security)|transfer-encoding|location|set-cookie|etag|last-modified|expires)/;
 
@@ -28,7 +38,7 @@ function holdResponse(res, prepare, onError) {
   let source;
   res.on("pipe", (stream) => (source = stream));
 
-  for (const method of ["writeHead", "flushHeaders", "write", "end"]) {
+  for (const method of OUTPUT_METHODS) {
     original[method] = res[method];
     res[method] = (...args) => intercept(method, args);
   }
@@ -38,7 +48,8 @@ function holdResponse(res, prepare, onError) {
       if (typeof args.at(-1) === "function") process.nextTick(args.at(-1), failure);
       if (method === "end") onEnd?.();
     } else if (held) {
-      held.push([method, args]);
+      // Middleware that does not consult headersSent, such as compression 1.7, calls writeHead before each held write.
+      if (method !== "writeHead") held.push([method, args]);
     } else {
       const status = method === "writeHead" ? args[0] : res.statusCode;
       const last = method === "end";
@@ -62,14 +73,15 @@ function holdResponse(res, prepare, onError) {
 
   async function hold(pending, method, args) {
     const calls = [];
-    const { _header, statusCode } = res;
+    const unseal = sealHeaders(res);
     held = calls;
-    res._header ||= "held"; // for the application, the headers are sent: headersSent is true, and setHeader throws
     try {
-      await pending.finally(() => {
+      try {
+        await pending;
+      } finally {
         held = null;
-        Object.assign(res, { _header, statusCode });
-      });
+        unseal();
+      }
       original[method].apply(res, args);
     } catch (error) {
       failure = error;
@@ -81,20 +93,19 @@ function holdResponse(res, prepare, onError) {
 
   /** Drops the route's output, and reports whether it has ended. Until then, it would mix with an error page. */
   async function discard(calls) {
-    const { _header } = res;
     let timer;
     const ended = new Promise((resolve) => {
       onEnd = () => resolve(true);
-      timer = setTimeout(resolve, _header ? 0 : DISCARD_MS, false);
+      timer = setTimeout(resolve, res.headersSent ? 0 : DISCARD_MS, false);
     });
-    res._header ||= "held";
+    const unseal = sealHeaders(res);
     for (const call of calls) intercept(...call);
     res.emit("drain");
     source?.resume?.(); // compression has moved its listener
     return ended.finally(() => {
       clearTimeout(timer);
       onEnd = null;
-      res._header = _header;
+      unseal();
     });
   }
 
@@ -119,6 +130,28 @@ function holdResponse(res, prepare, onError) {
     }
     onError(error);
   }
+}
+
+/**
+ * Makes a held response behave as if its headers had been sent, until the returned function is called. Otherwise a
+ * route that responds twice, or calls `next` after responding, would change the headers of its first response.
+ */
+function sealHeaders(res) {
+  const { statusCode } = res;
+  const previous = Object.keys(HEADERS_SENT).map((name) => [name, Object.getOwnPropertyDescriptor(res, name)]);
+  Object.defineProperties(res, HEADERS_SENT);
+  return () => {
+    res.statusCode = statusCode;
+    for (const [name, descriptor] of previous) {
+      if (descriptor) Object.defineProperty(res, name, descriptor);
+      else delete res[name];
+    }
+  };
+}
+
+function refuseHeader() {
+  const error = new Error("Cannot set headers after they are sent to the client");
+  throw Object.assign(error, { code: "ERR_HTTP_HEADERS_SENT" });
 }
 
 /**

@@ -43,18 +43,23 @@ class StoredSession {
     return fork;
   }
 
-  /** Returns the attributes as express-session expects them. `cookieTime` is when the browser got its cookie. */
-  toSession(cookieTime) {
-    const { cookie, ...values } = this.attributes;
-    const session = watchedCopy({ cookie: null, ...values });
-    session.cookie = { originalMaxAge: null, expires: null, ...cookie };
-    if (Number.isFinite(cookie?.originalMaxAge)) {
-      const left = cookieTime + cookie.originalMaxAge - Date.now();
+  /** Returns the attributes as express-session expects them from a store. */
+  toSession() {
+    const session = watchedCopy({ cookie: null, ...this.attributes });
+    session.cookie = this.toCookie();
+    return session;
+  }
+
+  /** Returns the JSON of the session's cookie. `issuedAt` is when the browser was sent the cookie, if that is known. */
+  toCookie(issuedAt) {
+    const cookie = { originalMaxAge: null, expires: null, ...this.attributes.cookie };
+    if (Number.isFinite(cookie.originalMaxAge)) {
+      const left = issuedAt + cookie.originalMaxAge - Date.now();
       const limit = cookie.originalMaxAge - 1; // so that even an immediate touch changes the date
       this.expires = Date.now() + Math.trunc(Math.min(left > 0 ? left : this.#timeLeft(), limit));
-      session.cookie.expires = new Date(this.expires).toJSON();
+      cookie.expires = new Date(this.expires).toJSON();
     }
-    return session;
+    return cookie;
   }
 
   /** Reads the session, if it exists, and resets its idle timeout. */

@@ -1,6 +1,7 @@
 "use strict";
 
 const assert = require("node:assert/strict");
+const { ServerResponse } = require("node:http");
 const { Readable } = require("node:stream");
 const { after, before, test } = require("node:test");
 const compression = require("compression");
@@ -32,11 +33,24 @@ const responses = {
   },
 };
 
+/** Starts the response unless Node.js itself has the headers, as compression 1.7 does. */
+function implicitHeaders(req, res, next) {
+  for (const method of ["write", "end"]) {
+    const original = res[method];
+    res[method] = (...args) => {
+      if (!Reflect.get(ServerResponse.prototype, "headersSent", res)) res.writeHead(res.statusCode);
+      return original.apply(res, args);
+    };
+  }
+  next();
+}
+
 for (const [setup, options] of Object.entries({
   "Express 4": { express: require("express4") },
   "Express 5": {},
   "compression first": { before: [compression({ threshold: 0 })] },
   "compression last": { after: [compression({ threshold: 0 })] },
+  "repeated writeHead": { after: [implicitHeaders] },
 })) {
   for (const [name, respond] of Object.entries(responses)) {
     test(`the response waits for the save: ${setup}, ${name}`, async (t) => {
