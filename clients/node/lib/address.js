@@ -1,18 +1,13 @@
 "use strict";
 
-const { isIP, isIPv6 } = require("node:net");
+const { isIPv6 } = require("node:net");
 const os = require("node:os");
-const tls = require("node:tls");
-const { buildConnector } = require("undici");
+const { TimeoutError } = require("./attempt.js");
+const { inBackground } = require("./context.js");
 const { problemOf } = require("./errors.js");
-const { Pool, TimeoutError, startTimer } = require("./pool.js");
+const { Transport } = require("./transport.js");
 
-const MAX_CONNECTIONS = 64;
 const PROBE_MS = 3_000;
-const MAX_PROBE_BYTES = 1 << 20;
-
-// A TCP handshake keeps the process alive in spite of unref, so those of one round of probes end before the next round.
-const PROBE_CONNECT_MS = 1_500;
 
 const STATES = ["ready", "unknown", "not-ready", "unreachable"]; // the best first
 const REJECTIONS = [401, 403, 421]; // of the token or the host
@@ -24,32 +19,18 @@ class Address {
   suspect = false;
   #verified = false;
   #closed = false;
-  #authorization;
-  #ordinary;
-  #waiters;
-  #probes;
+  #reconnecting = false;
+  #transport;
 
-  /** `target` is the URL or member that has resolved to `ip`. */
-  constructor(target, ip, { token, secureContext }) {
+  /** `target` is the URL or member that has resolved to `ip`. For `onRefusal`, see Transport. */
+  constructor(target, ip, settings, onRefusal) {
     this.target = target;
     this.learned = target.learned;
     this.id = target.id;
     this.name = target.name;
     this.endpoint = endpointOf(ip, target.port);
     this.local = isLocal(ip);
-    this.#authorization = token && `Bearer ${token}`;
-
-    const origin = `${target.protocol}//${target.host}`; // for the Host header only
-    const connect = connector(target, ip, secureContext);
-    this.#ordinary = new Pool({ origin, connect, size: MAX_CONNECTIONS });
-    this.#waiters = new Pool({ origin, connect, size: MAX_CONNECTIONS });
-    this.#probes = new Pool({
-      origin,
-      connect: (options, callback) => limitHandshake(connect(options, callback)),
-      size: 1,
-      background: true,
-      maxResponseSize: MAX_PROBE_BYTES,
-    });
+    this.#transport = new Transport(target, this.endpoint, settings, (cause) => onRefusal(this, cause));
   }
 
   /** Whether the address may get calls, and so the token. */
@@ -71,9 +52,9 @@ class Address {
     return 2 * STATES.indexOf(this.state) + Number(this.suspect);
   }
 
-  /** Whether a connection is free to wait for a lock. */
+  /** Whether another attempt may wait for a lock. */
   get canWait() {
-    return !this.#waiters.full;
+    return this.#transport.canWait;
   }
 
   health() {
@@ -86,60 +67,91 @@ class Address {
   }
 
   /** Makes one attempt. It throws if the address has failed, so that another address might succeed. */
-  async send({ method, path, headers, body }, { timeout, deadline, waiting }) {
-    const pool = waiting ? this.#waiters : this.#ordinary;
-    headers = { ...headers, Authorization: this.#authorization, "Klatch-Member": this.target.id };
-    const request = { method, path: this.target.path + path, headers, body };
+  async send(request, options) {
     let response;
     try {
-      response = await pool.send(request, { timeout, deadline, keep: (received) => !this.#isFailure(received) });
+      response = await this.#transport.send(request, options);
     } catch (error) {
-      this.#fail({ distrust: !(error instanceof TimeoutError) });
+      this.suspect = true;
+      if (!(error instanceof TimeoutError)) this.#distrust();
       throw error;
     }
     if (!this.#isFailure(response)) return response;
-    this.#fail({ distrust: REJECTIONS.includes(response.status) });
+    if (REJECTIONS.includes(response.status)) this.#distrust();
+    if (!this.learned) {
+      this.#transport.closeIdle();
+      if (!this.suspect) this.#reconnect(); // so at most once between two probes
+    }
+    this.suspect = true;
     throw new Error(problemOf(response).detail);
   }
 
   /** Updates the state, and verifies a learned address. */
   async probe() {
     try {
-      const response = await this.#get("/readyz");
-      const { status, body } = response;
-      if (status !== 200 && status !== 503) throw new Error(problemOf(response).detail);
-      if (this.learned && body?.id !== this.id) throw new Error("it does not respond as the listed node");
+      const { status, body } = await this.#readiness();
+      if (this.#closed) return;
+      if (status === 200 && !this.#transport.hasSocket) this.#transport.upgrade();
       if (!this.usable) await this.members();
       this.#verified = true;
       this.id = textOf(body?.id);
       this.name = textOf(body?.node);
       this.state = status === 200 ? "ready" : "not-ready";
       this.cause = textOf(body?.state) ?? `status ${status}`;
+      if (status !== 200 && !this.learned) {
+        this.#transport.closeIdle();
+        this.#reconnect();
+      }
     } catch (error) {
       if (this.#closed) return; // that has ended the probe
       this.state = "unreachable";
       this.cause = error.message;
-      this.#fail({ distrust: true });
-      this.#waiters.abort(); // to them, a hung node looks like a lock that is still held
+      this.#distrust();
+      this.#transport.cancelWaiters(error); // to them, a hung node looks like a lock that is still held
+      this.#reconnect();
     }
     this.suspect = false;
   }
 
   /** Returns the members that this node lists. */
   async members() {
-    const response = await this.#get("/v1/members", { Authorization: this.#authorization });
+    const response = await this.#get("/v1/members");
     if (response.status !== 200 || !Array.isArray(response.body?.members)) throw new Error(problemOf(response).detail);
     return response.body.members;
   }
 
   close() {
     this.#closed = true;
-    for (const pool of [this.#ordinary, this.#waiters, this.#probes]) pool.close();
+    this.#transport.close();
   }
 
-  #get(path, headers) {
-    const request = { method: "GET", path: this.target.path + path, headers };
-    return this.#probes.send(request, { timeout: PROBE_MS, keep: ({ status }) => status === 200 });
+  /**
+   * Replaces the socket if a new connection does better, as when a load balancer picks another node. A node that is
+   * only slow or not ready thus keeps its socket, and serves what it can.
+   */
+  async #reconnect() {
+    if (this.#reconnecting || !this.#transport.hasSocket) return;
+    this.#reconnecting = true;
+    try {
+      const { status } = await inBackground(() => this.#readiness({ bypassSocket: true }));
+      if (status === 200 || this.state === "unreachable") this.#transport.upgrade();
+      else this.#transport.closeIdle();
+    } catch {
+      this.#transport.closeIdle(); // the next probe reports the cause, and tries again
+    }
+    this.#reconnecting = false;
+  }
+
+  /** Returns the response to GET /readyz. It throws unless that comes from the expected node. */
+  async #readiness(options) {
+    const response = await this.#get("/readyz", { anonymous: true, ...options });
+    if (response.status !== 200 && response.status !== 503) throw new Error(problemOf(response).detail);
+    if (this.learned && response.body?.id !== this.id) throw new Error("it does not respond as the listed node");
+    return response;
+  }
+
+  #get(path, options) {
+    return this.#transport.send({ method: "GET", path }, { timeout: PROBE_MS, background: true, ...options });
   }
 
   #isFailure(response) {
@@ -150,26 +162,11 @@ class Address {
     return !["overloaded", "session-corrupt", "store-partial"].includes(code);
   }
 
-  #fail({ distrust }) {
-    this.suspect = true;
-    if (distrust) this.#verified = false;
-    this.#ordinary.closeIdle();
-    this.#waiters.closeIdle();
+  /** Handles a sign that the process behind the address has gone. */
+  #distrust() {
+    this.#verified = false;
+    this.#transport.closeIdle();
   }
-}
-
-/** Returns a connector to `ip` that verifies the target's `serverName`, where undici would take the Host header. */
-function connector({ protocol, port, serverName }, ip, secureContext) {
-  const checkServerIdentity = (_, certificate) => tls.checkServerIdentity(serverName, certificate);
-  // Node.js does not check the name when it resumes a TLS session.
-  const connect = buildConnector({ secureContext, checkServerIdentity, maxCachedSessions: 0, timeout: 0 });
-  const servername = isIP(serverName) ? undefined : serverName.replace(/\.$/, ""); // SNI forbids a final dot
-  return (_, callback) => connect({ protocol, hostname: ip, port, servername }, callback);
-}
-
-function limitHandshake(socket) {
-  const stop = startTimer(PROBE_CONNECT_MS, () => socket.destroy(new Error("no connection in time")), { ref: false });
-  return socket.once("connect", stop);
 }
 
 function endpointOf(ip, port) {

@@ -4,6 +4,7 @@ const { hash } = require("node:crypto");
 const dns = require("node:dns/promises");
 const { isIP } = require("node:net");
 const { Address, endpointOf, textOf } = require("./address.js");
+const { inBackground } = require("./context.js");
 
 const ROUND_MS = 2_000;
 const STALE_MS = 10_000; // without any result, after which an outage is no longer assumed
@@ -19,6 +20,7 @@ class Cluster {
   #discoveryDue = false;
   #announced = false;
   #mismatchLogged = false;
+  #refusalLogged = false;
   #downSince = Infinity;
   #lastResult = -Infinity;
   #timer;
@@ -27,9 +29,11 @@ class Cluster {
   constructor(settings) {
     this.#settings = settings;
     this.#configured = settings.urls.map(targetOfUrl);
-    this.#updateAddresses();
-    this.refresh();
-    this.#schedule();
+    inBackground(() => {
+      this.#updateAddresses();
+      this.refresh();
+      this.#schedule();
+    });
   }
 
   get available() {
@@ -95,7 +99,7 @@ class Cluster {
   async #start(subject, step) {
     if (this.#closed || this.#inFlight.has(subject)) return;
     this.#inFlight.add(subject);
-    await step.call(this, subject);
+    await inBackground(() => step.call(this, subject)); // tracing may have been set up after the client
     this.#inFlight.delete(subject);
     this.#checked.add(subject);
     this.#announce();
@@ -151,7 +155,7 @@ class Cluster {
         const endpoint = endpointOf(ip, target.port);
         if (target.learned && this.addresses.some((other) => !other.learned && other.endpoint === endpoint)) continue;
         const known = previous.find((address) => address.target === target && address.endpoint === endpoint);
-        this.addresses.push(known ?? new Address(target, ip, this.#settings));
+        this.addresses.push(known ?? new Address(target, ip, this.#settings, this.#logRefusal.bind(this)));
       }
     }
     for (const address of previous) if (!this.addresses.includes(address)) address.close();
@@ -180,6 +184,15 @@ class Cluster {
     const { logger } = this.#settings;
     if (address.ready) logger.info(`klatch: node ${address} is ready`);
     else logger.warn(`klatch: node ${address} is ${address.state.replace("-", " ")}: ${address.cause}`);
+  }
+
+  #logRefusal(address, cause) {
+    if (this.#refusalLogged) return;
+    this.#refusalLogged = true;
+    this.#settings.logger.warn(
+      `klatch: ${address} has refused a WebSocket (${cause}), so calls use HTTP requests, which cost more CPU. ` +
+        "If it is a proxy, let it pass upgrades to /v1/socket.",
+    );
   }
 
   #checkCluster() {

@@ -3,17 +3,25 @@
 // The rules of docs/reference/clients.md. For the key of these calls, the nodes sort as d, b, a, c.
 
 const assert = require("node:assert/strict");
-const { execFile, execFileSync } = require("node:child_process");
 const dns = require("node:dns/promises");
-const { mkdtempSync, readFileSync, rmSync } = require("node:fs");
-const { tmpdir } = require("node:os");
 const { test } = require("node:test");
-const { inspect, promisify } = require("node:util");
-const { buildConnector } = require("undici");
+const { inspect } = require("node:util");
+const { startTimer } = require("../lib/attempt.js");
 const { Client } = require("../lib/client.js");
 const { sortAddresses } = require("../lib/cluster.js");
-const { Pool, startTimer } = require("../lib/pool.js");
-const { connect, fakeNode, hang, json, mockTimeouts, ok, problem, reset, until } = require("./fake-nodes.js");
+const {
+  certificate,
+  connect,
+  fakeNode,
+  hang,
+  json,
+  ok,
+  problem,
+  reset,
+  runScript,
+  testBoth,
+  until,
+} = require("./fake-nodes.js");
 
 const unavailable = problem(503, "store-unavailable");
 const locked = problem(423, "session-locked");
@@ -65,9 +73,10 @@ for (const [name, fault] of Object.entries({
   "is a failing proxy": json(502),
   "sends no JSON": (res) => res.end("<html>"),
   "cuts its response off": (res) => res.writeHead(200, { "Content-Length": 9 }).write("{", () => res.destroy()),
+  "sends a malformed head": (res) => (res.ws ? res.ws.send("null\n") : res.socket.write("HTTP/1.1 ?\r\n")),
   "does not speak HTTP": (res) => res.socket.end("-ERR unknown command\r\n"),
 })) {
-  test(`a node that ${name} is skipped until its next probe`, async (t) => {
+  testBoth(`a node that ${name} is skipped until its next probe`, async (t, fakeNode, websocket) => {
     const [a, b] = [await fakeNode(t, "a"), await fakeNode(t, "b", { script: [(res) => fault(res, tick), ok] })];
     const { client, save, round, tick } = await connect(t, ["http://127.0.0.1:1", a, b]);
     await save({ headers: { "Idempotency-Key": "key" } });
@@ -76,11 +85,14 @@ for (const [name, fault] of Object.entries({
     await round();
     await save();
     const { calls, retries, failures } = client.health();
-    assert.deepEqual([sockets(b.calls), calls, retries, failures], [2, 3, 1, 0]);
+    assert.deepEqual([b.calls.length, calls, retries, failures], [2, 3, 1, 0]);
+    if (websocket && name === "hangs") return assert.deepEqual([sockets(b.calls), b.canceled], [1, [b.calls[0].id]]);
+    while (websocket && sockets(b.calls) < 2) await save(); // the old socket serves until the new one is open
+    assert.equal(sockets(b.calls), 2);
   });
 }
 
-test("a refusal is retried only if that can help, and keeps the connection", async (t) => {
+testBoth("a refusal is retried only if that can help, and keeps the connection", async (t, fakeNode) => {
   const nodes = await Promise.all([..."abc"].map((id) => fakeNode(t, id)));
   const { client, save } = await connect(t, nodes);
   for (const [step, want] of [
@@ -100,25 +112,20 @@ test("a refusal is retried only if that can help, and keeps the connection", asy
   assert.deepEqual([sockets(nodes[1].calls), client.inPartialOutage, client.health().failures], [1, true, 5]);
 });
 
-test("a failure closes the idle connections, so that a balancer picks again", async (t) => {
-  const node = await fakeNode(t, "a", { script: [ok, ok, unavailable, ok] });
-  const { read } = await connect(t, [node]);
-  await Promise.all([read(), read()]);
-  await read();
-  assert.equal(sockets(node.calls), 3);
-});
+testBoth(
+  "retries back off until the timeout, which the time to wait for a lock does not prolong",
+  async (t, fakeNode) => {
+    const rig = await connect(t, [await fakeNode(t, "a", { script: [unavailable] })]);
+    t.mock.method(Math, "random", () => 1);
+    await assert.rejects(rig.lock(), { status: 503, code: "unavailable" });
+    assert.deepEqual(
+      [...rig.pauses.slice(0, 7), rig.now].map((ms) => ms - 1),
+      [25, 50, 100, 200, 400, 500, 500, 10_000],
+    );
+  },
+);
 
-test("retries back off until the timeout, which the time to wait for a lock does not prolong", async (t) => {
-  const rig = await connect(t, [await fakeNode(t, "a", { script: [unavailable] })]);
-  t.mock.method(Math, "random", () => 1);
-  await assert.rejects(rig.lock(), { status: 503, code: "unavailable" });
-  assert.deepEqual(
-    [...rig.pauses.slice(0, 7), rig.now].map((ms) => ms - 1),
-    [25, 50, 100, 200, 400, 500, 500, 10_000],
-  );
-});
-
-test("a dripping response times out", async (t) => {
+testBoth("a dripping response times out", async (t, fakeNode) => {
   let response, error;
   const node = await fakeNode(t, "a", { script: [(res) => (response = res)] });
   const { read, tick } = await connect(t, [node], { timeout: 25 });
@@ -142,7 +149,7 @@ test("a blocked event loop gets to read its sockets before a timeout", async (t)
   assert.equal(expire.mock.callCount(), 0);
 });
 
-test("calls fail fast once no node has been ready for the timeout", async (t) => {
+testBoth("calls fail fast once no node has been ready for the timeout", async (t, fakeNode) => {
   const node = await fakeNode(t, "a", { script: [unavailable] });
   const rig = await connect(t, [node]);
   node.probe = json(503, {});
@@ -161,14 +168,14 @@ test("calls fail fast once no node has been ready for the timeout", async (t) =>
   assert.ok((await failedAttempts(node, rig.read)) > 1);
 });
 
-test("a successful call postpones failing fast", async (t) => {
+testBoth("a successful call postpones failing fast", async (t, fakeNode) => {
   const node = await fakeNode(t, "a");
   node.probe = reset;
   const { read, round } = await connect(t, [node]);
   for (let i = 0; i < 2; i++) await round(9_000).then(read);
 });
 
-test("after a write has timed out, only reads and logouts are retried", async (t) => {
+testBoth("after a write has timed out, only reads and logouts are retried", async (t, fakeNode) => {
   const node = await fakeNode(t, "a");
   const rig = await connect(t, [node]);
   for (const [recover, script] of [
@@ -189,7 +196,7 @@ test("after a write has timed out, only reads and logouts are retried", async (t
   await rig.save();
 });
 
-test("a call waits for a lock only after 423, and survives the loss of its node", async (t) => {
+testBoth("a call waits for a lock only after 423, and survives the loss of its node", async (t, fakeNode) => {
   const node = await fakeNode(t, "a");
   const rig = await connect(t, [node]);
   const after = (ms, step) => (res) => {
@@ -206,7 +213,7 @@ test("a call waits for a lock only after 423, and survives the loss of its node"
   assert.equal(rig.client.health().failures, 0);
 });
 
-test("a waiter leaves a node that a probe finds unreachable", async (t) => {
+testBoth("a waiter leaves a node that a probe finds unreachable", async (t, fakeNode) => {
   const [a, b] = [await fakeNode(t, "a"), await fakeNode(t, "b", { script: [locked, hang] })];
   const { lock, round } = await connect(t, [a, b]);
   const waiter = lock({ wait: 3_600_000 });
@@ -215,7 +222,7 @@ test("a waiter leaves a node that a probe finds unreachable", async (t) => {
   await Promise.all([round(), waiter]);
 });
 
-test("store-partial is not retried on another address of the same node", async (t) => {
+testBoth("store-partial is not retried on another address of the same node", async (t, fakeNode) => {
   const script = [problem(503, "store-partial")];
   const { save } = await connect(t, [
     await fakeNode(t, "b", { script }),
@@ -225,7 +232,7 @@ test("store-partial is not retried on another address of the same node", async (
   await save();
 });
 
-test("a call names the member and its listed host, also beside a malformed member", async (t) => {
+testBoth("a call names the member and its listed host, also beside a malformed member", async (t, fakeNode) => {
   const [a, b] = [await fakeNode(t, "a"), await fakeNode(t, "b")];
   a.members = [
     { id: "c", address: "[ip:]:7070" },
@@ -239,7 +246,7 @@ test("a call names the member and its listed host, also beside a malformed membe
   assert.equal(a.calls[0].headers["klatch-member"], undefined); // it may be a load balancer
 });
 
-test("the return of a member is logged although it has left the list", async (t) => {
+testBoth("the return of a member is logged although it has left the list", async (t, fakeNode) => {
   const [a, b] = [await fakeNode(t, "a"), await fakeNode(t, "b")];
   a.members = [b.member];
   const { round, log } = await connect(t, [a]);
@@ -252,7 +259,7 @@ test("the return of a member is logged although it has left the list", async (t)
   assert.equal(log.at(-1), `klatch: node b (${b.member.address}) is ready`);
 });
 
-test("ready nodes of two clusters are logged once", async (t) => {
+testBoth("ready nodes of two clusters are logged once", async (t, fakeNode) => {
   const [a, b, c] = await Promise.all(["x-a", "x-b", "y-c"].map((id) => fakeNode(t, id)));
   const ready = c.probe;
   c.probe = json(503, c.member);
@@ -266,27 +273,7 @@ test("ready nodes of two clusters are logged once", async (t) => {
   assert.match(errors()[0], /x-a .* and y-c /);
 });
 
-test("900 simultaneous calls share 64 connections", async (t) => {
-  const node = await fakeNode(t, "a");
-  const { read } = await connect(t, [node]);
-  await Promise.all(Array.from({ length: 900 }, read));
-  assert.equal(sockets(node.calls), 64);
-});
-
-test("the wait for a connection does not shorten the time to respond", async (t) => {
-  const node = await fakeNode(t, "a");
-  const pool = new Pool({ origin: node.url, connect: buildConnector({}), size: 1 });
-  const tick = mockTimeouts(t);
-  node.script = [
-    (res) => {
-      for (let i = 0; i < 20; i++) tick(100);
-      ok(res);
-    },
-  ];
-  await Promise.all([1, 2].map(() => pool.send({ method: "GET", path: "/" }, { timeout: 3_000, keep: () => false })));
-});
-
-test("waiters have their own 64 connections", async (t) => {
+testBoth("at most 64 calls wait for a lock, and leave room for its holder", async (t, fakeNode) => {
   const waiting = [];
   const node = await fakeNode(t, "a", {
     script: [(res, { body }) => (body.includes('"0s"') ? locked(res) : waiting.push(res))],
@@ -304,11 +291,13 @@ test("waiters have their own 64 connections", async (t) => {
   assert.equal(waiting.length, 64);
 });
 
-test("one seed leads to its successors, which get its Host but not its path", async (t) => {
+testBoth("one seed leads to its successors, which get its Host but not its path", async (t, fakeNode, websocket) => {
   const [a, b, c] = await Promise.all([..."abc"].map((id) => fakeNode(t, id)));
   a.members = [a.member, b.member];
   const { read, round, states } = await connect(t, [`${a.url}/prefix/`], { token: "token" });
   assert.deepEqual([...states(), a.requests[0].url], ["a ready", "b ready", "/prefix/readyz"]);
+  assert.deepEqual([a.upgrades[0].url, b.upgrades[0].url], ["/prefix/v1/socket", "/v1/socket"]);
+  assert.equal(a.requests[1].url, websocket ? "/v1/members" : "/prefix/v1/members");
   a.stop();
   b.list = unavailable;
   await round();
@@ -327,7 +316,7 @@ test("one seed leads to its successors, which get its Host but not its path", as
   );
 });
 
-test("without discovery, no members are listed", async (t) => {
+testBoth("without discovery, no members are listed", async (t, fakeNode) => {
   const node = await fakeNode(t, "a");
   await connect(t, [node], { discovery: false });
   assert.deepEqual(
@@ -336,7 +325,7 @@ test("without discovery, no members are listed", async (t) => {
   );
 });
 
-test("a learned address gets calls only while it is verified", async (t) => {
+testBoth("a learned address gets calls only while it is verified", async (t, fakeNode) => {
   const [a, b, stranger] = await Promise.all(["a", "b", "x"].map((id) => fakeNode(t, id)));
   a.members = b.members = [b.member, { ...stranger.member, id: "d" }];
   const { read, round, log } = await connect(t, [a], { token: "token" });
@@ -354,9 +343,10 @@ test("a learned address gets calls only while it is verified", async (t) => {
   await read();
   assert.equal(b.calls.length, 1);
   assert.ok(stranger.requests.every(({ url, headers }) => url === "/readyz" && !headers.authorization));
+  assert.deepEqual(stranger.upgrades, []);
 });
 
-test("a name has all its addresses, and keeps them while lookups fail or hang", async (t) => {
+testBoth("a name has all its addresses, and keeps them while lookups fail or hang", async (t, fakeNode) => {
   const node = await fakeNode(t, "a");
   const { mock } = t.mock.method(dns, "lookup", async () => [{ address: "::1" }]);
   const { client, read, refresh, round } = await connect(t, [`http://klatch.test:${node.port}`]);
@@ -375,26 +365,19 @@ test("a name has all its addresses, and keeps them while lookups fail or hang", 
   assert.deepEqual([mock.callCount(), node.calls[0].headers.host], [4, `klatch.test:${node.port}`]);
 });
 
-test("a member's certificate is verified for its own name, not for the Host", async (t) => {
-  const directory = mkdtempSync(`${tmpdir()}/klatch-`);
-  t.after(() => rmSync(directory, { recursive: true }));
-  const command = "req -x509 -newkey ed25519 -nodes -keyout key -out cert -subj /CN=test -addext";
-  execFileSync("openssl", [...command.split(" "), "subjectAltName=DNS:seed.test,DNS:b.test"], {
-    cwd: directory,
-    stdio: "pipe",
-  });
-  const tls = { key: readFileSync(`${directory}/key`), cert: readFileSync(`${directory}/cert`) };
+testBoth("a member's certificate is verified for its own name, not for the Host", async (t, fakeNode) => {
+  const { tls, ca } = certificate(t, "DNS:seed.test,DNS:b.test");
   const [a, b, c, d] = await Promise.all([..."abcd"].map((id) => fakeNode(t, id, { tls })));
   a.members = [{ ...b.member, serverName: "b.test." }, { ...c.member, serverName: "c.test" }, d.member];
   t.mock.method(dns, "lookup", async () => [{ address: "127.0.0.1" }]);
-  const { client, read, states } = await connect(t, [`https://seed.test:${a.port}`], { ca: `${directory}/cert` });
+  const { client, read, states } = await connect(t, [`https://seed.test:${a.port}`], { ca });
   await read();
   assert.deepEqual(states(), ["a ready", "b ready", "c unreachable", "d unreachable"]);
   assert.match(client.health().nodes[2].cause, /c\.test.*altnames/);
   assert.deepEqual([b.calls[0].socket.servername, b.calls[0].headers.host], ["b.test", `seed.test:${a.port}`]);
 });
 
-test("the log has changes, and no token", async (t) => {
+testBoth("the log has changes, and no token", async (t, fakeNode) => {
   const node = await fakeNode(t, "a", { script: [(res, { headers }) => json(502, headers)(res)] });
   const { read, round, log } = await connect(t, [node], { token: "hidden" });
   const ready = node.probe;
@@ -418,20 +401,20 @@ test("the log has changes, and no token", async (t) => {
   );
 });
 
-test("close lets calls finish, and leaves no connection", async (t) => {
+testBoth("close lets calls finish, and leaves no connection", async (t, fakeNode) => {
   const node = await fakeNode(t, "a");
   const { client, read } = await connect(t, [node]);
   await Promise.all([read(), client.close()]);
-  await until(() => node.requests.every(({ socket }) => socket.destroyed));
+  await until(() => node.connections.every((socket) => socket.destroyed || socket.writableEnded));
 });
 
-test("a script ignores proxies, and exits after its last call although a probe hangs", async (t) => {
+testBoth("a script ignores proxies, and exits after its last call although a probe hangs", async (t, fakeNode) => {
   const node = await fakeNode(t, "a", { script: [unavailable, ok] });
   node.probe = hang;
   const script = `
-    const client = new (require(${JSON.stringify(require.resolve("../lib/client.js"))}).Client)({ timeout: 600_000 });
+    const client = new Client({ timeout: 600_000 });
     client.call("GET", "/").then(() => setImmediate(() => console.log(process.getActiveResourcesInfo().join())));`;
   const env = { KLATCH_NODES: node.url, http_proxy: "http://127.0.0.1:1", NODE_USE_ENV_PROXY: "1" };
-  const { stdout } = await promisify(execFile)(process.execPath, ["-e", script], { env });
+  const stdout = await runScript(script, { env });
   assert.match(stdout, /^(?!.*(TCP|Timeout)).*\n$/);
 });

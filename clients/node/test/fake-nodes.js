@@ -1,11 +1,19 @@
 "use strict";
 
+const { execFile, execFileSync } = require("node:child_process");
 const { once } = require("node:events");
+const { mkdtempSync, readFileSync, rmSync } = require("node:fs");
 const http = require("node:http");
 const https = require("node:https");
+const net = require("node:net");
+const { tmpdir } = require("node:os");
+const { pipeline } = require("node:stream");
 const { text } = require("node:stream/consumers");
+const { test } = require("node:test");
 const timers = require("node:timers/promises");
+const { promisify } = require("node:util");
 const { Client } = require("../lib/client.js");
+const { acceptSocket } = require("./sockets.js");
 
 const sleep = timers.setTimeout;
 
@@ -15,27 +23,87 @@ const ok = json(200, {});
 const reset = (res) => res.destroy();
 const hang = () => {};
 
-/** Starts a fake node. It responds to calls with the steps of `script`, and repeats the last one. */
-async function fakeNode(t, id, { script = [ok], tls } = {}) {
-  const node = { script, members: [], requests: [], calls: [] };
+const refuse =
+  (status, type = "text/html") =>
+  ({ socket }) =>
+    socket.end(`HTTP/1.1 ${status} No\r\nContent-Type: ${type}\r\nConnection: close\r\n\r\n`);
+
+/**
+ * Starts a fake node. It responds to calls with the steps of `script`, and repeats the last one. It accepts WebSockets,
+ * unless it has a function `upgrade` to handle them.
+ */
+async function fakeNode(t, id, { script = [ok], tls, upgrade } = {}) {
+  const node = { script, upgrade, members: [], requests: [], calls: [], upgrades: [], canceled: [], connections: [] };
   node.probe = json(200, { node: id, id });
   node.list = (res) => json(200, { members: node.members })(res);
-  const server = (tls ? https : http).createServer({ keepAliveTimeout: 0, ...tls }, async (req, res) => {
-    const request = { url: req.url, headers: req.headers, socket: req.socket, body: await text(req).catch(() => "") };
+  async function handle(req, res) {
+    const { id, url, headers, socket } = req; // only a message has an ID
+    const request = { id, url, headers, socket, body: await text(req).catch(() => "") };
     node.requests.push(request);
     if (req.url.endsWith("/readyz")) return node.probe(res);
     if (req.url.endsWith("/v1/members")) return node.list(res);
     node.calls.push(request);
     const step = node.script.length > 1 ? node.script.shift() : node.script[0];
     step(res, request);
+  }
+  const server = (tls ? https : http).createServer({ keepAliveTimeout: 0, ...tls }, handle);
+  node.accept = (req) => acceptSocket(req, handle, (id) => node.canceled.push(id));
+  server.on("connection", (socket) => node.connections.push(socket));
+  server.on("upgrade", (req, socket) => {
+    socket.on("error", () => {});
+    node.upgrades.push(req);
+    (node.upgrade ?? node.accept)(req);
   });
   await once(server.listen(0, "127.0.0.1"), "listening");
-  node.stop = () => server.close().closeAllConnections();
+  node.stop = () => {
+    server.close();
+    for (const socket of node.connections) socket.destroy();
+  };
   t.after(node.stop);
   node.port = server.address().port;
   node.member = { name: id, id, address: `127.0.0.1:${node.port}` };
   node.url = `${tls ? "https" : "http"}://${node.member.address}`;
   return node;
+}
+
+/** Runs a test on both transports. It gets a variant of `fakeNode`, and whether those nodes accept WebSockets. */
+function testBoth(name, run) {
+  const httpNode = (t, id, options) => fakeNode(t, id, { ...options, upgrade: refuse(404) });
+  test(`${name} (WebSocket)`, (t) => run(t, fakeNode, true));
+  test(`${name} (HTTP)`, (t) => run(t, httpNode, false));
+}
+
+/** Starts a TCP load balancer that passes new connections to its `node`. Without one, they hang until `pass`. */
+async function fakeBalancer(t, node) {
+  const balancer = { node, connections: [] };
+  balancer.pass = (socket, { port }) => pipeline(socket, net.connect(port, "127.0.0.1"), socket, () => {});
+  const server = net.createServer((socket) => {
+    balancer.connections.push(socket.on("error", () => {}));
+    if (balancer.node) balancer.pass(socket, balancer.node);
+  });
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  t.after(() => {
+    server.close();
+    for (const socket of balancer.connections) socket.destroy();
+  });
+  balancer.url = node.url.replace(/\d+$/, server.address().port);
+  return balancer;
+}
+
+/** Returns the option `tls` of a fake node, and the client's option `ca`. */
+function certificate(t, names) {
+  const directory = mkdtempSync(`${tmpdir()}/klatch-`);
+  t.after(() => rmSync(directory, { recursive: true }));
+  const command = "req -x509 -newkey ed25519 -nodes -keyout key -out cert -subj /CN=test -addext";
+  execFileSync("openssl", [...command.split(" "), `subjectAltName=${names}`], { cwd: directory, stdio: "pipe" });
+  const ca = `${directory}/cert`;
+  return { tls: { key: readFileSync(`${directory}/key`), cert: readFileSync(ca) }, ca };
+}
+
+/** Runs a script that has `Client` in a new process, after `setup`. Returns its output. */
+async function runScript(script, { setup = "", env }) {
+  const source = `${setup}; const { Client } = require("../lib/client.js"); (async () => { ${script} })();`;
+  return (await promisify(execFile)(process.execPath, ["-e", source], { env, cwd: __dirname })).stdout;
 }
 
 /**
@@ -44,8 +112,10 @@ async function fakeNode(t, id, { script = [ok], tls } = {}) {
  */
 async function connect(t, nodes, options) {
   const log = [];
-  const logger = { info: (line) => log.push(line), warn: (line) => log.push(line) };
-  const rig = { now: 0, pauses: [], log, tick: mockTimeouts(t) };
+  const refusals = []; // apart from the log, which is then the same on both transports
+  const write = (line) => (line.includes("refused a WebSocket") ? refusals : log).push(line);
+  const logger = { info: write, warn: write };
+  const rig = { now: 0, pauses: [], log, refusals, tick: mockTimeouts(t) };
   t.mock.method(performance, "now", () => rig.now);
   t.mock.method(timers, "setTimeout", async (ms) => {
     rig.pauses.push(ms);
@@ -64,6 +134,10 @@ async function connect(t, nodes, options) {
     save: (more) => client.call("POST", "/v1/session/save", { affinity: "secret", body: {}, ...more }),
     lock: (more) => client.call("POST", "/v1/session/lock", { affinity: "secret", body: {}, ...more }),
     states: () => client.health().nodes.map(({ name, state }) => `${name} ${state}`),
+    /** Lets timers expire, including those that other timers start. */
+    elapse(ms) {
+      for (let passed = 0; passed < ms; passed += 50) rig.tick(50);
+    },
     async round(ms = 0) {
       rig.now += ms;
       refresh();
@@ -100,4 +174,18 @@ async function until(condition) {
   while (!condition()) await sleep(1);
 }
 
-module.exports = { connect, fakeNode, hang, json, mockTimeouts, ok, problem, reset, until };
+module.exports = {
+  certificate,
+  connect,
+  fakeBalancer,
+  fakeNode,
+  hang,
+  json,
+  ok,
+  problem,
+  refuse,
+  reset,
+  runScript,
+  testBoth,
+  until,
+};

@@ -13,6 +13,7 @@ const { createGunzip } = require("node:zlib");
 const { KlatchStore } = require("connect-klatch");
 const expressSession = require("express-session");
 const { Passport } = require("passport");
+const { acceptSocket } = require("./sockets.js");
 
 const BINARY = process.env.KLATCH_BINARY || path.join(__dirname, "../../../bin/klatch");
 
@@ -51,8 +52,9 @@ async function startRedis() {
   return { client, stop };
 }
 
-async function listen(t, handler) {
+async function listen(t, handler, onUpgrade) {
   const server = http.createServer({ keepAliveTimeout: 0 }, handler).listen(0, "127.0.0.1");
+  if (onUpgrade) server.on("upgrade", onUpgrade);
   await once(server, "listening");
   t.after(() => server.close().closeAllConnections());
   return `http://127.0.0.1:${server.address().port}`;
@@ -72,7 +74,8 @@ async function send(url, options, body) {
 async function startSite(t, node, settings = {}) {
   const { express = require("express"), plain, store, session, before = [], after = [], ...options } = settings;
   const site = { calls: [], errors: [], warnings: [], handlers: [], fault: () => {} };
-  const proxy = await listen(t, async (req, res) => {
+  const proxy = await listen(t, forward, (upgrade) => acceptSocket(upgrade, forward));
+  async function forward(req, res) {
     const { method, url, headers, socket } = req;
     if (url === "/readyz") return res.end("{}");
     const call = { line: `${method} ${url.replace(/.wait=\w+$/, "")}`, headers, socket };
@@ -87,7 +90,7 @@ async function startSite(t, node, settings = {}) {
     } catch {
       res.destroy(); // a call in the background has outlived the test
     }
-  });
+  }
   site.store =
     store ??
     new KlatchStore({

@@ -1,0 +1,186 @@
+"use strict";
+
+const http = require("node:http");
+const https = require("node:https");
+const { isIP } = require("node:net");
+const tls = require("node:tls");
+const { WebSocket } = require("ws");
+const { TimeoutError, startTimer } = require("./attempt.js");
+
+const MAX_CALLS = 64; // not counting those that wait for a lock
+const MAX_BACKGROUND_BYTES = 1 << 20; // of a response, because a probe may reach any service
+const IDLE_MS = 30_000;
+const CLOSE_MS = 1_000; // for a WebSocket's closing handshake
+
+const MAX_DIALS = 2;
+const LONG_DIAL_MS = 10_000;
+const SHORT_DIAL_MS = 3_000;
+
+// A TCP handshake keeps the process alive in spite of unref, so those of one round of probes end before the next round.
+const BACKGROUND_CONNECT_MS = 1_500;
+
+/** A connection was open, but did not become a WebSocket. `response` is set if there was one. */
+class UpgradeError extends Error {
+  constructor(message, response) {
+    super(message);
+    this.response = response;
+  }
+}
+
+/**
+ * The HTTP/1.1 connections to one address, which carry requests or become WebSockets. A stock agent keeps them and
+ * resumes their TLS sessions. This class adds the rules in docs/reference/clients.md#dials.
+ */
+class Connections {
+  #target;
+  #origin;
+  #secure;
+  #agent;
+  #headers;
+  #onChange;
+  #calls = 0;
+  #dials = new Map(); // the time limit of each request that is opening a connection or a WebSocket
+
+  /** Calls `onChange` when `canDial` or `hasRoom` may have changed. */
+  constructor(target, endpoint, { token, secureContext }, onChange) {
+    this.#target = target;
+    this.#origin = `${target.protocol}//${endpoint}`;
+    this.#secure = target.protocol === "https:";
+    this.#onChange = onChange;
+    this.#headers = { Host: target.host };
+    if (token) this.#headers.Authorization = `Bearer ${token}`;
+    if (target.id) this.#headers["Klatch-Member"] = target.id;
+
+    // Node.js does not check the name when it resumes a TLS session. So no two addresses may share an agent.
+    this.#agent = new (this.#secure ? https : http).Agent({
+      keepAlive: true,
+      timeout: IDLE_MS,
+      secureContext,
+      servername: isIP(target.serverName) ? "" : target.serverName.replace(/\.$/, ""), // SNI forbids a final dot
+      checkServerIdentity: (_, certificate) => tls.checkServerIdentity(target.serverName, certificate),
+    });
+  }
+
+  get canDial() {
+    return this.#dials.size < MAX_DIALS;
+  }
+
+  hasRoom({ background, waiting }) {
+    return (background || waiting || this.#calls < MAX_CALLS) && (this.canDial || this.#idle().length > 0);
+  }
+
+  send(attempt) {
+    const { method, path, headers, body } = attempt.request;
+    const ordinary = !attempt.background && !attempt.waiting;
+    const req = (this.#secure ? https : http).request(this.#origin, {
+      agent: this.#agent,
+      method,
+      path: this.#target.path + path,
+      headers: attempt.anonymous ? { Host: this.#target.host } : { ...headers, ...this.#headers },
+    });
+    if (ordinary) this.#calls++;
+    req.on("response", (res) => readResponse(res, attempt));
+    req.on("error", (error) => attempt.fail(error));
+    req.on("close", () => {
+      if (ordinary) this.#calls--;
+      setImmediate(this.#onChange); // by then, the agent has the connection back
+    });
+    if (!req.reusedSocket) {
+      this.#beginDial(req);
+      if (attempt.background) req.on("socket", limitTcpHandshake);
+      attempt.expect("connection");
+    }
+    this.#whenConnected(req, () => {
+      // The agent keeps a connection only after a response. So if the attempt has given up, the dial includes that.
+      if (attempt.ended) return;
+      attempt.expect("response", () => req.destroy());
+      if (this.#dials.delete(req)) this.#onChange();
+    });
+    if (body) req.setHeader("Content-Length", Buffer.byteLength(body)); // Node.js omits it for DELETE
+    req.end(body);
+  }
+
+  /** Opens a WebSocket, on an idle connection if there is one. Calls `done(error, ws, connection)` once. */
+  upgrade(done) {
+    let request, response;
+    let connected = false;
+    const ws = new WebSocket(`${this.#origin}${this.#target.path}/v1/socket`, "klatch.v1", {
+      agent: this.#agent,
+      headers: this.#headers,
+      perMessageDeflate: false,
+      closeTimeout: CLOSE_MS,
+      finishRequest: (req) => (request = req.end()),
+    });
+    this.#beginDial(request);
+    this.#whenConnected(request, () => (connected = true));
+    request.on("close", () => setImmediate(this.#onChange));
+    const fail = (error) => {
+      if (response) return done(new UpgradeError(`status ${response.statusCode}`, response));
+      // Silence usually means a hung node. But if the connection has just served a probe, a proxy may be the cause.
+      const reached = error instanceof TimeoutError ? request.reusedSocket : connected;
+      done(reached ? new UpgradeError(error.message) : error);
+    };
+    ws.on("error", fail);
+    ws.on("unexpected-response", (_, res) => {
+      response = res;
+      ws.terminate();
+    });
+    ws.on("open", () => done(undefined, ws.off("error", fail), request.socket));
+  }
+
+  closeIdle() {
+    for (const socket of this.#idle()) socket.destroy();
+  }
+
+  /** Closes all connections that have not become WebSockets, and ends the dials. */
+  destroy() {
+    this.#agent.destroy();
+  }
+
+  #idle() {
+    return Object.values(this.#agent.freeSockets).flatMap((sockets) => sockets.filter((socket) => !socket.destroyed));
+  }
+
+  #beginDial(req) {
+    const limit = [...this.#dials.values()].includes(LONG_DIAL_MS) ? SHORT_DIAL_MS : LONG_DIAL_MS;
+    this.#dials.set(req, limit);
+    const expire = () => {
+      if (!this.#dials.has(req)) return;
+      req.emit("error", new TimeoutError("no connection in time"));
+      req.destroy(); // given the error, the agent would forget the TLS session
+    };
+    const stopTimer = startTimer(limit, expire, { ref: false });
+    req.on("close", () => {
+      stopTimer();
+      this.#dials.delete(req);
+    });
+  }
+
+  #whenConnected(req, callback) {
+    req.on("socket", (socket) => {
+      socket.unref(); // only the timers of calls keep the process alive
+      if (!req.reusedSocket) socket.once(this.#secure ? "secureConnect" : "connect", callback);
+    });
+    if (req.reusedSocket) callback();
+  }
+}
+
+function readResponse(res, attempt) {
+  const chunks = [];
+  let size = 0;
+  res.on("data", (chunk) => {
+    chunks.push(chunk);
+    size += chunk.length;
+    if (attempt.background && size > MAX_BACKGROUND_BYTES) res.destroy(new Error("the response is too large"));
+  });
+  res.on("error", (error) => attempt.fail(error));
+  res.on("end", () => attempt.respond(res.statusCode, res.headers["klatch-proof"], Buffer.concat(chunks).toString()));
+}
+
+function limitTcpHandshake(socket) {
+  const expire = () => socket.destroy(new TimeoutError("no connection in time"));
+  const stopTimer = startTimer(BACKGROUND_CONNECT_MS, expire, { ref: false });
+  socket.once("connect", stopTimer).once("close", stopTimer);
+}
+
+module.exports = { Connections, SHORT_DIAL_MS, UpgradeError };

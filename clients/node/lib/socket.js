@@ -1,0 +1,128 @@
+"use strict";
+
+const { parseJson } = require("./attempt.js");
+const { withTraceContext } = require("./context.js");
+
+const MAX_CALLS = 512; // without a response, including canceled ones
+const MAX_REQUESTS = 1_024; // the node's limit, which leaves room for probes
+
+const FIRST_WINDOW = 8;
+const MAX_WINDOW = 128;
+const WINDOW_BYTES = 1 << 20;
+const PROMPT_MS = 500; // a response within this time widens the window
+
+const NEWLINE = 0x0a;
+const NORMAL_CLOSURE = 1000;
+
+/**
+ * An open WebSocket that carries many attempts at a time; see docs/reference/clients.md#websockets.
+ *
+ * A node reads a socket in order. If the client kept writing to a node that is behind, each new call would wait in the
+ * kernel's buffers behind those that have timed out, and time out too. So a window limits the requests that the node
+ * may not have read yet. A response or pong shows that it has read all earlier ones, so slow calls take up no room.
+ */
+class Socket {
+  #ws;
+  #connection;
+  #onChange;
+  #inFlight = new Map(); // by ID
+  #sent = { id: 0, offset: 0 }; // the last request, and the bytes up to its end
+  #read = this.#sent; // the last one that the node is known to have read
+  #pinged; // the last one before the ping in flight
+  #window = FIRST_WINDOW;
+  #closing = false;
+
+  /** `connection` is the stream below `ws`. Calls `onChange` when `open` or `hasRoom` may have changed. */
+  constructor(ws, connection, onChange) {
+    this.#ws = ws;
+    this.#connection = connection;
+    this.#onChange = onChange;
+    ws.on("message", (message) => this.#receive(message));
+    ws.on("pong", () => this.#receivePong());
+    ws.on("error", (error) => this.#abort(error));
+    ws.on("close", () => this.#abort(new Error("the connection was closed")));
+  }
+
+  get open() {
+    return !this.#closing && this.#ws.readyState === this.#ws.OPEN;
+  }
+
+  hasRoom({ background }) {
+    if (background) return this.#inFlight.size < MAX_REQUESTS;
+    return this.#inFlight.size < MAX_CALLS && !this.#windowIsFull();
+  }
+
+  send(attempt) {
+    const { method, path, headers, body = "" } = attempt.request;
+    const id = this.#sent.id + 1;
+    const head = JSON.stringify({ id, method, path, headers: withTraceContext(headers) });
+    const message = Buffer.from(`${head}\n${body}`);
+    this.#sent = { id, offset: this.#sent.offset + message.length, time: performance.now() };
+    this.#inFlight.set(id, { attempt, position: this.#sent });
+    attempt.expect("response", () => this.#cancel(id));
+    this.#write(message);
+    this.#pingIfFull();
+  }
+
+  /** Closes the socket as soon as its attempts have ended. */
+  close() {
+    this.#closing = true;
+    for (const { attempt } of this.#inFlight.values()) if (!attempt.ended) return;
+    this.#ws.close(NORMAL_CLOSURE);
+  }
+
+  /** Sends the messages of one turn of the event loop together, because the system call costs more than the rest. */
+  #write(message) {
+    if (!this.#connection.writableCorked) {
+      this.#connection.cork();
+      setImmediate(() => this.#connection.uncork());
+    }
+    this.#ws.send(message);
+  }
+
+  #cancel(id) {
+    this.#write(`${JSON.stringify({ id, cancel: true })}\n`);
+    this.#window = 1; // as TCP does after a timeout (RFC 5681, section 3.1)
+    this.#pingIfFull();
+    if (this.#closing) this.close();
+  }
+
+  #receive(message) {
+    const headLength = message.indexOf(NEWLINE);
+    const { id, status, headers } = parseJson(message.toString("utf8", 0, headLength)) ?? {};
+    if (!this.#inFlight.has(id) || !Number.isInteger(status)) return this.#abort(new Error("malformed response"));
+    const { attempt, position } = this.#inFlight.get(id);
+    this.#inFlight.delete(id);
+    if (id > this.#read.id) this.#read = position;
+    if (this.#window < MAX_WINDOW && performance.now() - position.time < PROMPT_MS) this.#window++;
+    attempt.respond(status, headers?.["Klatch-Proof"], message.toString("utf8", headLength + 1));
+    if (this.#closing || headers?.Connection === "close") this.close();
+    this.#onChange();
+  }
+
+  #windowIsFull() {
+    return this.#sent.id - this.#read.id >= this.#window || this.#sent.offset - this.#read.offset >= WINDOW_BYTES;
+  }
+
+  #pingIfFull() {
+    if (this.#pinged || !this.#windowIsFull()) return;
+    this.#pinged = this.#sent;
+    this.#ws.ping();
+  }
+
+  #receivePong() {
+    if (this.#pinged?.id > this.#read.id) this.#read = this.#pinged;
+    this.#pinged = undefined;
+    this.#pingIfFull();
+    this.#onChange();
+  }
+
+  #abort(error) {
+    this.#ws.terminate();
+    for (const { attempt } of this.#inFlight.values()) attempt.fail(error);
+    this.#inFlight.clear();
+    this.#onChange();
+  }
+}
+
+module.exports = { Socket };

@@ -1,0 +1,173 @@
+"use strict";
+
+const { AsyncResource } = require("node:async_hooks");
+const { Attempt, TimeoutError } = require("./attempt.js");
+const { Connections, SHORT_DIAL_MS, UpgradeError } = require("./connections.js");
+const { inBackground } = require("./context.js");
+const { Socket } = require("./socket.js");
+
+const MAX_WAITERS = 64;
+const REFUSAL_MS = 60_000; // until a refused upgrade is tried again
+const MAX_FAILED_UPGRADES = 3; // in a row, which then count as a refusal
+
+// These statuses say nothing about WebSockets, because any other request might have got them too.
+const GENERAL_ERRORS = [401, 403, 408, 421, 429, 500, 502, 503, 504];
+
+/** Carries the attempts to one address: on one WebSocket, or else as HTTP requests. */
+class Transport {
+  #connections;
+  #onRefusal;
+  #socket;
+  #attempts = new Set(); // all that have not ended
+  #waiters = 0; // how many of them may wait for a lock
+  #heldCalls = new Map(); // those that have found no room, each with a function that sends it
+  #heldBackground = new Map();
+  #upgrades = 0; // in flight
+  #nextUpgrade = 0; // the earliest time for another
+  #failedUpgrades = 0;
+  #fallback = false; // whether calls use HTTP instead of waiting for a socket
+  #closed = false;
+
+  /** Calls `onRefusal` with the cause whenever the address turns out to have no WebSockets. */
+  constructor(target, endpoint, settings, onRefusal) {
+    this.#connections = new Connections(target, endpoint, settings, () => this.#sendHeld());
+    this.#onRefusal = onRefusal;
+  }
+
+  get hasSocket() {
+    return Boolean(this.#socket?.open);
+  }
+
+  /** Whether another attempt may wait for a lock. The limit leaves room for the calls of the lock's holder. */
+  get canWait() {
+    return this.#waiters < MAX_WAITERS;
+  }
+
+  /** Returns the response, whatever its status. The options are those of an Attempt. */
+  async send(request, options) {
+    const attempt = new Attempt(request, options);
+    this.#attempts.add(attempt);
+    if (attempt.waiting) this.#waiters++;
+    try {
+      const channel = this.#channelFor(attempt);
+      const mayGoFirst = attempt.background || this.#heldCalls.size === 0;
+      if (mayGoFirst && channel?.hasRoom(attempt)) start(attempt, channel);
+      else this.#hold(attempt);
+      return await attempt.response;
+    } finally {
+      this.#attempts.delete(attempt);
+      if (attempt.waiting) this.#waiters--;
+      if (this.#closed) this.close();
+    }
+  }
+
+  /** Begins to open a socket, unless it is too early for that. The present one serves until the new one is open. */
+  upgrade() {
+    if (this.#closed || performance.now() < this.#nextUpgrade || !this.#connections.canDial) return;
+    const previous = this.#socket;
+    this.#upgrades++;
+    this.#nextUpgrade = performance.now() + SHORT_DIAL_MS; // by then, a balancer may have passed it to a hung node
+    const done = (error, ws, connection) => {
+      this.#upgrades--;
+      if (this.#upgrades === 0) this.#nextUpgrade = 0;
+      const overtaken = this.#socket !== previous && this.hasSocket;
+      if (this.#closed || overtaken) ws?.terminate();
+      else if (ws) this.#adopt(ws, connection);
+      else if (error instanceof UpgradeError) this.#fallBack(error);
+      else this.#failHeld(error);
+      this.#sendHeld();
+    };
+    try {
+      inBackground(() => this.#connections.upgrade(done));
+    } catch (error) {
+      done(error); // node:http has found the address invalid
+    }
+  }
+
+  /** Closes the idle HTTP connections, so that a load balancer picks a node again. */
+  closeIdle() {
+    this.#connections.closeIdle();
+  }
+
+  cancelWaiters(error) {
+    for (const attempt of this.#attempts) if (attempt.waiting) attempt.cancel(error);
+  }
+
+  /** Stops keeping connections. Calls finish, but attempts in the background do not. */
+  close() {
+    if (!this.#closed) {
+      this.#closed = true;
+      this.#fallback = true;
+      for (const attempt of this.#attempts) if (attempt.background) attempt.cancel(new Error("the client is closed"));
+      this.#socket?.close();
+      this.#sendHeld();
+    }
+    if (this.#attempts.size === 0) this.#connections.destroy();
+  }
+
+  /** Returns nothing if the attempt has to wait for a socket. */
+  #channelFor({ anonymous, bypassSocket }) {
+    if (this.hasSocket && !bypassSocket) return this.#socket;
+    if (this.#fallback || anonymous) return this.#connections;
+  }
+
+  #hold(attempt) {
+    const held = attempt.background ? this.#heldBackground : this.#heldCalls;
+    const send = AsyncResource.bind((channel) => start(attempt, channel)); // as part of the caller's trace
+    held.set(attempt, send);
+    attempt.expect("connection", () => held.delete(attempt));
+    this.#sendHeld();
+  }
+
+  #sendHeld() {
+    for (const held of [this.#heldBackground, this.#heldCalls]) {
+      for (const [attempt, send] of held) {
+        const channel = this.#channelFor(attempt);
+        if (!channel) this.upgrade();
+        if (!channel?.hasRoom(attempt)) break;
+        held.delete(attempt);
+        send(channel);
+      }
+    }
+  }
+
+  /** Fails the attempts that wait for a socket, because the address cannot be reached. */
+  #failHeld(error) {
+    if (error instanceof TimeoutError) return; // they have their own time limits
+    for (const attempt of [...this.#heldBackground.keys(), ...this.#heldCalls.keys()]) {
+      if (!this.#channelFor(attempt)) attempt.cancel(error);
+    }
+  }
+
+  #adopt(ws, connection) {
+    this.#socket?.close();
+    this.#socket = new Socket(ws, connection, () => this.#sendHeld());
+    this.#fallback = false;
+    this.#failedUpgrades = 0;
+    this.#nextUpgrade = 0;
+    this.#connections.closeIdle();
+  }
+
+  /** Switches to HTTP, where each call gets its own response, such as the node's reason for rejecting the token. */
+  #fallBack({ message, response }) {
+    const fromNode = response?.headers["content-type"] === "application/problem+json";
+    if (!fromNode) this.#failedUpgrades++;
+    const specific = response && !GENERAL_ERRORS.includes(response.statusCode);
+    if (specific || this.#failedUpgrades >= MAX_FAILED_UPGRADES) {
+      this.#nextUpgrade = performance.now() + REFUSAL_MS;
+      this.#socket?.close();
+      this.#onRefusal(message);
+    }
+    this.#fallback = !this.hasSocket;
+  }
+}
+
+function start(attempt, channel) {
+  try {
+    channel.send(attempt);
+  } catch (error) {
+    attempt.fail(error); // node:http has found the request invalid
+  }
+}
+
+module.exports = { Transport };
