@@ -268,6 +268,22 @@ paths:
                         serverName: { type: string, description: The name to verify its TLS certificate for. }
         "400": { $ref: "#/components/responses/Problem" }
         "503": { $ref: "#/components/responses/Problem" }
+  /v1/socket:
+    get:
+      operationId: openSocket
+      security: [{ token: [read] }]
+      summary: Open a WebSocket that carries calls of this API
+      description: >-
+        A WebSocket handshake (RFC 6455) with the subprotocol `klatch.v1`. Each message is a request or a response: a
+        `MessageHead` on one line, followed by the body. See docs/reference/http-api.md.
+      responses:
+        "101":
+          description: The socket is open. The schema describes the first line of each message.
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/MessageHead" }
+        "400": { $ref: "#/components/responses/Problem" }
+        "403": { $ref: "#/components/responses/Problem" }
   /v1/listeners/{name}/claims:
     parameters:
       - { name: name, in: path, required: true, schema: { type: string } }
@@ -1537,6 +1553,16 @@ components:
       description: An error. `detail` suggests a remedy.
       content: { application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } } }
   schemas:
+    MessageHead:
+      type: object
+      required: [id]
+      properties:
+        id: { type: integer, minimum: 1, description: Pairs a request with its response. }
+        method: { type: string, description: Of a request. }
+        path: { type: string, description: "Of a request, with its query." }
+        status: { type: integer, description: Of a response. }
+        headers: { type: object, additionalProperties: { type: string } }
+        cancel: { type: boolean, description: Cancels the request with this ID. }
     Page:
       type: object
       properties:

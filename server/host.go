@@ -33,7 +33,7 @@ type host struct {
 
 	transport transport
 	sockets   map[string]net.Listener       // keyed by setting name
-	shutdowns []func(context.Context) error // one per HTTP server
+	shutdowns []func(context.Context) error // one per HTTP server, and one for the WebSockets
 	serving   sync.WaitGroup
 	stopTasks context.CancelFunc // ends the tasks of Go
 	stopSite  context.CancelFunc // ends the streams of Options.Site; nil without one
@@ -134,6 +134,7 @@ func (h *host) Serve(members node.Membership) error {
 	for _, l := range h.Config.HTTPListeners() {
 		h.shutdowns = append(h.shutdowns, h.serveHTTP(l.Key))
 	}
+	h.shutdowns = append(h.shutdowns, h.api.Shutdown)
 	return nil
 }
 
@@ -188,9 +189,9 @@ func (h *host) handler(key string) http.Handler {
 	}
 	switch key {
 	case "http":
-		return measured(h.withModules(key, h.api.Public()))
+		return measured(h.withModules(key, h.api.Public(measured)))
 	case "admin":
-		return measured(h.withModules(key, h.api.Admin()))
+		return measured(h.withModules(key, h.api.Admin(measured)))
 	case "app":
 		return site(h.Node.Ready, h.withModules(key, h.application()))
 	default:

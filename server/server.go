@@ -68,12 +68,12 @@ func (s *Server) Handler(name string) http.Handler {
 }
 
 // API returns the HTTP API for applications: all paths of docs/openapi.yaml except the admin paths. Mount it at "/v1/",
-// outside of the node's Middleware.
+// outside of the node's Middleware. It has no /v1/socket, whose requests would bypass the program's own middleware.
 //
 // An API client can read and write every session and document, so the handler calls allow to authorize each request,
 // for example by a token in the Authorization header. If allow is nil or returns false, the response is 403.
 func (s *Server) API(allow func(*http.Request) bool) http.Handler {
-	public := s.host.api.Public()
+	public := s.host.api.Public(nil)
 	return inbound.Check(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if allow == nil || !allow(r) {
 			problem.New(http.StatusForbidden, "not-allowed", "Access to the API is denied",

@@ -3,9 +3,14 @@ package server_test
 import (
 	"io"
 	"net/http"
+	"net/http/httptest"
+	"regexp"
 	"testing"
 
+	"github.com/gorilla/websocket"
+
 	"klatch"
+	"klatch/internal/testkit/sockettest"
 	"klatch/server"
 )
 
@@ -58,4 +63,25 @@ func TestProbePrefixFreesPathsForSite(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestSocketIsMeasuredAndClosedAtShutdown(t *testing.T) {
+	servers := server.New(server.Options{})
+	n := open(t, klatch.Config{Store: "memory:", Servers: servers, Settings: map[string]string{"http": "127.0.0.1:0"}})
+	s, status := sockettest.Dial(t, new(http.Transport), "http://"+servers.Address("http"), nil)
+	if s == nil {
+		t.Fatalf("the upgrade got status %d, want 101", status)
+	}
+	for range 7 {
+		s.Do(http.StatusNotFound, sockettest.Message{ID: 1, Method: http.MethodGet, Path: "/v1/documents/a"})
+	}
+	w := httptest.NewRecorder()
+	servers.Metrics().ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/", nil))
+	if !regexp.MustCompile(`requests_total\{.*"4xx".*\} 7\n`).Match(w.Body.Bytes()) {
+		t.Errorf("got these metrics, want seven responses of the class 4xx:\n%s", w.Body)
+	}
+	if err := n.Close(); err != nil {
+		t.Errorf("Close() = %v, want nil", err)
+	}
+	s.WantClosed(websocket.CloseGoingAway)
 }

@@ -126,7 +126,7 @@ func TestApplicationsAreAuthorizedCallersOfPublicListener(t *testing.T) {
 	a := New(Options{Topology: alone{}, Service: &admin.Service{
 		Tenants: sites{"shop": {Name: "shop"}}, Guard: guard, Node: &fakeNode{}, Logger: zap.NewNop(),
 	}})
-	for i, listener := range []http.Handler{a.Public(), a.Admin()} {
+	for i, listener := range []http.Handler{a.Public(nil), a.Admin(nil)} {
 		for j, caller := range []string{"read:shop", "read:blog", "none"} {
 			r := httptest.NewRequestWithContext(t.Context(), http.MethodGet, "http://shop.example/v1/members", nil)
 			r.RemoteAddr = fmt.Sprintf("10.0.%d.%d:1", i, j)
@@ -162,7 +162,7 @@ func TestAuthorizationHidesUnknownTenants(t *testing.T) {
 			r.Header.Set("Klatch-Tenant", name)
 			r.Header.Set("Authorization", headers[caller])
 			w := httptest.NewRecorder()
-			a.Admin().ServeHTTP(w, r)
+			a.Admin(nil).ServeHTTP(w, r)
 			if w.Code != want {
 				t.Errorf("%s of %s: status %d, want %d", name, caller, w.Code, want)
 			}
@@ -180,11 +180,11 @@ func TestForbiddenAdvisesSelectingTheTokensTenant(t *testing.T) {
 		listener          http.Handler
 		method, url, want string
 	}{
-		{a.Public(), http.MethodGet, "http://blog.example/v1/members", selectTenant},
-		{a.Public(), http.MethodGet, "http://unknown.example/v1/members", selectTenant},
-		{a.Public(), http.MethodPost, "http://blog.example/v1/sessions", addScope},
-		{a.Admin(), http.MethodGet, "/v1/events", selectTenant},
-		{a.Admin(), http.MethodGet, "/v1/cluster", addScope},
+		{a.Public(nil), http.MethodGet, "http://blog.example/v1/members", selectTenant},
+		{a.Public(nil), http.MethodGet, "http://unknown.example/v1/members", selectTenant},
+		{a.Public(nil), http.MethodPost, "http://blog.example/v1/sessions", addScope},
+		{a.Admin(nil), http.MethodGet, "/v1/events", selectTenant},
+		{a.Admin(nil), http.MethodGet, "/v1/cluster", addScope},
 	} {
 		r := httptest.NewRequestWithContext(t.Context(), test.method, test.url, nil)
 		r.Header.Set("Authorization", headers["read:shop"])
@@ -211,7 +211,7 @@ func TestEventStreamClosesOnTokenRevocation(t *testing.T) {
 		ended := make(chan struct{})
 		go func() {
 			defer close(ended)
-			a.Admin().ServeHTTP(httptest.NewRecorder(), r)
+			a.Admin(nil).ServeHTTP(httptest.NewRecorder(), r)
 		}()
 		time.Sleep(time.Hour)
 		select {

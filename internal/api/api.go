@@ -15,6 +15,7 @@ import (
 	"klatch/internal/budget"
 	"klatch/internal/http/inbound"
 	"klatch/internal/http/problem"
+	"klatch/internal/http/socket"
 	"klatch/internal/membership/keyring"
 	"klatch/internal/node/agent"
 	"klatch/internal/telemetry/health"
@@ -55,6 +56,9 @@ type API struct {
 	Options
 	running   sync.Map  // keys of the idempotent operations in flight; see applyOnce
 	responses sync.Pool // of *[]byte; see writeSession
+
+	sockets      socket.Server
+	smallBuffers *budget.Budget // for small messages, of which one socket can have many in flight
 }
 
 // New returns the API of a node.
@@ -65,18 +69,32 @@ func New(opts Options) *API {
 	if opts.Applications == nil {
 		opts.Applications = new(agent.Applications)
 	}
-	return &API{Options: opts, responses: sync.Pool{New: func() any { return new([]byte) }}}
+	return &API{
+		Options:      opts,
+		responses:    sync.Pool{New: func() any { return new([]byte) }},
+		smallBuffers: budget.New(opts.Buffers.Limit()),
+	}
 }
 
-// Public returns the handler for the --http listener. The request's host selects the tenant.
-func (a *API) Public() http.Handler {
-	return a.front(a.PublicHosts, a.byHost, tenantRoutes().noteCallers(a.Applications))
+// Public returns the handler for the --http listener. The request's host selects the tenant. If listener is nil, the
+// handler opens no WebSockets.
+func (a *API) Public(listener Middleware) http.Handler {
+	served := tenantRoutes()
+	if listener != nil {
+		messages := a.front(a.PublicHosts, a.byHost, messageRoutes().noteCallers(a.Applications))
+		maps.Copy(served, socketRoutes(listener(messages)))
+	}
+	return a.front(a.PublicHosts, a.byHost, served.noteCallers(a.Applications))
 }
 
 // Admin returns the handler for the --admin listener, which serves everything in Public plus the operator endpoints.
 // The Klatch-Tenant header selects the tenant.
-func (a *API) Admin() http.Handler {
+func (a *API) Admin(listener Middleware) http.Handler {
 	served := tenantRoutes()
+	if listener != nil {
+		messages := a.front(a.AdminHosts, a.byHeader, messageRoutes().auditWrites())
+		maps.Copy(served, socketRoutes(listener(messages)))
+	}
 	maps.Copy(served, adminRoutes())
 	maps.Copy(served, a.Routes)
 	return a.front(a.AdminHosts, a.byHeader, served.auditWrites())

@@ -94,7 +94,7 @@ func TestHTTP2ResponsesHaveADeadlineUnlessIdle(t *testing.T) {
 		w := &deadlineRecorder{ResponseRecorder: httptest.NewRecorder()}
 		request := httptest.NewRequest(http.MethodGet, "/v1/documents/a", nil)
 		request.ProtoMajor = 2
-		newRig(t).api.Public().ServeHTTP(w, request)
+		newRig(t).api.Public(nil).ServeHTTP(w, request)
 		if got, want := time.Until(w.deadline), requestTimeout+responseTimeout; got != want {
 			t.Errorf("the write deadline is in %s, want %s", got, want)
 		}

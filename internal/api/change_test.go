@@ -202,7 +202,7 @@ func TestCreateWarnsOnlyAboutTheNodesOwnCookie(t *testing.T) {
 		r.tenant.Policy.OnPlainHTTP = func(*http.Request) { warned = true }
 		request := httptest.NewRequest(http.MethodPost, "http://localhost/v1/sessions", strings.NewReader(body))
 		response := httptest.NewRecorder()
-		r.api.Admin().ServeHTTP(response, request)
+		r.api.Admin(nil).ServeHTTP(response, request)
 		if response.Code != http.StatusCreated || warned != want {
 			t.Errorf("POST %s = %d with a warning: %t, want 201 and %t", body, response.Code, warned, want)
 		}

@@ -41,7 +41,7 @@ func TestNodeOperationsNeedALiveMember(t *testing.T) {
 
 func TestPublicListenerOmitsAdminEndpoints(t *testing.T) {
 	r := newRig(t)
-	public := httptest.NewServer(r.api.Public())
+	public := httptest.NewServer(r.api.Public(nil))
 	defer public.Close()
 	r.server.Config.Handler, public.Config.Handler = public.Config.Handler, r.server.Config.Handler
 	r.expectProblem(http.StatusNotFound, "not-found", http.MethodGet, "/v1/cluster", "")

@@ -26,7 +26,7 @@ func TestCachedReadAllocatesLittle(t *testing.T) {
 		`{"user":"ann","attributes":{"cart":[1,2],"locale":"en"}}`)
 	request := httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/v1/session", nil)
 	request.Header.Set(sessionHeader, created.body["secret"].(string))
-	handler, response := r.api.Public(), &discardedResponse{header: http.Header{}}
+	handler, response := r.api.Public(nil), &discardedResponse{header: http.Header{}}
 
 	got := testing.AllocsPerRun(1000, func() { handler.ServeHTTP(response, request) })
 	t.Logf("%.0f allocations", got)

@@ -130,7 +130,7 @@ func TestRouteGrowth(t *testing.T) {
 
 // prepareRoute stores data and returns a function that sends a request whose group is repeated n times.
 func prepareRoute(r *rig, route, body string, d data, n int) func() {
-	handler := r.api.Admin()
+	handler := r.api.Admin(nil)
 	send := func(ctx context.Context, method, path, body string, header http.Header) *httptest.ResponseRecorder {
 		request, w := httptest.NewRequestWithContext(ctx, method, path, strings.NewReader(body)), httptest.NewRecorder()
 		maps.Copy(request.Header, header)

@@ -18,7 +18,7 @@ func TestIndexListsResources(t *testing.T) {
 		Logger: zap.NewNop(), Guard: access.NewGuard(zap.NewNop()),
 	}})
 	w := httptest.NewRecorder()
-	a.Public().ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/", nil))
+	a.Public(nil).ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/", nil))
 	if w.Code != http.StatusOK || !strings.Contains(w.Body.String(), `"/v1/sessions"`) {
 		t.Errorf("GET / = %d %s, want 200 and the path of sessions", w.Code, w.Body)
 	}

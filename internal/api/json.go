@@ -54,7 +54,7 @@ func encodeJSON(v any) ([]byte, error) {
 func (c Call) readBody(limit int) ([]byte, error) {
 	body, err := c.bufferBody(http.MaxBytesReader(c.W, c.Request.Body, int64(limit)), limit)
 	switch _, tooLarge := errors.AsType[*http.MaxBytesError](err); {
-	case tooLarge:
+	case tooLarge, c.Request.ContentLength > int64(limit): // a WebSocket may have discarded the body
 		return nil, problem.TooLarge(
 			"The body is over %d bytes. No changes were made. Send less, or raise session.max-bytes.", limit)
 	case errors.Is(err, budget.ErrExhausted):

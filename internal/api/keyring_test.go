@@ -9,7 +9,7 @@ import (
 )
 
 func TestKeyringInstallRejectsRemoteCleartext(t *testing.T) {
-	admin := newRig(t).api.Admin()
+	admin := newRig(t).api.Admin(nil)
 	for name, tt := range map[string]struct {
 		from      string
 		encrypted bool

@@ -132,7 +132,7 @@ func TestOnlyTheAdminListenerListsAndAudits(t *testing.T) {
 
 	public := func(method, path string) int {
 		w := httptest.NewRecorder()
-		r.api.Public().ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), method, path, nil))
+		r.api.Public(nil).ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), method, path, nil))
 		return w.Code
 	}
 	for path, want := range map[string]int{"/v1/sessions": 405, "/v1/documents": 404} {

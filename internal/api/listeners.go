@@ -23,8 +23,6 @@ func (c Call) claimEnded() error {
 			return err
 		}
 	}
-	c.held = c.newReservation()
-	defer c.held.Release()
 	opts := sessiondb.ClaimOptions{Sessions: body.Sessions, HeadStart: time.Duration(body.HeadStart), Memory: c.held}
 	var gone []string
 	opts.Gone = func(id string) { gone = append(gone, strconv.Quote(id)) }

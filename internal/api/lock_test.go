@@ -149,7 +149,7 @@ func onVirtualTime(
 			Tenants: only{&Tenant{Sessions: *manager}}, Guard: access.NewGuard(zap.NewNop()), Node: &fakeNode{},
 			Logger: zap.NewNop(),
 		}})
-		server := netsim.NewServer(t, api.Public())
+		server := netsim.NewServer(t, api.Public(nil))
 		test(t, server.URL+"/v1/sessions/"+s.ID(), server.Client())
 	})
 }

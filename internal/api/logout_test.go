@@ -59,7 +59,7 @@ func newLimitedNode(t *testing.T, users int) *limitedNode {
 	r := newRigOn(t, admitted, 1)
 	r.api.AdmitWrite = admitted.AdmitWrite
 	r.api.Service.Tenants.(only).Limiter = &n.limiter
-	n.handler = r.api.Admin()
+	n.handler = r.api.Admin(nil)
 	for user := range users {
 		n.sessions[user] = n.send(loginRequest, user).Header()
 	}

@@ -11,6 +11,7 @@ import (
 
 	"klatch/internal/budget"
 	"klatch/internal/http/problem"
+	"klatch/internal/http/socket"
 	"klatch/internal/sessiondb"
 	"klatch/store"
 )
@@ -41,10 +42,13 @@ func (c Call) newReservation() *budget.Reservation {
 // withMemory runs h with c.held, which covers the request and its response. If there is no room for the response to a
 // GET, withMemory waits for the room and runs h again: waiting with the response in hand would defeat the budget.
 func (c Call) withMemory(h Handler) error {
-	c.held = reservations.Get().(*budget.Reservation)
-	defer reservations.Put(c.held)
-	*c.held = *c.newReservation()
-	defer c.held.Release()
+	c.held = socket.Reservation(c.Request)
+	if c.held == nil {
+		c.held = reservations.Get().(*budget.Reservation)
+		defer reservations.Put(c.held)
+		*c.held = *c.newReservation()
+		defer c.held.Release()
+	}
 	err := h(c)
 	refused, ok := errors.AsType[noRoomError](err)
 	if !ok {
@@ -85,7 +89,7 @@ func (c Call) reserveResponse(bytes int) error {
 		// A write has been applied, so its response cannot be refused. The client must read it promptly instead.
 		timeout = budget.MaxWait
 	}
-	_ = http.NewResponseController(c.W).SetWriteDeadline(time.Now().Add(timeout)) // fails only for test connections
+	_ = http.NewResponseController(c.W).SetWriteDeadline(time.Now().Add(timeout)) // a WebSocket has its own deadline
 	return nil
 }
 

@@ -47,8 +47,7 @@ func series(format string, n int) string {
 }
 
 func TestSmallRequestsReserveTheirWorkingMemory(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		r := newLargeRig(t)
+	onBothTransports(t, func(t *testing.T, r *rig) {
 		members := "{" + series(`"%d":0`, 3000) + "}"
 		path, _ := r.create(`{"attributes":{"a":` + members + `}}`)
 		for i := range 3 {
@@ -82,8 +81,7 @@ func TestSmallRequestsReserveTheirWorkingMemory(t *testing.T) {
 }
 
 func TestWritesReserveMemoryForALargeSessionInTheResponse(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		r := newLargeRig(t)
+	onBothTransports(t, func(t *testing.T, r *rig) {
 		for _, path := range []string{"/v1/session/save", "/v1/session/rotate", "/v1/session/lock"} {
 			r.api.Buffers = nil
 			_, created := r.create(`{"attributes":{"a":"` + strings.Repeat("x", 400<<10) + `"}}`)
@@ -136,8 +134,7 @@ func TestWritesWaitForMemoryAndReplaysNeverDenyThem(t *testing.T) {
 		"/v1/session/add": `{"n":1}`,
 	} {
 		t.Run(path, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				r := newLargeRig(t)
+			onBothTransports(t, func(t *testing.T, r *rig) {
 				_, created := r.create(largeSession)
 				headers := []string{fmt.Sprint("Klatch-Session: ", created.body["secret"]), "Idempotency-Key: k"}
 				for range 2 {
@@ -155,8 +152,7 @@ func TestWritesWaitForMemoryAndReplaysNeverDenyThem(t *testing.T) {
 }
 
 func TestWithoutMemoryMergeFailsAndLogoutOmitsAttributes(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		r := newLargeRig(t)
+	onBothTransports(t, func(t *testing.T, r *rig) {
 		_, created := r.create(largeSession)
 		cookie := fmt.Sprint("Klatch-Session: ", created.body["secret"])
 		r.exhaust()
@@ -170,9 +166,10 @@ func TestWithoutMemoryMergeFailsAndLogoutOmitsAttributes(t *testing.T) {
 }
 
 func TestSmallestNodeAcceptsLargestBody(t *testing.T) {
-	r := newLargeRig(t)
-	r.api.Buffers = budget.New(8 << 20)
-	r.create(`{"attributes":{"a":"` + strings.Repeat("x", 4<<20-100) + `"}}`)
+	onBothTransports(t, func(_ *testing.T, r *rig) {
+		r.api.Buffers = budget.New(8 << 20)
+		r.create(`{"attributes":{"a":"` + strings.Repeat("x", 4<<20-100) + `"}}`)
+	})
 }
 
 func TestCountItemsMatchesDecoder(t *testing.T) {

@@ -18,6 +18,7 @@ import (
 	"klatch/internal/admin"
 	"klatch/internal/document"
 	"klatch/internal/events"
+	"klatch/internal/http/inbound"
 	"klatch/internal/node"
 	"klatch/internal/purge"
 	"klatch/internal/record"
@@ -87,6 +88,7 @@ type rig struct {
 	tenant   *Tenant
 	api      *API
 	server   *httptest.Server
+	client   *http.Client // see useSocket
 
 	announced []string // one entry per announce call: the URLs and the user
 }
@@ -138,7 +140,13 @@ func newRigOn(t *testing.T, records store.Store, writer uint64) *rig {
 		Guard: access.NewGuard(zap.NewNop()), Logger: zap.NewNop(),
 	}})
 	t.Cleanup(func() { r.manager.Close() })
-	r.server = netsim.NewServer(t, r.api.Admin())
+	t.Cleanup(func() {
+		if err := r.api.Shutdown(context.Background()); err != nil {
+			t.Error(err)
+		}
+	})
+	r.server = netsim.NewServer(t, r.api.Admin(inbound.Check))
+	r.client = r.server.Client()
 	return r
 }
 
@@ -160,7 +168,7 @@ func (r *rig) do(method, path, body string, headers ...string) testResponse {
 		name, value, _ := strings.Cut(h, ": ")
 		request.Header.Add(name, value)
 	}
-	response, err := r.server.Client().Do(request)
+	response, err := r.client.Do(request)
 	if err != nil {
 		r.t.Fatal(err)
 	}

@@ -26,6 +26,7 @@ import (
 	"klatch/internal/platform"
 	"klatch/internal/sessiondb"
 	"klatch/internal/testkit"
+	"klatch/internal/testkit/sockettest"
 	"klatch/proto"
 )
 
@@ -81,6 +82,7 @@ func cpuTime(do func()) time.Duration {
 type worstRequest struct {
 	route, body string
 	header      http.Header
+	message     string // if set, it is sent on a WebSocket instead
 }
 
 // measure returns the CPU time and status of a request for a session that has just been rotated, and has a wide and
@@ -88,6 +90,15 @@ type worstRequest struct {
 func (req worstRequest) measure(t *testing.T) (worst time.Duration, status int) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
+		if req.message != "" {
+			s := sockettest.Open(t, r.server, nil)
+			worst = cpuTime(func() {
+				s.SendRaw(req.message)
+				response, _ := s.Next() // the node may close the socket
+				status = response.Status
+			})
+			return
+		}
 		r.api.Service.Tenants.(only).Sessions = *r.manager.Tenant(proto.DefaultTenant, sessiondb.Settings{})
 		stored := numbered(nest(fill(`{%s}`, `"#":1`, len(req.body)/12), maxPatchDepth-1))
 		s, err := r.manager.Start(sessiondb.Draft{Attributes: map[string]sessiondb.Value{
@@ -175,6 +186,15 @@ func (spec specification) worstRequests(route string) map[string]worstRequest {
 	method, path, _ := strings.Cut(route, " ")
 	operation := spec.Paths[path].Methods[strings.ToLower(method)]
 	all := map[string]worstRequest{}
+	if path == "/v1/socket" {
+		for _, size := range []int{worstParameterBytes, *worstBytes} {
+			for name, head := range spec.worstValues(spec.Components.Schemas["MessageHead"], size) {
+				head = `{"id":1,"method":"GET","path":"/readyz",` + head[1:] // the last of two equal names wins
+				head = strings.Replace(head, `,"id":"#"}`, "}", 1)
+				all[fmt.Sprint(size, ":", name)] = worstRequest{message: numbered(head)}
+			}
+		}
+	}
 	for _, content := range operation.Body.Content {
 		for name, body := range spec.worstValues(content.Schema, *worstBytes) {
 			all[name] = worstRequest{route: route, body: numbered(body)}

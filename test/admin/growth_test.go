@@ -157,7 +157,7 @@ func (s routeSample) expand(ctx context.Context, id string, n int) *http.Request
 // prepare starts a node with the given number of records of each kind, and returns a function that sends the request.
 func (s routeSample) prepare(t *testing.T, records, size int) func() {
 	servers, node := openNode(t, growth.StoreURL)
-	ctx, public, admin := t.Context(), servers.api().Public(), servers.admin()
+	ctx, public, admin := t.Context(), servers.api().Public(nil), servers.admin()
 	send := func(to http.Handler, s routeSample, id string, n int) {
 		w := httptest.NewRecorder()
 		// A repeated group may exceed a limit, which must be cheap too.

@@ -73,7 +73,7 @@ func (s *servers) api() *api.API {
 
 // admin returns the handler of the admin listener.
 func (s *servers) admin() http.Handler {
-	handler := s.api().Admin()
+	handler := s.api().Admin(nil)
 	for m := range module.Each[module.HTTPHandler](s.modules) {
 		handler = m.Handler("admin", handler)
 	}

@@ -6,6 +6,7 @@ import (
 	"bufio"
 	"context"
 	"crypto/sha256"
+	"encoding/binary"
 	"flag"
 	"fmt"
 	"io"
@@ -55,7 +56,7 @@ func (n overloaded) run(t *testing.T, duration time.Duration) {
 		if a.address == n.Redis && !n.hasRedis || a.address == n.Proxy && !n.hasProxy {
 			continue
 		}
-		startLoad(t, loadgen.Workload{Clients: a.clients, Do: func(_, _ int) { a.send(t.Context()) }})
+		startLoad(t, loadgen.Workload{Clients: a.clients, Do: func(_, _ int) { a.send(t) }})
 	}
 	requests := n.wellBehaved()
 	names := slices.Sorted(maps.Keys(requests))
@@ -128,6 +129,9 @@ func (n overloaded) fillCache(t *testing.T) {
 	}
 }
 
+// awaitUpgrade, as a part of a request, waits for the end of a WebSocket handshake.
+const awaitUpgrade = "101"
+
 // attack is a group of hostile clients.
 type attack struct {
 	clients int
@@ -164,6 +168,18 @@ func (n overloaded) attacks() []attack {
 		request := fmt.Sprintf("POST %s%sContent-Length: %d\r\n\r\n%s", path, head, len(body), body)
 		return func(int) []string { return []string{request} }
 	}
+	// messages sends count requests on a WebSocket. The frames have a masking key of zero.
+	messages := func(count int, method, path, body string) func(int) []string {
+		parts := []string{"GET /v1/socket" + head + "Connection: Upgrade\r\nUpgrade: websocket\r\n" +
+			"Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\n" +
+			"Sec-WebSocket-Protocol: klatch.v1\r\n\r\n", awaitUpgrade}
+		for i := range count {
+			line := fmt.Sprintf(`{"id":%d,"method":%q,"path":%q}`+"\n", i+1, method, path)
+			frame := binary.BigEndian.AppendUint64([]byte{0x82, 0xff}, uint64(len(line)+len(body)))
+			parts = append(parts, string(frame)+"\x00\x00\x00\x00"+line, body)
+		}
+		return func(int) []string { return parts }
+	}
 	fields := make([]string, 800_000)
 	for i := range fields {
 		fields[i] = fmt.Sprint(i)
@@ -181,6 +197,10 @@ func (n overloaded) attacks() []attack {
 		{100, n.API, false, put(value[1:])},
 		{100, n.API, false, repeated("GET /v1/documents/%d" + head + "\r\n")},
 		{100, n.Admin, false, put(value[1:])},
+		{10, n.API, true, messages(10, "PUT", "/v1/documents/large", value)},
+		{10, n.API, true, messages(200, "PUT", "/v1/documents/small", value[:60_000])},
+		{10, n.API, false, messages(1100, "GET", "/v1/documents/large", "")},
+		{20, n.API, false, messages(1100, "GET", "/v1/documents/small", "")},
 		{20, n.Redis, true, command("EVAL", allocate, "0")},
 		{10, n.Redis, true, command("EVAL", "while true do end", "0")},
 		{5, n.Redis, true, command(append([]string{"HSET", "hash"}, fields...)...)},
@@ -202,12 +222,19 @@ func (n overloaded) attacks() []attack {
 }
 
 // send sends a request on a new connection, which it keeps for ten seconds on average.
-func (a attack) send(ctx context.Context) {
-	round, cancel := context.WithTimeout(ctx, rand.N(20*time.Second))
+func (a attack) send(t *testing.T) {
+	round, cancel := context.WithTimeout(t.Context(), rand.N(20*time.Second))
 	defer cancel()
 	if conn, err := new(net.Dialer).DialContext(round, "tcp", a.address); err == nil {
 		context.AfterFunc(round, func() { conn.Close() })
 		for _, part := range a.request(rand.N(hostileKeys)) {
+			if part == awaitUpgrade {
+				line, err := bufio.NewReader(conn).ReadString('\n')
+				if err == nil && !strings.Contains(line, awaitUpgrade) {
+					t.Errorf("the upgrade got %q, want 101", line)
+				}
+				continue
+			}
 			_, _ = io.WriteString(conn, part) // the node may hang up
 		}
 		if a.reads {

@@ -49,6 +49,7 @@ const storetest = "store/storetest"
 var owners = map[string][]string{
 	"github.com/hashicorp/memberlist": {"cluster", "internal/testkit/netsim"},
 	"github.com/couchbase":            {"store/couchbase", "cmd/klatch"}, // cmd sets the global logger
+	"github.com/gorilla/websocket":    {"internal/http/socket", "internal/testkit/sockettest"},
 	"github.com/jackc/pgx":            {"store/postgres", "internal/testkit/pgtest"},
 	"github.com/klauspost/compress":   {"proto"},
 	"github.com/ncruces/go-sqlite3":   {"store/sqlite"},

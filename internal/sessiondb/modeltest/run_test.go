@@ -148,7 +148,7 @@ func newWorld(t *testing.T, s scenario) *world {
 		}}
 		w.apis[i] = api.New(api.Options{Service: &admin.Service{
 			Node: node, Tenants: node, Problems: health.New(log), Guard: access.NewGuard(log), Logger: log,
-		}}).Public()
+		}}).Public(nil)
 	}
 	for _, name := range browsers {
 		w.jars[name], _ = cookiejar.New(nil) // never fails

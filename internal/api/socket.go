@@ -1,0 +1,51 @@
+package api
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+
+	"klatch/internal/access"
+	"klatch/internal/budget"
+	"klatch/internal/http/socket"
+)
+
+// Middleware is what a listener puts around the API, such as its metrics. The requests on a WebSocket bypass the
+// listener, so the API applies the middleware to them itself.
+type Middleware func(http.Handler) http.Handler
+
+// socketRoutes returns the operation that opens a WebSocket, whose requests go to handler.
+func socketRoutes(handler http.Handler) Routes {
+	open := func(c Call) error {
+		return c.api.sockets.Upgrade(c.W, c.Request, socket.Options{
+			Handler: handler, Logger: c.api.Service.Logger,
+			Memory: budget.Reservation{Budget: c.api.Buffers, SmallBudget: c.api.smallBuffers, Account: c.tenant.Space},
+			// A proxy may vouch for these, and it sees only the upgrade request.
+			Inherited: []string{
+				"Authorization", tenantHeader, memberHeader, "User-Agent", "X-Forwarded-For", "X-Forwarded-Proto",
+			},
+			Settable: []string{
+				sessionHeader, weakSessionHeader, proofHeader, "Klatch-After", lockHeader, memberHeader, keyHeader,
+				"Accept", "Content-Type", "Prefer", "If-Match", "If-None-Match",
+				"Traceparent", "Tracestate", "X-Request-Id",
+			},
+		})
+	}
+	return Routes{"GET /v1/socket": ofTenant(access.Read, open).withoutLimits()}
+}
+
+// messageRoutes returns the operations that a request on a WebSocket can reach, in addition to the health checks.
+func messageRoutes() Routes {
+	all := tenantRoutes()
+	delete(all, "GET /v1/events") // a message cannot stream
+	return all
+}
+
+// Shutdown closes the WebSockets after their last responses. If ctx is done first, it cancels their requests and
+// returns an error.
+func (a *API) Shutdown(ctx context.Context) error {
+	if err := a.sockets.Shutdown(ctx); err != nil {
+		return fmt.Errorf("requests on WebSockets did not end in time: %w", err)
+	}
+	return nil
+}
