@@ -5,11 +5,15 @@ is plain JSON, which the console can show. Anything else is signed, because a cu
 """
 
 import contextlib
+import functools
 import hashlib
 import json
 from typing import Any
 
+from django.conf import settings
 from django.core.signing import BadSignature, JSONSerializer, Signer
+from django.utils.crypto import constant_time_compare
+from django.views.decorators.debug import sensitive_variables
 
 from .client import to_json
 
@@ -17,6 +21,7 @@ from .client import to_json
 # application cannot use those of another.
 SIGNATURE = "$signature"
 
+_SALT = "klatch_django"
 _SIGNED = "$signed"  # the only member of an object that wraps a signed item
 _MAX_NAME_BYTES = 256
 
@@ -29,7 +34,15 @@ class Codec:
 
     def __init__(self, serializer: type) -> None:
         self._serializer = serializer
-        self._signer = Signer(salt="klatch_django")
+        self._signature = _signature(settings.SECRET_KEY, serializer)
+
+    @functools.cached_property
+    def _signer(self) -> Signer:
+        return Signer(salt=_SALT)
+
+    def has_current_key(self, attributes: dict[str, Any]) -> bool:
+        """Report whether a session is signed with SECRET_KEY itself, and not with one of SECRET_KEY_FALLBACKS."""
+        return constant_time_compare(attributes.get(SIGNATURE, ""), self._signature)
 
     def name(self, key: Any) -> str:
         """Return the name of the attribute for a key of the session."""
@@ -41,22 +54,29 @@ class Codec:
     def encode(self, data: dict[Any, Any]) -> Snapshot:
         """Return the attributes for a session. Raise what the serializer raises."""
         snapshot = {self.name(key): self._encode_item(key, value) for key, value in data.items()}
-        snapshot[SIGNATURE] = self._signer.sign_object({}, self._serializer)
+        snapshot[SIGNATURE] = self._signature
         return snapshot
 
     def decode(self, attributes: dict[str, Any]) -> dict[Any, Any]:
         """Return the session. Raise BadSignature, or what the serializer raises."""
         if SIGNATURE not in attributes:
             raise BadSignature("the session is not from Django")
+        if not self.has_current_key(attributes):
+            self._signer.unsign_object(attributes[SIGNATURE], self._serializer)
         data: dict[Any, Any] = {}
         for name, value in attributes.items():
-            if name == SIGNATURE:
-                self._signer.unsign_object(value, self._serializer)
-            elif _looks_signed(value):
+            if _looks_signed(value):
                 data |= self._signer.unsign_object(value[_SIGNED], self._serializer)
-            else:
+            elif name != SIGNATURE:
                 data[name] = value
         return data
+
+    def snapshot(self, attributes: dict[str, Any]) -> Snapshot | None:
+        """Return what encode gives for a stored session, or None if it is corrupt or needs to be signed anew."""
+        try:
+            return self.encode(self.decode(attributes)) if self.has_current_key(attributes) else None
+        except Exception:  # a serializer may raise anything
+            return None
 
     def _encode_item(self, key: Any, value: Any) -> str | bytes:
         if self._serializer is JSONSerializer and _is_valid_name(key) and not _looks_signed(value):
@@ -80,6 +100,12 @@ def diff(before: Snapshot | None, after: Snapshot, always: set[str]) -> dict[str
             if name in always or value != before.get(name)
         },
     }
+
+
+@functools.lru_cache(maxsize=16)
+@sensitive_variables()
+def _signature(secret_key: str | bytes, serializer: type) -> str:
+    return Signer(key=secret_key, salt=_SALT).sign_object({}, serializer)
 
 
 def _is_valid_name(key: Any) -> bool:

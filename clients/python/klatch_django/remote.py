@@ -30,6 +30,12 @@ def secret_of(key: str) -> str:
     return key if _SECRET.fullmatch(key) else hashlib.sha256(ascii(key).encode()).hexdigest()
 
 
+def attributes_in(body: bytes) -> dict[str, Any]:
+    """Return the attributes in the response to a read or to a lock request."""
+    fields = json.loads(body)
+    return fields.get("session", fields)["attributes"]
+
+
 class RemoteSession:
     """A session in the cluster, as one request has last seen it."""
 
@@ -43,6 +49,7 @@ class RemoteSession:
         self.key = key
         self.version: str | None = None
         self.state: dict[str, Any] | None = None  # the API's session object; empty if it is missing, None if unknown
+        self.body = b""  # of the response that state is from
         self.replaced = False  # another request has cycled the key
         self.issued = False  # this request has made the key
         self.revoked = False  # this request has ended all sessions of the user
@@ -179,6 +186,7 @@ class RemoteSession:
 
     def _accept(self, state: dict[str, Any], response: Response) -> None:
         self.state = state
+        self.body = response.body
         self.version = state["version"]
         self.replaced = state.get("replaced", False)
         self.proof = response.proof or self.proof

@@ -21,9 +21,9 @@ from django.utils import timezone
 from django.utils.crypto import get_random_string
 
 from .client import KlatchError, SessionGone
-from .codec import SIGNATURE, Codec, Snapshot, diff
+from .codec import Codec, Snapshot, diff
 from .conf import get_client, user_of
-from .remote import RemoteSession
+from .remote import RemoteSession, attributes_in
 
 EXPIRY_KEY = "_session_expiry"
 MAX_IDLE = 10**9  # seconds; the API's limit
@@ -61,7 +61,8 @@ class SessionStore(SessionBase):
         self.in_request = False  # set by the middleware
         self.responding = False  # set by the middleware for its own save
         self._known_key: str | None = None  # the last one that was read or written
-        self._saved: Snapshot | None = None  # None if the next write replaces all attributes
+        # What the node has: the last write, the body of the read before it, or None to replace all attributes.
+        self._saved: Snapshot | bytes | None = None
         self._assigned: set[Any] = set()
 
     def load(self) -> dict[str, Any]:
@@ -76,9 +77,7 @@ class SessionStore(SessionBase):
             return {}
         self._known_key = self.session_key
         if is_first:  # otherwise the application decides what becomes of the data
-            snapshot = self._codec.encode(data)
-            if snapshot[SIGNATURE] == self.remote.state["attributes"].get(SIGNATURE) and not self._is_corrupt(data):
-                self._saved = snapshot
+            self._saved = self.remote.body
         return data
 
     def exists(self, session_key: str | None) -> bool:
@@ -209,9 +208,6 @@ class SessionStore(SessionBase):
             return None
         return data
 
-    def _is_corrupt(self, data: dict[str, Any]) -> bool:
-        return not data and len(self.remote.state["attributes"]) > 1
-
     def _create(self, key: str) -> None:
         self._get_session(no_load=True)
         self._choose_proof()
@@ -261,9 +257,11 @@ class SessionStore(SessionBase):
         return user
 
     @contextlib.contextmanager
-    def _writing(self, base: Snapshot | None) -> Iterator[dict[str, Any]]:
+    def _writing(self, base: Snapshot | bytes | None) -> Iterator[dict[str, Any]]:
         """Yield the change from base to the present data, which counts as saved if the block succeeds."""
         codec = self._codec
+        if isinstance(base, bytes):  # parsed again, because the application may have changed a loaded list in place
+            base = codec.snapshot(attributes_in(base))
         current = codec.encode(self._session)
         names = {codec.name(key) for key in self._assigned}
         idle = idle_until(self.get_expiry_date())

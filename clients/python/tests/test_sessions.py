@@ -11,10 +11,12 @@ from unittest import mock
 from django.contrib.auth import alogin, logout
 from django.contrib.auth.models import User
 from django.contrib.sessions.backends.base import UpdateError
+from django.core.signing import Signer
 from django.http import HttpResponse
 from django.test import AsyncRequestFactory, SimpleTestCase, override_settings
 
 from klatch_django import KlatchError, SessionMiddleware, SessionStore, logout_everywhere, store
+from klatch_django.codec import Codec
 from klatch_django.conf import get_client
 from klatch_django.remote import RemoteSession
 
@@ -38,6 +40,27 @@ def crash(request):
 
 
 class SavingTests(SimpleTestCase):
+    def test_read_takes_no_snapshot_and_computes_no_signature(self):
+        browser = Browser(list=[1])
+        with mock.patch.object(Codec, "encode") as encode, mock.patch.object(Signer, "signature") as signature:
+            self.assertEqual(browser.read(), {"list": [1]})
+        self.assertEqual((encode.call_count, signature.call_count), (0, 0))
+
+    def test_change_in_place_is_found_in_what_was_read(self):
+        for path in ("/", "/locked"):
+            browser = Browser(list=[], other=[1.0, {"é": None}])
+            with recorded_calls() as calls:
+                browser.visit(append, path=path)
+            self.assertEqual(calls[-1][2]["attributes"], {"list": [1]})
+
+    def test_fallback_key_works_until_it_is_removed_and_a_save_signs_anew(self):
+        saved, unsaved = Browser(a=1), Browser(a=1)
+        with self.settings(SECRET_KEY="new", SECRET_KEY_FALLBACKS=["only for tests"]):
+            self.assertEqual(unsaved.read(), {"a": 1})
+            saved.visit(put(b=2))
+        with self.settings(SECRET_KEY="new"):
+            self.assertEqual((saved.read(), unsaved.read()), ({"a": 1, "b": 2}, {}))
+
     def test_read_is_one_call(self):
         browser = Browser(list=[1.0], object={"b": None, "a": 1})
         browser.visit(login(1))
