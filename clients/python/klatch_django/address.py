@@ -2,20 +2,19 @@
 
 import dataclasses
 import ipaddress
+import math
 import re
 import socket
 import ssl
+import time
 from typing import Any, Self
 from urllib.parse import urlsplit
 
-from urllib3.connection import HTTPConnection, HTTPSConnection
-
+from .connection import Dialer, Request, Response, is_printable_ascii
 from .errors import Problem
-from .pool import Pool, Request, Response
+from .pool import Kind, Pool
 
-MAX_CONNECTIONS = 64
 PROBE_TIMEOUT = 3.0
-MAX_PROBE_BYTES = 1 << 20
 
 _STATES = ("ready", "unknown", "not-ready", "unreachable")  # the best first
 _REJECTIONS = (401, 403, 421)  # of the token or the host
@@ -53,6 +52,8 @@ class Target:
         """Parse a member that this target has listed, or raise ValueError."""
         if not isinstance(fields, dict) or not _text(fields, "id"):
             raise ValueError("a member needs an id")
+        if not all(is_printable_ascii(_text(fields, name)) for name in ("id", "host", "serverName")):
+            raise ValueError("a member's id, host and serverName must be printable ASCII")
         target = self.of_url(f"{self.scheme}://{_text(fields, 'address')}")
         server_name = _text(fields, "serverName") or target.hostname
         return dataclasses.replace(
@@ -82,13 +83,11 @@ class Address:
         self.cause = "no result yet"  # why it is not ready
         self.suspect = False
         self._verified = False
-        self._tls = tls
+        self._silent_since = time.monotonic()  # infinite after any result but a timeout
         self._headers = {"Host": target.host} | ({"Authorization": f"Bearer {token}"} if token else {})
         if target.learned:
             self._headers["Klatch-Member"] = target.id
-        self._ordinary = Pool(self._connection, MAX_CONNECTIONS)
-        self._waiters = Pool(self._connection, MAX_CONNECTIONS)
-        self._probes = Pool(self._connection, 1, MAX_PROBE_BYTES)
+        self.pool = Pool(Dialer(ip, target.port, tls if target.scheme == "https" else None, target.server_name))
 
     def __str__(self) -> str:
         return f"{self.name} ({self.endpoint})" if self.name else self.endpoint
@@ -115,7 +114,12 @@ class Address:
     @property
     def can_wait(self) -> bool:
         """Whether a connection is free to wait for a lock."""
-        return not self._waiters.full
+        return not self.pool.is_full(Kind.LOCK_WAIT)
+
+    @property
+    def silent(self) -> bool:
+        """Whether the address has had the time for a probe, and has never responded or refused a connection."""
+        return time.monotonic() - self._silent_since >= PROBE_TIMEOUT
 
     def health(self) -> dict[str, Any]:
         cause = "" if self.state in ("ready", "unknown") else self.cause
@@ -129,14 +133,16 @@ class Address:
 
     def send(self, request: Request, timeout: float, limit: float, waiting: bool) -> Response:
         """Make one attempt. Raise OSError if the address has failed, so that another address might succeed."""
-        pool = self._waiters if waiting else self._ordinary
-        request = request._replace(path=self.target.path + request.path, headers={**self._headers, **request.headers})
+        kind = Kind.LOCK_WAIT if waiting else Kind.ORDINARY
+        request = Request(
+            request.method, self.target.path + request.path, self._headers | request.headers, request.body
+        )
         try:
-            response = pool.send(request, timeout, limit, lambda received: not self._is_failure(received))
+            response = self._send(request, kind, timeout, limit)
         except OSError as error:
             self._fail(distrust=not isinstance(error, TimeoutError))
             raise
-        if self._is_failure(response):
+        if not self._is_healthy(response):
             self._fail(distrust=response.status in _REJECTIONS)
             raise OSError(Problem.of(response).detail)
         return response
@@ -149,6 +155,7 @@ class Address:
             if response.status not in (200, 503):
                 raise OSError(Problem.of(response).detail)
             if self.learned and fields.get("id") != self.id:
+                self.pool.close_idle()
                 raise OSError("it does not respond as the listed node")
             if not self.usable:
                 self.members()
@@ -157,7 +164,7 @@ class Address:
             self._fail(distrust=True)
             self.cause = str(error)
             self.state = "unreachable"
-            self._waiters.abort()  # to them, a hung node looks like a lock that is still held
+            self.pool.abort(Kind.LOCK_WAIT)  # to them, a hung node looks like a lock that is still held
         else:
             self.id = _text(fields, "id")
             self.name = _text(fields, "node")
@@ -173,39 +180,34 @@ class Address:
             raise OSError(Problem.of(response).detail)
         return members
 
-    def close_idle(self, min_age: float = 0) -> None:
-        self._ordinary.close_idle(min_age)
-        self._waiters.close_idle(min_age)
-
-    def close(self) -> None:
-        for pool in (self._ordinary, self._waiters, self._probes):
-            pool.close()
-
-    def _connection(self) -> HTTPConnection:
-        target = self.target
-        if target.scheme == "http":
-            return HTTPConnection(self.ip, target.port)
-        return HTTPSConnection(self.ip, target.port, ssl_context=self._tls, server_hostname=target.server_name)
-
     def _get(self, path: str, headers: dict[str, str]) -> Response:
-        request = Request("GET", self.target.path + path, headers)
-        return self._probes.send(request, PROBE_TIMEOUT, PROBE_TIMEOUT, lambda response: response.status == 200)
+        return self._send(Request("GET", self.target.path + path, headers), Kind.PROBE, PROBE_TIMEOUT, math.inf)
 
-    def _is_failure(self, response: Response) -> bool:
-        if response.status < 300:  # http.client takes a response that is cut off in its headers for an empty one
-            return response.status != 204 and not response.body.startswith(b"{")
+    def _send(self, request: Request, kind: Kind, timeout: float, limit: float) -> Response:
+        is_healthy = _is_ok if kind is Kind.PROBE else self._is_healthy
+        try:
+            response = self.pool.send(request, kind, timeout, limit, is_healthy)
+        except OSError as error:
+            if not isinstance(error, TimeoutError):
+                self._silent_since = math.inf
+            raise
+        self._silent_since = math.inf
+        return response
+
+    def _is_healthy(self, response: Response) -> bool:
+        if response.status < 300:
+            return response.status == 204 or response.body.startswith(b"{")
         if response.status < 500:
-            return self.learned and response.status in _REJECTIONS
+            return not self.learned or response.status not in _REJECTIONS
         problem = Problem.of(response)
         if problem.cluster_wide or problem.status in (501, 507):
-            return False
-        return problem.name not in ("overloaded", "session-corrupt", "store-partial")
+            return True
+        return problem.name in ("overloaded", "session-corrupt", "store-partial")
 
     def _fail(self, distrust: bool) -> None:
         self.suspect = True
         if distrust:
             self._verified = False
-        self.close_idle()
 
 
 def is_ip(host: str) -> bool:
@@ -225,6 +227,10 @@ def _is_local(ip: str, port: int) -> bool:
     except OSError:
         return False
     return True
+
+
+def _is_ok(response: Response) -> bool:
+    return response.status == 200
 
 
 def _text(fields: dict[str, Any], name: str) -> str:

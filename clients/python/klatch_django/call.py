@@ -10,8 +10,8 @@ from typing import Any, NamedTuple
 
 from .address import Address
 from .cluster import Cluster
+from .connection import Request, Response
 from .errors import KlatchError, Problem
-from .pool import Request, Response
 
 ATTEMPT_TIMEOUT = 3.0
 FIRST_BACKOFF = 0.05

@@ -10,8 +10,8 @@ from django.views.decorators.debug import sensitive_variables
 
 from .call import Call, Operation, to_json
 from .cluster import Cluster, Settings, logger
+from .connection import Response
 from .errors import KlatchError, SessionGone
-from .pool import Response
 
 __all__ = ["Client", "KlatchError", "Response", "SessionGone", "to_json"]
 
@@ -57,8 +57,7 @@ class Client:
         """Send an idempotent request, such as "GET /v1/session", until a node decides it. Raise KlatchError on failure.
 
         Calls with the same key prefer the same node, which then has the session cached. wait is how many seconds a
-        lock, save or rotation may wait for the session's lock. A logout is attempted even in an outage. The caller must
-        have validated the headers.
+        lock, save or rotation may wait for the session's lock. A logout is attempted even in an outage.
         """
         self.cluster.start()
         write = not route.startswith("GET ")

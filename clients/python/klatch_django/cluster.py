@@ -15,7 +15,6 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from .address import Address, Target, is_ip
-from .pool import MAX_IDLE_TIME
 
 ROUND_INTERVAL = 2.0
 STALE_AFTER = 10.0  # without any result for this long, an outage is no longer assumed
@@ -60,9 +59,22 @@ class Cluster:
 
     @property
     def down(self) -> bool:
-        """Whether no address has been ready for the timeout."""
+        """Whether no address has been ready for the timeout, or several nodes have hung since the process began."""
         now = time.monotonic()
-        return now - self._down_since >= self._settings.timeout and now - self._last_result < STALE_AFTER
+        if self._down_since == math.inf or now - self._last_result >= STALE_AFTER:
+            return False
+        return now - self._down_since >= self._settings.timeout or self._several_nodes_hang()
+
+    def _several_nodes_hang(self) -> bool:
+        """Gunicorn may replace a worker every few requests, and each new one would wait for the whole timeout.
+
+        One silent address proves nothing: a restarting node opens its port before it responds. That node may have both
+        an IPv4 and an IPv6 address.
+        """
+        addresses = self.addresses
+        if not all(address.silent for address in addresses) or not all(target.ips for target in self._configured):
+            return False
+        return len({address.endpoint for address in addresses}) > len({":" in address.ip for address in addresses})
 
     def candidates(self, key: str) -> list[Address]:
         """Return the addresses that a call may try, the best first. Unreachable ones count only if all are."""
@@ -107,19 +119,22 @@ class Cluster:
             for address in self.addresses:
                 self._start(address, self._probe)
         for address in self.addresses:
-            address.close_idle(MAX_IDLE_TIME)
+            address.pool.close_idle(expired_only=True)
 
     def settle(self, timeout: float) -> None:
-        """Wait until no lookup or probe is in flight, for at most timeout seconds."""
+        """Wait until no lookup, probe or dial is in flight, for at most timeout seconds."""
+        deadline = time.monotonic() + timeout
         with self._lock:
             self._finished.wait_for(lambda: not self._in_flight, timeout)
+        for address in self.addresses:
+            address.pool.settle(deadline - time.monotonic())
 
     def close(self) -> None:
         """End the rounds, and stop keeping connections."""
         with self._lock:
             self._closed.set()
         for address in self.addresses:
-            address.close()
+            address.pool.close()
 
     def _run(self, pid: int) -> None:
         while not self._closed.wait(ROUND_INTERVAL) and os.getpid() == pid:  # gevent's threads survive a fork
@@ -245,7 +260,7 @@ class Cluster:
             if not target.learned or (ip, target.port) not in configured
         ]
         for address in previous.values():
-            address.close()
+            address.pool.close()
         for address in self.addresses:
             if address not in self._checked:
                 self._start(address, self._probe)

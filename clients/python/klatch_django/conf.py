@@ -128,7 +128,7 @@ def _reset(setting: str, **kwargs: Any) -> None:
 
 
 def _settle() -> None:
-    """Give lookups and probes a moment to leave libc and OpenSSL, before the process forks or exits."""
+    """Give lookups, probes and dials a moment to leave libc and OpenSSL, before the process forks or exits."""
     if client := _clients.get(os.getpid()):
         client.cluster.settle(SETTLE_TIMEOUT)
 

@@ -2,7 +2,7 @@
 
 from typing import NamedTuple, Self
 
-from .pool import Response
+from .connection import Response
 
 _PREFIX = "urn:klatch:error:"
 

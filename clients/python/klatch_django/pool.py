@@ -1,171 +1,226 @@
-"""Bounded sets of connections, with one deadline for a whole request."""
+"""The connections to one address, by the rules in "Connections" of docs/reference/clients.md."""
 
-import contextlib
-import functools
-import http.client
-import io
-import json
-import socket
-import ssl
+import bisect
+import dataclasses
+import enum
+import math
 import threading
 import time
-from collections.abc import Callable, Mapping
-from typing import Any, NamedTuple
+from collections.abc import Callable
 
-from urllib3 import exceptions
-from urllib3.connection import HTTPConnection
+from .connection import Connection, Dialer, Request, Response, time_until
 
+MAX_IN_FLIGHT = 64  # of each kind
+MAX_DIALS = 2
+MAX_PROBE_BYTES = 1 << 20
+
+QUEUE_TIMEOUT = 3.0
+LONG_DIAL_TIMEOUT = 10.0  # lets a slow node finish a handshake
+SHORT_DIAL_TIMEOUT = 3.0  # frees a place if a load balancer has passed both dials to a hung node
 MAX_IDLE_TIME = 30.0
+MAX_UNUSED_TIME = 3.0  # servers soon close a connection that has never carried a request
 
 
-class Request(NamedTuple):
-    method: str
-    path: str
-    headers: Mapping[str, str]
-    body: bytes | None = None
+class Kind(enum.IntEnum):
+    """The kinds of request, in the order in which they get connections."""
+
+    PROBE = enum.auto()
+    ORDINARY = enum.auto()
+    LOCK_WAIT = enum.auto()
 
 
-class Response(NamedTuple):
-    status: int
-    proof: str | None
-    body: bytes
+@dataclasses.dataclass(eq=False)
+class _Waiter:
+    """A request that has no connection yet."""
 
-    def fields(self) -> dict[str, Any]:
-        """Return the body's JSON object, or an empty one for any other body, such as that of a load balancer."""
-        try:
-            value = json.loads(self.body)
-        except (ValueError, RecursionError):
-            return {}
-        return value if isinstance(value, dict) else {}
+    kind: Kind
+    done: threading.Event = dataclasses.field(default_factory=threading.Event)
+    connection: Connection | None = None
+    error: Exception | None = None  # of its own dial
+    dialing: bool = False
 
 
 class Pool:
-    """Connections to one address. It is thread-safe. Unlike urllib3's pool, it can close just the idle connections."""
+    """Connections to one address. It is thread-safe. Each dial has a thread, so that it can outlive its request."""
 
-    def __init__(self, connect: Callable[[], HTTPConnection], size: int, max_bytes: int | None = None) -> None:
-        self._connect = connect
-        self._max_bytes = max_bytes
-        self._slots = threading.Semaphore(size)
+    def __init__(self, dialer: Dialer) -> None:
+        self._dialer = dialer
         self._lock = threading.Lock()
-        self._idle: dict[HTTPConnection, float] = {}  # with the time of their last use, the most recent last
-        self._busy: set[HTTPConnection] = set()
+        self._busy: dict[Kind, set[Connection]] = {kind: set() for kind in Kind}
+        # Any other connection is in one of these three, with the time at which it expires.
+        self._idle: dict[Connection, float] = {}  # the most recently used last
+        self._for_probes: dict[Connection, float] = {}  # at most one
+        self._set_aside: dict[Connection, float] = {}  # until their node responds again
+        self._queue: list[_Waiter] = []
+        self._dials: list[float] = []  # the timeouts of those in flight
+        self._dial_ended = threading.Condition(self._lock)
         self._closed = False
 
-    @property
-    def full(self) -> bool:
-        if not self._slots.acquire(blocking=False):
-            return True
-        self._slots.release()
-        return False
+    def is_full(self, kind: Kind) -> bool:
+        with self._lock:
+            return len(self._busy[kind]) + sum(waiter.kind is kind for waiter in self._queue) >= MAX_IN_FLIGHT
 
-    def send(self, request: Request, timeout: float, limit: float, keep: Callable[[Response], bool]) -> Response:
-        """Return the response within limit seconds, or raise OSError. keep says whether to reuse the connection.
+    def send(
+        self, request: Request, kind: Kind, timeout: float, limit: float, is_healthy: Callable[[Response], bool]
+    ) -> Response:
+        """Return the response within limit seconds, or raise OSError.
 
-        The wait for a connection and the request have timeout seconds each. If they shared them, a long queue would
-        start requests with no time left, and each of those would cost a connection.
+        timeout counts from when the request has a connection. Otherwise a long queue or a slow handshake would start
+        requests with no time left, and each of those would cost a connection.
         """
-        deadline = time.monotonic() + limit
-        if not self._slots.acquire(timeout=min(timeout, limit)):
-            raise TimeoutError("no free connection in time")
-        connection = None
-        reusable = False  # or a late response would reach another request
+        data = request.encode()
+        began = time.monotonic()
+        connection = self._acquire(kind, began + min(QUEUE_TIMEOUT, limit))
+        healthy = False  # or a late response would reach another request
         try:
-            with self._lock:
-                connection = self._idle.popitem()[0] if self._idle else self._connect()
-                self._busy.add(connection)
-            response = self._exchange(connection, request, min(deadline, time.monotonic() + timeout))
-            reusable = keep(response)
+            deadline = min(time.monotonic() + timeout, began + limit)
+            response = connection.exchange(data, deadline, MAX_PROBE_BYTES if kind is Kind.PROBE else math.inf)
+            node = response.fields().get("node") if kind is Kind.PROBE else None
+            connection.node = response.node or node or connection.node
+            healthy = is_healthy(response)
             return response
-        except exceptions.NewConnectionError as error:  # a subclass of urllib3's TimeoutError
-            raise ConnectionError(str(error.__cause__ or error)) from None
-        except (TimeoutError, exceptions.TimeoutError):
-            raise TimeoutError("no response in time") from None
-        except (http.client.HTTPException, exceptions.HTTPError) as error:
-            # Their messages quote what was sent or received, which may be secret.
-            raise ConnectionError(f"no complete response ({type(error).__name__})") from None
+        except OSError as error:
+            self._close_idle_after(error)
+            raise
         finally:
-            if connection:
-                self._put_back(connection, reusable)
-            self._slots.release()
+            with self._lock:
+                if healthy:
+                    self._resume_node(connection.node)
+                else:
+                    self._suspend_node(connection.node)
+                self._release(connection, kind, reuse=healthy and connection.keep_alive)
 
-    def close_idle(self, min_age: float = 0) -> None:
-        """Close the connections that have been idle for min_age seconds."""
+    def close_idle(self, expired_only: bool = False) -> None:
+        """Close the connections that are not in use."""
+        now = time.monotonic()
         with self._lock:
-            now = time.monotonic()
-            old = [connection for connection, used in self._idle.items() if now - used >= min_age]
-            for connection in old:
-                del self._idle[connection]
-        for connection in old:
-            connection.close()
+            for group in (self._idle, self._for_probes, self._set_aside):
+                for connection, expiry in list(group.items()):
+                    if expiry <= now or not expired_only:
+                        del group[connection]
+                        connection.close()
 
-    def abort(self) -> None:
-        """Fail the requests in flight."""
+    def abort(self, kind: Kind) -> None:
+        """Make the requests in flight of one kind time out now."""
         with self._lock:
-            for sock in filter(None, [connection.sock for connection in self._busy]):
-                with contextlib.suppress(OSError):  # it is closed already
-                    socket.socket.shutdown(sock, socket.SHUT_RDWR)  # SSLSocket's own would first turn encryption off
+            for connection in self._busy[kind]:
+                connection.abort()
+
+    def settle(self, timeout: float) -> None:
+        """Wait until no dial is in flight, for at most timeout seconds."""
+        with self._lock:
+            self._dial_ended.wait_for(lambda: not self._dials, timeout)
 
     def close(self) -> None:
         """Stop keeping connections. Requests in flight finish."""
         self._closed = True
         self.close_idle()
 
-    def _put_back(self, connection: HTTPConnection, reusable: bool) -> None:
-        with self._lock:
-            self._busy.discard(connection)
-            if reusable and not self._closed:
-                self._idle[connection] = time.monotonic()
-                return
-        connection.close()
+    def _acquire(self, kind: Kind, deadline: float) -> Connection:
+        while True:
+            with self._lock:
+                connection = self._take(kind)
+            connection = connection or self._wait(kind, deadline)
+            # A new connection is not checked: if a load balancer closes each one at once, this loop would keep dialing.
+            if not connection.used or not connection.is_stale():
+                return connection
+            with self._lock:
+                self._release(connection, kind, reuse=False)
 
-    def _exchange(self, connection: HTTPConnection, request: Request, deadline: float) -> Response:
-        if not connection.is_connected:  # it is new, or the node has closed it or sent surplus bytes
+    def _wait(self, kind: Kind, deadline: float) -> Connection:
+        waiter = _Waiter(kind)
+        try:
+            with self._lock:
+                bisect.insort(self._queue, waiter, key=lambda other: other.kind)
+                self._dispatch()
+            waiter.done.wait(time_until(deadline))
+            if not waiter.connection:
+                raise waiter.error or TimeoutError("no connection in time")
+            return waiter.connection
+        except BaseException:  # also gevent's Timeout
+            with self._lock:
+                if waiter.connection:
+                    self._release(waiter.connection, kind, reuse=True)
+                else:
+                    self._queue.remove(waiter)
+            raise
+
+    def _dial(self, waiter: _Waiter, timeout: float) -> None:
+        connection = None
+        try:
+            connection = self._dialer.dial(timeout)
+        except (OSError, ValueError) as error:  # ssl raises ValueError for a malformed server name
+            waiter.error = error if isinstance(error, OSError) else OSError(str(error))
+            self._close_idle_after(error)
+        finally:
+            with self._lock:
+                self._dials.remove(timeout)
+                if connection:
+                    self._idle[connection] = time.monotonic() + MAX_UNUSED_TIME
+                    waiter.dialing = False  # another waiter may be first
+                else:
+                    waiter.done.set()
+                self._dispatch()
+                self._dial_ended.notify_all()
+
+    def _close_idle_after(self, error: Exception) -> None:
+        """A node that times out may only be slow. After any other error, its process has probably gone."""
+        if not isinstance(error, TimeoutError):
+            self.close_idle()
+
+    # The remaining methods need the lock.
+
+    def _take(self, kind: Kind) -> Connection | None:
+        while len(self._busy[kind]) < MAX_IN_FLIGHT:
+            group = self._for_probes if kind is Kind.PROBE and self._for_probes else self._idle
+            if not group:
+                break
+            connection, expiry = group.popitem()
+            if time.monotonic() < expiry:
+                self._busy[kind].add(connection)
+                return connection
             connection.close()
-            connection.timeout = _time_until(deadline)
-            connection.connect()
-        connection.timeout = _time_until(deadline)
-        connection.response_class = functools.partial(_TimedResponse, deadline)
-        method, path, headers, body = request
-        with contextlib.suppress(ConnectionError, ssl.SSLEOFError):  # there may still be a response, such as 413
-            connection.request(method, path, body, headers)
-        # urllib3's override would wrap the response and copy its headers, for a fifth of a call's CPU time.
-        with http.client.HTTPConnection.getresponse(connection) as response:
-            content = response.read(self._max_bytes)
-            if self._max_bytes and response.read(1):
-                raise ConnectionError("the response is too large")
-            if response.length:  # a read with a limit does not check this
-                raise http.client.IncompleteRead(content)
-            return Response(response.status, response.headers.get("Klatch-Proof"), content)
+        return None
 
+    def _release(self, connection: Connection, kind: Kind, reuse: bool) -> None:
+        self._busy[kind].remove(connection)
+        if reuse and not self._closed:
+            group = self._for_probes if kind is Kind.PROBE else self._idle
+            group[connection] = time.monotonic() + (MAX_IDLE_TIME if connection.used else MAX_UNUSED_TIME)
+        else:
+            connection.close()
+        self._dispatch()
 
-class _TimedResponse(http.client.HTTPResponse):
-    """A response with a deadline. A socket's timeout applies to each read, so it never ends a dripping response."""
+    def _dispatch(self) -> None:
+        """Give the idle connections to the first waiters, and start dials for the next."""
+        for waiter in self._queue.copy():
+            if connection := self._take(waiter.kind):
+                self._queue.remove(waiter)
+                waiter.connection = connection
+                waiter.done.set()
+            elif len(self._dials) < min(MAX_DIALS, MAX_IN_FLIGHT - len(self._busy[waiter.kind])) and not waiter.dialing:
+                self._start_dial(waiter)
+        while self._closed and self._idle:
+            self._idle.popitem()[0].close()
 
-    def __init__(self, deadline: float, sock: socket.socket, *args: Any, **kwargs: Any) -> None:
-        super().__init__(sock, *args, **kwargs)
-        self.fp = io.BufferedReader(_TimedReader(self.fp.detach(), sock, deadline))
+    def _start_dial(self, waiter: _Waiter) -> None:
+        timeout = SHORT_DIAL_TIMEOUT if LONG_DIAL_TIMEOUT in self._dials else LONG_DIAL_TIMEOUT
+        waiter.dialing = True
+        self._dials.append(timeout)
+        try:
+            threading.Thread(target=self._dial, args=[waiter, timeout], name="klatch-dial", daemon=True).start()
+        except RuntimeError as error:  # the process is exiting, or is out of threads
+            self._dials.remove(timeout)
+            waiter.error = OSError(str(error))
+            waiter.done.set()
 
+    def _suspend_node(self, node: str) -> None:
+        """Set aside the idle connections that may lead to a node, so that a load balancer picks a node again."""
+        for connection in list(self._idle):
+            if not node or connection.node in ("", node):
+                self._set_aside[connection] = self._idle.pop(connection)
 
-class _TimedReader(io.RawIOBase):
-    def __init__(self, stream: io.RawIOBase, sock: socket.socket, deadline: float) -> None:
-        self._stream = stream
-        self._socket = sock
-        self._deadline = deadline
-
-    def readable(self) -> bool:
-        return True
-
-    def readinto(self, buffer: Any) -> int | None:
-        self._socket.settimeout(_time_until(self._deadline))
-        return self._stream.readinto(buffer)
-
-    def close(self) -> None:
-        self._stream.close()
-        super().close()
-
-
-def _time_until(deadline: float) -> float:
-    left = deadline - time.monotonic()
-    if left <= 0:
-        raise TimeoutError
-    return left
+    def _resume_node(self, node: str) -> None:
+        for connection in list(self._set_aside):
+            if connection.node == node:
+                self._idle[connection] = self._set_aside.pop(connection)

@@ -63,6 +63,7 @@ class FakeNode(ThreadingHTTPServer):
 
 class Handler(BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
+    disable_nagle_algorithm = True
 
     def handle(self):
         with contextlib.suppress(OSError):

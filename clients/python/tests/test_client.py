@@ -1,5 +1,6 @@
 """The rules of docs/reference/clients.md. For the key of these calls, the nodes sort as d, b, a, c."""
 
+import contextlib
 import os
 import queue
 import socket
@@ -21,7 +22,8 @@ from django.views.debug import ExceptionReporter
 from klatch_django import KlatchError, SessionMiddleware, health
 from klatch_django.client import Client
 from klatch_django.cluster import Cluster, Settings, sort_addresses
-from klatch_django.pool import Pool, _time_until
+from klatch_django.connection import Request, time_until
+from klatch_django.pool import Kind, Pool
 
 from . import NODE
 from .browser import Browser, load, login, put
@@ -40,14 +42,13 @@ class FakeClusterCase(SimpleTestCase):
         self.enterContext(self.settings(KLATCH={}))  # closes the client of earlier tests
         self.enterContext(mock.patch.object(Cluster, "start"))
         self.clock = Clock()
-        for module in ("call", "client", "cluster"):
+        for module in ("address", "call", "client", "cluster"):
             self.enterContext(mock.patch(f"klatch_django.{module}.time", self.clock))
         # A socket's timeout is real, and must not expire on a slow machine.
-        self.fake_timeouts = mock.patch.multiple(
-            "klatch_django.pool", time=self.clock, _time_until=lambda deadline: _time_until(deadline) + 600
-        )
-        self.fake_timeouts.start()
-        self.addCleanup(self.fake_timeouts.stop)
+        self.fake_timeouts = self.enterContext(contextlib.ExitStack())
+        fakes = {"time": self.clock, "time_until": lambda deadline: time_until(deadline) + 600}
+        for module in ("connection", "pool"):
+            self.fake_timeouts.enter_context(mock.patch.multiple(f"klatch_django.{module}", **fakes))
 
     def node(self, name, *script, tls=None):
         node = self.enterContext(FakeNode(name, script, tls))
@@ -63,6 +64,22 @@ class FakeClusterCase(SimpleTestCase):
         self.clock.now += seconds
         self.klatch.cluster.refresh()
         self.klatch.cluster.settle(60)
+
+    def use_real_timeouts(self):
+        """Make one call first, so that a slow machine cannot make the next time out before it has a connection."""
+        self.fake_timeouts.close()
+        [address] = self.klatch.cluster.addresses
+        address.send(Request("GET", "/", {}), 600, 600, waiting=False)
+
+    def certificate(self):
+        """Return a server's TLS context, and the file with its certificate."""
+        directory = self.enterContext(tempfile.TemporaryDirectory())
+        command = "openssl req -x509 -newkey ed25519 -nodes -keyout key -out cert -subj /CN=test -addext"
+        names = "subjectAltName=DNS:seed.test,DNS:b.test"
+        subprocess.run([*command.split(), names], cwd=directory, check=True, capture_output=True)
+        tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        tls.load_cert_chain(f"{directory}/cert", f"{directory}/key")
+        return tls, f"{directory}/cert"
 
     def fake_dns(self, *ips):
         """Return a mock that gives the addresses of seed.test."""
@@ -144,7 +161,7 @@ class CallTests(FakeClusterCase):
             self.assertEqual((status, 6 - len(a.script)), want)
         self.assertEqual((b.connections, self.klatch.health()["failures"]), (1, 5))
 
-    def test_failure_closes_the_idle_connections(self):
+    def test_retry_avoids_the_idle_connections(self):
         node = self.node("a", lambda request: self.read() and ok(request), ok, unavailable, ok)
         self.connect(node)
         self.read()
@@ -153,9 +170,56 @@ class CallTests(FakeClusterCase):
 
     def test_wait_for_a_connection_does_not_shorten_the_time_to_respond(self):
         self.connect(self.node("a"))
-        with mock.patch.object(threading.Semaphore, "acquire", lambda _, timeout: self.clock.sleep(timeout) or True):
+        wait = Pool._wait
+
+        def wait_long(*args):
+            connection = wait(*args)
+            self.clock.sleep(3)
+            return connection
+
+        with mock.patch.object(Pool, "_wait", wait_long):
             self.read()
         self.assertEqual(self.clock.pauses, [3])
+
+    def test_connection_that_was_closed_or_got_bytes_while_idle_costs_no_attempt(self):
+        node = self.node("a")
+        self.connect(node)
+        self.read()
+        for step in (reset, respond(200, {"of": "someone else"})):
+            step(node.calls[-1])
+            self.assertEqual(self.read().body, b"{}")
+        self.assertEqual((node.connections, self.klatch.health()["retries"]), (3, 0))
+
+    def test_new_connections_resume_the_tls_session(self):
+        def record(step):
+            return lambda request: resumed.append(request.socket.session_reused) or step(request)
+
+        resumed = []
+        tls, ca = self.certificate()
+        node = self.node("a", *map(record, [unavailable, unavailable, ok]), tls=tls)
+        self.fake_dns("127.0.0.1")
+        self.connect(f"https://seed.test:{node.server_port}", ca=ca)
+        self.read()
+        self.read()
+        self.assertEqual((resumed, node.connections), ([True] * 4, 3))
+
+    def test_new_process_fails_early_only_if_no_single_restart_explains_the_silence(self):
+        def send(pool, request, kind, timeout, limit, is_healthy):
+            if kind is not Kind.PROBE:
+                self.clock.now += min(timeout, limit)
+            raise ConnectionRefusedError if request.headers["Host"].endswith(":9") else TimeoutError
+
+        self.enterContext(mock.patch.object(Pool, "send", send))
+        for hosts, want in (
+            (["127.0.0.1:1", "127.0.0.1:2"], 3),
+            (["127.0.0.1:1"], 10),
+            (["127.0.0.1:1", "[::1]:1"], 10),
+            (["127.0.0.1:1", "127.0.0.1:2", "127.0.0.1:9"], 10),
+        ):
+            self.clock.now = 0
+            self.connect(*[f"http://{host}" for host in hosts])
+            self.assertRaises(KlatchError, self.read)
+            self.assertAlmostEqual(self.clock.now, want, msg=hosts)
 
     def test_idle_connection_is_closed(self):
         node = self.node("a")
@@ -172,12 +236,11 @@ class CallTests(FakeClusterCase):
         self.assertEqual([*self.clock.pauses[:7], self.clock.now], [0.025, 0.05, 0.1, 0.2, 0.4, 0.5, 0.5, 10])
 
     def test_silent_node_times_out(self):
-        self.connect(self.node("a", hang), timeout=0.02)
-        self.fake_timeouts.stop()
+        self.connect(self.node("a", ok, hang), timeout=0.02)
+        self.use_real_timeouts()
         self.assertRaisesMessage(KlatchError, "no response in time", self.read)
 
     def test_dripping_response_times_out(self):
-        self.fake_timeouts.stop()
         for start in (b"HTTP/1.1 200 OK\r\nName:", b"HTTP/1.1 200 OK\r\n\r\n{"):
 
             def drip(request, start=start):
@@ -188,7 +251,8 @@ class CallTests(FakeClusterCase):
                     time.sleep(0.002)
                 reset(request)
 
-            self.connect(self.node("a", drip), timeout=0.1)
+            self.connect(self.node("a", ok, drip), timeout=0.1)
+            self.use_real_timeouts()
             self.assertRaisesMessage(KlatchError, "no response in time", self.read)
 
     def test_calls_fail_fast_once_no_node_has_been_ready_for_the_timeout(self):
@@ -264,8 +328,7 @@ class CallTests(FakeClusterCase):
         self.connect(self.node("b", partial), self.node("b", partial), self.node("a"))
         self.save()
 
-    @mock.patch("klatch_django.address.MAX_CONNECTIONS", 2)
-    @mock.patch("klatch_django.call.ATTEMPT_TIMEOUT", 600)  # the wait for a connection takes real time
+    @mock.patch("klatch_django.pool.MAX_IN_FLIGHT", 2)
     def test_connections_are_bounded_and_waiters_have_their_own(self):
         waiting = queue.Queue()
         node = self.node("a", lambda request: locked(request) if request.body["wait"] == "0s" else waiting.put(request))
@@ -323,7 +386,9 @@ class ClusterTests(FakeClusterCase):
     def test_call_names_the_member_and_its_listed_host_beside_a_malformed_member(self):
         a, b = self.node("a"), self.node("b", problem(421, "wrong-member"))
         a.members = [{"id": "c", "address": "${POD_IP}:7070"}, b.member | {"host": "shop.test"}]
+        a.members += [b.member | {name: "x\r\nA: b"} for name in ("id", "address", "host", "serverName")]
         self.connect(a)
+        self.assertEqual(self.states(), ["a ready", "b ready"])
         self.read()
         self.assertEqual(b.calls[0].headers["Host"], "shop.test")
         self.assertEqual(b.calls[0].headers["Klatch-Member"], "b")
@@ -368,16 +433,11 @@ class ClusterTests(FakeClusterCase):
         self.assertEqual((lookup.call_count, node.calls[0].headers["Host"]), (4, f"seed.test:{node.server_port}"))
 
     def test_certificate_of_a_member_is_verified_for_its_own_name(self):
-        directory = self.enterContext(tempfile.TemporaryDirectory())
-        command = "openssl req -x509 -newkey ed25519 -nodes -keyout key -out cert -subj /CN=test -addext"
-        names = "subjectAltName=DNS:seed.test,DNS:b.test"
-        subprocess.run([*command.split(), names], cwd=directory, check=True, capture_output=True)
-        tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-        tls.load_cert_chain(f"{directory}/cert", f"{directory}/key")
+        tls, ca = self.certificate()
         a, b, c, d = (self.node(name, tls=tls) for name in "abcd")
         a.members = [b.member | {"serverName": "b.test"}, c.member | {"serverName": "c.test"}, d.member]
         self.fake_dns("127.0.0.1")
-        self.connect(f"https://seed.test:{a.server_port}", ca=f"{directory}/cert")
+        self.connect(f"https://seed.test:{a.server_port}", ca=ca)
         self.read()
         self.assertEqual(self.states(), ["a ready", "b ready", "c unreachable", "d unreachable"])
         self.assertIn("not valid for 'c.test'", self.klatch.health()["nodes"][2]["cause"])

@@ -1,5 +1,7 @@
-"""The check of Django's private members."""
+"""Importing the package, and the check of Django's private members."""
 
+import subprocess
+import sys
 from unittest import TestCase, mock
 
 from django.contrib.sessions.backends.base import SessionBase
@@ -7,8 +9,32 @@ from django.core.exceptions import ImproperlyConfigured
 
 from klatch_django import SessionMiddleware
 
+# It prints what the import has replaced in any module or class that was loaded before, or changed in the process.
+IMPORT = """
+import http.client, logging, os, random, signal, socket, ssl, sys, threading, warnings
+import django.contrib.auth, django.contrib.sessions.backends.db, django.contrib.sessions.middleware
+
+def state():
+    return (
+        list(warnings.filters), list(logging.root.handlers), logging.root.level, dict(os.environ), list(sys.meta_path),
+        random.getstate(), socket.getdefaulttimeout(), threading.enumerate(),
+        [signal.getsignal(number) for number in signal.valid_signals()],
+    )
+
+owners = list(sys.modules.values())
+owners += [value for module in owners for value in vars(module).values() if issubclass(type(value), type)]
+members = [(owner, name, value) for owner in owners for name, value in vars(owner).items() if callable(value)]
+before = state()
+import klatch_django
+print([(owner, name) for owner, name, value in members if vars(owner).get(name) is not value])
+print([new for old, new in zip(before, state()) if old != new])
+"""
+
 
 class StartupTests(TestCase):
+    def test_import_changes_nothing_global(self):
+        self.assertEqual(subprocess.check_output([sys.executable, "-c", IMPORT], text=True), "[]\n[]\n")
+
     def test_missing_member_of_django_is_named(self):
         def clear(session):
             session._renamed_cache = {}

@@ -1,0 +1,216 @@
+"""HTTP/1.1 on one socket, with one deadline for a whole exchange.
+
+httptools parses the responses. Requests are formatted here, because a general HTTP library takes more CPU time for a
+call than all the rest of this package.
+"""
+
+import contextlib
+import json
+import socket
+import ssl
+import time
+from collections.abc import Mapping
+from typing import Any, NamedTuple
+
+import httptools
+
+_READ_BYTES = 64 << 10
+
+
+class Request(NamedTuple):
+    """The method and the names of the headers must be constants. Everything else is validated."""
+
+    method: str
+    path: str
+    headers: Mapping[str, str]
+    body: bytes | None = None
+
+    def encode(self) -> bytes:
+        """Return the bytes to send, or raise ValueError. The error quotes nothing, because values may be secret."""
+        method, path, headers, body = self
+        if not path.startswith("/") or " " in path or not is_printable_ascii(path):
+            raise ValueError("the path of a request to klatch must be absolute and percent-encoded")
+        if not is_printable_ascii("".join(headers.values())):
+            raise ValueError("the headers of a request to klatch must be printable ASCII")
+        lines = "".join([f"{name}: {value}\r\n" for name, value in headers.items()])
+        if body is not None:
+            lines += f"Content-Length: {len(body)}\r\n"
+        return f"{method} {path} HTTP/1.1\r\n{lines}\r\n".encode() + (body or b"")
+
+
+class Response(NamedTuple):
+    status: int
+    proof: str
+    node: str
+    body: bytes
+
+    def fields(self) -> dict[str, Any]:
+        """Return the body's JSON object, or an empty one for any other body, such as that of a load balancer."""
+        try:
+            value = json.loads(self.body)
+        except (ValueError, RecursionError):
+            return {}
+        return value if isinstance(value, dict) else {}
+
+
+class Dialer:
+    """Opens connections to one address, and resumes their TLS sessions. It is thread-safe."""
+
+    def __init__(self, ip: str, port: int, tls: ssl.SSLContext | None, server_name: str) -> None:
+        self.session: ssl.SSLSession | None = None
+        self._address = (ip, port)
+        self._tls = tls
+        self._server_name = server_name.partition("%")[0].rstrip(".")  # certificates have no IPv6 zone or final dot
+
+    def dial(self, timeout: float) -> "Connection":
+        """Return a new connection, or raise OSError."""
+        deadline = time.monotonic() + timeout
+        sock = socket.create_connection(self._address, time_until(deadline))
+        try:
+            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            if self._tls:
+                sock.settimeout(time_until(deadline))
+                sock = self._tls.wrap_socket(sock, server_hostname=self._server_name, session=self.session)
+        except BaseException:
+            sock.close()
+            raise
+        return Connection(sock, self)
+
+
+class Connection:
+    """An open connection. One thread uses it at a time, but any may call abort."""
+
+    def __init__(self, sock: socket.socket, dialer: Dialer) -> None:
+        self.used = False  # it has received a response
+        self.node = ""  # the last one that responded, if known
+        self._socket = sock
+        self._dialer = dialer
+        self._reader = _Reader()
+        self._aborted = False
+
+    @property
+    def keep_alive(self) -> bool:
+        """Whether the last response allows another request."""
+        return self._reader.keep_alive
+
+    def is_stale(self) -> bool:
+        """Report whether the server has closed the connection since its last response, or has sent more bytes."""
+        try:
+            self._socket.settimeout(0)
+            self._socket.recv(1)
+        except OSError as error:
+            return not isinstance(error, BlockingIOError | ssl.SSLWantReadError)
+        return True
+
+    def exchange(self, request: bytes, deadline: float, max_bytes: float) -> Response:
+        """Return the response, or raise OSError. After an error, the connection must be closed."""
+        try:
+            self._send(request, deadline)
+            response = self._receive(deadline, max_bytes)
+        except OSError as error:
+            if self._aborted or isinstance(error, TimeoutError):
+                raise TimeoutError("no response in time") from None
+            raise
+        if not self.used:  # TLS 1.3 sends its ticket after the handshake (RFC 8446, section 4.6.1)
+            self._dialer.session = getattr(self._socket, "session", None)
+        self.used = True
+        return response
+
+    def abort(self) -> None:
+        """Make the exchange in flight time out now."""
+        self._aborted = True
+        with contextlib.suppress(OSError):  # it is closed already
+            socket.socket.shutdown(self._socket, socket.SHUT_RDWR)  # SSLSocket's own would first turn encryption off
+
+    def close(self) -> None:
+        self._socket.close()
+
+    def _send(self, request: bytes, deadline: float) -> None:
+        rest = memoryview(request)
+        while rest:
+            self._socket.settimeout(time_until(deadline))
+            try:
+                rest = rest[self._socket.send(rest) :]
+            except (ConnectionError, ssl.SSLEOFError):
+                return  # there may still be a response, such as 413
+
+    def _receive(self, deadline: float, max_bytes: float) -> Response:
+        received = 0
+        while True:
+            self._socket.settimeout(time_until(deadline))  # a fixed timeout would never end a dripping response
+            data = self._socket.recv(_READ_BYTES)
+            received += len(data)
+            if received > max_bytes:
+                raise ConnectionError("the response is too large")
+            if response := self._reader.feed(data):
+                return response
+
+
+class _Reader:
+    """Assembles the responses of one connection. The parser calls the methods whose names begin with on_."""
+
+    def __init__(self) -> None:
+        self.keep_alive = False
+        self._headers: dict[bytes, bytes] = {}
+        self._body: list[bytes] = []
+        self._ends_at_close = False
+        self._response: Response | None = None
+        self._parser = httptools.HttpResponseParser(self)
+
+    def feed(self, data: bytes) -> Response | None:
+        """Return the response if data completes it. Empty data is the end of the stream. Raise ConnectionError."""
+        if data:
+            self._parse(data)
+        elif self._ends_at_close:
+            self.on_message_complete()
+        else:
+            raise ConnectionError("no complete response")
+        response = self._response
+        self._response = None
+        return response
+
+    def _parse(self, data: bytes) -> None:
+        try:
+            self._parser.feed_data(data)
+        except httptools.HttpParserCallbackError as error:
+            raise (error.__context__ or error) from None  # ours, or a signal handler's, such as SystemExit
+        except (httptools.HttpParserError, httptools.HttpParserUpgrade):
+            raise ConnectionError("malformed response") from None
+
+    def on_message_begin(self) -> None:
+        if self._response:  # the next request would get it, and with it another user's session
+            raise ConnectionError("two responses to one request")
+
+    def on_header(self, name: bytes, value: bytes) -> None:
+        self._headers[name.lower()] = value
+
+    def on_headers_complete(self) -> None:
+        # RFC 9112, section 6.3. httptools has no method that tells the parser of the end of the stream.
+        self._ends_at_close = b"content-length" not in self._headers and b"transfer-encoding" not in self._headers
+
+    def on_body(self, data: bytes) -> None:
+        self._body.append(data)
+
+    def on_message_complete(self) -> None:
+        status = self._parser.get_status_code()
+        if status >= 200:  # otherwise the final response follows
+            proof = self._headers.get(b"klatch-proof", b"").decode("latin-1")
+            node = self._headers.get(b"klatch-node", b"").decode("latin-1")
+            self._response = Response(status, proof, node, b"".join(self._body))
+            self.keep_alive = self._parser.should_keep_alive()
+        self._headers.clear()
+        self._body.clear()
+        self._ends_at_close = False
+
+
+def is_printable_ascii(text: str) -> bool:
+    """Report whether text is safe as the value of a header. In particular, it then has no line break."""
+    return text.isascii() and text.isprintable()
+
+
+def time_until(deadline: float) -> float:
+    """Return the seconds that are left, or raise TimeoutError."""
+    left = deadline - time.monotonic()
+    if left <= 0:
+        raise TimeoutError("no response in time")
+    return left

@@ -1,0 +1,154 @@
+"""The rules in "Connections" of docs/reference/clients.md. The tests decide when each dial ends."""
+
+import queue
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from unittest import TestCase, mock
+
+from klatch_django.connection import Request, Response
+from klatch_django.pool import Kind, Pool
+
+from .fake_nodes import Clock
+
+
+class FakeConnection:
+    """It leads to one node, and responds as that node until it gets an error."""
+
+    keep_alive = True
+
+    def __init__(self, leads_to="a"):
+        self.leads_to = leads_to
+        self.node = ""
+        self.used = False
+        self.closed = False
+        self.error = None
+
+    def exchange(self, *args):
+        if self.error:
+            raise self.error
+        self.used = True
+        return Response(200, "", self.leads_to, b"{}")
+
+    def is_stale(self):
+        return False
+
+    def close(self):
+        self.closed = True
+
+
+class PoolTests(TestCase):
+    def setUp(self):
+        self.clock = Clock()
+        self.waiting = threading.Semaphore(0)
+        self.enterContext(mock.patch.multiple("klatch_django.pool", time=self.clock, time_until=self.time_until))
+        self.timeouts = []
+        self.results = queue.Queue()  # of dials
+        self.pool = Pool(self)
+
+    def time_until(self, deadline):
+        self.waiting.release()
+        return 600 if deadline > self.clock.now else 0
+
+    def dial(self, timeout):
+        self.timeouts.append(timeout)
+        result = self.results.get(timeout=60)
+        if isinstance(result, Exception):
+            raise result
+        return result
+
+    def end_dials(self, *results):
+        for result in results:
+            self.results.put(result)
+        self.pool.settle(60)
+
+    def send(self, kind=Kind.ORDINARY, limit=10, meanwhile=lambda: None):
+        def is_healthy(response):
+            meanwhile()
+            return True
+
+        return self.pool.send(Request("GET", "/", {}), kind, 3, limit, is_healthy).node
+
+    def time_out(self, kind=Kind.ORDINARY):
+        self.assertRaisesRegex(TimeoutError, "no connection", self.send, kind, limit=0)
+
+    def use_together(self, count):
+        if count:
+            self.send(meanwhile=lambda: self.use_together(count - 1))
+
+    def open(self, nodes):
+        """Return an idle connection to each node, in the order in which the pool will use them."""
+        connections = [FakeConnection(node) for node in nodes]
+        self.end_dials(*connections)
+        self.use_together(len(nodes))
+        return connections
+
+    def test_two_dials_outlive_their_requests_and_serve_the_next(self):
+        for kind in list(Kind) * 10:
+            self.time_out(kind)
+        self.end_dials(FakeConnection(), FakeConnection())
+        self.use_together(2)
+        self.assertCountEqual(self.timeouts, [10, 3])
+
+    def test_connection_that_was_never_used_expires_early(self):
+        self.time_out()
+        self.end_dials(FakeConnection("old"), FakeConnection("new"))
+        self.clock.now += 3
+        self.assertEqual(self.send(), "new")
+
+    def test_dial_that_ends_after_close_leaves_nothing_open(self):
+        self.time_out()
+        self.pool.close()
+        connection = FakeConnection()
+        self.end_dials(connection)
+        self.assertTrue(connection.closed)
+
+    def test_waiters_share_a_connection_by_priority_while_dials_are_stuck(self):
+        self.open("a")
+        self.waiting.acquire()
+        order = []
+
+        def enqueue():
+            for kind in (Kind.LOCK_WAIT, Kind.ORDINARY, Kind.ORDINARY):
+                threads.submit(self.send, kind, meanwhile=lambda kind=kind: order.append(kind))
+                self.waiting.acquire(timeout=60)
+
+        with ThreadPoolExecutor(3) as threads:
+            self.send(meanwhile=enqueue)
+        self.end_dials(TimeoutError(), TimeoutError())
+        self.assertEqual(order, [Kind.ORDINARY, Kind.ORDINARY, Kind.LOCK_WAIT])
+        self.assertEqual(self.send(limit=0), "a")
+
+    def test_failed_dial_ends_only_its_own_request(self):
+        with ThreadPoolExecutor(5) as threads:
+            requests = [threads.submit(self.send) for _ in range(5)]
+            for _ in requests:
+                self.waiting.acquire(timeout=60)
+            errors = [ConnectionRefusedError(i) for i in range(5)]
+            self.end_dials(*errors)
+        self.assertCountEqual([request.exception() for request in requests], errors)
+
+    def test_slow_node_gets_its_connections_back_for_one_dial(self):
+        connections = self.open("aaaa")
+        connections[0].error = TimeoutError()
+        self.assertRaises(TimeoutError, self.send)
+        self.end_dials(FakeConnection())
+        self.use_together(1)
+        self.use_together(4)
+        self.assertEqual([connection.closed for connection in connections], [True, False, False, False])
+        self.assertEqual(len(self.timeouts), 5)
+
+    def test_hung_node_behind_a_load_balancer_delays_one_request(self):
+        connections = self.open("aaab")
+        for connection in connections[:3]:
+            connection.error = TimeoutError()
+        self.assertRaises(TimeoutError, self.send)
+        self.assertEqual([self.send(), self.send()], ["b", "b"])
+        self.clock.now += 30
+        self.pool.close_idle(expired_only=True)
+        self.assertTrue(all(connection.closed for connection in connections))
+
+    def test_reset_closes_the_idle_connections(self):
+        connections = self.open("aab")
+        connections[0].error = ConnectionResetError()
+        self.assertRaises(ConnectionResetError, self.send)
+        self.assertTrue(all(connection.closed for connection in connections))
