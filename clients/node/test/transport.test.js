@@ -310,9 +310,8 @@ test("importing and using the package changes nothing global", async (t) => {
     require("express-session");
     const shared = [globalThis, process, Error, Object.prototype, Promise.prototype, dns, net, tls, http, https,
       net.Socket.prototype, http.Agent.prototype, http.ServerResponse.prototype, http.globalAgent, https.globalAgent];
-    // Node.js defines some globals when they are first read.
-    void [Blob, performance, util, assert];
     const snapshot = () => shared.map(Object.getOwnPropertyDescriptors);
+    void [Blob, performance, util, assert, snapshot()]; // Node.js defines some globals when they are first read
     const before = snapshot()`;
   const script = `
     require("connect-klatch");
