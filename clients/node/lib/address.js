@@ -12,6 +12,9 @@ const PROBE_MS = 3_000;
 const STATES = ["ready", "unknown", "not-ready", "unreachable"]; // the best first
 const REJECTIONS = [401, 403, 421]; // of the token or the host
 
+/** A busy socket had no room for a probe, which says nothing about the node's readiness. */
+class NoRoomError extends Error {}
+
 /** An IP address with a port: what is known about it, and the connections to it. */
 class Address {
   state = "unknown";
@@ -104,6 +107,7 @@ class Address {
       }
     } catch (error) {
       if (this.#closed) return; // that has ended the probe
+      if (error instanceof NoRoomError) return;
       this.state = "unreachable";
       this.cause = error.message;
       this.#distrust();
@@ -145,6 +149,7 @@ class Address {
   /** Returns the response to GET /readyz. It throws unless that comes from the expected node. */
   async #readiness(options) {
     const response = await this.#get("/readyz", { anonymous: true, ...options });
+    if (this.#transport.hasSocket && problemOf(response).code === "overloaded") throw new NoRoomError();
     if (response.status !== 200 && response.status !== 503) throw new Error(problemOf(response).detail);
     if (this.learned && response.body?.id !== this.id) throw new Error("it does not respond as the listed node");
     return response;

@@ -213,6 +213,15 @@ test("a node that is slow or not ready keeps its socket until there is a better 
   assert.deepEqual([rig.states(), node.upgrades.length, sockets(node.calls)], [[" unreachable"], 1, 1]);
 });
 
+test("a probe that a busy socket refuses changes nothing", async (t) => {
+  const [a, b] = [await fakeNode(t, "a"), await fakeNode(t, "b")];
+  a.members = [b.member];
+  const { read, round, states } = await connect(t, [a]);
+  a.probe = b.probe = problem(503, "overloaded");
+  await round().then(read);
+  assert.deepEqual([...states(), a.connections.length, b.connections.length], ["a ready", "b ready", 1, 1]);
+});
+
 test("the calls in flight finish on a draining socket", async (t) => {
   let slow;
   const node = await fakeNode(t, "a", { script: [(res) => (slow = res), draining, ok] });
