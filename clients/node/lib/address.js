@@ -136,9 +136,11 @@ class Address {
   async #reconnect() {
     if (this.#reconnecting || !this.#transport.hasSocket) return;
     this.#reconnecting = true;
+    const wasSilent = this.#transport.silent;
     try {
       const { status } = await inBackground(() => this.#readiness({ bypassSocket: true }));
-      if (status === 200 || this.state === "unreachable") this.#transport.upgrade();
+      const resumed = wasSilent && !this.#transport.silent;
+      if (!resumed && (status === 200 || this.state === "unreachable")) this.#transport.upgrade();
       else this.#transport.closeIdle();
     } catch {
       this.#transport.closeIdle(); // the next probe reports the cause, and tries again

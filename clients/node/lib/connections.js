@@ -86,7 +86,7 @@ class Connections {
       setImmediate(this.#onChange); // by then, the agent has the connection back
     });
     if (!req.reusedSocket) {
-      this.#beginDial(req);
+      this.#beginDial(req, (error) => attempt.fail(error));
       if (attempt.background) req.on("socket", limitTcpHandshake);
       attempt.expect("connection");
     }
@@ -102,7 +102,7 @@ class Connections {
 
   /** Opens a WebSocket, on an idle connection if there is one. Calls `done(error, ws, connection)` once. */
   upgrade(done) {
-    let request, response;
+    let request, response, timeout;
     let connected = false;
     const ws = new WebSocket(`${this.#origin}${this.#target.path}/v1/socket`, "klatch.v1", {
       agent: this.#agent,
@@ -111,14 +111,15 @@ class Connections {
       closeTimeout: CLOSE_MS,
       finishRequest: (req) => (request = req.end()),
     });
-    this.#beginDial(request);
+    this.#beginDial(request, (error) => (timeout = error));
     this.#whenConnected(request, () => (connected = true));
     request.on("close", () => setImmediate(this.#onChange));
     const fail = (error) => {
       if (response) return done(new UpgradeError(`status ${response.statusCode}`, response));
       // Silence usually means a hung node. But if the connection has just served a probe, a proxy may be the cause.
-      const reached = error instanceof TimeoutError ? request.reusedSocket : connected;
-      done(reached ? new UpgradeError(error.message) : error);
+      const reached = timeout ? request.reusedSocket : connected;
+      const cause = timeout ?? error;
+      done(reached ? new UpgradeError(cause.message) : cause);
     };
     ws.on("error", fail);
     ws.on("unexpected-response", (_, res) => {
@@ -141,12 +142,12 @@ class Connections {
     return Object.values(this.#agent.freeSockets).flatMap((sockets) => sockets.filter((socket) => !socket.destroyed));
   }
 
-  #beginDial(req) {
+  #beginDial(req, onTimeout) {
     const limit = [...this.#dials.values()].includes(LONG_DIAL_MS) ? SHORT_DIAL_MS : LONG_DIAL_MS;
     this.#dials.set(req, limit);
     const expire = () => {
       if (!this.#dials.has(req)) return;
-      req.emit("error", new TimeoutError("no connection in time"));
+      onTimeout(new TimeoutError("no connection in time"));
       req.destroy(); // given the error, the agent would forget the TLS session
     };
     const stopTimer = startTimer(limit, expire, { ref: false });

@@ -22,6 +22,7 @@ const NORMAL_CLOSURE = 1000;
  * may not have read yet. A response or pong shows that it has read all earlier ones, so slow calls take up no room.
  */
 class Socket {
+  silent = false; // whether no response has arrived since the last timeout
   #ws;
   #connection;
   #onChange;
@@ -82,6 +83,7 @@ class Socket {
 
   #cancel(id) {
     this.#write(`${JSON.stringify({ id, cancel: true })}\n`);
+    this.silent = true;
     this.#window = 1; // as TCP does after a timeout (RFC 5681, section 3.1)
     this.#pingIfFull();
     if (this.#closing) this.close();
@@ -93,6 +95,7 @@ class Socket {
     if (!this.#inFlight.has(id) || !Number.isInteger(status)) return this.#abort(new Error("malformed response"));
     const { attempt, position } = this.#inFlight.get(id);
     this.#inFlight.delete(id);
+    this.silent = false;
     if (id > this.#read.id) this.#read = position;
     if (this.#window < MAX_WINDOW && performance.now() - position.time < PROMPT_MS) this.#window++;
     attempt.respond(status, headers?.["Klatch-Proof"], message.toString("utf8", headLength + 1));

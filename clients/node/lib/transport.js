@@ -38,6 +38,10 @@ class Transport {
     return Boolean(this.#socket?.open);
   }
 
+  get silent() {
+    return this.#socket?.silent;
+  }
+
   /** Whether another attempt may wait for a lock. The limit leaves room for the calls of the lock's holder. */
   get canWait() {
     return this.#waiters < MAX_WAITERS;

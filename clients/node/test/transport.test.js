@@ -213,6 +213,20 @@ test("a node that is slow or not ready keeps its socket until there is a better 
   assert.deepEqual([rig.states(), node.upgrades.length, sockets(node.calls)], [[" unreachable"], 1, 1]);
 });
 
+test("a node that resumes after a pause keeps its socket", async (t) => {
+  const node = await fakeNode(t, "a");
+  const balancer = await fakeBalancer(t, node);
+  const rig = await connect(t, [balancer]);
+  balancer.node = undefined;
+  node.probe = () => rig.elapse(3_000);
+  await rig.round().then(rig.read);
+  node.probe = ok;
+  await until(() => balancer.connections[1]);
+  balancer.pass(balancer.connections[1], node);
+  await until(() => node.connections.some((socket) => socket.destroyed));
+  assert.equal(node.upgrades.length, 1);
+});
+
 test("a probe that a busy socket refuses changes nothing", async (t) => {
   const [a, b] = [await fakeNode(t, "a"), await fakeNode(t, "b")];
   a.members = [b.member];
