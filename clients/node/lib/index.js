@@ -33,9 +33,7 @@ class KlatchStore extends expressSession.Store {
   #generate;
   #connected = true; // an application can emit "disconnect" to serve its requests without sessions
   #origins = new WeakMap(); // for each session object: its ID, its Visit, and the read that it came from
-  // The key under which a request keeps its entry: `{ req, res, visit }`. In a WeakMap, an entry that refers to its own
-  // key would keep each request in memory until a full garbage collection.
-  #entry = Symbol("klatch");
+  #requests = new WeakMap(); // for each request, its entry: `{ req, res, visit }`
   #caller; // an entry, during a synchronous call on behalf of that request
   #context = new AsyncLocalStorage(); // an entry too, but callbacks can lose it, so it is only a fallback
 
@@ -71,8 +69,9 @@ class KlatchStore extends expressSession.Store {
       // A WebSocket server passes a stand-in for the response, made for express-session. It can neither be held back
       // nor release a lock.
       visit.canSetCookie = false;
-      req[this.#entry] = { req, visit };
-      this.#callAs(req[this.#entry], () => stock(req, res, (error) => process.nextTick(next, error)));
+      const request = { req, visit };
+      this.#requests.set(req, request);
+      this.#callAs(request, () => stock(req, res, (error) => process.nextTick(next, error)));
     };
   }
 
@@ -80,7 +79,7 @@ class KlatchStore extends expressSession.Store {
   #serve(config, request, cookies, next) {
     const { req, visit } = request;
     const exchange = new Exchange(config, request, cookies);
-    req[this.#entry] = request;
+    this.#requests.set(req, request);
     req.sessionStore = this.#viewFor(request);
     req.sessionID = cookies.id;
     const proceed = (error, session) => {
@@ -185,7 +184,7 @@ class KlatchStore extends expressSession.Store {
   }
 
   async logoutOthers(req) {
-    const { res, visit } = this.#entryOf(req) ?? {};
+    const { res, visit } = this.#requests.get(req) ?? {};
     checkOption(visit, "logoutOthers needs a request that express-session has handled");
     const previous = req.session;
     if (!previous || !this.#config.userOf(toAttributes(previous))) return;
@@ -260,10 +259,10 @@ class KlatchStore extends expressSession.Store {
 
   /** Returns a request's entry, and makes the calls to `req.sessionStore` identify the request. */
   #attach(req) {
-    let request = this.#entryOf(req);
+    let request = this.#requests.get(req);
     if (!request) {
       request = { req, res: req.res, visit: this.#newVisit(req.sessionID) };
-      req[this.#entry] = request;
+      this.#requests.set(req, request);
       if (req.res?.headersSent === false) this.#saveBeforeResponse(request);
       if (this.#config.hasLocks && req.res) this.#config.warn("lockPaths has no effect without store.middleware");
     }
@@ -307,14 +306,8 @@ class KlatchStore extends expressSession.Store {
     watch(session);
   }
 
-  /** A copy of a request, as in `{ ...req, sessionID }`, does not share its entry. */
-  #entryOf(req) {
-    const request = req?.[this.#entry];
-    return request?.req === req ? request : undefined;
-  }
-
   #visitOf(req) {
-    return (this.#entryOf(req) ?? this.#origins.get(req?.session))?.visit;
+    return (this.#requests.get(req) ?? this.#origins.get(req?.session))?.visit;
   }
 
   #newVisit(id, version) {
