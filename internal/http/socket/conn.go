@@ -18,13 +18,13 @@ import (
 	"klatch/store"
 )
 
-// conn is one socket. One goroutine reads its messages, and each request runs in a goroutine of its own.
+// conn is one socket. One goroutine reads its messages, and others serve the requests.
 type conn struct {
 	Options
 	ws       *websocket.Conn
 	template http.Request  // what all requests share
 	message  *bufio.Reader // the message that is being read
-	handlers sync.WaitGroup
+	handlers workers
 	writing  chan struct{} // a semaphore that lets one response at a time be sent
 
 	mu       sync.Mutex                    // guards the fields below
@@ -46,9 +46,10 @@ func newConn(ws *websocket.Conn, upgrade *http.Request, opts Options) *conn {
 			Proto: upgrade.Proto, ProtoMajor: upgrade.ProtoMajor, ProtoMinor: upgrade.ProtoMinor,
 			Host: upgrade.Host, RemoteAddr: upgrade.RemoteAddr, TLS: upgrade.TLS, Header: header,
 		},
-		message: bufio.NewReaderSize(nil, maxHeadBytes),
-		writing: make(chan struct{}, 1),
-		cancels: map[uint64]context.CancelFunc{},
+		message:  bufio.NewReaderSize(nil, maxHeadBytes),
+		writing:  make(chan struct{}, 1),
+		handlers: workers{next: make(chan func())},
+		cancels:  map[uint64]context.CancelFunc{},
 	}
 }
 
@@ -72,7 +73,7 @@ func (c *conn) serve() {
 		cancel()
 	}
 	c.mu.Unlock()
-	c.handlers.Wait()
+	c.handlers.stop()
 }
 
 // receive handles the next message. It never waits for a handler or for memory. An error ends the socket.
@@ -108,7 +109,7 @@ func (c *conn) receive() error {
 		c.refuse(next, err)
 		return nil
 	}
-	c.handlers.Go(func() { c.run(ctx, next) })
+	c.handlers.start(func() { c.run(ctx, next) })
 	return nil
 }
 
