@@ -53,6 +53,15 @@ func (s *Server) waitReady() {
 // tomcatThreads is the default size of Tomcat's thread pool.
 const tomcatThreads = 200
 
+// StartAlone starts one instance without a load balancer. env is added to its environment.
+func (a Application) StartAlone(t testing.TB, env ...string) *Server {
+	t.Helper()
+	s := &Server{Name: "n1", Address: testkit.ReserveAddress(t)}
+	a.start(t, s, env...)
+	s.waitReady()
+	return s
+}
+
 // Start starts two instances behind a load balancer, whose mode is "sticky" or "non-sticky". It returns them with the
 // URL of the load balancer. env is added to their environment.
 func (a Application) Start(t testing.TB, mode string, env ...string) (servers []*Server, url string) {
@@ -63,10 +72,7 @@ func (a Application) Start(t testing.TB, mode string, env ...string) (servers []
 		if mode == "sticky" {
 			s.Route = name
 		}
-		cmd := a.Command(t, s)
-		cmd.Env = append(cmd.Environ(), "NAME="+name, "ADDRESS="+s.Address)
-		cmd.Env = append(cmd.Env, env...)
-		s.Process = testcluster.StartWith(t, cmd, testcluster.Options{Name: a.Name + " " + name})
+		a.start(t, s, env...)
 		servers = append(servers, s)
 		addresses = append(addresses, s.Address)
 	}
@@ -74,6 +80,14 @@ func (a Application) Start(t testing.TB, mode string, env ...string) (servers []
 		s.waitReady()
 	}
 	return servers, testcluster.StartBalancer(t, a.Balancer, addresses)[mode]
+}
+
+// start starts one instance, without waiting for it.
+func (a Application) start(t testing.TB, s *Server, env ...string) {
+	cmd := a.Command(t, s)
+	cmd.Env = append(cmd.Environ(), "NAME="+s.Name, "ADDRESS="+s.Address)
+	cmd.Env = append(cmd.Env, env...)
+	s.Process = testcluster.StartWith(t, cmd, testcluster.Options{Name: a.Name + " " + s.Name})
 }
 
 func goCommand(t testing.TB, _ *Server) *exec.Cmd {

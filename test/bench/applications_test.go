@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"flag"
 	"fmt"
+	"math/rand/v2"
 	"net/url"
 	"os"
 	"os/exec"
@@ -39,12 +40,7 @@ func BenchmarkExpress(b *testing.B) {
 
 // BenchmarkDjango compares klatch with Django's own session engines. It does not count the CPU time of PostgreSQL.
 func BenchmarkDjango(b *testing.B) {
-	// A route selects WSGI. Under ASGI, Django would connect to Redis and PostgreSQL anew for each request.
-	django := applications.Django
-	django.Command = func(t testing.TB, s *applications.Server) *exec.Cmd {
-		s.Route = s.Name
-		return applications.Django.Command(t, s)
-	}
+	django := djangoOnWSGI()
 	drivers := "PYTHONPATH=" + testcluster.Binary(b, "alternatives/python")
 
 	address, user := startDurablePostgres(b)
@@ -69,14 +65,24 @@ func BenchmarkDjango(b *testing.B) {
 	compareDeployments(b, deployments, typical)
 }
 
-// deployment is two application servers behind Apache, and their session store.
+// djangoOnWSGI avoids ASGI, under which Django would connect to Redis and PostgreSQL anew for each request.
+func djangoOnWSGI() applications.Application {
+	django := applications.Django
+	django.Command = func(t testing.TB, s *applications.Server) *exec.Cmd {
+		s.Route = s.Name // selects WSGI
+		return applications.Django.Command(t, s)
+	}
+	return django
+}
+
+// deployment is the servers of an application, and their session store.
 type deployment struct {
 	name, url      string
 	servers, store []int // process IDs
 	sessions       int   // per browser and turn; set by warmUp
 }
 
-// deploy starts an application without sticky routing. env selects its store.
+// deploy starts two servers behind Apache, without sticky routing. env selects their store.
 func deploy(b *testing.B, app applications.Application, name string, store []int, env ...string) deployment {
 	app.Balancer = "apache"
 	servers, url := app.Start(b, "non-sticky", env...)
@@ -133,6 +139,8 @@ type sessionSize struct{ attributes, bytes int }
 
 var typical = sessionSize{20, 100}
 
+const typicalWritePercent = 20
+
 // loadReport is the output of klatch bench sessions.
 type loadReport struct {
 	loadgen.Failures
@@ -142,9 +150,9 @@ type loadReport struct {
 }
 
 // load runs klatch bench sessions with two tabs per browser. Each browser goes through the given number of sessions.
-func (d deployment) load(b *testing.B, size sessionSize, browsers, sessions int) (report loadReport) {
-	args := fmt.Sprintf("bench sessions -o json -t %d -ct 2 -ci 50 -ur 20 -i %d -a %d -s %d -b %s",
-		browsers, sessions, size.attributes, size.bytes, d.url)
+func (d deployment) load(b *testing.B, size sessionSize, writePercent, browsers, sessions int) (report loadReport) {
+	args := fmt.Sprintf("bench sessions -o json -t %d -ct 2 -ci 50 -ur %d -i %d -a %d -s %d -b %s",
+		browsers, writePercent, sessions, size.attributes, size.bytes, d.url)
 	// The exit status is 1 if a request fails, which is a result like any other.
 	output, err := exec.Command(testcluster.Binary(b, "klatch"), strings.Fields(args)...).Output()
 	if json.Unmarshal(output, &report) != nil || report.Operations["UPDATE"].Count == 0 {
@@ -166,8 +174,8 @@ func warmUp(b *testing.B, deployments []deployment) {
 	for done := false; !done; done = time.Now().After(deadline) {
 		var perSecond []float64
 		for i, d := range deployments {
-			d.load(b, typical, 2, fullLoad)
-			got := d.load(b, typical, fullLoad, 1)
+			d.load(b, typical, typicalWritePercent, 2, fullLoad)
+			got := d.load(b, typical, typicalWritePercent, fullLoad, 1)
 			deployments[i].sessions = 1 + int(turnTime.Seconds()/got.Seconds)
 			perSecond = append(perSecond, got.OperationsPerSecond)
 		}
@@ -180,14 +188,7 @@ func warmUp(b *testing.B, deployments []deployment) {
 func compareDeployments(b *testing.B, deployments []deployment, sizes ...sessionSize) {
 	for _, size := range sizes {
 		b.Run(fmt.Sprintf("%dx%d", size.attributes, size.bytes), func(b *testing.B) {
-			results := make([]turns, len(deployments))
-			for b.Loop() {
-				for i, d := range deployments {
-					results[i].measure(b, d, size)
-				}
-			}
-			b.ReportMetric(0, "ns/op") // hides the duration of a round
-
+			results := takeTurns(b, deployments, size, typicalWritePercent)
 			table := tabwriter.NewWriter(os.Stdout, 0, 0, 2, ' ', 0)
 			fmt.Fprintln(table, "\t\trequests/s\tto one Redis (range)\tto three\tread ms p50, p99\t"+
 				"write ms p50, p99\tCPU µs/request servers, store\terrors\tlost updates")
@@ -199,19 +200,36 @@ func compareDeployments(b *testing.B, deployments []deployment, sizes ...session
 	}
 }
 
+// takeTurns loads each deployment once per round. The order is random, because a store's background work can spill
+// into the next turn.
+func takeTurns(b *testing.B, deployments []deployment, size sessionSize, writePercent int) []turns {
+	results := make([]turns, len(deployments))
+	for b.Loop() {
+		for _, i := range rand.Perm(len(deployments)) {
+			results[i].measure(b, deployments[i], size, writePercent)
+		}
+	}
+	b.ReportMetric(0, "ns/op") // hides the duration of a round
+	return results
+}
+
 // turns has the results of a deployment, with one element per round.
 type turns struct {
-	perSecond, serverCPU, storeCPU       []float64
+	perSecond                            []float64
+	serverCPU, storeCPU, totalCPU        []float64 // in µs per request
 	readP50, readP99, writeP50, writeP99 []float64
 	errors, lost, updates                int
 }
 
-func (t *turns) measure(b *testing.B, d deployment, size sessionSize) {
+func (t *turns) measure(b *testing.B, d deployment, size sessionSize, writePercent int) {
 	servers, store := familyCPUSeconds(b, d.servers), familyCPUSeconds(b, d.store)
-	got := d.load(b, size, fullLoad, d.sessions)
+	got := d.load(b, size, writePercent, fullLoad, d.sessions)
 	requests := got.OperationsPerSecond * got.Seconds
-	t.serverCPU = append(t.serverCPU, 1e6*(familyCPUSeconds(b, d.servers)-servers)/requests)
-	t.storeCPU = append(t.storeCPU, 1e6*(familyCPUSeconds(b, d.store)-store)/requests)
+	serverCPU := 1e6 * (familyCPUSeconds(b, d.servers) - servers) / requests
+	storeCPU := 1e6 * (familyCPUSeconds(b, d.store) - store) / requests
+	t.serverCPU = append(t.serverCPU, serverCPU)
+	t.storeCPU = append(t.storeCPU, storeCPU)
+	t.totalCPU = append(t.totalCPU, serverCPU+storeCPU)
 	t.perSecond = append(t.perSecond, got.OperationsPerSecond)
 
 	reads, writes := got.Operations["REFRESH"], got.Operations["UPDATE"]
@@ -224,12 +242,17 @@ func (t *turns) measure(b *testing.B, d deployment, size sessionSize) {
 	t.updates += writes.Count
 }
 
-func (t *turns) ratioTo(baseline turns) string {
-	var ratios []float64
-	for round, perSecond := range t.perSecond {
-		ratios = append(ratios, perSecond/baseline.perSecond[round])
+// ratios divides two series round by round.
+func ratios(dividends, divisors []float64) (quotients []float64) {
+	for round, dividend := range dividends {
+		quotients = append(quotients, dividend/divisors[round])
 	}
-	return fmt.Sprintf("%.2f (%.2f to %.2f)", median(ratios), slices.Min(ratios), slices.Max(ratios))
+	return quotients
+}
+
+func (t *turns) ratioTo(baseline turns) string {
+	rounds := ratios(t.perSecond, baseline.perSecond)
+	return fmt.Sprintf("%.2f (%.2f to %.2f)", median(rounds), slices.Min(rounds), slices.Max(rounds))
 }
 
 func (t *turns) row(single, replicated turns) string {

@@ -1,7 +1,7 @@
 """The Django application of the scenario suite and the benchmarks. Serve app:wsgi or app:asgi.
 
-SESSIONS selects the session engine: klatch (the default), redis (needs redis-py and REDIS_URL), or database (needs
-psycopg, DATABASE_URL and "python app.py migrate").
+SESSIONS selects the session engine: klatch (the default), memory, redis (needs redis-py and REDIS_URL), or database
+(needs psycopg, DATABASE_URL and "python app.py migrate").
 """
 
 import json
@@ -29,6 +29,8 @@ def session_settings(engine):
         case "klatch":
             middleware = "klatch_django.SessionMiddleware"
             chosen = {"SESSION_ENGINE": "klatch_django", "KLATCH": {"LOCK_PATHS": ["/locked"]}}
+        case "memory":  # the default cache is LocMemCache
+            chosen = {"SESSION_ENGINE": "django.contrib.sessions.backends.cache"}
         case "redis":
             cache = {"BACKEND": "django.core.cache.backends.redis.RedisCache", "LOCATION": os.environ["REDIS_URL"]}
             chosen = {"SESSION_ENGINE": "django.contrib.sessions.backends.cache", "CACHES": {"default": cache}}
@@ -45,7 +47,7 @@ def session_settings(engine):
             }
             chosen = {"DATABASES": {"default": database}}
         case _:
-            raise ValueError(f"SESSIONS={engine}: use klatch, redis or database")
+            raise ValueError(f"SESSIONS={engine}: use klatch, memory, redis or database")
     return chosen | {"MIDDLEWARE": [middleware, "django.contrib.auth.middleware.AuthenticationMiddleware"]}
 
 

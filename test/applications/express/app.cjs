@@ -8,10 +8,11 @@ const express = require("express");
 const passport = require("passport");
 const { Strategy } = require("passport-local");
 
-const { ADDRESS, GATE, NAME, REDIS_URL } = process.env;
+const { ADDRESS, GATE, NAME, REDIS_URL, SESSIONS } = process.env;
 
 function sessions() {
   const options = { secret: "the same on all instances", resave: false, saveUninitialized: false };
+  if (SESSIONS === "memory") return require("express-session")(options);
   if (REDIS_URL) {
     const { RedisStore } = require("connect-redis");
     const client = require("redis").createClient({ url: REDIS_URL });
