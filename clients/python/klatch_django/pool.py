@@ -17,6 +17,8 @@ MAX_PROBE_BYTES = 1 << 20
 QUEUE_TIMEOUT = 3.0
 LONG_DIAL_TIMEOUT = 10.0  # lets a slow node finish a handshake
 SHORT_DIAL_TIMEOUT = 3.0  # frees a place if a load balancer has passed both dials to a hung node
+SLOW_DIAL = 0.1  # a longer handshake shows that the node is short of CPU time
+DIAL_PAUSE = 1.0  # follows a slow dial, and leaves the node time for requests
 MAX_IDLE_TIME = 30.0
 MAX_UNUSED_TIME = 3.0  # servers soon close a connection that has never carried a request
 
@@ -53,6 +55,7 @@ class Pool:
         self._set_aside: dict[Connection, float] = {}  # until their node responds again
         self._queue: list[_Waiter] = []
         self._dials: list[float] = []  # the timeouts of those in flight
+        self._pauses = 0  # slow dials that have ended, but still keep their place
         self._dial_ended = threading.Condition(self._lock)
         self._closed = False
 
@@ -147,6 +150,7 @@ class Pool:
 
     def _dial(self, waiter: _Waiter, timeout: float) -> None:
         connection = None
+        began = time.monotonic()
         try:
             connection = self._dialer.dial(timeout)
         except (OSError, ValueError) as error:  # ssl raises ValueError for a malformed server name
@@ -160,8 +164,10 @@ class Pool:
                     waiter.dialing = False  # another waiter may be first
                 else:
                     waiter.done.set()
-                self._dispatch()
                 self._dial_ended.notify_all()
+                if connection and time.monotonic() - began > SLOW_DIAL:
+                    self._pause()
+                self._dispatch()
 
     def _close_idle_after(self, error: Exception) -> None:
         """A node that times out may only be slow. After any other error, its process has probably gone."""
@@ -198,10 +204,20 @@ class Pool:
                 self._queue.remove(waiter)
                 waiter.connection = connection
                 waiter.done.set()
-            elif len(self._dials) < min(MAX_DIALS, MAX_IN_FLIGHT - len(self._busy[waiter.kind])) and not waiter.dialing:
+            elif not waiter.dialing and self._may_dial(waiter.kind):
                 self._start_dial(waiter)
         while self._closed and self._idle:
             self._idle.popitem()[0].close()
+
+    def _may_dial(self, kind: Kind) -> bool:
+        return len(self._dials) < min(MAX_DIALS - self._pauses, MAX_IN_FLIGHT - len(self._busy[kind]))
+
+    def _pause(self) -> None:
+        """Hand out a slow dial's connection, and keep its place for DIAL_PAUSE. The lock is released meanwhile."""
+        self._pauses += 1
+        self._dispatch()
+        self._dial_ended.wait_for(lambda: self._closed, DIAL_PAUSE)
+        self._pauses -= 1
 
     def _start_dial(self, waiter: _Waiter) -> None:
         timeout = SHORT_DIAL_TIMEOUT if LONG_DIAL_TIMEOUT in self._dials else LONG_DIAL_TIMEOUT

@@ -42,6 +42,7 @@ class PoolTests(TestCase):
         self.waiting = threading.Semaphore(0)
         self.enterContext(mock.patch.multiple("klatch_django.pool", time=self.clock, time_until=self.time_until))
         self.timeouts = []
+        self.dial_time = 0
         self.results = queue.Queue()  # of dials
         self.pool = Pool(self)
 
@@ -52,6 +53,7 @@ class PoolTests(TestCase):
     def dial(self, timeout):
         self.timeouts.append(timeout)
         result = self.results.get(timeout=60)
+        self.clock.now += self.dial_time
         if isinstance(result, Exception):
             raise result
         return result
@@ -88,6 +90,20 @@ class PoolTests(TestCase):
         self.end_dials(FakeConnection(), FakeConnection())
         self.use_together(2)
         self.assertCountEqual(self.timeouts, [10, 3])
+
+    @mock.patch("klatch_django.pool.DIAL_PAUSE", 600)
+    def test_slow_dials_serve_at_once_but_keep_their_places(self):
+        self.dial_time = 0.2
+        self.open("aa")
+        self.send(meanwhile=lambda: self.send(meanwhile=self.time_out))
+        self.end_dials(FakeConnection())
+        self.assertEqual(len(self.timeouts), 2)
+
+    @mock.patch("klatch_django.pool.DIAL_PAUSE", 0.01)
+    def test_dials_go_on_after_the_pause(self):
+        self.dial_time = 0.2
+        self.open("aaaaa")
+        self.assertEqual(len(self.timeouts), 5)
 
     def test_connection_that_was_never_used_expires_early(self):
         self.time_out()

@@ -23,6 +23,8 @@ import java.util.function.Predicate;
 final class ConnectionPool {
     private static final int MAX_DIALS = 2;
     private static final long IDLE_NANOS = TimeUnit.SECONDS.toNanos(30);
+    /** A longer handshake shows that the node is short of CPU time. */
+    private static final long SLOW_DIAL_NANOS = TimeUnit.MILLISECONDS.toNanos(100);
 
     /** What a connection is needed for, in the order of service. */
     enum Purpose {
@@ -60,6 +62,8 @@ final class ConnectionPool {
     private final Set<Connection> dials = new HashSet<>();
     /** The last dial that got the long time limit. */
     private Connection longDial;
+    /** The number of slow dials that have ended, but still keep their place. */
+    private int pauses;
 
     private boolean retired;
 
@@ -135,7 +139,7 @@ final class ConnectionPool {
             first.done.countDown();
         }
         for (Waiter waiter : waiters) {
-            if (!waiter.dialing && dials.size() < MAX_DIALS) {
+            if (!waiter.dialing && dials.size() + pauses < MAX_DIALS) {
                 startDial(waiter);
             }
         }
@@ -156,9 +160,12 @@ final class ConnectionPool {
     }
 
     private void dial(Connection connection, Waiter starter, long deadline) {
+        long began = System.nanoTime();
+        boolean slow = false;
         Future<?> timeout = background.at(deadline, connection::timeOut);
         try {
             connection.open(endpoint, address);
+            slow = System.nanoTime() - began > SLOW_DIAL_NANOS;
         } catch (SocketTimeoutException e) {
             // The starter's own deadline has passed, and the other connections may be fine.
         } catch (IOException | RuntimeException e) { // the latter comes from an empty trust store, for example
@@ -167,12 +174,31 @@ final class ConnectionPool {
             fail(starter, new IOException(e.getMessage(), e));
         } finally {
             timeout.cancel(false);
-            endDial(connection, starter);
+            endDial(connection, starter, slow);
+        }
+        if (slow) {
+            pause();
         }
     }
 
-    private synchronized void endDial(Connection connection, Waiter starter) {
+    /** Frees the place of a slow dial, once the node has had time for requests. */
+    private void pause() {
+        try {
+            TimeUnit.NANOSECONDS.sleep(timing.dialPause);
+        } catch (InterruptedException e) { // the client is closing
+            Thread.currentThread().interrupt();
+        }
+        synchronized (this) {
+            pauses--;
+            serveWaiters();
+        }
+    }
+
+    private synchronized void endDial(Connection connection, Waiter starter, boolean slow) {
         dials.remove(connection);
+        if (slow) {
+            pauses++;
+        }
         starter.dialing = false;
         if (!connection.isClosed()) {
             connection.expiry = System.nanoTime() + timing.attempt; // a server does not wait long for a first request

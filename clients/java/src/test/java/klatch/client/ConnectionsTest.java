@@ -4,6 +4,7 @@ import static klatch.client.FakeNode.OK;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.io.IOException;
 import java.net.SocketTimeoutException;
@@ -85,6 +86,25 @@ class ConnectionsTest extends FakeCluster {
         holdDials(node);
         handshakes.countDown();
         client.send(read()).orThrow();
+    }
+
+    @Test
+    void slowDialsDelayTheNext() throws Exception {
+        FakeNode node = connectWithTls();
+        CountDownLatch handshakes = holdDials(node);
+        CountDownLatch responses = holdCalls(node);
+        var calls = new ArrayList<Future<Reply>>();
+        for (int i = 0; i < 3; i++) {
+            calls.add(threads.submit(() -> client.send(read())));
+        }
+        await(() -> balancer.accepted.size() >= 3);
+        Thread.sleep(150); // makes both dials slow
+        long released = System.nanoTime();
+        handshakes.countDown();
+        await(() -> balancer.accepted.size() >= 4);
+        assertTrue(System.nanoTime() - released >= Timing.DEFAULT.dialPause, "the third dial waits for a pause");
+        responses.countDown();
+        finish(calls);
     }
 
     @ParameterizedTest
