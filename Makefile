@@ -223,6 +223,11 @@ availability: jar bin/applications/go bin/applications/java ## break and replace
 	$(call need,haproxy ip unshare node clients/node/node_modules bin/python/installed)
 	$(E2E) -timeout 15m -run 'TestAvailability/$(value RUN)' -v ./applications $(ARGS)
 
+.PHONY: recovery
+recovery: build jar bin/applications/java ## overload a node through Express, Django and Tomcat, which must let it recover (RUN=django/Pause: only that)
+	$(call need,node clients/node/node_modules bin/python/installed)
+	$(E2E) -timeout 25m -run 'TestRecovery/$(value RUN)' -v ./applications $(ARGS)
+
 .PHONY: smoke
 smoke: build jar bin/applications/java ## kill a node behind HAProxy, and try each client's framework, a Redis client and the proxy
 	$(call need,haproxy node clients/node/node_modules bin/python/installed)

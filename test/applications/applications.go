@@ -32,10 +32,12 @@ var (
 // Server is an instance of an application.
 type Server struct {
 	*testcluster.Process
-	Name    string // n1 or n2
+	Name    string // n1, n2 and so on
 	Address string // host:port
 	Route   string // Name if the load balancer is sticky, otherwise empty
 	Workers int    // the size of its thread pool, if it has one; 0 for a large pool
+
+	checkout string // the repository whose client it uses; empty for this one
 }
 
 func (s *Server) host() string {
@@ -116,7 +118,7 @@ func tomcatCommand(t testing.TB, s *Server) *exec.Cmd {
 	}
 
 	cmd := exec.Command("java", "-cp", home+"/bin/*", "-Dcatalina.home="+home, "-Dcatalina.base="+base,
-		"-Dlibraries="+find(t, clientJar), "-Dport="+testcluster.Port(s.Address), "-Droute="+s.Route,
+		"-Dlibraries="+s.find(t, clientJar), "-Dport="+testcluster.Port(s.Address), "-Droute="+s.Route,
 		"-Daddress="+s.host(), fmt.Sprint("-Dthreads=", cmp.Or(s.Workers, tomcatThreads)),
 		"org.apache.catalina.startup.Bootstrap")
 	cmd.Dir = base
@@ -125,7 +127,7 @@ func tomcatCommand(t testing.TB, s *Server) *exec.Cmd {
 
 func springCommand(t testing.TB, s *Server) *exec.Cmd {
 	classPath := []string{
-		testcluster.Binary(t, "applications/java"), testcluster.Binary(t, "java/spring") + "/*", find(t, clientJar),
+		testcluster.Binary(t, "applications/java"), testcluster.Binary(t, "java/spring") + "/*", s.find(t, clientJar),
 	}
 	cmd := exec.Command("java", "-cp", strings.Join(classPath, ":"), "-Djava.io.tmpdir="+t.TempDir(),
 		"application.BootApplication")
@@ -135,9 +137,9 @@ func springCommand(t testing.TB, s *Server) *exec.Cmd {
 	return cmd
 }
 
-func expressCommand(t testing.TB, _ *Server) *exec.Cmd {
-	cmd := exec.Command("node", find(t, "test/applications/express/app.cjs"))
-	cmd.Env = append(cmd.Environ(), "NODE_PATH="+find(t, "clients/node/node_modules"))
+func expressCommand(t testing.TB, s *Server) *exec.Cmd {
+	cmd := exec.Command("node", s.find(t, "test/applications/express/app.cjs"))
+	cmd.Env = append(cmd.Environ(), "NODE_PATH="+s.find(t, "clients/node/node_modules"))
 	return cmd
 }
 
@@ -153,7 +155,7 @@ func djangoCommand(t testing.TB, s *Server) *exec.Cmd {
 			"--port", testcluster.Port(s.Address), "app:asgi")
 	}
 	cmd.Dir = find(t, "test/applications/django")
-	cmd.Env = append(cmd.Environ(), "PYTHONPATH="+find(t, "clients/python"), "HOME="+t.TempDir())
+	cmd.Env = append(cmd.Environ(), "PYTHONPATH="+s.find(t, "clients/python"), "HOME="+t.TempDir())
 	return cmd
 }
 
@@ -162,7 +164,18 @@ const clientJar = "clients/java/target/klatch-tomcat-*[0-9].jar"
 // find returns the absolute path of the one file in the repository that matches pattern.
 func find(t testing.TB, pattern string) string {
 	t.Helper()
-	paths, err := filepath.Glob(filepath.Join(testcluster.Root(t), pattern))
+	return findIn(t, testcluster.Root(t), pattern)
+}
+
+// find is like the function find, but looks in the server's checkout.
+func (s *Server) find(t testing.TB, pattern string) string {
+	t.Helper()
+	return findIn(t, cmp.Or(s.checkout, testcluster.Root(t)), pattern)
+}
+
+func findIn(t testing.TB, root, pattern string) string {
+	t.Helper()
+	paths, err := filepath.Glob(filepath.Join(root, pattern))
 	if len(paths) != 1 {
 		t.Fatalf("%s matches %q (error %v), want one file; run make tools clients", pattern, paths, err)
 	}

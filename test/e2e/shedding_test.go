@@ -11,7 +11,6 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
-	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -105,7 +104,7 @@ func TestOverloadOfCPU(t *testing.T) {
 				if c.pool > 0 {
 					g.openPool(t, c.pool)
 				}
-				limitCPU(t, n.PID(), c.cpu)
+				n.LimitCPU(c.cpu)
 				g.checkOverload(t, 5, c.share, c.recovery)
 			})
 		}
@@ -171,7 +170,7 @@ func starveBehindHAProxy(t *testing.T, all nodes, listener func(*node) string) (
 				t.Fatalf("GET /v1/events = %s, want 200", stream.Status)
 			}
 		}
-		limitCPU(t, n.PID(), 10)
+		n.LimitCPU(10)
 		env = append(env, fmt.Sprintf("NODE%d=%s", i+1, listener(n)))
 	}
 	balancer := startProgram(t, address, env, "haproxy", "-db", "-f", "../../deploy/haproxy/haproxy.cfg")
@@ -202,22 +201,6 @@ func TestOverloadIsNotWaiting(t *testing.T) {
 	if len(failed) > 0 {
 		t.Errorf("%d of %d requests failed, want none", len(failed), sent)
 	}
-}
-
-// limitCPU confines a process to a percentage of a core, which leaves the generator enough on a small machine.
-func limitCPU(t *testing.T, pid, percent int) {
-	root, quota := "/sys/fs/cgroup", "cpu.max"
-	if _, err := os.Stat(root + "/cpu"); err == nil { // cgroup v1
-		root, quota = root+"/cpu", "cpu.cfs_quota_us"
-	}
-	group, err := os.MkdirTemp(root, "klatch")
-	check(t, err)
-	t.Cleanup(func() {
-		check(t, os.WriteFile(root+"/cgroup.procs", fmt.Append(nil, pid), 0))
-		check(t, os.Remove(group))
-	})
-	check(t, os.WriteFile(group+"/"+quota, fmt.Append(nil, percent*1000), 0))
-	check(t, os.WriteFile(group+"/cgroup.procs", fmt.Append(nil, pid), 0))
 }
 
 // generator sends requests and records their results.

@@ -36,7 +36,8 @@ type Options struct {
 	Namespace Namespace // defaults to that of the test
 }
 
-// Process is one run of a program. Any goroutine may call its methods, except for WaitUntil, WaitListening and WaitLog.
+// Process is one run of a program. Any goroutine may call its methods, except for LimitCPU, WaitUntil,
+// WaitListening and WaitLog.
 type Process struct {
 	t         testing.TB
 	options   Options
@@ -139,6 +140,33 @@ func (p *Process) Pause() { p.Signal(syscall.SIGSTOP) }
 
 // Resume undoes Pause.
 func (p *Process) Resume() { p.Signal(syscall.SIGCONT) }
+
+// LimitCPU confines the process to a percentage of a core until the test ends. It needs root, and cgroup v1 or v2.
+func (p *Process) LimitCPU(percent int) {
+	root, quota := "/sys/fs/cgroup", "cpu.max"
+	if _, err := os.Stat(root + "/cpu"); err == nil { // cgroup v1
+		root, quota = root+"/cpu", "cpu.cfs_quota_us"
+	}
+	write := func(file string, value int) {
+		if err := os.WriteFile(file, fmt.Append(nil, value), 0); err != nil {
+			p.t.Fatal(err)
+		}
+	}
+	group, err := os.MkdirTemp(root, "klatch")
+	if err != nil {
+		p.t.Fatal(err)
+	}
+	p.t.Cleanup(func() {
+		if !p.Exited() {
+			write(root+"/cgroup.procs", p.PID())
+		}
+		if err := os.Remove(group); err != nil {
+			p.t.Error(err)
+		}
+	})
+	write(group+"/"+quota, percent*1000) // microseconds in each period of 100 ms
+	write(group+"/cgroup.procs", p.PID())
+}
 
 // Wait waits for the process to exit, and returns the result of [exec.Cmd.Wait]. After [Timeout], it kills the process
 // and fails the test.

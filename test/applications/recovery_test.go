@@ -1,0 +1,187 @@
+//go:build e2e && linux
+
+package applications
+
+import (
+	"cmp"
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"path/filepath"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"klatch/internal/loadgen"
+	"klatch/internal/testkit"
+	"klatch/internal/testkit/testcert"
+	"klatch/internal/testkit/testcluster"
+)
+
+var (
+	recoveryCPU      = flag.Int("recovery.cpu", 5, "the node's CPU limit, in percent of a core")
+	recoveryServers  = flag.Int("recovery.servers", 4, "the number of processes of each application")
+	recoveryCapacity = flag.Float64("recovery.capacity", 0, "pages per second to assume, instead of those measured")
+	recoveryClients  = flag.String("recovery.clients", "", "the absolute path of another checkout with built clients")
+)
+
+const (
+	usualLoad   = 0.8              // as a share of the capacity
+	pageTimeout = 10 * time.Second // a later page counts as failed, because its visitor has left
+	minSuccess  = 95               // percent
+)
+
+// TestRecovery checks that an overload ends when its cause ends. A busy node falls behind once, and the clients' calls
+// time out. Their retries and TLS handshakes must not then keep the node overloaded, which would be a metastable
+// failure (Bronson et al., HotOS 2021).
+//
+// No load balancer limits the requests in flight, so the clients have to protect the node by themselves. The
+// applications run in turn, since together they overload two CPUs.
+func TestRecovery(t *testing.T) {
+	for _, application := range []Application{Express, Django, Tomcat} {
+		t.Run(application.Name, func(t *testing.T) {
+			s := startBusySite(t, application)
+			node := s.nodes[0]
+			s.saturate(t, 5*time.Second) // opens the connections, and lets the runtimes compile
+			node.LimitCPU(*recoveryCPU)
+			measured := s.saturate(t, 15*time.Second)
+			capacity := cmp.Or(*recoveryCapacity, measured)
+			usual := usualLoad * capacity
+			t.Logf("%d %% of a core serves %.0f pages per second; offering %.0f", *recoveryCPU, measured, usual)
+
+			// The spare fifth of the capacity needs 32 and 75 seconds for these backlogs. The clients cannot shed them,
+			// because they queue in front of the application's workers.
+			t.Run("Pause", func(t *testing.T) {
+				s.wantRecovery(t, usual, 40*time.Second, func() {
+					node.Pause()
+					s.offer(t, usual, 8*time.Second)
+					node.Resume()
+				})
+			})
+			t.Run("Flood", func(t *testing.T) {
+				s.wantRecovery(t, usual, 90*time.Second, func() { s.offer(t, 2*capacity, 15*time.Second) })
+			})
+		})
+	}
+}
+
+// busySite is one node with TLS, the servers of an application, and their users.
+type busySite struct {
+	site
+	browsers []browser
+	turn     atomic.Int64 // selects the next browser
+
+	inFlight sync.WaitGroup
+	mu       sync.Mutex // guards offered
+	offered  results
+}
+
+func startBusySite(t *testing.T, application Application) *busySite {
+	s := &busySite{site: site{application: application, nodes: testcluster.New(t, 1)}}
+	node, ca := s.nodes[0], testcert.New(t)
+	token, tokens := createTokens(t, s.nodes)
+	cert, key := filepath.Join(node.Dir, "node.pem"), filepath.Join(node.Dir, "node.key")
+	ca.Issue(t, cert, key, time.Now().Add(time.Hour), node.Name, "127.0.0.1")
+	node.Start("--store", testcluster.SQLite(t), "--api-tokens", tokens, "--tls.cert", cert, "--tls.key", key)
+
+	for i := range *recoveryServers {
+		server := &Server{
+			Name: fmt.Sprint("n", i+1), Address: testkit.ReserveAddress(t), Workers: tomcatThreads,
+			checkout: *recoveryClients,
+		}
+		application.start(t, server,
+			"KLATCH_NODES=https://"+node.API, "KLATCH_TOKEN="+token, "KLATCH_CA="+ca.File, javaOptions)
+		server.waitReady()
+		s.servers = append(s.servers, server)
+	}
+	s.waitForRecovery(t)
+	for i := range 500 { // enough that a user's saves rarely overlap
+		s.url = "http://" + s.servers[i%len(s.servers)].Address
+		s.browsers = append(s.browsers, s.login(t))
+	}
+	return s
+}
+
+// requestPage sends the next user's request. One in five changes the session.
+func (s *busySite) requestPage() result {
+	b := s.browsers[int(s.turn.Add(1))%len(s.browsers)]
+	if rand.N(5) == 0 {
+		return b.measure("PUT /app")
+	}
+	return b.measure("GET /app")
+}
+
+// saturate returns the pages per second of users who each wait for their response.
+func (s *busySite) saturate(t *testing.T, duration time.Duration) float64 {
+	var served atomic.Int64
+	load := loadgen.Workload{Clients: 32, Duration: duration, Do: func(_, _ int) {
+		if s.requestPage().ok {
+			served.Add(1)
+		}
+	}}
+	took := load.Run(t.Context())
+	if served.Load() == 0 {
+		t.Fatal("no page was served; raise -recovery.cpu")
+	}
+	return float64(served.Load()) / took.Seconds()
+}
+
+// offer requests pages at a fixed rate. Like independent visitors, it does not wait for responses.
+func (s *busySite) offer(t *testing.T, perSecond float64, duration time.Duration) {
+	period := time.Duration(float64(time.Second) / perSecond)
+	loadgen.Workload{Clients: 1, Period: period, Duration: duration, Do: func(_, _ int) {
+		s.mu.Lock()
+		i := len(s.offered)
+		s.offered = append(s.offered, result{began: time.Now(), took: pageTimeout}) // failed, until it succeeds
+		s.mu.Unlock()
+		s.inFlight.Go(func() {
+			r := s.requestPage()
+			r.ok = r.ok && r.took <= pageTimeout
+			s.mu.Lock()
+			defer s.mu.Unlock()
+			s.offered[i] = r
+		})
+	}}.Run(t.Context())
+}
+
+// wantRecovery offers the usual load before and after an overload. Pages must succeed before it, and in two
+// consecutive periods that begin at most limit after it.
+func (s *busySite) wantRecovery(t *testing.T, usual float64, limit time.Duration, overload func()) {
+	const period = 10 * time.Second
+	defer s.inFlight.Wait()
+	s.waitForRecovery(t) // from the previous scenario
+	started := time.Now()
+	s.offer(t, usual, period+pageTimeout)
+	if !s.succeeded(t, "before", started, period) {
+		t.Fatalf("want %d %% before the overload; is the machine idle?", minSuccess)
+	}
+
+	began := time.Now()
+	overload()
+	ended := time.Now()
+	s.offer(t, usual, pageTimeout) // a period is judged once its last page is due
+	s.succeeded(t, "during", began, ended.Sub(began))
+	var recovery time.Duration // until the end of the last bad period
+	for since := time.Duration(0); since < recovery+2*period; since += period {
+		s.offer(t, usual, period)
+		if !s.succeeded(t, fmt.Sprintf("from %s after", since), ended.Add(since), period) {
+			recovery = since + period
+		}
+		if recovery > limit {
+			t.Fatalf("no recovery, want %d %% within %s", minSuccess, limit)
+		}
+	}
+	t.Logf("recovered within %s", recovery)
+}
+
+// succeeded logs the results of the pages that were requested in a period, and reports whether they reach minSuccess.
+func (s *busySite) succeeded(t *testing.T, name string, from time.Time, length time.Duration) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	pages := s.offered.where(func(r result) bool { return r.began.After(from) && r.began.Sub(from) <= length })
+	got := 100 * float64(len(pages)-len(pages.failed())) / float64(len(pages))
+	t.Logf("%-16s %5.1f %% of %d pages succeeded; median %s",
+		name, got, len(pages), min(pages.percentile(50), pageTimeout))
+	return got >= minSuccess
+}
