@@ -75,7 +75,8 @@ func readTransport(c *config.Config, texts [][]byte) (*transportFiles, error) {
 	return read, nil
 }
 
-// config returns the TLS configuration of a listener, or nil if the node has no certificates.
+// config returns the TLS configuration of a listener, or nil if the node has no certificates. The keys of
+// the session tickets belong to this configuration, so clients can resume their sessions after a reload.
 func (t *transport) config(key string) *tls.Config {
 	if t.current.Load() == nil {
 		return nil

@@ -80,6 +80,48 @@ func TestTLSSelectsCertificateByNameAndReloadsIt(t *testing.T) {
 	}
 }
 
+// A busy node cannot afford a full handshake for each client, as after a renewal of its certificate.
+func TestTLSResumesSessionsAcrossReloads(t *testing.T) {
+	authority := testcert.New(t)
+	cfg := certificates(t, authority, "a.example")
+	var files node.Reloader
+	var secure transport
+	if err := secure.watch(cfg, &files); err != nil {
+		t.Fatal(err)
+	}
+	server := httptest.NewUnstartedServer(http.NotFoundHandler())
+	server.TLS = secure.config("http")
+	server.StartTLS()
+	defer server.Close()
+	for _, version := range []uint16{tls.VersionTLS12, tls.VersionTLS13} {
+		client := http.Client{Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{
+			InsecureSkipVerify: true, MaxVersion: version, ClientSessionCache: tls.NewLRUClientSessionCache(1),
+		}}}
+		connect := func(when string, wantResumed bool) {
+			t.Helper()
+			response, err := client.Get(server.URL)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer response.Body.Close()
+			if got := response.TLS.DidResume; got != wantResumed {
+				t.Errorf("%s, %s: DidResume = %t, want %t", tls.VersionName(version), when, got, wantResumed)
+			}
+		}
+		connect("first connection", false)
+		connect("second connection", true)
+
+		before := secure.current.Load()
+		authority.Issue(t, cfg.TLSCert[0], cfg.TLSKey[0], time.Now().Add(time.Hour), "renewed", "a.example")
+		files.Check(zap.NewNop())
+		files.Check(zap.NewNop())
+		if secure.current.Load() == before {
+			t.Fatal("the certificate was not reloaded")
+		}
+		connect("after a reload", true)
+	}
+}
+
 func TestStartFailsOnInvalidTLSFiles(t *testing.T) {
 	authority := testcert.New(t)
 	for want, spoil := range map[string]func(*config.Config){

@@ -50,8 +50,8 @@ var (
 	// drivers do not.
 	ErrOverQuota = errors.New("over quota")
 
-	// ErrOverloaded is returned by a node for an operation that it did not send, because the store cannot keep up. The
-	// error also wraps ErrUnavailable.
+	// ErrOverloaded is returned by a node for an operation that had no effect, because the store or the node cannot
+	// keep up. The error also wraps ErrUnavailable.
 	ErrOverloaded = errors.New("more requests are waiting than the store can serve")
 
 	// ErrNoStandby is the cause of a [RefusedError] when a write must be acknowledged by a standby and none responds.

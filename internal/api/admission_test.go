@@ -1,12 +1,20 @@
 package api
 
 import (
+	"context"
 	"fmt"
 	"net/http"
+	"net/http/httptest"
+	"strings"
 	"testing"
 
+	"go.uber.org/zap"
+
+	"klatch/internal/storage/monitor"
+	"klatch/internal/telemetry/health"
 	"klatch/proto"
 	"klatch/store"
+	"klatch/store/memory"
 )
 
 func TestOverloadShedsOnlyWritesOfItsKindOnArrival(t *testing.T) {
@@ -42,6 +50,28 @@ func TestOverloadShedsOnlyWritesOfItsKindOnArrival(t *testing.T) {
 			} else if got := r.do(c.method, c.path, c.body); got.status >= http.StatusMultipleChoices {
 				t.Errorf("%s %s during a flood of kind %v = %s, want success", c.method, c.path, overloaded, got.text)
 			}
+		}
+	}
+}
+
+// A request can time out outside a store operation, as when it waits for the read of another request.
+func TestTimeoutIsOverloadWhileCPUIsLow(t *testing.T) {
+	problems := health.New(zap.NewNop())
+	observed := monitor.New(monitor.Options{
+		Store: memory.New(memory.Options{}), Probe: proto.NodeKey("t", "#probe"), Problems: problems,
+	})
+	defer observed.Close()
+	r := newRig(t)
+	r.api.BlameCPU = observed.BlameCPU
+	timesOut := r.api.handle(func(Call) error {
+		return fmt.Errorf("%w: %w", store.ErrUnavailable, context.DeadlineExceeded)
+	})
+	for low, want := range map[bool]string{false: "store-unavailable", true: "overloaded"} {
+		problems.SetIf(low, health.CPULow, "low")
+		w := httptest.NewRecorder()
+		timesOut(w, httptest.NewRequest(http.MethodDelete, "/v1/session", nil))
+		if got := w.Body.String(); !strings.Contains(got, "urn:klatch:error:"+want) {
+			t.Errorf("with cpu-low %t, the response is %s, want %s", low, got, want)
 		}
 	}
 }

@@ -45,6 +45,8 @@ type Options struct {
 	Buffers *budget.Budget
 	// AdmitWrite sheds a write before it reads from the store; see monitor.Store.AdmitWrite. It is optional.
 	AdmitWrite func(tenant string, kind proto.Kind) error
+	// BlameCPU tells overload from an unavailable store; see monitor.Store.BlameCPU. It is optional.
+	BlameCPU func(error) error
 	// Applications tracks the callers of the public listener. It is optional.
 	Applications *agent.Applications
 
@@ -65,6 +67,9 @@ type API struct {
 func New(opts Options) *API {
 	if opts.AdmitWrite == nil {
 		opts.AdmitWrite = func(string, proto.Kind) error { return nil }
+	}
+	if opts.BlameCPU == nil {
+		opts.BlameCPU = func(err error) error { return err }
 	}
 	if opts.Applications == nil {
 		opts.Applications = new(agent.Applications)

@@ -25,7 +25,8 @@ func (all Routes) auditWrites() Routes {
 			c.auditFields = &[]zap.Field{c.pathSubject()}
 			err := handle(c)
 			if err != nil {
-				c.annotate(zap.String("error", problem.Of(err).Name)) // the detail may quote the request
+				p := problem.Of(c.api.BlameCPU(err))
+				c.annotate(zap.String("error", p.Name)) // the detail may quote the request
 			}
 			c.Audit(*c.auditFields...)
 			return err

@@ -55,7 +55,7 @@ func (c Call) respond(w http.ResponseWriter, h Handler) {
 	case errors.Is(err, errEncoding):
 		http.Error(w, "internal error", http.StatusInternalServerError)
 	case err != nil:
-		p := problem.Of(err)
+		p := problem.Of(c.api.BlameCPU(err))
 		p.ClusterWide = c.api.isClusterWide(p)
 		p.Write(w)
 	}

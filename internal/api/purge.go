@@ -59,7 +59,7 @@ func (c Call) writePurged(purged admin.Purged, err error) error {
 		return problem.New(http.StatusServiceUnavailable, "busy", "The node is busy",
 			"%v. Nothing was purged. Try again, on this node or another.", err).Retry(1)
 	case errors.Is(err, store.ErrAmbiguous):
-		p := problem.Of(err)
+		p := problem.Of(c.api.BlameCPU(err))
 		p.Detail = "The store's response was lost. Send the request again. It is safe to purge twice."
 		return p
 	case err != nil:

@@ -47,3 +47,6 @@ func (p storePeers) Report(ctx context.Context, name string) (monitor.Report, er
 func (n *Node) AdmitWrite(tenant string, kind proto.Kind) error {
 	return n.storage.observed.AdmitWrite(tenant, kind)
 }
+
+// BlameCPU marks the error of a request as overload if it has timed out while the node is short of CPU time.
+func (n *Node) BlameCPU(err error) error { return n.storage.observed.BlameCPU(err) }

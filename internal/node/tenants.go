@@ -69,6 +69,7 @@ type Tenants struct {
 	hosts         tenant.Hosts // if not empty, restricts the default tenant to these hosts
 	traffic       *traffic.Meter
 	paused        func() bool // reports whether store access is suspended
+	blameCPU      func(error) error
 
 	contextKey  sessionhttp.ContextKey // finds the tenant of a request
 	onPlainHTTP func(*http.Request)    // warns about non-Secure cookies, once across all tenants
@@ -176,7 +177,7 @@ func (s *services) startTenants() {
 	}
 	s.tenants = &Tenants{
 		hosts: config.Hosts, traffic: meter, paused: s.storage.observed.Refuses,
-		onPlainHTTP: warnOnce(logger), requestLog: requestLog,
+		onPlainHTTP: warnOnce(logger), requestLog: requestLog, blameCPU: s.storage.observed.BlameCPU,
 	}
 	s.tenants.defaultTenant = &Tenant{
 		Policy: s.tenants.sessionPolicy(config),
@@ -321,6 +322,7 @@ func (s *Tenants) sessionPolicy(c *config.Config) *sessionhttp.Policy {
 			errors.Is(err, sessiondb.ErrInvalid) {
 			opts.OnInvalid(r, err)
 		}
+		err = s.blameCPU(err)
 		if onError != nil {
 			onError(w, r, err)
 			return

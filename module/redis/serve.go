@@ -21,7 +21,7 @@ func (p *port) Serve() error {
 		return fmt.Errorf("starting the Redis port: %w", err)
 	}
 	options := resp.Options{
-		Login: p.login, Tenant: p.usage, Topology: p.topology,
+		Login: p.login, Tenant: p.usage, Topology: p.topology, BlameCPU: p.host.Node.BlameCPU,
 		Logger: p.host.RequestLogger, Buffers: p.host.Buffers, Unsupported: &p.counters.unsupported, Hub: &p.hub,
 	}
 	if p.host.Config.APITokens == "" {

@@ -24,6 +24,9 @@ const (
 	retryInterval = 250 * time.Millisecond
 	// probeTimeout is how long a probe may take. A slower store counts as unavailable.
 	probeTimeout = 2 * time.Second
+	// starvedProbeTimeout applies instead while the node is short of CPU time. A probe then waits for a processor
+	// several times, and an open breaker would keep even logouts from a healthy store.
+	starvedProbeTimeout = 10 * time.Second
 )
 
 // breaker is a circuit breaker. While it is closed, operations reach the store. While it is open, they fail at once
@@ -54,7 +57,11 @@ type breaker struct {
 type fault struct {
 	cause error
 	open  error // returned by all operations; nil if probes succeed and the breaker stays closed
+	slow  bool  // the probes time out
 }
+
+// slowProbeError marks, for breaker.open, the error of a probe that took at least probeTimeout.
+type slowProbeError struct{ error }
 
 func newBreaker(idle time.Duration, probe func(context.Context) error, now func() time.Time, report func()) *breaker {
 	up := make(chan struct{})
@@ -91,6 +98,12 @@ func (b *breaker) check(v verb) error {
 		return nil
 	}
 	return f.open
+}
+
+// failsPromptly reports whether the breaker is open for another reason than a timeout, such as a refused connection.
+func (b *breaker) failsPromptly() bool {
+	f := b.fault.Load()
+	return f != nil && f.open != nil && !f.slow
 }
 
 // record records the outcome of an operation. Failures are ignored if the caller had already given up, or if the
@@ -196,7 +209,11 @@ func (b *breaker) trip(ctx context.Context, cause error) {
 
 // open opens the breaker, failing all operations with an error that names the cause.
 func (b *breaker) open(cause error) {
-	f := &fault{cause: cause}
+	timeout, slow := errors.AsType[slowProbeError](cause)
+	if slow {
+		cause = timeout.error
+	}
+	f := &fault{cause: cause, slow: slow}
 	if refused, ok := errors.AsType[*store.RefusedError](cause); ok {
 		f.open = refused
 	} else {

@@ -7,6 +7,7 @@ import (
 	"math/bits"
 	"runtime"
 	"runtime/metrics"
+	"slices"
 	"time"
 
 	"klatch/internal/clock"
@@ -33,16 +34,19 @@ var ErrCPU = errors.New("the node is short of CPU time")
 func (s *Store) WatchCPU(ctx context.Context) {
 	var history cpuHistory
 	runnable := []metrics.Sample{{Name: "/sched/goroutines/runnable:goroutines"}}
+	backlog := func() int {
+		metrics.Read(runnable)
+		return int(runnable[0].Value.Uint64()) + s.reads.admission.pending() + s.writes.admission.pending()
+	}
 	for {
 		due := time.Now().Add(cpuInterval)
 		if clock.Sleep(ctx, cpuInterval) != nil {
 			return
 		}
+		ahead := backlog()
+		woke := time.Now()
 		runtime.Gosched() // a goroutine that a timer wakes skips the queue
-		delay := time.Since(due)
-		metrics.Read(runnable)
-		pending := s.reads.admission.pending() + s.writes.admission.pending()
-		history.add(delay, int(runnable[0].Value.Uint64())+pending)
+		history.add(woke.Sub(due), time.Since(woke), ahead)
 		s.opts.Problems.SetIf(history.low, health.CPULow, "requests are slow or fail for lack of CPU time: "+
 			"add nodes or CPUs, or raise the CPU limit")
 	}
@@ -54,19 +58,49 @@ type cpuHistory struct {
 	low bool
 }
 
-// add records a sample. Once low is set, it stays set until no bad sample remains.
-func (h *cpuHistory) add(delay time.Duration, backlog int) {
+// add records a sample whose timer was late, and which was then queued for a processor. Once low is set, it stays set
+// until no bad sample remains.
+//
+// The sample also stands for those that were due while it was queued. Otherwise, the worse an overload, the later it
+// would be reported. A late timer counts only once, because the process may have been paused.
+func (h *cpuHistory) add(late, queued time.Duration, backlog int) {
 	h.bad <<= 1
-	if delay >= maxCPUDelay && backlog >= minBacklog {
+	if late+queued >= maxCPUDelay && backlog >= minBacklog {
 		h.bad |= 1
+		for range queued / cpuInterval {
+			h.bad = h.bad<<1 | 1
+		}
 	}
 	h.low = bits.OnesCount16(h.bad) >= minBadSamples || h.low && h.bad != 0
 }
 
-// blameCPU adds ErrCPU to the error of an operation that was shed while the node is short of CPU time.
-func (s *Store) blameCPU(err error) error {
-	if errors.Is(err, store.ErrOverloaded) && s.opts.Problems.Has(health.CPULow) {
-		return fmt.Errorf("%w: %w", ErrCPU, err)
+// BlameCPU adds ErrCPU and store.ErrOverloaded to a store.ErrUnavailable while the node is short of CPU time. Timeouts
+// then expire although the store is healthy, and a client must back off instead of reconnecting or giving up.
+//
+// It keeps an error that names another cause, and all errors while the store fails its probes promptly. Store applies
+// it to its own operations. Call it for the error of a whole request, which may have timed out in any other queue.
+func (s *Store) BlameCPU(err error) error {
+	if !errors.Is(err, store.ErrUnavailable) || !s.opts.Problems.Has(health.CPULow) || namesCause(err) {
+		return err
 	}
-	return err
+	switch {
+	case errors.Is(err, store.ErrOverloaded):
+		return fmt.Errorf("%w: %w", ErrCPU, err)
+	case s.starved():
+		return fmt.Errorf("%w: %w: %w", ErrCPU, store.ErrOverloaded, err)
+	default:
+		return err
+	}
+}
+
+// starved reports whether the node is short of CPU time, and has nothing but timeouts to hold against the store.
+func (s *Store) starved() bool {
+	return s.opts.Problems.Has(health.CPULow) && !s.reads.failsPromptly() && !s.writes.failsPromptly()
+}
+
+// namesCause reports whether err says more than that the store is unavailable or overloaded.
+func namesCause(err error) bool {
+	_, refused := errors.AsType[*store.RefusedError](err)
+	causes := []error{ErrCPU, store.ErrAmbiguous, store.ErrCorrupt, store.ErrMissing, store.ErrPartial}
+	return refused || slices.ContainsFunc(causes, func(cause error) bool { return errors.Is(err, cause) })
 }

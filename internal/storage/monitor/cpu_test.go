@@ -1,7 +1,9 @@
 package monitor
 
 import (
+	"context"
 	"errors"
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -14,7 +16,7 @@ import (
 )
 
 func TestCPUIsLowOnlyWithLastingDelayAndBacklog(t *testing.T) {
-	// Each character is a sample: d has a delay, b a backlog, and X both.
+	// Each character is a sample: d has a delay, b a backlog, and X both. Q has a backlog, and was queued for a second.
 	for name, c := range map[string]struct {
 		samples string
 		want    bool
@@ -24,14 +26,16 @@ func TestCPUIsLowOnlyWithLastingDelayAndBacklog(t *testing.T) {
 		"pause":        {"....Xbb", false},
 		"burst":        {"....XXXXX", false},
 		"overload":     {"XXdXbXXdX", true},
+		"long queue":   {"....XQ", true},
 		"lull":         {"XXXXXX............", true},
 		"recovery":     {"XXXXXX................", false},
 	} {
 		var history cpuHistory
 		for _, sample := range c.samples {
 			delay := map[rune]time.Duration{'d': time.Second, 'X': time.Second}[sample]
-			backlog := map[rune]int{'b': 1000, 'X': 1000}[sample]
-			history.add(delay, backlog)
+			backlog := map[rune]int{'b': 1000, 'X': 1000, 'Q': 1000}[sample]
+			queued := map[rune]time.Duration{'Q': time.Second}[sample]
+			history.add(delay, queued, backlog)
 		}
 		if history.low != c.want {
 			t.Errorf("%s: low = %t, want %t", name, history.low, c.want)
@@ -57,4 +61,65 @@ func TestErrorsAndAdviceNameCPUOnlyWhileItIsLow(t *testing.T) {
 			t.Errorf("problem = %q, want it to name the CPU: %t", got, low)
 		}
 	}
+}
+
+// To a node that is short of CPU time, a healthy store looks slow.
+func TestSlowProbesOfStarvedNodeKeepNoLogoutOut(t *testing.T) {
+	observed(t, func(t *testing.T, backing *broken, s *Store) {
+		s.opts.Problems.SetIf(true, health.CPULow, "low")
+		backing.slow.Store(int64(2 * probeTimeout))
+		time.Sleep(time.Minute)
+		_, err := s.Put(WithLane(t.Context(), LogoutLane), key, nil, store.PutOptions{TTL: time.Hour})
+		if err != nil || s.Down() {
+			t.Errorf("Put() = %v, Down() = %t; want nil, false", err, s.Down())
+		}
+	})
+}
+
+func TestOnlyTimeoutsOfStarvedNodeAreOverload(t *testing.T) {
+	hang := func(b *broken) { b.slow.Store(int64(time.Hour)) }
+	for name, c := range map[string]struct {
+		fault   func(*broken)
+		lasted  time.Duration
+		timeout bool
+	}{
+		"an operation times out": {hang, 0, true},
+		"the probes time out":    {hang, time.Minute, true},
+		"the store is down":      {func(b *broken) { b.out.Store(true) }, time.Minute, false},
+	} {
+		for _, low := range []bool{false, true} {
+			observed(t, func(t *testing.T, backing *broken, s *Store) {
+				s.opts.Problems.SetIf(low, health.CPULow, "low")
+				c.fault(backing)
+				time.Sleep(c.lasted)
+				ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+				defer cancel()
+				_, err := s.Get(ctx, key)
+				want := low && c.timeout
+				if !errors.Is(err, store.ErrUnavailable) || errors.Is(err, store.ErrOverloaded) != want ||
+					errors.Is(err, ErrCPU) != want {
+					t.Errorf("%s: Get() = %v, want ErrUnavailable, with ErrOverloaded and ErrCPU: %t", name, err, want)
+				}
+				s.trial.shared.Store(true)
+				if got := s.InSharedOutage(); got == want {
+					t.Errorf("%s, cpu-low %t: InSharedOutage() = %t, want %t", name, low, got, !want)
+				}
+			})
+		}
+	}
+}
+
+func TestBlameCPUKeepsOtherCauses(t *testing.T) {
+	observed(t, func(t *testing.T, _ *broken, s *Store) {
+		s.opts.Problems.SetIf(true, health.CPULow, "low")
+		kept := []error{nil, store.ErrConflict, errFull}
+		for _, cause := range []error{store.ErrAmbiguous, store.ErrCorrupt, store.ErrMissing, store.ErrPartial} {
+			kept = append(kept, fmt.Errorf("%w: %w", store.ErrUnavailable, cause))
+		}
+		for _, err := range kept {
+			if got := s.BlameCPU(err); !errors.Is(got, err) || errors.Is(got, ErrCPU) {
+				t.Errorf("BlameCPU(%v) = %v, want the same error", err, got)
+			}
+		}
+	})
 }

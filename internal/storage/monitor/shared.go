@@ -16,7 +16,9 @@ const (
 
 // InSharedOutage reports whether a circuit breaker has been open for a few seconds, and every live peer has reported
 // an open one in that time. It needs [Store.Compare].
-func (s *Store) InSharedOutage() bool { return s.trial.shared.Load() }
+//
+// The timeouts of a node that is short of CPU time prove no outage.
+func (s *Store) InSharedOutage() bool { return s.trial.shared.Load() && !s.starved() }
 
 // outage is a period in which a circuit breaker of this node is open.
 type outage struct {

@@ -141,7 +141,7 @@ func (s *Store) AdmitWrite(tenant string, kind proto.Kind) error {
 		return nil
 	}
 	s.count(operation{kind, verbPut, outcomeOverloaded}, true)
-	return s.blameCPU(errOverloaded)
+	return s.BlameCPU(errOverloaded)
 }
 
 // Get implements store.Store.
@@ -206,7 +206,6 @@ func run[T any](
 		b = s.writes
 	}
 	p, err := b.allow(ctx, v, key, cost)
-	err = s.blameCPU(err)
 	allowed := err == nil
 	if allowed && write && s.opts.Pin != nil {
 		var pin store.Pin
@@ -229,7 +228,7 @@ func run[T any](
 		s.trial.observe(write && o == outcomeOK, p.began, now, o.failed() && ctx.Err() == nil)
 		b.record(ctx, p, o, err)
 	}
-	return result, err
+	return result, s.BlameCPU(err)
 }
 
 // Barrier implements store.Confirmer. The barrier fails fast while the write breaker is open.
@@ -280,9 +279,13 @@ func (s *Store) Count(ctx context.Context, prefix proto.Key) (int, error) {
 // shows that at least part of the store works, and otherwise one of the errors.
 func (s *Store) probe(write bool, one func(context.Context, proto.Key) error) func(context.Context) error {
 	return func(ctx context.Context) error {
-		ctx, cancel := context.WithTimeout(ctx, probeTimeout)
-		defer cancel()
+		timeout := probeTimeout
+		if s.opts.Problems.Has(health.CPULow) {
+			timeout = starvedProbeTimeout
+		}
 		began := s.opts.Now()
+		ctx, cancel := context.WithTimeout(ctx, timeout)
+		defer cancel()
 		results := make(chan error, probeWidth)
 		for range probeWidth {
 			key := s.opts.Probe
@@ -296,6 +299,9 @@ func (s *Store) probe(write bool, one func(context.Context, proto.Key) error) fu
 			if err == nil || errors.Is(err, store.ErrPartial) {
 				return nil
 			}
+		}
+		if s.opts.Now().Sub(began) >= probeTimeout {
+			return slowProbeError{err}
 		}
 		return err
 	}

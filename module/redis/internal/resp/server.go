@@ -30,6 +30,8 @@ type Options struct {
 	// Tenant returns the counters and rate limiter of the tenant with the given key prefix. It is called once per
 	// pipeline. Either result may be nil.
 	Tenant func(space string) (*Counts, *tenant.Limiter)
+	// BlameCPU tells overload from an unavailable store; see monitor.Store.BlameCPU. It is optional.
+	BlameCPU func(error) error
 	// Hub carries pub/sub messages. Default: a hub without peers.
 	Hub *pubsub.Hub
 	// Buffers bounds the memory for large commands, replies and scripts. Small ones get as much again, and
@@ -78,6 +80,9 @@ func New(opts Options) *Server {
 	opts.Unsupported = cmp.Or(opts.Unsupported, &Unsupported{})
 	if opts.Topology == nil {
 		opts.Topology = func() (Node, []Node) { return Node{Ready: true}, nil }
+	}
+	if opts.BlameCPU == nil {
+		opts.BlameCPU = func(err error) error { return err }
 	}
 	opts.Hub = cmp.Or(opts.Hub, new(pubsub.Hub))
 	self, _ := opts.Topology()

@@ -107,7 +107,7 @@ func (c *connection) writeError(err error) {
 	if _, own := errors.AsType[errorReply](err); !own && !isTooLarge(err) {
 		c.usage.failed++
 	}
-	c.out.failure(replyOf(err))
+	c.out.failure(replyOf(c.server.BlameCPU(err)))
 }
 
 func isTooLarge(err error) bool {
