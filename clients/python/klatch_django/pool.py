@@ -1,5 +1,6 @@
 """The connections to one address, by the rules in "Connections" of docs/reference/clients.md."""
 
+import _thread
 import bisect
 import dataclasses
 import enum
@@ -36,7 +37,7 @@ class _Waiter:
     """A request that has no connection yet."""
 
     kind: Kind
-    done: threading.Event = dataclasses.field(default_factory=threading.Event)
+    done: threading.Event
     connection: Connection | None = None
     error: Exception | None = None  # of its own dial
     dialing: bool = False
@@ -47,7 +48,9 @@ class Pool:
 
     def __init__(self, dialer: Dialer) -> None:
         self._dialer = dialer
-        self._lock = threading.Lock()
+        # Under gevent, nothing may yield while it holds this lock. A request that had to wait for the lock could get
+        # its Timeout there, and would never release its connection. A Condition on a plain Lock yields in notify_all.
+        self._lock = threading.RLock()
         self._busy: dict[Kind, set[Connection]] = {kind: set() for kind in Kind}
         # Any other connection is in one of these three, with the time at which it expires.
         self._idle: dict[Connection, float] = {}  # the most recently used last
@@ -131,7 +134,7 @@ class Pool:
                 self._release(connection, kind, reuse=False)
 
     def _wait(self, kind: Kind, deadline: float) -> Connection:
-        waiter = _Waiter(kind)
+        waiter = _Waiter(kind, threading.Event())  # not a default_factory: gevent may replace Event after the import
         try:
             with self._lock:
                 bisect.insort(self._queue, waiter, key=lambda other: other.kind)
@@ -224,7 +227,7 @@ class Pool:
         waiter.dialing = True
         self._dials.append(timeout)
         try:
-            threading.Thread(target=self._dial, args=[waiter, timeout], name="klatch-dial", daemon=True).start()
+            _thread.start_new_thread(self._dial, (waiter, timeout))  # Thread.start would wait, with the lock held
         except RuntimeError as error:  # the process is exiting, or is out of threads
             self._dials.remove(timeout)
             waiter.error = OSError(str(error))
