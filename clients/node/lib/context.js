@@ -4,7 +4,8 @@ const { AsyncLocalStorage } = require("node:async_hooks");
 
 const outsideRequests = AsyncLocalStorage.snapshot();
 
-// An application that uses OpenTelemetry has both packages, because its SDK depends on them.
+// An application that uses OpenTelemetry has both packages, because its SDK depends on them. If one is missing,
+// Next.js bundles an empty module in its place (https://github.com/websockets/ws/issues/2288).
 let api, core;
 try {
   api = require("@opentelemetry/api");
@@ -18,12 +19,13 @@ try {
  * request that happened to create it, and OpenTelemetry would make a span for each lookup and probe.
  */
 function inBackground(work) {
-  return outsideRequests(() => (core ? api.context.with(core.suppressTracing(api.ROOT_CONTEXT), work) : work()));
+  if (!core?.suppressTracing) return outsideRequests(work);
+  return outsideRequests(() => api.context.with(core.suppressTracing(api.ROOT_CONTEXT), work));
 }
 
 /** Adds the caller's W3C Trace Context to the headers of a message, which no instrumentation of HTTP sees. */
 function withTraceContext(headers) {
-  if (!api?.trace.getSpan(api.context.active())) return headers;
+  if (!api?.trace?.getSpan(api.context.active())) return headers;
   const carrier = {};
   api.propagation.inject(api.context.active(), carrier);
   const { traceparent, tracestate } = carrier; // a node refuses other headers, such as baggage

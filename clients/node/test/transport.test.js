@@ -383,3 +383,13 @@ testBoth("with OpenTelemetry, an idle client makes no spans, and a call continue
     if (id) assert.equal(headers.baggage, undefined);
   }
 });
+
+test("a bundler may replace the missing OpenTelemetry packages with empty modules", async (t) => {
+  const node = await fakeNode(t, "a");
+  for (const names of [["core"], ["api", "core"]]) {
+    const setup = `for (const name of ${JSON.stringify(names)})
+      require.cache[require.resolve("@opentelemetry/" + name)] = { loaded: true, exports: {} }`;
+    const script = `await new Client({ timeout: 60_000 }).call("GET", "/")`;
+    await runScript(script, { setup, env: { KLATCH_NODES: node.url } });
+  }
+});
