@@ -87,7 +87,7 @@ func (a *API) Public(listener Middleware) http.Handler {
 	served := tenantRoutes()
 	if listener != nil {
 		messages := a.front(a.PublicHosts, a.byHost, messageRoutes().noteCallers(a.Applications))
-		maps.Copy(served, socketRoutes(listener(messages)))
+		maps.Copy(served, socketRoutes(listener(messages), a.byHost))
 	}
 	return a.front(a.PublicHosts, a.byHost, served.noteCallers(a.Applications))
 }
@@ -98,7 +98,7 @@ func (a *API) Admin(listener Middleware) http.Handler {
 	served := tenantRoutes()
 	if listener != nil {
 		messages := a.front(a.AdminHosts, a.byHeader, messageRoutes().auditWrites())
-		maps.Copy(served, socketRoutes(listener(messages)))
+		maps.Copy(served, socketRoutes(listener(messages), a.byHeader))
 	}
 	maps.Copy(served, adminRoutes())
 	maps.Copy(served, a.Routes)

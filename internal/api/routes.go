@@ -109,7 +109,7 @@ func healthRoutes() Routes {
 // must list.
 func Scopes(ofModules Routes) map[string]access.Scope {
 	scopes := map[string]access.Scope{}
-	for _, part := range []Routes{tenantRoutes(), socketRoutes(nil), adminRoutes(), healthRoutes(), ofModules} {
+	for _, part := range []Routes{tenantRoutes(), socketRoutes(nil, nil), adminRoutes(), healthRoutes(), ofModules} {
 		for pattern, op := range part {
 			scopes[pattern] = op.scope
 		}

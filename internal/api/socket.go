@@ -15,10 +15,10 @@ import (
 type Middleware func(http.Handler) http.Handler
 
 // socketRoutes returns the operation that opens a WebSocket, whose requests go to handler.
-func socketRoutes(handler http.Handler) Routes {
+func socketRoutes(handler http.Handler, find finder) Routes {
 	open := func(c Call) error {
 		return c.api.sockets.Upgrade(c.W, c.Request, socket.Options{
-			Handler: handler, Logger: c.api.Service.Logger,
+			Handler: handler, Recheck: c.api.recheck(c.tenant, find), Logger: c.api.Service.Logger,
 			Memory: budget.Reservation{Budget: c.api.Buffers, SmallBudget: c.api.smallBuffers, Account: c.tenant.Space},
 			// A proxy may vouch for these, and it sees only the upgrade request.
 			Inherited: []string{
@@ -32,6 +32,21 @@ func socketRoutes(handler http.Handler) Routes {
 		})
 	}
 	return Routes{"GET /v1/socket": ofTenant(access.Read, open).withoutLimits()}
+}
+
+// recheck returns [socket.Options.Recheck] for a socket that was opened for a tenant.
+func (a *API) recheck(opened *Tenant, find finder) func(*http.Request) (int, bool) {
+	return func(r *http.Request) (int, bool) {
+		current, err := find(r) // its limits may have changed
+		if err != nil {
+			current = opened // the handler reports the error
+		}
+		caller, reason := a.Service.Guard.Identify(r)
+		if reason != "" || !caller.Allows(access.Read, current.Name) {
+			return 0, false
+		}
+		return max(current.Sessions.MaxChangeBytes(), Call{tenant: current}.maxTransactionBody(), maxClaimBody), true
+	}
 }
 
 // messageRoutes returns the operations that a request on a WebSocket can reach, in addition to the health checks.

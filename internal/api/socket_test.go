@@ -13,6 +13,7 @@ import (
 	"github.com/gorilla/websocket"
 
 	"klatch/internal/access"
+	"klatch/internal/budget"
 	"klatch/internal/testkit/sockettest"
 )
 
@@ -118,11 +119,33 @@ func TestMessagesHaveTheIdentityOfTheUpgrade(t *testing.T) {
 			s.Do(http.StatusBadRequest, write)
 		}
 
+		probing := sockettest.Open(t, r.server, http.Header{"Authorization": {tokens["read"]}})
 		if err := guard.SetTokens(access.Tokens{}); err != nil {
 			t.Fatal(err)
 		}
 		s.Do(http.StatusUnauthorized, read)
 		s.WantClosed(websocket.CloseGoingAway)
+		probing.Do(http.StatusOK, message{ID: 1, Method: http.MethodGet, Path: "/readyz"})
+		probing.WantClosed(websocket.CloseGoingAway)
+	})
+}
+
+func TestEndlessMessageHoldsNoMemoryBeyondTheLargestBody(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		r.api.Buffers = budget.New(1 << 30)
+		s := sockettest.Open(t, r.server, nil)
+		w, err := s.NextWriter(websocket.BinaryMessage)
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, _ = io.WriteString(w, `{"id":1,"method":"PUT","path":"/v1/documents/a"}`+"\n"+strings.Repeat("x", 8<<20))
+		synctest.Wait()
+		if used, _ := r.api.Buffers.Stats(); used > budget.Tiny {
+			t.Errorf("%d bytes are reserved, want only those of the head", used)
+		}
+		_ = w.Close()
+		s.Want(1, http.StatusRequestEntityTooLarge)
 	})
 }
 

@@ -44,7 +44,7 @@ type call struct {
 
 	body      net.Buffers // the part that the handler has not read
 	bodyBytes int
-	discarded bool // there was no memory for the body
+	discarded bool // see readBody
 
 	header     http.Header
 	status     int    // 0 until the head is written
@@ -53,13 +53,13 @@ type call struct {
 	overflowed bool   // there was no memory for the response
 }
 
-// readBody buffers the rest of a message. If there is no memory for it, readBody only counts it. The handler knows the
-// limit on the size, so it can then report either a body that is too large or an overload.
-func (c *call) readBody(message *bufio.Reader, headBytes int) error {
+// readBody buffers the rest of a message. If that is too large, or there is no memory for it, readBody only counts it.
+// The handler tells the two apart by the length, and reports the error.
+func (c *call) readBody(message *bufio.Reader, headBytes, maxBody int) error {
 	for {
 		chunk, err := message.Peek(message.Size())
 		c.bodyBytes += len(chunk)
-		if !c.discarded && c.held.Grow(headBytes+c.bodyBytes) {
+		if !c.discarded && c.bodyBytes <= maxBody && c.held.Grow(headBytes+c.bodyBytes) {
 			c.body = append(c.body, bytes.Clone(chunk))
 		} else {
 			c.discarded = true

@@ -82,6 +82,10 @@ func (c *conn) receive() error {
 	if err != nil {
 		return err
 	}
+	maxBody, allowed := c.Recheck(&c.template)
+	if !allowed {
+		defer c.drain()
+	}
 	c.mu.Lock()
 	cancel, running := c.cancels[head.ID]
 	c.mu.Unlock()
@@ -100,7 +104,7 @@ func (c *conn) receive() error {
 		c.refuse(next, budget.ErrExhausted)
 		return nil
 	}
-	if err := next.readBody(c.message, headBytes); err != nil {
+	if err := next.readBody(c.message, headBytes, maxBody); err != nil {
 		next.held.Release()
 		return err
 	}
@@ -176,9 +180,6 @@ func (c *conn) run(ctx context.Context, admitted *call) {
 	c.mu.Unlock()
 
 	c.send(admitted)
-	if admitted.status == http.StatusUnauthorized { // a revoked token must not keep its socket
-		c.drain()
-	}
 	c.mu.Lock()
 	c.inFlight--
 	last := c.draining && c.inFlight == 0
@@ -232,8 +233,8 @@ func (c *conn) send(done *call) {
 // drain refuses further requests. The socket closes after its last response.
 func (c *conn) drain() {
 	c.mu.Lock()
+	idle := !c.draining && c.inFlight == 0
 	c.draining = true
-	idle := c.inFlight == 0
 	c.mu.Unlock()
 	if idle {
 		c.goAway()

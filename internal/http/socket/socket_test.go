@@ -61,7 +61,11 @@ func run(t *testing.T, test func(t *testing.T, r *rig, s *sockettest.Socket)) {
 		r := &rig{release: make(chan struct{})}
 		r.memory = budget.Reservation{Budget: budget.New(1 << 20), SmallBudget: budget.New(32 << 20)}
 		r.web = netsim.NewServer(t, http.HandlerFunc(func(w http.ResponseWriter, request *http.Request) {
-			if err := r.Upgrade(w, request, Options{Handler: r, Memory: r.memory, Logger: zap.NewNop()}); err != nil {
+			opts := Options{
+				Handler: r, Memory: r.memory, Logger: zap.NewNop(),
+				Recheck: func(*http.Request) (int, bool) { return 1 << 20, true },
+			}
+			if err := r.Upgrade(w, request, opts); err != nil {
 				t.Error(err)
 			}
 		}))
