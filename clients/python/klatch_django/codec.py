@@ -80,8 +80,10 @@ class Codec:
 
     def _encode_item(self, key: Any, value: Any) -> str | bytes:
         if self._serializer is JSONSerializer and _is_valid_name(key) and not _looks_signed(value):
+            if type(value) is str:
+                return value
             with contextlib.suppress(ValueError):  # Django allows NaN, but JSON does not
-                return value if type(value) is str else to_json(value).encode()
+                return to_json(value).encode()
         return to_json({_SIGNED: self._signer.sign_object({key: value}, self._serializer)}).encode()
 
 

@@ -15,6 +15,7 @@ from typing import Any, NamedTuple
 import httptools
 
 _READ_BYTES = 64 << 10
+_WOULD_BLOCK = (BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError)
 
 
 class Request(NamedTuple):
@@ -78,12 +79,17 @@ class Dialer:
 
 
 class Connection:
-    """An open connection. One thread uses it at a time, but any may call abort."""
+    """An open connection. One thread uses it at a time, but any may call abort.
+
+    Between exchanges, the socket does not block. A request that fits into its buffer then takes one system call instead
+    of three, each of which may switch threads.
+    """
 
     def __init__(self, sock: socket.socket, dialer: Dialer) -> None:
         self.used = False  # it has received a response
         self.node = ""  # the last one that responded, if known
         self._socket = sock
+        self._socket.setblocking(False)
         self._dialer = dialer
         self._reader = _Reader()
         self._aborted = False
@@ -96,10 +102,9 @@ class Connection:
     def is_stale(self) -> bool:
         """Report whether the server has closed the connection since its last response, or has sent more bytes."""
         try:
-            self._socket.settimeout(0)
             self._socket.recv(1)
         except OSError as error:
-            return not isinstance(error, BlockingIOError | ssl.SSLWantReadError)
+            return not isinstance(error, _WOULD_BLOCK)
         return True
 
     def exchange(self, request: bytes, deadline: float, max_bytes: float) -> Response:
@@ -111,6 +116,7 @@ class Connection:
             if self._aborted or isinstance(error, TimeoutError):
                 raise TimeoutError("no response in time") from None
             raise
+        self._socket.setblocking(False)
         if not self.used:  # TLS 1.3 sends its ticket after the handshake (RFC 8446, section 4.6.1)
             self._dialer.session = getattr(self._socket, "session", None)
         self.used = True
@@ -128,11 +134,14 @@ class Connection:
     def _send(self, request: bytes, deadline: float) -> None:
         rest = memoryview(request)
         while rest:
-            self._socket.settimeout(time_until(deadline))
             try:
                 rest = rest[self._socket.send(rest) :]
             except (ConnectionError, ssl.SSLEOFError):
                 return  # there may still be a response, such as 413
+            except _WOULD_BLOCK:
+                pass
+            if rest:
+                self._socket.settimeout(time_until(deadline))
 
     def _receive(self, deadline: float, max_bytes: float) -> Response:
         received = 0

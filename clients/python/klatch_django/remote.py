@@ -73,7 +73,7 @@ class RemoteSession:
             self.state = {}
             self.replaced = error.replaced
         else:
-            self._accept(json.loads(response.body), response)
+            self._accept(json.loads(response.body.decode()), response)
 
     def lock(self) -> None:
         """Fetch the state, and hold the session's lock until unlock is called."""

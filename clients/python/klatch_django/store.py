@@ -191,8 +191,12 @@ class SessionStore(SessionBase):
         if self.error and self.in_request:  # a page must not wait once for each use of request.user
             raise self.error
         if again or not self.remote.locked:
-            with self._calling(SessionInterrupted):
+            self.error = None
+            try:
                 self.remote.read()
+            except KlatchError as error:
+                self.error = error
+                raise
 
     def _decode(self, state: dict[str, Any]) -> dict[str, Any] | None:
         """Return the data, or None if the session has ended."""

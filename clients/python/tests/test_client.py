@@ -203,6 +203,15 @@ class CallTests(FakeClusterCase):
         self.read()
         self.assertEqual((resumed, node.connections), ([True] * 4, 3))
 
+    def test_request_larger_than_the_socket_buffer_arrives_over_tls(self):
+        tls, ca = self.certificate()
+        node = self.node("a", tls=tls)
+        self.fake_dns("127.0.0.1")
+        self.connect(f"https://seed.test:{node.server_port}", ca=ca)
+        body = {"a": os.urandom(8 << 20).hex()}
+        self.klatch.call("POST /v1/sessions", "secret", {}, body)
+        self.assertEqual([call.body == body for call in node.calls], [True])
+
     def test_new_process_fails_early_only_if_no_single_restart_explains_the_silence(self):
         def send(pool, request, kind, timeout, limit, is_healthy):
             if kind is not Kind.PROBE:
