@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"go.etcd.io/etcd/server/v3/etcdserver"
+	"go.etcd.io/etcd/server/v3/etcdserver/api/rafthttp"
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
 
@@ -31,7 +32,9 @@ func repairTransports(server *etcdserver.EtcdServer) (closeIdle func(), err erro
 	// The transports are in use, so their fields must not change. But they can safely be told to delegate.
 	newStreams := streams.Clone()
 	newStreams.DialContext = nil
-	streams.RegisterProtocol("https", newStreams)
+	probes := newStreams.Clone()
+	probes.MaxIdleConnsPerHost = 1
+	streams.RegisterProtocol("https", streamTransport{streams: newStreams, probes: probes})
 
 	// Requests carry snapshots, and messages while a stream is down. Their responses may take any time.
 	newRequests := requests.Clone()
@@ -43,7 +46,23 @@ func repairTransports(server *etcdserver.EtcdServer) (closeIdle func(), err erro
 		return conn, err
 	}
 	requests.RegisterProtocol("https", newRequests)
-	return newRequests.CloseIdleConnections, nil
+	return func() {
+		probes.CloseIdleConnections()
+		newRequests.CloseIdleConnections()
+	}, nil
+}
+
+// streamTransport separates the two uses of etcd's transport for streams. A stream needs a new connection, because an
+// idle one may have gone silent along with the last stream. The probes behind etcd's latency metric keep theirs, which
+// saves a TLS handshake with each peer every four seconds.
+type streamTransport struct{ streams, probes http.RoundTripper }
+
+// RoundTrip implements http.RoundTripper.
+func (t streamTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+	if r.URL.Path == rafthttp.ProbingPrefix {
+		return t.probes.RoundTrip(r)
+	}
+	return t.streams.RoundTrip(r)
 }
 
 // raftTransport returns the named field of server.r.transport, or nil if there is no such HTTP transport.
