@@ -129,7 +129,7 @@ func (s *peerStreams) tick(ctx context.Context, stream *streamConn, sent *ticks,
 	defer idle.Stop()
 	for {
 		sent.add(s.now())
-		idle.Reset(idleTick)
+		idle.Reset(clock.UntilTick(idleTick))
 		if stream.write(stream.newFrame()) != nil || clock.Sleep(ctx, busyTick) != nil {
 			return
 		}

@@ -3,6 +3,7 @@ package cluster
 import (
 	"time"
 
+	"klatch/internal/clock"
 	"klatch/proto"
 )
 
@@ -35,7 +36,7 @@ func (c *Cluster) sendProbes() {
 		select {
 		case <-c.stopWorkers:
 			return
-		case <-time.After(probeEvery):
+		case <-time.After(clock.UntilTick(probeEvery)):
 		}
 		peers := c.members.live()
 		for i := range min(len(peers), probedPeers) {

@@ -46,7 +46,7 @@ func watchDescriptors(ctx context.Context, problems *health.Problems) {
 				"%d of at most %d files and connections are open, and at the limit the node refuses clients; %s",
 				open, limit, moreDescriptors)
 		}
-		if clock.Sleep(ctx, descriptorsInterval) != nil {
+		if clock.AwaitTick(ctx, descriptorsInterval) != nil {
 			return
 		}
 	}

@@ -53,7 +53,7 @@ const clusterInterval = 250 * time.Millisecond
 
 // watchCluster runs checkCluster periodically until ctx is done.
 func (n *Node) watchCluster(ctx context.Context) {
-	for clock.Sleep(ctx, clusterInterval) == nil {
+	for clock.AwaitTick(ctx, clusterInterval) == nil {
 		n.checkCluster()
 	}
 }

@@ -41,7 +41,7 @@ func (d *storeDisk) watch(ctx context.Context) {
 				"the disk of the store is nearly full, %s has %d MiB left and should have %d: "+
 					"free up space, or session writes will fail", dir, space.Free>>20, minFree>>20+1)
 		}
-		if clock.Sleep(ctx, diskInterval) != nil {
+		if clock.AwaitTick(ctx, diskInterval) != nil {
 			return
 		}
 	}

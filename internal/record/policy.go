@@ -143,7 +143,7 @@ func (e *Engine) serveUses(_ context.Context, report []replicaUses) (struct{}, e
 
 // keepAccounts pays the allowance and reports this node's uses of replicas, until the engine is closed.
 func (e *Engine) keepAccounts(peers cluster.Peers) {
-	for clock.Sleep(e.life, reportInterval) == nil {
+	for clock.AwaitTick(e.life, reportInterval) == nil {
 		if !e.joined.Load() {
 			continue
 		}

@@ -52,7 +52,7 @@ func (e *Engine) Start(peers cluster.Peers) {
 func (e *Engine) sweepUntilClosed() {
 	var handled *time.Time // the last barrier that a sweep has covered
 	var swept time.Time
-	for clock.Sleep(e.life, sweepPoll) == nil {
+	for clock.AwaitTick(e.life, sweepPoll) == nil {
 		now := e.Now()
 		barrier := e.barrier.Load()
 		if barrier == handled || clock.Elapsed(swept, now) < sweepInterval {

@@ -14,6 +14,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"klatch/internal/clock"
 	"klatch/internal/concurrency/task"
 	"klatch/internal/record"
 	"klatch/proto"
@@ -254,15 +255,13 @@ func (r *Registry[T]) run() {
 
 // pause waits until the next read of the log is due, or until the registry is closed.
 func (r *Registry[T]) pause(failing bool) {
-	ticker := time.NewTicker(syncCheckInterval)
-	defer ticker.Stop()
 	for waited := syncCheckInterval; ; waited += syncCheckInterval {
 		select {
 		case <-r.life.Done():
 			return
 		case <-r.wake:
 			return
-		case <-ticker.C:
+		case <-time.After(clock.UntilTick(syncCheckInterval)):
 		}
 		// Look one tick ahead, so that the read begins before the staleness bound is exceeded.
 		unsure := failing || !r.engine.InSync(r.engine.Now().Add(syncCheckInterval))

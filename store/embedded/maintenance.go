@@ -80,7 +80,7 @@ func (s *nodeStore) maintain(ctx context.Context, m *member) {
 		defer cancel()
 		u.run(ctx)
 	})
-	for clock.Sleep(ctx, diskInterval) == nil {
+	for clock.AwaitTick(ctx, diskInterval) == nil {
 		if s.lacksDisk(ctx, m) {
 			return
 		}

@@ -49,7 +49,7 @@ func (l *Local) Register(mux *cluster.Mux) {
 // Watch reports health.SettingsDiffer while a live member has other values. It returns when ctx is done.
 func (l *Local) Watch(ctx context.Context, peers cluster.Peers, problems *health.Problems) {
 	known := map[string]Settings{}
-	for clock.Sleep(ctx, checkInterval) == nil {
+	for clock.AwaitTick(ctx, checkInterval) == nil {
 		s := *l.Load()
 		known[s.Digest()] = s
 		members := peers.Members()

@@ -74,7 +74,7 @@ func (t *Timeline) Run(ctx context.Context) {
 	sending.Go(func() { t.keepSending(ctx) }) // separately, so that a hung peer delays no observation
 	o := observer{Options: t.opts, history: &t.history}
 	o.observe()
-	for clock.Sleep(ctx, interval) == nil {
+	for clock.AwaitTick(ctx, interval) == nil {
 		o.observe()
 	}
 }
@@ -82,7 +82,7 @@ func (t *Timeline) Run(ctx context.Context) {
 // keepSending sends each peer the observations that it lacks, until ctx is done.
 func (t *Timeline) keepSending(ctx context.Context) {
 	var cursors map[proto.Sender]*uint64 // see history.since
-	for clock.Sleep(ctx, interval) == nil {
+	for clock.AwaitTick(ctx, interval) == nil {
 		previous := cursors
 		cursors = map[proto.Sender]*uint64{}
 		var calls sync.WaitGroup

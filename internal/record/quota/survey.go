@@ -35,7 +35,7 @@ func (m *Meter) countNodes() {
 // watch keeps the number of nodes and the fullness of the store current.
 func (m *Meter) watch() {
 	gauged, ok := m.opts.Store.(store.Gauged)
-	for clock.Sleep(m.life, watchInterval) == nil {
+	for clock.AwaitTick(m.life, watchInterval) == nil {
 		m.countNodes()
 		if !ok || m.opts.Paused() || !m.written.Swap(false) && m.lastFullness() < stopLarge {
 			continue
