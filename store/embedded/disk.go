@@ -9,7 +9,6 @@ import (
 
 	"go.etcd.io/etcd/client/pkg/v3/fileutil"
 
-	"klatch/internal/clock"
 	"klatch/internal/telemetry/health"
 	"klatch/internal/telemetry/outlier"
 )
@@ -53,7 +52,10 @@ func (d *diskWatch) latency() (median, worst time.Duration) {
 func (s *nodeStore) watchDisk(ctx context.Context) {
 	s.running.Go(func() { s.disk.probe(ctx, s.dir) })
 	var history outlier.History
-	for clock.Sleep(ctx, outlier.Interval) == nil {
+	for {
+		if _, err := outlier.Wait(ctx, history.Peak() < slowLeader); err != nil {
+			return
+		}
 		history.Add(max(s.disk.meter.Read(), 1))
 		s.disk.history.Store(new(history))
 		if history.Exceeds(slowDisk) {
@@ -71,7 +73,11 @@ func (s *nodeStore) watchDisk(ctx context.Context) {
 func (d *diskWatch) probe(ctx context.Context, dir string) {
 	var file *os.File
 	defer func() { _ = file.Close() }()
-	for clock.Sleep(ctx, outlier.Interval) == nil {
+	for {
+		_, worst := d.latency()
+		if _, err := outlier.Wait(ctx, worst < slowLeader); err != nil {
+			return
+		}
 		d.writing.Store(new(time.Now()))
 		end := d.meter.Begin()
 		if file == nil {

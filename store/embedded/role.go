@@ -211,7 +211,11 @@ func (s *nodeStore) monitorMembers(ctx context.Context, m *member) (newer string
 				s.logger.Warn("cannot change the members of the store", zap.Error(err))
 			}
 		}
-		_ = clock.Sleep(ctx, checkInterval)
+		pause := checkInterval
+		if count(peers, func(p peer) bool { return p.Away > 0 }) == 0 {
+			pause = clock.UntilTick(checkInterval)
+		}
+		_ = clock.Sleep(ctx, pause)
 	}
 	return ""
 }

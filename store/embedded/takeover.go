@@ -10,7 +10,6 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/zap"
 
-	"klatch/internal/clock"
 	"klatch/internal/telemetry/outlier"
 	"klatch/store/internal/remote"
 )
@@ -61,8 +60,11 @@ func (s *nodeStore) watchLeader(ctx context.Context, m *member) {
 		tried, led time.Time
 	)
 	self := m.id()
-	for slept := time.Now(); clock.Sleep(ctx, outlier.Interval) == nil; slept = time.Now() {
-		late := time.Since(slept) > outlier.Interval+outlier.MaxLate
+	for {
+		late, err := outlier.Wait(ctx, !w.suspects())
+		if err != nil {
+			return
+		}
 		voters := remote.Filter(s.KnownPeers(), isVoter)
 		// Keep the measurements while there is no leader: a slow one is often lost briefly and then seen again.
 		if leader := m.etcd.Server.Lead(); leader != w.leader && leader != 0 {
@@ -78,7 +80,7 @@ func (s *nodeStore) watchLeader(ctx context.Context, m *member) {
 		}
 		w.measure(late)
 		for _, p := range voters {
-			if p.ID == w.leader || p.ID != self && w.link(w.leader).history.Peak() >= slowLeader {
+			if p.ID == w.leader || p.ID != self && w.suspects() {
 				link := w.link(p.ID)
 				pings.Go(func() { s.ping(ctx, p, link) })
 			}
@@ -101,6 +103,12 @@ func (w *leaderWatch) link(id uint64) *voterLink {
 		w.links[id] = &voterLink{}
 	}
 	return w.links[id]
+}
+
+// suspects reports whether the leader has recently been slow.
+func (w *leaderWatch) suspects() bool {
+	link := w.links[w.leader]
+	return link != nil && link.history.Peak() >= slowLeader
 }
 
 // ping measures one round trip to a voter.

@@ -11,7 +11,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"klatch/internal/clock"
 	"klatch/internal/telemetry/health"
 	"klatch/internal/telemetry/outlier"
 	"klatch/proto"
@@ -102,11 +101,11 @@ func (s *Store) Compare(ctx context.Context, peers Peers) {
 	c := &comparison{Store: s, peers: peers, reports: map[string]received{}}
 	defer c.running.Wait()
 	for {
-		due := time.Now().Add(outlier.Interval)
-		if clock.Sleep(ctx, outlier.Interval) != nil {
+		late, err := outlier.Wait(ctx, c.episode == nil && c.measured.Peak() < slow)
+		if err != nil {
 			return
 		}
-		c.step(ctx, time.Since(due) > outlier.MaxLate)
+		c.step(ctx, late)
 	}
 }
 

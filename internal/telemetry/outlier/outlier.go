@@ -6,9 +6,12 @@
 package outlier
 
 import (
+	"context"
 	"slices"
 	"sync"
 	"time"
+
+	"klatch/internal/clock"
 )
 
 const (
@@ -28,6 +31,21 @@ const (
 	minSpan = 8  // entries that the high ones must span, to rule out a single stall
 	current = 2  // one of this many newest entries must be high
 )
+
+// Wait waits until the next sample is due, and reports whether its timer fired more than MaxLate late. It fails only if
+// ctx is done.
+//
+// While the component is healthy, samples share the wake-ups of other tasks; see [clock.UntilTick]. Otherwise they are
+// a full Interval apart, so that a number of bad samples stands for a minimum duration.
+func Wait(ctx context.Context, healthy bool) (late bool, err error) {
+	pause := Interval
+	if healthy {
+		pause = clock.UntilTick(Interval)
+	}
+	due := time.Now().Add(pause)
+	err = clock.Sleep(ctx, pause)
+	return time.Since(due) > MaxLate, err
+}
 
 // Meter measures probes that may overlap. The zero value is ready to use. It is safe for concurrent use.
 type Meter struct {

@@ -10,7 +10,6 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
-	"klatch/internal/clock"
 	"klatch/internal/telemetry/outlier"
 )
 
@@ -107,10 +106,13 @@ type steering struct {
 func (c *Client) steer(ctx context.Context, home *route) {
 	s := steering{Client: c, home: home, current: home}
 	defer s.take(home)
-	for slept := time.Now(); clock.Sleep(ctx, outlier.Interval) == nil; slept = time.Now() {
+	for {
+		late, err := outlier.Wait(ctx, time.Since(s.searched) > excuseFor)
 		switch {
+		case err != nil:
+			return
 		// This process is starved, so every route is slow, and new connections would cost more CPU time.
-		case time.Since(slept) > outlier.Interval+outlier.MaxLate:
+		case late:
 		case home.leaderChanged != nil:
 			s.steerMember(ctx)
 		default:
