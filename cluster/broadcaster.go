@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"klatch/internal/clock"
 	"klatch/proto"
 )
 
@@ -36,6 +37,7 @@ type broadcaster struct {
 	silent func(proto.Sender) // called when a peer has become unresponsive
 
 	wake chan struct{} // signals pending work
+	sent chan struct{} // signals a new batch to Cluster.watchLinks
 
 	mu         sync.Mutex            // guards the fields below
 	queue      [][]byte              // encoded notifications
@@ -181,7 +183,12 @@ func (s *broadcaster) lingers() (wait time.Duration) {
 
 // pause returns how long run may sleep unless woken.
 func (s *broadcaster) pause() time.Duration {
-	return max(min(s.nextHeartbeats().Sub(s.now()), pollEvery), 0)
+	now := s.now()
+	limit := clock.UntilTick(quietCheckEvery)
+	if !s.health.quietUntil(now.Add(limit)) {
+		limit = pollEvery
+	}
+	return max(min(s.nextHeartbeats().Sub(now), limit), 0)
 }
 
 // nextHeartbeats returns the time of the next heartbeat to all peers.
@@ -287,6 +294,7 @@ func (s *broadcaster) sendBatches(items [][]byte, confirm bool) {
 		s.stats.add(&s.stats.ItemsSent, packed)
 		s.lastBatch = s.now()
 		s.relay.retain(sentBatch{seq, s.lastBatch, message})
+		signal(s.sent)
 		s.step = 0
 		if confirm {
 			s.lastConfirm = s.seq.Load()

@@ -170,7 +170,7 @@ func newCluster(opts Options, keyring *memberlist.Keyring) *Cluster {
 		c.receiver.enqueue(arrival{silent: &peer})
 	}
 	c.broadcaster = &broadcaster{
-		shared: parts, relay: c.relay, silent: silent, wake: make(chan struct{}, 1),
+		shared: parts, relay: c.relay, silent: silent, wake: make(chan struct{}, 1), sent: make(chan struct{}, 1),
 		heartbeats: map[proto.Sender]bool{}, acks: map[proto.Sender]bool{},
 	}
 	c.calls = newCalls(parts)

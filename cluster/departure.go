@@ -43,6 +43,7 @@ func (r *receiver) silence(peer proto.Sender, at time.Time) {
 		return
 	}
 	r.members.silence()
+	signal(r.broadcaster.wake) // to start polling the peer
 	if !r.health.ended(peer) && !r.senders.left(peer) {
 		r.log.Warn("member failed without leaving", zap.String("member", peer.Node))
 	}

@@ -21,6 +21,8 @@ const (
 	// Once a link's knownUntil is older than pollAfter, the peer is polled for a heartbeat every pollEvery.
 	pollAfter = 2 * time.Second
 	pollEvery = 100 * time.Millisecond
+	// quietCheckEvery replaces pollEvery and stallCheckEvery as the interval of their checks while nothing can be due.
+	quietCheckEvery = 250 * time.Millisecond
 	// A peer whose reply is overdue by suspectAfter is suspected dead, and Confirm does not wait for it.
 	suspectAfter = 500 * time.Millisecond
 	// A peer that has made no progress for silentAfter is considered failed, provided it has been polled for at least a
@@ -171,5 +173,10 @@ func (l *link) wants(now time.Time) bool {
 	if sincePoll := now.Sub(l.requested); 0 <= sincePoll && sincePoll < pollEvery {
 		return false
 	}
+	return l.needsPolling(now)
+}
+
+// needsPolling reports whether the peer's regular heartbeats have failed to keep the link current.
+func (l *link) needsPolling(now time.Time) bool {
 	return l.knownUntil.IsZero() || !l.silent.IsZero() || clock.Elapsed(l.knownUntil, now) > pollAfter
 }

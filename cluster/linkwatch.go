@@ -3,6 +3,7 @@ package cluster
 import (
 	"time"
 
+	"klatch/internal/clock"
 	"klatch/proto"
 )
 
@@ -21,17 +22,15 @@ const (
 // peer then finds a gap and raises its staleness barrier, well before [MaxLag].
 func (c *Cluster) watchLinks() {
 	var sent [overdueAfter / stallCheckEvery]uint64 // the last batch number at each recent check
-	for i := 0; ; i = (i + 1) % len(sent) {
-		select {
-		case <-c.stopWorkers:
-			return
-		case <-time.After(stallCheckEvery):
-		}
+	quiet := false                                  // no batch is recent or unacknowledged
+	for i := 0; c.awaitLinkCheck(quiet); i = (i + 1) % len(sent) {
 		overdue := sent[i]
 		sent[i] = c.seq.Load()
+		quiet = sent[i] == overdue
 		for _, peer := range c.members.live() {
 			stalled := c.health.lacks(peer.sender, overdue)
 			if stalled {
+				quiet = false
 				// The heartbeat has no To, so the peer only checks Last for a gap, and does not conclude that the
 				// connection works.
 				c.sendDatagram(proto.EncodeMessage(proto.Heartbeat{Sender: c.self, Last: overdue}), peer)
@@ -42,6 +41,23 @@ func (c *Cluster) watchLinks() {
 		}
 		c.relay.release(overdue)
 	}
+}
+
+// awaitLinkCheck waits until watchLinks has to check again. It returns false if the cluster closes.
+func (c *Cluster) awaitLinkCheck(quiet bool) bool {
+	pause := stallCheckEvery
+	var sent <-chan struct{}
+	if quiet {
+		pause = clock.UntilTick(quietCheckEvery)
+		sent = c.broadcaster.sent
+	}
+	select {
+	case <-c.stopWorkers:
+		return false
+	case <-sent:
+	case <-time.After(pause):
+	}
+	return true
 }
 
 // sendDatagram sends a message over UDP only. An error is like the loss of the datagram.

@@ -380,6 +380,12 @@ func (h *peerHealth) wants(peer proto.Sender, now time.Time) (poll, silent bool)
 	return false, false
 }
 
+// quietUntil reports whether this node stays in sync until then without polling a peer, even if no heartbeat arrives.
+func (h *peerHealth) quietUntil(then time.Time) bool {
+	polled := h.peersWhere(func(_ proto.Sender, l *link) bool { return l.needsPolling(then) })
+	return len(polled) == 0 && h.inSync(then)
+}
+
 // silence marks a peer as unresponsive. It returns false if the peer is already marked or is not a member.
 func (h *peerHealth) silence(peer proto.Sender, now time.Time) bool {
 	h.mu.Lock()
