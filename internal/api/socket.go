@@ -37,7 +37,8 @@ func socketRoutes(handler http.Handler, find finder) Routes {
 // recheck returns [socket.Options.Recheck] for a socket that was opened for a tenant.
 func (a *API) recheck(opened *Tenant, find finder) func(*http.Request) (int, bool) {
 	return func(r *http.Request) (int, bool) {
-		current, err := find(r) // its limits may have changed
+		// The tenant's limits may have changed. The lookup waits only while no request for the tenant can be served.
+		current, err := find(r)
 		if err != nil {
 			current = opened // the handler reports the error
 		}

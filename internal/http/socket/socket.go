@@ -48,9 +48,9 @@ const (
 type Options struct {
 	// Handler serves the requests. Its responses are buffered, so it cannot stream.
 	Handler http.Handler
-	// Recheck is called for each message, before its body is read, with what the socket's requests inherit. It must not
-	// block. A body over maxBody bytes is discarded. If the client is no longer allowed, as after its token was
-	// revoked, the handler refuses that request, and the socket closes.
+	// Recheck is called for each message, before its body is read, with what the socket's requests inherit. A body over
+	// maxBody bytes is discarded. If the client is no longer allowed, as after its token was revoked, the socket closes
+	// after the handler's response.
 	Recheck func(*http.Request) (maxBody int, allowed bool)
 	// Inherited names the headers that each request gets from the upgrade request, as it does the host, the client's
 	// address and the TLS state. Settable names those that a message may set. All names are in canonical form.
