@@ -19,34 +19,51 @@ const (
 	burst          = 150 // requests: more than both bounds together, and fewer than Tomcat has threads
 )
 
-// gauge counts the calls in flight to each address.
+// gauge counts the calls in flight to each address, and the connections that carry them.
 type gauge struct {
 	mu       sync.Mutex
-	inFlight map[string]int
-	highest  int
+	inFlight map[string]map[string]int // by address and connection
+
+	calls, connections int // the most at one address
 }
+
+func newGauge() *gauge { return &gauge{inFlight: map[string]map[string]int{}} }
 
 func (g *gauge) add(r *http.Request, delta int) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.inFlight[r.Host] += delta
-	g.highest = max(g.highest, g.inFlight[r.Host])
+	if g.inFlight[r.Host] == nil {
+		g.inFlight[r.Host] = map[string]int{}
+	}
+	g.inFlight[r.Host][r.RemoteAddr] += delta
+	var calls, connections int
+	for _, n := range g.inFlight[r.Host] {
+		calls += n
+		connections += min(n, 1)
+	}
+	g.calls = max(g.calls, calls)
+	g.connections = max(g.connections, connections)
 }
 
-func (g *gauge) wantBounded(t *testing.T) {
+// wantBounded checks the limits of a client. Express has one WebSocket, on which it may have socketCalls in flight.
+func (g *gauge) wantBounded(t *testing.T, s *site, socketCalls int) {
 	t.Helper()
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	t.Logf("%d requests used up to %d connections to one node", burst, g.highest)
-	if g.highest == 0 || g.highest > maxConnections {
-		t.Errorf("want 1 to %d", maxConnections)
+	calls, connections := maxConnections, maxConnections
+	if s.application.Name == Express.Name {
+		calls, connections = socketCalls, 1
+	}
+	t.Logf("%d requests had up to %d calls on %d connections to one node", burst, g.calls, g.connections)
+	if g.calls == 0 || g.calls > calls || g.connections > connections {
+		t.Errorf("want 1 to %d calls on at most %d connections", calls, connections)
 	}
 }
 
 // The nodes stall for a moment, so that the calls pile up.
 func testConnectionBound(t *testing.T, s *site) {
 	b := s.login(t).at(0)
-	calls := &gauge{inFlight: map[string]int{}}
+	calls := newGauge()
 	stall := sync.OnceFunc(func() { time.Sleep(2 * time.Second) })
 	s.network.intercept(t, func(w http.ResponseWriter, r *http.Request, node http.Handler) {
 		calls.add(r, 1)
@@ -57,14 +74,14 @@ func testConnectionBound(t *testing.T, s *site) {
 	for _, p := range b.together(slices.Repeat([]string{"GET /app"}, burst)...) {
 		p.want(t, http.StatusOK)
 	}
-	calls.wantBounded(t)
+	calls.wantBounded(t, s, burst)
 }
 
 // The holder of a lock can save, however many requests of its process wait for that lock.
 func testWaitersDoNotStarveHolder(t *testing.T, s *site) {
 	b := s.login(t).at(0)
 	holder := b.begin("PUT /locked/list?value=holder")
-	waits := &gauge{inFlight: map[string]int{}}
+	waits := newGauge()
 	released := make(chan struct{})
 	s.network.intercept(t, func(w http.ResponseWriter, r *http.Request, node http.Handler) {
 		if waitsForLock(r) {
@@ -81,7 +98,7 @@ func testWaitersDoNotStarveHolder(t *testing.T, s *site) {
 	close(released)
 	pages := <-waiters
 	saved.want(t, http.StatusOK)
-	waits.wantBounded(t)
+	waits.wantBounded(t, s, maxConnections)
 
 	want := []string{"holder"}
 	for _, p := range pages {

@@ -4,9 +4,12 @@ package applications
 
 import (
 	"bytes"
+	"context"
 	"crypto/tls"
 	"io"
 	"log"
+	"math"
+	"net"
 	"net/http"
 	"net/http/httputil"
 	"net/url"
@@ -16,6 +19,10 @@ import (
 	"testing"
 	"time"
 
+	"go.uber.org/zap"
+
+	"klatch/internal/http/problem"
+	"klatch/internal/http/socket"
 	"klatch/internal/testkit"
 	"klatch/internal/testkit/testcert"
 	"klatch/internal/testkit/testcluster"
@@ -87,9 +94,47 @@ func (n *network) handler(index int, node http.Handler) http.HandlerFunc {
 	}
 }
 
-// isBackground reports whether a client requests a path on its own: to probe, to discover, or to claim ended sessions.
+// isBackground reports whether a client requests a path on its own: to probe, to discover, to open its WebSocket, or to
+// claim ended sessions.
 func isBackground(path string) bool {
-	return path == "/readyz" || path == "/v1/members" || strings.HasPrefix(path, "/v1/listeners/")
+	return path == "/readyz" || path == "/v1/members" || path == socketPath || strings.HasPrefix(path, "/v1/listeners/")
+}
+
+const socketPath = "/v1/socket"
+
+// connectionKey is the context key of a request's net.Conn.
+type connectionKey struct{}
+
+// withSockets ends WebSockets at the proxy, so that next gets each message as a request. As in net/http, a handler that
+// panics with [http.ErrAbortHandler] closes its connection.
+func withSockets(sockets *socket.Server, next http.Handler) http.HandlerFunc {
+	return func(w http.ResponseWriter, upgrade *http.Request) {
+		if upgrade.URL.Path != socketPath {
+			next.ServeHTTP(w, upgrade)
+			return
+		}
+		connection, _ := upgrade.Context().Value(connectionKey{}).(net.Conn)
+		serve := func(w http.ResponseWriter, r *http.Request) {
+			defer func() {
+				if recover() != nil {
+					connection.Close()
+				}
+			}()
+			next.ServeHTTP(w, r)
+		}
+		err := sockets.Upgrade(w, upgrade, socket.Options{
+			Handler: http.HandlerFunc(serve), Logger: zap.NewNop(),
+			Recheck:   func(*http.Request) (int, bool) { return math.MaxInt, true }, // the node decides
+			Inherited: []string{"Authorization", "Klatch-Member"},
+			Settable: []string{
+				"Content-Type", "Idempotency-Key", "Prefer",
+				"Klatch-After", "Klatch-Lock", "Klatch-Proof", "Klatch-Session", "Klatch-Weak-Session",
+			},
+		})
+		if err != nil {
+			problem.Of(err).Write(w)
+		}
+	}
 }
 
 // urls returns the list of nodes for a client.
@@ -150,11 +195,20 @@ func (p *proxy) listen(t *testing.T, ca *testcert.Authority, host string, lifeti
 	if err != nil {
 		t.Fatal(err)
 	}
-	server := &http.Server{Handler: p.handler, ErrorLog: log.New(io.Discard, "", 0)}
+	var sockets socket.Server
+	running, stop := context.WithCancel(context.Background())
+	server := &http.Server{
+		Handler: withSockets(&sockets, p.handler), ErrorLog: log.New(io.Discard, "", 0),
+		ConnContext: func(ctx context.Context, connection net.Conn) context.Context {
+			return context.WithValue(ctx, connectionKey{}, connection)
+		},
+	}
 	var serving sync.WaitGroup
 	serving.Go(func() { _ = server.Serve(listener) }) // returns when the server is closed
 	p.close = func() {
 		server.Close()
+		stop()
+		_ = sockets.Shutdown(running) // reports that it has aborted them
 		serving.Wait()
 	}
 }
