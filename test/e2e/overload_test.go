@@ -6,11 +6,11 @@ import (
 	"bufio"
 	"context"
 	"crypto/sha256"
-	"encoding/binary"
 	"flag"
 	"fmt"
 	"io"
 	"maps"
+	"math/big"
 	"math/rand/v2"
 	"net"
 	"net/http"
@@ -175,8 +175,8 @@ func (n overloaded) attacks() []attack {
 			"Sec-WebSocket-Protocol: klatch.v1\r\n\r\n", awaitUpgrade}
 		for i := range count {
 			line := fmt.Sprintf(`{"id":%d,"method":%q,"path":%q}`+"\n", i+1, method, path)
-			frame := binary.BigEndian.AppendUint64([]byte{0x82, 0xff}, uint64(len(line)+len(body)))
-			parts = append(parts, string(frame)+"\x00\x00\x00\x00"+line, body)
+			size := big.NewInt(int64(len(line) + len(body))).FillBytes(make([]byte, 8))
+			parts = append(parts, "\x82\xff"+string(size)+"\x00\x00\x00\x00"+line, body)
 		}
 		return func(int) []string { return parts }
 	}
