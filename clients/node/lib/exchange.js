@@ -7,7 +7,7 @@ const { watchLoaded } = require("./assignments.js");
 const { changedNames, equal, isModified, toAttributes } = require("./attributes.js");
 const { isHttps, restoreCookie } = require("./cookies.js");
 const { KlatchError } = require("./errors.js");
-const { holdResponse } = require("./response.js");
+const { holdResponse, useDictionaryMode } = require("./response.js");
 const { lifetimeOf } = require("./stored-session.js");
 
 // The session cookie is sent again only once this part of its lifetime has passed, and only if klatch has just
@@ -60,6 +60,7 @@ class Exchange {
     const onError = (error) => this.#config.onError(error, this.#req);
     this.#initial = { id: sessionID, cookie: session.cookie.toJSON(), attributes: exists ? attributes : {} };
     this.#visit.confirm = false;
+    useDictionaryMode(this.#res);
     onHeaders(this.#res, () => this.#setCookies(onError));
     holdResponse(this.#res, (output) => this.#prepareResponse(output), onError);
   }

@@ -154,4 +154,14 @@ function refuseHeader() {
   throw Object.assign(error, { code: "ERR_HTTP_HEADERS_SENT" });
 }
 
-module.exports = { holdResponse };
+/**
+ * Makes V8 keep the response's properties in a dictionary. Express has replaced its prototype, after which each added
+ * property, such as the wrappers above, would create a new hidden class. That took an eighth of a request's CPU.
+ */
+function useDictionaryMode(res) {
+  const { sendDate } = res;
+  delete res.sendDate;
+  res.sendDate = sendDate;
+}
+
+module.exports = { holdResponse, useDictionaryMode };
