@@ -10,7 +10,6 @@ class Attempt {
   response; // a promise of `status`, `proof` and `body`
   ended = false;
   #timeout;
-  #deadline;
   #resolve;
   #reject;
   #stopTimer;
@@ -27,7 +26,7 @@ class Attempt {
     this.anonymous = anonymous;
     this.bypassSocket = bypassSocket;
     this.#timeout = timeout;
-    this.#deadline = deadline;
+    this.deadline = deadline;
     this.response = new Promise((resolve, reject) => {
       this.#resolve = resolve;
       this.#reject = reject;
@@ -39,7 +38,7 @@ class Attempt {
    * has the full timeout, or else a slow node would get requests that have no time left, and serve them in vain.
    */
   expect(what, withdraw) {
-    const ms = Math.max(1, Math.min(this.#timeout, this.#deadline - performance.now()));
+    const ms = Math.max(1, Math.min(this.#timeout, this.deadline - performance.now()));
     const expire = () => this.cancel(new TimeoutError(`no ${what} in time`));
     this.#withdraw = withdraw;
     this.#stopTimer?.();

@@ -20,8 +20,8 @@ class Transport {
   #socket;
   #attempts = new Set(); // all that have not ended
   #waiters = 0; // how many of them may wait for a lock
-  #heldCalls = new Map(); // those that have found no room, each with a function that sends it
-  #heldBackground = new Map();
+  #heldCalls = []; // `{ attempt, send }` for those that have found no room; the last one goes first
+  #heldBackground = [];
   #upgrades = 0; // in flight
   #nextUpgrade = 0; // the earliest time for another
   #failedUpgrades = 0;
@@ -54,7 +54,7 @@ class Transport {
     if (attempt.waiting) this.#waiters++;
     try {
       const channel = this.#channelFor(attempt);
-      const mayGoFirst = attempt.background || this.#heldCalls.size === 0;
+      const mayGoFirst = attempt.background || this.#heldCalls.length === 0;
       if (mayGoFirst && channel?.hasRoom(attempt)) start(attempt, channel);
       else this.#hold(attempt);
       return await attempt.response;
@@ -115,21 +115,27 @@ class Transport {
     if (this.#fallback || anonymous) return this.#connections;
   }
 
+  /**
+   * The call with the most time left goes first. In order of arrival, a node that is behind would spend its time on
+   * calls that are about to fail anyway, and new ones would grow old meanwhile (Maurer, "Fail at Scale", 2015).
+   */
   #hold(attempt) {
     const held = attempt.background ? this.#heldBackground : this.#heldCalls;
     const send = AsyncResource.bind((channel) => start(attempt, channel)); // as part of the caller's trace
-    held.set(attempt, send);
-    attempt.expect("connection", () => held.delete(attempt));
+    const entry = { attempt, send };
+    held.splice(held.findLastIndex((other) => other.attempt.deadline < attempt.deadline) + 1, 0, entry);
+    attempt.expect("connection", () => held.splice(held.indexOf(entry), 1));
     this.#sendHeld();
   }
 
   #sendHeld() {
     for (const held of [this.#heldBackground, this.#heldCalls]) {
-      for (const [attempt, send] of held) {
+      while (held.length > 0) {
+        const { attempt, send } = held.at(-1);
         const channel = this.#channelFor(attempt);
         if (!channel) this.upgrade();
         if (!channel?.hasRoom(attempt)) break;
-        held.delete(attempt);
+        held.pop();
         send(channel);
       }
     }
@@ -138,7 +144,7 @@ class Transport {
   /** Fails the attempts that wait for a socket, because the address cannot be reached. */
   #failHeld(error) {
     if (error instanceof TimeoutError) return; // they have their own time limits
-    for (const attempt of [...this.#heldBackground.keys(), ...this.#heldCalls.keys()]) {
+    for (const { attempt } of [...this.#heldBackground, ...this.#heldCalls]) {
       if (!this.#channelFor(attempt)) attempt.cancel(error);
     }
   }

@@ -55,6 +55,23 @@ testBoth("slow calls hold up no others, up to a limit", async (t, fakeNode, webs
   await reads;
 });
 
+test("of the calls that wait for room, the newest goes first", async (t) => {
+  const slow = [];
+  const node = await fakeNode(t, "a", { script: [(res) => slow.push(res)] });
+  const rig = await connect(t, [node]);
+  const calls = [times(512, rig.read)];
+  await until(() => slow.length === 512);
+  for (const n of [1, 2, 3]) {
+    rig.now++;
+    calls.push(rig.save({ body: { n } }));
+  }
+  node.script = [ok];
+  slow.forEach(ok);
+  await Promise.all(calls);
+  const order = node.calls.slice(512).map(({ body }) => JSON.parse(body).n);
+  assert.deepEqual(order, [3, 2, 1]);
+});
+
 test("responses find their calls in any order", async (t) => {
   const replies = [];
   const node = await fakeNode(t, "a", { script: [(res, { body }) => replies.unshift(() => res.end(body))] });
