@@ -30,6 +30,8 @@ const (
 	usualLoad   = 0.8              // as a share of the capacity
 	pageTimeout = 10 * time.Second // a later page counts as failed, because its visitor has left
 	minSuccess  = 95               // percent
+	// maxRecovery leaves the spare fifth of the capacity enough time for the whole backlog of the pause.
+	maxRecovery = 40 * time.Second
 )
 
 // TestRecovery checks that an overload ends when its cause ends. A busy node falls behind once, and the clients' calls
@@ -50,17 +52,15 @@ func TestRecovery(t *testing.T) {
 			usual := usualLoad * capacity
 			t.Logf("%d %% of a core serves %.0f pages per second; offering %.0f", *recoveryCPU, measured, usual)
 
-			// The spare fifth of the capacity needs 32 and 75 seconds for these backlogs. The clients cannot shed them,
-			// because they queue in front of the application's workers.
 			t.Run("Pause", func(t *testing.T) {
-				s.wantRecovery(t, usual, 40*time.Second, func() {
+				s.wantRecovery(t, usual, func() {
 					node.Pause()
 					s.offer(t, usual, 8*time.Second)
 					node.Resume()
 				})
 			})
 			t.Run("Flood", func(t *testing.T) {
-				s.wantRecovery(t, usual, 90*time.Second, func() { s.offer(t, 2*capacity, 15*time.Second) })
+				s.wantRecovery(t, usual, func() { s.offer(t, 2*capacity, 15*time.Second) })
 			})
 		})
 	}
@@ -146,8 +146,8 @@ func (s *busySite) offer(t *testing.T, perSecond float64, duration time.Duration
 }
 
 // wantRecovery offers the usual load before and after an overload. Pages must succeed before it, and in two
-// consecutive periods that begin at most limit after it.
-func (s *busySite) wantRecovery(t *testing.T, usual float64, limit time.Duration, overload func()) {
+// consecutive periods that begin at most maxRecovery after it.
+func (s *busySite) wantRecovery(t *testing.T, usual float64, overload func()) {
 	const period = 10 * time.Second
 	defer s.inFlight.Wait()
 	s.waitForRecovery(t) // from the previous scenario
@@ -168,8 +168,8 @@ func (s *busySite) wantRecovery(t *testing.T, usual float64, limit time.Duration
 		if !s.succeeded(t, fmt.Sprintf("from %s after", since), ended.Add(since), period) {
 			recovery = since + period
 		}
-		if recovery > limit {
-			t.Fatalf("no recovery, want %d %% within %s", minSuccess, limit)
+		if recovery > maxRecovery {
+			t.Fatalf("no recovery, want %d %% within %s", minSuccess, maxRecovery)
 		}
 	}
 	t.Logf("recovered within %s", recovery)

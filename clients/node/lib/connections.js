@@ -15,6 +15,9 @@ const CLOSE_MS = 1_000; // for a WebSocket's closing handshake
 const MAX_DIALS = 2;
 const LONG_DIAL_MS = 10_000;
 const SHORT_DIAL_MS = 3_000;
+const SLOW_DIAL_MS = 100; // longer than the fastest dial, which shows that the node is short of CPU time
+const PAUSE_MS = 10_000; // for which a slow dial keeps its place
+const MIN_CALLS = 4; // in flight, below which no pause delays a dial
 
 // A TCP handshake keeps the process alive in spite of unref, so those of one round of probes end before the next round.
 const BACKGROUND_CONNECT_MS = 1_500;
@@ -40,6 +43,8 @@ class Connections {
   #onChange;
   #calls = 0;
   #dials = new Map(); // the time limit of each request that is opening a connection or a WebSocket
+  #fastestDial = Infinity;
+  #pauses = []; // when those of the last slow dials end
 
   /** Calls `onChange` when `canDial` or `hasRoom` may have changed. */
   constructor(target, endpoint, { token, secureContext }, onChange) {
@@ -66,7 +71,9 @@ class Connections {
   }
 
   hasRoom({ background, waiting }) {
-    return (background || waiting || this.#calls < MAX_CALLS) && (this.canDial || this.#idle().length > 0);
+    if (!background && !waiting && this.#calls >= MAX_CALLS) return false;
+    const pauses = background || this.#calls < MIN_CALLS ? [] : this.#pauses.filter((end) => performance.now() < end);
+    return this.#dials.size + pauses.length < MAX_DIALS || this.#idle().length > 0;
   }
 
   send(attempt) {
@@ -78,6 +85,7 @@ class Connections {
       path: this.#target.path + path,
       headers: attempt.anonymous ? { Host: this.#target.host } : { ...headers, ...this.#headers },
     });
+    const began = performance.now();
     if (ordinary) this.#calls++;
     req.on("response", (res) => readResponse(res, attempt));
     req.on("error", (error) => attempt.fail(error));
@@ -91,6 +99,7 @@ class Connections {
       attempt.expect("connection");
     }
     this.#whenConnected(req, () => {
+      if (!req.reusedSocket) this.#pauseIfSlow(performance.now() - began);
       // The agent keeps a connection only after a response. So if the attempt has given up, the dial includes that.
       if (attempt.ended) return;
       attempt.expect("response", () => req.destroy());
@@ -155,6 +164,12 @@ class Connections {
       stopTimer();
       this.#dials.delete(req);
     });
+  }
+
+  #pauseIfSlow(took) {
+    this.#fastestDial = Math.min(this.#fastestDial, took);
+    if (took <= this.#fastestDial + SLOW_DIAL_MS) return;
+    this.#pauses = [...this.#pauses, performance.now() + PAUSE_MS].slice(-MAX_DIALS);
   }
 
   #whenConnected(req, callback) {

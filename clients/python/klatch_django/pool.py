@@ -13,13 +13,14 @@ from .connection import Connection, Dialer, Request, Response, time_until
 
 MAX_IN_FLIGHT = 64  # of each kind
 MAX_DIALS = 2
+MIN_IN_FLIGHT = 4  # ordinary requests, below which no pause delays a dial
 MAX_PROBE_BYTES = 1 << 20
 
 QUEUE_TIMEOUT = 3.0
 LONG_DIAL_TIMEOUT = 10.0  # lets a slow node finish a handshake
 SHORT_DIAL_TIMEOUT = 3.0  # frees a place if a load balancer has passed both dials to a hung node
-SLOW_DIAL = 0.1  # a longer handshake shows that the node is short of CPU time
-DIAL_PAUSE = 1.0  # follows a slow dial, and leaves the node time for requests
+SLOW_DIAL = 0.1  # a dial that takes this much longer than the fastest one shows that the node is short of CPU time
+DIAL_PAUSE = 10.0  # for which a slow dial keeps its place
 MAX_IDLE_TIME = 30.0
 MAX_UNUSED_TIME = 3.0  # servers soon close a connection that has never carried a request
 
@@ -58,7 +59,8 @@ class Pool:
         self._set_aside: dict[Connection, float] = {}  # until their node responds again
         self._queue: list[_Waiter] = []
         self._dials: list[float] = []  # the timeouts of those in flight
-        self._pauses = 0  # slow dials that have ended, but still keep their place
+        self._fastest_dial = math.inf
+        self._pauses: list[float] = []  # when those of the last slow dials end
         self._dial_ended = threading.Condition(self._lock)
         self._closed = False
 
@@ -164,12 +166,11 @@ class Pool:
                 self._dials.remove(timeout)
                 if connection:
                     self._idle[connection] = time.monotonic() + MAX_UNUSED_TIME
+                    self._pause_if_slow(time.monotonic() - began)
                     waiter.dialing = False  # another waiter may be first
                 else:
                     waiter.done.set()
                 self._dial_ended.notify_all()
-                if connection and time.monotonic() - began > SLOW_DIAL:
-                    self._pause()
                 self._dispatch()
 
     def _close_idle_after(self, error: Exception) -> None:
@@ -213,14 +214,15 @@ class Pool:
             self._idle.popitem()[0].close()
 
     def _may_dial(self, kind: Kind) -> bool:
-        return len(self._dials) < min(MAX_DIALS - self._pauses, MAX_IN_FLIGHT - len(self._busy[kind]))
+        places = MAX_DIALS
+        if kind is not Kind.PROBE and len(self._busy[Kind.ORDINARY]) >= MIN_IN_FLIGHT:
+            places -= sum(time.monotonic() < end for end in self._pauses)
+        return len(self._dials) < min(places, MAX_IN_FLIGHT - len(self._busy[kind]))
 
-    def _pause(self) -> None:
-        """Hand out a slow dial's connection, and keep its place for DIAL_PAUSE. The lock is released meanwhile."""
-        self._pauses += 1
-        self._dispatch()
-        self._dial_ended.wait_for(lambda: self._closed, DIAL_PAUSE)
-        self._pauses -= 1
+    def _pause_if_slow(self, took: float) -> None:
+        self._fastest_dial = min(self._fastest_dial, took)
+        if took > self._fastest_dial + SLOW_DIAL:
+            self._pauses = [*self._pauses, time.monotonic() + DIAL_PAUSE][-MAX_DIALS:]
 
     def _start_dial(self, waiter: _Waiter) -> None:
         timeout = SHORT_DIAL_TIMEOUT if LONG_DIAL_TIMEOUT in self._dials else LONG_DIAL_TIMEOUT

@@ -91,19 +91,23 @@ class PoolTests(TestCase):
         self.use_together(2)
         self.assertCountEqual(self.timeouts, [10, 3])
 
-    @mock.patch("klatch_django.pool.DIAL_PAUSE", 600)
-    def test_slow_dials_serve_at_once_but_keep_their_places(self):
-        self.dial_time = 0.2
-        self.open("aa")
-        self.send(meanwhile=lambda: self.send(meanwhile=self.time_out))
-        self.end_dials(FakeConnection())
-        self.assertEqual(len(self.timeouts), 2)
+    def test_slow_dials_keep_their_places_while_four_requests_are_in_flight(self):
+        def hold(count):
+            return self.send(meanwhile=lambda: hold(count - 1)) if count else self.time_out()
 
-    @mock.patch("klatch_django.pool.DIAL_PAUSE", 0.01)
-    def test_dials_go_on_after_the_pause(self):
+        self.open("a")
         self.dial_time = 0.2
-        self.open("aaaaa")
-        self.assertEqual(len(self.timeouts), 5)
+        self.end_dials(*(FakeConnection() for _ in range(3)))
+        for seconds, dials in ((0, 0), (9, 0), (1, 1)):
+            self.clock.now += seconds
+            hold(4)
+            self.assertEqual(len(self.pool._dials), dials)
+        self.end_dials(FakeConnection())
+
+    def test_dials_to_a_distant_node_are_not_slow(self):
+        self.dial_time = 0.5
+        self.open("a" * 8)
+        self.assertEqual(len(self.timeouts), 8)
 
     def test_connection_that_was_never_used_expires_early(self):
         self.time_out()

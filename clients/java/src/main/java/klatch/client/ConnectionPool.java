@@ -23,8 +23,12 @@ import java.util.function.Predicate;
 final class ConnectionPool {
     private static final int MAX_DIALS = 2;
     private static final long IDLE_NANOS = TimeUnit.SECONDS.toNanos(30);
-    /** A longer handshake shows that the node is short of CPU time. */
+    /** A dial that takes this much longer than the fastest one shows that the node is short of CPU time. */
     private static final long SLOW_DIAL_NANOS = TimeUnit.MILLISECONDS.toNanos(100);
+    /** How long a slow dial keeps its place. */
+    private static final long PAUSE_NANOS = TimeUnit.SECONDS.toNanos(10);
+    /** With fewer ordinary attempts in flight, no pause delays a dial. */
+    private static final int MIN_IN_FLIGHT = 4;
 
     /** What a connection is needed for, in the order of service. */
     enum Purpose {
@@ -62,8 +66,12 @@ final class ConnectionPool {
     private final Set<Connection> dials = new HashSet<>();
     /** The last dial that got the long time limit. */
     private Connection longDial;
-    /** The number of slow dials that have ended, but still keep their place. */
-    private int pauses;
+
+    private long fastestDial = Long.MAX_VALUE;
+    /** The System.nanoTime() until which each recent slow dial keeps its place. */
+    private final List<Long> pauses = new ArrayList<>();
+    /** The connections that ordinary attempts have taken, and not released. Those that have failed are closed. */
+    private final Set<Connection> inFlight = new HashSet<>();
 
     private boolean retired;
 
@@ -110,6 +118,7 @@ final class ConnectionPool {
 
     /** Takes back a connection whose response has shown that its node works. */
     synchronized void release(Connection connection, Purpose purpose) {
+        inFlight.remove(connection);
         if (connection.node != null) {
             move(setAside, other -> connection.node.equals(other.node), idle::add);
         }
@@ -124,6 +133,7 @@ final class ConnectionPool {
     synchronized void giveUp(Connection connection) {
         connection.close();
         move(idle, connection::mayLeadToSameNode, setAside::add);
+        serveWaiters();
     }
 
     /** Hands out the idle connections, and dials for the waiters that get none. */
@@ -135,17 +145,27 @@ final class ConnectionPool {
                 continue;
             }
             Waiter first = waiters.remove(0);
+            if (first.purpose == Purpose.ORDINARY) {
+                inFlight.add(connection);
+            }
             first.connection = connection;
             first.done.countDown();
         }
         for (Waiter waiter : waiters) {
-            if (!waiter.dialing && dials.size() + pauses < MAX_DIALS) {
+            if (!waiter.dialing && mayDial(waiter.purpose)) {
                 startDial(waiter);
             }
         }
         if (retired) {
             closeIdle();
         }
+    }
+
+    private boolean mayDial(Purpose purpose) {
+        pauses.removeIf(end -> System.nanoTime() - end >= 0);
+        inFlight.removeIf(Connection::isClosed);
+        boolean paused = purpose != Purpose.PROBE && inFlight.size() >= MIN_IN_FLIGHT;
+        return dials.size() + (paused ? pauses.size() : 0) < MAX_DIALS;
     }
 
     private void startDial(Waiter starter) {
@@ -161,11 +181,9 @@ final class ConnectionPool {
 
     private void dial(Connection connection, Waiter starter, long deadline) {
         long began = System.nanoTime();
-        boolean slow = false;
         Future<?> timeout = background.at(deadline, connection::timeOut);
         try {
             connection.open(endpoint, address);
-            slow = System.nanoTime() - began > SLOW_DIAL_NANOS;
         } catch (SocketTimeoutException e) {
             // The starter's own deadline has passed, and the other connections may be fine.
         } catch (IOException | RuntimeException e) { // the latter comes from an empty trust store, for example
@@ -174,35 +192,20 @@ final class ConnectionPool {
             fail(starter, new IOException(e.getMessage(), e));
         } finally {
             timeout.cancel(false);
-            endDial(connection, starter, slow);
-        }
-        if (slow) {
-            pause();
+            endDial(connection, starter, System.nanoTime() - began);
         }
     }
 
-    /** Frees the place of a slow dial, once the node has had time for requests. */
-    private void pause() {
-        try {
-            TimeUnit.NANOSECONDS.sleep(timing.dialPause);
-        } catch (InterruptedException e) { // the client is closing
-            Thread.currentThread().interrupt();
-        }
-        synchronized (this) {
-            pauses--;
-            serveWaiters();
-        }
-    }
-
-    private synchronized void endDial(Connection connection, Waiter starter, boolean slow) {
+    private synchronized void endDial(Connection connection, Waiter starter, long took) {
         dials.remove(connection);
-        if (slow) {
-            pauses++;
-        }
         starter.dialing = false;
         if (!connection.isClosed()) {
             connection.expiry = System.nanoTime() + timing.attempt; // a server does not wait long for a first request
             idle.push(connection);
+            fastestDial = Math.min(fastestDial, took);
+            if (took > fastestDial + SLOW_DIAL_NANOS) {
+                pauses.add(System.nanoTime() + PAUSE_NANOS);
+            }
         }
         serveWaiters();
     }

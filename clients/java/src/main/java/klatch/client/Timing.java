@@ -13,8 +13,6 @@ final class Timing {
     final long attempt;
     /** For one dial at a time. A node gives up on a handshake after the same time. */
     final long longDial;
-    /** After a slow dial. It leaves an attempt that waits meanwhile enough time for its own dial. */
-    final long dialPause;
     /** Longer than a lock's TTL, so that a failed holder causes only a delay. */
     final long lockWait;
 
@@ -22,7 +20,6 @@ final class Timing {
         this.interval = interval;
         this.attempt = attempt;
         this.longDial = longDial;
-        this.dialPause = Math.min(SECONDS.toNanos(1), attempt / 3);
         this.lockWait = lockWait;
     }
 }

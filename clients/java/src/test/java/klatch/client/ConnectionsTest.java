@@ -89,20 +89,22 @@ class ConnectionsTest extends FakeCluster {
     }
 
     @Test
-    void slowDialsDelayTheNext() throws Exception {
+    void slowDialsKeepThePoolSmall() throws Exception {
+        long began = System.nanoTime();
         FakeNode node = connectWithTls();
+        long firstDial = TimeUnit.NANOSECONDS.toMillis(System.nanoTime() - began);
         CountDownLatch handshakes = holdDials(node);
         CountDownLatch responses = holdCalls(node);
         var calls = new ArrayList<Future<Reply>>();
-        for (int i = 0; i < 3; i++) {
+        for (int i = 0; i < 20; i++) {
             calls.add(threads.submit(() -> client.send(read())));
         }
         await(() -> balancer.accepted.size() >= 3);
-        Thread.sleep(150); // makes both dials slow
-        long released = System.nanoTime();
+        Thread.sleep(firstDial + 150); // makes both dials slow
         handshakes.countDown();
-        await(() -> balancer.accepted.size() >= 4);
-        assertTrue(System.nanoTime() - released >= Timing.DEFAULT.dialPause, "the third dial waits for a pause");
+        await(() -> node.calls.size() >= 4);
+        assertThrows(SocketTimeoutException.class, () -> sendWithin(TimeUnit.MILLISECONDS.toNanos(300)));
+        assertTrue(balancer.accepted.size() <= 6, "the probe's connection, four more, and a dial that had begun");
         responses.countDown();
         finish(calls);
     }
