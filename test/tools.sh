@@ -182,6 +182,7 @@ install_java_servers
 install_python
 [ "$tier" != gate ] || exit $status
 
+rm -rf examples/express/node_modules # npm does not notice that the client has other dependencies
 npm_install examples/express
 npm_install bin/openapi @redocly/cli@2.83.0 openapi-typescript@7.13.0 openapi-fetch@0.17.0 typescript@5.9.3
 npm_install bin/pouchdb pouchdb-server@4 # a CouchDB-compatible server
