@@ -4,6 +4,7 @@ package sockettest
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -34,7 +35,7 @@ func Dial(t testing.TB, transport *http.Transport, url string, header http.Heade
 	t.Helper()
 	dialer := websocket.Dialer{NetDialContext: transport.DialContext, Subprotocols: []string{"klatch.v1"}}
 	conn, response, err := dialer.Dial(strings.Replace(url, "http", "ws", 1)+"/v1/socket", header)
-	if response == nil {
+	if err != nil && !errors.Is(err, websocket.ErrBadHandshake) {
 		t.Fatal(err)
 	}
 	defer response.Body.Close()
