@@ -45,7 +45,7 @@ type Options struct {
 	Buffers *budget.Budget
 	// AdmitWrite sheds a write before it reads from the store; see monitor.Store.AdmitWrite. It is optional.
 	AdmitWrite func(tenant string, kind proto.Kind) error
-	// BlameCPU tells overload from an unavailable store; see monitor.Store.BlameCPU. It is optional.
+	// BlameCPU distinguishes overload from an unavailable store; see monitor.Store.BlameCPU. It is optional.
 	BlameCPU func(error) error
 	// Applications tracks the callers of the public listener. It is optional.
 	Applications *agent.Applications

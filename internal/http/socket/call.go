@@ -54,7 +54,7 @@ type call struct {
 }
 
 // readBody buffers the rest of a message. If that is too large, or there is no memory for it, readBody only counts it.
-// The handler tells the two apart by the length, and reports the error.
+// The handler distinguishes the two by the length, and reports the error.
 func (c *call) readBody(message *bufio.Reader, headBytes, maxBody int) error {
 	for {
 		chunk, err := message.Peek(message.Size())

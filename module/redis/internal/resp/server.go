@@ -30,7 +30,7 @@ type Options struct {
 	// Tenant returns the counters and rate limiter of the tenant with the given key prefix. It is called once per
 	// pipeline. Either result may be nil.
 	Tenant func(space string) (*Counts, *tenant.Limiter)
-	// BlameCPU tells overload from an unavailable store; see monitor.Store.BlameCPU. It is optional.
+	// BlameCPU distinguishes overload from an unavailable store; see monitor.Store.BlameCPU. It is optional.
 	BlameCPU func(error) error
 	// Hub carries pub/sub messages. Default: a hub without peers.
 	Hub *pubsub.Hub
