@@ -66,21 +66,22 @@ class Exchange {
   }
 
   /** Returns a promise if the response has to wait. */
-  #prepareResponse({ status, last }) {
+  #prepareResponse({ status, last, longLived }) {
     const visit = this.#visit;
+    const release = last || longLived; // a download must not keep the user's next page waiting for the lock
     try {
       if (visit.canSetCookie) this.#req.session?.touch();
       if (!visit.pending && !visit.failure && !this.#nextOperation(last) && !this.#needsRenewal()) {
-        if (last) visit.stored.unlock();
+        if (release) visit.stored.unlock();
         return null;
       }
     } catch (error) {
       visit.failure = error; // a value cannot be serialized
     }
-    return this.#commit(status, last);
+    return this.#commit(status, last, release);
   }
 
-  async #commit(status, last) {
+  async #commit(status, last, release) {
     const visit = this.#visit;
     try {
       while (visit.pending) await visit.pending;
@@ -89,7 +90,7 @@ class Exchange {
         return;
       }
       const operation = this.#nextOperation(last);
-      if (operation) await this.#perform(operation, last);
+      if (operation) await this.#perform(operation, last, release);
       if (this.#needsRenewal()) {
         this.#renewsCookie = operation === "save" || (await visit.stored.touch().catch(() => false));
       }
@@ -97,7 +98,7 @@ class Exchange {
       visit.failure = error;
       throw error;
     } finally {
-      if (last || visit.failure) visit.stored.unlock();
+      if (release || visit.failure) visit.stored.unlock();
       if (visit.failure && !(visit.failure instanceof KlatchError)) await this.#endRegenerated();
     }
   }
@@ -129,7 +130,7 @@ class Exchange {
     return !this.#req.session && stored.exists && (regenerated || (last && this.#config.options.unset === "destroy"));
   }
 
-  async #perform(operation, last) {
+  async #perform(operation, last, release) {
     const { session, sessionID, sessionStore } = this.#req;
     const call = (method, ...args) => promisify(sessionStore[method]).call(sessionStore, ...args);
     if (operation === "destroy") {
@@ -137,7 +138,7 @@ class Exchange {
     } else if (operation === "save") {
       session.cookie.serialize("name", ""); // invalid options must fail the request before anything is saved
       this.#savedEarly = !last;
-      this.#visit.release = last;
+      this.#visit.release = release;
       await call("set", session.id, session);
     } else {
       await call("touch", sessionID, session).catch((error) => {

@@ -16,6 +16,8 @@ export interface KlatchStoreOptions {
   logger?: { info(message: string): void; warn(message: string): void };
   /** Path prefixes, such as `/cart`, below which a session's requests run one at a time. Needs the middleware. */
   lockPaths?: readonly string[];
+  /** Path prefixes that are exempt from `lockPaths`, such as that of a long poll. They still have their session. */
+  noLockPaths?: readonly string[];
   /** The idle timeout in seconds of sessions whose cookie has no expiry date. Default: 86,400. */
   ttl?: number;
   /** Returns the logged-in user. Default: what Passport has serialized, or its `id` or `_id`. */

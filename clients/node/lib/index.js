@@ -37,12 +37,19 @@ class KlatchStore extends expressSession.Store {
   #caller; // an entry, during a synchronous call on behalf of that request
   #context = new AsyncLocalStorage(); // an entry too, but callbacks can lose it, so it is only a fallback
 
-  constructor({ lockPaths = [], user, ttl = 86_400, onError = (error) => console.error(error), ...connection } = {}) {
+  constructor({
+    lockPaths = [],
+    noLockPaths = [],
+    user,
+    ttl = 86_400,
+    onError = (error) => console.error(error),
+    ...connection
+  } = {}) {
     super();
     checkOption(typeof onError === "function", "onError must be a function");
     checkOption(Number.isInteger(ttl) && ttl > 0, "ttl must be a positive number of seconds");
     const warn = oncePerText((text) => this.#client.logger.warn(`klatch: ${text}`));
-    const locks = pathMatcher(lockPaths);
+    const locks = lockMatcher(lockPaths, noLockPaths);
     const userOf = userFinder(user, warn);
     this.#client = new Client(connection);
     this.#ids = new Ids(this.#client);
@@ -351,16 +358,23 @@ function oncePerText(log) {
   };
 }
 
-/** Returns a test for requests below the paths. It matches every spelling that Express may route to the same handler. */
-function pathMatcher(paths) {
-  const valid = Array.isArray(paths) && paths.every((path) => typeof path === "string" && /^\/[^*:]*$/.test(path));
-  checkOption(valid, 'lockPaths must be path prefixes without patterns, such as ["/cart"]');
+/**
+ * Returns a test for the requests that lock their session. So that no visitor can avoid a lock, `lockPaths` match every
+ * spelling that Express may route to the same handler, and `noLockPaths` match only as they are written.
+ */
+function lockMatcher(lockPaths, noLockPaths) {
+  for (const [name, paths] of Object.entries({ lockPaths, noLockPaths })) {
+    const valid = Array.isArray(paths) && paths.every((path) => typeof path === "string" && /^\/[^*:]*$/.test(path));
+    checkOption(valid, `${name} must be path prefixes without patterns, such as ["/cart"]`);
+  }
   const normalize = (path) => `${querystring.unescape(path)}/`.toLowerCase().replace(/\/+/g, "/");
-  const prefixes = paths.map(normalize);
+  const isBelow = (prefixes, path) => prefixes.some((prefix) => path.startsWith(prefix));
+  const locked = lockPaths.map(normalize);
+  const exempt = noLockPaths.map((path) => (path.endsWith("/") ? path : `${path}/`));
   return (req) => {
-    if (prefixes.length === 0) return false;
-    const path = normalize((req.baseUrl ?? "") + (req.path ?? req.url.split("?")[0]));
-    return prefixes.some((prefix) => path.startsWith(prefix));
+    if (locked.length === 0) return false;
+    const path = (req.baseUrl ?? "") + (req.path ?? req.url.split("?")[0]);
+    return isBelow(locked, normalize(path)) && !isBelow(exempt, `${path}/`);
   };
 }
 

@@ -2,7 +2,8 @@
 
 const { STATUS_CODES } = require("node:http");
 
-const OUTPUT_METHODS = ["writeHead", "flushHeaders", "write", "end"];
+// The compression middleware adds `flush`. If that overtook a held write, the write would stay in the compressor.
+const OUTPUT_METHODS = ["writeHead", "flushHeaders", "write", "flush", "end"];
 
 // What differs in a response whose headers have been sent.
 const HEADERS_SENT = Object.getOwnPropertyDescriptors({
@@ -15,6 +16,9 @@ const HEADERS_SENT = Object.getOwnPropertyDescriptors({
 // The headers that an error must not inherit from the response that it replaces. Others, such as those of CORS, stay.
 const CONTENT_HEADER = /^(content-(?!security)|transfer-encoding|location|set-cookie|etag|last-modified|expires)/;
 
+const EVENT_STREAM = /^text\/event-stream\s*(;|$)/i;
+const ATTACHMENT = /^attachment\s*(;|$)/i;
+
 // Held writes report backpressure only from this size on, at which the stream below will do so too and emit "drain".
 // Emitting it here is not enough, because middleware such as compression moves the listeners to its own stream.
 const HIGH_WATER_MARK = 64 * 1024;
@@ -24,9 +28,10 @@ const DISCARD_MS = 1_000;
 const DISCARD_LENGTH = 16 * 1024 * 1024;
 
 /**
- * Calls `prepare({ status, last })` before the response starts and before it ends, and holds the output back while the
- * promise that it may return is pending. If that is rejected, the application's error handlers respond instead, once
- * the route has ended its output. A plain error replaces an endless stream, and one that has started is aborted.
+ * Calls `prepare({ status, last, longLived })` before the response starts and before it ends, and holds the output back
+ * while the promise that it may return is pending. If that is rejected, the application's error handlers respond
+ * instead, once the route has ended its output. A plain error replaces an endless stream, and one that has started is
+ * aborted.
  */
 function holdResponse(res, prepare, onError) {
   const original = {};
@@ -39,6 +44,7 @@ function holdResponse(res, prepare, onError) {
   res.on("pipe", (stream) => (source = stream));
 
   for (const method of OUTPUT_METHODS) {
+    if (!res[method]) continue;
     original[method] = res[method];
     res[method] = (...args) => intercept(method, args);
   }
@@ -50,10 +56,13 @@ function holdResponse(res, prepare, onError) {
     } else if (held) {
       // Middleware that does not consult headersSent, such as compression 1.7, calls writeHead before each held write.
       if (method !== "writeHead") held.push([method, args]);
+    } else if (method === "flush") {
+      return original.flush.apply(res, args); // it does not start the response
     } else {
       const status = method === "writeHead" ? args[0] : res.statusCode;
       const last = method === "end";
-      const pending = (!started || last) && prepare({ status, last });
+      const longLived = !started && !last && isLongLived(res, method === "writeHead" ? (args[2] ?? args[1]) : null);
+      const pending = (!started || last) && prepare({ status, last, longLived });
       started = true;
       if (!pending) return original[method].apply(res, args);
       hold(pending, method, args).catch(abort);
@@ -130,6 +139,23 @@ function holdResponse(res, prepare, onError) {
     }
     onError(error);
   }
+}
+
+/** Reports whether a response is an event stream or a download. `headers` is the argument of `writeHead`, if any. */
+function isLongLived(res, headers) {
+  const namesAndValues = flattenHeaders(headers);
+  function header(name) {
+    const index = namesAndValues.findIndex((item, i) => i % 2 === 0 && String(item).toLowerCase() === name);
+    return index < 0 ? res.getHeader(name) : namesAndValues[index + 1];
+  }
+  return EVENT_STREAM.test(header("content-type")) || ATTACHMENT.test(header("content-disposition"));
+}
+
+/** Returns alternating names and values. `writeHead` takes such a list, a list of pairs, or an object. */
+function flattenHeaders(headers) {
+  if (!headers || typeof headers !== "object") return [];
+  if (!Array.isArray(headers)) return Object.entries(headers).flat();
+  return Array.isArray(headers[0]) ? headers.flat() : headers;
 }
 
 /**

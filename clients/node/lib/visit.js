@@ -21,7 +21,7 @@ class Visit {
   rotated = false; // klatch counts the ID in the browser's cookie as replaced
   canSetCookie = true;
   confirm = true; // writes wait for the other nodes, because no cookie carries their version
-  release = false; // the next write is the last one, and releases the lock
+  release = false; // the next write releases the lock
   #config;
   #issuedIds = new Set();
   #formerIds = new Set();
