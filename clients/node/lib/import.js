@@ -6,37 +6,45 @@ const { KlatchError, checkOption } = require("./errors.js");
 const { StoredSession, lifetimeOf } = require("./stored-session.js");
 
 const CONCURRENCY = 16;
+const SESSIONS_PER_REPORT = 1_000;
 
 /** Copies the sessions of another express-session store. index.d.ts documents it as `importFrom`. */
-async function importSessions(config, source) {
-  const isRedis = typeof source?.prefix === "string" && source.client;
+async function importSessions(config, source, sessions) {
+  const isRedis = !sessions && typeof source?.prefix === "string" && source.client;
   checkOption(!isRedis || source.client.ttl, "the import needs connect-redis 9, which also reads older sessions");
   const result = { imported: 0, skipped: 0, errors: [] };
 
-  async function importSession(id) {
-    const session = await call(source, "get", id);
+  /** Most stores extend a session without updating its cookie, so the cookie's date is the last resort. */
+  async function secondsLeft({ id, expires }, session) {
+    if (expires !== undefined) return Math.ceil((expires - Date.now()) / 1000);
+    const ttl = isRedis ? await source.client.ttl(source.prefix + id) : -1; // -1 stands for a key without an expiry
+    return ttl === -1 ? lifetimeOf(session, config.ttl).idle : ttl;
+  }
+
+  async function importSession(entry) {
+    const session = await call(source, "get", entry.id);
     if (!session) return false;
-    // connect-redis extends a session without updating its cookie. -1 stands for a key without an expiry.
-    const ttl = isRedis ? await source.client.ttl(source.prefix + id) : -1;
-    const idle = ttl === -1 ? lifetimeOf(session, config.ttl).idle : ttl;
+    const idle = await secondsLeft(entry, session);
     if (idle <= 0) return false;
     const attributes = toAttributes(session);
-    await new StoredSession(config.client).create(id, attributes, { idle, user: config.userOf(attributes) });
+    await new StoredSession(config.client).create(entry.id, attributes, { idle, user: config.userOf(attributes) });
     return true;
   }
 
-  const ids = await listIds(source);
+  const entries = sessions ? checkEntries(sessions) : (await listIds(source)).map((id) => ({ id }));
+  const countSession = reportProgress(config.client.logger, entries.length);
   let outage;
   async function work() {
-    while (ids.length > 0 && !outage) {
+    while (entries.length > 0 && !outage) {
       try {
-        if (await importSession(ids.pop())) result.imported++;
+        if (await importSession(entries.pop())) result.imported++;
         else result.skipped++;
       } catch (error) {
         if (error instanceof KlatchError && error.status === 503) outage = error;
         else if (error.code === "session-exists") result.skipped++;
         else result.errors.push(error);
       }
+      countSession();
     }
   }
   await Promise.all(Array.from({ length: CONCURRENCY }, work));
@@ -44,12 +52,36 @@ async function importSessions(config, source) {
   return result;
 }
 
+/** Logs the start of an import, and returns a function to call after each session. */
+function reportProgress(logger, total) {
+  const began = performance.now();
+  let done = 0;
+  logger.info(`klatch: importing ${total} sessions`);
+  return () => {
+    done++;
+    if (done % SESSIONS_PER_REPORT !== 0) return;
+    const secondsEach = (performance.now() - began) / 1000 / done;
+    logger.info(`klatch: ${done} of ${total} sessions, about ${Math.ceil((total - done) * secondsEach)} s left`);
+  };
+}
+
+/** Returns a copy of the caller's list. A wrong column name must not make every session look expired. */
+function checkEntries(sessions) {
+  checkOption(Array.isArray(sessions), "the sessions to import must be an array of { id, expires }");
+  return sessions.map(({ id, expires }) => {
+    const valid = typeof id === "string" && expires instanceof Date && !Number.isNaN(expires.getTime());
+    checkOption(valid, "each session to import needs a string as id, and a valid Date as expires");
+    return { id, expires };
+  });
+}
+
 async function listIds(source) {
+  const advice = "pass importFrom an array of { id, expires } as its second argument";
   if (source?.ids) return [...(await call(source, "ids"))];
-  checkOption(source?.all, "the old store must have the method ids or all");
+  checkOption(source?.all, `the old store cannot list its sessions; ${advice}`);
   const sessions = (await call(source, "all")) ?? [];
   const ids = Array.isArray(sessions) ? sessions.map(({ id }) => id) : Object.keys(sessions);
-  checkOption(ids.every(Boolean), "the old store lists its sessions without their IDs; give it a method ids(callback)");
+  checkOption(ids.every(Boolean), `the old store lists its sessions without their IDs; ${advice}`);
   return ids;
 }
 

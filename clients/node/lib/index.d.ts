@@ -80,8 +80,11 @@ export class KlatchStore extends Store {
   logoutEverywhere(user: string | number, req?: { session: object }): Promise<void>;
   /** Ends the other sessions of the request's user, and replaces `req.session` with a copy that has a new ID. */
   logoutOthers(req: Request): Promise<void>;
-  /** Copies the sessions of a store that has `ids` or `all`. It overwrites nothing, and rejects in an outage. */
-  importFrom(source: Store): Promise<ImportResult>;
+  /**
+   * Copies the sessions of another store, and logs its progress. It overwrites nothing, and rejects in an outage.
+   * `sessions` has each ID with the old store's own expiry. Without it, that store must have `ids` or `all`.
+   */
+  importFrom(source: Store, sessions?: readonly { id: string; expires: Date }[]): Promise<ImportResult>;
   /** Reports the nodes and counters, without making a call. Keep it out of liveness checks. */
   health(): KlatchHealth;
   /** Stops the probes and closes the connections. Calls in flight finish. A process can exit without this. */

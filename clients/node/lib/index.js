@@ -203,8 +203,8 @@ class KlatchStore extends expressSession.Store {
     await visit.save(req.sessionID, Object.assign(req.session, previous), undefined, { logoutOthers: true });
   }
 
-  importFrom(source) {
-    return importSessions(this.#config, source);
+  importFrom(source, sessions) {
+    return importSessions(this.#config, source, sessions);
   }
 
   health() {

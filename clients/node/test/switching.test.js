@@ -1,7 +1,7 @@
 "use strict";
 
 const assert = require("node:assert/strict");
-const { createHash } = require("node:crypto");
+const { createHash, randomUUID } = require("node:crypto");
 const { readFileSync } = require("node:fs");
 const path = require("node:path");
 const { after, before, test } = require("node:test");
@@ -62,6 +62,54 @@ test("the import reads any store that lists its IDs", async (t) => {
   assert.deepEqual(await store.importFrom(old), { imported: 1, skipped: 0, errors: [] });
   assert.equal((await store.get("short:1")).userId, "listed");
   await assert.rejects(store.importFrom({ all: (done) => done(null, [{}]) }), /without their IDs/);
+});
+
+test("the import takes the caller's expiry over the cookie's", async (t) => {
+  const store = newStore(t);
+  const [active, expired] = [randomUUID(), randomUUID()];
+  const [past, future] = [new Date(0), new Date(Date.now() + 10_000_000)];
+  const old = { get: (id, done) => done(null, { cookie: { expires: id === active ? past : future } }) };
+  const sessions = [
+    { id: active, expires: future },
+    { id: expired, expires: past },
+  ];
+  for (const wrong of [{ id: active }, { sid: active, expires: future }, { id: active, expires: new Date(NaN) }]) {
+    await assert.rejects(store.importFrom(old, [...sessions, wrong]), /each session to import needs/);
+  }
+  await assert.rejects(store.importFrom(old), /second argument/);
+  assert.deepEqual(await store.importFrom(old, sessions), { imported: 1, skipped: 1, errors: [] });
+  assert.equal(Math.ceil((await idleSeconds(active)) / 1000), 10);
+});
+
+test("the import reports its progress, with an estimate", async (t) => {
+  const lines = [];
+  const { store } = await startSite(t, node, { logger: { info: (line) => lines.push(line), warn() {} } });
+  const sessions = Array.from({ length: 2500 }, (_, i) => ({ id: String(i), expires: new Date(0) }));
+  await store.importFrom({ get: (id, done) => done() }, sessions);
+  assert.match(lines.join("\n"), /importing 2500 sessions.+1000 of 2500.+2000 of 2500 sessions, about \d+ s left/s);
+});
+
+test("deleting from the old store logs nobody out, but logoutOthers does", async (t) => {
+  const old = await startSite(t, node, { store: new MemoryStore() });
+  const site = await startSite(t, node);
+  const devices = [old.browser(), old.browser(), old.browser()];
+  for (const device of devices) await device.visit(login("moved"));
+  await site.store.importFrom(old.store);
+  const browsers = devices.map(({ cookies }) => site.browser(cookies));
+  const users = () => Promise.all(browsers.map(async (browser) => (await browser.values()).user));
+  await invoke(old.store, "clear");
+  assert.deepEqual(await users(), ["moved", "moved", "moved"]);
+  await browsers[0].visit((req) => site.store.logoutOthers(req));
+  assert.deepEqual(await users(), ["moved", undefined, undefined]);
+});
+
+test("only an application with the same secret accepts another's login", async (t) => {
+  const browser = (await startSite(t, node, { session: { secret: "first" } })).browser();
+  await browser.visit(login("admin"));
+  for (const [secret, want] of Object.entries({ second: {}, first: { user: "admin" } })) {
+    const other = await startSite(t, node, { session: { secret } });
+    assert.deepEqual(await other.browser(browser.cookies).values(), want);
+  }
 });
 
 for (const [mode, options] of Object.entries({

@@ -25,6 +25,7 @@ express()
 session({ store, secret: "secret" });
 new MemoryStore().middleware({ secret: "secret" });
 await store.importFrom(new MemoryStore());
+await store.importFrom(new MemoryStore(), [{ id: "id", expires: new Date() }]);
 
 // @ts-expect-error: the secret is required
 store.middleware({});
