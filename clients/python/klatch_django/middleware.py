@@ -1,6 +1,7 @@
 """What klatch adds to Django's session middleware."""
 
 import contextlib
+import functools
 import logging
 import re
 from collections.abc import Callable
@@ -38,6 +39,7 @@ class SessionMiddleware(middleware.SessionMiddleware):
             check_django()
             get_client()  # report wrong settings at startup
         self._lock_paths = tuple(path.rstrip("/") + "/" for path in get_options()["LOCK_PATHS"])
+        self._languages = {code.lower() for code in (settings.LANGUAGE_CODE, *dict(settings.LANGUAGES))}
 
     def __call__(self, request: HttpRequest) -> Any:
         if self.async_mode:
@@ -49,7 +51,7 @@ class SessionMiddleware(middleware.SessionMiddleware):
             return _error_page(request, error)
         finally:
             current_request.reset(token)
-            _unlock(request)
+            self._unlock(request)
 
     async def __acall__(self, request: HttpRequest) -> HttpResponseBase:
         locks = self._locks(request)
@@ -61,7 +63,7 @@ class SessionMiddleware(middleware.SessionMiddleware):
         finally:
             current_request.reset(token)
             if locks:  # after a disconnect, this waits for whatever the request's thread is still doing
-                await sync_to_async(_unlock)(request)
+                await sync_to_async(self._unlock)(request)
 
     def process_request(self, request: HttpRequest) -> None:
         super().process_request(request)
@@ -106,7 +108,18 @@ class SessionMiddleware(middleware.SessionMiddleware):
         return response
 
     def _locks(self, request: HttpRequest) -> bool:
-        return (request.path_info + "/").startswith(self._lock_paths)
+        """Match the path with and without a prefix of i18n_patterns, so that /cart also locks /de/cart."""
+        path = request.path_info + "/"
+        language, _, rest = path[1:].partition("/")
+        if language.lower() in self._languages and f"/{rest}".startswith(self._lock_paths):
+            return True
+        return path.startswith(self._lock_paths)
+
+    def _unlock(self, request: HttpRequest) -> None:
+        if remote := getattr(request, "_klatch_remote", None):
+            remote.unlock()
+        elif isinstance(getattr(request, "session", None), SessionStore) and self._locks(request):
+            _warn_of_override(type(self))
 
 
 @receiver(user_logged_out)
@@ -117,9 +130,12 @@ def _on_logout(request: HttpRequest | None = None, **kwargs: Any) -> None:
         session.remote.replaced = False
 
 
-def _unlock(request: HttpRequest) -> None:
-    if remote := getattr(request, "_klatch_remote", None):
-        remote.unlock()
+@functools.cache
+def _warn_of_override(subclass: type) -> None:
+    logger.warning(
+        "KLATCH['LOCK_PATHS'] has no effect, because %s.process_request does not call super().process_request.",
+        subclass.__name__,
+    )
 
 
 def _error_page(request: HttpRequest, error: KlatchError) -> HttpResponse:

@@ -119,6 +119,6 @@ def _in_database(name: str) -> dict[str, SessionBase]:
     store = import_module(settings.SESSION_ENGINE).SessionStore
     return {
         _id_of(row.session_key): store(row.session_key)
-        for row in live_rows(store)
+        for row in live_rows(store).iterator()
         if user_of(store().decode(row.session_data)) == name
     }

@@ -20,9 +20,13 @@ class Command(BaseCommand):
 
     def handle(self, *args: Any, engine: str, **options: Any) -> None:
         try:
-            result = import_sessions(engine)
+            result = import_sessions(engine, progress=self._report)
         except (ImportError, ImproperlyConfigured, KlatchError) as error:
             raise CommandError(error) from error
         self.stdout.write(f"Imported {result.imported} sessions; {result.existing} were already in klatch.")
         if result.failed:
             raise CommandError(f"{result.failed} sessions could not be imported. The logger 'klatch' has the reasons.")
+
+    def _report(self, line: str) -> None:
+        self.stdout.write(line)
+        self.stdout.flush()  # in a deployment script, the output is a pipe
