@@ -61,7 +61,12 @@ func TestSettingSourcesAreEquivalent(t *testing.T) {
 }
 
 func TestConfigAllowsTheVariablesOfClients(t *testing.T) {
-	for _, name := range []string{"KLATCH_NODES", "KLATCH_TOKEN", "KLATCH_CA"} {
+	specification, err := os.ReadFile("../../docs/reference/clients.md")
+	names := regexp.MustCompile(`KLATCH_[A-Z_]+`).FindAllString(string(specification), -1)
+	if len(names) == 0 {
+		t.Fatalf("the client specification names no variables (error %v), want some", err)
+	}
+	for _, name := range names {
 		t.Setenv(name, "x")
 	}
 	if _, err := printed(t, "join"); err != nil {

@@ -35,7 +35,7 @@ var notSettings = map[string]bool{
 	storePasswordEnv:   true, // not a setting, because --print-config must not show it
 
 	// The clients for application servers read these, and may share a node's environment.
-	"KLATCH_NODES": true, "KLATCH_TOKEN": true, caEnv: true,
+	"KLATCH_NODES": true, "KLATCH_TOKEN": true, caEnv: true, "KLATCH_DISCOVERY": true,
 }
 
 // AddConfigFlag adds the flag that names the file for ReadConfig.
