@@ -3,6 +3,8 @@ package node
 import (
 	"sync/atomic"
 
+	"go.uber.org/zap"
+
 	"klatch/internal/cache"
 	"klatch/internal/config"
 	"klatch/internal/document"
@@ -90,13 +92,20 @@ func (s *services) startRecords(onStop *closers) (err error) {
 		Records: s.records, Settings: cfg.Session.Settings,
 		Gone: s.publisher.IncarnationExited, Serving: s.publisher.Serving,
 		Writable:    func(key proto.Key) error { return store.Writable(s.storage.driver, key) },
-		Compression: s.schemas.compression,
+		Compression: s.schemas.compression, OnNoUsers: s.warnOfNoUsers,
 	})
 	if err != nil {
 		return err
 	}
 	onStop.pushCloser(s.sessions.Close)
 	return nil
+}
+
+// warnOfNoUsers reports a tenant whose application does not seem to tell klatch who is logged in.
+func (s *services) warnOfNoUsers(tenant string, sessions int) {
+	s.logger.Warn("this node has created many sessions, and has seen none with a user; if the application has logins, "+
+		"klatch cannot list or log out its users: see 'Is it working?' in the guide for your framework",
+		zap.String("tenant", tenant), zap.Int("sessions", sessions))
 }
 
 // raiseEpochs advances the epoch of a tenant's valid cache entries. It is called before old purges are compacted into

@@ -93,6 +93,7 @@ func (m *Manager) loadInto(ctx context.Context, s *Session, id string, opts Load
 		s.Hide()
 	}
 	s.noteRead(opts.Proof)
+	m.userWatch.observe(entry.Value.User)
 	return s, nil
 }
 

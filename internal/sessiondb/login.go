@@ -67,8 +67,12 @@ func (m *Manager) transit(ctx context.Context, s *Session, t *transition) (uncon
 		span.Fail(err)
 		return nil, fmt.Errorf("saving the session: %w", err)
 	}
+	m.userWatch.observe(saved.Value.User)
 	if !p.repeated && (t.view.base == nil || p.startsOver) {
 		m.created.Add(1)
+		if m.userWatch.countCreation() {
+			m.opts.OnNoUsers(m.TenantName(), manySessions)
+		}
 	}
 	if t.Remember || p.startsOver {
 		s.Remember(t.Remember)

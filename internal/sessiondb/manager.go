@@ -26,6 +26,9 @@ type Options struct {
 	Writable func(proto.Key) error
 	// Compression returns which sessions may be compressed. It must not block. Default: always CompressLarge.
 	Compression func() Compression
+	// OnNoUsers is called once per tenant, if this node has created many sessions and has seen none with a user. It
+	// must not block. Default: nothing happens.
+	OnNoUsers func(tenant string, sessions int)
 
 	NewSecret func() Secret // default: 160 bits from crypto/rand
 }
@@ -35,8 +38,9 @@ type Manager struct {
 	// A node may have thousands of managers, one per tenant. Keeping the shared state behind one pointer lets more of
 	// them fit in the CPU cache.
 	*shared
-	tenant   string
-	settings Settings
+	tenant    string
+	settings  Settings
+	userWatch *userWatch
 }
 
 // shared is the state common to all tenants' managers on a node. Record keys include the tenant.
@@ -68,12 +72,15 @@ func New(opts Options) (*Manager, error) {
 	if opts.Compression == nil {
 		opts.Compression = func() Compression { return CompressLarge }
 	}
+	if opts.OnNoUsers == nil {
+		opts.OnNoUsers = func(string, int) {}
+	}
 	if opts.NewSecret == nil {
 		opts.NewSecret = newSecret
 	}
 	m := &Manager{&shared{
 		opts: opts, records: opts.Records, locks: newLockTable(opts.Records, opts.Gone),
-	}, proto.DefaultTenant, opts.Settings.withDefaults()}
+	}, proto.DefaultTenant, opts.Settings.withDefaults(), new(userWatch)}
 	m.sessions = newSessionTable(m.records, tableOptions{
 		locks: m.locks, writable: opts.Writable, replicates: m.replicates, notified: m.onNotification,
 	})
@@ -95,7 +102,7 @@ func (m *Manager) Close() error {
 // name is the tenant's key prefix in the store. Never reuse the name of a removed tenant: the new tenant would see the
 // old records.
 func (m *Manager) Tenant(name string, settings Settings) *Manager {
-	other := &Manager{m.shared, name, settings.withDefaults()}
+	other := &Manager{m.shared, name, settings.withDefaults(), m.of(proto.Key{Tenant: name}).userWatch}
 	m.others.Store(name, other)
 	return other
 }
@@ -139,7 +146,7 @@ func (m *Manager) of(key proto.Key) *Manager {
 	if key.Tenant == m.tenant {
 		return m
 	}
-	return &Manager{m.shared, key.Tenant, m.settings}
+	return &Manager{m.shared, key.Tenant, m.settings, new(userWatch)}
 }
 
 func (m *Manager) key(id string) proto.Key { return sessionKey(m.tenant, id) }
