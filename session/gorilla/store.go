@@ -73,7 +73,7 @@ func (s *Store) Get(r *http.Request, name string) (*sessions.Session, error) {
 //
 //   - If no cookie can be decoded, the session is new.
 //   - If the load fails, the session is new, and saving it fails too, so that it cannot displace the stored one.
-//   - If some values cannot be decoded, the session has the others. Saving it preserves the undecodable ones.
+//   - If a value cannot be decoded, the session is empty, as with gorilla's own stores. Saving it replaces all values.
 func (s *Store) New(r *http.Request, name string) (*sessions.Session, error) {
 	made := sessions.NewSession(s, name)
 	options := *s.Options
@@ -91,9 +91,10 @@ func (s *Store) New(r *http.Request, name string) (*sessions.Session, error) {
 			return made, err
 		}
 		made.ID = known.session.ID()
-		made.IsNew = false
 		s.views.put(made, known)
-		return made, known.read(made.Values)
+		err = known.read(made.Values)
+		made.IsNew = err != nil
+		return made, err
 	}
 	if len(tokens) > 0 {
 		return made, nil
@@ -231,7 +232,7 @@ func (s *Store) open(ctx context.Context, tenant *sessionhttp.Binding, saved *se
 		return nil, err
 	}
 	known := newView(tenant, current)
-	_ = known.read(map[any]any{}) // values that cannot be decoded stay as they are
+	_ = known.read(map[any]any{}) // values that cannot be decoded are replaced too
 	return known, nil
 }
 

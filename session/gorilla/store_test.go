@@ -357,7 +357,7 @@ func TestSaveFailsAfterFailedLoad(t *testing.T) {
 	}
 }
 
-func TestStoreKeepsUndecodableValues(t *testing.T) {
+func TestStoreStartsAfreshIfAValueIsUndecodable(t *testing.T) {
 	nodes := pair.New(t, nil)
 	stores := newStores(nodes, oldKey)
 	cookie := save(t, stores[0])
@@ -376,16 +376,20 @@ func TestStoreKeepsUndecodableValues(t *testing.T) {
 	}
 	r := request(t, cookie)
 	s, err = stores[1].New(r, cookieName)
-	if err == nil || s.IsNew || len(s.Values) != 1 || s.Values["foo"] != "bar" {
-		t.Fatalf("New() = %v, %v, want map[foo:bar] and an error", s.Values, err)
+	if err == nil || !s.IsNew || len(s.Values) != 0 {
+		t.Fatalf("New() = %v, %v, want a new, empty session and an error", s.Values, err)
 	}
-	s.Values["foo"] = "changed"
+	s.Values["fresh"] = true
 	if err := s.Save(r, httptest.NewRecorder()); err != nil {
 		t.Fatal(err)
 	}
 	stored, err := nodes.Internal(0).Load(t.Context(), s.ID, sessiondb.LoadOptions{})
-	if err != nil || stored.Len() != 3 {
-		t.Errorf("Load() = %d attributes, %v, want 3, nil", stored.Len(), err)
+	if err != nil || stored.Len() != 2 {
+		t.Errorf("Load() = %d attributes, %v, want fresh and the other program's cart", stored.Len(), err)
+	}
+	s, err = stores[0].New(request(t, cookie), cookieName)
+	if err != nil || len(s.Values) != 1 || s.Values["fresh"] != true {
+		t.Errorf("New() after the save = %v, %v, want map[fresh:true], nil", s.Values, err)
 	}
 }
 

@@ -29,14 +29,18 @@ func attributeName(key any) string {
 	return "#" + base64.RawURLEncoding.EncodeToString(sum[:])
 }
 
-// read copies the session's values into values. It skips undecodable values and returns their errors. It ignores JSON
-// attributes, which belong to other programs.
+// read copies the session's values into values. It ignores JSON attributes, which belong to other programs.
+//
+// If any value is undecodable, as after a release that renames its type, read leaves values empty, and the next save
+// deletes them all. Many handlers ignore the error, and would admit a user whose "second factor pending" is missing.
 func (v *view) read(values map[any]any) error {
+	var names []string
 	var failed []error
 	for name, attribute := range v.session.All() {
 		if attribute.Kind != proto.Opaque {
 			continue
 		}
+		names = append(names, name)
 		e, err := decode(attribute.Data)
 		if err != nil {
 			failed = append(failed, fmt.Errorf("decoding session value %.64q: %w", name, err))
@@ -44,6 +48,13 @@ func (v *view) read(values map[any]any) error {
 		}
 		values[e.Key] = e.Value
 		v.seen[name] = attribute.Data
+	}
+	if len(failed) > 0 {
+		clear(values)
+		clear(v.seen)
+		for _, name := range names {
+			v.session.Delete(name)
+		}
 	}
 	return errors.Join(failed...)
 }
