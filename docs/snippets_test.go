@@ -13,6 +13,10 @@ func TestGuideSnippetsAreCompiled(t *testing.T) {
 	_, devices, _ := strings.Cut(read(t, "how-to/sessions.md"), "\n## Users and devices\n")
 	devices, _, _ = strings.Cut(devices, "\n## ")
 	checkSnippets(t, devices, "../session/example_devices_test.go")
+
+	_, gin, _ := strings.Cut(read(t, "how-to/session-adapters.md"), "\n## gin-contrib/sessions\n")
+	gin, _, _ = strings.Cut(gin, "\n## ")
+	checkSnippets(t, gin, "../test/routers/gincontrib/gincontrib_test.go")
 }
 
 // checkSnippets reports each block of Go code in markdown that none of the source files contains.

@@ -189,19 +189,22 @@ npm_install bin/pouchdb pouchdb-server@4 # a CouchDB-compatible server
 fetch_java_quick_start
 fetch_shop_libraries
 npm_install bin/keyv @keyv/redis@5.1.6 @redis/client@5.12.5 keyv@5.6.0
+npm_install bin/old-stores express-session@1.19.0 connect-mongo@6.0.0 mongodb@7.10.1 connect-pg-simple@10.0.0 pg@8.23.1 \
+	session-file-store@1.5.0
 npm_install bin/conformance http-cache-tests@0.4.5
 install -d bin/redis-apps && cp test/redis/apps/package.json bin/redis-apps
 npm_install bin/redis-apps --legacy-peer-deps
 npm_install bin/nextjs next@16.5.3 react@19.3.1 react-dom@19.3.1
 
-# Debian 12 lacks Helm and golangci-lint, and only has Compose v1.
+# Debian 12 lacks Helm, MongoDB and golangci-lint, and only has Compose v1.
 if command -v micromamba >/dev/null; then
 	if [ ! -x bin/tools/bin/helm ] || [ ! -x bin/tools/bin/golangci-lint ]; then
 		rm -rf bin/tools
 		micromamba create -qy -p "$PWD/bin/tools" -c conda-forge docker-compose kubernetes-helm golangci-lint=2.12.2
 	fi
-elif ! hash helm docker-compose golangci-lint 2>/dev/null; then
-	echo "There is no micromamba. Install helm, docker-compose and golangci-lint (both 2 or later) yourself." >&2
+	[ -x bin/mongodb/bin/mongod ] || micromamba create -qy -p "$PWD/bin/mongodb" -c conda-forge mongodb
+elif ! hash mongod helm docker-compose golangci-lint 2>/dev/null; then
+	echo "There is no micromamba. Install mongod, helm, docker-compose and golangci-lint (both 2 or later) yourself." >&2
 	status=1
 fi
 

@@ -7,13 +7,19 @@ replace klatch => ../../
 require klatch v0.0.0
 
 require (
+	github.com/gin-contrib/sessions v1.0.4
 	github.com/gin-gonic/gin v1.12.0
 	github.com/go-chi/chi/v5 v5.5.0
+	github.com/gorilla/sessions v1.4.0
 	github.com/labstack/echo/v4 v4.16.6
 	github.com/labstack/echo/v5 v5.4.7
 )
 
-require github.com/klauspost/compress v1.20.1 // indirect
+require (
+	github.com/gorilla/context v1.1.2 // indirect
+	github.com/gorilla/securecookie v1.1.2 // indirect
+	github.com/klauspost/compress v1.20.1 // indirect
+)
 
 require (
 	github.com/bytedance/gopkg v0.1.3 // indirect

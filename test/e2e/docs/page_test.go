@@ -30,6 +30,13 @@ var codeBlock = regexp.MustCompile("(?ms)^ *```(\\w*)\n(.*?)^ *```")
 // block is a fenced code block.
 type block struct{ language, text string }
 
+func blocksOf(markdown string) (blocks []block) {
+	for _, match := range codeBlock.FindAllStringSubmatch(markdown, -1) {
+		blocks = append(blocks, block{match[1], match[2]})
+	}
+	return blocks
+}
+
 // page is a Markdown file and the shell in which its commands run.
 type page struct {
 	*testing.T
@@ -71,9 +78,7 @@ func open(t *testing.T, path string) *page {
 	root := testcluster.Root(t)
 	p := &page{T: t, root: root, temp: t.TempDir(), address: "127.0.0.1:8080"}
 	p.text = readFile(p.T, filepath.Join(root, path))
-	for _, match := range codeBlock.FindAllStringSubmatch(p.text, -1) {
-		p.blocks = append(p.blocks, block{match[1], match[2]})
-	}
+	p.blocks = blocksOf(p.text)
 	p.startShell()
 	p.enter("checkout")
 	// Other tests are running bin/klatch, so -o keeps make from replacing it.

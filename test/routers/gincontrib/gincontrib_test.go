@@ -1,0 +1,170 @@
+// Package gincontrib tests the wrapper for gin-contrib/sessions that docs/how-to/session-adapters.md shows.
+package gincontrib
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"testing"
+
+	"github.com/gin-contrib/sessions"
+	"github.com/gin-gonic/gin"
+	gsessions "github.com/gorilla/sessions"
+
+	"klatch/klatchtest"
+	"klatch/session"
+	"klatch/session/gorilla"
+)
+
+func TestMain(m *testing.M) {
+	gin.SetMode(gin.ReleaseMode)
+	m.Run()
+}
+
+const cookieName = "session"
+
+// ginStore adapts klatch's store to gin-contrib/sessions.
+type ginStore struct{ *gorilla.Store }
+
+func (s ginStore) Options(options sessions.Options) {
+	s.Store.Options = options.ToGorillaOptions()
+	s.MaxAge(options.MaxAge)
+}
+
+// Middleware takes the place of sessions.Sessions.
+func (s ginStore) Middleware(c *gin.Context) {
+	gsessions.GetRegistry(c.Request) // later copies of the request then share one session
+	sessions.Sessions(cookieName, s)(c)
+}
+
+// Login gives the session a new secret, so that a planted cookie is not logged in too.
+func (s ginStore) Login(c *gin.Context, user string) error {
+	current, _ := s.Get(c.Request, cookieName) // if the load has failed, so does Save
+	if previous, ok := current.Values["user"]; ok && previous != user {
+		if err := s.Logout(c); err != nil {
+			return err
+		}
+	}
+	current.ID = ""
+	current.Values["user"] = user
+	return current.Save(c.Request, c.Writer)
+}
+
+// Logout destroys the session, so that no request in flight can bring it back.
+func (s ginStore) Logout(c *gin.Context) error {
+	current, _ := s.Get(c.Request, cookieName)
+	current.Options.MaxAge = -1
+	err := current.Save(c.Request, c.Writer)
+	clear(current.Values)
+	*current.Options = *s.Store.Options // the next Save starts a new session
+	return err
+}
+
+// contribSite is an application on gin-contrib/sessions whose requests bring their own handler.
+type contribSite struct {
+	t       *testing.T
+	store   ginStore
+	router  *gin.Engine
+	handler func(*gin.Context) error
+}
+
+func newContribSite(t *testing.T) *contribSite {
+	node := klatchtest.Open(t)
+	signingKey := make([]byte, 32)
+	router := gin.New()
+	store := ginStore{gorilla.New(node.Sessions(), signingKey)}
+	router.Use(store.Middleware)
+	s := &contribSite{t: t, store: store, router: router}
+	router.GET("/", func(c *gin.Context) {
+		c.Request = c.Request.WithContext(c.Request.Context()) // as middleware for tracing does
+		if err := s.handler(c); err != nil {
+			t.Errorf("handler: %v, want no error", err)
+		}
+	})
+	return s
+}
+
+// visit runs handler in a request with cookie, which may be nil. It returns the cookie that the browser has afterwards.
+func (s *contribSite) visit(cookie *http.Cookie, handler func(*gin.Context) error) *http.Cookie {
+	request, response := httptest.NewRequest(http.MethodGet, "/", nil), httptest.NewRecorder()
+	if cookie != nil {
+		request.AddCookie(cookie)
+	}
+	s.handler = handler
+	s.router.ServeHTTP(response, request)
+	if cookies := response.Result().Cookies(); len(cookies) > 0 {
+		return cookies[len(cookies)-1]
+	}
+	return cookie
+}
+
+func (s *contribSite) login(cookie *http.Cookie, user string) *http.Cookie {
+	return s.visit(cookie, func(c *gin.Context) error {
+		err := s.store.Login(c, user)
+		if got := sessions.Default(c).Get("user"); got != user {
+			s.t.Errorf("user after Login = %v, want %s", got, user)
+		}
+		return err
+	})
+}
+
+func (s *contribSite) expect(what string, cookie *http.Cookie, user, cart any) {
+	s.visit(cookie, func(c *gin.Context) error {
+		if got := sessions.Default(c); got.Get("user") != user || got.Get("cart") != cart {
+			return fmt.Errorf("%s has %v and %v instead of %v and %v",
+				what, got.Get("user"), got.Get("cart"), user, cart)
+		}
+		return nil
+	})
+}
+
+func fillCart(c *gin.Context) error {
+	sessions.Default(c).Set("cart", "tea")
+	return sessions.Default(c).Save()
+}
+
+func TestGinContribLoginReplacesTheCookie(t *testing.T) {
+	s := newContribSite(t)
+	planted := s.visit(nil, fillCart)
+	ann := s.login(planted, "ann")
+	s.expect("Ann's cookie", ann, "ann", "tea")
+	s.visit(planted, func(c *gin.Context) error {
+		if got := sessions.Default(c).Get("user"); got != nil {
+			t.Errorf("user of the planted cookie = %v, want none", got)
+		}
+		return nil
+	})
+	s.expect("Bob's cookie in Ann's browser", s.login(ann, "bob"), "bob", nil)
+	s.expect("Ann's cookie after Bob's login", ann, nil, nil)
+	s.expect("a login from an old cookie", s.login(&http.Cookie{Name: cookieName, Value: "x"}, "cy"), "cy", nil)
+}
+
+func TestGinContribLogoutIsFinal(t *testing.T) {
+	s := newContribSite(t)
+	for name, late := range map[string]func(*gin.Context) error{
+		"save":  fillCart,
+		"login": func(c *gin.Context) error { return s.store.Login(c, "ann") },
+	} {
+		ann := s.login(nil, "ann")
+		after := s.visit(ann, func(c *gin.Context) error {
+			sessions.Default(c).Get("user")
+			if got := s.visit(ann, s.store.Logout); got.MaxAge >= 0 {
+				t.Errorf("cookie after Logout = %v, want an expired one", got)
+			}
+			if err := late(c); !errors.Is(err, session.ErrGone) {
+				t.Errorf("%s after another request's logout: %v, want ErrGone", name, err)
+			}
+			return nil
+		})
+		s.expect("the cookie after a late "+name, after, nil, nil)
+	}
+}
+
+func TestGinContribOptionsReachTheCookie(t *testing.T) {
+	s := newContribSite(t)
+	s.store.Options(sessions.Options{Path: "/shop", MaxAge: 3600})
+	if got := s.login(s.login(nil, "ann"), "bob"); got.Path != "/shop" || got.MaxAge != 3600 {
+		t.Errorf("cookie = %v, want Path=/shop and Max-Age=3600", got)
+	}
+}
