@@ -9,7 +9,6 @@ class TimeoutError extends Error {}
 class Attempt {
   response; // a promise of `status`, `proof` and `body`
   ended = false;
-  #timeout;
   #resolve;
   #reject;
   #stopTimer;
@@ -25,7 +24,7 @@ class Attempt {
     this.background = background;
     this.anonymous = anonymous;
     this.bypassSocket = bypassSocket;
-    this.#timeout = timeout;
+    this.timeout = timeout;
     this.deadline = deadline;
     this.response = new Promise((resolve, reject) => {
       this.#resolve = resolve;
@@ -38,7 +37,7 @@ class Attempt {
    * has the full timeout, or else a slow node would get requests that have no time left, and serve them in vain.
    */
   expect(what, withdraw) {
-    const ms = Math.max(1, Math.min(this.#timeout, this.deadline - performance.now()));
+    const ms = Math.max(1, Math.min(this.timeout, this.deadline - performance.now()));
     const expire = () => this.cancel(new TimeoutError(`no ${what} in time`));
     this.#withdraw = withdraw;
     this.#stopTimer?.();

@@ -102,7 +102,7 @@ class Connections {
       if (!req.reusedSocket) this.#pauseIfSlow(performance.now() - began);
       // The agent keeps a connection only after a response. So if the attempt has given up, the dial includes that.
       if (attempt.ended) return;
-      attempt.expect("response", () => req.destroy());
+      awaitResponse(req, attempt);
       if (this.#dials.delete(req)) this.#onChange();
     });
     if (body) req.setHeader("Content-Length", Buffer.byteLength(body)); // Node.js omits it for DELETE
@@ -179,6 +179,19 @@ class Connections {
     });
     if (req.reusedSocket) callback();
   }
+}
+
+/**
+ * A call that has waited in a backlog may reach its deadline just after it was sent. Its connection is healthy, and a
+ * new one would cost the node a handshake. So the request still gets an attempt's full time to finish.
+ */
+function awaitResponse(req, attempt) {
+  const due = performance.now() + attempt.timeout;
+  const abort = () => req.destroy();
+  attempt.expect("response", () => {
+    if (attempt.waiting || attempt.deadline >= due) abort();
+    else req.on("close", startTimer(Math.max(1, due - performance.now()), abort, { ref: false }));
+  });
 }
 
 function readResponse(res, attempt) {

@@ -29,8 +29,8 @@ const times = (length, call) => Promise.all(Array.from({ length }, call));
 const usedSocket = (node) => node.calls.at(-1).id !== undefined;
 
 /** Makes one attempt at the first address, and returns its status or the message of its error. */
-function attempt({ client }, body) {
-  const response = client.cluster.addresses[0].send({ method: "POST", path: "/", body }, { timeout: 3_000 });
+function attempt({ client }, body, deadline) {
+  const response = client.cluster.addresses[0].send({ method: "POST", path: "/", body }, { timeout: 3_000, deadline });
   return response.then(({ status }) => status).catch(({ message }) => message);
 }
 
@@ -182,6 +182,28 @@ testBoth("the wait for a connection does not shorten the time to respond", async
   balancer.pass(balancer.connections[0], node);
   assert.equal(await result, 200);
 });
+
+for (const [delay, kept] of [
+  [1_000, true],
+  [3_000, false],
+]) {
+  test(`a response ${delay} ms after a call's deadline finds its connection ${kept ? "open" : "closed"}`, async (t) => {
+    let late;
+    const node = await fakeNode(t, "a", { upgrade: refuse(404), script: [(res) => (late = res), ok] });
+    const rig = await connect(t, [node]);
+    const result = attempt(rig, undefined, performance.now() + 500);
+    await until(() => late);
+    rig.now += 500;
+    rig.elapse(500);
+    assert.equal(await result, "no response in time");
+    rig.elapse(delay);
+    await times(2, rig.read);
+    const { socket } = node.calls[0];
+    if (kept) assert.equal(socket.destroyed, false);
+    else await until(() => socket.destroyed);
+    ok(late);
+  });
+}
 
 for (const [name, fault] of Object.entries({
   hangs(node, rig) {
