@@ -77,7 +77,7 @@ func New(opts Options) *API {
 	return &API{
 		Options:      opts,
 		responses:    sync.Pool{New: func() any { return new([]byte) }},
-		smallBuffers: budget.New(opts.Buffers.Limit()),
+		smallBuffers: budget.New(opts.Buffers.Limit() / smallBuffersPart),
 	}
 }
 

@@ -10,6 +10,11 @@ import (
 	"klatch/internal/http/socket"
 )
 
+// smallBuffersPart divides the size of Options.Buffers into that of the budget for small messages and calls in flight.
+// That budget comes out of the room for garbage. If a flood could fill that room, the garbage collector would run
+// constantly, scan the stack of each call, and leave no CPU time for other tenants.
+const smallBuffersPart = 4
+
 // Middleware is what a listener puts around the API, such as its metrics. The requests on a WebSocket bypass the
 // listener, so the API applies the middleware to them itself.
 type Middleware func(http.Handler) http.Handler

@@ -76,7 +76,7 @@ func (c *conn) serve() {
 	c.handlers.stop()
 }
 
-// receive handles the next message. It never waits for a handler or for memory. An error ends the socket.
+// receive handles the next message. It never waits for a handler. An error ends the socket.
 func (c *conn) receive() error {
 	head, headBytes, err := c.readHead()
 	if err != nil {
@@ -140,6 +140,9 @@ func (c *conn) readHead() (head requestHead, size int, err error) {
 
 // admit counts a request as in flight, and returns its context.
 func (c *conn) admit(next *call) (context.Context, error) {
+	if err := c.reserveSlot(next); err != nil {
+		return nil, err
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	switch {
@@ -147,13 +150,25 @@ func (c *conn) admit(next *call) (context.Context, error) {
 		return nil, store.ErrUnavailable // as for any request to a node that is stopping
 	case c.inFlight >= maxCalls:
 		return nil, overloaded("The socket has too many requests in flight.")
-	case c.inFlight >= freeCalls && !next.slot.Grow(callBytes):
-		return nil, budget.ErrExhausted
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	c.cancels[next.head.ID] = cancel
 	c.inFlight++
 	return ctx, nil
+}
+
+// reserveSlot reserves the memory for a request beyond freeCalls. While it waits, no message is read. A burst is thus
+// served at the node's pace, and a flood cannot keep a processor busy with refusals.
+func (c *conn) reserveSlot(next *call) error {
+	c.mu.Lock()
+	free := c.inFlight < freeCalls
+	c.mu.Unlock()
+	if free {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), slotTimeout)
+	defer cancel()
+	return next.slot.Await(ctx, callBytes)
 }
 
 func overloaded(cause string) problem.Problem {

@@ -34,6 +34,8 @@ const (
 	// probes and logouts. Each further one reserves callBytes, for its goroutine and a tiny message.
 	freeCalls = 32
 	callBytes = 16 << 10
+	// slotTimeout is how long a request waits for its callBytes.
+	slotTimeout = 100 * time.Millisecond
 	// maxHeadBytes is the same as the listeners' limit on HTTP headers.
 	maxHeadBytes = 64 << 10
 	// idleTimeout is how long a client may send no message.

@@ -142,6 +142,24 @@ func TestRequestsInFlightAreBoundedPerSocketAndInAll(t *testing.T) {
 	})
 }
 
+func TestBurstWaitsForMemory(t *testing.T) {
+	run(t, func(t *testing.T, r *rig, _ *sockettest.Socket) {
+		r.memory.SmallBudget = budget.New(2 * callBytes) // grants one call
+		s := sockettest.Open(t, r.web, nil)
+		for i := range freeCalls + 1 {
+			s.Send(get(i+1, "/wait"))
+		}
+		s.Send(get(100, "/"))
+		synctest.Wait()
+		close(r.release)
+		for range freeCalls + 2 {
+			if got, err := s.Next(); got.Status != http.StatusOK {
+				t.Errorf("got %+v, %v, want status 200", got, err)
+			}
+		}
+	})
+}
+
 func TestUnreadResponsesHoldBoundedMemoryForABoundedTime(t *testing.T) {
 	run(t, func(t *testing.T, r *rig, stalled *sockettest.Socket) {
 		for i := range 100 {
