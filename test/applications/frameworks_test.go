@@ -121,7 +121,7 @@ func TestFrameworksWAR(t *testing.T) {
 		root := filepath.Join(cmd.Dir, "webapps/ROOT")
 		copyFile(t, find(t, clientJar), filepath.Join(root, "WEB-INF/lib/klatch.jar"))
 		descriptor = filepath.Join(root, "reload")
-		cmd.Env = append(cmd.Environ(), "MANAGEMENT_ENDPOINT_HEALTH_SHOWDETAILS=always")
+		cmd.Env = append(cmd.Environ(), "SPRING_APPLICATION_NAME=war", "MANAGEMENT_ENDPOINT_HEALTH_SHOWDETAILS=always")
 		return cmd
 	})
 	writeFile(t, descriptor, "")
@@ -283,7 +283,8 @@ func (f framework) command(t testing.TB, s *Server) *exec.Cmd {
 	if s.Route != "" {
 		f.lockPaths = ""
 	}
-	manager := fmt.Sprintf(`<Manager className="klatch.tomcat.KlatchManager" lockPaths=%q/>`, f.lockPaths)
+	manager := fmt.Sprintf(`<Manager className="klatch.tomcat.KlatchManager" application=%q lockPaths=%q/>`,
+		f.name, f.lockPaths)
 	return warCommand(t, s, f.name, find(t, jar), manager)
 }
 

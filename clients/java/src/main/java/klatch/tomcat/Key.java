@@ -36,7 +36,7 @@ final class Key {
         return cookie;
     }
 
-    /** Returns the credential for klatch, which ends with a hash of the application's name, if it has one. */
+    /** Returns the credential for klatch, which ends with a hash of the application's name. */
     String secret() {
         return secret;
     }

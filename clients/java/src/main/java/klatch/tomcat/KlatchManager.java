@@ -25,9 +25,9 @@ import org.apache.juli.logging.Log;
 import org.apache.tomcat.util.threads.TaskThreadFactory;
 
 /**
- * Keeps an application's sessions in a klatch cluster. Add it to {@code context.xml}:
+ * Keeps an application's sessions in a klatch cluster. Add it to the application's {@code META-INF/context.xml}:
  *
- * <pre>{@code <Manager className="klatch.tomcat.KlatchManager" nodes="http://127.0.0.1:7070"/>}</pre>
+ * <pre>{@code <Manager className="klatch.tomcat.KlatchManager" application="shop" nodes="http://127.0.0.1:7070"/>}</pre>
  *
  * <p>The setters are the element's attributes, and take effect at the next start. Null or blank selects the default.
  * The manager installs its own valve. Its statistics cover only the sessions that this server has cached.
@@ -49,6 +49,8 @@ public final class KlatchManager extends ManagerBase {
     private Pattern ignoredUris;
     private int cacheSize = 10_000;
     private String userAttribute;
+    /** The application's name while the manager runs, and otherwise null. */
+    private volatile String claimedName;
 
     Client client;
     Decoder decoder;
@@ -59,6 +61,7 @@ public final class KlatchManager extends ManagerBase {
     ScheduledThreadPoolExecutor timers;
     private KlatchValve valve;
     private HealthRegistration jmx;
+    private String logSuffix;
     String secretSuffix;
 
     /** Creates a manager with the default settings. */
@@ -116,7 +119,10 @@ public final class KlatchManager extends ManagerBase {
         this.route = firstSet(route);
     }
 
-    /** Sets the name that separates this application's sessions from others. The default is the context path. */
+    /**
+     * Sets the name that separates this application's sessions from others. A root application must have one. For
+     * others, the default is the context path, after the virtual host unless that is the default host.
+     */
     public void setApplication(String application) {
         this.application = application;
     }
@@ -149,19 +155,27 @@ public final class KlatchManager extends ManagerBase {
         return route == null ? firstSet(super.getJvmRoute()) : route;
     }
 
+    /** Returns a description that, while the manager runs, includes the application's name. */
+    @Override
+    public String getName() {
+        return "KlatchManager[" + Objects.toString(claimedName, "") + "]";
+    }
+
     @Override
     protected void startInternal() throws LifecycleException {
         super.startInternal();
         try {
             applySettings();
+            claimedName = Applications.nameOf(getContext(), firstSet(application));
+            Applications.requireUnique(this, claimedName);
+            logSuffix = " (application \"" + claimedName + "\" at " + Applications.locationOf(getContext()) + ")";
             client = new Client(clientSettings, this::logForClient);
         } catch (IllegalArgumentException e) {
+            claimedName = null;
             throw new LifecycleException("klatch: " + e.getMessage(), e);
         }
         Container host = getContext().getParent();
-        String hostName = host.getName().equalsIgnoreCase(getEngine().getDefaultHost()) ? "" : host.getName();
-        String name = firstSet(application, hostName + getContext().getPath());
-        secretSuffix = name == null ? "" : "-" + Key.hash(name);
+        secretSuffix = "-" + Key.hash(claimedName);
         listeners = new Listeners(this, "tomcat" + secretSuffix);
         timers = new ScheduledThreadPoolExecutor(
                 TIMER_THREADS, new TaskThreadFactory("klatch-session-", true, Thread.NORM_PRIORITY));
@@ -204,6 +218,7 @@ public final class KlatchManager extends ManagerBase {
     @Override
     protected void stopInternal() throws LifecycleException {
         setState(LifecycleState.STOPPING);
+        claimedName = null;
         if (valve != null) {
             Pipeline pipeline = getContext().getParent().getPipeline();
             synchronized (pipeline) {
@@ -304,8 +319,9 @@ public final class KlatchManager extends ManagerBase {
         }
     }
 
-    /** Writes an entry of the client to the application's log. */
-    void logForClient(Level level, String message, Throwable cause) {
+    /** Writes an entry of the client to the log. It names the application, because those of a host share one file. */
+    void logForClient(Level level, String text, Throwable cause) {
+        String message = text + logSuffix;
         Log logger = getContext().getLogger();
         if (level == Level.ERROR) {
             logger.error(message, cause);

@@ -13,6 +13,7 @@ import java.util.List;
 import java.util.Random;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.TimeUnit;
+import java.util.function.Consumer;
 import java.util.logging.Level;
 import java.util.logging.LogRecord;
 import java.util.logging.Logger;
@@ -21,6 +22,7 @@ import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 import klatch.client.Client;
 import klatch.client.ClientSettings;
+import org.apache.catalina.LifecycleException;
 import org.apache.catalina.util.ServerInfo;
 import org.junit.jupiter.api.AfterAll;
 import org.junit.jupiter.api.BeforeAll;
@@ -99,6 +101,13 @@ abstract class ClusterFixture {
         settings.nodes = nodes;
         settings.timeoutSeconds = timeoutSeconds;
         return new Client(settings, a.manager::logForClient);
+    }
+
+    /** Restarts a manager with other settings, and with no session in memory. */
+    static void restart(KlatchManager manager, Consumer<KlatchManager> settings) throws LifecycleException {
+        manager.stop();
+        settings.accept(manager);
+        manager.start();
     }
 
     static byte[] randomBytes(int size) {

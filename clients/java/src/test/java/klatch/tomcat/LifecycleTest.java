@@ -223,7 +223,7 @@ class LifecycleTest extends ClusterFixture {
             stub.stop(0);
         }
         assertEquals(claimed, Server.EVENTS.contains(id + " destroyed with 1"));
-        assertEquals(claimed, calls.contains("/v1/listeners/tomcat/claims/r"));
+        assertEquals(claimed, calls.contains("/v1/listeners/tomcat" + a.manager.secretSuffix + "/claims/r"));
     }
 
     /** Like an entry of a registry in one JVM. */

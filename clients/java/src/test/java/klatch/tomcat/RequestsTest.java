@@ -158,7 +158,8 @@ class RequestsTest extends ClusterFixture {
     @Test
     void forgedCookiesAreNotAdopted() throws Exception {
         browser.set(a, "x", 1);
-        for (String forged : List.of(id(a), "A".repeat(32) + ".a", "%0d%0a", "9".repeat(18))) {
+        String wellFormed = "A".repeat(32) + a.manager.secretSuffix + ".a";
+        for (String forged : List.of(id(a), wellFormed, "A".repeat(32) + ".a", "%0d%0a", "9".repeat(18))) {
             browser.cookies.putAll(Map.of("JSESSIONID", forged, "JSESSIONID.v", forged));
             assertEquals(true, browser.ask(a, request -> request.getSession().isNew()));
             assertNotEquals(forged, browser.cookies.get("JSESSIONID"));

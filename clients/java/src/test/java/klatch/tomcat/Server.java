@@ -102,6 +102,7 @@ final class Server implements AutoCloseable {
 
         var klatch = new KlatchManager();
         klatch.setNodes(nodes);
+        klatch.setApplication(path.isEmpty() ? "root" : null);
         klatch.setTimeout(60);
         klatch.setLockPaths("/locked");
         klatch.setRequestUriIgnorePattern("/assets/.*|.*\\.css");

@@ -238,6 +238,7 @@ class SpringTest extends ClusterFixture {
     @CsvSource({
         "klatch.lock-path=/cart, does not know the properties [klatch.lock-path]",
         "klatch.nodes=, klatch.nodes has no URL",
+        "spring.application.name=, a root application needs a name",
         "klatch.discovery=maybe, discovery must be",
         "klatch.max-active-sessions=5, maxActiveSessions is not supported"
     })

@@ -21,6 +21,7 @@ class StartupTest {
     @ValueSource(
             strings = {
                 "maxActiveSessions=5",
+                "application= ",
                 "lockPath=/cart",
                 "pathname=SESSIONS.ser",
                 "timeout=soon",
@@ -39,6 +40,7 @@ class StartupTest {
         Context context = tomcat.addContext("", null);
         var manager = new KlatchManager();
         manager.setNodes(ClusterFixture.DEAD_NODE);
+        manager.setApplication("shop");
         manager.setUserAttribute("user");
         context.setManager(manager);
         String[] parts = setting.split("=");
