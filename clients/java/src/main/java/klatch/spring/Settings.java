@@ -21,6 +21,7 @@ import org.springframework.util.ReflectionUtils;
 /** The properties under "klatch". Apart from "enabled", they are the attributes of the Manager element. */
 final class Settings {
     private static final ConfigurationPropertyName ROOT = ConfigurationPropertyName.of("klatch");
+    private static final Set<String> LISTS = Set.of("klatch.nodes", "klatch.lock-paths", "klatch.no-lock-paths");
 
     private final Environment environment;
     private final Binder binder;
@@ -72,7 +73,7 @@ final class Settings {
 
     /** Returns a string, or null. Lists may be written either way, and are joined by commas. */
     private String text(String name) {
-        if (name.equals("klatch.nodes") || name.equals("klatch.lock-paths")) {
+        if (LISTS.contains(name)) {
             return binder.bind(name, String[].class)
                     .map(items -> String.join(",", items))
                     .orElse(null);

@@ -189,7 +189,19 @@ final class Exchange implements AsyncListener {
         } else if (failure != null) {
             response.getCoyoteResponse().reset();
             hook.replaceBody(beginFailurePage());
+        } else if (stored != null && stored.hasLock() && isStreamOrDownload()) {
+            stored.unlock();
         }
+    }
+
+    /** Reports whether the user goes on to other pages while this response lasts. Those must not wait for its lock. */
+    private boolean isStreamOrDownload() {
+        return hasType(response.getContentType(), "text/event-stream")
+                || hasType(response.getHeader("Content-Disposition"), "attachment");
+    }
+
+    private static boolean hasType(String header, String type) {
+        return header != null && header.split(";", 2)[0].strip().equalsIgnoreCase(type);
     }
 
     private void save(boolean last) {

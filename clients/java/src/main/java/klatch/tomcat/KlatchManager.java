@@ -6,6 +6,7 @@ import java.util.List;
 import java.util.Objects;
 import java.util.concurrent.ScheduledThreadPoolExecutor;
 import java.util.concurrent.TimeUnit;
+import java.util.function.Predicate;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 import java.util.stream.Collectors;
@@ -45,6 +46,7 @@ public final class KlatchManager extends ManagerBase {
     private String application;
     private String serialFilter;
     private List<String> lockPaths = List.of();
+    private List<String> noLockPaths = List.of();
     private String requestUriIgnorePattern;
     private Pattern ignoredUris;
     private int cacheSize = 10_000;
@@ -101,9 +103,12 @@ public final class KlatchManager extends ManagerBase {
 
     /** Sets the path prefixes within the application, separated by commas, whose requests lock their session. */
     public void setLockPaths(String paths) {
-        lockPaths = split(firstSet(paths)).stream()
-                .map(path -> path.replaceFirst("/\\*?$", "") + "/")
-                .collect(Collectors.toList());
+        lockPaths = prefixes(paths);
+    }
+
+    /** Sets the path prefixes that are exempt from lockPaths. Their requests still have their session. */
+    public void setNoLockPaths(String paths) {
+        noLockPaths = prefixes(paths);
     }
 
     /**
@@ -196,9 +201,8 @@ public final class KlatchManager extends ManagerBase {
         Compatibility.require(
                 invalidAttributes.isEmpty(), "unknown or invalid attributes of <Manager>: " + invalidAttributes);
         Compatibility.require(cacheSize >= 0, "cacheSize must not be negative");
-        Compatibility.require(
-                lockPaths.stream().allMatch(path -> path.startsWith("/") && !path.contains("*")),
-                "lockPaths must be prefixes such as /cart, not " + lockPaths);
+        requirePrefixes("lockPaths", lockPaths);
+        requirePrefixes("noLockPaths", noLockPaths);
         String user = firstSet(userAttribute);
         Compatibility.require(
                 user == null || willAttributeDistribute(user, null),
@@ -371,7 +375,20 @@ public final class KlatchManager extends ManagerBase {
 
     boolean locks(String uri) {
         int start = getContext().getPath().length();
-        return lockPaths.stream().anyMatch(prefix -> (uri + "/").startsWith(prefix, start));
+        Predicate<String> matches = prefix -> (uri + "/").startsWith(prefix, start);
+        return lockPaths.stream().anyMatch(matches) && noLockPaths.stream().noneMatch(matches);
+    }
+
+    private static List<String> prefixes(String paths) {
+        return split(firstSet(paths)).stream()
+                .map(path -> path.replaceFirst("/\\*?$", "") + "/")
+                .collect(Collectors.toList());
+    }
+
+    private static void requirePrefixes(String setting, List<String> paths) {
+        Compatibility.require(
+                paths.stream().allMatch(path -> path.startsWith("/") && !path.contains("*")),
+                setting + " must be prefixes such as /cart, not " + paths);
     }
 
     private static String firstSet(String... values) {

@@ -380,10 +380,23 @@ final class StoredSession {
         return manager.client.send(call.header("Klatch-Proof", credentials.proof));
     }
 
+    boolean hasLock() {
+        return lock != null;
+    }
+
+    /** Releases the lock after a save. The request goes on like one that never had it. */
+    void unlock() {
+        synchronized (session.lock) {
+            view.unlock();
+        }
+        releaseLock();
+    }
+
     private void releaseLock() {
-        if (lock != null) {
-            lock.release();
+        ClusterLock held = lock;
+        if (held != null) {
             lock = null;
+            held.release();
         }
     }
 

@@ -291,6 +291,12 @@ final class View {
         hasSaved = true;
     }
 
+    /** Ends the exclusive use. Equal values that needed no save must not overwrite the next holder's changes later. */
+    void unlock() {
+        assigned.clear();
+        exclusive = false;
+    }
+
     /** Hides the request's unsaved changes from later requests. Those that share its objects save them or fail too. */
     void discard() {
         own().forEach(attribute -> {

@@ -13,10 +13,17 @@ import java.io.Serializable;
 import java.net.Socket;
 import java.net.URI;
 import java.nio.charset.StandardCharsets;
+import java.util.ArrayList;
 import java.util.ConcurrentModificationException;
 import java.util.List;
+import java.util.Map;
 import java.util.concurrent.CompletableFuture;
+import klatch.client.Call;
+import klatch.client.FakeCluster;
 import org.junit.jupiter.api.Test;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.CsvSource;
+import org.junit.jupiter.params.provider.ValueSource;
 
 /** Requests that end late or never, and the application's own threads. */
 class LongWorkTest extends ClusterFixture {
@@ -94,5 +101,69 @@ class LongWorkTest extends ClusterFixture {
         job.busy = false;
         browser.visit(a, NOTHING);
         assertEquals(7, ((Job) browser.get(b, "job")).done);
+    }
+
+    @ParameterizedTest
+    @CsvSource({
+        "/locked, Content-Type, text/event-stream, false",
+        "/locked, Content-Type, Text/Event-Stream; charset=UTF-8, false",
+        "/locked, Content-Disposition, attachment, false",
+        "/locked, content-disposition, Attachment ; filename=a.csv, false",
+        "/locked/poll/1, Content-Type, text/html, false",
+        "/locked/polls, Content-Type, text/html, true",
+        "/locked, Content-Disposition, inline; filename=attachment, true"
+    })
+    void onlyAnOrdinaryPageKeepsTheLock(String path, String header, String value, boolean keeps) throws Exception {
+        browser.set(a, "list", new ArrayList<>());
+        var end = new CompletableFuture<Void>();
+        var connection = browser.open("GET", a.url + path, (request, response) -> {
+            list(request.getSession()).add("long");
+            response.setHeader(header, value);
+            response.getOutputStream().write(new byte[100_000]);
+            end.get();
+        });
+        try {
+            assertEquals(List.of("long"), browser.get(b, "list"));
+            assertEquals(keeps, isLocked());
+            for (Server server : keeps ? List.<Server>of() : List.of(a, b)) {
+                Server.Handler add =
+                        (request, response) -> list(request.getSession()).add("next");
+                assertEquals(
+                        200, browser.send("GET", server.url + "/locked", add).status());
+            }
+        } finally {
+            end.complete(null);
+        }
+        assertEquals(100_000, connection.getInputStream().readAllBytes().length);
+        assertEquals(keeps ? List.of("long") : List.of("long", "next", "next"), browser.get(b, "list"));
+    }
+
+    private boolean isLocked() {
+        String secret = a.manager.keyOf(browser.cookies.get("JSESSIONID")).secret();
+        Call save = new Call("POST /v1/session/save", secret).change(Map.of(), Map.of("probe", true));
+        return a.manager.client.send(save.withoutWaiting()).isError("session-locked");
+    }
+
+    @ParameterizedTest
+    @ValueSource(booleans = {true, false})
+    void laterChangeOfAStreamWaitsForTheHolder(boolean sticky) throws Exception {
+        browser.set(a, "n", 1);
+        var end = new CompletableFuture<Void>();
+        var connection = browser.open("GET", a.url + "/locked", (request, response) -> {
+            request.getSession().setAttribute("n", 1);
+            response.setContentType("text/event-stream");
+            response.flushBuffer();
+            end.get();
+            request.getSession().setAttribute("x", "late");
+        });
+        var holder = browser.hold((sticky ? a : b).url + "/locked", s -> {}, s -> s.setAttribute("n", 2));
+        long calls = a.manager.getHealth().getCalls();
+        end.complete(null);
+        FakeCluster.await(() -> a.manager.getHealth().getCalls() > calls);
+        assertNull(browser.get(b, "x"));
+        assertEquals(200, holder.call().status());
+        connection.getInputStream().readAllBytes();
+        assertEquals("late", browser.get(b, "x"));
+        assertEquals(2, browser.get(b, "n"));
     }
 }

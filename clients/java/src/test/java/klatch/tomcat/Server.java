@@ -105,6 +105,7 @@ final class Server implements AutoCloseable {
         klatch.setApplication(path.isEmpty() ? "root" : null);
         klatch.setTimeout(60);
         klatch.setLockPaths("/locked");
+        klatch.setNoLockPaths("/locked/poll");
         klatch.setRequestUriIgnorePattern("/assets/.*|.*\\.css");
         klatch.setUserAttribute(path.isEmpty() ? "user" : null);
         klatch.setSerialFilter("!java.util.UUID");

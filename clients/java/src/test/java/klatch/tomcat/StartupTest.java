@@ -27,6 +27,7 @@ class StartupTest {
                 "timeout=soon",
                 "cacheSize=-1",
                 "lockPaths=cart",
+                "noLockPaths=*.pdf",
                 "requestUriIgnorePattern=(",
                 "sessionAttributeNameFilter=cart",
                 "SingleSignOn",
