@@ -15,6 +15,8 @@ final class Attribute {
     boolean decoded;
     /** What the application sees, once it is decoded. Null means absent. */
     Object value;
+    /** Whether the value is null only because decoding has failed. */
+    boolean unreadable;
     /** Whether the manager's filters keep the value in this JVM. */
     boolean excluded;
 
@@ -53,6 +55,7 @@ final class Attribute {
         var copy = new Attribute(name, stored);
         copy.decoded = decoded;
         copy.value = value;
+        copy.unreadable = unreadable;
         copy.excluded = excluded;
         copy.encoded = encoded;
         copy.user = user;
@@ -70,6 +73,7 @@ final class Attribute {
     void set(Object newValue, boolean isExcluded) {
         decoded = true;
         value = newValue;
+        unreadable = false;
         excluded = isExcluded;
     }
 
@@ -79,6 +83,14 @@ final class Attribute {
             set(newValue, false);
             baseline = newBaseline == REMOVED ? null : deduplicate(newBaseline);
             user = newUser;
+        }
+    }
+
+    /** Notes that decoding has failed, unless there is a value by now. */
+    void setUnreadable() {
+        if (!decoded) {
+            decoded = true;
+            unreadable = true;
         }
     }
 

@@ -20,6 +20,12 @@ final class Credentials {
         }
     }
 
+    /** Makes the request count as one with a dead cookie, because the application has not seen its session. */
+    void forgetSession() {
+        proof = null;
+        deletedKey = null;
+    }
+
     /** Returns the key that a new session follows, or null. */
     Key previousKey() {
         return deletedKey == null ? requestedKey : deletedKey;

@@ -103,7 +103,7 @@ final class Exchange implements AsyncListener {
         saveNewId(key);
         stored = manager.cache.open(key, this);
         KlatchSession session = stored.session;
-        if (!stored.load(cookies.version(), manager.locks(request.getDecodedRequestURI()))) {
+        if (!stored.load(cookies.version(), manager.locks(request.getDecodedRequestURI())) || endIfUnreadable()) {
             credentials.requestedKey = Objects.requireNonNullElse(credentials.requestedKey, key);
             overtaken |= stored.replaced;
             stored.close(false);
@@ -114,6 +114,21 @@ final class Exchange implements AsyncListener {
         credentials.requestedKey = key;
         loadedAt = System.nanoTime();
         stored.join();
+        return true;
+    }
+
+    /**
+     * Ends the loaded session if one of its attributes cannot be read, and reports whether that is so. The rest is not
+     * safe to use: without "second factor pending", a user would count as logged in.
+     */
+    private boolean endIfUnreadable() {
+        if (manager.ignoresUnreadable || manager.decoder.decodeAll(stored.view.state, stored.session)) {
+            return false;
+        }
+        if (!stored.replaced) { // a cookie from before a login has no right to end the session after it
+            manager.runInApplication(stored.session::expire);
+        }
+        credentials.forgetSession();
         return true;
     }
 

@@ -45,6 +45,7 @@ public final class KlatchManager extends ManagerBase {
     private String route;
     private String application;
     private String serialFilter;
+    private String onUnreadable;
     private List<String> lockPaths = List.of();
     private List<String> noLockPaths = List.of();
     private String requestUriIgnorePattern;
@@ -56,6 +57,7 @@ public final class KlatchManager extends ManagerBase {
 
     Client client;
     Decoder decoder;
+    boolean ignoresUnreadable;
     UserAttributes users;
     Warnings warnings;
     CommitHook.Fields responseFields;
@@ -142,6 +144,14 @@ public final class KlatchManager extends ManagerBase {
         this.serialFilter = serialFilter;
     }
 
+    /**
+     * Sets what happens if a stored attribute cannot be deserialized, as after a change of its class. The default,
+     * "invalidate", ends the session. With "ignore", the attribute reads as absent.
+     */
+    public void setOnUnreadable(String action) {
+        onUnreadable = firstSet(action);
+    }
+
     /** Sets how many sessions this server keeps in memory between requests. The default is 10,000. */
     public void setCacheSize(int cacheSize) {
         this.cacheSize = cacheSize;
@@ -203,6 +213,10 @@ public final class KlatchManager extends ManagerBase {
         Compatibility.require(cacheSize >= 0, "cacheSize must not be negative");
         requirePrefixes("lockPaths", lockPaths);
         requirePrefixes("noLockPaths", noLockPaths);
+        ignoresUnreadable = "ignore".equals(onUnreadable);
+        Compatibility.require(
+                ignoresUnreadable || onUnreadable == null || onUnreadable.equals("invalidate"),
+                "onUnreadable must be invalidate or ignore, not " + onUnreadable);
         String user = firstSet(userAttribute);
         Compatibility.require(
                 user == null || willAttributeDistribute(user, null),

@@ -192,6 +192,10 @@ final class KlatchSession extends StandardSession {
         }
         Object value = attribute == null ? null : klatch.decoder.valueOf(attribute, visibleState(), this);
         synchronized (lock) {
+            if (attribute != null && attribute.unreadable && !klatch.ignoresUnreadable && !expiring) {
+                // It has arrived during the request, or there is no request. The next one ends the session.
+                throw new IllegalStateException("Session attribute \"" + name + "\" cannot be read");
+            }
             if (!Values.isPlain(value) && attribute.decoded) {
                 views.use(attribute);
             }

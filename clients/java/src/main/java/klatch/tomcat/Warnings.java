@@ -1,5 +1,6 @@
 package klatch.tomcat;
 
+import java.io.InvalidClassException;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import org.apache.juli.logging.Log;
@@ -37,8 +38,26 @@ final class Warnings {
                 name);
     }
 
-    void unreadable(String name, Throwable cause) {
-        once("unreadable " + name, "Ignoring session attribute \"%s\", which cannot be read: %s", name, cause);
+    void unreadable(String name, Throwable cause, boolean ignored) {
+        once(
+                "unreadable " + classBehind(cause),
+                "Session attribute \"%s\" cannot be read (%s). %s",
+                name,
+                cause,
+                ignored ? "Such attributes are ignored." : "Such sessions end, and their users start afresh.");
+    }
+
+    /** Identifies the class that could not be read. If the exception does not name it, its origin stands for it. */
+    private static String classBehind(Throwable cause) {
+        if (cause instanceof InvalidClassException && ((InvalidClassException) cause).classname != null) {
+            return ((InvalidClassException) cause).classname;
+        }
+        boolean namesClass = cause instanceof InvalidClassException
+                || cause instanceof ClassNotFoundException
+                || cause instanceof ClassCastException
+                || cause instanceof LinkageError;
+        StackTraceElement[] stack = cause.getStackTrace();
+        return namesClass || stack.length == 0 ? cause.toString() : stack[0].getClassName();
     }
 
     void sharedObject(String first, String second, Class<?> type) {

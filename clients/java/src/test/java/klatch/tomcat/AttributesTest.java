@@ -10,9 +10,6 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import jakarta.servlet.http.HttpServletRequest;
 import jakarta.servlet.http.HttpSession;
-import java.io.IOException;
-import java.io.InvalidClassException;
-import java.io.ObjectInputStream;
 import java.io.ObjectOutputStream;
 import java.io.Serializable;
 import java.math.BigDecimal;
@@ -23,11 +20,8 @@ import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
-import java.util.UUID;
 import java.util.concurrent.Future;
-import java.util.concurrent.atomic.AtomicInteger;
 import java.util.concurrent.atomic.AtomicReference;
-import javax.management.BadAttributeValueExpException;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
@@ -239,31 +233,6 @@ class AttributesTest extends ClusterFixture {
     @AfterEach
     void restoreTheContext() {
         a.manager.getContext().setDistributable(false);
-    }
-
-    static final class Changed implements Serializable {
-        static final AtomicInteger READS = new AtomicInteger();
-
-        private void readObject(ObjectInputStream in) throws IOException {
-            READS.incrementAndGet();
-            throw new InvalidClassException("local class incompatible");
-        }
-    }
-
-    @Test
-    void changedOrFilteredClassReadsAsAbsent() throws Exception {
-        browser.set(a, "changed", new Changed());
-        browser.set(a, "exploit", new BadAttributeValueExpException(""));
-        browser.set(a, "filtered", List.of(UUID.randomUUID()));
-        browser.set(b, "x", 1);
-        assertEquals(0, Changed.READS.get());
-        assertNull(browser.get(b, "changed"));
-        assertEquals(1, Changed.READS.get());
-        assertNull(browser.get(b, "exploit"));
-        assertNull(browser.get(b, "filtered"));
-        assertNotNull(browser.get(a, "changed"));
-        browser.set(b, "changed", "new");
-        assertEquals("new", browser.get(a, "changed"));
     }
 
     private static Object nested(int depth) {

@@ -25,6 +25,8 @@ import java.util.stream.Collectors;
 final class Browser {
     final Map<String, String> cookies = new ConcurrentHashMap<>();
     final Map<String, String> headers = new ConcurrentHashMap<>();
+    /** The body of each POST, or null. */
+    String form;
 
     record Page(int status, String body, List<String> setCookies) {}
 
@@ -45,6 +47,10 @@ final class Browser {
         connection.setRequestProperty("Handler", Server.register(handler));
         connection.setRequestProperty(
                 "Cookie", cookies.entrySet().stream().map(Object::toString).collect(Collectors.joining("; ")));
+        if (form != null && method.equals("POST")) {
+            connection.setDoOutput(true);
+            connection.getOutputStream().write(form.getBytes(UTF_8));
+        }
         for (String header : setCookies(connection)) {
             String[] parts = header.split("[=;]");
             cookies.compute(parts[0], (name, old) -> header.contains(" 1970 ") ? null : parts[1]);

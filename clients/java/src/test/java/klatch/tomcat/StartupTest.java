@@ -26,6 +26,7 @@ class StartupTest {
                 "pathname=SESSIONS.ser",
                 "timeout=soon",
                 "cacheSize=-1",
+                "onUnreadable=skip",
                 "lockPaths=cart",
                 "noLockPaths=*.pdf",
                 "requestUriIgnorePattern=(",

@@ -33,7 +33,7 @@ final class Trace {
         ACTIVATIONS.add(line);
     }
 
-    /** Returns the calls of activation listeners. They have no order, because klatch activates on first use. */
+    /** Returns the calls of activation listeners. They have no order, because klatch activates at the next request. */
     static synchronized List<String> takeActivations() {
         List<String> calls = ACTIVATIONS.stream().sorted().toList();
         ACTIVATIONS.clear();
