@@ -1,5 +1,7 @@
 package klatch.tomcat;
 
+import java.util.Map;
+import java.util.UUID;
 import klatch.client.Call;
 
 /**
@@ -9,6 +11,8 @@ import klatch.client.Call;
 final class Attribute {
     /** The encoded form of an attribute that klatch does not have. */
     static final Object REMOVED = Call.REMOVED;
+    /** Marks a {@link #placeholder()}, as in <code>{"Local":"5f1c..."}</code>. */
+    private static final String LOCAL = "Local";
 
     final String name;
 
@@ -42,12 +46,31 @@ final class Attribute {
     private Object baseline;
     /** The number of the encoding. One that began later has seen more, even if it finishes first. */
     private long encoding;
+    /** The result of {@link #placeholder()}, or null if the next one must be new. */
+    private Object placeholder;
 
     Attribute(String name, Object stored) {
         this.name = name;
         this.stored = stored;
         this.encoded = stored;
-        this.decoded = stored == REMOVED;
+        this.placeholder = isPlaceholder(stored) ? stored : null;
+        this.decoded = stored == REMOVED || placeholder != null;
+    }
+
+    /**
+     * Returns what klatch stores for a value that stays in this JVM. Other servers read it as absent, but can remove
+     * it, as in a logout. It stays the same until then, so that each server can keep an object of its own. After a
+     * removal it is new, or a server that missed both Ann's logout and Bob's login would keep Ann's object.
+     */
+    Object placeholder() {
+        if (placeholder == null) {
+            placeholder = Map.of(LOCAL, UUID.randomUUID().toString());
+        }
+        return placeholder;
+    }
+
+    private static boolean isPlaceholder(Object form) {
+        return Snapshot.tagged(form, LOCAL) != null;
     }
 
     /** Returns an attribute with the same object. */
@@ -61,6 +84,7 @@ final class Attribute {
         copy.user = user;
         copy.baseline = baseline;
         copy.encoding = encoding;
+        copy.placeholder = placeholder;
         copy.unattended = unattended;
         return copy;
     }
@@ -75,6 +99,9 @@ final class Attribute {
         value = newValue;
         unreadable = false;
         excluded = isExcluded;
+        if (newValue == null) {
+            placeholder = null;
+        }
     }
 
     /** Takes the result of decoding, unless there is a value by now. */
@@ -99,6 +126,7 @@ final class Attribute {
         if (number > encoding) {
             encoding = number;
             encoded = deduplicate(newEncoded);
+            placeholder = isPlaceholder(encoded) ? encoded : null;
             user = newUser;
         }
     }
@@ -126,7 +154,7 @@ final class Attribute {
 
     /** Reports whether only this JVM has the value, because it is excluded or not serializable. */
     boolean isLocal() {
-        return value != null && encoding > 0 && encoded == REMOVED && stored == REMOVED;
+        return value != null && encoding > 0 && isPlaceholder(encoded) && encoded.equals(stored);
     }
 
     /** Reports whether klatch lacks the latest encoding, or will after the save in flight. */

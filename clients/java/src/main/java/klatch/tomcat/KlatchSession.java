@@ -1,15 +1,21 @@
 package klatch.tomcat;
 
 import jakarta.servlet.http.HttpSessionActivationListener;
+import jakarta.servlet.http.HttpSessionBindingEvent;
+import jakarta.servlet.http.HttpSessionBindingListener;
 import jakarta.servlet.http.HttpSessionEvent;
 import java.io.Serializable;
 import java.security.Principal;
 import java.util.List;
+import java.util.Objects;
+import java.util.Queue;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.ConcurrentLinkedQueue;
 import java.util.function.BiConsumer;
 import java.util.function.Predicate;
 import java.util.function.Supplier;
+import java.util.stream.Stream;
 import klatch.client.Call;
 import klatch.client.KlatchException;
 import klatch.client.Reply;
@@ -36,6 +42,8 @@ final class KlatchSession extends StandardSession {
     volatile boolean unloaded;
     /** The number of the application's calls in flight, during which it is not evicted. */
     private int calls;
+    /** The values that only this JVM had and another server has removed, until their valueUnbound has run. */
+    private final Queue<HttpSessionBindingEvent> toUnbind = new ConcurrentLinkedQueue<>();
 
     KlatchSession(KlatchManager manager, State state) {
         super(manager);
@@ -142,7 +150,8 @@ final class KlatchSession extends StandardSession {
 
     void refresh(State state, Snapshot snapshot, long newestBefore) {
         synchronized (lock) {
-            if (state.refresh(snapshot, newestBefore)) { // otherwise this server's own times are more exact
+            boolean changed = state.refresh(snapshot, newestBefore, attribute -> dropped(state, attribute));
+            if (changed) { // otherwise this server's own times are more exact
                 lastAccessedTime = Math.max(lastAccessedTime, snapshot.time("lastAccess"));
                 thisAccessedTime = Math.max(thisAccessedTime, lastAccessedTime);
             }
@@ -154,6 +163,24 @@ final class KlatchSession extends StandardSession {
         if (state.hasListener) {
             klatch.listeners.subscribe();
         }
+    }
+
+    private void dropped(State state, Attribute attribute) {
+        boolean current = state == views.state; // the objects of an earlier ID may live on under the new one
+        if (current && attribute.isLocal() && attribute.value instanceof HttpSessionBindingListener) {
+            toUnbind.add(new HttpSessionBindingEvent(getSession(), Names.unescape(attribute.name), attribute.value));
+        }
+    }
+
+    /** Calls valueUnbound where the server that removed a value could not. The caller does not hold the lock. */
+    void unbindDropped() {
+        Stream.generate(toUnbind::poll).takeWhile(Objects::nonNull).forEach(event -> {
+            try {
+                klatch.runInApplication(() -> ((HttpSessionBindingListener) event.getValue()).valueUnbound(event));
+            } catch (RuntimeException e) {
+                klatch.getContext().getLogger().error("A listener failed for " + this, e);
+            }
+        });
     }
 
     /** Changes the ID. klatch learns of it with the next save. */
@@ -253,6 +280,9 @@ final class KlatchSession extends StandardSession {
                 removeAttributeInternal(Names.unescape(attribute.name), true);
             } catch (RuntimeException e) {
                 klatch.getContext().getLogger().error("A listener failed for " + this, e);
+            }
+            synchronized (lock) {
+                views.state.revert(attribute); // this removal is not saved, so other servers keep their own objects
             }
         }
     }
@@ -416,6 +446,7 @@ final class KlatchSession extends StandardSession {
             return;
         }
         try {
+            unbindDropped();
             if (notify) {
                 principal = getPrincipal(); // for the JAAS logout
                 super.expire(true);

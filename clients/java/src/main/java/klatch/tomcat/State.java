@@ -7,6 +7,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.concurrent.locks.Lock;
 import java.util.concurrent.locks.ReentrantLock;
+import java.util.function.Consumer;
 import java.util.function.Predicate;
 import java.util.stream.Collectors;
 
@@ -83,9 +84,9 @@ final class State {
 
     /**
      * Applies a read that began when the given version was the newest, and reports whether another server has changed
-     * anything. Unchanged attributes keep their objects.
+     * anything. Unchanged attributes keep their objects. The others are passed to the consumer.
      */
-    boolean refresh(Snapshot snapshot, long newestBefore) {
+    boolean refresh(Snapshot snapshot, long newestBefore, Consumer<Attribute> dropped) {
         long read = snapshot.number("version");
         if (read < newestBefore) { // the store was rolled back
             attributes.values().forEach(attribute -> attribute.savedIn = 0);
@@ -101,6 +102,7 @@ final class State {
             if (!stored.equals(known.stored) && !stored.equals(known.sending)) {
                 known.superseded = true;
                 attributes.put(known.name, new Attribute(known.name, stored));
+                dropped.accept(known);
                 changed = true;
             }
         }
@@ -110,8 +112,11 @@ final class State {
         String previousUser = user;
         readMetadata(snapshot);
         if (changed && !previousUser.isEmpty() && !previousUser.equals(user)) {
-            // The other server could not remove them at the logout, and the next user must not get them.
-            attributes.values().removeIf(Attribute::isLocal);
+            // The other server could not see them at the logout, and the next user must not get them.
+            for (Attribute local : select(Attribute::isLocal)) {
+                attributes.put(local.name, new Attribute(local.name, local.stored));
+                dropped.accept(local);
+            }
         }
         return changed;
     }

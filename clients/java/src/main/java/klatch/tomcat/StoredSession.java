@@ -415,5 +415,6 @@ final class StoredSession {
             }
         }
         releaseLock();
+        session.unbindDropped();
     }
 }

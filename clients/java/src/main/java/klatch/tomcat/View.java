@@ -188,12 +188,15 @@ final class View {
     private void encodeOwn(boolean last) {
         var values = new HashMap<String, Object>();
         List<Attribute> attributes;
+        Set<Attribute> excluded;
         long number;
         synchronized (session.lock) {
             finishing |= last;
             List.copyOf(used.values()).forEach(this::useGroup); // another request may have linked them since
             attributes = own().collect(Collectors.toList());
             attributes.forEach(attribute -> values.put(attribute.name, attribute.excluded ? null : attribute.value));
+            excluded =
+                    attributes.stream().filter(attribute -> attribute.excluded).collect(Collectors.toSet());
             number = session.views.nextEncoding();
             lastEncoding = number;
         }
@@ -208,7 +211,9 @@ final class View {
         synchronized (session.lock) {
             for (Attribute attribute : attributes) {
                 KlatchException failure = encoder.failures.get(attribute.name);
-                if (failure == null) {
+                if (excluded.contains(attribute)) {
+                    attribute.setEncoded(number, attribute.placeholder(), "");
+                } else if (failure == null) {
                     attribute.setEncoded(number, encoder.encoded.get(attribute.name), users.get(attribute.name));
                 } else if (!isCausedByOverlap(failure, attribute, number)) {
                     warnings.add(tolerate(failure, attribute, number));
@@ -238,7 +243,7 @@ final class View {
         if (busy || manager.getContext().getDistributable()) {
             throw failure;
         }
-        attribute.setEncoded(number, Attribute.REMOVED, "");
+        attribute.setEncoded(number, attribute.placeholder(), "");
         return () -> manager.warnings.notSerializable(attribute.name, failure.getCause());
     }
 

@@ -3,11 +3,14 @@ package klatch.tomcat;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertNull;
+import static org.junit.jupiter.api.Assertions.assertSame;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import jakarta.servlet.http.HttpServletRequest;
 import jakarta.servlet.http.HttpSession;
+import jakarta.servlet.http.HttpSessionBindingEvent;
+import jakarta.servlet.http.HttpSessionBindingListener;
 import jakarta.websocket.Endpoint;
 import jakarta.websocket.EndpointConfig;
 import jakarta.websocket.Session;
@@ -22,6 +25,8 @@ import java.util.List;
 import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.CompletionStage;
 import java.util.concurrent.LinkedBlockingQueue;
+import java.util.concurrent.atomic.AtomicInteger;
+import java.util.function.Consumer;
 import klatch.client.Call;
 import klatch.client.Client;
 import org.apache.shiro.subject.SimplePrincipalCollection;
@@ -218,5 +223,47 @@ public class UsersTest extends ClusterFixture {
         socket.assertOpen();
         browser.change(a, HttpSession::invalidate);
         assertEquals("closed with 1008", socket.received.take());
+    }
+
+    /** A login that is not serializable. */
+    private static final class Login implements HttpSessionBindingListener {
+        final AtomicInteger unbound = new AtomicInteger();
+
+        @Override
+        public void valueUnbound(HttpSessionBindingEvent event) {
+            unbound.incrementAndGet();
+        }
+    }
+
+    @ParameterizedTest
+    @ValueSource(strings = {"login", "local login"}) // the manager's filter excludes the second
+    void removalReachesTheServerThatHasTheOnlyObject(String name) throws Exception {
+        Consumer<HttpSession> logOut = session -> session.removeAttribute(name);
+        Consumer<HttpSession> logIn = session -> session.setAttribute(name, new Login());
+        for (var requests : List.of(List.of(logOut), List.of(logOut, logIn), List.of(logOut.andThen(logIn)))) {
+            var login = new Login();
+            browser.set(a, name, login);
+            var slow = browser.hold(a, session -> session.getAttribute(name), s -> s.setAttribute("x", new Date()));
+            for (Consumer<HttpSession> request : requests) {
+                browser.change(b, request);
+            }
+            assertEquals(200, slow.call().status());
+            assertNull(browser.get(a, name));
+            assertEquals(1, login.unbound.get());
+        }
+    }
+
+    @Test
+    void eachServerKeepsItsOwnObjectUntilARemoval() throws Exception {
+        var first = new Login();
+        var second = new Login();
+        browser.set(a, "helper", first);
+        browser.change(b, session -> assertFalse(session.getAttributeNames().hasMoreElements()));
+        browser.set(b, "helper", second);
+        assertSame(first, browser.get(a, "helper"));
+        assertSame(second, browser.get(b, "helper"));
+        restart(b.manager, manager -> {});
+        assertEquals(1, second.unbound.get());
+        assertSame(first, browser.get(a, "helper"));
     }
 }
