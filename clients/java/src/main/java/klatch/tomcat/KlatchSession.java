@@ -314,6 +314,28 @@ final class KlatchSession extends StandardSession {
         return isValid; // only klatch knows whether the session is idle
     }
 
+    /** Returns the time since the last use that this server knows of. */
+    long localIdleMillis() {
+        return super.getIdleTimeInternal();
+    }
+
+    /**
+     * Returns for how long the session has certainly been idle on all servers, which takes a call. Tomcat's Manager
+     * application expires sessions by this time.
+     */
+    @Override
+    public long getIdleTimeInternal() {
+        Key stored = views.state.storedKey;
+        if (stored == null) {
+            return localIdleMillis();
+        }
+        Reply reply = klatch.client.send(new Call("GET /v1/session?passive&consistency=latest", stored.secret()));
+        if (reply.isGone()) {
+            return localIdleMillis();
+        }
+        return Math.min(localIdleMillis(), Snapshot.of(reply.orThrow()).minIdleMillis());
+    }
+
     @Override
     public int getMaxInactiveInterval() {
         Object seconds = read(Names.TIMEOUT);

@@ -73,13 +73,13 @@ final class Listeners {
     /** Reports whether a session times out about now, unless another server has used it. */
     private static boolean isDue(KlatchSession session) {
         long timeout = TimeUnit.SECONDS.toMillis(session.getMaxInactiveInterval());
-        return timeout > 0 && session.getIdleTimeInternal() >= timeout && !isOverdue(session);
+        return timeout > 0 && session.localIdleMillis() >= timeout && !isOverdue(session);
     }
 
     /** Reports whether a session would have timed out a while ago. klatch ends it up to a tenth late. */
     static boolean isOverdue(KlatchSession session) {
         long timeout = TimeUnit.SECONDS.toMillis(session.getMaxInactiveInterval());
-        return timeout > 0 && session.getIdleTimeInternal() > timeout + timeout / 10 + TimeUnit.MINUTES.toMillis(1);
+        return timeout > 0 && session.localIdleMillis() > timeout + timeout / 10 + TimeUnit.MINUTES.toMillis(1);
     }
 
     /** Handles the end of this server's sessions, and then of those that no server has asked for. */

@@ -110,7 +110,7 @@ final class SessionCache {
     void maintain(int maxSize) {
         var idleMillis = new HashMap<KlatchSession, Long>(); // they must not change during the sort
         List<KlatchSession> loaded = select(session -> session.views.state.newest() != 0);
-        loaded.forEach(session -> idleMillis.put(session, session.getIdleTimeInternal()));
+        loaded.forEach(session -> idleMillis.put(session, session.localIdleMillis()));
         loaded.sort(Comparator.comparing(idleMillis::get));
         boolean available = true;
         for (int i = 0; i < loaded.size(); i++) {

@@ -8,6 +8,7 @@ import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
+import java.util.concurrent.TimeUnit;
 import java.util.stream.Collectors;
 import klatch.client.Reply;
 
@@ -42,6 +43,18 @@ final class Snapshot {
 
     long time(String field) {
         return Instant.parse(text(field)).toEpochMilli();
+    }
+
+    /**
+     * Returns a lower bound of the time since the last request. klatch records a read only once per tenth of the idle
+     * timeout, and never for a session without a timeout.
+     */
+    long minIdleMillis() {
+        long timeout = TimeUnit.SECONDS.toMillis(number("idleSeconds"));
+        if (timeout == 0 || isReplaced()) {
+            return 0;
+        }
+        return Math.max(0, System.currentTimeMillis() - time("lastAccess") - timeout / 10);
     }
 
     /** Returns the attributes in the form that {@link Encoder} gives them. It is the inverse of {@link Change}. */
