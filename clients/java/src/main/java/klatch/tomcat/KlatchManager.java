@@ -134,7 +134,10 @@ public final class KlatchManager extends ManagerBase {
         this.application = application;
     }
 
-    /** Sets the attribute that names the user, in place of Spring Security's and Shiro's. */
+    /**
+     * Sets the attribute that names the user, in place of Spring Security's and Shiro's. Properties may follow it, as
+     * in "credential.account".
+     */
     public void setUserAttribute(String userAttribute) {
         this.userAttribute = userAttribute;
     }
@@ -219,7 +222,9 @@ public final class KlatchManager extends ManagerBase {
                 "onUnreadable must be invalidate or ignore, not " + onUnreadable);
         String user = firstSet(userAttribute);
         Compatibility.require(
-                user == null || willAttributeDistribute(user, null),
+                user == null
+                        || UserAttributes.candidates(user).stream()
+                                .anyMatch(name -> willAttributeDistribute(name, null)),
                 "sessionAttributeNameFilter must include userAttribute");
         try {
             ignoredUris = requestUriIgnorePattern == null ? null : Pattern.compile(requestUriIgnorePattern);

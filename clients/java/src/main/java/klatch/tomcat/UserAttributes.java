@@ -1,13 +1,17 @@
 package klatch.tomcat;
 
+import java.lang.reflect.Field;
 import java.lang.reflect.Method;
 import java.security.Principal;
+import java.util.ArrayList;
 import java.util.Collection;
 import java.util.HashMap;
 import java.util.List;
+import java.util.Map;
 import java.util.Objects;
 import java.util.UUID;
 import klatch.client.KlatchException;
+import org.apache.tomcat.util.IntrospectionUtils;
 
 /** Finds the logged-in user in a session's attributes. */
 final class UserAttributes {
@@ -17,15 +21,28 @@ final class UserAttributes {
     private static final List<String> GETTERS = List.of("getAuthentication", "getPrimaryPrincipal");
 
     /** In the order of precedence. */
-    private final List<String> names;
+    private final List<String> names = new ArrayList<>();
+    /** The setting userAttribute, or null. */
+    private final String configured;
 
     private final Warnings warnings;
 
     UserAttributes(String configured, Warnings warnings) {
-        this.names = configured == null
-                ? List.of(SPRING, SHIRO, Names.PRINCIPAL)
-                : List.of(Names.escape(configured), Names.PRINCIPAL);
+        this.configured = configured;
         this.warnings = warnings;
+        for (String name : configured == null ? List.of(SPRING, SHIRO) : candidates(configured)) {
+            names.add(Names.escape(name));
+        }
+        names.add(Names.PRINCIPAL);
+    }
+
+    /** Returns the attributes that "a.b.c" may start with: "a.b.c", "a.b" and "a". Their names often contain dots. */
+    static List<String> candidates(String path) {
+        var candidates = new ArrayList<String>();
+        for (int end = path.length(); end > 0; end = path.lastIndexOf('.', end - 1)) {
+            candidates.add(path.substring(0, end));
+        }
+        return candidates;
     }
 
     List<String> names() {
@@ -53,7 +70,10 @@ final class UserAttributes {
         if (value == null || !isIdentifiedBy(name)) {
             return "";
         }
-        Object user = value instanceof Principal ? value : unwrap(value);
+        Object user = followProperties(name, value);
+        if (user != null && !(user instanceof Principal)) {
+            user = unwrap(user);
+        }
         if (user instanceof Principal) {
             user = ((Principal) user).getName();
         }
@@ -62,6 +82,45 @@ final class UserAttributes {
         }
         warnings.unknownUser(name, user.getClass());
         return "";
+    }
+
+    /** Applies the part of userAttribute that follows the attribute's name. It returns null if that finds nothing. */
+    private Object followProperties(String name, Object value) {
+        String prefix = Names.unescape(name) + ".";
+        if (configured == null || !configured.startsWith(prefix)) {
+            return value;
+        }
+        Object found = value;
+        for (String property : configured.substring(prefix.length()).split("\\.")) {
+            try {
+                found = found == null ? null : propertyOf(found, property);
+            } catch (ReflectiveOperationException e) {
+                warnings.unreadableUser(property, found.getClass(), Objects.requireNonNullElse(e.getCause(), e));
+                return null;
+            }
+        }
+        return found;
+    }
+
+    /** Returns a map's entry, the result of a getter, or else a field, such as a record's component. */
+    private static Object propertyOf(Object owner, String property) throws ReflectiveOperationException {
+        if (owner instanceof Map) {
+            return ((Map<?, ?>) owner).get(property);
+        }
+        String getter = "get" + IntrospectionUtils.capitalize(property);
+        for (Method method : owner.getClass().getMethods()) {
+            if (method.getName().equals(getter) && method.getParameterCount() == 0 && method.trySetAccessible()) {
+                return method.invoke(owner);
+            }
+        }
+        for (Class<?> type = owner.getClass(); type != null; type = type.getSuperclass()) {
+            for (Field field : type.getDeclaredFields()) {
+                if (field.getName().equals(property) && field.trySetAccessible()) {
+                    return field.get(owner);
+                }
+            }
+        }
+        throw new NoSuchFieldException(property);
     }
 
     private static Object unwrap(Object value) {

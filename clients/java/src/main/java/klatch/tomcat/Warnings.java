@@ -86,9 +86,20 @@ final class Warnings {
         once(
                 "user " + name + " " + type.getName(),
                 "Session attribute \"%s\" names its user by a %s, so that user's sessions cannot be "
-                        + "listed or revoked. Use a string, a number, a UUID or a Principal.",
+                        + "listed or revoked. Point userAttribute to a string, a number, a UUID or a Principal, "
+                        + "which may be a property, as in \"credential.account\".",
                 name,
                 type.getName());
+    }
+
+    void unreadableUser(String property, Class<?> type, Throwable cause) {
+        once(
+                "property " + property + " " + type.getName(),
+                "userAttribute names the property \"%s\" of a %s, which cannot be read (%s), so such "
+                        + "sessions cannot be listed or revoked.",
+                property,
+                type.getName(),
+                cause);
     }
 
     void excludedUser(String name) {
