@@ -193,9 +193,9 @@ test-clients: build ## check the formatting of the Java, Node.js and Python clie
 	$(PYTHON) unittest
 
 .PHONY: test-java
-test-java: build ## run all tests of the Java client, on Tomcat 9, 10.1 and 11 and with Spring (ARGS=-Dsequences=1000)
+test-java: build ## run all tests of the Java client, on Tomcat 9, 10.1 and 11 and Spring Boot 2.7, 3 and 4 (ARGS=-Dsequences=1000)
 	$(call need,mvn)
-	$(MVN) verify -DexcludedGroups=none $(ARGS)
+	$(MVN) verify -DexcludedGroups=none -Pboot4 $(ARGS)
 	$(MVN) verify -DexcludedGroups=none -Pjavax $(ARGS)
 
 .PHONY: frameworks

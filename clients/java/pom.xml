@@ -15,7 +15,9 @@
     <tomcat11.version>11.0.13</tomcat11.version>
     <spring.version>6.2.12</spring.version>
     <spring-boot.version>3.5.7</spring-boot.version>
+    <spring-boot4.version>4.0.0</spring-boot4.version>
     <spring-security.version>6.5.6</spring-security.version>
+    <authorization-server.version>1.5.3</authorization-server.version>
     <!-- The version's suffix. Maven allows only a few names of properties there. -->
     <changelist/>
     <sources>${project.basedir}/src</sources>
@@ -64,7 +66,7 @@
     <dependency>
       <groupId>org.springframework.boot</groupId>
       <artifactId>spring-boot-health</artifactId>
-      <version>4.0.0</version>
+      <version>${spring-boot4.version}</version>
       <scope>provided</scope>
       <exclusions>
         <exclusion>
@@ -83,6 +85,12 @@
       <groupId>org.springframework.security</groupId>
       <artifactId>spring-security-oauth2-client</artifactId>
       <version>${spring-security.version}</version>
+      <scope>provided</scope>
+    </dependency>
+    <dependency>
+      <groupId>org.springframework.security</groupId>
+      <artifactId>spring-security-oauth2-authorization-server</artifactId>
+      <version>${authorization-server.version}</version>
       <scope>provided</scope>
     </dependency>
 
@@ -258,6 +266,55 @@
   </build>
 
   <profiles>
+    <!-- Runs the tests of Spring once more: the same classes, on Spring Boot 4. -->
+    <profile>
+      <id>boot4</id>
+      <build>
+        <plugins>
+          <plugin>
+            <artifactId>maven-surefire-plugin</artifactId>
+            <executions>
+              <execution>
+                <id>boot4</id>
+                <goals>
+                  <goal>test</goal>
+                </goals>
+                <configuration>
+                  <reportNameSuffix>boot4</reportNameSuffix>
+                  <includes>**/Spring*Test.java</includes>
+                  <excludedGroups>none</excludedGroups>
+                  <systemPropertyVariables>
+                    <tomcat.version>11.</tomcat.version>
+                    <spring-boot.version>${spring-boot4.version}</spring-boot.version>
+                  </systemPropertyVariables>
+                  <classpathDependencyExcludes>
+                    org.springframework*:*,org.apache.tomcat*:*,io.micrometer:*,com.fasterxml.*:*,com.nimbusds:*
+                  </classpathDependencyExcludes>
+                  <additionalClasspathDependencies>
+                    <dependency>
+                      <groupId>org.springframework.boot</groupId>
+                      <artifactId>spring-boot-starter-security-oauth2-authorization-server</artifactId>
+                      <version>${spring-boot4.version}</version>
+                    </dependency>
+                    <dependency>
+                      <groupId>org.springframework.boot</groupId>
+                      <artifactId>spring-boot-starter-security-oauth2-client</artifactId>
+                      <version>${spring-boot4.version}</version>
+                    </dependency>
+                    <dependency>
+                      <groupId>org.springframework.boot</groupId>
+                      <artifactId>spring-boot-starter-actuator</artifactId>
+                      <version>${spring-boot4.version}</version>
+                    </dependency>
+                  </additionalClasspathDependencies>
+                </configuration>
+              </execution>
+            </executions>
+          </plugin>
+        </plugins>
+      </build>
+    </profile>
+
     <!-- Builds and tests the same source for Tomcat 9 and Spring Boot 2.7, in target/javax. -->
     <profile>
       <id>javax</id>
@@ -269,6 +326,7 @@
         <spring.version>5.3.31</spring.version>
         <spring-boot.version>2.7.18</spring-boot.version>
         <spring-security.version>5.7.11</spring-security.version>
+        <authorization-server.version>0.3.1</authorization-server.version>
         <spotless.check.skip>true</spotless.check.skip>
       </properties>
       <build>
@@ -286,7 +344,7 @@
                 <configuration>
                   <target>
                     <sync todir="${sources}">
-                      <!-- Spring Security 5 has no back-channel logout. -->
+                      <!-- Spring Security 5 has no OpenID Connect logout. -->
                       <fileset dir="src" includes="**/*.java" excludes="**/*Oidc*"/>
                     </sync>
                     <replace dir="${sources}" token="jakarta." value="javax." encoding="UTF-8"/>

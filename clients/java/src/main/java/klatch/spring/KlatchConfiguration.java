@@ -1,5 +1,6 @@
 package klatch.spring;
 
+import java.util.ArrayList;
 import klatch.tomcat.UserSessions;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnClass;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnExpression;
@@ -48,13 +49,19 @@ class KlatchConfiguration {
         }
     }
 
-    /** Imports by name, because the jar for Tomcat 9 lacks the class, as Spring Security 5 lacks its interface. */
+    /** Imports by name, because the jar for Tomcat 9 lacks these classes, as Spring Security 5 lacks theirs. */
     static final class Oidc implements ImportSelector {
         @Override
         public String[] selectImports(AnnotationMetadata metadata) {
-            boolean supported =
-                    isPresent("org.springframework.security.oauth2.client.oidc.session.OidcSessionRegistry");
-            return supported ? new String[] {"klatch.spring.KlatchOidcSessionRegistry"} : new String[0];
+            var imports = new ArrayList<String>();
+            if (isPresent("org.springframework.security.oauth2.client.oidc.session.OidcSessionRegistry")) {
+                imports.add("klatch.spring.KlatchOidcSessionRegistry");
+            }
+            if (isPresent("org.springframework.security.oauth2.server.authorization.oidc.authentication"
+                    + ".OidcLogoutAuthenticationProvider")) {
+                imports.add("klatch.spring.OidcLogoutPostProcessor");
+            }
+            return imports.toArray(String[]::new);
         }
     }
 

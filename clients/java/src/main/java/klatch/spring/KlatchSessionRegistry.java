@@ -4,6 +4,7 @@ import java.util.ArrayList;
 import java.util.Date;
 import java.util.List;
 import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.function.Function;
 import java.util.function.UnaryOperator;
 import klatch.tomcat.KlatchManager;
 import klatch.tomcat.SessionNotes;
@@ -27,6 +28,8 @@ final class KlatchSessionRegistry implements SessionRegistry {
     private final UserSessions users;
     private final SessionNotes notes;
     private final AtomicBoolean warned = new AtomicBoolean();
+    /** Whether the calling thread is in {@link #withHashes}. */
+    private final ThreadLocal<Boolean> onlyHashes = ThreadLocal.withInitial(() -> false);
 
     KlatchSessionRegistry(KlatchManager manager) {
         users = new UserSessions(manager);
@@ -42,7 +45,8 @@ final class KlatchSessionRegistry implements SessionRegistry {
     public List<SessionInformation> getAllSessions(Object principal, boolean includeExpired) {
         var sessions = new ArrayList<SessionInformation>();
         for (UserSession listed : users.list(nameOf(principal))) {
-            String sessionId = listed.isCurrent() ? notes.current().getId() : listed.getId();
+            String sessionId =
+                    listed.isCurrent() && !onlyHashes.get() ? notes.current().getId() : listed.getId();
             UnaryOperator<String> note = notesOf(sessionId);
             var information = new Information(principal, sessionId, Date.from(listed.getLastAccess()), note);
             if (isRegistered(note) && (includeExpired || !information.isExpired())) {
@@ -50,6 +54,16 @@ final class KlatchSessionRegistry implements SessionRegistry {
             }
         }
         return sessions;
+    }
+
+    /** Calls a function with the hash of a session's ID. Meanwhile, the caller's session is listed by its hash too. */
+    <T> T withHashes(String sessionId, Function<String, T> function) {
+        onlyHashes.set(true);
+        try {
+            return function.apply(notes.idOf(sessionId));
+        } finally {
+            onlyHashes.remove();
+        }
     }
 
     /** Returns null for an unregistered session. The result's principal is the user's name. */

@@ -1,20 +1,23 @@
 package klatch.tomcat;
 
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
 import jakarta.servlet.http.HttpSession;
 import java.io.IOException;
 import java.security.Principal;
-import org.apache.catalina.Context;
+import org.apache.catalina.Globals;
 import org.apache.catalina.Manager;
+import org.apache.catalina.WebResourceRoot;
+import org.springframework.boot.SpringBootVersion;
 import org.springframework.boot.autoconfigure.EnableAutoConfiguration;
 import org.springframework.boot.builder.SpringApplicationBuilder;
-import org.springframework.boot.web.embedded.tomcat.TomcatWebServer;
-import org.springframework.boot.web.servlet.context.ServletWebServerApplicationContext;
 import org.springframework.web.bind.annotation.GetMapping;
 import org.springframework.web.bind.annotation.RestController;
+import org.springframework.web.context.ConfigurableWebApplicationContext;
 
 /** A running Spring Boot application. Its page /user has the name of the logged-in user, or "nobody". */
 final class Boot implements AutoCloseable {
-    final ServletWebServerApplicationContext beans;
+    final ConfigurableWebApplicationContext beans;
     final String url;
 
     static {
@@ -36,20 +39,18 @@ final class Boot implements AutoCloseable {
     }
 
     Boot(Class<?> configuration, String... properties) {
-        beans = (ServletWebServerApplicationContext) new SpringApplicationBuilder(Pages.class, configuration)
+        assertTrue(SpringBootVersion.getVersion().startsWith(System.getProperty("spring-boot.version", "")));
+        beans = (ConfigurableWebApplicationContext) new SpringApplicationBuilder(Pages.class, configuration)
                 .properties("server.address=127.0.0.1", "server.port=0", "spring.application.name=shop")
                 .properties("server.shutdown=immediate", "server.tomcat.background-processor-delay=1")
                 .properties(properties)
                 .run();
-        url = "http://127.0.0.1:" + beans.getWebServer().getPort();
+        url = "http://127.0.0.1:" + beans.getEnvironment().getProperty("local.server.port");
     }
 
     Manager manager() {
-        return ((Context) ((TomcatWebServer) beans.getWebServer())
-                        .getTomcat()
-                        .getHost()
-                        .findChild(""))
-                .getManager();
+        var resources = (WebResourceRoot) beans.getServletContext().getAttribute(Globals.RESOURCES_ATTR);
+        return resources.getContext().getManager();
     }
 
     Browser.Page send(Browser browser, String method, String path) throws IOException {

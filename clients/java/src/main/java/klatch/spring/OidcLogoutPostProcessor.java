@@ -1,0 +1,79 @@
+package klatch.spring;
+
+import org.springframework.beans.factory.BeanFactory;
+import org.springframework.beans.factory.config.BeanPostProcessor;
+import org.springframework.security.authentication.AuthenticationProvider;
+import org.springframework.security.core.Authentication;
+import org.springframework.security.core.session.SessionRegistry;
+import org.springframework.security.oauth2.server.authorization.oidc.authentication.OidcLogoutAuthenticationProvider;
+import org.springframework.security.oauth2.server.authorization.oidc.authentication.OidcLogoutAuthenticationToken;
+
+/**
+ * Makes the logout endpoint of Spring's authorization server name a session as its token endpoint does.
+ *
+ * <p>The token endpoint derives an ID token's "sid" from the session's ID in the registry. That request has no cookie,
+ * and klatch stores none, so the ID is the session's hash. The logout endpoint would derive another "sid" from the
+ * cookie, and refuse the token. It therefore gets the hash too, and still refuses the token of another session.
+ */
+final class OidcLogoutPostProcessor implements BeanPostProcessor {
+    private final BeanFactory beans;
+
+    OidcLogoutPostProcessor(BeanFactory beans) {
+        this.beans = beans;
+    }
+
+    /**
+     * Wraps the logout's provider when Spring Security adds it to a filter chain. If the application also declares it
+     * as a bean, that bean must keep its type.
+     */
+    @Override
+    public Object postProcessAfterInitialization(Object bean, String name) {
+        if (bean instanceof OidcLogoutAuthenticationProvider && !beans.containsBean(name)) {
+            SessionRegistry registry =
+                    beans.getBeanProvider(SessionRegistry.class).getIfUnique();
+            if (registry instanceof KlatchSessionRegistry) {
+                return new Provider((AuthenticationProvider) bean, (KlatchSessionRegistry) registry);
+            }
+        }
+        return bean;
+    }
+
+    private static final class Provider implements AuthenticationProvider {
+        private final AuthenticationProvider delegate;
+        private final KlatchSessionRegistry registry;
+
+        Provider(AuthenticationProvider delegate, KlatchSessionRegistry registry) {
+            this.delegate = delegate;
+            this.registry = registry;
+        }
+
+        @Override
+        public boolean supports(Class<?> type) {
+            return delegate.supports(type);
+        }
+
+        @Override
+        public Authentication authenticate(Authentication authentication) {
+            var request = (OidcLogoutAuthenticationToken) authentication;
+            String cookie = request.getSessionId();
+            if (cookie == null) {
+                return delegate.authenticate(request);
+            }
+            Authentication result =
+                    registry.withHashes(cookie, hash -> delegate.authenticate(withSessionId(request, hash)));
+            return withSessionId((OidcLogoutAuthenticationToken) result, cookie);
+        }
+
+        private static Authentication withSessionId(OidcLogoutAuthenticationToken token, String id) {
+            var user = (Authentication) token.getPrincipal();
+            String client = token.getClientId();
+            String redirect = token.getPostLogoutRedirectUri();
+            String state = token.getState();
+            var copy = token.isAuthenticated()
+                    ? new OidcLogoutAuthenticationToken(token.getIdToken(), user, id, client, redirect, state)
+                    : new OidcLogoutAuthenticationToken(token.getIdTokenHint(), user, id, client, redirect, state);
+            copy.setDetails(token.getDetails());
+            return copy;
+        }
+    }
+}
