@@ -199,7 +199,7 @@ test-java: build ## run all tests of the Java client, on Tomcat 9, 10.1 and 11 a
 	$(MVN) verify -DexcludedGroups=none -Pjavax $(ARGS)
 
 .PHONY: frameworks
-frameworks: build jar ## run applications on Mojarra, Vaadin, Shiro and Jetty, and a Spring Boot WAR (RUN=Jetty: only that)
+frameworks: build jar ## run applications on Mojarra, Vaadin, Shiro, Jetty and WebFlux, and a Spring Boot WAR (RUN=WAR: only that)
 	$(call need,apache2 bin/java/installed)
 	$(MVN) package -Dmaven.test.skip -Pjavax
 	rm -rf bin/frameworks && $(MAVEN) -f test/applications/frameworks process-classes

@@ -91,10 +91,17 @@ func TestFrameworksLargeViews(t *testing.T) {
 	}
 }
 
-// TestFrameworksJetty runs Spring Session on the Redis port, with the guide's properties.
-func TestFrameworksJetty(t *testing.T) {
-	s := startFramework(t, "non-sticky", func(t testing.TB, s *Server) *exec.Cmd { return jettyCommand(t, s) })
-	s.servers[0].WaitLog("Jetty started")
+// TestFrameworksSpringSession runs the guide's recipe for the Redis port, on Spring Boot 3 and 4.
+func TestFrameworksSpringSession(t *testing.T) {
+	servers := map[string]string{"jetty": "Jetty", "jetty4": "Jetty", "webflux": "Netty", "webflux4": "Netty"}
+	for name, server := range servers {
+		t.Run(name, func(t *testing.T) { testSpringSession(t, name, server) })
+	}
+}
+
+func testSpringSession(t *testing.T, name, server string) {
+	s := startFramework(t, "non-sticky", func(t testing.TB, s *Server) *exec.Cmd { return bootCommand(t, s, name) })
+	s.servers[0].WaitLog(server + " started")
 	useViewsDuringKills(t, s, func(b browser) view {
 		add, repeated := openForm(b), false
 		return func(item int) (string, error) {
@@ -144,8 +151,8 @@ func TestFrameworksRefused(t *testing.T) {
 	s := &Server{Address: testkit.ReserveAddress(t)}
 	jar, tomcat := find(t, clientJar), find(t, "bin/java/spring/tomcat-embed-core-*.jar")
 	for reason, cmd := range map[string]*exec.Cmd{
-		"not a servlet application on Tomcat": jettyCommand(t, s, jar),
-		"Spring Session would replace":        jettyCommand(t, s, jar, tomcat),
+		"not a servlet application on Tomcat": bootCommand(t, s, "jetty", jar),
+		"Spring Session would replace":        bootCommand(t, s, "jetty", jar, tomcat),
 		"jar is outside the application":      warCommand(t, s, "war", jar, ""),
 	} {
 		t.Run(reason, func(t *testing.T) {
@@ -317,8 +324,8 @@ func warCommand(t testing.TB, s *Server, name, jar, context string) *exec.Cmd {
 	return cmd
 }
 
-func jettyCommand(t testing.TB, s *Server, jars ...string) *exec.Cmd {
-	root := find(t, "bin/frameworks/jetty/ROOT/WEB-INF")
+func bootCommand(t testing.TB, s *Server, name string, jars ...string) *exec.Cmd {
+	root := find(t, "bin/frameworks/"+name+"/ROOT/WEB-INF")
 	classPath := append([]string{root + "/classes", root + "/lib/*"}, jars...)
 	return exec.Command("java", "-cp", strings.Join(classPath, ":"), "-Djava.io.tmpdir="+t.TempDir(),
 		"application.Tabs", "--server.address=127.0.0.1", "--server.port="+testcluster.Port(s.Address))

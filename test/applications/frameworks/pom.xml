@@ -9,10 +9,13 @@
 
   <modules>
     <module>jetty</module>
+    <module>jetty4</module>
     <module>mojarra</module>
     <module>shiro</module>
     <module>vaadin</module>
     <module>war</module>
+    <module>webflux</module>
+    <module>webflux4</module>
   </modules>
 
   <properties>

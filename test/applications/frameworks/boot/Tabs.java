@@ -11,7 +11,7 @@ import org.springframework.web.bind.annotation.GetMapping;
 import org.springframework.web.bind.annotation.PostMapping;
 import org.springframework.web.bind.annotation.RestController;
 
-/** The Spring Boot application of both jetty and war. It keeps each tab's items in an attribute. */
+/** The Spring Boot application of jetty, jetty4 and war. It keeps each tab's items in an attribute. */
 @SpringBootApplication
 @RestController
 public class Tabs extends SpringBootServletInitializer {
