@@ -10,6 +10,7 @@
   <modules>
     <module>jetty</module>
     <module>jetty4</module>
+    <module>login</module>
     <module>mojarra</module>
     <module>shiro</module>
     <module>vaadin</module>
