@@ -28,7 +28,9 @@ import org.apache.tomcat.util.threads.TaskThreadFactory;
 /**
  * Keeps an application's sessions in a klatch cluster. Add it to the application's {@code META-INF/context.xml}:
  *
- * <pre>{@code <Manager className="klatch.tomcat.KlatchManager" application="shop" nodes="http://127.0.0.1:7070"/>}</pre>
+ * <pre>{@code
+ * <Manager className="klatch.tomcat.KlatchManager" application="shop" nodes="http://127.0.0.1:7070"/>
+ * }</pre>
  *
  * <p>The setters are the element's attributes, and take effect at the next start. Null or blank selects the default.
  * The manager installs its own valve. Its statistics cover only the sessions that this server has cached.
