@@ -79,6 +79,7 @@ func (s *nodeStore) startMember(peers, token, state string) (*member, error) {
 	config.SnapshotCatchUpEntries = snapshotEntries / 5
 	config.MaxSnapFiles = 2
 	config.MaxWalFiles = 0 // leaves the purge to purgeSegments
+	config.BackendBatchInterval = maxCommitDelay
 	config.QuotaBackendBytes = quota
 	config.BootstrapDefragThresholdMegabytes = uint(defragThreshold >> 20)
 	config.WarningApplyDuration = time.Hour // etcd would format whole batches for warnings that remote.Quiet drops
@@ -96,6 +97,7 @@ func (s *nodeStore) startMember(peers, token, state string) (*member, error) {
 			m.etcd.Server.GoAttach(func() { // etcd waits for this before it closes the WAL
 				purgeSegments(walDir(config.Dir), m.etcd.Server.StoppingNotify(), failed, s.logger)
 			})
+			m.etcd.Server.GoAttach(m.commitPromptly)
 			m.client = m.newClient()
 			peerHandler = m.peerHandler(etcdhttp.NewPeerHandler(logger, m.etcd.Server))
 			clientServer = v3rpc.Server(m.etcd.Server, nil, nil)
@@ -182,6 +184,11 @@ func (m *member) peers(known []peer) []peer {
 	if err != nil {
 		return known
 	}
+	return asPeers(members, known)
+}
+
+// asPeers converts etcd's members, taking the fields that etcd does not track from known.
+func asPeers(members []*membership.Member, known []peer) []peer {
 	var peers []peer
 	for _, listed := range members {
 		p := find(known, uint64(listed.ID))
