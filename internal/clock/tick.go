@@ -9,7 +9,7 @@ import (
 // multiples of interval in Unix time.
 //
 // Waking an idle process costs far more than a typical periodic check. Tasks that wait for ticks run together, and so
-// share one wake-up. If the clocks of the nodes agree, their writes to the store share a commit too.
+// share one wake-up.
 //
 // The wall clock is read only when the process starts, so setting it later neither skips nor repeats a tick.
 func UntilTick(interval time.Duration) time.Duration {

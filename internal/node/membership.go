@@ -165,6 +165,7 @@ func (n *Node) startLiveness() {
 	n.clocks = liveness.NewClocks(n.skew, n.cluster.ClockOffsets)
 	n.liveness = liveness.Start(liveness.Options{
 		Store:       n.storage.driver,
+		Rounds:      n.storage.rounds,
 		Self:        n.self,
 		Address:     n.cluster.Address(),
 		PublicKey:   n.cluster.PublicKey(),

@@ -31,6 +31,7 @@ func newRollbacks(s *services) *rollbacks {
 	r.monitor = rollback.New(rollback.Options{
 		Store: s.storage.driver, Tenant: proto.DefaultTenant, Incarnation: s.self.Incarnation, Now: s.now,
 		Paused: s.storage.observed.Refuses, Heartbeat: s.storage.observed.Heartbeat, Handle: r.handle,
+		Rounds: s.storage.rounds,
 	})
 	return r
 }

@@ -30,6 +30,10 @@ type storage struct {
 	data     *corruption.Store // adds encryption and corruption tracking to observed
 	scans    *encryption.Store // adds only encryption to the driver
 
+	// rounds lets the periodic checks of the store share a batch of reads and a group commit. Each node has its own, so
+	// that one node detects a rollback and notifies the others, rather than each reporting it as a new event.
+	rounds clock.Rounds
+
 	liveness atomic.Pointer[liveness.Monitor] // set before the node serves requests
 }
 
@@ -63,6 +67,7 @@ func newStorage(
 	logger *zap.Logger,
 ) *storage {
 	s := &storage{driver: conn, keys: keys, scans: &encryption.Store{Store: conn, Keys: keys.get}}
+	s.rounds = clock.NewRounds(monitor.HeartbeatInterval)
 	location := LocateStore(cfg)
 	_, local := cfg.StoreDir()
 	s.identity = identity.NewWatcher(identity.Options{
@@ -72,6 +77,7 @@ func newStorage(
 		Refuse:    func(refusal *store.RefusedError) { s.observed.Refuse(refusal) },
 		CheckKeys: keys.check,
 		Prefetch:  append(keyregistry.Records(cfg.Name), proto.SecretsKey(proto.DefaultTenant)),
+		Rounds:    s.rounds,
 		Now:       cfg.Now, Problems: problems, Logger: logger,
 	})
 	s.observed = monitor.New(monitor.Options{

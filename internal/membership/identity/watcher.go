@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	// CheckInterval is how often a node checks its store. While its readiness depends on the next check, it uses
+	// CheckInterval is the longest pause between two checks. While a node's readiness depends on the next one, it uses
 	// RetryInterval instead, or lostInterval if the store is lost.
 	CheckInterval = 2 * time.Second
 	RetryInterval = 200 * time.Millisecond
@@ -54,6 +54,8 @@ type Options struct {
 	CheckKeys func(ctx context.Context, records store.Store) error
 	// Prefetch lists the records that each check reads along with the ID, for CheckKeys and [Watcher.Prefetched].
 	Prefetch []proto.Key
+	// Rounds are the moments at which to check a store that is in order. Optional.
+	Rounds clock.Rounds
 
 	Now      func() time.Time
 	Problems *health.Problems
@@ -166,6 +168,9 @@ func (w *Watcher) Run(ctx context.Context, peers *cluster.Cluster, node Memory) 
 			}
 		}
 		w.checked.Store(&began)
+		if interval == CheckInterval {
+			interval = w.opts.Rounds.Shorten(interval)
+		}
 		if clock.Sleep(ctx, interval) != nil {
 			return
 		}

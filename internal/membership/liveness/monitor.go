@@ -26,11 +26,11 @@ import (
 )
 
 const (
-	// renewInterval is how often a node renews its record. A node that has not done so for recordTTL is considered
-	// dead.
+	// renewInterval is the time within which a node renews its record. A node that has not done so for recordTTL is
+	// considered dead.
 	renewInterval = 3 * time.Second
 	recordTTL     = 10 * time.Second
-	// checkInterval is how often a node checks which other nodes are alive.
+	// checkInterval is the longest time between two checks of which other nodes are alive.
 	checkInterval = time.Second
 	// pruneAfter is how long a name stays in the index after its record has expired.
 	pruneAfter = time.Minute
@@ -47,7 +47,7 @@ var indexKey = proto.NodeIndexKey(proto.DefaultTenant)
 
 func nodeKey(name string) proto.Key { return proto.NodeKey(proto.DefaultTenant, name) }
 
-// Options configure a [Monitor]. PublicKey, API, Keys, Listed, Full, Paused and Unsettled are optional.
+// Options configure a [Monitor]. PublicKey, API, Keys, Listed, Full, Paused, Unsettled and Rounds are optional.
 type Options struct {
 	Store   store.Store
 	Self    proto.Sender // this node
@@ -86,6 +86,8 @@ type Options struct {
 	Taken func(by proto.NodeRecord)
 	// Clocks receives the live nodes of each check, and the times in their records.
 	Clocks *Clocks
+	// Rounds are the moments at which to check. Optional.
+	Rounds clock.Rounds
 
 	Logger *zap.Logger
 	Now    func() time.Time
@@ -251,17 +253,21 @@ func (m *Monitor) run() {
 	}
 }
 
-// watch starts a check every checkInterval.
+// watch starts a check at least every checkInterval.
 func (m *Monitor) watch() {
 	first, failing := true, false
 	for {
-		began, next := m.opts.Now(), time.Now().Add(checkInterval)
+		began, next := m.opts.Now(), time.Now().Add(m.opts.Rounds.Shorten(checkInterval))
 		stalled := time.AfterFunc(stallTimeout, func() { m.opts.Down(began) })
 		err := m.check(began)
 		if stalled.Stop() && err != nil {
 			m.opts.Down(began)
 		}
 		m.report(&failing, "read", err)
+		if err == nil {
+			// The rollback marker was read in the same round, and is written now. A renewal can share its commit.
+			m.refreshSoon()
+		}
 		if first && err == nil {
 			first = false
 			close(m.ready)
@@ -286,10 +292,10 @@ func (m *Monitor) report(failing *bool, verb string, err error) {
 	*failing = err != nil
 }
 
-// renew writes this node's record if it is due. The caller holds writing.
+// renew writes this node's record, unless the next call will be early enough. The caller holds writing.
 func (m *Monitor) renew() error {
 	now, paused := m.opts.Now(), m.opts.Paused != nil && m.opts.Paused()
-	if m.gone || paused || !m.renewed.IsZero() && now.Sub(m.renewed) < renewInterval {
+	if m.gone || paused || !m.renewed.IsZero() && now.Sub(m.renewed) <= renewInterval-checkInterval {
 		return nil
 	}
 	cas, err := m.write(now)

@@ -59,10 +59,7 @@ func (m *Monitor) EnsureRegistered(ctx context.Context) error {
 		if attempts == 2 { // the first may have begun while the store was still down
 			return notRegistered(cause)
 		}
-		select {
-		case m.wake <- struct{}{}:
-		default:
-		}
+		m.refreshSoon()
 		select {
 		case <-current.done:
 			cause = current.err
@@ -71,6 +68,14 @@ func (m *Monitor) EnsureRegistered(ctx context.Context) error {
 		case <-m.ctx.Done():
 			return errNotRegistered
 		}
+	}
+}
+
+// refreshSoon starts the next attempt early, without waiting for it.
+func (m *Monitor) refreshSoon() {
+	select {
+	case m.wake <- struct{}{}:
+	default:
 	}
 }
 

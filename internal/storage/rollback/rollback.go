@@ -37,12 +37,14 @@ const (
 	markerTTL = 24 * time.Hour
 )
 
-// Options configure a [Monitor]. All are required.
+// Options configure a [Monitor]. All but Rounds are required.
 type Options struct {
 	Store       store.Store // the unwrapped driver, because wrappers hide its lineage
 	Tenant      string      // key prefix of the records
 	Incarnation uint64      // identifies this run of the node
 	Now         func() time.Time
+	// Rounds are the moments at which to check.
+	Rounds clock.Rounds
 	// Paused reports whether the node must not use the store now.
 	Paused func() bool
 	// Handle is called for each event, never concurrently. It must not block or call the Monitor.
@@ -100,14 +102,13 @@ func New(opts Options) *Monitor {
 
 // Run checks the store until ctx ends.
 func (m *Monitor) Run(ctx context.Context) {
-	ticker := time.NewTicker(interval)
-	defer ticker.Stop()
 	for {
+		next := time.After(m.opts.Rounds.Shorten(interval))
 		if !m.opts.Paused() {
 			m.check(ctx)
 		}
 		select {
-		case <-ticker.C:
+		case <-next:
 		case <-ctx.Done():
 			return
 		}
