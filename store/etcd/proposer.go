@@ -80,6 +80,8 @@ func (p *proposer) send(batch []*write, extra time.Duration) (result, error) {
 		}
 		p.ambiguous = false
 	}
+	end := p.store.opts.Meter.Begin()
+	defer end(false) // as in Store.retry
 	ops := append(p.store.pinned(batch...), clientv3.OpPut(p.receipt, p.value()))
 	ctx, cancel := context.WithTimeout(context.Background(), operationTimeout+extra)
 	defer cancel()

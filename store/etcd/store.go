@@ -12,6 +12,7 @@ import (
 
 	"klatch/internal/clock"
 	"klatch/internal/concurrency/batch"
+	"klatch/internal/telemetry/outlier"
 	"klatch/store"
 	"klatch/store/internal/driver"
 )
@@ -40,6 +41,8 @@ type Options struct {
 	SweepInterval time.Duration
 	// Compact makes the sweeper compact etcd's entire keyspace. If false, compaction must be arranged elsewhere.
 	Compact bool
+	// Meter measures all requests to etcd, including their retries.
+	Meter *outlier.Meter
 }
 
 // Store keeps records in etcd. Its methods are safe for concurrent use.
@@ -85,6 +88,7 @@ func New(opts Options) *Store {
 	opts.Clocks = opts.Clocks.Or(opts.Now)
 	opts.SweepInterval = cmp.Or(opts.SweepInterval, time.Minute)
 	opts.Logger = cmp.Or(opts.Logger, zap.NewNop())
+	opts.Meter = cmp.Or(opts.Meter, &outlier.Meter{})
 	s := &Store{opts: opts, queue: driver.NewQueue[*write]()}
 	s.closing, s.close = context.WithCancel(context.Background())
 	s.reader = driver.NewReader(s.closing, s.fetch)
@@ -125,6 +129,8 @@ func (s *Store) retry(ctx context.Context, do func(context.Context, *clientv3.Cl
 	if err := driver.Usable(ctx, s.closing); err != nil {
 		return err
 	}
+	end := s.opts.Meter.Begin()
+	defer end(false) // a failure of the connection shows as the time of the retries
 	began := time.Now()
 	// The first attempt is short, in case it hits a hung member.
 	for wait := attemptTimeout; ; wait = operationTimeout - attemptTimeout {

@@ -75,11 +75,12 @@ type Client struct {
 
 // NewClient returns a client that is not connected yet. Close its Store and its Network after use.
 func NewClient(dir string, peering *embedding.Peering, opts store.OpenOptions) *Client {
-	return &Client{
-		Store:   etcd.New(etcd.Options{Now: opts.Now, Clocks: opts.Clocks, Logger: opts.Logger}),
+	c := &Client{
 		Network: NewNetwork(peering.Secrets),
 		dir:     dir, peering: peering, logger: opts.Logger, saved: ReadMembers(dir),
 	}
+	c.Store = etcd.New(etcd.Options{Now: opts.Now, Clocks: opts.Clocks, Logger: opts.Logger, Meter: &c.routing.meter})
+	return c
 }
 
 // ReadMembers returns the addresses in the file MembersFile, if it is readable. They are only hints.

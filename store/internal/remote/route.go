@@ -52,7 +52,8 @@ func (r *route) probe(ctx context.Context, timeout time.Duration) time.Duration 
 
 // routing owns the goroutine of [Client.steer].
 type routing struct {
-	bypassed atomic.Bool // see State.Bypassed
+	bypassed atomic.Bool   // see State.Bypassed
+	meter    outlier.Meter // measures the store's requests
 
 	// Only the goroutine that owns the Client uses these fields.
 	client *clientv3.Client // of the default route
@@ -99,6 +100,7 @@ type steering struct {
 	fast          int       // consecutive fast probes of the local member
 	excused       time.Time // when the local member last recovered from a slow probe
 	searched      time.Time
+	requests      outlier.History // latency of the store's requests
 }
 
 // steer keeps the store on a working route until ctx is done. Switching routes is always safe: the store retries
@@ -108,6 +110,7 @@ func (c *Client) steer(ctx context.Context, home *route) {
 	defer s.take(home)
 	for {
 		late, err := outlier.Wait(ctx, time.Since(s.searched) > excuseFor)
+		s.requests.Add(c.routing.meter.Read())
 		switch {
 		case err != nil:
 			return
@@ -119,6 +122,14 @@ func (c *Client) steer(ctx context.Context, home *route) {
 			s.steerClient(ctx)
 		}
 	}
+}
+
+// needsProbe reports whether the store is waiting for the current route, or has recently found it slow. Otherwise the
+// node's periodic reads are evidence enough, and a probe would only wake all members. That delays no request: one that
+// runs into a fault is still in flight at the next round.
+func (s *steering) needsProbe() bool {
+	return s.routing.meter.InFlight() > 0 || s.requests.Peak() >= slowRoute/outlier.Ratio ||
+		time.Since(s.searched) <= excuseFor
 }
 
 func (s *steering) take(next *route) {
@@ -139,6 +150,9 @@ func (s *steering) steerClient(ctx context.Context) {
 	cost := outlier.Failure
 	listed := slices.Contains(voters, s.current.via.Address)
 	if listed {
+		if !s.needsProbe() {
+			return
+		}
 		cost = s.current.probe(ctx, routeTimeout)
 	}
 	if next := s.search(ctx, voters, cost); next != nil {
@@ -150,6 +164,9 @@ func (s *steering) steerClient(ctx context.Context) {
 
 // steerMember runs one round on a node with a member.
 func (s *steering) steerMember(ctx context.Context) {
+	if s.current == s.home && !s.needsProbe() {
+		return
+	}
 	cost := s.home.probe(ctx, routeTimeout)
 	s.fast++
 	if cost >= slowRoute {
