@@ -19,6 +19,9 @@ import (
 // JoinGrace is how long a new learner may take to respond.
 const JoinGrace = joinGrace
 
+// DatabaseFile returns the path of the B-tree in a node's directory.
+func DatabaseFile(dir string) string { return recordsFile(memberDir(dir)) }
+
 // ShrinkLimits lowers the maintenance thresholds and intervals for the duration of the test.
 func ShrinkLimits(t *testing.T) {
 	interval, growth, gain, records, file := maintenanceInterval, minGrowth, defragThreshold, remote.Capacity, quota
