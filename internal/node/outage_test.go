@@ -184,6 +184,7 @@ func TestOutageFailsClosedWhileAnotherNodeCanWrite(t *testing.T) {
 		"writer restarts": func(r *outageRig) {
 			r.isolate()
 			r.n1.removeAll(r.kinds)
+			time.Sleep(time.Second) // for a read of the store by n2 that is over MaxLag after the last one of n3
 			r.n1.crash()
 			r.disconnect(r.n1, r.n2)
 			r.n1.start()
@@ -193,6 +194,7 @@ func TestOutageFailsClosedWhileAnotherNodeCanWrite(t *testing.T) {
 		"writer dies, then the store fails and the partition heals": func(r *outageRig) {
 			r.isolate()
 			r.n1.removeAll(r.kinds)
+			time.Sleep(time.Second) // for a read of the store by n2 that is over MaxLag after the last one of n3
 			r.n1.crash()
 			r.disconnect(r.n2)
 			r.network.Heal()
@@ -219,6 +221,22 @@ func TestOutageFailsClosedWhileAnotherNodeCanWrite(t *testing.T) {
 			})
 		}
 	}
+}
+
+// Nodes that lose the store at almost the same time confirm the outage to each other. If one of them was partitioned
+// during the last writes, only its staleness barrier says so.
+func TestOutageServesNothingFromBeforeABarrier(t *testing.T) {
+	t.Parallel()
+	inOutageRigs(t, "all nodes confirm", false, false, func(r *outageRig) {
+		r.disconnect(r.nodes...)
+		time.Sleep(cluster.MaxLag)
+		r.n3.wantServed(r.kinds, true)
+		n3 := r.n3.running()
+		n3.records.RaiseBarrier()
+		n3.purges.RaiseBarrier()
+		n3.tenants.RaiseBarrier()
+		r.n3.wantServed(r.kinds, false)
+	})
 }
 
 // wantServing checks that n3 serves from memory continuously, and still does a minute later.

@@ -18,9 +18,13 @@ const shardConcurrency = 16
 // refresh reads the log and returns a state that includes every change committed before the call.
 func (r *Registry[T]) refresh(ctx context.Context) (newest *state[T], err error) {
 	read := r.removals.begin()
+	requested := r.requested.Load()
 	defer func() {
 		if err == nil {
 			r.removals.confirm(read)
+			r.mu.Lock()
+			defer r.mu.Unlock()
+			r.refreshed.Store(max(r.refreshed.Load(), requested))
 		}
 	}()
 	if resets := r.resets.Load(); resets != r.reloaded.Load() {

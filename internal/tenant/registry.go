@@ -61,6 +61,9 @@ type Registry[T any] struct {
 	removals removals
 	// resets counts calls to Reset. reloaded is its value as of the last reload that one of them triggered.
 	resets, reloaded atomic.Uint64
+	// requested counts calls to refreshSoon. refreshed is its highest value at the start of a successful refresh, and
+	// is written under mu. While they differ, the known tenants may lack a change.
+	requested, refreshed atomic.Uint64
 
 	loaded chan struct{} // closed after the first successful read of the tenants
 	wake   chan struct{} // triggers an immediate refresh
@@ -161,7 +164,8 @@ func (r *Registry[T]) List(ctx context.Context, after string, limit int) (page [
 
 func (r *Registry[T]) newest(ctx context.Context) (*state[T], error) {
 	known, err := r.refresh(ctx)
-	if err != nil && (r.engine.InSync(r.engine.Now()) || r.engine.ServeStale()) {
+	upToDate := r.refreshed.Load() == r.requested.Load() && r.engine.InSync(r.engine.Now())
+	if err != nil && (upToDate || r.engine.ServeStale()) {
 		select {
 		case <-r.loaded:
 			return r.current.Load(), nil
@@ -215,6 +219,7 @@ func (r *Registry[T]) Refresh(ctx context.Context) error {
 }
 
 func (r *Registry[T]) refreshSoon() {
+	r.requested.Add(1)
 	select {
 	case r.wake <- struct{}{}:
 	default: // a refresh is already pending
