@@ -50,6 +50,8 @@ function holdResponse(res, prepare, onError) {
   }
 
   function intercept(method, args) {
+    // Node's flushHeaders begins with this call. Later middleware, such as compression, must see it before any write.
+    if (method === "flushHeaders" && !started && !res.headersSent) res.writeHead(res.statusCode);
     if (failure) {
       if (typeof args.at(-1) === "function") process.nextTick(args.at(-1), failure);
       if (method === "end") onEnd?.();

@@ -95,20 +95,27 @@ test("noLockPaths have their session without its lock, but not under another spe
 
 for (const position of ["before", "after"]) {
   for (const plain of [false, true]) {
-    test(`the first event is sent: compression ${position} sessions (plain: ${plain})`, async (t) => {
-      const site = await startSite(t, node, { plain, [position]: [compression()] });
-      const { res, response } = await open(site.browser(), (req, res) => {
-        res.flush(); // too early to start the response
-        req.session.listening = true;
-        if (plain) req.session.save();
-        res.type(EVENTS).write("data: first\n\n");
-        res.flush();
+    for (const [name, start] of Object.entries({
+      write: () => {},
+      writeHead: (res) => res.writeHead(200),
+      flushHeaders: (res) => res.flushHeaders(),
+    })) {
+      test(`the first event is sent: ${name}, compression ${position} sessions (plain: ${plain})`, async (t) => {
+        const site = await startSite(t, node, { plain, [position]: [compression()] });
+        const { res, response } = await open(site.browser(), (req, res) => {
+          res.flush(); // too early to start the response
+          req.session.listening = true;
+          if (plain) req.session.save();
+          start(res.type(EVENTS));
+          res.write("data: first\n\n");
+          res.flush();
+        });
+        const [event] = await once(response.pipe(createGunzip()), "data");
+        assert.equal(String(event), "data: first\n\n");
+        assert.ok(response.headers["set-cookie"]);
+        res.end();
+        await once(response, "end");
       });
-      const [event] = await once(response.pipe(createGunzip()), "data");
-      assert.equal(String(event), "data: first\n\n");
-      assert.ok(response.headers["set-cookie"]);
-      res.end();
-      await once(response, "end");
-    });
+    }
   }
 }
