@@ -8,26 +8,38 @@ const { StoredSession, lifetimeOf } = require("./stored-session.js");
 const CONCURRENCY = 16;
 const SESSIONS_PER_REPORT = 1_000;
 
+const PASS_LIST = "pass importFrom an array of { id, expires } as its second argument";
+const NO_USERS = "no imported session has a user, so none can be logged out by user; check the option user";
+
 /** Copies the sessions of another express-session store. index.d.ts documents it as `importFrom`. */
 async function importSessions(config, source, sessions) {
   const isRedis = !sessions && typeof source?.prefix === "string" && source.client;
   checkOption(!isRedis || source.client.ttl, "the import needs connect-redis 9, which also reads older sessions");
   const result = { imported: 0, skipped: 0, errors: [] };
+  let foundUser = false;
 
   /** Most stores extend a session without updating its cookie, so the cookie's date is the last resort. */
   async function secondsLeft({ id, expires }, session) {
     if (expires !== undefined) return Math.ceil((expires - Date.now()) / 1000);
     const ttl = isRedis ? await source.client.ttl(source.prefix + id) : -1; // -1 stands for a key without an expiry
-    return ttl === -1 ? lifetimeOf(session, config.ttl).idle : ttl;
+    if (ttl !== -1) return ttl;
+    const { idle } = lifetimeOf(session, config.ttl);
+    checkOption(idle > 0, `the old store still serves a session whose cookie.expires has passed; ${PASS_LIST}`);
+    return idle;
   }
 
   async function importSession(entry) {
     const session = await call(source, "get", entry.id);
+    if (!session && entry.expires > Date.now()) {
+      throw new Error("klatch: the old store does not find a listed session; check the IDs, and that store's options");
+    }
     if (!session) return false;
     const idle = await secondsLeft(entry, session);
     if (idle <= 0) return false;
     const attributes = toAttributes(session);
-    await new StoredSession(config.client).create(entry.id, attributes, { idle, user: config.userOf(attributes) });
+    const user = config.userOf(attributes);
+    foundUser ||= Boolean(user);
+    await new StoredSession(config.client).create(entry.id, attributes, { idle, user });
     return true;
   }
 
@@ -49,6 +61,10 @@ async function importSessions(config, source, sessions) {
   }
   await Promise.all(Array.from({ length: CONCURRENCY }, work));
   if (outage) throw outage;
+  if (result.errors.length > 0) {
+    config.warn(`${result.errors.length} sessions could not be imported; the result's errors have the reasons`);
+  }
+  if (result.imported > 0 && !foundUser) config.warn(NO_USERS);
   return result;
 }
 
@@ -76,12 +92,11 @@ function checkEntries(sessions) {
 }
 
 async function listIds(source) {
-  const advice = "pass importFrom an array of { id, expires } as its second argument";
   if (source?.ids) return [...(await call(source, "ids"))];
-  checkOption(source?.all, `the old store cannot list its sessions; ${advice}`);
+  checkOption(source?.all, `the old store cannot list its sessions; ${PASS_LIST}`);
   const sessions = (await call(source, "all")) ?? [];
   const ids = Array.isArray(sessions) ? sessions.map(({ id }) => id) : Object.keys(sessions);
-  checkOption(ids.every(Boolean), `the old store lists its sessions without their IDs; ${advice}`);
+  checkOption(ids.every(Boolean), `the old store lists its sessions without their IDs; ${PASS_LIST}`);
   return ids;
 }
 

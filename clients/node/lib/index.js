@@ -62,7 +62,10 @@ class KlatchStore extends expressSession.Store {
     const name = given.name || given.key || "connect.sid";
     const genid = given.genid ?? (() => this.#ids.next());
     const stock = expressSession({ ...given, genid, store }); // also checks the options, and assigns `generate`
-    if (store !== this) return stock;
+    if (store !== this) {
+      this.#config.warn("the sessions are not in klatch, because the middleware's option store names another store");
+      return stock;
+    }
     const { resave = true, saveUninitialized = true } = given;
     const options = { ...given, name, resave, saveUninitialized };
     const config = { ...this.#config, options };

@@ -81,6 +81,32 @@ test("the import takes the caller's expiry over the cookie's", async (t) => {
   assert.equal(Math.ceil((await idleSeconds(active)) / 1000), 10);
 });
 
+test("the import does not count a live session as expired", async (t) => {
+  const { store, warnings } = await startSite(t, node);
+  const touched = { cookie: { expires: new Date(0) } };
+  const old = { all: (done) => done(null, { touched }), get: (id, done) => done(null, { touched }[id]) };
+  for (const [sessions, want] of [
+    [undefined, /cookie.expires has passed/],
+    [[{ id: "prefix:touched", expires: new Date(Date.now() + 10_000_000) }], /does not find a listed session/],
+  ]) {
+    const { skipped, errors } = await store.importFrom(old, sessions);
+    assert.deepEqual([skipped, errors.length], [0, 1]);
+    assert.match(errors[0].message, want);
+  }
+  assert.match(warnings.join(), /1 sessions could not be imported/);
+});
+
+test("the import warns if it finds no user", async (t) => {
+  for (const user of [undefined, ({ email }) => email]) {
+    const { store, warnings } = await startSite(t, node, { user });
+    const old = new MemoryStore();
+    await invoke(old, "set", randomUUID(), { cookie: {}, email: "ann@shop.example" });
+    await invoke(old, "set", randomUUID(), { cookie: {} });
+    await store.importFrom(old);
+    assert.equal(warnings.join().includes("no imported session has a user"), !user);
+  }
+});
+
 test("the import reports its progress, with an estimate", async (t) => {
   const lines = [];
   const { store } = await startSite(t, node, { logger: { info: (line) => lines.push(line), warn() {} } });
@@ -144,6 +170,7 @@ test("the middleware uses another store if it is given one", async (t) => {
   const browser = site.browser();
   await browser.visit(login("ann"));
   assert.deepEqual([await browser.values(), site.calls], [{ user: "ann" }, []]);
+  assert.match(site.warnings.join(), /the sessions are not in klatch/);
 });
 
 test("any genid works, but no other client's cookie names its sessions", async (t) => {

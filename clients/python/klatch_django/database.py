@@ -78,15 +78,19 @@ def import_sessions(
     began = time.monotonic()
     codec = Codec(store().serializer)
     outcomes: Counter[str] = Counter()
+    found_user = False
     with ThreadPoolExecutor(_THREADS) as pool:
         while batch := list(itertools.islice(sessions, _BATCH_SIZE)):
             changes = {old.key: change for old in batch if (change := _change_for(old, codec))}
+            found_user = found_user or any("user" in change for change in changes.values())
             outcomes["failed"] += len(batch) - len(changes)
             outcomes.update(pool.map(_create, changes.keys(), changes.values()))
             done = outcomes.total()
             if done < total:
                 seconds_left = (time.monotonic() - began) / done * (total - done)
                 progress(f"{done} of {total} sessions, about {math.ceil(seconds_left)} s left.")
+    if outcomes["imported"] and not found_user:
+        logger.warning("No imported session has a user, so none can be logged out by user: check KLATCH['USER']")
     return ImportResult(**outcomes)
 
 

@@ -88,6 +88,15 @@ class ImportTests(TestCase):
             call_command("klatch_import_sessions", stdout=io.StringIO())
         self.assertEqual(SessionStore(key).load(), {"a": 1})
 
+    def test_import_without_any_user_warns(self):
+        store_in_database(member="ann")
+        with self.assertLogs("klatch", "WARNING") as logs:
+            import_sessions()
+        self.assertIn("No imported session has a user", "".join(logs.output))
+        store_in_database(_auth_user_id="found")
+        with self.assertNoLogs("klatch", "WARNING"):
+            import_sessions()
+
     def test_progress_is_reported_with_an_estimate(self):
         for _ in range(5):
             store_in_database(a=1)
