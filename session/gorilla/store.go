@@ -144,12 +144,21 @@ func (s *Store) tokens(r *http.Request, name string) (tokens []sessiondb.Token, 
 	for _, cookie := range cookies[:min(len(cookies), maxCookies)] {
 		var text string
 		if err := securecookie.DecodeMulti(name, cookie.Value, &text, s.Codecs...); err != nil {
-			unreadable = err
+			if !s.isFromCookieStore(cookie) {
+				unreadable = err
+			}
 		} else if token, ok := sessiondb.ParseToken(text); ok {
 			tokens = append(tokens, token)
 		}
 	}
 	return tokens, unreadable
+}
+
+// isFromCookieStore reports whether a [sessions.CookieStore] with the same keys has written the cookie. Every browser
+// has one after an application switches stores, and a handler that fails on an error from Get would never replace it.
+func (s *Store) isFromCookieStore(cookie *http.Cookie) bool {
+	var values map[any]any
+	return securecookie.DecodeMulti(cookie.Name, cookie.Value, &values, s.Codecs...) == nil
 }
 
 // Save saves the values that the request changed and sets the cookie. Call it before writing the response. If

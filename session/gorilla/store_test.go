@@ -393,6 +393,27 @@ func TestStoreStartsAfreshIfAValueIsUndecodable(t *testing.T) {
 	}
 }
 
+func TestStoreIgnoresCookiesOfThePreviousStore(t *testing.T) {
+	current := newStores(pair.New(t, nil), oldKey)[0]
+	for _, previous := range []sessions.Store{
+		sessions.NewCookieStore(oldKey), sessions.NewFilesystemStore(t.TempDir(), oldKey),
+	} {
+		r, w := httptest.NewRequest(http.MethodGet, "/", nil), httptest.NewRecorder()
+		old, err := previous.New(r, cookieName)
+		if err != nil {
+			t.Fatal(err)
+		}
+		old.Values["user"] = "ann"
+		if err := old.Save(r, w); err != nil {
+			t.Fatal(err)
+		}
+		r.AddCookie(w.Result().Cookies()[0])
+		if s, err := current.New(r, cookieName); err != nil || !s.IsNew || len(s.Values) != 0 {
+			t.Errorf("New() with a cookie of %T = %v, %v, want a new session and no error", previous, s.Values, err)
+		}
+	}
+}
+
 func TestMaxAgeIsIdleTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		stores := newStores(pair.New(t, nil), oldKey)
