@@ -4,8 +4,10 @@ package gincontrib
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"net/http/httptest"
+	"reflect"
 	"testing"
 
 	"github.com/gin-contrib/sessions"
@@ -22,7 +24,10 @@ func TestMain(m *testing.M) {
 	m.Run()
 }
 
-const cookieName = "session"
+const (
+	cookieName = "session"
+	userKey    = "user"
+)
 
 // ginStore adapts klatch's store to gin-contrib/sessions.
 type ginStore struct{ *gorilla.Store }
@@ -38,16 +43,16 @@ func (s ginStore) Middleware(c *gin.Context) {
 	sessions.Sessions(cookieName, s)(c)
 }
 
-// Login gives the session a new secret, so that a planted cookie is not logged in too.
-func (s ginStore) Login(c *gin.Context, user string) error {
+// Login saves values, which include userKey, under a new secret, so that a planted cookie is not logged in too.
+func (s ginStore) Login(c *gin.Context, values map[any]any) error {
 	current, _ := s.Get(c.Request, cookieName) // if the load has failed, so does Save
-	if previous, ok := current.Values["user"]; ok && previous != user {
+	if previous, ok := current.Values[userKey]; ok && !reflect.DeepEqual(previous, values[userKey]) {
 		if err := s.Logout(c); err != nil {
 			return err
 		}
 	}
 	current.ID = ""
-	current.Values["user"] = user
+	maps.Copy(current.Values, values)
 	return current.Save(c.Request, c.Writer)
 }
 
@@ -101,7 +106,7 @@ func (s *contribSite) visit(cookie *http.Cookie, handler func(*gin.Context) erro
 
 func (s *contribSite) login(cookie *http.Cookie, user string) *http.Cookie {
 	return s.visit(cookie, func(c *gin.Context) error {
-		err := s.store.Login(c, user)
+		err := s.store.Login(c, map[any]any{userKey: user})
 		if got := sessions.Default(c).Get("user"); got != user {
 			s.t.Errorf("user after Login = %v, want %s", got, user)
 		}
@@ -140,11 +145,19 @@ func TestGinContribLoginReplacesTheCookie(t *testing.T) {
 	s.expect("a login from an old cookie", s.login(&http.Cookie{Name: cookieName, Value: "x"}, "cy"), "cy", nil)
 }
 
+func TestGinContribLoginKeepsItsValuesWhenTheUserChanges(t *testing.T) {
+	s := newContribSite(t)
+	bob := s.visit(s.visit(s.login(nil, "ann"), fillCart), func(c *gin.Context) error {
+		return s.store.Login(c, map[any]any{userKey: "bob", "cart": "pen"})
+	})
+	s.expect("Bob's cookie in Ann's browser", bob, "bob", "pen")
+}
+
 func TestGinContribLogoutIsFinal(t *testing.T) {
 	s := newContribSite(t)
 	for name, late := range map[string]func(*gin.Context) error{
 		"save":  fillCart,
-		"login": func(c *gin.Context) error { return s.store.Login(c, "ann") },
+		"login": func(c *gin.Context) error { return s.store.Login(c, map[any]any{userKey: "ann"}) },
 	} {
 		ann := s.login(nil, "ann")
 		after := s.visit(ann, func(c *gin.Context) error {
