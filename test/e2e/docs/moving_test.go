@@ -116,7 +116,7 @@ func (p *page) diagnose() string {
 
 	p.sh("curl -fsS -c jar http://127.0.0.1:8080/login")
 	p.run("curl -fsS -b jar http://127.0.0.1:8080/ # ann") // no fault shows on one server
-	if !lists(commandAfter("1. Log in, and run")) {
+	if !lists(commandAfter("1. Log in from a new private window, and run")) {
 		if !lists(commandAfter("If it does not, run")) {
 			return causeAfter("is missing there too")
 		}
