@@ -223,6 +223,32 @@ func TestOutageFailsClosedWhileAnotherNodeCanWrite(t *testing.T) {
 	}
 }
 
+// After a partition of at most MaxLag, the other nodes may confirm the outage, so n3 need not report that it is
+// isolated. The staleness bound holds either way.
+func TestOutageAfterAShortPartitionKeepsTheStalenessBound(t *testing.T) {
+	t.Parallel()
+	for _, partition := range []time.Duration{time.Second, cluster.MaxLag} {
+		for _, embedded := range []bool{false, true} {
+			inOutageRigs(t, partition.String(), embedded, false, func(r *outageRig) {
+				r.isolate()
+				began := time.Now()
+				r.n1.remove(r.kinds)
+				time.Sleep(time.Until(began.Add(partition)))
+				r.n1.crash()
+				r.disconnect(r.n1, r.n2)
+				r.network.Heal()
+				time.Sleep(time.Until(began.Add(cluster.MaxLag)))
+				r.n3.wantServed(r.kinds, false)
+				r.n1.start()
+				for range 4 {
+					time.Sleep(cluster.MaxLag)
+					r.n3.wantServed(r.kinds, false)
+				}
+			})
+		}
+	}
+}
+
 // Nodes that lose the store at almost the same time confirm the outage to each other. If one of them was partitioned
 // during the last writes, only its staleness barrier says so.
 func TestOutageServesNothingFromBeforeABarrier(t *testing.T) {
