@@ -25,7 +25,7 @@ func TestRoundsShortenAPauseToItsLastRound(t *testing.T) {
 					t.Errorf("without rounds, Shorten(%v) = %v, want it unchanged", pause, got)
 				}
 			}
-			time.Sleep(1)
+			time.Sleep(time.Nanosecond)
 		}
 	})
 }
