@@ -175,6 +175,7 @@ func TestLargeMessageWithoutMemoryHoldsUpNoOthers(t *testing.T) {
 // token for reading, it never writes.
 func FuzzSocketMessage(f *testing.F) {
 	f.Add(`{"id":1,"cancel":true}`)
+	f.Add(strings.Repeat("x", 200<<10)) // the client is still sending when the node refuses it
 	f.Add(`{"id":1,"method":"GET","path":"/v1/../%6detrics?a=%","headers":{"if-match":"\r\n"}}`)
 	for route := range Scopes(nil) {
 		method, path, _ := strings.Cut(route, " ")

@@ -66,6 +66,7 @@ func (c *conn) serve() {
 	}
 	if violation, ok := errors.AsType[protocolError](err); ok {
 		c.sendClose(websocket.ClosePolicyViolation, violation.Error())
+		c.awaitClose()
 	}
 	c.abort()
 	c.mu.Lock()
@@ -261,6 +262,15 @@ func (c *conn) drain() {
 func (c *conn) goAway() {
 	c.sendClose(websocket.CloseGoingAway, "")
 	time.AfterFunc(closeTimeout, c.abort)
+}
+
+// awaitClose discards messages until the client has acknowledged a close frame. Closing a connection that has unread
+// data resets it, and the client would not learn the reason.
+func (c *conn) awaitClose() {
+	err := c.ws.SetReadDeadline(time.Now().Add(closeTimeout))
+	for err == nil {
+		_, _, err = c.ws.NextReader()
+	}
 }
 
 func (c *conn) sendClose(code int, reason string) {
