@@ -101,7 +101,7 @@ func (s *services) startRecords(onStop *closers) (err error) {
 	return nil
 }
 
-// warnOfNoUsers reports a tenant whose application does not seem to tell klatch who is logged in.
+// warnOfNoUsers reports a tenant whose application does not seem to name its users.
 func (s *services) warnOfNoUsers(tenant string, sessions int) {
 	s.logger.Warn("this node has created many sessions, and has seen none with a user; if the application has logins, "+
 		"klatch cannot list or log out its users: see 'Is it working?' in the guide for your framework",

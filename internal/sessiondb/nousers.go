@@ -5,7 +5,7 @@ import "sync/atomic"
 // manySessions is how many sessions a node creates for a tenant before it reports that none has a user.
 const manySessions = 1000
 
-// userWatch detects an application that never tells klatch who is logged in. Such an application looks healthy, but a
+// userWatch detects an application that never names the user of a session. Such an application looks healthy, but a
 // revocation succeeds without logging anyone out. Each tenant has its own watch.
 type userWatch struct {
 	created atomic.Uint64
