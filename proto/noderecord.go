@@ -46,6 +46,9 @@ func StoreIDKey(tenant string) Key { return Key{Tenant: tenant, Kind: KindNode, 
 // SecretsKey returns the key of the record that holds the cluster secrets, if the store holds them.
 func SecretsKey(tenant string) Key { return Key{Tenant: tenant, Kind: KindNode, ID: "#secrets"} }
 
+// KeysInUseKey returns the key of the record that lists the IDs of the keys that records may be encrypted with.
+func KeysInUseKey(tenant string) Key { return Key{Tenant: tenant, Kind: KindNode, ID: "#keys"} }
+
 // Encode returns the msgpack encoding.
 func (r NodeRecord) Encode() []byte { return EncodeRecord(r.wire, 0) }
 

@@ -109,7 +109,7 @@ func Start(ctx context.Context, cfg config.Config, servers Servers, release stri
 }
 
 func (n *Node) start(ctx context.Context, release string) error {
-	keys := &storeKeys{node: n.config.Name}
+	keys := &storeKeys{node: n.config.Name, checked: make(chan struct{})}
 	if err := keys.load(n.config, &n.files); err != nil {
 		return err
 	}
@@ -188,6 +188,7 @@ func (n *Node) serve(ctx context.Context, spawn func(task func(context.Context))
 	spawn(n.storage.observed.WatchCPU)
 	spawn(n.warmUp)
 	spawn(n.becomeReady)
+	spawn(n.explainShardWait)
 	n.discovery.awaitPeers(ctx, n.liveness.Ready())
 	return nil
 }
@@ -208,11 +209,11 @@ func (n *Node) warmUp(ctx context.Context) {
 }
 
 // becomeReady marks the node ready once it has tried to join the cluster, reached the store, loaded the live nodes and
-// the tenants, confirmed that its peers use the same store, and warmed up.
+// the tenants, confirmed that its peers use the same store and keys, and warmed up.
 func (n *Node) becomeReady(ctx context.Context) {
 	for _, done := range []<-chan struct{}{
 		n.cluster.SeedsTried(), n.storage.observed.Up(), n.liveness.Ready(), n.tenants.Loaded(),
-		n.storage.identity.Agreed(), n.discovery.tried, n.warm,
+		n.storage.identity.Agreed(), n.storage.keys.checked, n.discovery.tried, n.warm,
 	} {
 		if !await(ctx, done) {
 			return

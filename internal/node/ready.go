@@ -48,6 +48,23 @@ func (n *Node) readyDespite(ignored ...health.Kind) (ready bool, state string) {
 	return s == proto.Ready, s.String()
 }
 
+// slowStart is longer than a node takes to become ready if it can read its records.
+const slowStart = 5 * time.Second
+
+// explainShardWait logs once that a failed shard keeps the node from becoming ready. The problem alone does not say so,
+// because the nodes that keep serving report it too.
+func (n *Node) explainShardWait(ctx context.Context) {
+	for clock.Sleep(ctx, slowStart) == nil && proto.NodeState(n.state.Load()) == proto.Joining {
+		for _, problem := range n.problems.Now() {
+			if problem.Kind == health.StorePartial {
+				n.logger.Warn("not ready yet: this node waits for a part of the store, and then starts by itself: " +
+					problem.Text)
+				return
+			}
+		}
+	}
+}
+
 // clusterInterval is how often a node runs checkCluster.
 const clusterInterval = 250 * time.Millisecond
 

@@ -20,6 +20,9 @@ type storeKeys struct {
 	store     store.Store // set once it is open
 	current   atomic.Pointer[encryption.Keys]
 	lastCheck atomic.Pointer[error] // the last result of check that the store has confirmed
+	// checked stays open while a key is missing, or a failed shard prevents the check. A node that became ready then
+	// could write to the other shards with a key that its peers lack.
+	checked chan struct{}
 }
 
 func (k *storeKeys) get() encryption.Keys { return *k.current.Load() }
@@ -52,6 +55,9 @@ func (k *storeKeys) check(ctx context.Context, records store.Store) error {
 	defer cancel()
 	keys := k.get()
 	err := keyregistry.Register(ctx, records, keys, k.node)
+	if !errors.Is(err, store.ErrPartial) && !errors.Is(err, encryption.ErrNoKey) && !closed(k.checked) {
+		close(k.checked)
+	}
 	if err == nil || errors.Is(err, encryption.ErrNoKey) {
 		k.lastCheck.Store(new(err))
 	} else if previous := k.lastCheck.Load(); previous != nil {

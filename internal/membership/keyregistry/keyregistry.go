@@ -19,7 +19,7 @@ import (
 // ErrPeerKey is an [encryption.ErrNoKey] for a key that another live node lacks.
 var ErrPeerKey = fmt.Errorf("%w", encryption.ErrNoKey)
 
-var inUse = proto.NodeKey(proto.DefaultTenant, "#keys")
+var inUse = proto.KeysInUseKey(proto.DefaultTenant)
 
 func keysOf(node string) proto.Key { return proto.NodeKey(proto.DefaultTenant, "#keys-"+node) }
 

@@ -39,6 +39,11 @@ func (m *Monitor) check(began time.Time) error {
 		}
 		record, age, err := m.read(name)
 		switch {
+		case errors.Is(err, store.ErrPartial):
+			// The node may be writing to the other shards. If the check failed instead, the nodes that cannot reach it
+			// would confirm an outage to each other, and keep serving from their caches.
+			alive = append(alive, lastRegistration(index, name))
+			unreachable = append(unreachable, Node{Name: name})
 		case err != nil:
 			return err
 		case record.CAS != 0 && age <= recordTTL:
@@ -69,6 +74,16 @@ func (m *Monitor) check(began time.Time) error {
 	m.unlisted.Store(!slices.Contains(names, m.opts.Self.Node))
 	m.stale.Store(&stale)
 	return nil
+}
+
+// lastRegistration returns the incarnation in which a node has last registered, which is zero if that was too long ago.
+func lastRegistration(index proto.NodeIndex, name string) proto.Sender {
+	for _, registered := range slices.Backward(index.Recent) {
+		if registered.Node == name {
+			return registered
+		}
+	}
+	return proto.Sender{Node: name}
 }
 
 // readClock returns the time in the record of a member whose clock no heartbeat has measured, and otherwise zero.
@@ -115,7 +130,7 @@ func (m *Monitor) read(name string) (record store.Record, age time.Duration, err
 	defer cancel()
 	record, err = m.opts.Store.Get(ctx, nodeKey(name))
 	if unwritable := store.Writable(m.opts.Store, nodeKey(name)); errors.Is(unwritable, store.ErrPartial) {
-		err = unwritable // the node cannot renew its record, but may be writing to other shards
+		err = unwritable // the node cannot renew its record
 	}
 	// A corrupt record is soon overwritten by its owner.
 	if err != nil && !errors.Is(err, store.ErrNotFound) && !errors.Is(err, store.ErrCorrupt) {

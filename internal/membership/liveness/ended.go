@@ -1,6 +1,7 @@
 package liveness
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -16,16 +17,25 @@ func Ended(records store.Store, incarnation proto.Sender) bool {
 	return errors.Is(err, store.ErrNotFound) || err == nil && record.Incarnation != incarnation.Incarnation
 }
 
-// Registered reports whether an incarnation has registered in a store. It also finds one that has recently left.
+// Registered reports whether an incarnation has registered in a store. It also finds one that has recently left. Either
+// its record or the index proves that, so one of the two may be on a failed shard.
 func Registered(ctx context.Context, records store.Store, incarnation proto.Sender) (bool, error) {
-	found, err := records.GetMany(ctx, []proto.Key{nodeKey(incarnation.Node), indexKey})
-	if err != nil {
-		return false, err
-	}
-	record, invalid := proto.DecodeNodeRecord(found[0].Value)
-	if invalid == nil && record.Incarnation == incarnation.Incarnation {
+	own, recordErr := readValue(ctx, records, nodeKey(incarnation.Node))
+	if record, invalid := proto.DecodeNodeRecord(own); invalid == nil && record.Incarnation == incarnation.Incarnation {
 		return true, nil
 	}
-	index, invalid := proto.DecodeNodeIndex(found[1].Value)
-	return invalid == nil && slices.Contains(index.Recent, incarnation), nil
+	listed, indexErr := readValue(ctx, records, indexKey)
+	if index, invalid := proto.DecodeNodeIndex(listed); invalid == nil && slices.Contains(index.Recent, incarnation) {
+		return true, nil
+	}
+	return false, cmp.Or(recordErr, indexErr)
+}
+
+// readValue returns the value of a record, or nil if it is missing or corrupt.
+func readValue(ctx context.Context, records store.Store, key proto.Key) ([]byte, error) {
+	record, err := records.Get(ctx, key)
+	if errors.Is(err, store.ErrNotFound) || errors.Is(err, store.ErrCorrupt) {
+		return nil, nil
+	}
+	return record.Value, err
 }

@@ -165,7 +165,7 @@ func (m *Monitor) lockWrites() (end func()) {
 	return func() { <-m.writing }
 }
 
-// Ready returns a channel that is closed after the first successful check. By then this node's record is in the store,
+// Ready returns a channel that is closed after the first successful check. By then this node is listed in the index,
 // unless the store rejects all writes: a node that starts while the disk is full must still serve reads.
 func (m *Monitor) Ready() <-chan struct{} { return m.ready }
 
@@ -187,7 +187,8 @@ func (m *Monitor) Leave(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
 	err := m.opts.Store.Delete(ctx, nodeKey(m.opts.Self.Node), store.Any)
-	if err == nil || errors.Is(err, store.ErrNotFound) {
+	// A record on a failed shard expires by itself. But while the name is in the index, the peers count it as alive.
+	if err == nil || errors.Is(err, store.ErrNotFound) || errors.Is(err, store.ErrPartial) {
 		err = m.edit(ctx, func(names []string) []string {
 			if unsettled {
 				return names
@@ -238,7 +239,7 @@ func (m *Monitor) run() {
 		m.report(&failing, "write", err)
 		switch {
 		case watching:
-		case err == nil || store.IsReadOnly(err):
+		case err == nil, store.IsReadOnly(err), m.permit.Load() != nil: // with a permit, only its record is missing
 			watching = true
 			m.tasks.Go(m.watch)
 		default:

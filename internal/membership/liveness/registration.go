@@ -18,7 +18,8 @@ import (
 //   - The store is full, or the shard of its record is down, and it has just registered in the index once more. Peers
 //     that cannot reach it report each such registration as missed.
 //   - The index is unwritable for one of the same reasons. Deletes and healthy shards must keep working. Peers notice a
-//     full store by themselves; see Options.Full.
+//     full store by themselves; see Options.Full. A node that has never registered must wait for the index's shard,
+//     because its peers would not know that it exists.
 
 const (
 	// minRecordLife is how long a record is certain to last. Some stores round expiry to whole seconds.
@@ -115,7 +116,8 @@ func (m *Monitor) refresh() error {
 		m.permit.Store(nil)
 	case m.listed && !m.mayHaveExpired(began):
 		m.permit.Store(&permit{issued: m.renewed, life: minRecordLife, registered: m.listedAt})
-	case m.listed && !m.listedAt.Before(began), allowsOtherWrites(indexErr):
+	case m.listed && !m.listedAt.Before(began), errors.Is(indexErr, store.ErrFull),
+		errors.Is(indexErr, store.ErrPartial) && !m.listedAt.IsZero():
 		m.permit.Store(&permit{issued: began, life: shortPermit})
 	}
 	return cmp.Or(indexErr, recordErr)
