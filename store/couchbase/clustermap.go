@@ -19,7 +19,8 @@ import (
 const (
 	// noServer marks a copy of a vBucket that no server holds.
 	noServer = -1
-	// probeKey begins the IDs of the documents that probes ask for. They never exist.
+	// probeKey begins the IDs of the documents that probes ask for. They never exist, except during
+	// [Store.checkMaxTTL].
 	probeKey = "klatch-probe/"
 )
 
@@ -83,6 +84,9 @@ type serverConfig struct {
 	VBucketServerMap       struct {
 		VBucketMapForward json.RawMessage // present during a rebalance
 	}
+	NodesExt []struct {
+		AlternateAddresses struct{ External struct{ Hostname string } }
+	}
 }
 
 func readConfig(ctx context.Context, conn *direct.Conn) (config serverConfig, err error) {
@@ -142,16 +146,16 @@ func (m clusterMap) retires(old clusterMap) bool {
 
 // keyOn returns the ID of a nonexistent document whose vBucket is active on the server, or false if none is.
 func (m clusterMap) keyOn(server int) (string, bool) {
-	return m.keyIn(func(chain []int) bool { return chain[0] == server })
+	return m.keyIn(probeKey, func(chain []int) bool { return chain[0] == server })
 }
 
-// keyIn returns the ID of a nonexistent document whose chain matches, or false if none does.
-func (m clusterMap) keyIn(matches func(chain []int) bool) (string, bool) {
+// keyIn returns a document ID with the prefix whose chain matches, or false if none does.
+func (m clusterMap) keyIn(prefix string, matches func(chain []int) bool) (string, bool) {
 	if !slices.ContainsFunc(m.chains, matches) {
 		return "", false
 	}
 	for i := 0; ; i++ {
-		if id := probeKey + strconv.Itoa(i); matches(m.chains[m.vbucket(id)]) {
+		if id := prefix + strconv.Itoa(i); matches(m.chains[m.vbucket(id)]) {
 			return id, true
 		}
 	}

@@ -5,13 +5,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"net/url"
+	"slices"
 	"strconv"
-	"strings"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"github.com/couchbase/gocb/v2"
@@ -38,12 +36,11 @@ const (
 
 // client is gocb's connection to the cluster. It reconnects by itself, unless a connection is silent.
 type client struct {
-	cluster    *gocb.Cluster
-	collection *gocb.Collection
-	agent      *gocbcore.Agent
-	servers    *watcher // nil until the bucket has been verified
-	suspects   suspects
-	denied     atomic.Bool // see authenticator
+	cluster  *gocb.Cluster
+	agent    *gocbcore.Agent
+	servers  *watcher // nil until the bucket has been verified
+	suspects suspects
+	denied   atomic.Bool // see authenticator
 }
 
 // close disconnects. gocb waits for a write to a silent connection until TCP gives up, so after closeTimeout it is left
@@ -69,49 +66,48 @@ func (s *Store) connect(ctx context.Context) (*client, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, s.opts.ConnectTimeout)
 	defer cancel()
-	err = s.onServers(ctx, seeds, 1, func(context.Context, *direct.Conn, int) error { return nil })
-	if errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) {
-		return nil, fmt.Errorf("%w. It also hangs up if only one side uses TLS: %s", err, portAdvice)
-	}
-	if s.opts.TLS && errors.Is(err, syscall.ECONNREFUSED) {
-		return nil, fmt.Errorf("no server accepts TLS at %s (%w): start Couchbase, or use couchbase:// for the "+
-			"Community Edition, which has no TLS", strings.Join(seeds, ", "), syscall.ECONNREFUSED)
-	}
+	from, err := s.findSeed(ctx, seeds)
 	if err != nil {
 		return nil, err
 	}
 	if fromSRV {
 		seeds = s.opts.Hosts // gocb then follows changes of the record; with ports, it looks up none
 	}
-	c, err := s.newClient(ctx, seeds, s.verify)
-	if err != nil {
-		return nil, err
-	}
-	m, err := readClusterMap(c.agent)
-	if err == nil {
-		err = s.verifySettings(ctx, c.agent, m)
-	}
-	if err != nil {
-		_ = c.close() // it was never used
-		return nil, err
-	}
-	c.servers = newWatcher(c.agent, s.dialer, &s.lineage, s.opts)
-	return c, nil
+	return s.newClient(ctx, seeds, func(c *client, m clusterMap) error {
+		found, err := s.verifyServers(ctx, c.agent, m, from)
+		if err != nil {
+			return err
+		}
+		records := collection{c.agent, found.collection, s.opts.KVTimeout, s.opts.DurableTimeout}
+		if err := s.verifySettings(ctx, records, m, found.server); err != nil {
+			return err
+		}
+		c.servers = newWatcher(records, s.dialer, &s.lineage, s.opts)
+		return nil
+	})
 }
 
-// A verifyFunc checks one server of m.
-type verifyFunc func(ctx context.Context, conn *direct.Conn, agent *gocbcore.Agent, m clusterMap, server int) error
-
-// newClient starts gocb, and opens the bucket.
-func (s *Store) newClient(ctx context.Context, seeds []string, verify verifyFunc) (*client, error) {
+// newClient starts gocb, opens the bucket, and calls prepare with its map.
+func (s *Store) newClient(
+	ctx context.Context, seeds []string, prepare func(*client, clusterMap) error,
+) (_ *client, err error) {
 	c := &client{suspects: suspects{since: map[string]time.Time{}}}
-	cluster, err := gocb.Connect(s.connectionString(seeds), s.clusterOptions(c))
+	if c.cluster, err = gocb.Connect(s.connectionString(seeds), s.clusterOptions(c)); err != nil {
+		return nil, err
+	}
+	defer func() {
+		if err != nil {
+			_ = c.close() // it was never used
+		}
+	}()
+	if c.agent, err = c.cluster.Bucket(s.opts.Bucket).Internal().IORouter(); err != nil {
+		return nil, err
+	}
+	m, err := awaitClusterMap(ctx, c.agent)
 	if err != nil {
 		return nil, err
 	}
-	c.cluster = cluster
-	if err := s.openBucket(ctx, c, verify); err != nil {
-		_ = c.close() // it was never used
+	if err := prepare(c, m); err != nil {
 		return nil, err
 	}
 	return c, nil
@@ -130,56 +126,55 @@ func (s *Store) resolveSeeds() (seeds []string, fromSRV bool, err error) {
 	return seeds, resolved.SrvRecord != nil, err
 }
 
-// openBucket waits for the cluster map, and verifies a majority of its servers.
-func (s *Store) openBucket(ctx context.Context, c *client, verify verifyFunc) error {
-	bucket := c.cluster.Bucket(s.opts.Bucket)
-	c.collection = bucket.Scope(s.opts.Scope).Collection(s.opts.Collection)
-	var err error
-	if c.agent, err = bucket.Internal().IORouter(); err != nil {
-		return err
-	}
-	m, err := awaitClusterMap(ctx, c.agent)
-	if err != nil {
-		return err
-	}
-	// One server is not enough; see quorum.go.
-	quorum := len(m.servers)/2 + 1
-	err = s.onServers(ctx, m.servers, quorum, func(ctx context.Context, conn *direct.Conn, server int) error {
-		return verify(ctx, conn, c.agent, m, server)
+// verified is a server that has passed [Store.verify].
+type verified struct {
+	server     int
+	collection uint32 // the ID of the collection
+}
+
+// verifyServers verifies a majority of the servers of m, and returns one of them.
+func (s *Store) verifyServers(ctx context.Context, agent *gocbcore.Agent, m clusterMap, from *seed) (*verified, error) {
+	var reached atomic.Bool // any of the addresses in m
+	reached.Store(slices.Contains(m.servers, from.address))
+	// Addresses that drop packets outlast Options.StartWait, so the first attempt names them before it has failed.
+	stalled := time.AfterFunc(2*s.opts.KVTimeout, func() {
+		if !reached.Load() {
+			s.connectErr.CompareAndSwap(nil, new(s.opts.explainAdvertised(from, m.servers, errSilent)))
+		}
 	})
+	defer stalled.Stop()
+	var found atomic.Pointer[verified]
+	err := s.onMajority(ctx, m, func(ctx context.Context, conn *direct.Conn, server int) error {
+		reached.Store(true)
+		id, err := s.verify(ctx, conn, agent, m, server)
+		if err == nil {
+			found.Store(&verified{server, id})
+		}
+		return err
+	})
+	if unreachable, ok := errors.AsType[*unreachableError](err); ok && !reached.Load() {
+		return nil, s.opts.explainAdvertised(from, m.servers, unreachable.cause)
+	}
+	return found.Load(), err
+}
+
+// A checkFunc checks one server, given the index of its address.
+type checkFunc func(ctx context.Context, conn *direct.Conn, server int) error
+
+// onMajority is onServers for a majority of the servers of m. One server is not enough; see quorum.go.
+func (s *Store) onMajority(ctx context.Context, m clusterMap, check checkFunc) error {
+	quorum := len(m.servers)/2 + 1
+	err := s.onServers(ctx, m.servers, quorum, check)
 	if err != nil && quorum > 1 && !errors.Is(err, ErrMisconfigured) {
 		return noQuorum(len(m.servers), err)
 	}
-	if err != nil {
-		return err
-	}
-	if err := s.cacheCollectionID(c.agent); err != nil {
-		return fmt.Errorf("server %s, on which the client library looks up the collection, does not respond: %s",
-			m.servers[0], serverAdvice)
-	}
-	return nil
-}
-
-// cacheCollectionID makes gocb look up the collection now. It asks only the first server, without which every operation
-// would otherwise time out.
-func (s *Store) cacheCollectionID(agent *gocbcore.Agent) error {
-	if s.opts.Scope == DefaultName && s.opts.Collection == DefaultName {
-		return nil
-	}
-	result := make(chan error, 1)
-	opts := gocbcore.GetCollectionIDOptions{Deadline: time.Now().Add(2 * s.opts.KVTimeout)}
-	done := func(_ *gocbcore.GetCollectionIDResult, err error) { result <- err }
-	if _, err := agent.GetCollectionID(s.opts.Scope, s.opts.Collection, opts, done); err != nil {
-		return err
-	}
-	return <-result
+	return err
 }
 
 // onServers connects to all addresses at once, and calls check with each connection and the index of its address. It
-// returns nil as soon as quorum checks have succeeded. Otherwise it returns one error, preferably [ErrMisconfigured].
-func (s *Store) onServers(
-	ctx context.Context, addresses []string, quorum int, check func(context.Context, *direct.Conn, int) error,
-) error {
+// returns nil as soon as quorum checks have succeeded. Otherwise it returns one error, preferably [ErrMisconfigured],
+// or else that of a server that has responded.
+func (s *Store) onServers(ctx context.Context, addresses []string, quorum int, check checkFunc) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	errs := make([]error, len(addresses))
@@ -195,7 +190,7 @@ func (s *Store) onServers(
 			if err == nil && int(passed.Add(1)) == quorum {
 				cancel()
 			}
-			errs[i] = s.opts.explain(address, err)
+			errs[i] = s.opts.explain(address, err, neverReachedAdvice)
 		})
 	}
 	checks.Wait()
@@ -204,6 +199,11 @@ func (s *Store) onServers(
 	}
 	for _, err := range errs {
 		if errors.Is(err, ErrMisconfigured) {
+			return err
+		}
+	}
+	for _, err := range errs {
+		if _, unreachable := errors.AsType[*unreachableError](err); err != nil && !unreachable {
 			return err
 		}
 	}
@@ -229,14 +229,9 @@ func (s *Store) connectionString(seeds []string) string {
 }
 
 func (s *Store) clusterOptions(c *client) gocb.ClusterOptions {
-	options := gocb.ClusterOptions{
-		Authenticator: authenticator{opts: s.opts, denied: &c.denied},
-		TimeoutsConfig: gocb.TimeoutsConfig{
-			ConnectTimeout:   s.opts.ConnectTimeout,
-			KVTimeout:        s.opts.KVTimeout,
-			KVDurableTimeout: s.opts.DurableTimeout,
-		},
-		Transcoder:           gocb.NewRawBinaryTranscoder(),
+	return gocb.ClusterOptions{
+		Authenticator:        authenticator{opts: s.opts, denied: &c.denied},
+		TimeoutsConfig:       gocb.TimeoutsConfig{ConnectTimeout: s.opts.ConnectTimeout},
 		RetryStrategy:        retries{s.opts.DurableTimeout},
 		Tracer:               &gocb.NoopTracer{},
 		Meter:                &gocb.NoopMeter{},
@@ -245,9 +240,6 @@ func (s *Store) clusterOptions(c *client) gocb.ClusterOptions {
 		// Values are already compact, and some are encrypted.
 		CompressionConfig:    gocb.CompressionConfig{Disabled: true},
 		CircuitBreakerConfig: gocb.CircuitBreakerConfig{Disabled: true},
+		InternalConfig:       gocb.InternalConfig{TLSRootCAProvider: s.opts.rootsForGocb},
 	}
-	if s.opts.CAFile != "" {
-		options.InternalConfig.TLSRootCAProvider = s.opts.rootsForGocb
-	}
-	return options
 }

@@ -1,6 +1,8 @@
 package couchbase
 
 import (
+	"cmp"
+	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"fmt"
@@ -10,7 +12,8 @@ import (
 	"github.com/couchbase/gocb/v2"
 )
 
-// authenticator gives gocb the current password for each connection, unless gocb would send it in clear.
+// authenticator gives gocb the current password or client certificate for each connection. It withholds a password
+// that gocb would send in clear.
 type authenticator struct {
 	gocb.PasswordAuthenticator
 	opts Options
@@ -28,6 +31,11 @@ func (a authenticator) Credentials(request gocb.AuthCredsRequest) ([]gocb.UserPa
 	return []gocb.UserPassPair{{Username: a.opts.User, Password: a.opts.Password.Current()}}, nil
 }
 
+// Certificate implements gocb.Authenticator.
+func (a authenticator) Certificate(gocb.AuthCertRequest) (*tls.Certificate, error) {
+	return a.opts.readCertificate()
+}
+
 // DefaultSaslMechanisms implements gocb.Authenticator. It returns the mechanism that direct connections use.
 func (a authenticator) DefaultSaslMechanisms(bool) []gocb.SaslMechanism {
 	if a.opts.TLS {
@@ -36,10 +44,43 @@ func (a authenticator) DefaultSaslMechanisms(bool) []gocb.SaslMechanism {
 	return []gocb.SaslMechanism{gocb.ScramSha512SaslMechanism}
 }
 
-// readRoots returns the CAs in CAFile, or nil if there is none.
+// readTLSConfig returns the configuration for a direct connection, or nil without TLS. It reads the files each time,
+// because they may have been renewed.
+func (o Options) readTLSConfig() (*tls.Config, error) {
+	if !o.TLS {
+		return nil, nil
+	}
+	roots, rootsErr := o.readRoots()
+	certificate, certificateErr := o.readCertificate()
+	if err := cmp.Or(rootsErr, certificateErr); err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrMisconfigured, err)
+	}
+	// Config.Certificates would withhold a certificate from a CA that the server does not list, and so hide the cause.
+	present := func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return certificate, nil }
+	return &tls.Config{RootCAs: roots, GetClientCertificate: present}, nil
+}
+
+// readCertificate returns the client certificate, which is empty without a CertFile.
+func (o Options) readCertificate() (*tls.Certificate, error) {
+	if o.CertFile == "" {
+		return &tls.Certificate{}, nil
+	}
+	certificate, err := tls.LoadX509KeyPair(o.CertFile, o.KeyFile)
+	if err != nil {
+		return nil, fmt.Errorf("cert-file and key-file: %w", err)
+	}
+	return &certificate, nil
+}
+
+// readRoots returns the CAs in CAFile. Without one, it returns those of the system and of Capella.
 func (o Options) readRoots() (*x509.CertPool, error) {
 	if o.CAFile == "" {
-		return nil, nil
+		roots, err := x509.SystemCertPool()
+		if err != nil {
+			return nil, fmt.Errorf("read the system's CAs: %w: set ca-file in the URL", err)
+		}
+		roots.AppendCertsFromPEM([]byte(cmp.Or(o.CapellaCA, capellaCA)))
+		return roots, nil
 	}
 	pem, err := os.ReadFile(o.CAFile)
 	if err != nil {

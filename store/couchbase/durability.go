@@ -1,7 +1,7 @@
 package couchbase
 
 import (
-	"github.com/couchbase/gocb/v2"
+	"github.com/couchbase/gocbcore/v10/memd"
 
 	"klatch/store"
 )
@@ -18,10 +18,13 @@ const (
 	Fast Durability = "fast"
 )
 
-// forWrite returns the gocb durability level for a write.
-func (d Durability) forWrite(write store.Durability) gocb.DurabilityLevel {
+// notDurable is the level of a write that waits for neither a replica nor a disk.
+const notDurable memd.DurabilityLevel = 0
+
+// forWrite returns Couchbase's durability level for a write.
+func (d Durability) forWrite(write store.Durability) memd.DurabilityLevel {
 	if d == Fast && write != store.Durable {
-		return gocb.DurabilityLevelNone
+		return notDurable
 	}
-	return gocb.DurabilityLevelMajorityAndPersistOnMaster
+	return memd.DurabilityLevelMajorityAndPersistOnMaster
 }

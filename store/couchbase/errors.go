@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/couchbase/gocb/v2"
+	"github.com/couchbase/gocbcore/v10"
 	"github.com/couchbase/gocbcore/v10/memd"
 
 	"klatch/store"
@@ -30,14 +31,14 @@ func partial(err error) error { return &failure{err.Error(), errors.Join(err, st
 
 // described returns err with a message that omits the key.
 func described(err error) error {
-	if timeout, ok := errors.AsType[*gocb.TimeoutError](err); ok {
+	if timeout, ok := errors.AsType[*gocbcore.TimeoutError](err); ok {
 		where := "waiting for a connection"
 		if timeout.LastDispatchedTo != "" {
 			where = "last sent to " + timeout.LastDispatchedTo
 		}
 		return &failure{fmt.Sprintf("%v, %d retries, %s", timeout.InnerError, timeout.RetryAttempts, where), err}
 	}
-	if kv, ok := errors.AsType[*gocb.KeyValueError](err); ok {
+	if kv, ok := errors.AsType[*gocbcore.KeyValueError](err); ok {
 		text := fmt.Sprintf("%v (status %#x from %s)", kv.InnerError, uint16(kv.StatusCode), kv.LastDispatchedTo)
 		return &failure{text, err}
 	}
@@ -93,7 +94,7 @@ func writeFailed(err error) error {
 // that outlasts the retries. So do a warmup and a rebalance that lags; see [topology.observe].
 func isOutOfSpace(err error) bool {
 	const scopeSizeLimit, diskSpaceTooLow = 0x34, 0x38 // 0x35 to 0x37 are limits of the bucket
-	kv, ok := errors.AsType[*gocb.KeyValueError](err)
+	kv, ok := errors.AsType[*gocbcore.KeyValueError](err)
 	return ok && (kv.StatusCode == memd.StatusTmpFail || kv.StatusCode == memd.StatusOutOfMemory ||
 		scopeSizeLimit <= kv.StatusCode && kv.StatusCode <= diskSpaceTooLow)
 }

@@ -9,17 +9,18 @@ import (
 	"testing"
 
 	"github.com/couchbase/gocb/v2"
+	"github.com/couchbase/gocbcore/v10"
 
 	"klatch/store"
 )
 
 // kvError returns an error like gocb's for an operation that the server rejected.
 func kvError(inner error) error {
-	return &gocb.KeyValueError{InnerError: inner, DocumentID: "secret-id", LastDispatchedTo: "h:11210"}
+	return &gocbcore.KeyValueError{InnerError: inner, DocumentKey: "secret-id", LastDispatchedTo: "h:11210"}
 }
 
 func timeout(inner error, sentTo string, retries uint32) error {
-	return &gocb.TimeoutError{InnerError: inner, LastDispatchedTo: sentTo, RetryAttempts: retries, OperationID: "op"}
+	return &gocbcore.TimeoutError{InnerError: inner, LastDispatchedTo: sentTo, RetryAttempts: retries}
 }
 
 func TestErrorMapping(t *testing.T) {

@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/couchbase/gocb/v2"
-
 	"klatch/store"
 	"klatch/store/internal/driver"
 )
@@ -19,7 +17,7 @@ var errAbandoned = errors.New("the context ended before the operation")
 type operation[T any] struct {
 	id      string // of the document
 	durable bool
-	send    func(*gocb.Collection) (T, error)
+	send    func(collection) (T, error)
 	failed  func(error) error // readFailed or writeFailed
 }
 
@@ -51,7 +49,7 @@ func execute[T any](ctx context.Context, s *Store, op operation[T]) (T, error) {
 			end := route.active(op.id).beginWrite()
 			defer func() { end(err) }()
 		}
-		if result, err = op.send(c.collection); err != nil {
+		if result, err = op.send(c.servers.collection()); err != nil {
 			c.suspects.observe(err)
 			err = route.observe(op.id, op.durable, began, op.failed(err))
 		}

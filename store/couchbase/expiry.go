@@ -7,7 +7,7 @@ import (
 	"klatch/store"
 )
 
-// expiry returns the gocb Expiry option that keeps a record alive for at least ttl.
+// expiry returns the lifetime of a document that keeps a record alive for at least ttl.
 //
 // The server has one-second resolution: a record with an expiry of n seconds is deleted after n-1 to n seconds. To
 // compensate, ttl is rounded up and extended by one second.
@@ -20,4 +20,12 @@ func expiry(ttl time.Duration, now time.Time) time.Duration {
 		return none
 	}
 	return (ttl + time.Second - 1).Truncate(time.Second) + time.Second
+}
+
+// encodeExpiry converts a result of [expiry] for the protocol, which takes values beyond 30 days as Unix times.
+func encodeExpiry(life time.Duration, now time.Time) uint32 {
+	if life < 30*24*time.Hour {
+		return uint32(life / time.Second)
+	}
+	return uint32(now.Add(life).Unix())
 }

@@ -28,3 +28,12 @@ func TestExpiryIsNeverEarly(t *testing.T) {
 		}
 	}
 }
+
+func TestLongExpiryIsEncodedAsDate(t *testing.T) {
+	const now, month = 1_800_000_000, 30 * 24 * 60 * 60
+	for seconds, want := range map[int]uint32{0: 0, 2: 2, month - 1: month - 1, month + 1: now + month + 1} {
+		if got := encodeExpiry(time.Duration(seconds)*time.Second, time.Unix(now, 0)); got != want {
+			t.Errorf("encodeExpiry(%d s) = %d, want %d", seconds, got, want)
+		}
+	}
+}

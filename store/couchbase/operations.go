@@ -7,7 +7,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/couchbase/gocb/v2"
+	"github.com/couchbase/gocbcore/v10"
+	"github.com/couchbase/gocbcore/v10/memd"
 
 	"klatch/proto"
 	"klatch/store"
@@ -55,91 +56,77 @@ var _ intent.Base = documents{}
 
 // Get implements intent.Base.
 func (d documents) Get(ctx context.Context, key proto.Key) (store.Record, error) {
-	record, _, err := d.read(ctx, key, false)
-	return record, err
+	doc, err := d.read(ctx, key, collection.get)
+	return doc.Record, err
 }
 
 // GetExpiry implements intent.Base.
 func (d documents) GetExpiry(ctx context.Context, key proto.Key) (store.Record, time.Time, error) {
-	return d.read(ctx, key, true)
+	doc, err := d.read(ctx, key, collection.getWithExpiry)
+	return doc.Record, doc.expires, err
 }
 
 func (d documents) read(
-	ctx context.Context, key proto.Key, withExpiry bool,
-) (record store.Record, expires time.Time, err error) {
+	ctx context.Context, key proto.Key, get func(collection, string) (document, error),
+) (document, error) {
 	id := key.Wire()
-	get := func(collection *gocb.Collection) (*gocb.GetResult, error) {
-		return collection.Get(id, &gocb.GetOptions{WithExpiry: withExpiry})
-	}
-	result, err := execute(ctx, d.Store, operation[*gocb.GetResult]{id: id, send: get, failed: readFailed})
+	doc, err := execute(ctx, d.Store, operation[document]{
+		id: id, failed: readFailed, send: func(c collection) (document, error) { return get(c, id) },
+	})
 	if err != nil {
-		return record, expires, fmt.Errorf("get %s: %w", key, err)
+		return document{}, fmt.Errorf("get %s: %w", key, err)
 	}
-	if err := result.Content(&record.Value); err != nil {
-		return store.Record{}, expires, fmt.Errorf("get %s: %w: not a klatch document: %w",
-			key, store.ErrUnavailable, err)
+	if format, _ := gocbcore.DecodeCommonFlags(doc.flags); format != gocbcore.BinaryType {
+		return document{}, fmt.Errorf("get %s: %w: not a klatch document", key, store.ErrUnavailable)
 	}
-	record.CAS = store.CAS(result.Cas())
-	if withExpiry {
-		expires = result.ExpiryTime()
-	}
-	return record, expires, nil
+	return doc, nil
 }
 
 // Put implements intent.Base.
 func (d documents) Put(ctx context.Context, key proto.Key, value []byte, opts store.PutOptions) (store.CAS, error) {
 	id := key.Wire()
-	value = slices.Clone(value)          // the operation may outlive the call
-	life := expiry(opts.TTL, time.Now()) // use the real clock, as gocb does
+	value = slices.Clone(value) // the operation may outlive the call
 	level := d.opts.Durability.forWrite(opts.Durability)
-	cas, err := d.write(ctx, id, level, func(collection *gocb.Collection) (*gocb.MutationResult, error) {
-		switch opts.CAS {
-		case store.Any:
-			return collection.Upsert(id, value, &gocb.UpsertOptions{Expiry: life, DurabilityLevel: level})
-		case store.Absent:
-			return collection.Insert(id, value, &gocb.InsertOptions{Expiry: life, DurabilityLevel: level})
-		default:
-			return collection.Replace(id, value, &gocb.ReplaceOptions{
-				Expiry: life, Cas: gocb.Cas(opts.CAS), DurabilityLevel: level,
-			})
-		}
+	result, err := execute(ctx, d.Store, operation[*gocbcore.StoreResult]{
+		id: id, durable: level != notDurable, failed: writeFailed,
+		send: func(c collection) (*gocbcore.StoreResult, error) { return c.put(id, value, opts.CAS, opts.TTL, level) },
 	})
-	return cas, driver.Wrap(err, "put", key)
+	if err != nil {
+		return 0, driver.Wrap(err, "put", key)
+	}
+	d.observe(result.MutationToken)
+	return store.CAS(result.Cas), nil
 }
 
 // Delete implements intent.Base.
 func (d documents) Delete(ctx context.Context, key proto.Key, cas store.CAS) error {
-	id := key.Wire()
-	level := d.opts.Durability.forWrite(store.Durable)
-	_, err := d.write(ctx, id, level, func(collection *gocb.Collection) (*gocb.MutationResult, error) {
-		return collection.Remove(id, &gocb.RemoveOptions{Cas: gocb.Cas(cas), DurabilityLevel: level})
-	})
-	return driver.Wrap(err, "delete", key)
+	result, err := d.remove(ctx, key, cas, d.opts.Durability.forWrite(store.Durable))
+	if err == nil {
+		d.observe(result.MutationToken)
+	}
+	return err
 }
 
 // Discard implements intent.Base. It bypasses the lineage, because the loss of this write is no rollback.
 func (d documents) Discard(ctx context.Context, key proto.Key, cas store.CAS) error {
-	id := key.Wire()
-	remove := func(collection *gocb.Collection) (*gocb.MutationResult, error) {
-		return collection.Remove(id, &gocb.RemoveOptions{Cas: gocb.Cas(cas)})
-	}
-	_, err := execute(ctx, d.Store, operation[*gocb.MutationResult]{id: id, send: remove, failed: writeFailed})
-	return driver.Wrap(err, "delete", key)
+	_, err := d.remove(ctx, key, cas, notDurable)
+	return err
 }
 
-// write sends a mutation that has the given durability level, and returns the document's new CAS.
-func (s *Store) write(
-	ctx context.Context, id string, level gocb.DurabilityLevel,
-	send func(*gocb.Collection) (*gocb.MutationResult, error),
-) (store.CAS, error) {
-	result, err := execute(ctx, s, operation[*gocb.MutationResult]{
-		id: id, durable: level != gocb.DurabilityLevelNone, send: send, failed: writeFailed,
+func (d documents) remove(
+	ctx context.Context, key proto.Key, cas store.CAS, level memd.DurabilityLevel,
+) (*gocbcore.DeleteResult, error) {
+	id := key.Wire()
+	result, err := execute(ctx, d.Store, operation[*gocbcore.DeleteResult]{
+		id: id, durable: level != notDurable, failed: writeFailed,
+		send: func(c collection) (*gocbcore.DeleteResult, error) { return c.remove(id, cas, level) },
 	})
-	if err != nil {
-		return 0, err
+	return result, driver.Wrap(err, "delete", key)
+}
+
+// observe adds an acknowledged write to the lineage, if the server has sent a token.
+func (d documents) observe(token gocbcore.MutationToken) {
+	if token.VbUUID != 0 {
+		d.lineage.observe(uint64(token.VbID), uint64(token.VbUUID), uint64(token.SeqNo))
 	}
-	if token := result.MutationToken(); token != nil {
-		s.lineage.observe(token.PartitionID(), token.PartitionUUID(), token.SequenceNumber())
-	}
-	return store.CAS(result.Cas()), nil
 }

@@ -2,6 +2,7 @@ package couchbase
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"net"
 	"regexp"
@@ -20,11 +21,11 @@ const DefaultName = "_default"
 // maxTimeout caps all timeouts, because shutdown waits for in-flight operations.
 const maxTimeout = time.Minute
 
-// durableFloor is the minimum timeout for durable writes. gocb ignores shorter ones.
+// durableFloor is the minimum timeout for durable writes. It is that of Couchbase's SDKs.
 const durableFloor = 1500 * time.Millisecond
 
-// Options configure a Store. Hosts, Bucket, User and Password are required. [ParseURL] sets all options except User,
-// Password and Logger.
+// Options configure a Store. Hosts and Bucket are required, and so are either User and Password, or CertFile and
+// KeyFile. [ParseURL] sets all options except User, Password, CapellaCA, Logger and Clocks.
 type Options struct {
 	// Hosts are the seed nodes, each as "host" or "host:port". The client discovers the rest of the cluster from them.
 	// The default port is 11210, or 11207 with TLS.
@@ -39,9 +40,15 @@ type Options struct {
 	Password store.Password
 
 	// TLS enables encrypted connections. CAFile is a PEM file of trusted CA certificates; the default is the system
-	// pool.
+	// pool and CapellaCA.
 	TLS    bool
 	CAFile string
+
+	// CapellaCA is the PEM certificate of the CA of Couchbase's hosted service. The default is the published one.
+	CapellaCA string
+
+	// CertFile and KeyFile are the PEM files of a client certificate, from which Couchbase takes the user's name.
+	CertFile, KeyFile string
 
 	// Network selects which server addresses the client uses: "default" or "external". If empty, gocb detects it
 	// automatically.
@@ -134,8 +141,6 @@ func (o Options) validate() error {
 		return refuse("scope %q, collection %q: use letters, digits, _, - and %%, at most 251", o.Scope, o.Collection)
 	case o.Durability != Full && o.Durability != Fast:
 		return refuse("durability %q: use %s or %s", o.Durability, Full, Fast)
-	case o.User == "" || o.Password.Current() == "":
-		return refuse("no user or no password given: " + whereCredentials)
 	case o.Network != "" && o.Network != "default" && o.Network != "external":
 		return refuse("network %q: use default or external", o.Network)
 	case o.CAFile != "" && !o.TLS:
@@ -147,6 +152,25 @@ func (o Options) validate() error {
 	case o.DurableTimeout < durableFloor:
 		return refuse("durable-timeout %s: use at least %s, the client's minimum",
 			o.DurableTimeout, durableFloor)
+	}
+	if err := o.checkCredentials(); err != nil {
+		return refuse("%w", err)
+	}
+	return nil
+}
+
+// checkCredentials returns an error unless there is exactly one way to log in.
+func (o Options) checkCredentials() error {
+	hasCertificate := o.CertFile != ""
+	switch {
+	case hasCertificate != (o.KeyFile != ""):
+		return errors.New("a client certificate needs both cert-file and key-file")
+	case hasCertificate && !o.TLS:
+		return errors.New("a client certificate requires couchbases://")
+	case hasCertificate && (o.User != "" || o.Password.Current() != ""):
+		return errors.New("the client certificate names the user: remove the store's user and password, or cert-file")
+	case !hasCertificate && (o.User == "" || o.Password.Current() == ""):
+		return errors.New("no user or no password given: " + whereCredentials)
 	}
 	return nil
 }

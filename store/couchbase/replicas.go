@@ -13,7 +13,9 @@ import (
 	"klatch/store"
 )
 
-// All sessions of a tenant depend on its epoch, so that record stays readable while its active server is down.
+// All sessions of a tenant depend on its epoch. A starting node needs the store's ID, the cluster secret, the list of
+// encryption keys and the tenants, and nearly every server has one of them. These few records rarely change, and stay
+// readable while their active server is down.
 //
 // A replica shows a durable write only once it learns of the commit, which can be after the acknowledgment, or never if
 // the active server fails. But replication is ordered, so a replica that has acknowledged a second write shows the
@@ -21,7 +23,13 @@ import (
 // if they agree, they lack no acknowledged write.
 
 // isReadFromReplicas reports whether the rules above apply to a record. It must not be part of a transaction.
-func isReadFromReplicas(key proto.Key) bool { return key.Kind == proto.KindEpoch }
+func isReadFromReplicas(key proto.Key) bool {
+	switch key {
+	case proto.StoreIDKey(key.Tenant), proto.SecretsKey(key.Tenant), proto.KeysInUseKey(key.Tenant):
+		return true
+	}
+	return key.Kind == proto.KindEpoch || key.Kind == proto.KindTenant
+}
 
 // putAgain repeats the write that has resulted in cas.
 func (s *Store) putAgain(
@@ -54,7 +62,7 @@ func (s *Store) getFromReplicas(ctx context.Context, key proto.Key, activeErr er
 			return store.Record{}, activeErr
 		}
 		record, err := c.servers.readReplica(ctx, key.Wire(), 1+i)
-		if err != nil || agreed != nil && !bytes.Equal(record.Value, agreed.Value) {
+		if err != nil || proto.IsIntent(record.Value) || agreed != nil && !bytes.Equal(record.Value, agreed.Value) {
 			return store.Record{}, activeErr
 		}
 		agreed = &record
@@ -81,8 +89,7 @@ func (w *watcher) readReplica(ctx context.Context, id string, n int) (store.Reco
 		done <- err
 	}
 	opts := gocbcore.GetOneReplicaOptions{
-		ScopeName: w.opts.Scope, CollectionName: w.opts.Collection, Key: []byte(id), ReplicaIdx: n,
-		Deadline: time.Now().Add(w.opts.KVTimeout),
+		CollectionID: w.collectionID.Load(), Key: []byte(id), ReplicaIdx: n, Deadline: time.Now().Add(w.opts.KVTimeout),
 	}
 	if _, err := w.agent.Load().GetOneReplica(opts, receive); err != nil {
 		return store.Record{}, err

@@ -21,6 +21,8 @@ import (
 type restClient struct {
 	agent *gocbcore.Agent
 	opts  Options
+	// server is the index of a data server that is up. The cluster map lists their REST APIs first, in the same order.
+	server int
 }
 
 func (r restClient) bucketPath() string {
@@ -46,18 +48,22 @@ func (r restClient) create(ctx context.Context, path, name string) error {
 func (r restClient) do(ctx context.Context, method, path string, form url.Values) ([]byte, error) {
 	const maxBodyBytes = 16 << 20
 	endpoints := r.agent.MgmtEps()
-	if len(endpoints) == 0 {
+	if r.server >= len(endpoints) {
 		return nil, gocb.ErrServiceNotAvailable
 	}
-	request, err := http.NewRequestWithContext(ctx, method, endpoints[0]+path, strings.NewReader(form.Encode()))
+	request, err := http.NewRequestWithContext(ctx, method, endpoints[r.server]+path, strings.NewReader(form.Encode()))
 	if err != nil {
 		return nil, err
 	}
 	request.Header.Set("Content-Type", "application/x-www-form-urlencoded")
-	if r.opts.TLS {
+	switch {
+	case r.opts.CertFile != "": // gocb's HTTP client presents the certificate
+	case r.opts.TLS:
 		request.SetBasicAuth(r.opts.User, r.opts.Password.Current())
-	} else if err := r.setSCRAMAuth(request); err != nil {
-		return nil, fmt.Errorf("%s %s: %w", method, path, err)
+	default:
+		if err := r.setSCRAMAuth(request); err != nil {
+			return nil, fmt.Errorf("%s %s: %w", method, path, err)
+		}
 	}
 	response, err := r.agent.HTTPClient().Do(request)
 	if err != nil {

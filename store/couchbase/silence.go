@@ -7,11 +7,11 @@ import (
 	"sync"
 	"time"
 
-	"github.com/couchbase/gocb/v2"
 	"github.com/couchbase/gocbcore/v10"
 	"go.uber.org/zap"
 
 	"klatch/internal/clock"
+	"klatch/store/couchbase/internal/direct"
 )
 
 // gocb keeps a connection that a firewall has forgotten until TCP gives up, after 15 minutes. It has no option for a
@@ -60,7 +60,12 @@ func (s *Store) retire(c *client) {
 func (s *Store) reconnect(ctx context.Context, t *topology) (*client, error) {
 	ctx, cancel := context.WithTimeout(ctx, s.opts.ConnectTimeout)
 	defer cancel()
-	return s.newClient(ctx, t.servers, verifyMap)
+	return s.newClient(ctx, t.servers, func(c *client, m clusterMap) error {
+		return s.onMajority(ctx, m, func(ctx context.Context, conn *direct.Conn, _ int) error {
+			_, err := verifyConfig(ctx, conn, c.agent)
+			return err
+		})
+	})
 }
 
 // suspects are the connections on which a request has timed out. It is safe for concurrent use.
@@ -71,15 +76,11 @@ type suspects struct {
 
 // observe takes the result of a request.
 func (s *suspects) observe(err error) {
-	var address string
-	if timeout, ok := errors.AsType[*gocb.TimeoutError](err); ok {
-		address = timeout.LastDispatchedFrom
-	} else if timeout, ok := errors.AsType[*gocbcore.TimeoutError](err); ok {
-		address = timeout.LastDispatchedFrom
-	}
-	if address == "" {
+	timeout, ok := errors.AsType[*gocbcore.TimeoutError](err)
+	if !ok || timeout.LastDispatchedFrom == "" {
 		return
 	}
+	address := timeout.LastDispatchedFrom
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if _, known := s.since[address]; !known {

@@ -10,7 +10,9 @@
 package couchbase
 
 import (
+	"cmp"
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"sync"
@@ -38,8 +40,11 @@ type Store struct {
 	scanner *rangescan.Scanner
 	lineage lineage
 
+	unsafe   unsafeSettings
+	ttlProbe string // begins the IDs that checkMaxTTL writes; random, so that no other node deletes them
+
 	client     atomic.Pointer[client] // nil until an attempt to connect has succeeded
-	connectErr atomic.Pointer[error]  // why the last attempt failed
+	connectErr atomic.Pointer[error]  // why the last attempt failed; nil during the first
 
 	running  task.Group         // the attempts to connect, and the operations in flight
 	open     context.Context    // canceled by Close
@@ -59,29 +64,31 @@ func Open(ctx context.Context, opts Options) (*Store, error) {
 		return nil, err
 	}
 	s := &Store{opts: opts, logger: opts.Logger.Named("couchbase").With(zap.Stringer("store", opts))}
-	if _, err := opts.readRoots(); err != nil {
+	s.ttlProbe = probeKey + "ttl-" + rand.Text()
+	if _, err := opts.readTLSConfig(); err != nil {
 		return nil, fmt.Errorf("open store %s: %w", opts, err)
 	}
-	s.dialer = direct.Dialer{
-		User: opts.User, Password: opts.Password, Bucket: opts.Bucket, TLS: opts.TLS, Roots: opts.readRoots,
+	s.dialer = direct.Dialer{User: opts.User, Password: opts.Password, Bucket: opts.Bucket}
+	if opts.TLS {
+		s.dialer.TLS = opts.readTLSConfig
 	}
 	s.scanner = rangescan.New(rangescan.Options{
 		Dialer: s.dialer, Collection: opts.Scope + "." + opts.Collection, Owners: s.owners,
 	})
 	s.records = intent.New(documents{s}, s.opts.Clocks)
-	s.connectErr.Store(&errConnecting)
 	s.shutDown = sync.OnceValue(s.end)
 	s.open, s.stop = context.WithCancel(context.Background())
 	verdict := make(chan error, 1)
 	s.running.Go(func() {
 		s.keepConnecting(verdict)
+		s.running.Go(s.watchSettings)
 		s.replaceBrokenClients()
 	})
 
 	select {
 	case err = <-verdict:
 	case <-time.After(opts.StartWait):
-		s.logger.Warn("store unreachable; retrying", zap.Error(*s.connectErr.Load()))
+		s.logger.Warn("store unreachable; retrying", zap.Error(s.whyUnconnected()))
 	case <-ctx.Done():
 		err = fmt.Errorf("%w: %w", store.ErrUnavailable, ctx.Err())
 	}
@@ -121,7 +128,14 @@ func (s *Store) connected() (*client, error) {
 	if c := s.client.Load(); c != nil {
 		return c, nil
 	}
-	return nil, fmt.Errorf("%w: %w", store.ErrUnavailable, *s.connectErr.Load())
+	return nil, fmt.Errorf("%w: %w", store.ErrUnavailable, s.whyUnconnected())
+}
+
+func (s *Store) whyUnconnected() error {
+	if err := s.connectErr.Load(); err != nil {
+		return *err
+	}
+	return fmt.Errorf("still connecting to Couchbase: if that lasts, %s", s.opts.seedAdvice(errSilent))
 }
 
 // Writable implements store.Sharded.
@@ -139,7 +153,9 @@ func (s *Store) Diagnose() store.Diagnosis {
 	if err != nil {
 		return store.Diagnosis{}
 	}
-	return c.servers.topology().diagnose()
+	diagnosis := c.servers.topology().diagnose()
+	diagnosis.Unsafe = cmp.Or(s.unsafe.describe(), diagnosis.Unsafe)
+	return diagnosis
 }
 
 // Close waits for in-flight operations to complete or time out, then disconnects. Subsequent operations fail with

@@ -41,7 +41,6 @@ type serverState struct {
 	lastDown       atomic.Pointer[failedProbe]
 	confirmedUntil atomic.Pointer[time.Time] // see quorum.go
 	symptom        atomic.Pointer[symptom]
-	hasMaxTTL      atomic.Bool // the collection has been given one since the start
 	lacksCopies    atomic.Bool // the empty slots of its short chains are no padding; see isShort
 	rebalancing    atomic.Bool
 	stopProbing    context.CancelFunc
@@ -302,9 +301,6 @@ func (t *topology) describeSymptoms() string {
 // describeRisk says how the bucket's setup puts data or writes at risk, or returns "".
 func (t *topology) describeRisk() string {
 	const advice = replicaAdvice + ", and rebalance"
-	if slices.ContainsFunc(t.states, func(s *serverState) bool { return s.hasMaxTTL.Load() }) {
-		return hasMaxTTL
-	}
 	for _, chain := range t.chains {
 		switch existing, _ := t.copies(chain); {
 		case len(t.servers) == 1, existing > majority(chain):

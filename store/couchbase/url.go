@@ -20,6 +20,8 @@ func (o *Options) parameters() map[string]any {
 		"collection":      &o.Collection,
 		"durability":      (*string)(&o.Durability),
 		"ca-file":         &o.CAFile,
+		"cert-file":       &o.CertFile,
+		"key-file":        &o.KeyFile,
 		"network":         &o.Network,
 		"kv-timeout":      &o.KVTimeout,
 		"durable-timeout": &o.DurableTimeout,

@@ -18,20 +18,17 @@ import (
 	"klatch/store/couchbase/internal/direct"
 )
 
-const (
-	// probeInterval is the pause between two probes of a server.
-	probeInterval = 250 * time.Millisecond
-	// settingsInterval is how often a probe also reads the collection's settings.
-	settingsInterval = 5 * time.Second
-)
+// probeInterval is the pause between two probes of a server.
+const probeInterval = 250 * time.Millisecond
 
 // watcher follows gocb's cluster map, and probes each of its servers on a direct connection. It is safe for concurrent
 // use.
 type watcher struct {
-	agent   atomic.Pointer[gocbcore.Agent] // of the current client
-	dialer  direct.Dialer
-	lineage *lineage
-	opts    Options
+	agent        atomic.Pointer[gocbcore.Agent] // of the current client
+	collectionID atomic.Uint32                  // from the last probe; it changes if the collection is created anew
+	dialer       direct.Dialer
+	lineage      *lineage
+	opts         Options
 
 	open   context.Context // canceled by close
 	cancel context.CancelFunc
@@ -41,9 +38,10 @@ type watcher struct {
 	current  atomic.Pointer[topology]
 }
 
-func newWatcher(agent *gocbcore.Agent, dialer direct.Dialer, lineage *lineage, opts Options) *watcher {
+func newWatcher(c collection, dialer direct.Dialer, lineage *lineage, opts Options) *watcher {
 	w := &watcher{dialer: dialer, lineage: lineage, opts: opts}
-	w.agent.Store(agent)
+	w.agent.Store(c.agent)
+	w.collectionID.Store(c.id)
 	w.open, w.cancel = context.WithCancel(context.Background())
 	w.current.Store(&topology{})
 	w.topology()
@@ -53,6 +51,11 @@ func newWatcher(agent *gocbcore.Agent, dialer direct.Dialer, lineage *lineage, o
 func (w *watcher) close() {
 	w.cancel()
 	w.probes.Close()
+}
+
+// collection returns the collection of the current client.
+func (w *watcher) collection() collection {
+	return collection{w.agent.Load(), w.collectionID.Load(), w.opts.KVTimeout, w.opts.DurableTimeout}
 }
 
 // topology returns the map by which gocb routes at this moment.
@@ -122,8 +125,8 @@ func (w *watcher) start(address string) *serverState {
 func (w *watcher) watch(ctx context.Context, address string, state *serverState) {
 	p := prober{watcher: w, address: address, state: state}
 	defer p.disconnect()
-	silent := w.opts.explain(address, errSilent)
 	for ctx.Err() == nil {
+		silent := p.explain(errSilent)
 		// A slow probe goes on, so that a server is up again the moment it responds.
 		before := state.probed.Load()
 		stalled := time.AfterFunc(2*w.opts.KVTimeout, func() { state.probed.CompareAndSwap(before, &silent) })
@@ -135,7 +138,7 @@ func (w *watcher) watch(ctx context.Context, address string, state *serverState)
 		}
 		stalled.Stop()
 		p.detectRestart(counts, err)
-		fault := w.opts.explain(address, err)
+		fault := p.explain(err)
 		if fault != nil {
 			state.lastDown.Store(&failedProbe{cause: fault, at: time.Now()})
 		}
@@ -151,15 +154,22 @@ func (w *watcher) watch(ctx context.Context, address string, state *serverState)
 // prober holds the connection on which one server is probed.
 type prober struct {
 	*watcher
-	address      string
-	conn         *direct.Conn // nil unless the last probe succeeded
-	state        *serverState
-	settingsRead time.Time
-	revision     int64 // of the map that state.rebalancing comes from
-	goal         int64 // the revision that confirmMap waits for
-	goalRead     time.Time
-	served       bool           // a probe has succeeded
-	stopped      *store.Lineage // the counts from before the server stopped; nil if it has not
+	address  string
+	conn     *direct.Conn // nil unless the last probe succeeded
+	state    *serverState
+	revision int64 // of the map that state.rebalancing comes from
+	goal     int64 // the revision that confirmMap waits for
+	goalRead time.Time
+	served   bool           // a probe has succeeded
+	stopped  *store.Lineage // the counts from before the server stopped; nil if it has not
+}
+
+// explain describes the result of a probe. If this node has never reached the server, the server may well be healthy.
+func (p *prober) explain(err error) error {
+	if p.served {
+		return p.opts.explain(p.address, err, lostAdvice)
+	}
+	return p.opts.explain(p.address, err, neverReachedAdvice)
 }
 
 // detectRestart counts a failover when a server is back that has refused a probe. A timeout is no sign of a restart,
@@ -198,9 +208,6 @@ func (p *prober) probe(ctx context.Context) (err error) {
 		t := p.topology()
 		err = t.checkWarm(ctx, p.conn, slices.Index(t.servers, p.address), collection)
 	}
-	if err == nil && time.Since(p.settingsRead) >= settingsInterval {
-		err = p.readSettings(ctx)
-	}
 	if err == nil && p.revision != p.topology().source.RevID() {
 		err = p.detectRebalance(ctx)
 	}
@@ -209,8 +216,10 @@ func (p *prober) probe(ctx context.Context) (err error) {
 	}
 	if err != nil {
 		p.disconnect()
+		return err
 	}
-	return err
+	p.collectionID.Store(collection)
+	return nil
 }
 
 func (p *prober) detectRebalance(ctx context.Context) error {
@@ -224,7 +233,7 @@ func (p *prober) detectRebalance(ctx context.Context) error {
 func (p *prober) tryShortChain(ctx context.Context, collection uint32) error {
 	t := p.topology()
 	server := slices.Index(t.servers, p.address)
-	id, found := t.keyIn(func(chain []int) bool { return chain[0] == server && isShort(chain) })
+	id, found := t.keyIn(probeKey, func(chain []int) bool { return chain[0] == server && isShort(chain) })
 	if !found {
 		p.state.lacksCopies.Store(false)
 		return nil
@@ -238,13 +247,6 @@ func (p *prober) tryShortChain(ctx context.Context, collection uint32) error {
 		p.state.lacksCopies.Store(response.Status == memd.StatusDurabilityImpossible)
 	}
 	return nil
-}
-
-func (p *prober) readSettings(ctx context.Context) error {
-	p.settingsRead = time.Now()
-	collection, err := p.opts.findCollection(ctx, p.conn, 0)
-	p.state.hasMaxTTL.Store(collection.MaxTTL > 0)
-	return err
 }
 
 func (p *prober) disconnect() {

@@ -258,14 +258,6 @@ func TestFailingWritesAreReported(t *testing.T) {
 	m.awaitProblem(health.StorePartial, "")
 }
 
-func TestLaterMaxTTLIsReported(t *testing.T) {
-	t.Parallel()
-	cluster, m := startMonitored(t, 1, 0)
-	m.wantFailures(0, 0)
-	cluster.SetMaxTTL(time.Hour)
-	m.awaitProblem(health.StoreUnsafe, "maximum TTL")
-}
-
 func TestChangingReplicasFailsNoWrite(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ from, to int }{{0, 1}, {0, 2}, {1, 2}, {2, 0}} {

@@ -3,8 +3,6 @@ package couchbase
 import (
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -58,6 +56,17 @@ func TestOpenExplainsMisconfiguration(t *testing.T) {
 		"bucket's maximum TTL": {
 			bucket: cbnode.Options{BucketMaxTTL: time.Hour}, privileges: readWrite, want: "maximum TTL",
 		},
+		"fallback": {
+			bucket: cbnode.Options{Fallback: fallback}, privileges: readWrite, want: "durabilityImpossibleFallback",
+		},
+		"fallback with fast durability": {
+			bucket: cbnode.Options{Fallback: fallback}, privileges: readWrite, want: "durabilityImpossibleFallback",
+			change: func(o *couchbase.Options) { o.Durability = couchbase.Fast },
+		},
+		"no alternate addresses": {
+			privileges: readWrite, change: func(o *couchbase.Options) { o.Network = "external" },
+			want: "remove network=external",
+		},
 		"Community Edition": {want: "bucket_full_access[default]"},
 		"no collection": {
 			privileges: readWrite, change: func(o *couchbase.Options) { o.Collection = "none" },
@@ -95,15 +104,14 @@ func TestOpenWarnsAboutSettings(t *testing.T) {
 		"TLS":              {cbnode.Options{TLS: true}, cbnode.Manage, nil},
 		"value eviction":   {cbnode.Options{ValueEviction: true}, cbnode.Manage, []string{"to fullEviction"}},
 		"no auto-failover": {cbnode.Options{NoAutoFailover: true}, cbnode.Manage, []string{"failover is disabled"}},
+		"version 8.0":      {cbnode.Options{VBuckets: 128, Fallback: "disabled"}, 0, nil},
+		"exempt from TTL":  {cbnode.Options{BucketMaxTTL: time.Hour, MaxTTL: -time.Second}, 0, nil},
 		"documented roles": {cbnode.Options{}, 0, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
 			cluster, o := provision(t, c.bucket, cbnode.Read|cbnode.Write|c.manage)
 			if c.bucket.TLS {
-				o.CAFile = filepath.Join(t.TempDir(), "ca.pem")
-				if err := os.WriteFile(o.CAFile, cluster.CertificatePEM(), 0o600); err != nil {
-					t.Fatal(err)
-				}
+				o.CAFile = writeFile(t, cluster.CertificatePEM())
 			}
 			core, log := observer.New(zap.WarnLevel)
 			o.Logger = zap.New(core)

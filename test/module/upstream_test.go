@@ -3,6 +3,7 @@ package module
 import (
 	"os"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -35,6 +36,7 @@ var matchedTexts = []struct {
 	{"store/etcd/errors.go", "go.etcd.io/etcd/api", []string{"not supported for learner"}},
 	{"store/etcd/errors.go", "google.golang.org/grpc", []string{"larger than max", "Error while dialing"}},
 	{"store/etcd/cause.go", "google.golang.org/grpc", []string{"latest balancer error: ", "Error while dialing"}},
+	{"store/couchbase/explain.go", "crypto/tls", []string{`"remote error"`}},
 	{"server/listener.go", "net/http", []string{"Accept error"}},
 	{"module/proxy/internal/caching/gateway.go", "net/http", []string{"HTTP/1.x transport connection broken"}},
 	{"module/redis/internal/resp/script/pool.go", "github.com/yuin/gopher-lua", []string{
@@ -65,5 +67,24 @@ func TestMatchedTextsExistUpstream(t *testing.T) {
 				t.Errorf("%s matches %#q, which %s no longer contains", m.file, text, m.upstream)
 			}
 		}
+	}
+}
+
+// A new version of gocb may bring a new root certificate for Capella.
+func TestCapellaCAMatchesGocb(t *testing.T) {
+	const certificate = `-----BEGIN CERTIFICATE-----[^-]+`
+	var want []string
+	for _, file := range listDeps(t, "-f", "{{range .GoFiles}}{{$.Dir}}/{{.}}\n{{end}}", "./store/couchbase") {
+		if !strings.Contains(file, "github.com/couchbase/gocbcore/") {
+			continue
+		}
+		code, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		want = append(want, regexp.MustCompile(certificate).FindAllString(string(code), -1)...)
+	}
+	if got := matches(t, "store/couchbase/capella.go", "("+certificate+")"); !slices.Equal(got, want) {
+		t.Errorf("store/couchbase/capella.go has the certificates %q, want gocb's: %q", got, want)
 	}
 }

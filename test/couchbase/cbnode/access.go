@@ -66,7 +66,7 @@ func (c *Cluster) CertificatePEM() []byte {
 }
 
 // selfSigned returns a server configuration with a new certificate for the loopback address.
-func selfSigned() (*tls.Config, error) {
+func selfSigned(clientCAs *x509.CertPool) (*tls.Config, error) {
 	public, private, err := ed25519.GenerateKey(rand.Reader)
 	if err != nil {
 		return nil, err
@@ -76,5 +76,34 @@ func selfSigned() (*tls.Config, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &tls.Config{Certificates: []tls.Certificate{{Certificate: [][]byte{der}, PrivateKey: private}}}, nil
+	config := &tls.Config{Certificates: []tls.Certificate{{Certificate: [][]byte{der}, PrivateKey: private}}}
+	if clientCAs != nil {
+		config.ClientCAs = clientCAs
+		config.ClientAuth = tls.RequireAndVerifyClientCert
+	}
+	return config, nil
+}
+
+// certifiedUser returns the user that a client's certificate names, or "". state is nil without TLS.
+func certifiedUser(state *tls.ConnectionState) string {
+	if state == nil || len(state.PeerCertificates) == 0 {
+		return ""
+	}
+	return state.PeerCertificates[0].Subject.CommonName
+}
+
+// handshake logs a client in by its certificate, if it has one. It returns false if the server hangs up, as it does
+// on an unknown user.
+func (c *connection) handshake() bool {
+	socket, secure := c.socket.(*tls.Conn)
+	if !secure {
+		return true
+	}
+	if socket.HandshakeContext(c.ctx) != nil {
+		return false
+	}
+	c.user = certifiedUser(new(socket.ConnectionState()))
+	c.certified = c.user != ""
+	_, known := c.cluster.options.Users[c.user]
+	return known || !c.certified
 }

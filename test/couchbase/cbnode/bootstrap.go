@@ -2,6 +2,7 @@ package cbnode
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"encoding/json"
 	"fmt"
@@ -39,6 +40,9 @@ func status(code memd.StatusCode) reply { return reply{status: code} }
 func (c *connection) bootstrap(p *memd.Packet) reply {
 	c.cluster.mu.Lock()
 	defer c.cluster.mu.Unlock()
+	if c.certified && (p.Command == memd.CmdSASLListMechs || p.Command == memd.CmdSASLAuth) {
+		return status(memd.StatusNotSupported)
+	}
 	switch p.Command {
 	case memd.CmdHello:
 		return c.hello(p)
@@ -137,12 +141,13 @@ func (s *Server) config(withBucket bool) []byte {
 	c := s.cluster
 	var nodes []object
 	for _, member := range c.members {
-		services := object{"kv": member.kvPort, "mgmt": member.mgmtPort}
-		if c.options.TLS {
-			services["kvSSL"] = member.kvPort
-			services["mgmtSSL"] = member.mgmtPort
+		services := member.ports(cmp.Or(c.options.AdvertisedPort, member.kvPort))
+		node := object{"hostname": loopback, "thisNode": member == s, "services": services}
+		if alternate := c.options.AlternatePort; alternate != nil {
+			external := object{"hostname": loopback, "ports": member.ports(alternate(member.kvPort))}
+			node["alternateAddresses"] = object{"external": external}
 		}
-		nodes = append(nodes, object{"hostname": loopback, "thisNode": member == s, "services": services})
+		nodes = append(nodes, node)
 	}
 	config := object{
 		"rev": c.revision, "revEpoch": 1, "nodesExt": nodes,
@@ -152,6 +157,16 @@ func (s *Server) config(withBucket bool) []byte {
 		maps.Copy(config, c.bucketConfig())
 	}
 	return mustJSON(config)
+}
+
+// ports returns the ports of one of the server's addresses in the cluster map.
+func (s *Server) ports(kv int) object {
+	ports := object{"kv": kv, "mgmt": s.mgmtPort}
+	if s.cluster.options.TLS {
+		ports["kvSSL"] = kv
+		ports["mgmtSSL"] = s.mgmtPort
+	}
+	return ports
 }
 
 func (c *Cluster) bucketConfig() object {

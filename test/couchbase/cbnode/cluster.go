@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"crypto/rand"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"hash/crc32"
@@ -37,15 +38,17 @@ const (
 type Options struct {
 	Servers  int // default 1
 	Replicas int
-	VBuckets int // default 64; a real cluster has 1024
+	VBuckets int // default 64; a real bucket has 128 or 1024
 
 	// Ephemeral makes the bucket one without a disk.
 	Ephemeral bool
 	// MaxTTL limits the lifetime of the documents in all collections, including those written without an expiry.
-	// BucketMaxTTL does the same, but only the REST API reports it.
+	// BucketMaxTTL applies if MaxTTL is zero, so a negative MaxTTL exempts the collections from it.
 	MaxTTL, BucketMaxTTL time.Duration
 	// ValueEviction and NoAutoFailover change only what the REST API reports. Failovers are always up to the test.
 	ValueEviction, NoAutoFailover bool
+	// Fallback is what the REST API reports as durabilityImpossibleFallback. It is empty before version 8.0.
+	Fallback string
 	// NoRangeScans simulates a version before 7.6.
 	NoRangeScans bool
 	// Collections exist from the start, besides the default one. Each has the form "scope.collection".
@@ -53,6 +56,12 @@ type Options struct {
 
 	// TLS makes all ports require TLS. See [Cluster.CertificatePEM].
 	TLS bool
+	// ClientCAs makes client certificates mandatory. A certificate's common name is the user.
+	ClientCAs *x509.CertPool
+	// AdvertisedPort replaces the data service's port in the cluster map, as if clients came through a mapped port.
+	AdvertisedPort int
+	// AlternatePort, if set, returns the port of a server's alternate address, given the port that it listens on.
+	AlternatePort func(port int) int
 	// Users are the accounts besides Administrator, who has all privileges. Every password is "password".
 	Users map[string]Privileges
 
@@ -101,7 +110,7 @@ func Start(options Options) (*Cluster, error) {
 	c.logins = map[string]*scramConversation{}
 	var err error
 	if options.TLS {
-		if c.tls, err = selfSigned(); err != nil {
+		if c.tls, err = selfSigned(options.ClientCAs); err != nil {
 			return nil, fmt.Errorf("cbnode: %w", err)
 		}
 	}

@@ -295,6 +295,11 @@ func (r request) commit(v *vbucket, m *mutation, cas uint64) reply {
 // SetMaxTTL changes Options.MaxTTL.
 func (c *Cluster) SetMaxTTL(ttl time.Duration) { c.update(func() { c.options.MaxTTL = ttl }) }
 
+// SetBucketMaxTTL changes Options.BucketMaxTTL.
+func (c *Cluster) SetBucketMaxTTL(ttl time.Duration) {
+	c.update(func() { c.options.BucketMaxTTL = ttl })
+}
+
 func seconds(d time.Duration) int64 { return int64(d / time.Second) }
 
 // expiryDate converts a request's expiry to a Unix time by the cluster's clock, and applies the maximum TTL.

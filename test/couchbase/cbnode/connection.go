@@ -17,11 +17,12 @@ type connection struct {
 	*incarnation
 	socket net.Conn
 
-	reader   *bufio.Reader
-	requests *memd.Conn
-	scram    *scramConversation
-	user     string // empty until authenticated
-	selected bool
+	reader    *bufio.Reader
+	requests  *memd.Conn
+	scram     *scramConversation
+	user      string // empty until authenticated
+	certified bool   // a client certificate has named the user, which rules out SASL
+	selected  bool
 
 	// writing guards responses, which several goroutines may write to concurrently. That codec has no features enabled,
 	// because responses carry no collection IDs.
@@ -45,6 +46,9 @@ func newConnection(run *incarnation, socket net.Conn) *connection {
 
 // serve reads requests until the connection is closed, or the client turns out to speak another protocol.
 func (c *connection) serve() {
+	if !c.handshake() {
+		return
+	}
 	for {
 		magic, err := c.reader.Peek(1)
 		if err != nil || memd.CmdMagic(magic[0]) != memd.CmdMagicReq && magic[0] != flexibleMagic {

@@ -66,7 +66,10 @@ func (r request) getManifest() reply {
 	collections := map[string][]object{}
 	for path, id := range m {
 		if scope, name, ok := strings.Cut(path, "."); ok && r.privileges.seesCollections() {
-			collection := object{"uid": hexadecimal(id), "name": name, "maxTTL": seconds(r.cluster.options.MaxTTL)}
+			collection := object{"uid": hexadecimal(id), "name": name}
+			if ttl := r.cluster.options.MaxTTL; ttl != 0 {
+				collection["maxTTL"] = seconds(max(ttl, 0)) // the data service has 0 for the REST API's -1
+			}
 			collections[scope] = append(collections[scope], collection)
 		}
 	}

@@ -55,6 +55,9 @@ var scramHeader = regexp.MustCompile(`^SCRAM-SHA-512 (?:sid=([^,]+),)?data=([^,]
 
 // authenticate returns the user of a request, or "". After the first step of SCRAM, it sets the challenge.
 func (c *Cluster) authenticate(w http.ResponseWriter, r *http.Request) string {
+	if user := certifiedUser(r.TLS); user != "" {
+		return user
+	}
 	if user, password, _ := r.BasicAuth(); password == c.passwordOf(user) {
 		return user
 	}
@@ -97,8 +100,14 @@ func (c *Cluster) bucketSettings(*http.Request) (int, object) {
 	case c.options.ValueEviction:
 		settings["evictionPolicy"] = "valueOnly"
 	}
+	if c.options.Fallback != "" {
+		settings["durabilityImpossibleFallback"] = c.options.Fallback
+	}
 	return http.StatusOK, settings
 }
+
+// SetFallback changes Options.Fallback.
+func (c *Cluster) SetFallback(value string) { c.update(func() { c.options.Fallback = value }) }
 
 func (c *Cluster) createScope(r *http.Request) (int, object) {
 	name := r.FormValue("name")

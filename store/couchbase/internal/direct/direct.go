@@ -10,7 +10,6 @@ import (
 	"context"
 	"crypto/sha512"
 	"crypto/tls"
-	"crypto/x509"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -50,22 +49,22 @@ func HasStatus(err error, statuses ...memd.StatusCode) bool {
 
 // Dialer opens connections to a bucket.
 type Dialer struct {
-	User, Bucket string
-	Password     func() string
-	TLS          bool
-	Roots        func() (*x509.CertPool, error) // returns the trusted CAs, or nil for the system's
+	Bucket   string
+	User     string // empty if a client certificate names the user
+	Password func() string
+	TLS      func() (*tls.Config, error) // called for each connection; nil for plaintext
 }
 
 // Dial connects to the data service at host:port, authenticates, and selects the bucket. ctx bounds only these steps.
 // The caller must close the connection.
 func (d Dialer) Dial(ctx context.Context, address string) (*Conn, error) {
 	dial := new(net.Dialer).DialContext
-	if d.TLS {
-		roots, err := d.Roots()
+	if d.TLS != nil {
+		config, err := d.TLS()
 		if err != nil {
 			return nil, err
 		}
-		dial = (&tls.Dialer{Config: &tls.Config{RootCAs: roots}}).DialContext
+		dial = (&tls.Dialer{Config: config}).DialContext
 	}
 	socket, err := dial(ctx, "tcp", address)
 	if err != nil {
@@ -105,7 +104,10 @@ func (d Dialer) handshake(ctx context.Context, c *Conn) error {
 // authenticate uses PLAIN (RFC 4616) inside TLS, which LDAP users need, and otherwise SCRAM (RFC 5802), which does not
 // reveal the password.
 func (d Dialer) authenticate(ctx context.Context, c *Conn) error {
-	if d.TLS {
+	if d.User == "" {
+		return nil
+	}
+	if d.TLS != nil {
 		message := "\x00" + d.User + "\x00" + d.Password()
 		_, err := c.Do(ctx, memd.Packet{Command: memd.CmdSASLAuth, Key: []byte("PLAIN"), Value: []byte(message)})
 		return err

@@ -28,7 +28,7 @@ import (
 )
 
 const (
-	// runLength is the number of IDs in one scan. With 1,024 vBuckets, the runs typically take 8 MiB.
+	// runLength is the number of IDs in one scan. The runs typically take 8 KiB per vBucket.
 	runLength = 128
 	// The first page of a listing has at most firstDepth IDs of any vBucket, because most callers stop early.
 	firstDepth = 4

@@ -1,0 +1,97 @@
+package couchbase
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"syscall"
+
+	"klatch/store/couchbase/internal/direct"
+)
+
+// A client uses the hosts of its URL, the seeds, only to fetch the cluster map. It then connects to the addresses that
+// the map advertises. This file explains why either step fails. The usual cause is the URL or the network, not a
+// server, so none of these errors advises a failover.
+
+const alternateCommand = "couchbase-cli setting-alternate-address"
+
+// seed is a host of the URL that has responded.
+type seed struct {
+	address string
+	config  serverConfig
+}
+
+// findSeed returns one of the addresses at which the user can open the bucket.
+func (s *Store) findSeed(ctx context.Context, addresses []string) (*seed, error) {
+	var found atomic.Pointer[seed]
+	err := s.onServers(ctx, addresses, 1, func(ctx context.Context, conn *direct.Conn, i int) error {
+		config, err := readConfig(ctx, conn)
+		if err == nil {
+			found.Store(&seed{addresses[i], config})
+		}
+		return err
+	})
+	if unreachable, ok := errors.AsType[*unreachableError](err); ok {
+		return nil, fmt.Errorf("cannot connect to Couchbase at %s (%w): %s",
+			strings.Join(addresses, ", "), unreachable.cause, s.opts.seedAdvice(unreachable.cause))
+	}
+	if err != nil {
+		return nil, err
+	}
+	if s.opts.Network == "external" && len(found.Load().config.alternateHosts()) == 0 {
+		return nil, fmt.Errorf("%w: the servers have no alternate addresses: "+
+			"remove network=external from the URL, or set them with %s", ErrMisconfigured, alternateCommand)
+	}
+	return found.Load(), nil
+}
+
+// seedAdvice says what to do if the connections to all seeds fail with cause.
+func (o Options) seedAdvice(cause error) string {
+	const check = "check that it is running, and that no firewall or list of allowed addresses blocks this node"
+	hungUp := errors.Is(cause, io.EOF) || errors.Is(cause, syscall.ECONNRESET) || errors.Is(cause, syscall.EPIPE)
+	switch {
+	case hungUp && o.CertFile != "":
+		return "a server hangs up if the client certificate names none of its users, so check cert-file against " +
+			"Couchbase's settings for client certificates. Also check the port: " + portAdvice
+	case hungUp:
+		return "a server hangs up if only one side uses TLS, so check the port: " + portAdvice
+	case !o.TLS:
+		return check + ". If it accepts only TLS, as Capella does, use couchbases://"
+	case errors.Is(cause, syscall.ECONNREFUSED):
+		return "start Couchbase, or use couchbase:// for the Community Edition, which has no TLS"
+	}
+	return check
+}
+
+// explainAdvertised describes a cluster that responds at the seed, but at none of the addresses in its map.
+func (o Options) explainAdvertised(from *seed, advertised []string, cause error) error {
+	host, _, _ := net.SplitHostPort(advertised[0])
+	alternates := from.config.alternateHosts()
+	kind := "addresses"
+	advice := "run this node where it can reach those. Behind NAT or a mapped port, give each server a reachable " +
+		"address with " + alternateCommand + ", and add network=external to the URL"
+	switch {
+	case o.Network != "default" && slices.Contains(alternates, host):
+		kind = "alternate addresses"
+		advice = "correct them with " + alternateCommand + ", or set network=default in the URL to use the servers' own"
+	case len(alternates) > 0:
+		advice = "set network=external in the URL to use the servers' alternate addresses"
+	}
+	return fmt.Errorf("the cluster responds at %s, but not at the %s that it advertises, %s (%w): %s",
+		from.address, kind, strings.Join(advertised, ", "), cause, advice)
+}
+
+// alternateHosts returns the names that the servers have for clients in other networks.
+func (c serverConfig) alternateHosts() (hosts []string) {
+	for _, server := range c.NodesExt {
+		if host := server.AlternateAddresses.External.Hostname; host != "" {
+			hosts = append(hosts, strings.Trim(host, "[]"))
+		}
+	}
+	return hosts
+}
