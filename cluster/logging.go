@@ -88,6 +88,9 @@ func (w *logWriter) reject(r rejection, text string) {
 		from = host // drop the port, which varies between connections
 	}
 	w.stats.addReason(w.stats.Rejected, r.reason)
+	if r.reason == rejectKey {
+		w.stats.otherKey.Store(new(w.now()))
+	}
 	if w.repeated(r.reason+" "+from, rejectLogInterval) {
 		return
 	}

@@ -52,6 +52,8 @@ type Options struct {
 	// Seeds are the members to join, as host or host:port. A DNS name expands to all its addresses. Without seeds, the
 	// node waits for others to join it.
 	Seeds []string
+	// SeedsStarting says that the seeds may not exist yet, so that an unreachable one is logged without a warning.
+	SeedsStarting bool
 	// Keys are one to eight AES-GCM keys of 16, 24 or 32 bytes that encrypt and authenticate all traffic. The first is
 	// used for encryption, and all are tried for decryption. There is no plaintext mode.
 	Keys [][]byte

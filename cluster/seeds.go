@@ -192,6 +192,9 @@ func (c *Cluster) logOutcome(outcomes map[string]string, seed string, n int, err
 		if before == outcomeOf(nil) { // the member's failure is already logged
 			log = c.log.Info
 		}
+		if c.opts.SeedsStarting && outcome == outcomeOf(ErrUnreachable) {
+			log = c.log.Info
+		}
 		log("cannot join the seed; retrying in the background",
 			zap.String("seed", seed), zap.Duration("every", c.opts.rejoinInterval), zap.Error(err))
 		return

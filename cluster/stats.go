@@ -3,6 +3,7 @@ package cluster
 import (
 	"maps"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"klatch/internal/clock"
@@ -50,6 +51,8 @@ type Histogram struct {
 
 // counters is a Stats that is safe for concurrent use.
 type counters struct {
+	otherKey atomic.Pointer[time.Time] // when the last message with an unknown key arrived
+
 	mu sync.Mutex // guards Stats
 	Stats
 }
@@ -89,4 +92,10 @@ func (c *Cluster) Stats() Stats {
 	stats.Propagation = Histogram(propagation)
 	stats.Streams = c.peerStreams.stats()
 	return stats
+}
+
+// SawOtherKey reports whether a message that none of this node's keys decrypts has arrived within the given time.
+func (c *Cluster) SawOtherKey(within time.Duration) bool {
+	at := c.stats.otherKey.Load()
+	return at != nil && clock.Elapsed(*at, c.now()) < within
 }

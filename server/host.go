@@ -120,6 +120,7 @@ func (h *host) Serve(members node.Membership) error {
 		Config: h.Config, Driver: h.Driver,
 	}
 	h.OnStop(h.Admin.Close)
+	h.Go(h.reportRefusals)
 	h.Members = members
 	h.AdminHosts = h.namedHosts("admin", h.Config.Hosts.Has)
 	for m := range module.Each[module.PageProvider](h.modules) {

@@ -1,12 +1,17 @@
 package server
 
 import (
+	"context"
+	"time"
+
 	"go.uber.org/zap"
 
 	"klatch/internal/access"
+	"klatch/internal/clock"
 	"klatch/internal/config"
 	"klatch/internal/node"
 	"klatch/internal/secret"
+	"klatch/internal/telemetry/health"
 )
 
 // watchTokens loads the token file, and reloads it whenever it changes.
@@ -31,6 +36,16 @@ func (h *host) useTokens(texts [][]byte) error {
 			zap.String("file", h.Config.APITokens))
 	}
 	return nil
+}
+
+// reportRefusals maintains health.TokensRefused until ctx is done. The text has no addresses, because anyone can read
+// /readyz.
+func (h *host) reportRefusals(ctx context.Context) {
+	for clock.AwaitTick(ctx, time.Second) == nil {
+		h.Problems.SetIf(h.Guard.KeepsRefusing(), health.TokensRefused,
+			"requests with unknown tokens are being refused: if the token file has changed, put it back, or give the "+
+				"clients their new tokens. The log has their addresses")
+	}
 }
 
 // namedHosts returns a listener's Host header check: named for a loopback listener without tokens, and nil (any host)

@@ -4,12 +4,16 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"go.uber.org/zap"
 
 	"klatch/internal/access"
 	"klatch/internal/config"
 	"klatch/internal/module"
+	"klatch/internal/node"
+	"klatch/internal/telemetry/health"
 )
 
 // An operator revokes a leaked token by deleting its line, which must work even if that leaves the file empty.
@@ -32,4 +36,32 @@ func TestReloadRevokesLastTokenOfFile(t *testing.T) {
 			t.Errorf("%.20q: the caller is refused for %q, want %q", c.text, reason, c.reason)
 		}
 	}
+}
+
+func TestRepeatedUnknownTokensAreAProblem(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		problems := health.New(zap.NewNop())
+		h := &host{Host: module.Host{Parts: &node.Parts{Problems: problems}, Guard: access.NewGuard(zap.NewNop())}}
+		go h.reportRefusals(t.Context())
+		for _, step := range []struct {
+			reason access.Reason
+			times  int
+			wait   time.Duration
+			want   bool
+		}{
+			{access.NoToken, 100, 2 * time.Second, false},
+			{access.OtherScope, 100, 2 * time.Second, false},
+			{access.UnknownToken, 2, 2 * time.Second, false},
+			{access.UnknownName, 1, 2 * time.Second, true},
+			{access.UnknownToken, 0, time.Minute, false},
+		} {
+			for range step.times {
+				h.Guard.Refuse("192.0.2.1:1", step.reason, "")
+			}
+			time.Sleep(step.wait)
+			if got := problems.Has(health.TokensRefused); got != step.want {
+				t.Errorf("after %+v: problem = %v, want %v", step, got, step.want)
+			}
+		}
+	})
 }

@@ -4,7 +4,7 @@ import "context"
 
 // Describer is a Conn that can describe its status to operators.
 type Describer interface {
-	// Describe summarizes in one or two sentences where the data is and which failures the store currently tolerates.
+	// Describe summarizes in a few sentences where the data is and which failures the store currently tolerates.
 	Describe(ctx context.Context) string
 }
 

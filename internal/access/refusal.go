@@ -26,6 +26,9 @@ type refusals struct {
 	reasons map[Reason]uint64
 	// logged has the time of the last line about each address. It is indexed by a hash to bound memory.
 	logged [1024]time.Time
+	// unknown has the times of the last rejections of unknown tokens and certificates, oldest first. It has several, so
+	// that one typing error is not a problem.
+	unknown [3]time.Time
 }
 
 // Refuse counts and logs a rejection. The name is that of the caller's token, if any.
@@ -41,6 +44,10 @@ func (f *refusals) count(address string, reason Reason) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.reasons[reason]++
+	if reason == UnknownToken || reason == UnknownName {
+		copy(f.unknown[:], f.unknown[1:])
+		f.unknown[len(f.unknown)-1] = time.Now()
+	}
 	logged := &f.logged[maphash.Comparable(f.seed, network(address))%uint64(len(f.logged))]
 	if time.Since(*logged) < logEvery {
 		return false
@@ -54,6 +61,13 @@ func (f *refusals) Refusals() map[Reason]uint64 {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return maps.Clone(f.reasons)
+}
+
+// KeepsRefusing reports whether three unknown tokens or certificates were rejected within the last minute.
+func (f *refusals) KeepsRefusing() bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return time.Since(f.unknown[0]) < time.Minute
 }
 
 // network returns the prefix that identifies a caller: the full address for IPv4, or the /64 for IPv6, where a single

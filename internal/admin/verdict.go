@@ -41,7 +41,8 @@ const unranked = ""
 // worstFirst ranks the problems by their harm to users. Within a group, a cause precedes its effects.
 var worstFirst = []string{
 	// Requests fail.
-	health.StoreRestoring.Name, health.StoreLost.Name, health.StoreReplaced.Name, health.NoQuorum.Name,
+	health.StoreRestoring.Name, health.StoreLost.Name, health.StoreReplaced.Name, health.SecretDiffers.Name,
+	health.Bootstrapping.Name, health.NoQuorum.Name,
 	health.StoreDown.Name, health.StandbyMissing.Name, health.StoreReadOnly.Name, health.StorePartial.Name,
 	health.CPULow.Name,
 	// Data is lost.
@@ -52,6 +53,8 @@ var worstFirst = []string{
 	failed, health.OtherStore.Name, health.StoreKey.Name, health.NameTaken.Name, health.ClockOff.Name,
 	health.Unreachable.Name, health.MemberFailed.Name, health.DiskSlow.Name, health.Isolated.Name,
 	health.StoreDegraded.Name, health.StoreWaiting.Name, silent,
+	// Requests fail, but a stranger can cause this, and must not be able to hide a failed node.
+	health.TokensRefused.Name,
 	// The harm is over. This warning lasts for 15 minutes after every restore, and must not hide a new failure.
 	health.StoreRolledBack.Name,
 	// Requests may soon fail, or data is at risk.

@@ -57,6 +57,7 @@ type Config struct {
 	StoreKeyFile      string
 	StoreMinFree      int64
 	StoreVoters       int
+	StoreBootstrap    []string
 	Gossip            string
 	Advertise         string
 	Join              []string
@@ -282,6 +283,9 @@ func (c *Config) conflicts() (all problemList) {
 	if c.Peered() && c.Gossip == "" {
 		all.addf("%s=cluster:DIR needs %s, because the nodes replicate the data: "+
 			"list the nodes that hold it in %s", c.Ref("store"), c.Ref("gossip"), c.Ref("join"))
+	}
+	if len(c.StoreBootstrap) > 0 && !c.Peered() {
+		all.addf("%s needs %s=cluster:DIR", c.Ref("store.bootstrap"), c.Ref("store"))
 	}
 	if c.Gossip == AutoGossip && StoreServers(c.Store) == nil {
 		all.addf("%s auto needs a PostgreSQL, etcd or Couchbase store: give an address, such as %s",

@@ -57,15 +57,16 @@ func (n *Node) createCluster(ctx context.Context) (err error) {
 		n.secrets = n.discovery.firstSecrets(ctx, n.secrets)
 	}
 	n.cluster, err = cluster.New(cluster.Options{
-		Name:        n.self.Node,
-		Incarnation: n.self.Incarnation,
-		Label:       n.config.Cluster,
-		Socket:      n.socket,
-		Transport:   n.config.Transport,
-		Seeds:       n.config.Join,
-		Keys:        secret.GossipKeys(n.secrets),
-		Now:         n.now,
-		Logger:      n.logger.Named("cluster"),
+		Name:          n.self.Node,
+		Incarnation:   n.self.Incarnation,
+		Label:         n.config.Cluster,
+		Socket:        n.socket,
+		Transport:     n.config.Transport,
+		Seeds:         n.config.Join,
+		SeedsStarting: n.problems.Has(health.Bootstrapping),
+		Keys:          secret.GossipKeys(n.secrets),
+		Now:           n.now,
+		Logger:        n.logger.Named("cluster"),
 	})
 	if err != nil {
 		return blameSettings(err)

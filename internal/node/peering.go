@@ -100,6 +100,7 @@ func (n *Node) peering() *embedding.Peering {
 			return n.secrets // the node is still starting
 		},
 		Voters:       n.config.StoreVoters,
+		Bootstrap:    n.config.StoreBootstrap,
 		ReplaceAfter: replaceVoterAfter,
 		Problems:     n.problems,
 	}

@@ -18,8 +18,8 @@ func (n *Node) Ready() (ready bool, state string) { return n.readyDespite() }
 // ReadyWithoutStore is like Ready for a listener that keeps working when the store does not. It ignores the problems
 // that an outage gives all nodes at once. With each of the others, some peer does better.
 func (n *Node) ReadyWithoutStore() (ready bool, state string) {
-	return n.readyDespite(
-		health.Isolated, health.StoreWaiting, health.StoreLost, health.StoreReplaced, health.StoreRestoring)
+	return n.readyDespite(health.Isolated, health.Bootstrapping, health.StoreWaiting,
+		health.StoreLost, health.StoreReplaced, health.StoreRestoring)
 }
 
 // ReadyAsFallback implements agent.Node. A node that has reached its store must finish joining first: the store may

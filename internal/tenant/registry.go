@@ -3,6 +3,7 @@ package tenant
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"iter"
 	"slices"
@@ -18,6 +19,7 @@ import (
 	"klatch/internal/concurrency/task"
 	"klatch/internal/record"
 	"klatch/proto"
+	"klatch/store"
 )
 
 const (
@@ -244,7 +246,7 @@ func (r *Registry[T]) run() {
 		if r.life.Err() != nil {
 			return
 		}
-		if err != nil && !failing {
+		if err != nil && !failing && (known || !errors.Is(err, store.ErrUnavailable)) { // the store may start later
 			r.opts.Logger.Warn("cannot read the tenants from the store; serving the last known tenants",
 				zap.Int("known", r.Len()), zap.Error(err))
 		}

@@ -79,6 +79,7 @@ var storeNames = map[string]string{
 // storeProblems are about the store itself, and not about one node's settings or disk.
 var storeProblems = []health.Kind{
 	health.StoreLost, health.StoreReplaced, health.StoreRestoring, health.NoQuorum, health.StoreWaiting,
+	health.Bootstrapping,
 	health.StoreDown, health.StoreReadOnly, health.StorePartial, health.StandbyMissing, health.StoreRolledBack,
 	health.StoreCorrupt, health.StoreFull, health.StoreUnsafe, health.MemberAway, health.MemberFailed,
 }

@@ -68,11 +68,12 @@ func isUsed(dir string) (bool, error) {
 	if hasMember(dir) {
 		return true, nil
 	}
-	_, err := os.Stat(filepath.Join(dir, remote.MembersFile)) // survives if the data is lost or moved aside
-	if errors.Is(err, fs.ErrNotExist) {
-		return false, nil
+	for _, name := range []string{clusterIDName, remote.MembersFile} { // they survive if the data is moved aside
+		if _, err := os.Stat(filepath.Join(dir, name)); !errors.Is(err, fs.ErrNotExist) {
+			return err == nil, err
+		}
 	}
-	return err == nil, err
+	return false, nil
 }
 
 func mark(dir string) error {

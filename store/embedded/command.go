@@ -33,6 +33,9 @@ func openForCommand(ctx context.Context, dir string, opts store.OpenOptions) (*n
 	}
 	seeds := strings.Fields(string(text))
 	s := newStore(dir, &embedding.Peering{Seeds: seeds, Secrets: func() []secret.Secret { return secrets }}, opts)
+	if err := s.loadClusterID(); err != nil {
+		return nil, errors.Join(err, s.Store.Close())
+	}
 	if !s.start(ctx, nil, commandTimeout) {
 		return nil, errors.Join(fmt.Errorf("%w: none of the nodes that hold the data responds (%s): start them, "+
 			"or copy their secret to %s if it has changed", store.ErrUnavailable, strings.Join(seeds, ", "), file),

@@ -17,16 +17,26 @@ var _ store.Describer = (*nodeStore)(nil)
 func (s *nodeStore) Describe(context.Context) string {
 	if !s.Connected() {
 		text := s.waitsFor()
-		if !s.used && len(s.KnownPeers()) == 0 && !hasMember(s.dir) { // not logged: usually its peers are just starting
+		if !s.joined() && !s.expectsBootstrap() { // not logged: usually its peers are just starting
 			text += "; if there is none, run klatch init on one machine"
 		}
 		return strings.ToUpper(text[:1]) + text[1:] + "."
 	}
-	return describe(s.KnownPeers(), s.peering.Voters)
+	text := describe(s.KnownPeers(), s.peering.Voters)
+	if saved := s.clusterID.get(); saved.ClusterID != "" {
+		text += " The cluster was created on " + created(saved) + "."
+	}
+	return text
 }
 
 // waitsFor describes what this node is waiting for before it can use the store.
 func (s *nodeStore) waitsFor() string {
+	if text := s.otherCluster(); text != "" {
+		return text
+	}
+	if text := s.bootstrapStatus.Load(); text != nil && !s.joined() {
+		return *text
+	}
 	if text := s.storage.corrupt.Load(); text != nil {
 		return *text
 	}
@@ -38,11 +48,14 @@ func (s *nodeStore) waitsFor() string {
 			aloneTimeout, strings.Join(s.peering.Seeds, ", "))
 	}
 	text := "this node has no data yet and waits for its cluster: " + strings.Join(s.peering.Seeds, ", ")
-	if s.used {
+	if s.joined() {
 		text += "; " + adviseEmpty(s.dir)
 	}
 	return text
 }
+
+// inKubernetes qualifies the advice to stop a node, which Kubernetes would restart at once.
+const inKubernetes = "in Kubernetes, follow docs/how-to/kubernetes.md#recovering-from-lost-volumes"
 
 // adviseEmpty returns recovery advice for a directory that was part of a cluster but has no data. klatch init rejects
 // such a directory.
@@ -126,13 +139,18 @@ func lostQuorum(peers []peer) []string {
 func explainNoQuorum(absent []string, dir string) string {
 	return fmt.Sprintf("the store has no quorum, so writes fail until enough voters are back or you run "+
 		"klatch store recover: start %s, or repair the network. Only if the data there is lost, "+
-		"stop all remaining nodes and run klatch store recover %s", list(absent), dir)
+		"stop all remaining nodes (%s) and run klatch store recover %s", list(absent), inKubernetes, dir)
 }
 
 // reportNoQuorum reports a loss of quorum caused by the absent voters, or clears the problem if there are none.
 func (s *nodeStore) reportNoQuorum(absent []string) {
 	text := ""
-	if len(absent) > 0 {
+	switch {
+	case len(absent) == 0:
+	case s.otherCluster() != "": // klatch status would blame the cluster that works
+	case s.peering.Problems.Has(health.SecretDiffers):
+		text = "the store has no quorum, so writes fail: correct the cluster secret, and start " + list(absent)
+	default:
 		text = explainNoQuorum(absent, s.dir)
 	}
 	s.peering.Problems.Set(health.NoQuorum, text)

@@ -50,6 +50,7 @@ func (s *nodeStore) startMember(peers, token, state string) (*member, error) {
 	if s.storage.lost.Load() { // the failed member still locks the files
 		return nil, errMemberFailed
 	}
+	s.Network.Restrict(s.clusterID.get().ClusterID)
 	trusted := s.trusted()
 	certificates, err := writeCertificates(s.dir, s.peering.Secrets())
 	if err != nil {

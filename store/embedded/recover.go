@@ -49,7 +49,7 @@ func PlanRecovery(ctx context.Context, dir, given string) (*Recovery, error) {
 	found, log, err := inspect(data)
 	switch {
 	case errors.Is(err, bbolt.ErrTimeout):
-		return nil, fmt.Errorf("klatch runs on %s: stop it first", dir)
+		return nil, fmt.Errorf("klatch runs on %s: stop it first; %s", dir, inKubernetes)
 	case !hasData(data) && !exists(recordsFile(data)):
 		return nil, fmt.Errorf("%s has no data: run this on a machine that has been a member of the store; %s", dir,
 			adviseEmpty(dir))
@@ -70,7 +70,7 @@ func PlanRecovery(ctx context.Context, dir, given string) (*Recovery, error) {
 			r.Lost = append(r.Lost, cmp.Or(m.Name, types.ID(m.ID).String()))
 		}
 	}
-	return r, checkLost(ctx, secretFile(dir, given), found, self)
+	return r, checkLost(ctx, dir, given, found, self)
 }
 
 func exists(path string) bool {
@@ -86,13 +86,13 @@ func RecoverEmpty(ctx context.Context, dir, given string) (old string, err error
 	}
 	switch _, _, err := inspect(memberDir(dir)); {
 	case errors.Is(err, bbolt.ErrTimeout):
-		return "", fmt.Errorf("klatch runs on %s: stop it first", dir)
+		return "", fmt.Errorf("klatch runs on %s: stop it first; %s", dir, inKubernetes)
 	case err == nil || exists(recoveringDir(dir)):
 		return "", fmt.Errorf("%s has usable data: run klatch store recover %[1]s", dir)
 	case !errors.Is(err, errCorrupt):
 		return "", err
 	}
-	replies, err := pollRunning(ctx, secretFile(dir, given), remote.ReadMembers(dir))
+	replies, err := pollRunning(ctx, dir, given, remote.ReadMembers(dir))
 	if err != nil {
 		return "", err
 	}
@@ -113,20 +113,25 @@ func RecoverEmpty(ctx context.Context, dir, given string) (old string, err error
 // cause a split brain.
 const lostAfter = 5 * time.Second
 
-// pollRunning returns the states of the nodes that respond within lostAfter. file holds the cluster secret.
-func pollRunning(ctx context.Context, file secret.File, addresses []string) (map[string]state, error) {
-	secrets, err := file.Load()
+// pollRunning returns the states of the nodes of dir's cluster that respond within lostAfter.
+func pollRunning(ctx context.Context, dir, given string, addresses []string) (map[string]state, error) {
+	id := clusterIDFile{dir: dir}
+	if err := id.load(); err != nil {
+		return nil, err
+	}
+	secrets, err := secretFile(dir, given).Load()
 	if err != nil {
 		return nil, fmt.Errorf("read the cluster secret (use --secret-file for another path): %w", err)
 	}
 	network := remote.NewNetwork(func() []secret.Secret { return secrets })
 	defer network.Close()
+	network.Restrict(id.get().ClusterID)
 	return network.StatesWithin(ctx, lostAfter, addresses), nil
 }
 
 // checkLost returns an error if another voter responds.
-func checkLost(ctx context.Context, file secret.File, found saved, self uint64) error {
-	replies, err := pollRunning(ctx, file, remote.Addresses(found.peers("")))
+func checkLost(ctx context.Context, dir, given string, found saved, self uint64) error {
+	replies, err := pollRunning(ctx, dir, given, remote.Addresses(found.peers("")))
 	if err != nil {
 		return err
 	}

@@ -189,7 +189,13 @@ func (s *nodeStore) serve(ctx context.Context, cancel func(), m *member, compare
 }
 
 // reportWaiting reports what this node is waiting for as a health problem.
-func (s *nodeStore) reportWaiting() { s.peering.Problems.Set(health.StoreWaiting, s.waitsFor()) }
+func (s *nodeStore) reportWaiting() {
+	text := ""
+	if !s.peering.Problems.Has(health.Bootstrapping) {
+		text = s.waitsFor()
+	}
+	s.peering.Problems.Revise(health.StoreWaiting, text)
+}
 
 // monitorMembers polls the other members until ctx is done or the local member must restart. On the leader, it also
 // promotes and replaces members. If another node has a newer store, it returns a message naming that node.
@@ -321,13 +327,9 @@ func (s *nodeStore) runClient(ctx context.Context, ready func()) *member {
 				s.logger.Info("cannot join the store yet", zap.Error(err))
 			}
 		}
-		if s.Remote() == nil && s.listener != nil { // klatch init may run after startup
-			first, err := s.bootstrap(ctx)
-			if first != nil {
+		if s.Remote() == nil && s.listener != nil {
+			if first := s.tryBootstrap(ctx); first != nil {
 				return first
-			}
-			if err != nil {
-				s.logger.Error("cannot bootstrap the store", zap.Error(err))
 			}
 		}
 		if s.Remote() == nil && time.Since(began) > remote.FindTimeout {
@@ -336,6 +338,21 @@ func (s *nodeStore) runClient(ctx context.Context, ready func()) *member {
 		_ = clock.Sleep(ctx, s.FindInterval())
 	}
 	return nil
+}
+
+// tryBootstrap returns the first member of a new store, if it is time to start one. klatch init may run after startup.
+func (s *nodeStore) tryBootstrap(ctx context.Context) (first *member) {
+	var err error
+	if s.expectsBootstrap() {
+		err = s.advanceBootstrap(ctx)
+	}
+	if err == nil {
+		first, err = s.bootstrap(ctx)
+	}
+	if err != nil {
+		s.logger.Error("cannot bootstrap the store", zap.Error(err))
+	}
+	return first
 }
 
 // find discovers the members. It returns the reachable voters, and whether this node should join.
@@ -352,6 +369,12 @@ func (s *nodeStore) find(ctx context.Context) (voters []string, wanted bool) {
 	}
 	s.Learn(newest.Peers)
 	s.report(newest.Peers, newest.Leads())
+	if s.listener != nil {
+		if err := s.clusterID.save(newest.Bootstrap); err != nil {
+			s.logger.Info("cannot join the store yet", zap.Error(err))
+			return voters, false
+		}
+	}
 	return voters, s.eligible() && newest.Leads() && (newest.Vacant || slices.ContainsFunc(newest.Peers, s.wasSelf))
 }
 

@@ -15,7 +15,7 @@ type (
 func (s *nodeStore) state() state {
 	now := state{
 		Node: s.peering.Node, Address: s.peering.Address, Revision: s.revision.Load(), Saved: s.saved.Load(),
-		Peers: s.KnownPeers(),
+		Peers: s.KnownPeers(), Bootstrap: s.clusterID.get(), Expected: s.peering.Bootstrap, Joined: s.joined(),
 	}
 	now.Eligible = s.eligible()
 	now.Leaving = s.leaving.Load() != nil

@@ -42,6 +42,9 @@ type nodeStore struct {
 
 	log atomic.Pointer[remote.Log] // nil if the node started without data
 
+	clusterID       clusterIDFile
+	bootstrapStatus atomic.Pointer[string] // what the automatic bootstrap waits for
+
 	stop    context.CancelFunc
 	running sync.WaitGroup
 
@@ -69,7 +72,10 @@ func (r *storageState) memberOff() bool {
 }
 
 func newStore(dir string, peering *embedding.Peering, opts store.OpenOptions) *nodeStore {
-	return &nodeStore{Client: remote.NewClient(dir, peering, opts), dir: dir, peering: peering, logger: opts.Logger}
+	return &nodeStore{
+		Client: remote.NewClient(dir, peering, opts), dir: dir, clusterID: clusterIDFile{dir: dir}, peering: peering,
+		logger: opts.Logger,
+	}
 }
 
 func open(ctx context.Context, dir string, p *embedding.Peering, opts store.OpenOptions) (*nodeStore, error) {
@@ -93,21 +99,20 @@ func open(ctx context.Context, dir string, p *embedding.Peering, opts store.Open
 		return nil, fmt.Errorf("%w: %s has no cluster: bootstrap one with klatch init %[2]s, "+
 			"or join one with --join (in Go, Config.Join)", store.ErrInvalid, dir)
 	}
-	if p.Voters == 0 && (hasCurrentMember(dir) || isMarked(dir)) { // as the leader, it would remove all other voters
-		return nil, fmt.Errorf("%w: store.voters is 0, but %s belongs to a node that holds data: use 1, 3 or 5, "+
-			"or an empty directory", store.ErrInvalid, dir)
-	}
-	if p.Voters > 0 { // a node without data runs no Raft member
-		if err := checkDirect(http.ProxyFromEnvironment, append([]string{p.Address}, p.Seeds...)...); err != nil {
-			return nil, err
-		}
+	if err := checkVoters(dir, p); err != nil {
+		return nil, err
 	}
 	s := newStore(dir, p, opts)
-	s.used = used
+	if err := s.loadClusterID(); err != nil {
+		return nil, errors.Join(err, s.Store.Close())
+	}
+	s.used = used || noWAL || hasMember(dir)
 	if noWAL {
 		s.setCorrupt(corrupt(fmt.Errorf("%s has a database, but no WAL", memberDir(dir))))
 	} else if hasCurrentMember(dir) {
 		s.log.Store(&remote.Log{Waiting: true})
+	} else if s.expectsBootstrap() {
+		s.reportBootstrapping("looking for the other nodes")
 	}
 	s.listener = remote.Listen(p.Listener, p.Secrets, s.state)
 	first, err := s.bootstrap(ctx)
@@ -117,6 +122,21 @@ func open(ctx context.Context, dir string, p *embedding.Peering, opts store.Open
 	}
 	s.start(ctx, first, remote.OpenTimeout)
 	return s, nil
+}
+
+// checkVoters returns an error if the node in dir cannot have the role that store.voters gives it.
+func checkVoters(dir string, p *embedding.Peering) error {
+	switch {
+	case p.Voters > 0: // only such a node runs a Raft member
+		return checkDirect(http.ProxyFromEnvironment, append([]string{p.Address}, p.Seeds...)...)
+	case hasCurrentMember(dir) || isMarked(dir): // as the leader, it would remove all other voters
+		return fmt.Errorf("%w: store.voters is 0, but %s belongs to a node that holds data: use 1, 3 or 5, "+
+			"or an empty directory", store.ErrInvalid, dir)
+	case slices.Contains(p.Bootstrap, p.Node):
+		return fmt.Errorf("%w: store.voters is 0, but store.bootstrap lists %s: list only nodes that hold data",
+			store.ErrInvalid, p.Node)
+	}
+	return nil
 }
 
 // knowsOthers reports whether dir lists a member address other than self.
@@ -142,17 +162,22 @@ func (s *nodeStore) start(ctx context.Context, first *member, timeout time.Durat
 	return false
 }
 
-// bootstrap starts the first member of a new store if klatch init has marked the directory. It returns nil if there is
-// no marker, or if this or another node already has a member.
+// bootstrap starts the first member of a new store if klatch init or advanceBootstrap has marked the directory. It
+// returns nil if there is no marker, or if this or another node already has a member.
 func (s *nodeStore) bootstrap(ctx context.Context) (first *member, err error) {
 	if !isMarked(s.dir) || s.peering.Voters == 0 {
 		return nil, nil
 	}
 	if voters, _ := s.find(ctx); len(voters) == 0 && !hasMember(s.dir) {
+		// After klatch store recover --empty, keeping the ID lets the nodes with corrupt data rejoin.
+		if err := s.clusterID.save(newBootstrap(s.clusterID.get().ClusterID, "")); err != nil {
+			return nil, err
+		}
 		if first, err = s.startMember(s.peering.Node+"="+peerURL(s.peering.Address), rand.Text(),
 			embed.ClusterStateFlagNew); err != nil {
 			return nil, err
 		}
+		s.logger.Info("bootstrapped a new cluster", zap.String("cluster_id", s.clusterID.get().ClusterID))
 	}
 	if err := unmark(s.dir); err != nil {
 		s.logger.Error("remove this file, or the node will bootstrap a second cluster if it loses its data",

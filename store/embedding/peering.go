@@ -31,6 +31,9 @@ type Peering struct {
 	// Voters is the maximum number of voting members: 1, 3 or 5. If it is 0, this node is a client only and never
 	// becomes a member.
 	Voters int
+	// Bootstrap names the nodes that must agree before the first of them starts a new cluster. If it is empty, only
+	// klatch init starts one.
+	Bootstrap []string
 	// ReplaceAfter is how long a voter may be unreachable before another node replaces it.
 	ReplaceAfter time.Duration
 	// Problems receives the conditions that need an operator's attention. It may be nil.

@@ -15,6 +15,9 @@
 // use levels off (curve_test.go). Scripts run fixed sequences on the same sites (scripts_test.go), and so does the
 // rolling upgrade between two builds (upgrade_test.go).
 //
+// The bootstrap profile has no clients. It also causes faults that no cluster tolerates, and checks that
+// store.bootstrap never starts a second cluster (bootstrap_test.go).
+//
 // The matrix profile breaks one peer or link under load, with a near or distant store. The healthy nodes must fail no
 // request and keep their guarantees, and klatch status must name the cause (matrix_test.go).
 //

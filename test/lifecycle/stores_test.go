@@ -70,6 +70,7 @@ func (embedded) flags(m *machine) []string { return []string{"--store=cluster:" 
 
 // raftState is the etcd member state that a node reports to its peers.
 type raftState struct {
+	Cluster        uint64
 	Member, Leader uint64
 	Peers          []struct {
 		Name    string

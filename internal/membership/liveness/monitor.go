@@ -286,7 +286,11 @@ func (m *Monitor) report(failing *bool, verb string, err error) {
 	}
 	switch {
 	case err != nil && !*failing:
-		m.opts.Logger.Warn("cannot "+verb+" the node records in the store", zap.Error(err))
+		level := zap.WarnLevel
+		if errors.Is(err, store.ErrUnavailable) { // the node reports that as a health problem
+			level = zap.InfoLevel
+		}
+		m.opts.Logger.Log(level, "cannot "+verb+" the node records in the store", zap.Error(err))
 	case err == nil && *failing:
 		m.opts.Logger.Info("can " + verb + " the node records in the store again")
 	}

@@ -61,6 +61,8 @@ type Store struct {
 	trial  trial
 
 	reporting sync.Mutex // serializes report
+	// The last faults from before the store's bootstrap. They are not reported. Guarded by reporting.
+	earlyRead, earlyWrite *fault
 	stop      context.CancelFunc
 	watching  sync.WaitGroup
 }
@@ -336,6 +338,10 @@ func (s *Store) writeAndRead(ctx context.Context, key proto.Key, value []byte) e
 func (s *Store) report() {
 	s.reporting.Lock()
 	defer s.reporting.Unlock()
+	read, write := s.reads.fault.Load(), s.writes.fault.Load()
+	if s.opts.Problems.Has(health.Bootstrapping) {
+		s.earlyRead, s.earlyWrite = read, write
+	}
 	down, readOnly := "", ""
 	toCheck := "its load and the network path to it"
 	switch s.opts.Store.(type) {
@@ -349,15 +355,15 @@ func (s *Store) report() {
 	if s.opts.Problems.Has(health.CPULow) {
 		toCheck = "the CPU of this node first, and then " + toCheck
 	}
-	if t := s.reads.fault.Load(); t != nil {
+	if read != nil && read != s.earlyRead {
 		down = fmt.Sprintf("the store is unavailable, so sessions cannot be changed: check %s (%v)",
-			toCheck, withoutKey(t.cause))
-	} else if t := s.writes.fault.Load(); t != nil {
-		if refused, ok := errors.AsType[*store.RefusedError](t.cause); ok {
+			toCheck, withoutKey(read.cause))
+	} else if write != nil && write != s.earlyWrite {
+		if refused, ok := errors.AsType[*store.RefusedError](write.cause); ok {
 			readOnly = "sessions can only be read, because " + refused.Reason
 		} else {
 			readOnly = fmt.Sprintf("sessions can only be read, because the store does not respond to writes: "+
-				"check %s (%v)", toCheck, withoutKey(t.cause))
+				"check %s (%v)", toCheck, withoutKey(write.cause))
 		}
 	}
 	s.opts.Problems.Set(health.StoreDown, down)

@@ -48,7 +48,10 @@ var (
 	NetworkFile     = Kind{"network-file", false}     // the store file is on a network file system
 
 	PeerUnregistered = Kind{"peer-unregistered", false} // a member is not registered in the same store
+	SecretDiffers    = Kind{"secret-differs", false}    // a peer or the secret file has another cluster secret
+	TokensRefused    = Kind{"tokens-refused", false}    // clients keep sending unknown tokens
 
+	Bootstrapping    = Kind{"bootstrapping", true}      // embedded store: waiting for the first start of the cluster
 	StoreWaiting     = Kind{"store-waiting", true}      // embedded store: waiting for the other nodes
 	MemberAway       = Kind{"member-away", false}       // embedded store: too few replicas are reachable
 	NoQuorum         = Kind{"no-quorum", false}         // embedded store: too few voters respond to commit writes
@@ -71,7 +74,7 @@ var (
 // coreKinds lists the kinds above. Modules declare their own.
 var coreKinds = []Kind{
 	ClockOff, ClocksDiffer, UDPBlocked, PeerUnreachable, PeerUnregistered, Unreachable, NameTaken,
-	OtherStore, StoreReplaced, StoreLost,
+	OtherStore, StoreReplaced, StoreLost, Bootstrapping, SecretDiffers, TokensRefused,
 	StoreRestoring, StoreKey, StoreWaiting, StoreDegraded, DiskSlow, Isolated, StoreDown, StoreUnconfirmed,
 	MemberAway, NoQuorum, StoreReadOnly, StandbyMissing, StoreRolledBack, StoreCorrupt, StoreFull, MemberFailed,
 	QuotaFull, DiskLow, FilesLow, FileRefused, CPULow, NetworkFile, SettingsDiffer, StorePartial, StoreUnsafe,
@@ -126,7 +129,7 @@ func (p *Problems) Set(kind Kind, text string) {
 	// Update before logging, so that /readyz agrees with the log line. Log outside the lock, because logging blocks on
 	// a hung disk.
 	switch before, had := p.update(kind, text); {
-	case !had && text != "" && kind == StoreWaiting: // normal while nodes start; StoreDown follows if it lasts
+	case !had && text != "" && kind.isNormal():
 		p.logger.Info("not ready: "+text, zap.String("problem", kind.Name))
 	case !had && text != "" && kind.NotReady:
 		p.logger.Error("not ready: "+text, zap.String("problem", kind.Name))
@@ -138,6 +141,10 @@ func (p *Problems) Set(kind Kind, text string) {
 	}
 }
 
+// isNormal reports whether a problem is part of an ordinary start, and thus deserves no warning. If StoreWaiting lasts,
+// StoreDown follows.
+func (k Kind) isNormal() bool { return k == StoreWaiting || k == Bootstrapping }
+
 // Revise is like Set for a problem whose cause can change. It logs the problem again when the advice changes, which is
 // the part of the text after the first colon.
 func (p *Problems) Revise(kind Kind, text string) {
@@ -147,7 +154,11 @@ func (p *Problems) Revise(kind Kind, text string) {
 	if slices.ContainsFunc(before, func(old Problem) bool {
 		return old.Kind == kind && !strings.HasSuffix(old.Text, advice)
 	}) {
-		p.logger.Warn(text, zap.String("problem", kind.Name))
+		level := zap.WarnLevel
+		if kind.isNormal() {
+			level = zap.InfoLevel
+		}
+		p.logger.Log(level, text, zap.String("problem", kind.Name))
 	}
 }
 

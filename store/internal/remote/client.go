@@ -49,8 +49,8 @@ const (
 )
 
 // Client accesses the members on other nodes. Its owner calls Find and Connect periodically. The methods that
-// find members or change the connection (Find, Learn, Connect, TryConnect, Attach, Use, Remote and Disconnect) must be
-// called from that one goroutine; the others are safe for concurrent use.
+// find members or change the connection (Find, Candidates, Learn, Connect, TryConnect, Attach, Use, Remote and
+// Disconnect) must be called from that one goroutine; the others are safe for concurrent use.
 type Client struct {
 	*etcd.Store
 	Network *Network
@@ -94,7 +94,7 @@ func ReadMembers(dir string) []string {
 func (c *Client) Find(ctx context.Context) (voters []string, newest State) {
 	states := c.Network.States(ctx, c.Others(c.KnownPeers()))
 	if _, led := Best(states); !led {
-		maps.Copy(states, c.Network.States(ctx, c.candidates(ctx)))
+		maps.Copy(states, c.Network.States(ctx, c.Candidates(ctx)))
 		var more []string // members that are not among the candidates
 		for _, state := range states {
 			for _, address := range c.Others(state.Peers) {
@@ -146,9 +146,9 @@ func (c *Client) FindInterval() time.Duration {
 	return followInterval
 }
 
-// candidates returns the addresses of nodes that may know the members. The seeds are not enough: after a blue/green
+// Candidates returns the addresses of nodes that may know the members. The seeds are not enough: after a blue/green
 // deployment they may name only nodes that have left.
-func (c *Client) candidates(ctx context.Context) []string {
+func (c *Client) Candidates(ctx context.Context) []string {
 	var gossiped []string
 	if c.peering.Gossiped != nil {
 		gossiped = slices.Clone(c.peering.Gossiped())
@@ -259,11 +259,12 @@ func (c *Client) TryConnect(voters []string) bool {
 	return err == nil
 }
 
-// Attach is like Use, and also clears health.StoreWaiting.
+// Attach is like Use, and also clears health.StoreWaiting and health.Bootstrapping.
 func (c *Client) Attach(client *clientv3.Client, leaderChanged func() <-chan struct{}) {
 	c.Use(client, leaderChanged)
 	c.SetCause(nil)
 	c.peering.Problems.Set(health.StoreWaiting, "")
+	c.peering.Problems.Set(health.Bootstrapping, "")
 }
 
 // Remote returns the etcd client that Connect has created, or nil.

@@ -50,9 +50,14 @@ func OpenClient(ctx context.Context, dir string, p *embedding.Peering, opts stor
 		return nil, fmt.Errorf("%w: this program is a client of the store: "+
 			"name the nodes that hold the data in --join (in Go, Config.Join); %s", store.ErrInvalid, optIn)
 	}
+	if len(p.Bootstrap) > 0 {
+		return nil, fmt.Errorf("%w: this program is a client of the store: remove store.bootstrap; %s",
+			store.ErrInvalid, optIn)
+	}
 	c := &conn{Client: NewClient(dir, p, opts)}
 	c.listener = Listen(c.peering.Listener, c.peering.Secrets, func() State {
-		return State{Node: c.peering.Node, Address: c.peering.Address, Peers: c.KnownPeers(), Seen: c.Seen()}
+		peers := c.KnownPeers()
+		return State{Node: p.Node, Address: p.Address, Peers: peers, Joined: len(peers) > 0, Seen: c.Seen()}
 	})
 	following, stop := context.WithCancel(context.Background())
 	c.stop = stop

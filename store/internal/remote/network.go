@@ -32,6 +32,15 @@ type Network struct {
 	tls     tlsSource
 	http    http.Client
 	failure atomic.Pointer[error] // why the latest failed request got no response
+
+	clusterID atomic.Pointer[string]   // see Restrict
+	foreign   atomic.Pointer[sighting] // see ForeignLeader
+}
+
+// sighting is a node's state, with the time of its arrival.
+type sighting struct {
+	state State
+	at    time.Time
 }
 
 // tlsSource builds TLS configurations from the current secrets. It is safe for concurrent use.
@@ -101,6 +110,32 @@ func (n *Network) Connect(addresses []string, logger *zap.Logger) (*clientv3.Cli
 	})
 }
 
+// Restrict makes States omit the nodes that have another cluster ID. The empty ID differs from none.
+func (n *Network) Restrict(clusterID string) { n.clusterID.Store(&clusterID) }
+
+// admits reports whether a reply passes the restriction.
+func (n *Network) admits(reply State) bool {
+	own, other := n.clusterID.Load(), reply.Bootstrap.ClusterID
+	if own == nil || *own == "" || other == "" || other == *own {
+		return true
+	}
+	if reply.Leads() {
+		n.foreign.Store(&sighting{reply, time.Now()})
+	}
+	return false
+}
+
+// foreignWindow is how long ForeignLeader remembers a leader. It covers several searches.
+const foreignWindow = 15 * time.Second
+
+// ForeignLeader returns the leader of another cluster, if States has recently omitted one.
+func (n *Network) ForeignLeader() (leader State, ok bool) {
+	if seen := n.foreign.Load(); seen != nil && time.Since(seen.at) < foreignWindow {
+		return seen.state, true
+	}
+	return State{}, false
+}
+
 // States requests the state of the nodes at these addresses concurrently. The result omits those that do not reply
 // within StateTimeout.
 func (n *Network) States(ctx context.Context, addresses []string) map[string]State {
@@ -119,7 +154,7 @@ func (n *Network) StatesWithin(ctx context.Context, limit time.Duration, address
 	for _, address := range addresses {
 		wg.Go(func() {
 			var reply State
-			if n.Get(ctx, address, statePath, &reply) == nil {
+			if n.Get(ctx, address, statePath, &reply) == nil && n.admits(reply) {
 				mu.Lock()
 				defer mu.Unlock()
 				replies[address] = reply

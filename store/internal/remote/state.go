@@ -29,6 +29,10 @@ type State struct {
 	// CatchingUp is the ID of the node's member while it waits for the data, for a limited time. Otherwise it is 0.
 	CatchingUp uint64 `json:",omitempty"`
 
+	Bootstrap Bootstrap `json:",omitzero"`  // the cluster that the node's directory belongs to
+	Expected  []string  `json:",omitempty"` // the setting store.bootstrap
+	Joined    bool      // the node has belonged to a cluster at some time
+
 	Cluster  uint64 // etcd's ID of the store that Member belongs to
 	Eligible bool   // the node may hold data, and is not leaving
 	Leaving  bool   // the node has begun a graceful shutdown
@@ -45,6 +49,15 @@ type State struct {
 	Log Log `json:",omitzero"`
 	// Seen has the highest Applied that the node has seen of each member, by its ID. It exposes a disk rollback.
 	Seen map[uint64]uint64 `json:",omitempty"`
+}
+
+// Bootstrap describes the creation of a cluster.
+type Bootstrap struct {
+	// ClusterID is random. Unlike etcd's ID, it exists before the store starts, and survives klatch store recover.
+	ClusterID string
+	Created   int64 // Unix seconds
+	// Proposer names the node that has proposed the cluster. It is empty once the cluster is known to have started.
+	Proposer string `json:",omitempty"`
 }
 
 // Log describes the Raft log of a stopped member.
