@@ -13,7 +13,7 @@ import (
 )
 
 func newInit() *cobra.Command {
-	var secretsDir, appDir string
+	var secretsDir, appDir, kubernetesSecret string
 	var certs certFlags
 	cmd := &cobra.Command{
 		Use:   "init DIR [OTHER-DIR…]",
@@ -41,17 +41,29 @@ or to renew the certificates that expire within 90 days. It never replaces a key
 With --app-dir, the command copies what an application needs to that directory: app_token and, with --cert, ca.pem.
 Mount it in the application's containers. They may run as any user, so only the directory protects these files.
 
-Without DIR, the command writes only secrets and certificates, which work with any store.`,
+Without DIR, the command writes only secrets and certificates, which work with any store.
+
+With --kubernetes-secret, the command only creates that Secret in the namespace of the pod that it runs in, with a
+random cluster secret and tokens. It never changes an existing Secret. The Helm chart runs it.`,
 		Example: `  klatch init /var/lib/klatch
   klatch init --secret-file /run/secrets/klatch /data/n1 /data/n2 /data/n3
   klatch init --ca-dir ca --certs-dir certs --cert web1,10.0.0.1 --cert web2,10.0.0.2`,
 		Args: func(cmd *cobra.Command, args []string) error {
+			if kubernetesSecret != "" {
+				if len(args) > 0 || cmd.Flags().NFlag() > 1 {
+					return cli.Usagef("--kubernetes-secret takes no directory and no other flag")
+				}
+				return nil
+			}
 			if secretsDir != "" || certs.given() {
 				return cli.Arguments(0, 64)(cmd, args)
 			}
 			return cli.Arguments(1, 64)(cmd, args)
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
+			if kubernetesSecret != "" {
+				return initKubernetesSecret(cmd, kubernetesSecret)
+			}
 			config, err := cli.ReadConfig(cmd, schema())
 			if err != nil {
 				return err
@@ -109,6 +121,7 @@ To start a node, on each machine, with the names of all of them:
 	cli.AddSomeSettings(cmd, "secret-file")
 	cmd.Flags().StringVar(&secretsDir, "secrets-dir", "", "`directory` in which to generate missing secrets")
 	cmd.Flags().StringVar(&appDir, "app-dir", "", "`directory` for copies of only app_token and ca.pem")
+	cmd.Flags().StringVar(&kubernetesSecret, "kubernetes-secret", "", "`name` of a Secret to create if it is missing")
 	certs.add(cmd.Flags())
 	return cmd
 }

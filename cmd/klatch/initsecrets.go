@@ -52,6 +52,11 @@ func (s deploymentSecret) generate() string {
 	return rand.Text()
 }
 
+// tokenLine returns the line of api_tokens for a token with the given value.
+func (s deploymentSecret) tokenLine(value string) (string, error) {
+	return access.TokenLine(strings.TrimSuffix(s.name, "_token"), value, s.scope)
+}
+
 func (s deploymentSecret) check(value string) error {
 	if s.name == clusterSecretName {
 		_, err := secret.Parse(value)
@@ -101,7 +106,7 @@ func provisionSecrets(dir string, getenv func(string) string, report io.Writer) 
 			return cli.Usagef("%s and %s are equal: give each token its own value", other, s.name)
 		}
 		owners[value] = s.name
-		line, err := access.TokenLine(strings.TrimSuffix(s.name, "_token"), value, s.scope)
+		line, err := s.tokenLine(value)
 		if err != nil {
 			return err
 		}
