@@ -121,8 +121,8 @@ vuln: ## check the dependencies against the Go vulnerability database
 ##@ Tests that need external programs (Linux; tests with network namespaces need root)
 
 .PHONY: tools
-tools: ## install the dependencies of the targets below with apt-get, npm, pip, Maven and micromamba (GATE=1: only for .ci/run; ALL=1: for the manual runs too)
-	test/tools.sh $(if $(ALL),all,$(if $(GATE),gate,full))
+tools: ## install the dependencies of the targets below with apt-get, npm, pip, Maven and micromamba (GATE=1: only for .ci/run; KUBERNETES=1: only for kubernetes-test; ALL=1: for the manual runs too)
+	test/tools.sh $(if $(ALL),all,$(if $(GATE),gate,$(if $(KUBERNETES),kubernetes,full)))
 
 .PHONY: lint
 lint: bin/go.work ## run golangci-lint, type-check for other platforms, and check that the injected bugs still apply
@@ -290,10 +290,23 @@ compose-test: ## test docker compose up, on your Docker engine or, as root, on a
 	$(GO) test -C test -tags e2e -count=1 -timeout 30m -exec "$(CURDIR)/test/deploy/engine/run.sh" \
 		-run '^TestStack$$/$(value RUN)' -v ./deploy | grep --line-buffered -v '^=== '
 
+bin/go-shop/shop: build
+	$(GO) build -C examples -ldflags "-s -w" -o ../$@ ./shop
+
+# Only an argument selects the user's cluster. A variable in the environment may be meant for something else.
+OWN_CLUSTER = $(findstring command line,$(origin CONTEXT))
+
+.PHONY: kubernetes-test
+kubernetes-test: bin/go-shop/shop ## follow the Kubernetes guide under load, as root on a private cluster (CONTEXT=current REGISTRY=…: on yours; RUN=GitOps: only that)
+	@test -z "$(OWN_CLUSTER)" || [[ "$(CONTEXT)" = current && -n "$(REGISTRY)" ]] || \
+		{ echo "use: make kubernetes-test CONTEXT=current REGISTRY=registry.example"; exit 1; }
+	$(E2E) -timeout 30m $(if $(OWN_CLUSTER),,-exec "$(CURDIR)/test/deploy/kubernetes/cluster/run.sh") \
+		-run '$(value RUN)' -v ./deploy/kubernetes -current-context
+
 .PHONY: kubernetes
-kubernetes: ## generate deploy/kubernetes/klatch.yaml from the Helm chart
+kubernetes: ## generate the manifests in deploy/kubernetes from the Helm chart
 	$(call need,helm)
-	manifests=$$(deploy/kubernetes/generate.sh) && printf '%s\n' "$$manifests" > deploy/kubernetes/klatch.yaml
+	deploy/kubernetes/generate.sh deploy/kubernetes
 
 .PHONY: packages
 packages: ## build a .deb and an .rpm for this architecture in bin/packages

@@ -5,7 +5,7 @@ export CI=true # a test that lacks a tool fails instead of being skipped
 # The compiler needs a sixth less time if it collects garbage less often. The tests keep Go's default.
 export GOFLAGS="${GOFLAGS:-} '-toolexec=env GOGC=400 GOMEMLIMIT=5GiB'"
 # The Makefile would take these from the environment, and run fewer tests.
-unset ACTIONS ARGS GATE MAKEFLAGS ONLY RACE RUN RUNS SEEDS
+unset ACTIONS ARGS GATE KUBERNETES MAKEFLAGS ONLY RACE RUN RUNS SEEDS
 
 logs=bin/logs/$(basename "$0")
 table=()

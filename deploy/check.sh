@@ -5,7 +5,8 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 echo "== shell scripts"
-shellcheck deploy/*.sh deploy/*/*.sh examples/*.sh test/deploy/engine/*.sh test/tools.sh test/race.sh .ci/*
+shellcheck deploy/*.sh deploy/*/*.sh examples/*.sh test/deploy/{engine,kubernetes/cluster}/*.sh \
+	test/tools.sh test/race.sh .ci/*
 
 echo "== haproxy.cfg with fixed nodes"
 STICKY=:8081 NONSTICKY=:8082 NODE1=127.0.0.1:8011 NODE2=127.0.0.1:8021 NODE3=127.0.0.1:8031 \
@@ -19,7 +20,8 @@ cmp deploy/prometheus/alerts.yml deploy/helm/klatch/alerts.yml ||
 	{ echo "run: cp deploy/prometheus/alerts.yml deploy/helm/klatch"; exit 1; }
 
 echo "== Kubernetes manifests"
-deploy/kubernetes/generate.sh | diff deploy/kubernetes/klatch.yaml - || { echo "run: make kubernetes"; exit 1; }
+deploy/kubernetes/generate.sh bin/manifests
+diff -r -x generate.sh deploy/kubernetes bin/manifests || { echo "run: make kubernetes"; exit 1; }
 
 echo "== systemd unit"
 sed "s|/usr/bin/klatch|$PWD/bin/klatch|" deploy/package/klatch.service >bin/klatch.service

@@ -3,6 +3,7 @@
 # This is the only script that calls sudo or a package manager. It skips what is already installed.
 #
 # Usage: tools.sh gate|full|all, for what .ci/run needs, what .ci/full needs, or what the manual runs need too.
+# tools.sh kubernetes installs only what make kubernetes-test needs, which is too large to include in the others.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 tier=$1
@@ -25,6 +26,8 @@ packages=(
 	iptables libdevmapper1.02.1 libseccomp2 ca-certificates               # make compose-test
 )
 [ "$tier" != all ] || packages+=(debootstrap python3-django-cacheops python3-limits ruby-activesupport)
+[ "$tier" != kubernetes ] ||
+	packages=(conntrack containernetworking-plugins iproute2 iptables jq libseccomp2 mount openssl postgresql util-linux)
 command -v npm >/dev/null || packages+=(nodejs npm)
 
 as_root() {
@@ -170,12 +173,27 @@ install_alternatives() {
 		bin/python/bin/python -m pip -q install --target bin/alternatives/python 'redis[hiredis]==8.2.1' 'psycopg[binary]==3.3.11'
 }
 
+# install_kubernetes installs the programs of the private cluster, and the libraries of the shop that runs on it.
+install_kubernetes() {
+	unpack_docker # for containerd, runc and BusyBox
+	npm_install examples/express
+	[ ! -e bin/kubernetes/done ] || return 0
+	rm -rf bin/kubernetes
+	micromamba create -qy -p "$PWD/bin/kubernetes" -c conda-forge \
+		kubernetes-{server,node,client}=1.34 kubernetes-helm etcd coredns
+	touch bin/kubernetes/done
+}
+
 status=0
 if command -v apt-get >/dev/null; then
 	install_debian_packages
 else
 	echo "There is no apt-get. Install the equivalents of these Debian packages yourself: ${packages[*]}" >&2
 	status=1
+fi
+if [ "$tier" = kubernetes ]; then
+	install_kubernetes
+	exit $status
 fi
 npm_install clients/node
 install_java_servers

@@ -1,7 +1,17 @@
 #!/usr/bin/env bash
-# Renders the Helm chart as klatch.yaml, for use with plain kubectl.
+# Renders the Helm chart for use with plain kubectl.
+#
+# Usage: generate.sh DIRECTORY
 set -euo pipefail
-echo "# Generated from deploy/helm/klatch by: make kubernetes. See docs/how-to/kubernetes.md."
-# Helm versions differ in the blank lines they emit between documents.
-helm template klatch "$(dirname "$0")/../helm/klatch" --namespace default \
-	--set secret=klatch,image.repository=klatch,image.tag=dev | grep -v -e '^# Source: ' -e '^$'
+
+render() { # FLAG…
+	echo "# Generated from deploy/helm/klatch by: make kubernetes. See docs/how-to/kubernetes.md."
+	# Helm versions differ in the blank lines they emit between documents.
+	helm template klatch "$(dirname "$0")/../helm/klatch" --namespace default --skip-tests \
+		--set image.repository=klatch,image.tag=dev "$@" | grep -v -e '^# Source: ' -e '^$'
+}
+
+# The recovery has its own directory, so that kubectl apply -f deploy/kubernetes does not include it.
+mkdir -p "$1/recovery"
+render >"$1/klatch.yaml"
+render --set replicaCount=0,recovery.pod=klatch-0 --show-only templates/recovery.yaml >"$1/recovery/pod.yaml"

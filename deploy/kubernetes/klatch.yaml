@@ -1,6 +1,5 @@
 # Generated from deploy/helm/klatch by: make kubernetes. See docs/how-to/kubernetes.md.
 ---
-# Evict at most one klatch node at a time when Kubernetes nodes are drained.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -15,6 +14,17 @@ spec:
     matchLabels:
       app.kubernetes.io/name: klatch
       app.kubernetes.io/instance: klatch
+      app.kubernetes.io/component: nodes
+---
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: klatch
+  labels:
+    app.kubernetes.io/name: klatch
+    app.kubernetes.io/instance: klatch
+    app.kubernetes.io/version: "dev"
+automountServiceAccountToken: false
 ---
 apiVersion: v1
 kind: ConfigMap
@@ -34,6 +44,10 @@ data:
     insecure: http
     join: klatch-nodes
     log.format: json
+    store.bootstrap:
+    - klatch-0
+    - klatch-1
+    - klatch-2
     store.url: cluster:/var/lib/klatch
 ---
 # Routes applications and browsers to ready nodes.
@@ -46,9 +60,11 @@ metadata:
     app.kubernetes.io/instance: klatch
     app.kubernetes.io/version: "dev"
 spec:
+  type: ClusterIP
   selector:
     app.kubernetes.io/name: klatch
     app.kubernetes.io/instance: klatch
+    app.kubernetes.io/component: nodes
   ports:
     - {name: http, port: 7070, targetPort: http}
 ---
@@ -68,6 +84,7 @@ spec:
   selector:
     app.kubernetes.io/name: klatch
     app.kubernetes.io/instance: klatch
+    app.kubernetes.io/component: nodes
   ports:
     - {name: admin, port: 7071, targetPort: admin}
     - {name: gossip, port: 7946, targetPort: gossip}
@@ -88,43 +105,65 @@ spec:
     matchLabels:
       app.kubernetes.io/name: klatch
       app.kubernetes.io/instance: klatch
+      app.kubernetes.io/component: nodes
   # Start all nodes in parallel, because readiness requires a quorum. Upgrades still roll one node at a time.
   podManagementPolicy: Parallel
   minReadySeconds: 10
   template:
     metadata:
       labels:
-        app.kubernetes.io/name: klatch
+        app.kubernetes.io/component: nodes
         app.kubernetes.io/instance: klatch
-        app.kubernetes.io/version: "dev"
+        app.kubernetes.io/name: klatch
+        app.kubernetes.io/version: dev
       annotations:
-        checksum/settings: 560116a1e818551dd520320d26d86844a7072c43435c044f35df13e16dbc5e8a
+        checksum/settings: 2e8a9b1803bc322213f8786a5738daa06f8a65565150b056624e0ab1ff284e22
     spec:
+      serviceAccountName: klatch
       automountServiceAccountToken: false
       securityContext:
-        runAsNonRoot: true
-        runAsUser: 65532
-        runAsGroup: 65532
         fsGroup: 65532
         fsGroupChangePolicy: OnRootMismatch
-        seccompProfile: {type: RuntimeDefault}
+        runAsGroup: 65532
+        runAsNonRoot: true
+        runAsUser: 65532
+        seccompProfile:
+          type: RuntimeDefault
       # After SIGTERM, a node keeps serving for drain-grace so that load balancers notice. It then has 10 s to finish
       # requests, 5 s to leave the cluster and 30 s to hand over the store.
       terminationGracePeriodSeconds: 60
+      affinity:
+        podAntiAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: kubernetes.io/hostname
+                labelSelector:
+                  matchLabels:
+                    app.kubernetes.io/component: nodes
+                    app.kubernetes.io/instance: klatch
+                    app.kubernetes.io/name: klatch
       topologySpreadConstraints:
-        - maxSkew: 1
-          topologyKey: kubernetes.io/hostname
-          whenUnsatisfiable: ScheduleAnyway
-          labelSelector:
+        - labelSelector:
             matchLabels:
-              app.kubernetes.io/name: klatch
+              app.kubernetes.io/component: nodes
               app.kubernetes.io/instance: klatch
+              app.kubernetes.io/name: klatch
+          maxSkew: 1
+          topologyKey: topology.kubernetes.io/zone
+          whenUnsatisfiable: ScheduleAnyway
       containers:
         - name: klatch
           image: "klatch:dev"
           imagePullPolicy: IfNotPresent
+          securityContext:
+            allowPrivilegeEscalation: false
+            capabilities:
+              drop:
+              - ALL
+            readOnlyRootFilesystem: true
           args: [serve, --config, /etc/klatch/klatch.yaml]
-          env: # also used by the CLI: kubectl exec klatch-0 -- /klatch status
+          env: # also for the commands that you run with kubectl exec
             - {name: KLATCH_SECRET_FILE, value: /run/secrets/klatch/cluster_secret}
             - {name: KLATCH_TOKEN_FILE, value: /run/secrets/klatch/admin_token}
             - name: KLATCH_ADVERTISE
@@ -136,19 +175,15 @@ spec:
             - {name: gossip-udp, containerPort: 7946, protocol: UDP}
           readinessProbe:
             httpGet: {path: /readyz, port: admin, scheme: HTTP}
-            periodSeconds: 2
-            timeoutSeconds: 5 # an overloaded node is slow, but must stay in the Service
             failureThreshold: 2
+            periodSeconds: 2
+            timeoutSeconds: 5
           livenessProbe:
             httpGet: {path: /healthz, port: admin, scheme: HTTP}
+            failureThreshold: 6
             initialDelaySeconds: 30
             periodSeconds: 10
             timeoutSeconds: 5
-            failureThreshold: 6
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: {drop: [ALL]}
           resources:
             limits:
               memory: 2Gi
@@ -164,11 +199,109 @@ spec:
           configMap: {name: klatch}
         - name: secret
           secret: {secretName: klatch}
+  # Kubernetes keeps the claims of removed pods. If a handover is cut short, the quorum depends on them.
   volumeClaimTemplates:
-    - metadata:
+    - apiVersion: v1
+      kind: PersistentVolumeClaim
+      metadata:
         name: data
       spec:
         accessModes: [ReadWriteOnce]
         resources:
           requests:
             storage: 8Gi
+---
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: klatch-secret
+  labels:
+    app.kubernetes.io/name: klatch
+    app.kubernetes.io/instance: klatch
+    app.kubernetes.io/version: "dev"
+  annotations:
+    helm.sh/hook: pre-install,pre-upgrade
+    helm.sh/hook-weight: "-3"
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+---
+# The Job can neither read nor change a Secret. Kubernetes cannot restrict "create" to one name.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: klatch-secret
+  labels:
+    app.kubernetes.io/name: klatch
+    app.kubernetes.io/instance: klatch
+    app.kubernetes.io/version: "dev"
+  annotations:
+    helm.sh/hook: pre-install,pre-upgrade
+    helm.sh/hook-weight: "-3"
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+rules:
+  - {apiGroups: [""], resources: [secrets], verbs: [create]}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: klatch-secret
+  labels:
+    app.kubernetes.io/name: klatch
+    app.kubernetes.io/instance: klatch
+    app.kubernetes.io/version: "dev"
+  annotations:
+    helm.sh/hook: pre-install,pre-upgrade
+    helm.sh/hook-weight: "-2"
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: klatch-secret}
+subjects:
+  - {kind: ServiceAccount, name: klatch-secret}
+---
+# Creates the Secret with random values, unless it exists.
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: klatch-secret-ade94eca
+  labels:
+    app.kubernetes.io/name: klatch
+    app.kubernetes.io/instance: klatch
+    app.kubernetes.io/version: "dev"
+  annotations:
+    helm.sh/hook: pre-install,pre-upgrade
+    helm.sh/hook-weight: "-1"
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+spec:
+  # Together, these also remove a Job whose image does not exist.
+  activeDeadlineSeconds: 600
+  ttlSecondsAfterFinished: 300
+  template:
+    metadata:
+      labels:
+        app.kubernetes.io/component: secret
+        app.kubernetes.io/instance: klatch
+        app.kubernetes.io/name: klatch
+        app.kubernetes.io/version: dev
+    spec:
+      serviceAccountName: klatch-secret
+      restartPolicy: Never
+      securityContext:
+        fsGroup: 65532
+        fsGroupChangePolicy: OnRootMismatch
+        runAsGroup: 65532
+        runAsNonRoot: true
+        runAsUser: 65532
+        seccompProfile:
+          type: RuntimeDefault
+      containers:
+        - name: secret
+          image: "klatch:dev"
+          imagePullPolicy: IfNotPresent
+          securityContext:
+            allowPrivilegeEscalation: false
+            capabilities:
+              drop:
+              - ALL
+            readOnlyRootFilesystem: true
+          args: [init, --kubernetes-secret, klatch]
+          resources:
+            requests: {cpu: 50m, memory: 64Mi}
+            limits: {cpu: 500m, memory: 128Mi}

@@ -5,87 +5,101 @@ package deploy
 import (
 	"encoding/json"
 	"fmt"
-	"net/http"
-	"net/http/httptest"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"reflect"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
 
 	apps "k8s.io/api/apps/v1"
+	autoscaling "k8s.io/api/autoscaling/v2"
+	batch "k8s.io/api/batch/v1"
 	core "k8s.io/api/core/v1"
+	networking "k8s.io/api/networking/v1"
 	policy "k8s.io/api/policy/v1"
+	rbac "k8s.io/api/rbac/v1"
 	strict "sigs.k8s.io/json"
 	"sigs.k8s.io/yaml"
 
 	"klatch/internal/testkit"
+	"klatch/internal/testkit/testcert"
 )
 
-const imageValues = "image: {repository: registry.example/klatch, tag: '1.0'}\n"
+const (
+	chart          = repository + "/deploy/helm/klatch"
+	imageValues    = "image: {repository: registry.example/klatch, tag: '1.0'}\n"
+	databaseValues = "store: {url: 'postgres://db/klatch'}\n"
+	monitorValues  = "serviceMonitor: {enabled: true}\n"
+	tlsValues      = "tls: {existingSecret: certs}\n"
+)
 
-// release is the rendered chart.
+// release is the rendered chart, including its hooks.
 type release struct {
-	nodes    apps.StatefulSet
-	settings core.ConfigMap
-	monitor  map[string]any
-	rules    map[string]any
-	notes    string
+	names      []string // of all objects, as KIND/NAME
+	nodes      apps.StatefulSet
+	deployment apps.Deployment
+	autoscaler autoscaling.HorizontalPodAutoscaler
+	settings   core.ConfigMap
+	budget     policy.PodDisruptionBudget
+	network    networking.NetworkPolicy
+	hook       batch.Job
+	role       rbac.Role
+	pods       []core.Pod
+	services   []core.Service
+	accounts   []core.ServiceAccount
+	monitor    map[string]any
+	rules      map[string]any
+	notes      string
 }
 
-// apiServer serves just enough of the Kubernetes API for a Helm dry run, and returns a kubeconfig file for it.
-func apiServer(t *testing.T, installed *apps.StatefulSet) string {
-	resources := func(version string, kinds ...string) any {
-		var list []any
-		for _, kind := range kinds {
-			list = append(list, map[string]any{
-				"name": strings.ToLower(kind) + "s", "kind": kind, "namespaced": true, "verbs": []string{"get", "list"},
-			})
-		}
-		return map[string]any{"kind": "APIResourceList", "groupVersion": version, "resources": list}
-	}
-	var groups []any
-	for _, name := range []string{"apps", "policy", "monitoring.coreos.com"} {
-		version := map[string]string{"groupVersion": name + "/v1", "version": "v1"}
-		groups = append(groups, map[string]any{"name": name, "versions": []any{version}, "preferredVersion": version})
-	}
-	objects := map[string]any{
-		"/version":                       map[string]string{"major": "1", "minor": "33", "gitVersion": "v1.33.0"},
-		"/api":                           map[string]any{"kind": "APIVersions", "versions": []string{"v1"}},
-		"/apis":                          map[string]any{"kind": "APIGroupList", "groups": groups},
-		"/api/v1":                        resources("v1", "Secret", "ConfigMap", "Service"),
-		"/apis/apps/v1":                  resources("apps/v1", "StatefulSet"),
-		"/apis/policy/v1":                resources("policy/v1", "PodDisruptionBudget"),
-		"/apis/monitoring.coreos.com/v1": resources("monitoring.coreos.com/v1", "ServiceMonitor", "PrometheusRule"),
-	}
-	if installed != nil {
-		objects["/apis/apps/v1/namespaces/default/statefulsets/klatch"] = installed
-	}
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if objects[r.URL.Path] == nil {
-			http.NotFound(w, r)
-			return
-		}
-		w.Header().Set("Content-Type", "application/json")
-		_ = json.NewEncoder(w).Encode(objects[r.URL.Path]) // Helm reports a broken response
-	}))
-	t.Cleanup(server.Close)
-	path := filepath.Join(t.TempDir(), "kubeconfig")
-	check(t, os.WriteFile(path, fmt.Appendf(nil, `{current-context: test,
-clusters: [{name: test, cluster: {server: %q}}],
-contexts: [{name: test, context: {cluster: test, namespace: default}}]}`, server.URL), 0o600))
-	return path
-}
-
-// render runs Helm against a cluster that has the installed StatefulSet, if any. It decodes each object into its
-// Kubernetes type as the API server does, so an unknown or duplicate field or a wrong type fails the test.
-func render(t *testing.T, values string, installed *apps.StatefulSet) (r release, err error) {
+// add decodes an object into its Kubernetes type as the API server does, so an unknown or duplicate field or a wrong
+// type fails the test. So does a Secret, which the chart must never render.
+func (r *release) add(t *testing.T, document string) {
 	t.Helper()
-	chart := filepath.Join(repository, "deploy/helm/klatch")
-	cmd := exec.Command(testkit.Program(t, "helm"), "install", "klatch", chart,
-		"--dry-run=server", "--take-ownership", "--disable-openapi-validation", "--values", "-", "--output", "json")
-	cmd.Env = []string{"HOME=" + t.TempDir(), "KUBECONFIG=" + apiServer(t, installed)}
+	text, err := yaml.YAMLToJSONStrict([]byte(document))
+	check(t, err)
+	var header struct {
+		Kind     string
+		Metadata struct{ Name string }
+	}
+	check(t, json.Unmarshal(text, &header))
+	r.names = append(r.names, header.Kind+"/"+header.Metadata.Name)
+	var object any
+	switch header.Kind {
+	case "Pod":
+		object = appendZero(&r.pods)
+	case "Service":
+		object = appendZero(&r.services)
+	case "ServiceAccount":
+		object = appendZero(&r.accounts)
+	default:
+		object = map[string]any{
+			"StatefulSet": &r.nodes, "Deployment": &r.deployment, "HorizontalPodAutoscaler": &r.autoscaler,
+			"ConfigMap": &r.settings, "PodDisruptionBudget": &r.budget, "NetworkPolicy": &r.network,
+			"Job": &r.hook, "Role": &r.role, "RoleBinding": new(rbac.RoleBinding),
+			"ServiceMonitor": &r.monitor, "PrometheusRule": &r.rules,
+		}[header.Kind]
+	}
+	if problems, err := strict.UnmarshalStrict(text, object); err != nil || problems != nil {
+		t.Fatalf("invalid %s: %v %v\n%s", header.Kind, err, problems, document)
+	}
+}
+
+func appendZero[T any](list *[]T) *T {
+	*list = append(*list, *new(T))
+	return &(*list)[len(*list)-1]
+}
+
+// renderChart renders the chart in dir as a release with the given name. It needs no cluster.
+func renderChart(t *testing.T, name, dir, values string) (r release, err error) {
+	t.Helper()
+	cmd := exec.Command(testkit.Program(t, "helm"), "install", name, dir,
+		"--dry-run=client", "--values", "-", "--output", "json")
+	cmd.Env = []string{"HOME=" + t.TempDir()}
 	cmd.Stdin = strings.NewReader(values)
 	out, err := output(cmd)
 	if err != nil {
@@ -93,96 +107,267 @@ func render(t *testing.T, values string, installed *apps.StatefulSet) (r release
 	}
 	var result struct {
 		Manifest string
+		Hooks    []struct{ Manifest string }
 		Info     struct{ Notes string }
 	}
 	check(t, json.Unmarshal([]byte(out), &result))
 	r.notes = result.Info.Notes
 	for document := range strings.SplitSeq(strings.TrimPrefix(result.Manifest, "---\n"), "\n---\n") {
-		text, err := yaml.YAMLToJSONStrict([]byte(document))
-		check(t, err)
-		var header struct{ Kind string }
-		check(t, json.Unmarshal(text, &header))
-		object := map[string]any{
-			"StatefulSet": &r.nodes, "ConfigMap": &r.settings,
-			"Secret": new(core.Secret), "Service": new(core.Service),
-			"PodDisruptionBudget": new(policy.PodDisruptionBudget), "ServiceMonitor": &r.monitor,
-			"PrometheusRule": &r.rules,
-		}[header.Kind]
-		if problems, err := strict.UnmarshalStrict(text, object); err != nil || problems != nil {
-			t.Fatalf("invalid %s: %v %v\n%s", header.Kind, err, problems, document)
-		}
+		r.add(t, document)
+	}
+	for _, hook := range result.Hooks {
+		r.add(t, hook.Manifest)
 	}
 	return r, nil
 }
 
-func mustRender(t *testing.T, values string, installed *apps.StatefulSet) release {
+func render(t *testing.T, values string) (release, error) {
 	t.Helper()
-	r, err := render(t, imageValues+values, installed)
+	if !strings.HasPrefix(values, "image:") {
+		values = imageValues + values
+	}
+	return renderChart(t, "klatch", chart, values)
+}
+
+func mustRender(t *testing.T, values string) release {
+	t.Helper()
+	r, err := render(t, values)
 	check(t, err)
 	return r
 }
 
-func TestHelmRequiresImage(t *testing.T) {
-	for values, want := range map[string]string{
-		"image: {repository: registry.example/klatch}": "image.tag is not set",
-		"image: {repository: klatch, tag: 1.10}":       "image.tag must be quoted",
-		"image: {tag: '1.0'}":                          "image.repository is not set",
-	} {
-		if _, err := render(t, values, nil); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("render(%s) = %v, want an error with %q", values, err, want)
+// wantAll reports the name of each condition that is false.
+func wantAll(t *testing.T, got any, conditions map[string]bool) {
+	t.Helper()
+	for name, holds := range conditions {
+		if !holds {
+			t.Errorf("%s is wrong in %+v", name, got)
 		}
 	}
 }
 
+func TestHelmRejectsInvalidValues(t *testing.T) {
+	for _, c := range []struct{ values, want string }{
+		{"image: {repository: registry.example/klatch}", "image.tag is not set"},
+		{"image: {repository: klatch, tag: 1.10}", "image.tag must be quoted"},
+		{"image: {tag: '1.0'}", "image.repository is not set"},
+		{"replicas: 5", "replicas"},
+		{"replicaCount: null", "replicaCount"},
+		{"persistence: {storageClas: fast}", "storageClas"},
+		{"serviceMonitor: {enabled: 'false'}", "boolean"},
+		{"bootstrap: {expect: 0}", "expect"},
+		{"role: proxy", "proxy.listen"},
+		{"settings: {store.url: 'postgres://db/klatch'}", "move store.url"},
+		{"settings: {store: {url: 'postgres://db/klatch'}}", "move store.url"},
+		{"store: {url: 'sqlite:klatch.db'}", "pattern"},
+		{"store: {user: klatch}", "without store.url"},
+		{"store: {url: 'postgres://db/klatch', caSecret: {name: db}}", "unless store.url names"},
+		{"autoscaling: {enabled: true}", "autoscaling needs store.url"},
+		{"backup: {existingClaim: shared}", "without backup.every"},
+		{databaseValues + "backup: {every: 1h}", "needs backup.existingClaim"},
+		{"recovery: {pod: klatch-0}", "needs replicaCount=0"},
+		{"replicaCount: 0\nrecovery: {pod: data-klatch-0}", "such as klatch-0"},
+		{databaseValues + "recovery: {pod: klatch-0}", "only for the embedded store"},
+		{"serviceAccount: {create: false, annotations: {a: b}}", "without serviceAccount.create"},
+	} {
+		if _, err := render(t, c.values); err == nil || !strings.Contains(err.Error(), c.want) {
+			t.Errorf("render(%s) = %v, want an error with %q", c.values, err, c.want)
+		}
+	}
+}
+
+func TestHelmDependsOnlyOnValues(t *testing.T) {
+	if first, second := mustRender(t, ""), mustRender(t, ""); !reflect.DeepEqual(first, second) {
+		t.Errorf("second render = %+v, want %+v", second, first)
+	}
+	if out, err := exec.Command("grep", "-rw", "lookup", chart).CombinedOutput(); len(out) > 0 {
+		t.Errorf("grep = %s, %v; want no lookup, which finds nothing under helm template", out, err)
+	}
+}
+
+func TestHelmOmitsWhatIsTurnedOff(t *testing.T) {
+	r := mustRender(t, `
+existingSecret: mine
+serviceMonitor: {enabled: false}
+serviceAccount: {create: false}
+podDisruptionBudget: {enabled: false}
+`)
+	want := "ConfigMap/klatch Service/klatch Service/klatch-nodes StatefulSet/klatch Pod/" + r.pods[0].Name
+	if got := strings.Join(r.names, " "); got != want {
+		t.Errorf("objects = %s, want %s", got, want)
+	}
+}
+
+func TestHelmHookMayOnlyCreateSecrets(t *testing.T) {
+	want := []rbac.PolicyRule{{APIGroups: []string{""}, Resources: []string{"secrets"}, Verbs: []string{"create"}}}
+	if got := mustRender(t, "").role.Rules; !reflect.DeepEqual(got, want) {
+		t.Errorf("rules = %v, want %v", got, want)
+	}
+}
+
+func TestHelmRenamesImmutableObjectsThatChange(t *testing.T) {
+	before := mustRender(t, "")
+	for _, values := range []string{"image: {repository: klatch, tag: '2.0'}", "priorityClassName: high"} {
+		after := mustRender(t, values)
+		if after.hook.Name == before.hook.Name || after.pods[0].Name == before.pods[0].Name {
+			t.Errorf("%s: objects = %v, want another Job and Pod than in %v", values, after.names, before.names)
+		}
+	}
+}
+
+func TestHelmBootstrapIgnoresReplicas(t *testing.T) {
+	const three = "[klatch-0 klatch-1 klatch-2]"
+	for _, c := range []struct {
+		values, want string
+		warns        bool
+	}{
+		{"", three, false},
+		{"replicaCount: 5", three, false},
+		{"replicaCount: 1", three, true},
+		{"replicaCount: 1\nbootstrap: {expect: 1}", "[klatch-0]", false},
+		{"bootstrap: {enabled: false}", "<nil>", false},
+		{databaseValues + "replicaCount: 1", "<nil>", false},
+	} {
+		r := mustRender(t, c.values)
+		var settings map[string]any
+		check(t, yaml.Unmarshal([]byte(r.settings.Data["klatch.yaml"]), &settings))
+		if got := fmt.Sprint(settings["store.bootstrap"]); got != c.want {
+			t.Errorf("%q: store.bootstrap = %s, want %s", c.values, got, c.want)
+		}
+		if strings.Contains(r.notes, "bootstrap.expect=1") != c.warns {
+			t.Errorf("%q: notes = %s\nwant a warning: %t", c.values, r.notes, c.warns)
+		}
+	}
+}
+
+func TestHelmDatabaseChoosesDeployment(t *testing.T) {
+	r := mustRender(t, databaseValues+"replicaCount: 1")
+	wantAll(t, r, map[string]bool{
+		"StatefulSet": r.nodes.Name == "",
+		"replicas":    *r.deployment.Spec.Replicas == 1,
+		"notes":       !strings.Contains(r.notes, "init"),
+	})
+	r = mustRender(t, databaseValues+"autoscaling: {enabled: true, maxReplicas: 7}")
+	wantAll(t, r, map[string]bool{
+		"replicas":    r.deployment.Spec.Replicas == nil,
+		"target":      r.autoscaler.Spec.ScaleTargetRef.Name == r.deployment.Name,
+		"maxReplicas": r.autoscaler.Spec.MaxReplicas == 7,
+	})
+}
+
+func TestHelmWorksAsSubchart(t *testing.T) {
+	parent := t.TempDir()
+	check(t, os.CopyFS(filepath.Join(parent, "charts/klatch"), os.DirFS(chart)))
+	check(t, os.WriteFile(filepath.Join(parent, "Chart.yaml"), []byte(`{apiVersion: v2, name: shop, version: 1.0.0,
+  dependencies: [{name: klatch, version: "*", condition: klatch.enabled}]}`), 0o600))
+	long := strings.Repeat("a", 53) // Helm's limit
+	for name, want := range map[string]string{"shop": "shop-klatch", long: long[:47]} {
+		r, err := renderChart(t, name, parent, "global: {team: web}\nklatch:\n  enabled: true\n  "+imageValues)
+		check(t, err)
+		for _, object := range r.names {
+			if _, got, _ := strings.Cut(object, "/"); !strings.HasPrefix(got, want) || len(got) > 63 {
+				t.Errorf("got %s, want a name of up to 63 characters that starts with %s", object, want)
+			}
+		}
+		settings := r.settings.Data["klatch.yaml"]
+		wantAll(t, settings, map[string]bool{
+			"join":            strings.Contains(settings, "join: "+want+"-nodes"),
+			"store.bootstrap": strings.Contains(settings, "- "+want+"-0"),
+		})
+	}
+}
+
 func TestHelmVersionLabelOmitsDigest(t *testing.T) {
-	r, err := render(t, "image: {repository: klatch, tag: '1.0@sha256:abcd'}", nil)
+	r, err := render(t, "image: {repository: klatch, tag: '1.0@sha256:abcd'}")
 	if got := r.nodes.Labels["app.kubernetes.io/version"]; got != "1.0" || err != nil {
 		t.Errorf("version label = %q, %v, want 1.0", got, err)
 	}
 }
 
-func TestHelmUpgradeKeepsReplicas(t *testing.T) {
-	five := mustRender(t, "replicas: 5", nil).nodes
-	for _, c := range []struct {
-		values    string
-		installed *apps.StatefulSet
-		want      int32
-	}{
-		{"", nil, 3}, {"", &five, 5}, {"replicas: 4", &five, 4}, {"replicas: 7", &five, 7}, {"replicas: 0", &five, 0},
-	} {
-		if got := *mustRender(t, c.values, c.installed).nodes.Spec.Replicas; got != c.want {
-			t.Errorf("replicas with %q (upgrade: %t) = %d, want %d", c.values, c.installed != nil, got, c.want)
-		}
+func TestHelmAppliesPlatformValuesToAllPods(t *testing.T) {
+	r := mustRender(t, `
+replicaCount: 0
+recovery: {pod: klatch-1}
+podLabels: {team: web, app.kubernetes.io/component: nodes}
+podAnnotations: {owner: ann}
+priorityClassName: high
+imagePullSecrets: [{name: registry}]
+podSecurityContext: {runAsUser: null, runAsGroup: null, fsGroup: null}
+securityContext: {readOnlyRootFilesystem: false}
+affinity: {nodeAffinity: {preferredDuringSchedulingIgnoredDuringExecution: [{weight: 1}]}}
+`)
+	pods := []core.PodTemplateSpec{r.nodes.Spec.Template, r.hook.Spec.Template}
+	for _, pod := range r.pods {
+		pods = append(pods, core.PodTemplateSpec{ObjectMeta: pod.ObjectMeta, Spec: pod.Spec})
 	}
-	const want = "from 5 to 3 nodes"
-	if _, err := render(t, imageValues+"replicas: 3", &five); err == nil || !strings.Contains(err.Error(), want) {
-		t.Errorf("got %v, want an error with %q", err, want)
+	var components []string
+	for _, pod := range pods {
+		components = append(components, pod.Labels["app.kubernetes.io/component"])
+		security := pod.Spec.SecurityContext
+		wantAll(t, &pod, map[string]bool{
+			"podLabels":          pod.Labels["team"] == "web",
+			"podAnnotations":     pod.Annotations["owner"] == "ann",
+			"priorityClassName":  pod.Spec.PriorityClassName == "high",
+			"imagePullSecrets":   len(pod.Spec.ImagePullSecrets) == 1,
+			"podSecurityContext": security.RunAsUser == nil && security.FSGroup == nil && *security.RunAsNonRoot,
+			"securityContext":    !*pod.Spec.Containers[0].SecurityContext.ReadOnlyRootFilesystem,
+			"nodeAffinity":       pod.Spec.Affinity.NodeAffinity != nil,
+		})
+	}
+	if want := []string{"nodes", "secret", "recovery", "test"}; !slices.Equal(components, want) {
+		t.Errorf("components = %v, want %v, so that the Services select only nodes", components, want)
 	}
 }
 
-func TestHelmUpgradeKeepsClaimTemplates(t *testing.T) {
-	for _, values := range []string{"", "storage: {class: slow}"} {
-		installed := mustRender(t, values, nil).nodes
-		upgraded := mustRender(t, "storage: {size: 20Gi, class: fast}", &installed)
-		got, want := &upgraded.nodes.Spec.VolumeClaimTemplates[0], &installed.Spec.VolumeClaimTemplates[0]
-		if got.String() != want.String() {
-			t.Errorf("claim template = %v, want the installed one, %v", got, want)
-		}
-		for _, want := range []string{`{"storage":"20Gi"}`, "storage.class was not applied"} {
-			if !strings.Contains(upgraded.notes, want) {
-				t.Errorf("notes = %s\nwant %s", upgraded.notes, want)
+func TestHelmPassesObjectOptions(t *testing.T) {
+	r := mustRender(t, `
+service: {type: LoadBalancer, annotations: {internal: "true"}}
+serviceAccount: {name: sessions, annotations: {role: backup}}
+serviceMonitor: {enabled: true, labels: {release: prometheus}}
+podDisruptionBudget: {minAvailable: 60%}
+persistence: {size: 20Gi, storageClass: fast}
+readinessProbe: {periodSeconds: 7}
+livenessProbe: {failureThreshold: 9}
+`)
+	pod := r.nodes.Spec.Template.Spec
+	claim := r.nodes.Spec.VolumeClaimTemplates[0].Spec
+	spread := pod.TopologySpreadConstraints[0]
+	wantAll(t, r, map[string]bool{
+		"service":        r.services[0].Spec.Type == "LoadBalancer" && r.services[0].Annotations["internal"] == "true",
+		"serviceAccount": pod.ServiceAccountName == "sessions" && r.accounts[0].Annotations["role"] == "backup",
+		"monitor labels": strings.Count(fmt.Sprint(r.monitor, r.rules), "release:prometheus") == 2,
+		"budget":         r.budget.Spec.MinAvailable.String() == "60%" && r.budget.Spec.MaxUnavailable == nil,
+		"persistence":    claim.Resources.Requests.Storage().String() == "20Gi" && *claim.StorageClassName == "fast",
+		"readinessProbe": pod.Containers[0].ReadinessProbe.PeriodSeconds == 7,
+		"livenessProbe":  pod.Containers[0].LivenessProbe.FailureThreshold == 9,
+		"zones":          maps.Equal(spread.LabelSelector.MatchLabels, r.nodes.Spec.Selector.MatchLabels),
+	})
+}
+
+// A rule without sources would admit everyone.
+func TestHelmNetworkPolicyAdmitsOnlyListedSources(t *testing.T) {
+	for lists, want := range map[string]string{
+		"clients: []": "7946/TCP:1 7946/UDP:1 7070/TCP:1 6380/TCP:1",
+		"admin: [{podSelector: {}}], peers: [{podSelector: {}}]": "7946/TCP:2 7946/UDP:2 7070/TCP:2 6380/TCP:2 " +
+			"7071/TCP:1",
+	} {
+		r := mustRender(t, "settings: {redis.listen: ':6380'}\nnetworkPolicy: {enabled: true, "+lists+"}")
+		var got []string
+		for _, rule := range r.network.Spec.Ingress {
+			for _, port := range rule.Ports {
+				got = append(got, fmt.Sprintf("%s/%s:%d", port.Port, *port.Protocol, len(rule.From)))
 			}
 		}
-		if notes := mustRender(t, values, &installed).notes; strings.Contains(notes, "storage") {
-			t.Errorf("notes without a change = %s\nwant nothing about storage", notes)
+		if strings.Join(got, " ") != want {
+			t.Errorf("%s: sources per port = %v, want %s", lists, got, want)
 		}
 	}
 }
 
 func TestHelmPassesPodOptions(t *testing.T) {
 	pod := mustRender(t, `
-tls: klatch-tls
-serviceMonitor: true
+tls: {existingSecret: klatch-tls}
+serviceMonitor: {enabled: true}
 imagePullSecrets: [{name: registry}]
 settings: {proxy.listen: "0.0.0.0:8080", origin.url: "http://shop", redis.listen: "0.0.0.0:6380"}
 nodeSelector: {disk: ssd}
@@ -191,25 +376,21 @@ affinity: {podAntiAffinity: {requiredDuringSchedulingIgnoredDuringExecution: [{t
 extraEnv: [{name: GOGC, value: "200"}]
 extraVolumes: [{name: key, secret: {secretName: store-key}}]
 extraVolumeMounts: [{name: key, mountPath: /key}]
-`, nil).nodes.Spec.Template.Spec
+`).nodes.Spec.Template.Spec
 	node := pod.Containers[0]
-	for name, present := range map[string]bool{
+	wantAll(t, &pod, map[string]bool{
 		"nodeSelector":      pod.NodeSelector["disk"] == "ssd",
 		"tolerations":       len(pod.Tolerations) == 1,
-		"affinity":          pod.Affinity != nil,
+		"affinity":          pod.Affinity.PodAntiAffinity.RequiredDuringSchedulingIgnoredDuringExecution != nil,
 		"extraEnv":          slices.Contains(node.Env, core.EnvVar{Name: "GOGC", Value: "200"}),
 		"extraVolumes":      slices.ContainsFunc(pod.Volumes, func(v core.Volume) bool { return v.Name == "key" }),
 		"extraVolumeMounts": slices.Contains(node.VolumeMounts, core.VolumeMount{Name: "key", MountPath: "/key"}),
-	} {
-		if !present {
-			t.Errorf("%s is missing in the pod: %v", name, &pod)
-		}
-	}
+	})
 }
 
 func TestHelmGracePeriodCoversTheHandover(t *testing.T) {
 	for values, want := range map[string]int64{"": 60, "settings: {drain-grace: 1m30s}": 140} {
-		if got := *mustRender(t, values, nil).nodes.Spec.Template.Spec.TerminationGracePeriodSeconds; got != want {
+		if got := *mustRender(t, values).nodes.Spec.Template.Spec.TerminationGracePeriodSeconds; got != want {
 			t.Errorf("%q: terminationGracePeriodSeconds = %d, want %d", values, got, want)
 		}
 	}
@@ -222,7 +403,7 @@ func TestHelmReadinessFollowsRole(t *testing.T) {
 		"settings: {proxy: {listen: ':80'}, probe-prefix: /.k}": "proxy/.k/readyz",
 		"settings: {proxy.listen: ':80'}\nrole: sessions":       "admin/readyz",
 	} {
-		probe := mustRender(t, values, nil).nodes.Spec.Template.Spec.Containers[0].ReadinessProbe.HTTPGet
+		probe := mustRender(t, values).nodes.Spec.Template.Spec.Containers[0].ReadinessProbe.HTTPGet
 		if got := probe.Port.String() + probe.Path; got != want {
 			t.Errorf("%q: the probe requests %s, want %s", values, got, want)
 		}
@@ -230,14 +411,14 @@ func TestHelmReadinessFollowsRole(t *testing.T) {
 }
 
 func TestHelmAlertsSelectTheJobOfTheRelease(t *testing.T) {
-	got := fmt.Sprint(mustRender(t, "serviceMonitor: true\n", nil).rules["spec"])
+	got := fmt.Sprint(mustRender(t, monitorValues).rules["spec"])
 	if want := `-nodes",namespace="`; !strings.Contains(got, want) || strings.Contains(got, `job="klatch"`) {
 		t.Errorf("rules = %s, want every job selector to contain %s", got, want)
 	}
 }
 
 func TestHelmMonitorVerifiesTheNodes(t *testing.T) {
-	got := fmt.Sprint(mustRender(t, "serviceMonitor: true\ntls: certs\n", nil).monitor["spec"])
+	got := fmt.Sprint(mustRender(t, monitorValues+tlsValues).monitor["spec"])
 	want := "tlsConfig:map[ca:map[secret:map[key:ca.crt name:certs]] serverName:klatch-nodes]"
 	if !strings.Contains(got, want) {
 		t.Errorf("ServiceMonitor = %s, want it to contain %s", got, want)
@@ -246,10 +427,10 @@ func TestHelmMonitorVerifiesTheNodes(t *testing.T) {
 
 func TestHelmSchedulesBackups(t *testing.T) {
 	for values, dir := range map[string]string{
-		"backup: {every: 6h}":                "/var/lib/klatch/backups",
-		"backup: {every: 6h, claim: shared}": "/backup",
+		"backup: {every: 6h}":                        "/var/lib/klatch/backups",
+		"backup: {every: 6h, existingClaim: shared}": "/backup",
 	} {
-		r := mustRender(t, values, nil)
+		r := mustRender(t, values)
 		want := "backup.dir: " + dir + "\nbackup.every: 6h\nbackup.keep: 7\n"
 		if got := r.settings.Data["klatch.yaml"]; !strings.Contains(got, want) {
 			t.Errorf("%s: settings = %s, want %s", values, got, want)
@@ -262,7 +443,7 @@ func TestHelmSchedulesBackups(t *testing.T) {
 }
 
 func TestHelmSettingsAreValidForIPv4AndIPv6(t *testing.T) {
-	r := mustRender(t, "", nil)
+	r := mustRender(t, "")
 	file := filepath.Join(t.TempDir(), "klatch.yaml")
 	check(t, os.WriteFile(file, []byte(r.settings.Data["klatch.yaml"]), 0o600))
 	for _, podIP := range []string{"10.0.0.2", "fd00::2"} {
@@ -275,6 +456,29 @@ func TestHelmSettingsAreValidForIPv4AndIPv6(t *testing.T) {
 		}
 		if got, err := output(cmd); err != nil || !strings.Contains(got, podIP) {
 			t.Errorf("settings = %s, %v; want advertise: %s", got, err, podIP)
+		}
+	}
+}
+
+func TestHelmAcceptsTheGuidesValues(t *testing.T) {
+	guide, err := os.ReadFile(filepath.Join(repository, "docs/how-to/kubernetes.md"))
+	check(t, err)
+	blocks := regexp.MustCompile("(?s)```yaml\n(.*?)```").FindAllStringSubmatch(string(guide), -1)
+	if len(blocks) == 0 {
+		t.Fatal("found no values in the guide")
+	}
+	ca := testcert.New(t)
+	for _, block := range blocks {
+		values := block[1]
+		if strings.HasPrefix(values, "autoscaling:") {
+			values += databaseValues
+		}
+		settings := mustRender(t, values).settings.Data["klatch.yaml"]
+		cmd := exec.Command(klatchBinary, "serve", "--print-config", "--config", "/dev/stdin")
+		cmd.Stdin = strings.NewReader(strings.ReplaceAll(settings, "/run/secrets/store/ca.crt", ca.File))
+		cmd.Env = []string{"KLATCH_SECRET_FILE=cluster_secret", "KLATCH_ADVERTISE=10.0.0.2"}
+		if _, err := output(cmd); err != nil {
+			t.Errorf("%s: %v", values, err)
 		}
 	}
 }

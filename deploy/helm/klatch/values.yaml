@@ -1,13 +1,19 @@
-# Number of nodes. Three tolerate one failure; five tolerate two. If unset, a new install has three and an upgrade keeps
-# the current count.
-replicas: null
+# docs/how-to/kubernetes.md explains these values. values.schema.json rejects all others.
 
-# Both are required. There is no public image, and a default would replace yours on an upgrade that omits these values.
+# The number of nodes. With the embedded store, three tolerate one failure, and five tolerate two.
+replicaCount: 3
+
+# The repository and the tag are required. There is no public image, and a default would replace yours on an upgrade
+# that omits these values.
 image:
   repository: ""
   tag: ""
   pullPolicy: IfNotPresent
 imagePullSecrets: []
+
+# Objects are named RELEASE-klatch, or RELEASE if that contains "klatch". These replace "klatch", or the whole name.
+nameOverride: ""
+fullnameOverride: ""
 
 # Node settings, as in klatch.yaml (see docs/reference/settings.md). The Service exposes the proxy and redis ports. For
 # example:
@@ -20,27 +26,53 @@ settings: {}
 # The default is proxy if proxy.listen is set.
 role: ""
 
-# An existing Secret with cluster_secret, api_tokens, admin_token, metrics_token and app_token (see
-# docs/how-to/kubernetes.md). By default the chart generates one and keeps it. Set this if a tool such as Argo CD
-# renders the chart, or every render will generate new secrets.
-secret: ""
+# A Secret with cluster_secret, api_tokens, admin_token, metrics_token and app_token. By default, a hook creates a
+# random one with the name of the Service, unless that exists. The chart never changes or deletes either.
+existingSecret: ""
 
-# A kubernetes.io/tls Secret with the nodes' certificate. Without it, they serve plain HTTP inside the cluster.
-# With serviceMonitor, the Secret also needs ca.crt, and the certificate must cover the name RELEASE-nodes.
-tls: ""
+tls:
+  # A Secret with tls.crt, tls.key and ca.crt. Without it, the nodes serve plain HTTP. Turning TLS on or off in a
+  # running cluster fails requests, until all nodes and applications have restarted.
+  existingSecret: ""
 
-# An upgrade does not change existing volumes. If you raise the size, it prints the commands that grow them.
-storage:
+# With a URL, the nodes keep their data in that PostgreSQL, Couchbase or etcd, and run as a Deployment without
+# persistent volumes. By default, they run as a StatefulSet with the embedded store.
+store:
+  url: ""
+  user: ""
+  passwordSecret: {name: "", key: password}
+  # Mounted as /run/secrets/store/ca.crt, which the URL must name.
+  caSecret: {name: "", key: ca.crt}
+
+# Only with store.url. It replaces replicaCount.
+autoscaling:
+  enabled: false
+  minReplicas: 2
+  maxReplicas: 10
+  targetCPUUtilizationPercentage: 80
+
+# A new embedded store starts by itself once the first `expect` pods all run with empty volumes. A first installation
+# with fewer replicas must lower that number. Do not change it when you scale.
+bootstrap:
+  enabled: true
+  expect: 3
+
+# The volumes of the embedded store. Kubernetes rejects an upgrade that changes them; see "Growing the volumes".
+persistence:
   size: 8Gi # a node holds up to 2 GiB of records and needs headroom for compaction
-  class: "" # default: the cluster's default storage class
+  storageClass: "" # default: the cluster's default storage class
 
-# Scheduled backups; see docs/how-to/kubernetes.md.
+recovery:
+  # The pod, such as klatch-0, from whose volume to rebuild the embedded store; see "Recovering from lost volumes".
+  pod: ""
+
+# Scheduled backups.
 backup:
   every: "" # such as 24h; default: no backups
   keep: 7
-  # A PersistentVolumeClaim with the access mode ReadWriteMany, which the nodes share. Without one, each node keeps its
-  # own backups on its data volume, so storage.size needs room for them.
-  claim: ""
+  # A PersistentVolumeClaim with the access mode ReadWriteMany, which the nodes share. It is required with store.url.
+  # Without one, each node keeps its own backups on its data volume, so persistence.size needs room for them.
+  existingClaim: ""
 
 resources:
   requests:
@@ -49,18 +81,81 @@ resources:
   limits:
     memory: 2Gi # the node sizes its caches and buffers from this limit
 
-# Scheduling, as in a pod's spec.
+# The Service for applications. Turn on TLS before you expose it outside the cluster.
+service:
+  type: ClusterIP
+  annotations: {}
+
+# The nodes do not call the Kubernetes API, so their account has no permissions, and its token is not mounted.
+serviceAccount:
+  create: true
+  name: "" # default: the name of the Service or, without create, "default"
+  annotations: {}
+
+# From here to tolerations, the values also apply to the pods of the hook, of helm test and of a recovery.
+podLabels: {}
+podAnnotations: {}
+priorityClassName: ""
+# OpenShift assigns the IDs. Set runAsUser, runAsGroup and fsGroup to null there.
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 65532
+  runAsGroup: 65532
+  fsGroup: 65532
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: {type: RuntimeDefault}
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities: {drop: [ALL]}
 nodeSelector: {}
 tolerations: []
-affinity: {}
 
-# Added to the container's env and volumeMounts, and to the pod's volumes. For example:
-#   extraEnv: [{name: KLATCH_STORE_KEY_FILE, value: /run/secrets/store/key}]
-#   extraVolumes: [{name: store-key, secret: {secretName: klatch-store-key}}]
-#   extraVolumeMounts: [{name: store-key, mountPath: /run/secrets/store, readOnly: true}]
+# Unless you set podAntiAffinity, the nodes prefer different hosts.
+affinity: {}
+# A constraint without a labelSelector selects the nodes.
+topologySpreadConstraints:
+  - maxSkew: 1
+    topologyKey: topology.kubernetes.io/zone
+    whenUnsatisfiable: ScheduleAnyway
+
+# The timing of the probes. The chart chooses their paths.
+readinessProbe:
+  periodSeconds: 2
+  timeoutSeconds: 5 # an overloaded node is slow, but must stay in the Service
+  failureThreshold: 2
+livenessProbe:
+  initialDelaySeconds: 30
+  periodSeconds: 10
+  timeoutSeconds: 5
+  failureThreshold: 6
+
+podDisruptionBudget:
+  enabled: true
+  maxUnavailable: 1
+  minAvailable: "" # if set, it replaces maxUnavailable
+
+# Restricts who may connect to the nodes. Each list has the form of a NetworkPolicy's "from", but an empty one admits
+# nobody.
+networkPolicy:
+  enabled: false
+  # To the API, proxy and Redis ports. The default is all pods of the namespace.
+  clients:
+    - podSelector: {}
+  # To the console and the metrics, such as Prometheus. kubectl exec and port-forward need no entry.
+  admin: []
+  # To the gossip port, besides the nodes themselves: Go programs that join the cluster.
+  peers: []
+
+# For the Prometheus Operator: a ServiceMonitor, and a PrometheusRule with the alerts.
+serviceMonitor:
+  enabled: false
+  labels: {} # those by which your Prometheus selects both, such as release: prometheus
+
+# Added to the nodes' env, volumes and volumeMounts. For example:
+#   extraEnv: [{name: KLATCH_STORE_KEY_FILE, value: /run/secrets/encryption/key}]
+#   extraVolumes: [{name: encryption, secret: {secretName: klatch-store-key}}]
+#   extraVolumeMounts: [{name: encryption, mountPath: /run/secrets/encryption, readOnly: true}]
 extraEnv: []
 extraVolumes: []
 extraVolumeMounts: []
-
-# For the Prometheus operator: a ServiceMonitor, and a PrometheusRule with the alerts.
-serviceMonitor: false

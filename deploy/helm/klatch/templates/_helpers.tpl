@@ -1,6 +1,12 @@
-{{- define "klatch.selector" -}}
-app.kubernetes.io/name: klatch
-app.kubernetes.io/instance: {{ .Release.Name }}
+{{- define "klatch.name" -}}
+{{ .Values.nameOverride | default .Chart.Name }}
+{{- end }}
+
+{{- /* The name of most objects. It leaves 16 of a label's 63 characters for suffixes. */}}
+{{- define "klatch.fullname" -}}
+{{- $name := include "klatch.name" . }}
+{{- $default := contains $name .Release.Name | ternary .Release.Name (printf "%s-%s" .Release.Name $name) }}
+{{- .Values.fullnameOverride | default $default | trunc 47 | trimSuffix "-" }}
 {{- end }}
 
 {{- define "klatch.tag" -}}
@@ -8,69 +14,71 @@ app.kubernetes.io/instance: {{ .Release.Name }}
 {{ required "image.tag is not set; in an upgrade, pass all your values again, or use --reset-then-reuse-values" .Values.image.tag }}
 {{- end }}
 
+{{- define "klatch.releaseLabels" -}}
+app.kubernetes.io/name: {{ include "klatch.name" . }}
+app.kubernetes.io/instance: {{ .Release.Name }}
+{{- end }}
+
 {{- define "klatch.labels" -}}
-{{ include "klatch.selector" . }}
-app.kubernetes.io/version: {{ include "klatch.tag" . | splitList "@" | first | quote }}
+{{ include "klatch.releaseLabels" . }}
+app.kubernetes.io/version: {{ include "klatch.tag" . | splitList "@" | first | trunc 63 | quote }}
+{{- end }}
+
+{{- /* Selects the nodes, but not the pods of the hook, the test or a recovery. */}}
+{{- define "klatch.selector" -}}
+{{ include "klatch.releaseLabels" . }}
+app.kubernetes.io/component: nodes
 {{- end }}
 
 {{- define "klatch.secret" -}}
-{{ .Values.secret | default .Release.Name }}
+{{ .Values.existingSecret | default (include "klatch.fullname" .) }}
+{{- end }}
+
+{{- define "klatch.serviceAccount" -}}
+{{ .Values.serviceAccount.name | default (.Values.serviceAccount.create | ternary (include "klatch.fullname" .) "default") }}
 {{- end }}
 
 {{- define "klatch.scheme" -}}
-{{ if .Values.tls }}https{{ else }}http{{ end }}
+{{ if .Values.tls.existingSecret }}https{{ else }}http{{ end }}
 {{- end }}
 
-{{- /* The path and port of the readiness probe. */}}
-{{- define "klatch.readiness" -}}
-{{- $settings := include "klatch.settings" . | fromYaml }}
-{{- $hasProxy := not (empty (get $settings "proxy.listen")) }}
-{{- $role := .Values.role | default (ternary "proxy" "sessions" $hasProxy) }}
-{{- if eq $role "sessions" -}}
-path: /readyz, port: admin
-{{- else if and (eq $role "proxy") $hasProxy -}}
-path: {{ printf "%s/readyz" (get $settings "probe-prefix") | quote }}, port: proxy
-{{- else }}
-{{- fail "role must be sessions or, with the setting proxy.listen, proxy" }}
+{{- /* The labels and annotations of any pod. It takes a dict with root, component and, optionally, annotations. */}}
+{{- define "klatch.podMetadata" -}}
+{{- $labels := set (include "klatch.labels" .root | fromYaml) "app.kubernetes.io/component" .component -}}
+labels: {{- merge $labels .root.Values.podLabels | toYaml | nindent 2 }}
+{{- with merge (.annotations | default dict) .root.Values.podAnnotations }}
+annotations: {{- toYaml . | nindent 2 }}
 {{- end }}
 {{- end }}
 
-{{- /* Settings shared by all nodes. User-supplied values take precedence. */}}
-{{- define "klatch.settings" -}}
-{{- $settings := dict
-  "http" "0.0.0.0:7070"
-  "admin" "0.0.0.0:7071"
-  "gossip" "0.0.0.0:7946"
-  "join" (printf "%s-nodes" .Release.Name)
-  "store.url" "cluster:/var/lib/klatch"
-  "api-tokens" "/run/secrets/klatch/api_tokens"
-  "drain-grace" "10s"
-  "log.format" "json" }}
-{{- if .Values.tls }}
-{{- $_ := set $settings "tls.cert" "/run/secrets/tls/tls.crt" }}
-{{- $_ := set $settings "tls.key" "/run/secrets/tls/tls.key" }}
-{{- else }}
-{{- $_ := set $settings "insecure" "http" }}
-{{- end }}
-{{- with .Values.backup }}
-{{- if .every }}
-{{- $_ := set $settings "backup.dir" (ternary "/backup" "/var/lib/klatch/backups" (not (empty .claim))) }}
-{{- $_ := set $settings "backup.every" .every }}
-{{- $_ := set $settings "backup.keep" (int .keep) }}
-{{- else if .claim }}
-{{- fail "backup.claim does nothing without backup.every" }}
+{{- /* The fields that all pods share. */}}
+{{- define "klatch.podSpec" -}}
+securityContext: {{- toYaml .Values.podSecurityContext | nindent 2 }}
+{{- range $name := list "imagePullSecrets" "priorityClassName" "nodeSelector" "tolerations" }}
+{{- if get $.Values $name }}
+{{ pick $.Values $name | toYaml }}
 {{- end }}
 {{- end }}
-{{- /* Nested keys become dotted ones, so that they replace the values above. */}}
-{{- $given := dict }}
-{{- range $key, $value := .Values.settings }}
-{{- if kindIs "map" $value }}
-{{- range $name, $nested := $value }}
-{{- $_ := set $given (printf "%s.%s" $key $name) $nested }}
 {{- end }}
-{{- else }}
-{{- $_ := set $given $key $value }}
+
+{{- /* The same for a pod that runs one command. It goes to the nodes' hosts, but need not avoid the nodes. */}}
+{{- define "klatch.commandPodSpec" -}}
+{{ include "klatch.podSpec" . }}
+{{- with (.Values.affinity).nodeAffinity }}
+affinity:
+  nodeAffinity: {{- toYaml . | nindent 4 }}
 {{- end }}
 {{- end }}
-{{- toYaml (merge $given $settings) }}
+
+{{- /* The fields that all containers share. */}}
+{{- define "klatch.container" -}}
+image: "{{ required "image.repository is not set; in an upgrade, pass all your values again, or use --reset-then-reuse-values" .Values.image.repository }}:{{ include "klatch.tag" . }}"
+imagePullPolicy: {{ .Values.image.pullPolicy }}
+securityContext: {{- toYaml .Values.securityContext | nindent 2 }}
+{{- end }}
+
+{{- /* For a command that makes one request. A namespace with a quota may require all four values. */}}
+{{- define "klatch.commandResources" -}}
+requests: {cpu: 50m, memory: 64Mi}
+limits: {cpu: 500m, memory: 128Mi}
 {{- end }}

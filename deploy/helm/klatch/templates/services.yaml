@@ -2,23 +2,24 @@
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ .Release.Name }}
+  name: {{ include "klatch.fullname" . }}
   labels: {{- include "klatch.labels" . | nindent 4 }}
+  {{- with .Values.service.annotations }}
+  annotations: {{- toYaml . | nindent 4 }}
+  {{- end }}
 spec:
+  type: {{ .Values.service.type }}
   selector: {{- include "klatch.selector" . | nindent 4 }}
   ports:
-    - {name: http, port: 7070, targetPort: http}
-    {{- range $name := list "proxy" "redis" }}
-    {{- with get (include "klatch.settings" $ | fromYaml) (printf "%s.listen" $name) }}
-    - {name: {{ $name }}, port: {{ regexFind "[0-9]+$" . }}, targetPort: {{ $name }}}
-    {{- end }}
+    {{- range $name, $port := include "klatch.clientPorts" . | fromYaml }}
+    - {name: {{ $name }}, port: {{ $port }}, targetPort: {{ $name }}}
     {{- end }}
 ---
 # Used for peer discovery, which must work before nodes are ready, and by Prometheus.
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ .Release.Name }}-nodes
+  name: {{ include "klatch.fullname" . }}-nodes
   labels:
     {{- include "klatch.labels" . | nindent 4 }}
     app.kubernetes.io/component: nodes

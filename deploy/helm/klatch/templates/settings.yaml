@@ -1,7 +1,7 @@
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: {{ .Release.Name }}
+  name: {{ include "klatch.fullname" . }}
   labels: {{- include "klatch.labels" . | nindent 4 }}
 data:
   klatch.yaml: | {{- include "klatch.settings" . | nindent 4 }}

@@ -1,0 +1,17 @@
+{{- if .Values.podDisruptionBudget.enabled }}
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: {{ include "klatch.fullname" . }}
+  labels: {{- include "klatch.labels" . | nindent 4 }}
+spec:
+  {{- with .Values.podDisruptionBudget }}
+  {{- if get . "minAvailable" | toString }}
+  minAvailable: {{ .minAvailable }}
+  {{- else }}
+  maxUnavailable: {{ .maxUnavailable }}
+  {{- end }}
+  {{- end }}
+  selector:
+    matchLabels: {{- include "klatch.selector" . | nindent 6 }}
+{{- end }}
