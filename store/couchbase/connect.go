@@ -79,7 +79,7 @@ func (s *Store) connect(ctx context.Context) (*client, error) {
 			return err
 		}
 		records := collection{c.agent, found.collection, s.opts.KVTimeout, s.opts.DurableTimeout}
-		if err := s.verifySettings(ctx, records, m, found.server); err != nil {
+		if err := s.verifySettings(records, m, found.server); err != nil {
 			return err
 		}
 		c.servers = newWatcher(records, s.dialer, &s.lineage, s.opts)

@@ -43,9 +43,9 @@ func (u *unsafeSettings) describe() string {
 
 // verifySettings checks the settings at the start, through a server of m that is up. It logs a warning for those that
 // put no data at risk, and for those that it cannot check.
-func (s *Store) verifySettings(ctx context.Context, c collection, m clusterMap, server int) error {
+func (s *Store) verifySettings(c collection, m clusterMap, server int) error {
 	ttlErr := s.checkMaxTTL(c, m, server)
-	ctx, cancel := context.WithTimeout(ctx, 2*s.opts.KVTimeout) // the start does not depend on the REST API
+	ctx, cancel := context.WithTimeout(s.open, 2*s.opts.KVTimeout) // the start does not depend on the REST API
 	defer cancel()
 	api := restClient{c.agent, s.opts, server}
 	fullEviction, bucketErr := s.checkBucket(ctx, api)

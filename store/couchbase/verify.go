@@ -133,6 +133,9 @@ func (s *Store) createCollection(ctx context.Context, api restClient) error {
 	if err != nil && strings.Contains(err.Error(), "already exists") { // the status is that of any bad request
 		return errNoCollection // either it is new, or the user may create it but not read it
 	}
+	if ctx.Err() != nil { // the next attempt may succeed
+		return errNoCollection
+	}
 	if err != nil {
 		return fmt.Errorf("%w: %w, and creating it failed (%w)", ErrMisconfigured, errNoCollection, err)
 	}

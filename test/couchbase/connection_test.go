@@ -198,7 +198,7 @@ func TestOpenServesHealthyVBucketsWhileServerIsDown(t *testing.T) {
 		for server := range 3 {
 			t.Run(fmt.Sprint(name, " server ", server), func(t *testing.T) {
 				t.Parallel()
-				cluster := startNode(t, cbnode.Options{Servers: 3, Replicas: 2})
+				cluster, _ := provision(t, cbnode.Options{}, 0)
 				victim := cluster.Server(server)
 				fail(victim)
 				s := open(t, options(t, cluster, "start-wait=20s"+inCollection))
@@ -218,4 +218,12 @@ func TestOpenServesHealthyVBucketsWhileServerIsDown(t *testing.T) {
 			})
 		}
 	}
+}
+
+func TestOpenCreatesCollectionWhileFirstServerIsDown(t *testing.T) {
+	t.Parallel()
+	cluster := startNode(t, cbnode.Options{Servers: 3, Replicas: 2})
+	cluster.Server(0).Crash()
+	s := open(t, options(t, cluster, slowMachine+inCollection))
+	testkit.WaitFor(t, maxWait, "a partial outage", func() bool { return s.Diagnose().Partial != "" })
 }

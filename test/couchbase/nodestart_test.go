@@ -29,7 +29,9 @@ type site struct {
 }
 
 func startSite(t *testing.T, vbuckets, replicas int, victim func(*cbnode.Cluster) *cbnode.Server) *site {
-	s := &site{T: t, servers: startNode(t, cbnode.Options{Servers: 3, Replicas: replicas, VBuckets: vbuckets})}
+	s := &site{T: t, servers: startNode(t, cbnode.Options{
+		Servers: 3, Replicas: replicas, VBuckets: vbuckets, Collections: []string{"klatch.records"},
+	})}
 	s.victim = victim(s.servers)
 	// In a new store, a listed node without a record would be a sign that the store has been emptied.
 	driver := open(t, options(t, s.servers, slowMachine+inCollection))
