@@ -1,6 +1,7 @@
 package couchbase
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -43,16 +44,45 @@ func (s *Store) findSeed(ctx context.Context, addresses []string) (*seed, error)
 	if err != nil {
 		return nil, err
 	}
-	if s.opts.Network == "external" && len(found.Load().config.alternateHosts()) == 0 {
-		return nil, fmt.Errorf("%w: the servers have no alternate addresses: "+
-			"remove network=external from the URL, or set them with %s", ErrMisconfigured, alternateCommand)
+	// gocb would wait in vain for a map with addresses.
+	if config := found.Load().config; s.opts.Network == "external" {
+		if lacking := s.opts.withoutAlternate(config); len(lacking) == len(config.NodesExt) {
+			return nil, noAlternate(lacking...)
+		}
 	}
 	return found.Load(), nil
 }
 
+// withoutAlternate returns the servers that gocb leaves out of its map if it uses the alternate addresses.
+func (o Options) withoutAlternate(config serverConfig) (hosts []string) {
+	kv, mgmt := "kv", "mgmt"
+	if o.TLS {
+		kv, mgmt = "kvSSL", "mgmtSSL"
+	}
+	for _, server := range config.NodesExt {
+		external := server.AlternateAddresses.External
+		hasPorts := external.Ports == nil || external.Ports[kv] != 0 && external.Ports[mgmt] != 0
+		if external.Hostname == "" || !hasPorts {
+			hosts = append(hosts, server.Hostname)
+		}
+	}
+	return hosts
+}
+
+// noAlternate returns the error for servers without a usable alternate address. Their names are optional.
+func noAlternate(hosts ...string) error {
+	return fmt.Errorf("%w: the alternate address of %s is missing or incomplete: set it with %s, where --ports needs "+
+		"kvSSL and mgmtSSL, or kv and mgmt without TLS; or set network=default in the URL",
+		ErrMisconfigured, cmp.Or(strings.Join(hosts, ", "), "a server"), alternateCommand)
+}
+
 // seedAdvice says what to do if the connections to all seeds fail with cause.
 func (o Options) seedAdvice(cause error) string {
-	const check = "check that it is running, and that no firewall or list of allowed addresses blocks this node"
+	check := "check that it is running, that no firewall or list of allowed addresses blocks this node, " +
+		"and the port: " + portAdvice
+	if _, unresolved := errors.AsType[*net.DNSError](cause); unresolved {
+		check = "check the host names in the URL, and this node's name server"
+	}
 	hungUp := errors.Is(cause, io.EOF) || errors.Is(cause, syscall.ECONNRESET) || errors.Is(cause, syscall.EPIPE)
 	switch {
 	case hungUp && o.CertFile != "":
@@ -61,7 +91,7 @@ func (o Options) seedAdvice(cause error) string {
 	case hungUp:
 		return "a server hangs up if only one side uses TLS, so check the port: " + portAdvice
 	case !o.TLS:
-		return check + ". If it accepts only TLS, as Capella does, use couchbases://"
+		return check + ". If the cluster accepts only TLS, as Capella does, use couchbases://"
 	case errors.Is(cause, syscall.ECONNREFUSED):
 		return "start Couchbase, or use couchbase:// for the Community Edition, which has no TLS"
 	}

@@ -33,6 +33,8 @@ type clusterMap struct {
 	// chains has for each vBucket the active server and then its replicas, as indexes into servers or noServer.
 	chains  [][]int
 	holders []int // the servers that are in any chain
+	// lacksServers is set if gocb has left out a server that holds data, because that has no alternate address.
+	lacksServers bool
 }
 
 // readClusterMap returns the map by which gocb currently routes requests. It does no I/O.
@@ -64,11 +66,14 @@ func readClusterMap(agent *gocbcore.Agent) (clusterMap, error) {
 }
 
 // readChain returns all slots of a chain. The bucket's number of replicas applies only after the next rebalance.
-func (m clusterMap) readChain(vbucket uint16) (chain []int) {
+func (m *clusterMap) readChain(vbucket uint16) (chain []int) {
 	for {
 		server, err := m.source.VbucketToServer(vbucket, uint32(len(chain)))
 		if err != nil && len(chain) > 0 {
 			return chain
+		}
+		if server >= len(m.servers) {
+			m.lacksServers = true
 		}
 		if err != nil || server < 0 || server >= len(m.servers) {
 			server = noServer
@@ -85,7 +90,13 @@ type serverConfig struct {
 		VBucketMapForward json.RawMessage // present during a rebalance
 	}
 	NodesExt []struct {
-		AlternateAddresses struct{ External struct{ Hostname string } }
+		Hostname           string // may be empty on a single server
+		AlternateAddresses struct {
+			External struct {
+				Hostname string
+				Ports    map[string]int // by service; nil if they are the server's own
+			}
+		}
 	}
 }
 

@@ -2,6 +2,7 @@ package couchbase
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"strconv"
 	"time"
@@ -82,6 +83,33 @@ func (c collection) getWithExpiry(id string) (document, error) {
 		doc.expires = time.Unix(expires, 0)
 	}
 	return doc, cmp.Or(body.Err, expiresErr, flagsErr)
+}
+
+// getReplica reads a document from its nth replica. A missing one has the CAS store.Absent. Unlike the
+// other requests, it does not run under [execute], so it watches ctx itself.
+func (c collection) getReplica(ctx context.Context, id string, n int) (store.Record, error) {
+	record := store.Record{CAS: store.Absent}
+	done := make(chan error, 1)
+	receive := func(result *gocbcore.GetReplicaResult, err error) {
+		if err == nil {
+			record = store.Record{Value: result.Value, CAS: store.CAS(result.Cas)}
+		} else if errors.Is(err, gocbcore.ErrDocumentNotFound) {
+			err = nil
+		}
+		done <- err
+	}
+	opts := gocbcore.GetOneReplicaOptions{
+		CollectionID: c.id, Key: []byte(id), ReplicaIdx: n, Deadline: time.Now().Add(c.timeout),
+	}
+	if _, err := c.agent.GetOneReplica(opts, receive); err != nil {
+		return store.Record{}, err
+	}
+	select {
+	case err := <-done:
+		return record, err
+	case <-ctx.Done():
+		return store.Record{}, ctx.Err()
+	}
 }
 
 // put writes a document on the condition cas, which may also be store.Any or store.Absent.

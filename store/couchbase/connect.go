@@ -73,7 +73,11 @@ func (s *Store) connect(ctx context.Context) (*client, error) {
 	if fromSRV {
 		seeds = s.opts.Hosts // gocb then follows changes of the record; with ports, it looks up none
 	}
-	return s.newClient(ctx, seeds, func(c *client, m clusterMap) error {
+	lacking := s.opts.withoutAlternate(from.config)
+	c, err := s.newClient(ctx, seeds, func(c *client, m clusterMap) error {
+		if m.lacksServers {
+			return noAlternate(lacking...)
+		}
 		found, err := s.verifyServers(ctx, c.agent, m, from)
 		if err != nil {
 			return err
@@ -85,6 +89,10 @@ func (s *Store) connect(ctx context.Context) (*client, error) {
 		c.servers = newWatcher(records, s.dialer, &s.lineage, s.opts)
 		return nil
 	})
+	if errors.Is(err, errNoMap) && len(lacking) > 0 && len(from.config.alternateHosts()) > 0 {
+		err = fmt.Errorf("%w, perhaps because it is %v", err, noAlternate(lacking...)) // not %w: it may also be slow
+	}
+	return c, err
 }
 
 // newClient starts gocb, opens the bucket, and calls prepare with its map.

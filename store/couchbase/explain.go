@@ -118,8 +118,8 @@ func (o Options) misconfiguration(err error) string {
 	case !direct.HasStatus(err, memd.StatusAccessError):
 		return ""
 	case response.Command == memd.CmdSelectBucket && o.CertFile != "":
-		return fmt.Sprintf("denies access to the bucket %q: %s, enable client certificates in Couchbase, and %s",
-			o.Bucket, o.bucketAdvice(), o.roleAdvice())
+		return fmt.Sprintf("denies access to the bucket %q: enable client certificates in Couchbase, and %s. "+
+			"Also check the bucket: %s", o.Bucket, o.roleAdvice(), o.bucketAdvice())
 	case response.Command == memd.CmdSelectBucket:
 		return fmt.Sprintf("denies access to the bucket %q: %s, and %s", o.Bucket, o.bucketAdvice(), o.roleAdvice())
 	}

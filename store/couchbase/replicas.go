@@ -7,8 +7,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/couchbase/gocbcore/v10"
-
 	"klatch/proto"
 	"klatch/store"
 )
@@ -61,7 +59,7 @@ func (s *Store) getFromReplicas(ctx context.Context, key proto.Key, activeErr er
 		if !t.states[server].isUp() {
 			return store.Record{}, activeErr
 		}
-		record, err := c.servers.readReplica(ctx, key.Wire(), 1+i)
+		record, err := c.servers.collection().getReplica(ctx, key.Wire(), 1+i)
 		if err != nil || proto.IsIntent(record.Value) || agreed != nil && !bytes.Equal(record.Value, agreed.Value) {
 			return store.Record{}, activeErr
 		}
@@ -74,30 +72,4 @@ func (s *Store) getFromReplicas(ctx context.Context, key proto.Key, activeErr er
 		return store.Record{}, fmt.Errorf("get %s: %w", key, store.ErrNotFound)
 	}
 	return *agreed, nil
-}
-
-// readReplica reads a document from its nth replica. A missing one has the CAS store.Absent.
-func (w *watcher) readReplica(ctx context.Context, id string, n int) (store.Record, error) {
-	record := store.Record{CAS: store.Absent}
-	done := make(chan error, 1)
-	receive := func(result *gocbcore.GetReplicaResult, err error) {
-		if err == nil {
-			record = store.Record{Value: result.Value, CAS: store.CAS(result.Cas)}
-		} else if errors.Is(err, gocbcore.ErrDocumentNotFound) {
-			err = nil
-		}
-		done <- err
-	}
-	opts := gocbcore.GetOneReplicaOptions{
-		CollectionID: w.collectionID.Load(), Key: []byte(id), ReplicaIdx: n, Deadline: time.Now().Add(w.opts.KVTimeout),
-	}
-	if _, err := w.agent.Load().GetOneReplica(opts, receive); err != nil {
-		return store.Record{}, err
-	}
-	select {
-	case err := <-done:
-		return record, err
-	case <-ctx.Done():
-		return store.Record{}, ctx.Err()
-	}
 }

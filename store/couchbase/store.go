@@ -101,12 +101,13 @@ func Open(ctx context.Context, opts Options) (*Store, error) {
 
 // keepConnecting tries to connect until it succeeds or the store is closed. It offers each conclusive result to Open.
 func (s *Store) keepConnecting(verdict chan<- error) {
+	began := time.Now()
 	for {
 		c, err := s.connect(s.open)
 		if err == nil {
 			s.client.Store(c)
-		} else {
-			s.connectErr.Store(&err)
+		} else if s.connectErr.Swap(&err) == nil && time.Since(began) > s.opts.StartWait && s.open.Err() == nil {
+			s.logger.Warn("store unreachable; retrying", zap.Error(err)) // Open has returned without knowing why
 		}
 		if err == nil || errors.Is(err, ErrMisconfigured) {
 			select {

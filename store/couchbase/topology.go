@@ -138,6 +138,9 @@ func (t *topology) serves(chain []int, durable bool) bool {
 
 // cause explains why a vBucket is not available.
 func (t *topology) cause(chain []int) error {
+	if t.lacksServers {
+		return noAlternate()
+	}
 	if chain[0] == noServer {
 		return errNoActiveCopy
 	}

@@ -105,7 +105,7 @@ func (w *watcher) route(ctx context.Context, id string) *topology {
 	key, _ := t.keyOn(active)
 	for replica, server := range t.chains[t.vbucket(key)][1:] {
 		if server != noServer && t.states[server].isUp() && t.isCurrent(w.agent.Load()) {
-			_, _ = w.readReplica(ctx, key, 1+replica) // only the map matters
+			_, _ = w.collection().getReplica(ctx, key, 1+replica) // only the map matters
 		}
 	}
 	return w.topology()
@@ -271,6 +271,8 @@ func (m clusterMap) checkWarm(ctx context.Context, conn *direct.Conn, server int
 	switch {
 	case direct.HasStatus(err, memd.StatusKeyNotFound, memd.StatusOutOfMemory):
 		return nil
+	case direct.HasStatus(err, memd.StatusNotMyVBucket) && m.lacksServers: // the indexes of the others have shifted
+		return noAlternate()
 	case direct.HasStatus(err, memd.StatusTmpFail, memd.StatusNotMyVBucket):
 		return errLoading
 	}

@@ -75,7 +75,6 @@ func wantAdvice(t *testing.T, o couchbase.Options, texts ...string) {
 func TestOpenExplainsAdvertisedAddresses(t *testing.T) {
 	t.Parallel()
 	closed := func(int) int { return closedPort }
-	reachable := func(port int) int { return port }
 	for name, c := range map[string]struct {
 		bucket      cbnode.Options
 		network     string
@@ -87,7 +86,7 @@ func TestOpenExplainsAdvertisedAddresses(t *testing.T) {
 			cause:  "the addresses that it advertises, 127.0.0.1:1", cure: "setting-alternate-address",
 		},
 		"mapped port with alternate address": {
-			bucket: cbnode.Options{AdvertisedPort: closedPort, AlternatePort: reachable}, network: "default",
+			bucket: cbnode.Options{AdvertisedPort: closedPort, AlternatePort: samePort}, network: "default",
 			cause: "the addresses that it advertises, 127.0.0.1:1", cure: "network=external", curedBy: "external",
 		},
 		"alternate address": {
@@ -104,6 +103,38 @@ func TestOpenExplainsAdvertisedAddresses(t *testing.T) {
 				o.Network = c.curedBy
 				wantUsable(t, o)
 			}
+		})
+	}
+}
+
+const incompleteAlternate = "is missing or incomplete: set it with couchbase-cli setting-alternate-address"
+
+func samePort(port int) int { return port }
+
+func TestOpenExplainsMissingAlternatePort(t *testing.T) {
+	t.Parallel()
+	for _, port := range []string{"kv", "mgmt", "kvSSL", "mgmtSSL"} {
+		cluster := startNode(t, cbnode.Options{AlternatePort: samePort, TLS: strings.HasSuffix(port, "SSL")})
+		cluster.Server(0).Unmap(port)
+		o := options(t, cluster, slowMachine+"&network=external")
+		if o.TLS {
+			o.CAFile = writeFile(t, cluster.CertificatePEM())
+		}
+		wantAdvice(t, o, incompleteAlternate)
+	}
+}
+
+// gocb leaves such a server out of its map, which then looks as if a failover had lost vBuckets.
+func TestServerWithoutAlternateAddressIsExplained(t *testing.T) {
+	t.Parallel()
+	for server := range 3 {
+		cluster := startNode(t, cbnode.Options{Servers: 3, Replicas: 2, AlternatePort: samePort})
+		o := options(t, cluster, slowMachine+"&network=external")
+		running := open(t, o)
+		cluster.Server(server).Unmap("kv", "mgmt")
+		wantAdvice(t, o, "127.0.0.1 "+incompleteAlternate)
+		testkit.WaitFor(t, maxWait, "the address as the cause", func() bool {
+			return strings.Contains(fmt.Sprint(running.Diagnose(), running.Writable(key("k"))), incompleteAlternate)
 		})
 	}
 }

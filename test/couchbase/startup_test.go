@@ -65,7 +65,7 @@ func TestOpenExplainsMisconfiguration(t *testing.T) {
 		},
 		"no alternate addresses": {
 			privileges: readWrite, change: func(o *couchbase.Options) { o.Network = "external" },
-			want: "remove network=external",
+			want: "network=default",
 		},
 		"Community Edition": {want: "bucket_full_access[default]"},
 		"no collection": {

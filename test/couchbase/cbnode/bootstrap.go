@@ -144,8 +144,11 @@ func (s *Server) config(withBucket bool) []byte {
 		services := member.ports(cmp.Or(c.options.AdvertisedPort, member.kvPort))
 		node := object{"hostname": loopback, "thisNode": member == s, "services": services}
 		if alternate := c.options.AlternatePort; alternate != nil {
-			external := object{"hostname": loopback, "ports": member.ports(alternate(member.kvPort))}
-			node["alternateAddresses"] = object{"external": external}
+			ports := member.ports(alternate(member.kvPort))
+			maps.DeleteFunc(ports, func(name string, _ any) bool { return slices.Contains(member.unmapped, name) })
+			if len(ports) > 0 {
+				node["alternateAddresses"] = object{"external": object{"hostname": loopback, "ports": ports}}
+			}
 		}
 		nodes = append(nodes, node)
 	}

@@ -34,6 +34,7 @@ type Server struct {
 	crashed      bool
 	frozen       chan struct{}    // non-nil until Thaw closes it
 	pinnedConfig []byte           // see PinMap
+	unmapped     []string         // see Unmap
 	stale        map[int]*vbucket // by ID; see Cluster.Partition
 
 	// lifecycle guards running. It is held while the server starts or stops.
@@ -124,6 +125,14 @@ func (s *Server) FailOver() {
 
 // PinMap makes the server keep its current cluster map, as if it had lost contact with the cluster manager.
 func (s *Server) PinMap() { s.cluster.update(func() { s.pinnedConfig = s.config(true) }) }
+
+// Unmap removes ports, such as "kv", from the server's alternate address. Without any port, it has no such address.
+func (s *Server) Unmap(ports ...string) {
+	s.cluster.update(func() {
+		s.unmapped = ports
+		s.cluster.revision++
+	})
+}
 
 // Disconnect closes all connections to the data service. Clients may reconnect immediately.
 func (s *Server) Disconnect() {
