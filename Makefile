@@ -300,7 +300,7 @@ OWN_CLUSTER = $(findstring command line,$(origin CONTEXT))
 kubernetes-test: bin/go-shop/shop ## follow the Kubernetes guide under load, as root on a private cluster (CONTEXT=current REGISTRY=…: on yours; RUN=GitOps: only that)
 	@test -z "$(OWN_CLUSTER)" || [[ "$(CONTEXT)" = current && -n "$(REGISTRY)" ]] || \
 		{ echo "use: make kubernetes-test CONTEXT=current REGISTRY=registry.example"; exit 1; }
-	$(E2E) -timeout 30m $(if $(OWN_CLUSTER),,-exec "$(CURDIR)/test/deploy/kubernetes/cluster/run.sh") \
+	$(E2E) -parallel 2 -timeout 30m $(if $(OWN_CLUSTER),,-exec "$(CURDIR)/test/deploy/kubernetes/cluster/run.sh") \
 		-run '$(value RUN)' -v ./deploy/kubernetes -current-context
 
 .PHONY: kubernetes

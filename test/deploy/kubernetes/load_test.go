@@ -165,7 +165,7 @@ func (l *load) request(v *visit, method, path, form string) (string, error) {
 	defer response.Body.Close()
 	body, err := io.ReadAll(response.Body)
 	if response.StatusCode >= http.StatusBadRequest {
-		return "", fmt.Errorf("%s %s: %s: %.150q", method, path, response.Status, body)
+		return "", fmt.Errorf("%s %s: %s", method, path, response.Status)
 	}
 	if v.cookie == "" {
 		v.cookie, _, _ = strings.Cut(response.Header.Get("Set-Cookie"), ";")

@@ -61,7 +61,7 @@ END`)
 	n.startProxy()
 
 	n.paste("cat > values.yaml")
-	n.addValues("resources: {requests: {cpu: 75m}}") // so that the pods of all tests fit on two cores
+	n.addValues("resources: {requests: {cpu: 100m}}") // so that the pods of two tests fit on two cores
 	return n
 }
 

@@ -69,9 +69,10 @@ mount_cgroups() {
 	for file in cpuset.cpus cpuset.mems; do
 		cat /sys/fs/cgroup/cpuset/$file >"/sys/fs/cgroup/cpuset/$cgroup/$file"
 	done
-	# By default, the whole cluster would get the CPU share of one process. Its own programs need as much as the pods.
+	# By default, the whole cluster would get the CPU share of one process, and starve on a busy machine.
+	echo $((8 * 1024)) >"$cpu/cpu.shares"
+	# As one group, the control plane and the command cannot starve the pods, however many processes they start.
 	mkdir "$cpu/control"
-	echo 4096 | tee "$cpu"/{,control/}cpu.shares >/dev/null
 	echo $$ >"$cpu/control/cgroup.procs"
 }
 
