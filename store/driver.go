@@ -42,6 +42,12 @@ type NetworkConnector interface {
 	Servers() []string
 }
 
+// ServerResolver is a NetworkConnector whose URL may name a DNS SRV record, which has no address of its own.
+type ServerResolver interface {
+	// ResolveServers is like Servers, but returns the targets of such a record. It may block for a few seconds.
+	ResolveServers() []string
+}
+
 // Conn is an open store.
 type Conn interface {
 	Store

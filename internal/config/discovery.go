@@ -32,6 +32,15 @@ func StoreServers(url string) []string {
 	return nil
 }
 
+// ResolveStoreServers is like [StoreServers], but follows a DNS SRV record.
+func ResolveStoreServers(url string) []string {
+	connector, _ := store.Parse(url) // Problems reports the error
+	if resolver, ok := connector.(store.ServerResolver); ok {
+		return resolver.ResolveServers()
+	}
+	return StoreServers(url)
+}
+
 // SeedsInStore reports whether the node finds its peers only through the store.
 func (c *Config) SeedsInStore() bool {
 	return c.Gossip != "" && len(c.Join) == 0 && StoreServers(c.Store) != nil

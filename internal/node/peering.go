@@ -23,7 +23,7 @@ func (n *Node) openSocket() (err error) {
 	cfg := n.config
 	logger := n.logger.Named("cluster")
 	if cfg.Gossip == config.AutoGossip {
-		n.socket, err = cluster.ListenNear(config.StoreServers(cfg.Store), cfg.Advertise, logger)
+		n.socket, err = cluster.ListenNear(config.ResolveStoreServers(cfg.Store), cfg.Advertise, logger)
 	} else {
 		n.socket, err = cluster.Listen(cfg.Gossip, cfg.Advertise, cfg.Join, logger)
 	}

@@ -53,6 +53,18 @@ func (s *Store) findSeed(ctx context.Context, addresses []string) (*seed, error)
 	return found.Load(), nil
 }
 
+// verifyBucket checks that an advertised address leads to the seed's bucket. Suppose that the URL names a tunnel to
+// production, whose server advertises 127.0.0.1:11210. The node would otherwise use a developer's local Couchbase.
+func (from *seed) verifyBucket(ctx context.Context, conn *direct.Conn, address string) error {
+	config, err := readConfig(ctx, conn)
+	if err != nil || config.UUID == from.config.UUID {
+		return err
+	}
+	return fmt.Errorf("%w: %s and the advertised address %s lead to different clusters: list only one cluster in the "+
+		"URL. Behind NAT or a mapped port, give each server a reachable address with %s, and add network=external",
+		ErrMisconfigured, from.address, address, alternateCommand)
+}
+
 // withoutAlternate returns the servers that gocb leaves out of its map if it uses the alternate addresses.
 func (o Options) withoutAlternate(config serverConfig) (hosts []string) {
 	kv, mgmt := "kv", "mgmt"
@@ -71,9 +83,10 @@ func (o Options) withoutAlternate(config serverConfig) (hosts []string) {
 
 // noAlternate returns the error for servers without a usable alternate address. Their names are optional.
 func noAlternate(hosts ...string) error {
-	return fmt.Errorf("%w: the alternate address of %s is missing or incomplete: set it with %s, where --ports needs "+
+	text := fmt.Sprintf("the alternate address of %s is missing or incomplete: set it with %s, where --ports needs "+
 		"kvSSL and mgmtSSL, or kv and mgmt without TLS; or set network=default in the URL",
-		ErrMisconfigured, cmp.Or(strings.Join(hosts, ", "), "a server"), alternateCommand)
+		cmp.Or(strings.Join(hosts, ", "), "a server"), alternateCommand)
+	return &failure{text, ErrMisconfigured} // without a prefix, because a status headline ends at the first colon
 }
 
 // seedAdvice says what to do if the connections to all seeds fail with cause.

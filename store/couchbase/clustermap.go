@@ -84,6 +84,7 @@ func (m *clusterMap) readChain(vbucket uint16) (chain []int) {
 
 // serverConfig is one server's view of the cluster map, as far as gocb does not reveal it.
 type serverConfig struct {
+	UUID                   string // of the bucket
 	Rev                    int64
 	CollectionsManifestUID string
 	VBucketServerMap       struct {

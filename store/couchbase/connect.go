@@ -90,7 +90,7 @@ func (s *Store) connect(ctx context.Context) (*client, error) {
 		return nil
 	})
 	if errors.Is(err, errNoMap) && len(lacking) > 0 && len(from.config.alternateHosts()) > 0 {
-		err = fmt.Errorf("%w, perhaps because it is %v", err, noAlternate(lacking...)) // not %w: it may also be slow
+		err = fmt.Errorf("%w, perhaps because of this: %v", err, noAlternate(lacking...)) // or it is merely slow
 	}
 	return c, err
 }
@@ -154,6 +154,9 @@ func (s *Store) verifyServers(ctx context.Context, agent *gocbcore.Agent, m clus
 	var found atomic.Pointer[verified]
 	err := s.onMajority(ctx, m, func(ctx context.Context, conn *direct.Conn, server int) error {
 		reached.Store(true)
+		if err := from.verifyBucket(ctx, conn, m.servers[server]); err != nil {
+			return err
+		}
 		id, err := s.verify(ctx, conn, agent, m, server)
 		if err == nil {
 			found.Store(&verified{server, id})

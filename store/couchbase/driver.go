@@ -2,6 +2,9 @@ package couchbase
 
 import (
 	"context"
+	"net"
+	"strings"
+	"time"
 
 	"klatch/store"
 )
@@ -38,3 +41,21 @@ func (c connector) Open(ctx context.Context, opts store.OpenOptions) (store.Conn
 
 // Servers implements store.NetworkConnector.
 func (c connector) Servers() []string { return c.Hosts }
+
+// ResolveServers implements store.ServerResolver.
+func (c connector) ResolveServers() (servers []string) {
+	if len(c.Hosts) != 1 || strings.Contains(c.Hosts[0], ":") || net.ParseIP(c.Hosts[0]) != nil {
+		return c.Hosts
+	}
+	// The lookup in resolveSeeds has no timeout, and some name servers ignore SRV queries.
+	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
+	defer cancel()
+	_, records, err := net.DefaultResolver.LookupSRV(ctx, c.scheme(), "tcp", c.Hosts[0])
+	if err != nil || len(records) == 0 { // an ordinary host name
+		return c.Hosts
+	}
+	for _, record := range records {
+		servers = append(servers, strings.TrimSuffix(record.Target, "."))
+	}
+	return servers
+}

@@ -98,12 +98,13 @@ func (o Options) String() string {
 func (o Options) GoString() string { return "couchbase.Options(" + o.String() + ")" }
 
 // seeds returns the scheme and the hosts of the URL.
-func (o Options) seeds() string {
-	scheme := "couchbase://"
+func (o Options) seeds() string { return o.scheme() + "://" + strings.Join(o.Hosts, ",") }
+
+func (o Options) scheme() string {
 	if o.TLS {
-		scheme = "couchbases://"
+		return "couchbases"
 	}
-	return scheme + strings.Join(o.Hosts, ",")
+	return "couchbase"
 }
 
 // whereCredentials explains how to configure the store credentials.

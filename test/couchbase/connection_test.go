@@ -9,11 +9,14 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/couchbase/gocbcore/v10/memd"
 
 	"klatch/internal/testkit"
 	"klatch/store"
@@ -136,6 +139,19 @@ func TestServerWithoutAlternateAddressIsExplained(t *testing.T) {
 		testkit.WaitFor(t, maxWait, "the address as the cause", func() bool {
 			return strings.Contains(fmt.Sprint(running.Diagnose(), running.Writable(key("k"))), incompleteAlternate)
 		})
+	}
+}
+
+func TestOpenRefusesAdvertisedAddressOfOtherCluster(t *testing.T) {
+	t.Parallel()
+	for _, servers := range []int{1, 3} {
+		other := startNode(t, cbnode.Options{Servers: servers})
+		port := netip.MustParseAddrPort(other.Server(0).Address()).Port()
+		cluster := startNode(t, cbnode.Options{AdvertisedPort: int(port)})
+		wantAdvice(t, options(t, cluster, slowMachine), "different clusters", "setting-alternate-address")
+		if got := other.Requests(memd.CmdSet); got != 0 {
+			t.Errorf("the other cluster got %d writes, want 0", got)
+		}
 	}
 }
 
