@@ -102,6 +102,27 @@ func TestEpochIsCurrentWhileItsServerIsDown(t *testing.T) {
 	}
 }
 
+func TestStartupRecordsAreCurrentWhileTheirServerIsDown(t *testing.T) {
+	t.Parallel()
+	const home = proto.DefaultTenant
+	for _, k := range []proto.Key{
+		proto.StoreIDKey(home), proto.SecretsKey(home), proto.KeysInUseKey(home),
+		proto.TenantLogKey(home), proto.TenantShardKey(home, 7),
+	} {
+		cluster := startNode(t, cbnode.Options{Servers: 3, Replicas: 2, VBuckets: vbuckets})
+		cluster.SetLag(0, time.Hour)
+		s := open(t, options(t, cluster, slowMachine+inCollection+"&durability=fast"))
+		for _, value := range []string{"old", "new"} {
+			_, err := s.Put(t.Context(), k, []byte(value), store.PutOptions{TTL: store.Forever})
+			noError(t, err)
+		}
+		crashServerOf(t, cluster, s, k)
+		if got, err := s.Get(t.Context(), k); string(got.Value) != "new" || err != nil {
+			t.Errorf("Get(%s) = %q, %v, want the new value", k.Wire(), got.Value, err)
+		}
+	}
+}
+
 func TestSpreadCoversEachServer(t *testing.T) {
 	t.Parallel()
 	cluster := startNode(t, cbnode.Options{Servers: 3, Replicas: 2, VBuckets: vbuckets})
