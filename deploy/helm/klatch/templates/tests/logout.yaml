@@ -30,7 +30,8 @@ volumes:
         {{- end }}
 {{- end }}
 
-{{- $hook := dict "helm.sh/hook" "test" "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded" }}
+{{- /* The pod stays after the test, or helm test --logs would fail in Helm 3. */}}
+{{- $hook := dict "helm.sh/hook" "test" }}
 # Logs out a user who does not exist. Like an application's calls, that needs the Service, the token and the store.
 apiVersion: v1
 kind: Pod
