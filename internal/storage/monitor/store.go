@@ -63,8 +63,8 @@ type Store struct {
 	reporting sync.Mutex // serializes report
 	// The last faults from before the store's bootstrap. They are not reported. Guarded by reporting.
 	earlyRead, earlyWrite *fault
-	stop      context.CancelFunc
-	watching  sync.WaitGroup
+	stop                  context.CancelFunc
+	watching              sync.WaitGroup
 }
 
 var (
