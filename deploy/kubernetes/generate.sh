@@ -6,9 +6,9 @@ set -euo pipefail
 
 render() { # FLAG…
 	echo "# Generated from deploy/helm/klatch by: make kubernetes. See docs/how-to/kubernetes.md."
-	# Helm versions differ in the blank lines they emit between documents.
+	# Helm versions differ in the blank lines they emit between documents. kubectl chooses the namespace.
 	helm template klatch "$(dirname "$0")/../helm/klatch" --namespace default --skip-tests \
-		--set image.repository=klatch,image.tag=dev "$@" | grep -v -e '^# Source: ' -e '^$'
+		--set image.repository=klatch,image.tag=dev "$@" | grep -v -e '^# Source: ' -e '^$' -e '^  namespace: '
 }
 
 # The recovery has its own directory, so that kubectl apply -f deploy/kubernetes does not include it.

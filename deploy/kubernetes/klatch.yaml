@@ -6,14 +6,14 @@ metadata:
   name: klatch
   labels:
     app.kubernetes.io/name: klatch
-    app.kubernetes.io/instance: klatch
+    app.kubernetes.io/instance: "klatch"
     app.kubernetes.io/version: "dev"
 spec:
   maxUnavailable: 1
   selector:
     matchLabels:
       app.kubernetes.io/name: klatch
-      app.kubernetes.io/instance: klatch
+      app.kubernetes.io/instance: "klatch"
       app.kubernetes.io/component: nodes
 ---
 apiVersion: v1
@@ -22,7 +22,7 @@ metadata:
   name: klatch
   labels:
     app.kubernetes.io/name: klatch
-    app.kubernetes.io/instance: klatch
+    app.kubernetes.io/instance: "klatch"
     app.kubernetes.io/version: "dev"
 automountServiceAccountToken: false
 ---
@@ -32,7 +32,7 @@ metadata:
   name: klatch
   labels:
     app.kubernetes.io/name: klatch
-    app.kubernetes.io/instance: klatch
+    app.kubernetes.io/instance: "klatch"
     app.kubernetes.io/version: "dev"
 data:
   klatch.yaml: |
@@ -57,13 +57,13 @@ metadata:
   name: klatch
   labels:
     app.kubernetes.io/name: klatch
-    app.kubernetes.io/instance: klatch
+    app.kubernetes.io/instance: "klatch"
     app.kubernetes.io/version: "dev"
 spec:
   type: ClusterIP
   selector:
     app.kubernetes.io/name: klatch
-    app.kubernetes.io/instance: klatch
+    app.kubernetes.io/instance: "klatch"
     app.kubernetes.io/component: nodes
   ports:
     - {name: http, port: 7070, targetPort: http}
@@ -75,7 +75,7 @@ metadata:
   name: klatch-nodes
   labels:
     app.kubernetes.io/name: klatch
-    app.kubernetes.io/instance: klatch
+    app.kubernetes.io/instance: "klatch"
     app.kubernetes.io/version: "dev"
     app.kubernetes.io/component: nodes
 spec:
@@ -83,7 +83,7 @@ spec:
   publishNotReadyAddresses: true
   selector:
     app.kubernetes.io/name: klatch
-    app.kubernetes.io/instance: klatch
+    app.kubernetes.io/instance: "klatch"
     app.kubernetes.io/component: nodes
   ports:
     - {name: admin, port: 7071, targetPort: admin}
@@ -96,7 +96,7 @@ metadata:
   name: klatch
   labels:
     app.kubernetes.io/name: klatch
-    app.kubernetes.io/instance: klatch
+    app.kubernetes.io/instance: "klatch"
     app.kubernetes.io/version: "dev"
 spec:
   replicas: 3
@@ -104,7 +104,7 @@ spec:
   selector:
     matchLabels:
       app.kubernetes.io/name: klatch
-      app.kubernetes.io/instance: klatch
+      app.kubernetes.io/instance: "klatch"
       app.kubernetes.io/component: nodes
   # Start all nodes in parallel, because readiness requires a quorum. Upgrades still roll one node at a time.
   podManagementPolicy: Parallel
@@ -217,7 +217,7 @@ metadata:
   name: klatch-secret
   labels:
     app.kubernetes.io/name: klatch
-    app.kubernetes.io/instance: klatch
+    app.kubernetes.io/instance: "klatch"
     app.kubernetes.io/version: "dev"
   annotations:
     helm.sh/hook: pre-install,pre-upgrade
@@ -231,7 +231,7 @@ metadata:
   name: klatch-secret
   labels:
     app.kubernetes.io/name: klatch
-    app.kubernetes.io/instance: klatch
+    app.kubernetes.io/instance: "klatch"
     app.kubernetes.io/version: "dev"
   annotations:
     helm.sh/hook: pre-install,pre-upgrade
@@ -246,7 +246,7 @@ metadata:
   name: klatch-secret
   labels:
     app.kubernetes.io/name: klatch
-    app.kubernetes.io/instance: klatch
+    app.kubernetes.io/instance: "klatch"
     app.kubernetes.io/version: "dev"
   annotations:
     helm.sh/hook: pre-install,pre-upgrade
@@ -263,7 +263,7 @@ metadata:
   name: klatch-secret-ade94eca
   labels:
     app.kubernetes.io/name: klatch
-    app.kubernetes.io/instance: klatch
+    app.kubernetes.io/instance: "klatch"
     app.kubernetes.io/version: "dev"
   annotations:
     helm.sh/hook: pre-install,pre-upgrade

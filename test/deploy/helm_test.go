@@ -64,10 +64,13 @@ func (r *release) add(t *testing.T, document string) {
 	check(t, err)
 	var header struct {
 		Kind     string
-		Metadata struct{ Name string }
+		Metadata struct{ Name, Namespace string }
 	}
 	check(t, json.Unmarshal(text, &header))
 	r.names = append(r.names, header.Kind+"/"+header.Metadata.Name)
+	if header.Metadata.Namespace != "prod" {
+		t.Errorf("got %+v, want the release's namespace, prod", header)
+	}
 	var object any
 	switch header.Kind {
 	case "Pod":
@@ -98,7 +101,7 @@ func appendZero[T any](list *[]T) *T {
 func renderChart(t *testing.T, name, dir, values string) (r release, err error) {
 	t.Helper()
 	cmd := exec.Command(testkit.Program(t, "helm"), "install", name, dir,
-		"--dry-run=client", "--values", "-", "--output", "json")
+		"--namespace", "prod", "--dry-run=client", "--values", "-", "--output", "json")
 	cmd.Env = []string{"HOME=" + t.TempDir()}
 	cmd.Stdin = strings.NewReader(values)
 	out, err := output(cmd)
@@ -259,15 +262,20 @@ func TestHelmWorksAsSubchart(t *testing.T) {
 	parent := t.TempDir()
 	check(t, os.CopyFS(filepath.Join(parent, "charts/klatch"), os.DirFS(chart)))
 	check(t, os.WriteFile(filepath.Join(parent, "Chart.yaml"), []byte(`{apiVersion: v2, name: shop, version: 1.0.0,
-  dependencies: [{name: klatch, version: "*", condition: klatch.enabled}]}`), 0o600))
+  dependencies: [{name: klatch, version: "*", alias: myStore, condition: myStore.enabled}]}`), 0o600))
+	values := "myStore:\n  enabled: true\n  podSecurityContext: {runAsUser: '', runAsGroup: 0}\n  " + imageValues
+	check(t, os.WriteFile(filepath.Join(parent, "values.yaml"), []byte(values), 0o600))
 	long := strings.Repeat("a", 53) // Helm's limit
-	for name, want := range map[string]string{"shop": "shop-klatch", long: long[:47]} {
-		r, err := renderChart(t, name, parent, "global: {team: web}\nklatch:\n  enabled: true\n  "+imageValues)
+	for name, want := range map[string]string{"shop": "shop-mystore", long: long[:47]} {
+		r, err := renderChart(t, name, parent, "global: {team: web}")
 		check(t, err)
 		for _, object := range r.names {
 			if _, got, _ := strings.Cut(object, "/"); !strings.HasPrefix(got, want) || len(got) > 63 {
 				t.Errorf("got %s, want a name of up to 63 characters that starts with %s", object, want)
 			}
+		}
+		if got := r.nodes.Spec.Template.Spec.SecurityContext; got.RunAsUser != nil || *got.RunAsGroup != 0 {
+			t.Errorf("security context = %v, want no user, and group 0", got)
 		}
 		settings := r.settings.Data["klatch.yaml"]
 		wantAll(t, settings, map[string]bool{
@@ -389,7 +397,9 @@ extraVolumeMounts: [{name: key, mountPath: /key}]
 }
 
 func TestHelmGracePeriodCoversTheHandover(t *testing.T) {
-	for values, want := range map[string]int64{"": 60, "settings: {drain-grace: 1m30s}": 140} {
+	for values, want := range map[string]int64{
+		"": 60, "settings: {drain-grace: 1m30s}": 140, "settings: {drain-grace: 0}": 50,
+	} {
 		if got := *mustRender(t, values).nodes.Spec.Template.Spec.TerminationGracePeriodSeconds; got != want {
 			t.Errorf("%q: terminationGracePeriodSeconds = %d, want %d", values, got, want)
 		}

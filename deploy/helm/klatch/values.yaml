@@ -96,7 +96,7 @@ serviceAccount:
 podLabels: {}
 podAnnotations: {}
 priorityClassName: ""
-# OpenShift assigns the IDs. Set runAsUser, runAsGroup and fsGroup to null there.
+# OpenShift assigns the IDs. Set runAsUser, runAsGroup and fsGroup to "" there.
 podSecurityContext:
   runAsNonRoot: true
   runAsUser: 65532

@@ -1,5 +1,6 @@
+{{- /* In a subchart, Chart.Name is the alias, such as sessionStore. */}}
 {{- define "klatch.name" -}}
-{{ .Values.nameOverride | default .Chart.Name }}
+{{ .Values.nameOverride | default .Chart.Name | lower | replace "_" "-" }}
 {{- end }}
 
 {{- /* The name of most objects. It leaves 16 of a label's 63 characters for suffixes. */}}
@@ -16,7 +17,7 @@
 
 {{- define "klatch.releaseLabels" -}}
 app.kubernetes.io/name: {{ include "klatch.name" . }}
-app.kubernetes.io/instance: {{ .Release.Name }}
+app.kubernetes.io/instance: {{ quote .Release.Name }}
 {{- end }}
 
 {{- define "klatch.labels" -}}
@@ -53,7 +54,14 @@ annotations: {{- toYaml . | nindent 2 }}
 
 {{- /* The fields that all pods share. */}}
 {{- define "klatch.podSpec" -}}
-securityContext: {{- toYaml .Values.podSecurityContext | nindent 2 }}
+{{- /* An empty string removes a default. In Helm 4, null does not if it comes from a parent chart's values. */}}
+{{- $security := dict }}
+{{- range $key, $value := .Values.podSecurityContext }}
+{{- if toString $value }}
+{{- $_ := set $security $key $value }}
+{{- end }}
+{{- end -}}
+securityContext: {{- toYaml $security | nindent 2 }}
 {{- range $name := list "imagePullSecrets" "priorityClassName" "nodeSelector" "tolerations" }}
 {{- if get $.Values $name }}
 {{ pick $.Values $name | toYaml }}

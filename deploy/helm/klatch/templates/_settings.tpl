@@ -21,7 +21,11 @@
 {{- $_ := set $settings "backup.keep" (int .keep) }}
 {{- end }}
 {{- end }}
-{{- toYaml (merge (include "klatch.givenSettings" . | fromYaml) $settings) }}
+{{- /* merge would ignore an empty value, such as insecure: "". */}}
+{{- range $key, $value := include "klatch.givenSettings" . | fromYaml }}
+{{- $_ := set $settings $key $value }}
+{{- end }}
+{{- toYaml $settings }}
 {{- end }}
 
 {{- /* The value "settings", with dotted keys in place of nested ones. */}}

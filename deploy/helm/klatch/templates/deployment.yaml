@@ -3,6 +3,7 @@ apiVersion: apps/v1
 kind: Deployment
 metadata:
   name: {{ include "klatch.fullname" . }}
+  namespace: {{ quote .Release.Namespace }}
   labels: {{- include "klatch.labels" . | nindent 4 }}
 spec:
   {{- if not .Values.autoscaling.enabled }}

@@ -3,6 +3,7 @@ apiVersion: autoscaling/v2
 kind: HorizontalPodAutoscaler
 metadata:
   name: {{ include "klatch.fullname" . }}
+  namespace: {{ quote .Release.Namespace }}
   labels: {{- include "klatch.labels" . | nindent 4 }}
 spec:
   scaleTargetRef: {apiVersion: apps/v1, kind: Deployment, name: {{ include "klatch.fullname" . }}}

@@ -3,6 +3,7 @@ apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
   name: {{ include "klatch.fullname" . }}
+  namespace: {{ quote .Release.Namespace }}
   labels: {{- include "klatch.labels" . | nindent 4 }}
 spec:
   podSelector:

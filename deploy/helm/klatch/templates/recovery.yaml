@@ -5,6 +5,7 @@ apiVersion: v1
 kind: Pod
 metadata:
   name: {{ .Values.recovery.pod }}-recovery
+  namespace: {{ quote .Release.Namespace }}
   {{- include "klatch.podMetadata" (dict "root" . "component" "recovery") | nindent 2 }}
 spec:
   serviceAccountName: {{ include "klatch.serviceAccount" . }}

@@ -31,6 +31,7 @@ apiVersion: v1
 kind: ServiceAccount
 metadata:
   name: {{ $name }}
+  namespace: {{ quote .Release.Namespace }}
   {{- include "klatch.hookMetadata" (dict "root" . "weight" -3) | nindent 2 }}
 ---
 # The Job can neither read nor change a Secret. Kubernetes cannot restrict "create" to one name.
@@ -38,6 +39,7 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
   name: {{ $name }}
+  namespace: {{ quote .Release.Namespace }}
   {{- include "klatch.hookMetadata" (dict "root" . "weight" -3) | nindent 2 }}
 rules:
   - {apiGroups: [""], resources: [secrets], verbs: [create]}
@@ -46,6 +48,7 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
   name: {{ $name }}
+  namespace: {{ quote .Release.Namespace }}
   {{- include "klatch.hookMetadata" (dict "root" . "weight" -2) | nindent 2 }}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $name }}}
 subjects:
@@ -57,6 +60,7 @@ kind: Job
 metadata:
   {{- /* kubectl apply cannot change a Job's pod, so another pod needs another name. */}}
   name: {{ $name }}-{{ include "klatch.hookPod" . | sha256sum | trunc 8 }}
+  namespace: {{ quote .Release.Namespace }}
   {{- include "klatch.hookMetadata" (dict "root" . "weight" -1) | nindent 2 }}
 spec:
   # Together, these also remove a Job whose image does not exist.

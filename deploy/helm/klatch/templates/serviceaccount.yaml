@@ -3,6 +3,7 @@ apiVersion: v1
 kind: ServiceAccount
 metadata:
   name: {{ include "klatch.serviceAccount" . }}
+  namespace: {{ quote .Release.Namespace }}
   labels: {{- include "klatch.labels" . | nindent 4 }}
   {{- with .Values.serviceAccount.annotations }}
   annotations: {{- toYaml . | nindent 4 }}

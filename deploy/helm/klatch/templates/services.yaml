@@ -3,6 +3,7 @@ apiVersion: v1
 kind: Service
 metadata:
   name: {{ include "klatch.fullname" . }}
+  namespace: {{ quote .Release.Namespace }}
   labels: {{- include "klatch.labels" . | nindent 4 }}
   {{- with .Values.service.annotations }}
   annotations: {{- toYaml . | nindent 4 }}
@@ -20,6 +21,7 @@ apiVersion: v1
 kind: Service
 metadata:
   name: {{ include "klatch.fullname" . }}-nodes
+  namespace: {{ quote .Release.Namespace }}
   labels:
     {{- include "klatch.labels" . | nindent 4 }}
     app.kubernetes.io/component: nodes

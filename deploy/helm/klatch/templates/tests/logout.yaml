@@ -38,5 +38,6 @@ kind: Pod
 metadata:
   {{- /* helm template also prints this pod, and kubectl apply cannot change it, so another spec needs another name. */}}
   name: {{ include "klatch.fullname" . }}-test-{{ include "klatch.testSpec" . | sha256sum | trunc 8 }}
+  namespace: {{ quote .Release.Namespace }}
   {{- include "klatch.podMetadata" (dict "root" . "component" "test" "annotations" $hook) | nindent 2 }}
 spec: {{- include "klatch.testSpec" . | nindent 2 }}
