@@ -50,8 +50,8 @@ var worstFirst = []string{
 	// Writes are refused, or soon will be.
 	health.StoreFull.Name, health.QuotaFull.Name,
 	// A node is out of service, and the others do its work.
-	failed, health.OtherStore.Name, health.StoreKey.Name, health.NameTaken.Name, health.ClockOff.Name,
-	health.Unreachable.Name, health.MemberFailed.Name, health.DiskSlow.Name, health.Isolated.Name,
+	health.OtherCluster.Name, failed, health.OtherStore.Name, health.StoreKey.Name, health.NameTaken.Name,
+	health.ClockOff.Name, health.Unreachable.Name, health.MemberFailed.Name, health.DiskSlow.Name, health.Isolated.Name,
 	health.StoreDegraded.Name, health.StoreWaiting.Name, silent,
 	// Requests fail, but a stranger can cause this, and must not be able to hide a failed node.
 	health.TokensRefused.Name,

@@ -64,6 +64,5 @@ func (c *Config) instanceName() string {
 			suffix = port
 		}
 	}
-	host := hostName()
-	return host[:min(len(host), 31-len(suffix))] + "-" + suffix
+	return nameOfHost(hostName() + "-" + suffix)
 }

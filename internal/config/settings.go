@@ -68,8 +68,7 @@ func (c *Config) coreGroups() []setting.Group {
 			{Key: "store.voters", Default: "5", Value: setting.ValueOf(&c.StoreVoters, "0, 1, 3 or 5", strconv.Atoi,
 				func(n int) bool { return n == 0 || n == 1 || n == 3 || n == 5 }),
 				Help: "maximum `number` of embedded Raft voters: 1, 3 or 5. With 0, this node holds no data"},
-			{Key: "store.bootstrap", Needs: []string{"join"},
-				Value: setting.Words(&c.StoreBootstrap, "names of nodes", isText),
+			{Key: "store.bootstrap", Needs: []string{"join"}, Value: nodeNames(&c.StoreBootstrap),
 				Help: "`names` of the nodes that must all be running and empty for the first of them to start a new " +
 					"embedded store. Without it, run klatch init"},
 			{Key: "gossip", Default: "127.0.0.1:7946", Common: true, Value: gossipAddress(&c.Gossip),

@@ -2,7 +2,9 @@ package config
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
+	"hash/crc32"
 	"net"
 	"net/netip"
 	"os"
@@ -63,11 +65,30 @@ func nodeName(field *string) setting.Value {
 	}, nodeNamePattern.MatchString)
 }
 
+// nodeNames accepts the names of nodes, or of the hosts from which the nodes take them.
+func nodeNames(field *[]string) setting.Value {
+	return setting.ListOf(field, "names of nodes or their hosts, such as web1,web2", func(text string) (string, error) {
+		if nameOfHost(text) == "" || strings.Contains(text, ":") || net.ParseIP(text) != nil {
+			return "", errors.New("not a name")
+		}
+		return nameOfHost(text), nil
+	})
+}
+
 func hostName() string {
 	host, _ := os.Hostname() // on error, fall back to "node"
+	return cmp.Or(nameOfHost(host), "node")
+}
+
+// nameOfHost turns a host name into a node name. A hash replaces the middle of one that is too long, because the pods
+// of one workload differ only at the end, and those of two workloads may differ anywhere.
+func nameOfHost(host string) string {
 	host, _, _ = strings.Cut(strings.ToLower(host), ".")
 	name := regexp.MustCompile(`[^a-z0-9-]`).ReplaceAllString(host, "")
-	return cmp.Or(name[:min(len(name), 32)], "node")
+	if len(name) <= 32 {
+		return name
+	}
+	return fmt.Sprintf("%s-%08x-%s", name[:14], crc32.ChecksumIEEE([]byte(name)), name[len(name)-8:])
 }
 
 // composeReplica returns the number at the end of this container's name, or "" outside Docker Compose. Only Docker's

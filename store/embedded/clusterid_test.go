@@ -1,7 +1,9 @@
 package embedded_test
 
 import (
+	"fmt"
 	"testing"
+	"time"
 
 	"klatch/internal/telemetry/health"
 	"klatch/internal/testkit"
@@ -29,9 +31,12 @@ func TestNodeWithDataOfAnotherClusterKeepsIt(t *testing.T) {
 	voter.cluster.seeds = append(voter.cluster.seeds, stranger.peering.Address)
 	learner.open()
 	learner.awaitText("has the data of another cluster than stranger")
-	if learner.peering.Problems.Has(health.NoQuorum) {
-		t.Errorf("problems = %v, want no advice to recover", learner.peering.Problems.Now())
-	}
+	within(t, time.Minute, func() string {
+		if got := learner.peering.Problems.Now(); len(got) != 1 || got[0].Kind != health.OtherCluster {
+			return fmt.Sprintf("problems = %v, want only %s", got, health.OtherCluster.Name)
+		}
+		return ""
+	})
 	voter.open()
 	learner.want("a", "1")
 	stranger.want("a", "other")

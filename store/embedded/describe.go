@@ -83,6 +83,8 @@ func describe(peers []peer, limit int) string {
 	case len(all) == 1 && spare == 0 && limit == 1:
 		return text + " only, because store.voters is 1. Set it to 3 on three machines, " +
 			"so that any one of them may fail."
+	case len(voters) == 1 && spare == 0 && count(peers, isExpected) >= 3:
+		return fmt.Sprintf("%s. Until the other nodes have caught up, writes depend on %s.", text, voters[0])
 	case len(all) == 1 && spare == 0:
 		return text + " only. Run klatch on two more machines to tolerate one failure."
 	case spare < 0 && len(away) == 1:

@@ -122,6 +122,8 @@ func TestDescribe(t *testing.T) {
 		{[]peer{voter("a", 0), {Name: "b", Learner: true}},
 			"The data is on a and b. If a fails, writes stop until it returns; run a third node, " +
 				"which can be small, on the load balancer's host.", ""},
+		{[]peer{voter("a", 0), {Name: "b", Learner: true}, {Name: "c", Learner: true}},
+			"The data is on a, b and c. Until the other nodes have caught up, writes depend on a.", ""},
 		{
 			[]peer{voter("a", 0), voter("b", 0)},
 			"The data is on a and b. If a or b fails, writes stop until it returns.", "",

@@ -190,8 +190,9 @@ func (s *nodeStore) serve(ctx context.Context, cancel func(), m *member, compare
 
 // reportWaiting reports what this node is waiting for as a health problem.
 func (s *nodeStore) reportWaiting() {
+	s.peering.Problems.Set(health.OtherCluster, s.otherCluster())
 	text := ""
-	if !s.peering.Problems.Has(health.Bootstrapping) {
+	if !s.peering.Problems.LacksCluster() {
 		text = s.waitsFor()
 	}
 	s.peering.Problems.Revise(health.StoreWaiting, text)

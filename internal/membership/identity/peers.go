@@ -78,7 +78,9 @@ func joinEmbeddedAdvice(own, other cluster.Member) string {
 	if !embedded {
 		return "start it with --store=cluster:DIR, a new directory, and the same cluster secret"
 	}
-	return fmt.Sprintf("two clusters were bootstrapped, which cannot be merged. To continue with the data "+
+	return fmt.Sprintf("two clusters were bootstrapped, which cannot be merged. On a node of each, klatch status "+
+		"shows when it was created; the newer one may be empty. To continue with the data of this node, stop the "+
+		"nodes of the other cluster. To continue with the data "+
 		"of %s, stop all nodes that report this. On each, move everything except the file %s from %s to a safe place, "+
 		"do not run klatch init, and start the node with --join=%s", other.Name, secret.FileName, dir, other.Address)
 }

@@ -61,7 +61,7 @@ type Store struct {
 	trial  trial
 
 	reporting sync.Mutex // serializes report
-	// The last faults from before the store's bootstrap. They are not reported. Guarded by reporting.
+	// The last faults from before the node had a cluster. They are not reported. Guarded by reporting.
 	earlyRead, earlyWrite *fault
 	stop                  context.CancelFunc
 	watching              sync.WaitGroup
@@ -339,7 +339,7 @@ func (s *Store) report() {
 	s.reporting.Lock()
 	defer s.reporting.Unlock()
 	read, write := s.reads.fault.Load(), s.writes.fault.Load()
-	if s.opts.Problems.Has(health.Bootstrapping) {
+	if s.opts.Problems.LacksCluster() {
 		s.earlyRead, s.earlyWrite = read, write
 	}
 	down, readOnly := "", ""

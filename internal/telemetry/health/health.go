@@ -52,6 +52,7 @@ var (
 	TokensRefused    = Kind{"tokens-refused", false}    // clients keep sending unknown tokens
 
 	Bootstrapping    = Kind{"bootstrapping", true}      // embedded store: waiting for the first start of the cluster
+	OtherCluster     = Kind{"other-cluster", true}      // embedded store: this node has the data of another cluster
 	StoreWaiting     = Kind{"store-waiting", true}      // embedded store: waiting for the other nodes
 	MemberAway       = Kind{"member-away", false}       // embedded store: too few replicas are reachable
 	NoQuorum         = Kind{"no-quorum", false}         // embedded store: too few voters respond to commit writes
@@ -74,7 +75,7 @@ var (
 // coreKinds lists the kinds above. Modules declare their own.
 var coreKinds = []Kind{
 	ClockOff, ClocksDiffer, UDPBlocked, PeerUnreachable, PeerUnregistered, Unreachable, NameTaken,
-	OtherStore, StoreReplaced, StoreLost, Bootstrapping, SecretDiffers, TokensRefused,
+	OtherStore, StoreReplaced, StoreLost, Bootstrapping, OtherCluster, SecretDiffers, TokensRefused,
 	StoreRestoring, StoreKey, StoreWaiting, StoreDegraded, DiskSlow, Isolated, StoreDown, StoreUnconfirmed,
 	MemberAway, NoQuorum, StoreReadOnly, StandbyMissing, StoreRolledBack, StoreCorrupt, StoreFull, MemberFailed,
 	QuotaFull, DiskLow, FilesLow, FileRefused, CPULow, NetworkFile, SettingsDiffer, StorePartial, StoreUnsafe,
@@ -207,3 +208,6 @@ func (p *Problems) Now() []Problem {
 func (p *Problems) Has(kind Kind) bool {
 	return slices.ContainsFunc(p.Now(), func(known Problem) bool { return known.Kind == kind })
 }
+
+// LacksCluster reports whether the node has no embedded store to join. That explains all failures of its store calls.
+func (p *Problems) LacksCluster() bool { return p.Has(Bootstrapping) || p.Has(OtherCluster) }

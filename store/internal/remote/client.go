@@ -259,12 +259,13 @@ func (c *Client) TryConnect(voters []string) bool {
 	return err == nil
 }
 
-// Attach is like Use, and also clears health.StoreWaiting and health.Bootstrapping.
+// Attach is like Use, and also clears the problems of a node that waits for its store.
 func (c *Client) Attach(client *clientv3.Client, leaderChanged func() <-chan struct{}) {
 	c.Use(client, leaderChanged)
 	c.SetCause(nil)
 	c.peering.Problems.Set(health.StoreWaiting, "")
 	c.peering.Problems.Set(health.Bootstrapping, "")
+	c.peering.Problems.Set(health.OtherCluster, "")
 }
 
 // Remote returns the etcd client that Connect has created, or nil.
