@@ -120,6 +120,14 @@ func TestGitOps(t *testing.T) {
 	n.run("kubectl delete jobs --all; kubectl apply --dry-run=server --recursive -f deploy/kubernetes/")
 }
 
+// TestLongReleaseName has pods whose names are too long for nodes, and differ only at the end.
+func TestLongReleaseName(t *testing.T) {
+	n := newNamespace(t)
+	name := strings.Repeat("a", 53) // Helm's limit
+	n.run("helm install " + name + " deploy/helm/klatch -f values.yaml --wait --timeout 3m; helm test " + name)
+	n.await("kubectl exec $(kubectl get statefulset -o name) -- /klatch status", "any one of them may fail")
+}
+
 // install installs the chart and the shop, and starts the load.
 func (n *namespace) install() {
 	if _, err := n.try(upgrade + " --set image.tag=wrong --wait --timeout 5s"); err == nil {
