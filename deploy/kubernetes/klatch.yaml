@@ -10,6 +10,7 @@ metadata:
     app.kubernetes.io/version: "dev"
 spec:
   maxUnavailable: 1
+  unhealthyPodEvictionPolicy: AlwaysAllow # or a pod that cannot start would block the drain of its host
   selector:
     matchLabels:
       app.kubernetes.io/name: klatch

@@ -221,15 +221,15 @@ func TestHelmRenamesImmutableObjectsThatChange(t *testing.T) {
 func TestHelmBootstrapIgnoresReplicas(t *testing.T) {
 	const three = "[klatch-0 klatch-1 klatch-2]"
 	for _, c := range []struct {
-		values, want string
-		warns        bool
+		values, want, advice string
 	}{
-		{"", three, false},
-		{"replicaCount: 5", three, false},
-		{"replicaCount: 1", three, true},
-		{"replicaCount: 1\nbootstrap: {expect: 1}", "[klatch-0]", false},
-		{"bootstrap: {enabled: false}", "<nil>", false},
-		{databaseValues + "replicaCount: 1", "<nil>", false},
+		{"", three, ""},
+		{"replicaCount: 5", three, ""},
+		{"replicaCount: 1", three, "bootstrap.expect=1"},
+		{"replicaCount: 5\nbootstrap: {expect: 1}", "[klatch-0]", "bootstrap.expect=3"},
+		{"replicaCount: 1\nbootstrap: {expect: 1}", "[klatch-0]", ""},
+		{"bootstrap: {enabled: false}", "<nil>", ""},
+		{databaseValues + "replicaCount: 1", "<nil>", ""},
 	} {
 		r := mustRender(t, c.values)
 		var settings map[string]any
@@ -237,8 +237,8 @@ func TestHelmBootstrapIgnoresReplicas(t *testing.T) {
 		if got := fmt.Sprint(settings["store.bootstrap"]); got != c.want {
 			t.Errorf("%q: store.bootstrap = %s, want %s", c.values, got, c.want)
 		}
-		if strings.Contains(r.notes, "bootstrap.expect=1") != c.warns {
-			t.Errorf("%q: notes = %s\nwant a warning: %t", c.values, r.notes, c.warns)
+		if regexp.MustCompile(`bootstrap\.expect=\d+`).FindString(r.notes) != c.advice {
+			t.Errorf("%q: notes = %s\nwant the advice %q", c.values, r.notes, c.advice)
 		}
 	}
 }

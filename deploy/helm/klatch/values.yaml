@@ -52,7 +52,7 @@ autoscaling:
   targetCPUUtilizationPercentage: 80
 
 # A new embedded store starts by itself once the first `expect` pods all run with empty volumes. A first installation
-# with fewer replicas must lower that number. Do not change it when you scale.
+# with fewer replicas must lower that number. Raise it back to 3 when you add replicas, and never lower it again.
 bootstrap:
   enabled: true
   expect: 3

@@ -120,11 +120,15 @@ func TestGitOps(t *testing.T) {
 	n.run("kubectl delete jobs --all; kubectl apply --dry-run=server --recursive -f deploy/kubernetes/")
 }
 
-// TestLongReleaseName has pods whose names are too long for nodes, and differ only at the end.
+// TestLongReleaseName has pods whose names are too long for nodes, and differ only at the end. It starts with
+// one, and then raises bootstrap.expect, as the guide advises.
 func TestLongReleaseName(t *testing.T) {
 	n := newNamespace(t)
 	name := strings.Repeat("a", 53) // Helm's limit
-	n.run("helm install " + name + " deploy/helm/klatch -f values.yaml --wait --timeout 3m; helm test " + name)
+	install := "helm upgrade --install " + name + " deploy/helm/klatch -f values.yaml --wait"
+	n.run(install + " --set replicaCount=1,bootstrap.expect=1")
+	n.run(install)
+	n.run("helm test " + name)
 	n.await("kubectl exec $(kubectl get statefulset -o name) -- /klatch status", "any one of them may fail")
 }
 

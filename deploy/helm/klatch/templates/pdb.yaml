@@ -13,6 +13,7 @@ spec:
   maxUnavailable: {{ .maxUnavailable }}
   {{- end }}
   {{- end }}
+  unhealthyPodEvictionPolicy: AlwaysAllow # or a pod that cannot start would block the drain of its host
   selector:
     matchLabels: {{- include "klatch.selector" . | nindent 6 }}
 {{- end }}
