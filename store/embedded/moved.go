@@ -2,6 +2,7 @@ package embedded
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"strings"
 
@@ -9,6 +10,9 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/server/v3/storage/backend"
 	"go.etcd.io/etcd/server/v3/storage/schema"
+	"go.etcd.io/etcd/server/v3/storage/wal"
+	"go.etcd.io/etcd/server/v3/storage/wal/walpb"
+	"go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/zap"
 
 	"klatch/store/internal/remote"
@@ -42,7 +46,33 @@ func readdress(dir string, moved map[uint64]string, logger *zap.Logger) error {
 			members.MustSaveMemberToBackend(m)
 		}
 	}
-	return data.Close()
+	if err := data.Close(); err != nil {
+		return err
+	}
+	return skipAppliedChanges(memberDir(dir), logger)
+}
+
+// skipAppliedChanges records a Raft snapshot at the last membership change that a stopped member has applied.
+//
+// At each start, etcd 3.7 replays the log since the last snapshot. It skips the entries that the database contains,
+// except that it takes the addresses of earlier moves from them. The member would then dial those forever.
+func skipAppliedChanges(data string, logger *zap.Logger) error {
+	found, err := readMember(data)
+	if err != nil {
+		return err
+	}
+	members := &raftpb.ConfState{Voters: ids(found.members, isVoter), Learners: ids(found.members, isLearner)}
+	log, err := openLog(wal.Open, data, logger)
+	if err != nil {
+		return err
+	}
+	for _, change := range slices.Backward(log.changes) {
+		if change.GetIndex() <= found.applied {
+			err = log.SaveSnapshot(&walpb.Snapshot{Index: change.Index, Term: change.Term, ConfState: members})
+			break
+		}
+	}
+	return errors.Join(err, log.Close())
 }
 
 // announce registers this node's address if any member still lists a different one.

@@ -39,3 +39,28 @@ func TestCommandFindsAMemberThatHasJustMoved(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// The members' logs have the entries of the first move, which etcd replays at each start.
+func TestMajorityRestartsAfterMovingAgain(t *testing.T) {
+	testkit.Integration(t)
+	embedded.ParallelIdle(t)
+	nodes := newCluster(t).start(allThree, "n1", "n2", "n3")
+	for _, n := range nodes {
+		n.close()
+		n.move()
+		n.open()
+		for _, other := range nodes {
+			other.awaitText(allThree)
+		}
+		n.awaitPut("a", n.peering.Node)
+	}
+	for _, n := range nodes {
+		n.close()
+		n.move()
+	}
+	for _, n := range nodes[1:] {
+		n.open()
+	}
+	nodes[1].want("a", "n3")
+	nodes[2].awaitPut("a", "moved")
+}

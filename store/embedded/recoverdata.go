@@ -85,6 +85,8 @@ type raftLog struct {
 
 	snapshot     uint64 // the index of the last snapshot; the entries follow it
 	reconfigured uint64 // the index of the last membership change after the snapshot, or 0
+
+	changes []*raftpb.Entry // all membership changes after the snapshot
 }
 
 // openLog opens a member's WAL. open is wal.Open, or wal.OpenForRead for read-only access.
@@ -117,6 +119,7 @@ func openLog(
 		log.term = entry.GetTerm()
 		if entry.GetType() != raftpb.EntryNormal {
 			log.reconfigured = log.last
+			log.changes = append(log.changes, entry)
 		}
 	}
 	var self etcdserverpb.Metadata
