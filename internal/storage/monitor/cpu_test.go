@@ -49,6 +49,7 @@ func TestErrorsAndAdviceNameCPUOnlyWhileItIsLow(t *testing.T) {
 		problems.SetIf(low, health.CPULow, "low")
 		s := &Store{opts: Options{Problems: problems}}
 		s.reads = newBreaker(readIdle, nil, time.Now, s.report)
+		s.writes = newBreaker(writeIdle, nil, time.Now, s.report)
 		s.reads.admission.operations = maxOperations
 
 		_, err := s.Get(t.Context(), proto.Key{})
