@@ -107,6 +107,19 @@ func TestTenantKeepsSettingsOfAbsentModule(t *testing.T) {
 	}
 }
 
+func TestTenantKeepsValueOfNewerRelease(t *testing.T) {
+	node := Default()
+	stored := pairs("session.consistency=future")
+	if err := node.CheckTenant(pairs("session.consistency=future session.idle=7d"), stored); err != nil {
+		t.Errorf("CheckTenant(unchanged) = %v, want nil", err)
+	}
+	for _, texts := range []string{"session.consistency=other", "session.consistency=future session.idle=soon"} {
+		if err := node.CheckTenant(pairs(texts), stored); err == nil {
+			t.Errorf("CheckTenant(%s) = nil, want an error", texts)
+		}
+	}
+}
+
 func TestClusterWideIgnoresSpellingAndInactiveSettings(t *testing.T) {
 	core := Default()
 	got := parseWithMail(t, "session.first-idle=1d session.max-bytes=1024KiB near.confirm-writes=0").ClusterWide()

@@ -177,9 +177,15 @@ func (c *Config) ForTenant(texts map[string]string) (config Config, unknown []st
 // maxTenantSetting limits the bytes of a tenant's setting. The parser of a YAML document enforces its own limit.
 const maxTenantSetting = 4 << 10
 
-// CheckTenant validates a tenant's settings. It accepts an unknown setting that is unchanged from before, because a
-// newer release or a node with another module may have set it.
+// CheckTenant validates a tenant's settings. It accepts an unknown setting or value that is unchanged from before,
+// because a newer release or a node with another module may have set it.
 func (c *Config) CheckTenant(texts, before map[string]string) error {
+	texts = maps.Clone(texts)
+	for key, old := range before {
+		if texts[key] == old && !c.understands(key, old) {
+			delete(texts, key)
+		}
+	}
 	settings := c.settings()
 	for _, s := range settings {
 		if !s.IsYAML && len(s.Key)+len(texts[s.Key]) > maxTenantSetting {
@@ -194,9 +200,6 @@ func (c *Config) CheckTenant(texts, before map[string]string) error {
 		}
 	}
 	for _, key := range unknown {
-		if text, had := before[key]; had && text == texts[key] {
-			continue
-		}
 		if isForeign(settings, key) {
 			problems.addf("%.80q is not a tenant setting, or this node lacks its module; "+
 				"docs/reference/settings.md lists them", key)
@@ -205,6 +208,12 @@ func (c *Config) CheckTenant(texts, before map[string]string) error {
 		}
 	}
 	return errors.Join(problems...)
+}
+
+// understands reports whether this node can apply a tenant's setting.
+func (c *Config) understands(key, text string) bool {
+	_, unknown, err := c.ForTenant(map[string]string{key: text})
+	return err == nil && len(unknown) == 0
 }
 
 // ClusterWide returns the values of the settings that must agree across nodes, by key. It omits settings that have no
