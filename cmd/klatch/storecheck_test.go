@@ -2,6 +2,7 @@ package main
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"path/filepath"
 	"strings"
@@ -67,5 +68,25 @@ func TestStoreCheckListsCorruptRecords(t *testing.T) {
 	if len(checked.Corrupt) != 2 || checked.Corrupt[0].Key != "default/s/2400" ||
 		checked.Corrupt[1].Key != "default/s/7" {
 		t.Errorf("check = %+v, want records 2400 and 7", checked)
+	}
+}
+
+// The advice for a corrupt record is to delete it.
+func TestStoreCheckDoesNotCallNewerFormatCorrupt(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "klatch.db")
+	s, err := sqlite.Open(t.Context(), sqlite.Options{Path: path})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.Close()
+	newer := (&proto.Document{ID: "a"}).Encode()
+	newer[1]++ // the schema, which is the first element of the record's array
+	key := proto.NewKey("default", proto.KindDocument, "a")
+	if _, err := s.Put(t.Context(), key, newer, store.PutOptions{TTL: store.Forever}); err != nil {
+		t.Fatal(err)
+	}
+	out, err := run(t, "store", "check", "--store", "sqlite:"+path)
+	if !errors.Is(err, proto.ErrSchema) || strings.Contains(out, key.String()) {
+		t.Errorf("check = %q, %v; want no corrupt record, and %v", out, err, proto.ErrSchema)
 	}
 }
