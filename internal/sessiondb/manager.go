@@ -173,5 +173,7 @@ func (m *Manager) MaxChangeBytes() int {
 func (m *Manager) LeaseWait() time.Duration { return m.settings.LeaseWait }
 
 // Begin returns the present as a value for [LoadOptions.Began]. It comes from the hybrid clock, which orders it after
-// the logins that this node has confirmed.
-func (m *Manager) Begin(now time.Time) proto.Version { return m.records.Clock.Read(now) }
+// the logins that this node has confirmed. If the nodes' clocks differ, it goes by the fastest; see commonRules.endsAt.
+func (m *Manager) Begin(now time.Time) proto.Version {
+	return m.records.Clock.Read(m.records.Skew.Latest(now))
+}

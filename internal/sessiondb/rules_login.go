@@ -378,7 +378,7 @@ func (r rules) list(p *plan, next *proto.Session, read snapshot, t *transition) 
 func (r rules) retire(p *plan, old chain, next *proto.Session, t *transition) {
 	entry := old[0]
 	own := entry.Value
-	end := &proto.End{At: r.clock.Next(0), Successor: t.key.ID, Until: r.now.Add(rotateGrace)}
+	end := &proto.End{At: r.endsAt(), Successor: t.key.ID, Until: r.now.Add(rotateGrace)}
 	retired := r.nextRecord(entry)
 	retired.End = end
 	retired.Lease = nil
