@@ -46,8 +46,8 @@ type KindInfo struct {
 	Partition Partition
 	// Decode validates and decodes a stored record. It is nil for an opaque format.
 	Decode func(Key, []byte) (any, error)
-	// Restore returns the rule for one restore of a backup. A module's kind needs one if clients see its versions.
-	Restore func() RestoreRule
+	// Restore is the rule for restoring a backup. A module's kind needs one if clients see its versions.
+	Restore RestoreRule
 	// Warning says why a backup is sensitive if it has unencrypted records of this kind.
 	Warning string
 }
@@ -83,14 +83,12 @@ const (
 )
 
 // A RestoreRule gives the restored records of one kind higher versions than any client has seen. It must be safe for
-// concurrent use after the last call to Observe, and must tolerate records that it cannot decode.
+// concurrent use, and must tolerate records that it cannot decode.
 type RestoreRule interface {
-	// Observe is called with each of the kind's records in the backup, before the first is restored.
-	Observe(key Key, value []byte)
 	// Version returns the version of a record that is about to be replaced, or zero.
 	Version(value []byte) Version
 	// Renew returns the value to restore. next returns the write that follows a restored version.
-	Renew(key Key, value []byte, next func(restored Version) Write) []byte
+	Renew(value []byte, next func(restored Version) Write) []byte
 }
 
 // kinds is indexed by [Kind]. It does not change after package initialization.

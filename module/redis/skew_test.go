@@ -1,6 +1,7 @@
 package redis
 
 import (
+	"fmt"
 	"testing"
 	"time"
 )
@@ -43,5 +44,36 @@ func TestWrongClockEndsNoKeyEarly(t *testing.T) {
 				}
 			})
 		})
+	}
+}
+
+func TestFlushDeletesKeysWhateverTheClocks(t *testing.T) {
+	for _, skew := range []time.Duration{5 * time.Second, -5 * time.Second, 2 * time.Hour, -2 * time.Hour} {
+		for flusher := range 2 {
+			t.Run(fmt.Sprint(skew, " flushed by ", flusher), func(t *testing.T) {
+				onSite(t, 1, func(_ *testing.T, s *site) {
+					a := s.start(1, serving)
+					s.skew = skew
+					b := s.start(2, serving)
+					time.Sleep(5 * time.Second)
+					clients := []client{a.connect(), b.connect()}
+					expectAll := func(command, want string) {
+						for _, c := range clients {
+							c.expect(command, want)
+						}
+					}
+					for round := range 4 { // each node writes keys that either has written before the flush
+						for i, c := range clients {
+							c.expect(fmt.Sprint("SET k", (i+round/2)%2, " v NX"), "OK")
+						}
+						expectAll("MGET k0 k1", "v v")
+						clients[flusher].expect("FLUSHDB", "OK")
+						expectAll("EXISTS k0 k1", "0")
+						expectAll("DBSIZE", "0")
+						time.Sleep(time.Second) // for the sweep
+					}
+				})
+			})
+		}
 	}
 }

@@ -86,7 +86,7 @@ func (r Restorer) replace(ctx context.Context, to *target, content contents, in 
 	if err != nil {
 		return err
 	}
-	versions := newVersions(r.Keys, content.rules)
+	versions := newVersions(r.Keys)
 	if err := r.deleteOthers(ctx, to, content, versions); err != nil {
 		return err
 	}

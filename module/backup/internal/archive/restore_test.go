@@ -391,25 +391,19 @@ const kindOfModule proto.Kind = 'm'
 
 func init() {
 	proto.Register(kindOfModule, proto.KindInfo{
-		Name: "module", Warning: "has cookies", Restore: func() proto.RestoreRule { return new(versionRule) },
+		Name: "module", Warning: "has cookies", Restore: versionRule{},
 	})
 }
 
 func encodeVersion(v proto.Version) []byte { return strconv.AppendUint(nil, uint64(v), 10) }
 
-// versionRule renews nothing unless it has observed the backup first.
-type versionRule struct{ observed bool }
+type versionRule struct{}
 
-func (r *versionRule) Observe(proto.Key, []byte) { r.observed = true }
-
-func (*versionRule) Version(value []byte) proto.Version {
+func (versionRule) Version(value []byte) proto.Version {
 	n, _ := strconv.ParseUint(string(value), 10, 64)
 	return proto.Version(n)
 }
 
-func (r *versionRule) Renew(_ proto.Key, value []byte, next func(proto.Version) proto.Write) []byte {
-	if !r.observed {
-		return value
-	}
+func (r versionRule) Renew(value []byte, next func(proto.Version) proto.Write) []byte {
 	return encodeVersion(next(r.Version(value)).Version)
 }

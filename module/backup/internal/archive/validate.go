@@ -21,7 +21,6 @@ type contents struct {
 	keys    map[proto.Key]bool
 	bytes   int64 // total size of keys and values
 	largest int   // size of the largest record
-	rules   restoreRules
 }
 
 // growth is the most that a new version and encryption can add to a record, in bytes.
@@ -29,13 +28,13 @@ const growth = 128
 
 // validate reads a whole backup, and returns an error unless all of its records can be restored.
 func (r Restorer) validate(in io.Reader) (contents, error) {
-	content := contents{keys: map[proto.Key]bool{}, rules: newRestoreRules()}
+	content := contents{keys: map[proto.Key]bool{}}
 	var corrupt bulk.Corruption
 	var plain int     // unencrypted records that the keys do not allow
 	var unknown int   // records of kinds that this binary does not know
 	var invalid error // reported only if the checksum matches
 	summary, err := read(in, func(one bulk.Record) error {
-		value, err := r.Keys.Decrypt(one.Key, one.Value)
+		_, err := r.Keys.Decrypt(one.Key, one.Value)
 		switch {
 		case one.Key.Kind == proto.KindNode:
 			err = fmt.Errorf("%w: it has the internal record %s", ErrMalformed, one.Key)
@@ -53,9 +52,6 @@ func (r Restorer) validate(in io.Reader) (contents, error) {
 		}
 		size := len(one.Key.Tenant) + len(one.Key.ID) + len(one.Value) + growth
 		content.keys[one.Key] = true
-		if rule := content.rules[one.Key.Kind]; rule != nil {
-			rule.Observe(one.Key, value)
-		}
 		if one.Key.Kind.Info().Name == "" {
 			unknown++
 		}

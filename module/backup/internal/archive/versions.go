@@ -9,25 +9,11 @@ import (
 	"klatch/proto"
 )
 
-// restoreRules holds the rules of the kinds that declare one, for one restore.
-type restoreRules map[proto.Kind]proto.RestoreRule
-
-func newRestoreRules() restoreRules {
-	rules := restoreRules{}
-	for kind := range proto.TenantKinds {
-		if newRule := kind.Info().Restore; newRule != nil {
-			rules[kind] = newRule()
-		}
-	}
-	return rules
-}
-
 // versions assigns restored records higher versions than any client has seen. Clients use versions as fencing tokens
 // and in preconditions, and a node looks for a cookie's version in the store. It is safe for concurrent use after the
 // last call to observe.
 type versions struct {
 	keys   encryption.Keys
-	rules  restoreRules
 	clock  *proto.Clock
 	writer uint64
 	// replaced holds the version or epoch of each replaced record. The clock alone is not enough, because a
@@ -37,8 +23,8 @@ type versions struct {
 	tenants func() proto.Version
 }
 
-func newVersions(keys encryption.Keys, rules restoreRules) *versions {
-	v := &versions{keys: keys, rules: rules, clock: proto.NewClock(time.Now), writer: rand.Uint64() | 1}
+func newVersions(keys encryption.Keys) *versions {
+	v := &versions{keys: keys, clock: proto.NewClock(time.Now), writer: rand.Uint64() | 1}
 	v.replaced = map[proto.Key]uint64{}
 	v.tenants = sync.OnceValue(func() proto.Version { return v.next(proto.TenantLogKey(idKey.Tenant), 0) })
 	return v
@@ -55,7 +41,7 @@ func (v *versions) observe(key proto.Key, stored []byte) {
 		return
 	}
 	var version proto.Version
-	if rule := v.rules[key.Kind]; rule != nil {
+	if rule := key.Kind.Info().Restore; rule != nil {
 		version = rule.Version(value)
 	}
 	switch r := decoded.(type) {
@@ -95,8 +81,8 @@ func (v *versions) purgeAll(key proto.Key) (value []byte, ok bool) {
 // The tenant shards and the tenant log advance together, as if the log had just been compacted and then modified. A
 // node with an older log therefore reloads all tenants.
 func (v *versions) renew(key proto.Key, value []byte) []byte {
-	if rule := v.rules[key.Kind]; rule != nil {
-		return rule.Renew(key, value, func(restored proto.Version) proto.Write {
+	if rule := key.Kind.Info().Restore; rule != nil {
+		return rule.Renew(value, func(restored proto.Version) proto.Write {
 			return proto.Write{Version: v.next(key, restored), Writer: v.writer}
 		})
 	}

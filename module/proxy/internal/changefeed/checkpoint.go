@@ -15,7 +15,7 @@ func init() {
 		Name:    "origin",
 		Class:   proto.TenantMetadata,
 		Decode:  func(_ proto.Key, value []byte) (any, error) { return decodeCheckpoint(value) },
-		Restore: func() proto.RestoreRule { return restoreRule{} },
+		Restore: restoreRule{},
 	})
 }
 
@@ -78,11 +78,9 @@ func (r *checkpoint) wire(c *proto.Codec) {
 // restoreRule implements proto.RestoreRule. It clears the holder, so that any node can take over a restored feed.
 type restoreRule struct{}
 
-func (restoreRule) Observe(proto.Key, []byte) {}
-
 func (restoreRule) Version([]byte) proto.Version { return 0 }
 
-func (restoreRule) Renew(_ proto.Key, value []byte, _ func(proto.Version) proto.Write) []byte {
+func (restoreRule) Renew(value []byte, _ func(proto.Version) proto.Write) []byte {
 	r, err := decodeCheckpoint(value)
 	if err != nil {
 		return value

@@ -43,7 +43,7 @@ func TestCheckpointRoundTrip(t *testing.T) {
 
 func TestRestoredCheckpointHasNoHolder(t *testing.T) {
 	want := sampleChanges()
-	restored := kindCheckpoint.Info().Restore().Renew(proto.Key{}, want.Encode(), nil)
+	restored := kindCheckpoint.Info().Restore.Renew(want.Encode(), nil)
 	want.Holder = proto.Sender{}
 	if got, err := decodeCheckpoint(restored); err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v, %v, want %+v", got, err, want)

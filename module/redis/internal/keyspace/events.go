@@ -196,7 +196,7 @@ func (u *Txn) replacesExpired(v *usedValue) bool {
 
 // hasExpired reports whether e, which may be nil, holds a value that has expired and has not been replaced.
 func hasExpired(e *cacheEntry, now time.Time, flushed proto.Version) bool {
-	return e != nil && e.Value.record.Type != 0 && e.Value.record.Version > flushed && e.Value.Expired(now)
+	return e != nil && e.Value.record.Type != 0 && !e.Value.record.flushedBy(flushed) && e.Value.Expired(now)
 }
 
 // expiries schedules the writes that replace expired values, while their events are on. The writer of a value keeps a

@@ -17,11 +17,11 @@ import (
 	"klatch/store"
 )
 
-// Flush deletes all keys in some databases in constant time, by writing a version up to which all values count as
-// deleted. If the store supports listing, the records are then removed in the background.
+// Flush deletes all keys in some databases in constant time, by giving their headers a new epoch; see [Value.Epoch]. If
+// the store supports listing, the records are then removed in the background.
 //
-// That version must exceed those of all writes that have seen the old values, even if they are still in flight. So
-// Flush first marks the headers, which holds back new writes, and then asks every node for its latest version.
+// A node that still had the old header in its cache after Flush has returned would write values that count as deleted.
+// So Flush first marks the headers, which holds back new writes, and then makes every node read them.
 func (m *Manager) Flush(ctx context.Context, databases ...int) error {
 	ctx, cancel := record.Detach(ctx)
 	defer cancel()
@@ -105,33 +105,26 @@ func (m *Manager) serveFlushing(ctx context.Context, headers []proto.Key) (proto
 	return m.records.Clock.Next(0), err
 }
 
-// observePeers advances the clock past all writes that peers prepare without having seen the marked headers.
+// observePeers waits until no peer can miss the marked headers. It advances the clock past their earlier writes, so
+// that the sweep can remove those at once.
 func (m *Manager) observePeers(headers []proto.Key) {
 	if m.opts.Peers == nil {
 		return
 	}
 	ctx, cancel := context.WithTimeout(m.life, cluster.MaxLag)
 	defer cancel()
-	silent := len(m.opts.Peers.Members())
 	for _, reply := range cluster.CallAll(ctx, m.opts.Peers, flushingMethod, headers) {
 		if reply.Err == nil || errors.Is(reply.Err, cluster.ErrUnknownMethod) {
 			m.records.Clock.Observe(reply.Value)
-			silent--
 		} else {
 			<-ctx.Done() // by then, the peer has received the invalidations or bypasses its cache
 		}
 	}
-	if silent > 0 {
-		// Advancing the clock instead would put later writes beyond what a node with a slower one can observe.
-		_ = clock.Sleep(m.life, maxSkew)
-	}
 }
 
 const (
-	// maxSkew is how far the clock of a ready node may be ahead.
-	maxSkew = time.Second
 	// flushTakeover is how long a write waits for a flush before it completes the flush itself.
-	flushTakeover = maxSkew + time.Second/2
+	flushTakeover = 1500 * time.Millisecond
 	// flushedTimeout is how long a completed flush waits for the replies to flushedMethod.
 	flushedTimeout = time.Second / 4
 )
@@ -238,8 +231,17 @@ func (m *Manager) sweep(database int) {
 			return 0, false
 		}
 		r, err := decode(key, stored.Value)
-		return stored.CAS, err == nil && r.record.Version <= flushed
+		return stored.CAS, err == nil && m.sweepable(&r.record, flushed)
 	})
+}
+
+// sweepable reports whether v has been flushed, and its record may be removed. The key's next write must get a higher
+// version, or nodes that have cached v would ignore its invalidation. So a record from the future has to stay.
+func (m *Manager) sweepable(v *Value, flushed proto.Version) bool {
+	if !v.flushedBy(flushed) {
+		return false
+	}
+	return v.Version <= flushed || m.Skew().Now().Earliest.Sub(v.Version.Time()) > clock.Tolerance
 }
 
 // flushDatabase is an internal database that holds each database's header. Clients cannot select it.

@@ -10,7 +10,7 @@ import (
 
 const (
 	valueSchema = 1
-	valueFields = 9
+	valueFields = 10
 )
 
 // Value is the record of a Redis key, or its tombstone. Values that a [Manager] returns are shared, and must not be
@@ -24,6 +24,8 @@ type Value struct {
 	Type    ValueType // zero for a tombstone
 	Paged   bool      // Members is the root of a tree of pages
 	Expires time.Time // millisecond precision; zero means never. In a tombstone, when the value expired
+	// Epoch is the version of the database's last flush before the write, or zero. Any later flush deletes the value.
+	Epoch proto.Version
 
 	// Members holds a string's bytes, or the alternating keys and data of a collection's items, such as a hash's field
 	// names and values. It is shared by all readers and must not be modified.
@@ -65,6 +67,10 @@ func (v *Value) Stamp(version proto.Version, writer uint64) {
 	v.Writes = proto.Remember(v.Writes, proto.Write{Version: version, Writer: writer})
 }
 
+// flushedBy reports whether v was written before the flush with the given version. It does not go by v.Version, which a
+// node with a fast clock sets to a time after that flush.
+func (v *Value) flushedBy(flushed proto.Version) bool { return v.Epoch < flushed }
+
 // Encode returns the msgpack encoding.
 func (v *Value) Encode() []byte {
 	size := 0
@@ -86,7 +92,7 @@ func (v *Value) Decode(p []byte) error { return proto.DecodeInto(v, p, "value re
 // used concurrently.
 type HeaderDecoder struct{ c proto.Codec }
 
-// Decode sets the fields of v up to Expires, and zeroes the rest. It neither copies nor validates the payload.
+// Decode sets the fields of v up to Epoch, and zeroes the rest. It neither copies nor validates the payload.
 func (d *HeaderDecoder) Decode(v *Value, p []byte) error {
 	*v = Value{}
 	d.c.StartDecoding(p)
@@ -102,6 +108,7 @@ func (v *Value) wireHeader(c *proto.Codec) {
 	c.String(&v.Name)
 	v.wireType(c)
 	c.Deadline(&v.Expires)
+	c.Version(&v.Epoch)
 }
 
 func (v *Value) wire(c *proto.Codec) {

@@ -12,7 +12,7 @@ func init() {
 		Quota:     proto.Quota{Class: proto.CacheQuota, Name: "redis", Setting: "redis.maxmemory"},
 		Partition: proto.BulkPartition,
 		Decode:    func(_ proto.Key, data []byte) (any, error) { return DecodeValue(data) },
-		Restore:   func() proto.RestoreRule { return new(restoreRule) },
+		Restore:   restoreRule{},
 		Warning: "the backup is not encrypted and contains Redis keys, which may contain session cookies " +
 			"(such as PHPREDIS_SESSION:<cookie>): protect it like a password, or start the nodes with --store.key-file",
 	})

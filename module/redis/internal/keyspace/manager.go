@@ -162,7 +162,7 @@ func (m *Manager) Get(ctx context.Context, database int, name []byte) (*Value, e
 // checkDeadline returns record.ErrClockSkew if e, which may be nil, holds a value that has expired by only some of the
 // cluster's clocks. Otherwise this node's clock can decide.
 func (m *Manager) checkDeadline(e *cacheEntry, now time.Time, flushed proto.Version) error {
-	if e == nil || e.Value.record.Type == 0 || e.Value.record.Version <= flushed {
+	if e == nil || e.Value.record.Type == 0 || e.Value.record.flushedBy(flushed) {
 		return nil
 	}
 	_, err := m.records.Expired(e.Value, now)

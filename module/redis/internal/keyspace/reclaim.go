@@ -208,14 +208,14 @@ func (p *reclaimer) inspect(ctx context.Context, key proto.Key, stored store.Rec
 		if v.evictable {
 			v.rank = p.rank(key, value)
 		}
-	case r.record.Version > flushed:
+	case !r.record.flushedBy(flushed):
 		v.expired = r.record.Type != 0 && (notifies || r.record.Paged || r.size >= minReclaimBytes) &&
 			r.Expired(p.now.Add(-expiryGrace))
 		if v.expired && notifies {
 			v.events = h.events
 			v.named = txnKey{database, strings.Clone(r.record.Name)}
 		}
-	case flushed > 0 && p.now.Sub(flushed.Time()) > sweepGrace:
+	case p.now.Sub(flushed.Time()) > sweepGrace && p.sweepable(&r.record, flushed):
 		p.unswept[database] = true
 	}
 	r.record.Name, r.record.Members, r.member[0] = "", nil, nil
@@ -229,7 +229,7 @@ func (p *reclaimer) replace(ctx context.Context, victims []victim) {
 	for part := range slices.Chunk(victims, max(1, (len(victims)+reclaimWriters-1)/reclaimWriters)) {
 		writers.Go(func() {
 			for _, v := range part {
-				used := usedValue{key: v.key, base: v.base}
+				used := usedValue{key: v.key, base: v.base, flushed: v.base.Value.record.Epoch}
 				if v.expired {
 					used.now = &Value{Expires: v.base.Value.record.Expires} // see Txn.Deleted
 				}

@@ -49,18 +49,17 @@ func appendItems(t *testing.T, m *keyspace.Manager, database int, name string, n
 // restore copies the values as the restore of a backup does.
 func restore(t *testing.T, from, to store.Store) {
 	t.Helper()
-	rule := keyspace.Kind.Info().Restore()
+	rule := keyspace.Kind.Info().Restore
 	values := map[proto.Key][]byte{}
 	prefix := proto.Key{Tenant: "default", Kind: keyspace.Kind}
 	err := store.List(t.Context(), from, prefix, func(key proto.Key, r store.Record) error {
-		rule.Observe(key, r.Value)
 		values[key] = slices.Clone(r.Value)
 		return nil
 	})
 	clock := proto.NewClock(time.Now)
 	next := func(v proto.Version) proto.Write { return proto.Write{Version: clock.Next(v), Writer: 2} }
 	for key, value := range values {
-		_, failed := to.Put(t.Context(), key, rule.Renew(key, value, next), store.PutOptions{TTL: store.Forever})
+		_, failed := to.Put(t.Context(), key, rule.Renew(value, next), store.PutOptions{TTL: store.Forever})
 		err = errors.Join(err, failed)
 	}
 	if err != nil {
@@ -69,9 +68,9 @@ func restore(t *testing.T, from, to store.Store) {
 }
 
 func TestRestoreRaisesVersion(t *testing.T) {
-	rule := keyspace.Kind.Info().Restore()
+	rule := keyspace.Kind.Info().Restore
 	next := func(v proto.Version) proto.Write { return proto.Write{Version: v + 5} }
-	renewed := rule.Renew(proto.NewKey("default", keyspace.Kind, "0/k"), (&keyspace.Value{Version: 2}).Encode(), next)
+	renewed := rule.Renew((&keyspace.Value{Version: 2}).Encode(), next)
 	if got := rule.Version(renewed); got != 7 {
 		t.Errorf("version after the restore = %d, want 7", got)
 	}

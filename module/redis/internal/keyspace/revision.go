@@ -52,7 +52,7 @@ func (r *revision) Expired(now time.Time) bool {
 
 // value returns the record's value as of now, or nil if it has none. flushed is the version of the last Flush.
 func (r *revision) value(now time.Time, flushed proto.Version) *Value {
-	if r.record.Type == 0 || r.record.Version <= flushed || r.Expired(now) {
+	if r.record.Type == 0 || r.record.flushedBy(flushed) || r.Expired(now) {
 		return nil
 	}
 	return &r.record

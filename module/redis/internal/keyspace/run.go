@@ -375,7 +375,7 @@ func (u *Txn) changedSince(earlier *Txn) (keys []proto.Key) {
 	for _, v := range u.order {
 		switch old := earlier.used[v.txnKey]; {
 		case v.base == nil:
-		case v.base.Value.record.Version <= v.flushed:
+		case v.base.Value.record.flushedBy(v.flushed):
 			keys = append(keys, u.manager.key(databasePrefix(v.database)))
 		case old != nil && old.base != nil && old.base.CAS != v.base.CAS:
 			keys = append(keys, v.key)

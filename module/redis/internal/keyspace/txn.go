@@ -312,7 +312,7 @@ func (u *Txn) Deleted(database int, name []byte) (bool, error) {
 		return v.now == nil, nil
 	}
 	old := &v.base.Value.record // the tombstone of an expired value keeps its deadline
-	return old.Type == 0 && old.Expires.IsZero() || old.Version <= v.flushed, nil
+	return old.Type == 0 && old.Expires.IsZero() || old.flushedBy(v.flushed), nil
 }
 
 // stage adds the buffered writes to tx and reports whether there are any.
@@ -349,6 +349,7 @@ func (v *usedValue) write(m *Manager, now time.Time, multiKey bool) record.Write
 		next.Name = ""
 	}
 	next.Expires = value.Expires
+	next.Epoch = v.flushed
 	next.Stamp(m.records.Clock.Next(max(next.Version, v.flushed)), m.records.Writer)
 	if multiKey {
 		next.MultiKey = next.Version
@@ -372,7 +373,7 @@ func (v *usedValue) durability(next *Value, now time.Time) store.Durability {
 		return store.Durable
 	}
 	old := &v.base.Value.record
-	if v.deleted || !plain(old) || !plain(next) || old.Version <= v.flushed || v.base.Value.Expired(now) {
+	if v.deleted || !plain(old) || !plain(next) || old.flushedBy(v.flushed) || v.base.Value.Expired(now) {
 		return store.Durable
 	}
 	return store.UpdateDurability(old.Expires, next.Expires)
