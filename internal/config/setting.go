@@ -180,20 +180,20 @@ const maxTenantSetting = 4 << 10
 // CheckTenant validates a tenant's settings. It accepts an unknown setting or value that is unchanged from before,
 // because a newer release or a node with another module may have set it.
 func (c *Config) CheckTenant(texts, before map[string]string) error {
-	texts = maps.Clone(texts)
-	for key, old := range before {
-		if texts[key] == old && !c.understands(key, old) {
-			delete(texts, key)
-		}
-	}
 	settings := c.settings()
 	for _, s := range settings {
 		if !s.IsYAML && len(s.Key)+len(texts[s.Key]) > maxTenantSetting {
 			return fmt.Errorf("setting %q is longer than %d bytes", s.Key, maxTenantSetting)
 		}
 	}
-	config, unknown, err := c.ForTenant(texts)
-	problems := problemList{err, config.Cookie.CheckCookie()}
+	changed := maps.Clone(texts)
+	maps.DeleteFunc(changed, func(key, text string) bool {
+		old, had := before[key]
+		return had && old == text
+	})
+	_, unknown, invalid := c.ForTenant(changed)
+	config, _, err := c.ForTenant(texts)
+	problems := problemList{invalid, config.Cookie.CheckCookie()}
 	if err == nil { // a skipped override would cause misleading conflicts
 		for _, section := range sectionsWith[TenantChecker](&config) {
 			problems = append(problems, section.TenantProblems()...)
@@ -208,12 +208,6 @@ func (c *Config) CheckTenant(texts, before map[string]string) error {
 		}
 	}
 	return errors.Join(problems...)
-}
-
-// understands reports whether this node can apply a tenant's setting.
-func (c *Config) understands(key, text string) bool {
-	_, unknown, err := c.ForTenant(map[string]string{key: text})
-	return err == nil && len(unknown) == 0
 }
 
 // ClusterWide returns the values of the settings that must agree across nodes, by key. It omits settings that have no

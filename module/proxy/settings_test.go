@@ -108,3 +108,15 @@ func TestOnlyRulesMayExceedTheSizeOfATenantSetting(t *testing.T) {
 		t.Error("CheckTenant(rules over their limit) = nil, want an error")
 	}
 }
+
+func TestTenantKeepsFeedOfNewerRelease(t *testing.T) {
+	node, err := parse(texts{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	before := texts{"changes.feed": "future://db/shop", "changes.urls": "/$0"}
+	after := texts{"changes.feed": "future://db/shop", "changes.urls": "/$0", "session.idle": "7d"}
+	if err := node.CheckTenant(after, before); err != nil {
+		t.Errorf("CheckTenant() = %v, want nil", err)
+	}
+}
