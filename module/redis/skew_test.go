@@ -77,3 +77,23 @@ func TestFlushDeletesKeysWhateverTheClocks(t *testing.T) {
 		}
 	}
 }
+
+// The version of the slow node's flush is below that of the key, which another node has cached.
+func TestSlowNodeWritesKeyThatItHasFlushed(t *testing.T) {
+	onSite(t, 1, func(_ *testing.T, s *site) {
+		a, b := s.start(1, serving), s.start(2, serving)
+		s.await(a, b)
+		s.skew = -2 * time.Hour
+		slow := s.start(3, serving)
+		time.Sleep(10 * time.Second)
+		a.connect().expect("SET k old", "OK")
+		b.connect().expect("GET k", "old")
+		slow.connect().expect("FLUSHDB", "OK")
+		for range 12 { // for the cleanup
+			time.Sleep(10 * time.Second)
+			b.connect().expect("EXISTS k", "0")
+		}
+		slow.connect().expect("SET k new", "OK")
+		b.connect().expect("GET k", "new")
+	})
+}

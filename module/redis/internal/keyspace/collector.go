@@ -230,7 +230,7 @@ func (m *Manager) owns(ctx context.Context, l *ledger, tree uint64) (bool, error
 		return false, record.AwaitDurable(ctx, barrier)
 	}
 	h, err := m.header(ctx, m.records.Now(), l.database)
-	if !m.sweepable(&r.record, h.flushed) || err != nil {
+	if r.record.Version > h.flushed || err != nil {
 		return true, err
 	}
 	// Without listing, there is no sweep after a Flush.

@@ -218,6 +218,9 @@ func (m *Manager) startSweep(database int) {
 }
 
 // sweep runs one pass. It pauses when its deletes have made a write conflict; see Txn.changedSince.
+//
+// It removes only records with a version up to that of the flush, because a key's next write is sure to exceed only
+// that one. [Manager.Reclaim] replaces the others with tombstones.
 func (m *Manager) sweep(database int) {
 	ctx, cancel := context.WithTimeout(m.life, scanner.Timeout)
 	defer cancel()
@@ -231,17 +234,8 @@ func (m *Manager) sweep(database int) {
 			return 0, false
 		}
 		r, err := decode(key, stored.Value)
-		return stored.CAS, err == nil && m.sweepable(&r.record, flushed)
+		return stored.CAS, err == nil && r.record.Version <= flushed
 	})
-}
-
-// sweepable reports whether v has been flushed, and its record may be removed. The key's next write must get a higher
-// version, or nodes that have cached v would ignore its invalidation. So a record from the future has to stay.
-func (m *Manager) sweepable(v *Value, flushed proto.Version) bool {
-	if !v.flushedBy(flushed) {
-		return false
-	}
-	return v.Version <= flushed || m.Skew().Now().Earliest.Sub(v.Version.Time()) > clock.Tolerance
 }
 
 // flushDatabase is an internal database that holds each database's header. Clients cannot select it.

@@ -108,7 +108,7 @@ type victim struct {
 	stats     *DatabaseStats // nil unless the record is a client's key
 	bytes     int64          // what it counts against its class
 	evictable bool
-	expired   bool    // and worth shrinking
+	expired   bool    // or flushed, and worth shrinking
 	events    Events  // of its database
 	named     txnKey  // set if its expiry is an event
 	rank      int64   // the lowest is evicted first: the time of the last use or of expiry, in Unix milliseconds
@@ -215,7 +215,9 @@ func (p *reclaimer) inspect(ctx context.Context, key proto.Key, stored store.Rec
 			v.events = h.events
 			v.named = txnKey{database, strings.Clone(r.record.Name)}
 		}
-	case p.now.Sub(flushed.Time()) > sweepGrace && p.sweepable(&r.record, flushed):
+	case r.record.Version > flushed: // written by a faster clock, or restored; see Manager.sweep
+		v.expired = r.record.Type != 0
+	case p.now.Sub(flushed.Time()) > sweepGrace:
 		p.unswept[database] = true
 	}
 	r.record.Name, r.record.Members, r.member[0] = "", nil, nil

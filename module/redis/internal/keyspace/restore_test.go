@@ -3,11 +3,14 @@ package keyspace_test
 import (
 	"errors"
 	"fmt"
+	"math"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
 	"klatch/internal/record"
+	"klatch/internal/record/quota"
 	"klatch/internal/testkit/fake"
 	"klatch/module/redis/internal/keyspace"
 	"klatch/proto"
@@ -91,6 +94,21 @@ func TestRestoreKeepsCollectionsAndFlushes(t *testing.T) {
 
 	restore(t, from, to)
 	after := newKeyspace(t, to)
+	// The restored versions are above that of the flush, so no sweep may remove these records.
+	if _, err := after.Reclaim(t.Context(), to, quota.Reclaim{Tenant: "default", Above: math.MaxInt64}); err != nil {
+		t.Fatal(err)
+	}
+	prefix := proto.Key{Tenant: "default", Kind: keyspace.Kind, ID: "1/"}
+	err := store.List(t.Context(), to, prefix, func(_ proto.Key, r store.Record) error {
+		v, err := keyspace.DecodeValue(r.Value)
+		if err == nil && strings.HasPrefix(v.Name, "flushed") {
+			t.Errorf("%q still takes up space, want a tombstone", v.Name)
+		}
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
 	for _, want := range []struct {
 		database int
 		name     string
