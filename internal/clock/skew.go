@@ -38,6 +38,8 @@ type Offsets struct {
 	// Low and High are the lower and the upper median of how far the peers' clocks are ahead of the node's. If the
 	// node's clock lies between them, it is the cluster's median itself. Otherwise the nearer of the two is.
 	Low, High time.Duration
+	// Shared is how far the upper median of all clocks, including the node's, is ahead of the node's.
+	Shared time.Duration
 	// Base is the result of [Skew.Base] at the comparison.
 	Base time.Time
 }
@@ -84,6 +86,16 @@ func (s *Skew) Earliest(then time.Time) time.Time {
 func (s *Skew) Latest(now time.Time) time.Time {
 	if offsets := s.offsets.Load(); offsets != nil && offsets.Low > Tolerance {
 		return now.Add(offsets.Low)
+	}
+	return now
+}
+
+// Shared converts a reading of the wall clock to the one clock that all nodes choose: the median, or the faster of two
+// medians. It may be wrong, so it is not for deadlines, but it puts events on different nodes in order. Like Latest, it
+// reads no clock.
+func (s *Skew) Shared(now time.Time) time.Time {
+	if offsets := s.offsets.Load(); offsets != nil {
+		return now.Add(Significant(offsets.Shared))
 	}
 	return now
 }

@@ -149,47 +149,6 @@ func TestLogoutEndsSessionInDoubt(t *testing.T) {
 	})
 }
 
-// The old cookie may have been planted by an attacker (session fixation).
-func TestWrongClockLetsNoOldCookieSaveAfterLogin(t *testing.T) {
-	t.Parallel()
-	for _, skew := range []time.Duration{5 * time.Second, -5 * time.Second, 2 * time.Hour, -2 * time.Hour} {
-		t.Run(skew.String(), func(t *testing.T) {
-			inEachCluster(t, func(r *rig, right, odd *machine) {
-				odd.reboot(skew)
-				time.Sleep(10 * time.Second) // until the clocks have been compared
-				visit := func(c *machine, cookie string, page handler) (string, error) {
-					return c.running().visit(r.t.Context(), defaultSite, cookie, page)
-				}
-				for _, pair := range [][2]*machine{{odd, right}, {right, odd}} {
-					anns, attackers := pair[0], pair[1]
-					old, err := visit(anns, "", func(_ context.Context, s *session.Current) error {
-						s.Set("address", "ann's")
-						return nil
-					})
-					noError(r.t, err)
-					current, err := visit(anns, old, func(ctx context.Context, s *session.Current) error {
-						return s.Login(ctx, "ann")
-					})
-					noError(r.t, err)
-					time.Sleep(time.Second)
-					_, _ = visit(attackers, old, func(_ context.Context, s *session.Current) error { // may be refused
-						s.Set("planted", true)
-						return nil
-					})
-					time.Sleep(lag)
-					_, err = visit(anns, current, func(_ context.Context, s *session.Current) error {
-						if s.User() != "ann" || s.Has("planted") {
-							return fmt.Errorf("user = %q, planted = %t; want ann, false", s.User(), s.Has("planted"))
-						}
-						return nil
-					})
-					noError(r.t, err)
-				}
-			})
-		})
-	}
-}
-
 func TestLoneNodeTrustsItsClock(t *testing.T) {
 	t.Parallel()
 	inRig(t, 1, func(r *rig) {

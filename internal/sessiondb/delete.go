@@ -96,7 +96,7 @@ func (m *Manager) delete(ctx context.Context, id string, d deletion) (Deleted, e
 	if d.Handled && target.Value.End != nil { // the ID had already ended, so this caller has not ended the session
 		err = ErrNotFound
 	}
-	gone := proto.Invalidate{Key: target.Value.key, Version: m.Begin(m.Now()), Dead: true}
+	gone := proto.Invalidate{Key: target.Value.key, Version: m.records.Clock.Read(m.Now()), Dead: true}
 	// An unconditional write may have replaced a revision with a higher version than the tombstone's, which this node
 	// would otherwise keep in its cache.
 	m.sessions.table.Invalidate(gone)

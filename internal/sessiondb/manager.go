@@ -173,7 +173,5 @@ func (m *Manager) MaxChangeBytes() int {
 func (m *Manager) LeaseWait() time.Duration { return m.settings.LeaseWait }
 
 // Begin returns the present as a value for [LoadOptions.Began]. It comes from the hybrid clock, which orders it after
-// the logins that this node has confirmed. If the nodes' clocks differ, it goes by the fastest; see commonRules.endsAt.
-func (m *Manager) Begin(now time.Time) proto.Version {
-	return m.records.Clock.Read(m.records.Skew.Latest(now))
-}
+// the logins that this node has confirmed. If this node's clock is wrong, it comes from the cluster's.
+func (m *Manager) Begin(now time.Time) proto.Version { return m.sessions.begin(now) }

@@ -3,7 +3,6 @@ package sessiondb
 import (
 	"time"
 
-	"klatch/internal/clock"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -121,20 +120,9 @@ func (r commonRules) reap(entry *storedRevision, revoker *userRecord, epoch prot
 	return p, cause
 }
 
-// endsAt returns the present as a value for [proto.End.At]. If the nodes' clocks differ, it goes by the slowest.
-// Otherwise, after Ann has logged in on a node with a fast clock, the other nodes would take any request with her old
-// cookie to have begun before that login, and let it save to her new session.
-func (r commonRules) endsAt() proto.Version {
-	now := r.clock.Next(0)
-	if !r.earliest.IsZero() && clock.Significant(now.Time().Sub(r.earliest)) > 0 {
-		return proto.VersionAt(r.earliest)
-	}
-	return now
-}
-
 // tombstone returns the record that ends the ID of last now.
 func (r commonRules) tombstone(last *revision) *proto.Session {
-	end := proto.End{At: r.endsAt()}
+	end := proto.End{At: moment(r.clock.Next(0), r.shared)}
 	tombstone := &proto.Session{
 		Version: last.Version, Writes: last.Session.Writes, Changed: last.Changed,
 		Created: last.Created, LastAccess: last.LastAccess, LoginAge: last.LoginAge,

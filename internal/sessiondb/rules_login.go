@@ -318,7 +318,7 @@ func (r rules) changeUser(next *proto.Session, t *transition) {
 		next.Grace = &proto.Grace{Cleared: true}
 	}
 	next.User = t.User
-	next.Unbound = r.clock.Next(next.Unbound)
+	next.Unbound = max(moment(r.clock.Next(next.Unbound), r.shared), next.Unbound+1)
 	next.Nonce = t.nonce
 }
 
@@ -378,7 +378,7 @@ func (r rules) list(p *plan, next *proto.Session, read snapshot, t *transition) 
 func (r rules) retire(p *plan, old chain, next *proto.Session, t *transition) {
 	entry := old[0]
 	own := entry.Value
-	end := &proto.End{At: r.endsAt(), Successor: t.key.ID, Until: r.now.Add(rotateGrace)}
+	end := &proto.End{At: moment(r.clock.Next(0), r.shared), Successor: t.key.ID, Until: r.now.Add(rotateGrace)}
 	retired := r.nextRecord(entry)
 	retired.End = end
 	retired.Lease = nil

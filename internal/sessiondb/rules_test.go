@@ -36,7 +36,9 @@ func TestRulesForSaveAfterLogin(t *testing.T) {
 	settings := Settings{}.withDefaults()
 	at := func(sinceLogin time.Duration) rules {
 		now := login.Add(sinceLogin)
-		common := commonRules{now: now, earliest: now, clock: proto.NewClock(func() time.Time { return now })}
+		common := commonRules{
+			now: now, earliest: now, shared: now, clock: proto.NewClock(func() time.Time { return now }),
+		}
 		return rules{common, &settings}
 	}
 	setting := func(entry *storedRevision, name string) request {

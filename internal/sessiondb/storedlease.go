@@ -35,7 +35,7 @@ func (k Locker) acquire(
 	if wait > MaxLeaseWait {
 		return nil, nil, fmt.Errorf("%w: lock wait of %s: use at most %s", ErrInvalid, wait, MaxLeaseWait)
 	}
-	opts.Began = cmp.Or(opts.Began, k.records.Clock.Read(k.records.Now()))
+	opts.Began = cmp.Or(opts.Began, k.sessions.begin(k.records.Now()))
 	limit := waitLimit{until: k.records.Now().Add(max(wait, 0))}
 	limit.polls = wait < min(k.settings.LeaseWait, defaultLeaseWait)
 	w, err := k.awaitHead(ctx, id, k.key(id), opts, limit)

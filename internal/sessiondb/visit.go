@@ -51,7 +51,9 @@ func (m *Manager) LoadCookie(ctx context.Context, spare *Session, token Token, o
 	if err != nil {
 		return nil, err
 	}
-	if opts.Began != 0 && max(opts.Began, token.Version) < s.base.Value.Unbound {
+	// The request began after its cookie was issued, unless that version is from a wrong clock.
+	began := moment(max(opts.Began, token.Version), opts.Began.Time())
+	if opts.Began != 0 && began < s.base.Value.Unbound {
 		// The request began before the user changed in place, but loads only now. It must not save into the new user's
 		// session, just as if it had loaded earlier.
 		s.access = mayRead

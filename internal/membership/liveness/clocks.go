@@ -75,17 +75,18 @@ func (c *Clocks) Compare() (low, high time.Duration) {
 			bounds = append(bounds, peer.offset)
 		}
 	}
+	low, high = medians(append([]time.Duration{0}, measured...)) // with this node's own clock
 	switch {
 	case len(measured) > 0:
-		low, high = medians(measured)
-		c.skew.Set(&clock.Offsets{Low: low, High: high, Base: c.base})
+		offsets := clock.Offsets{Shared: high, Base: c.base}
+		offsets.Low, offsets.High = medians(measured)
+		c.skew.Set(&offsets)
 	case len(bounds) > 0:
 		slowest := slices.Min(bounds)
 		c.skew.Set(&clock.Offsets{Low: slowest, High: slowest, Base: c.base})
 	default:
 		c.skew.Set(nil)
 	}
-	low, high = medians(append(measured, 0)) // with this node's own clock
 	return clock.Significant(low), clock.Significant(high)
 }
 
