@@ -103,12 +103,15 @@ func testSpringSession(t *testing.T, name, server string) {
 	s := startFramework(t, "non-sticky", func(t testing.TB, s *Server) *exec.Cmd { return bootCommand(t, s, name) })
 	s.servers[0].WaitLog(server + " started")
 	useViewsDuringKills(t, s, func(b browser) view {
-		add, repeated := openForm(b), false
+		add := openForm(b)
+		var repeated, nodeExited bool
 		return func(item int) (string, error) {
-			nodeWasAlive := !s.nodes[0].Exited()
+			// Unlike klatch's clients, Lettuce fails the commands that it has sent when it notices that its connection
+			// is reset. Those can include the ones of the first request after the node's exit.
+			mayFail := !nodeExited && !repeated
+			nodeExited = s.nodes[0].Exited()
 			body, err := add(item)
-			// Unlike klatch's clients, Lettuce fails the command that is in flight when its connection is reset.
-			if err != nil && nodeWasAlive && !repeated {
+			if err != nil && mayFail {
 				repeated = true
 				return add(item)
 			}
