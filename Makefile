@@ -184,13 +184,15 @@ test-postgres: ## test the PostgreSQL driver on the oldest and the newest suppor
 
 EMULATE = $(CURDIR)/test/emulate.sh
 CORE := ./cluster ./proto ./internal/{record,sessiondb,document,cache,platform} ./session ./store/{memory,sqlite}
+# QEMU refuses to start a process in new namespaces, in which these tests mount their disks.
+NEED_NAMESPACES := ^Test(Put|Open)Reports(FullDisk|ReadOnlyFile)$$
 
 .PHONY: test-arm64
 test-arm64: build ## run the demo and the fast tests of the core for arm64, under QEMU
 	$(call need,qemu-aarch64 unshare,EMULATORS=1)
 	GOARCH=arm64 $(MAKE) build BINARY=bin/arm64/klatch
 	$(E2E) -exec '$(EMULATE) arm64' -short -parallel 1 -run '^TestDemo' ./e2e
-	GOARCH=arm64 $(GO) test -exec '$(EMULATE) arm64' -count=1 -short -timeout 30m $(CORE)
+	GOARCH=arm64 $(GO) test -exec '$(EMULATE) arm64' -count=1 -short -timeout 30m -skip '$(NEED_NAMESPACES)' $(CORE)
 
 .PHONY: test-windows
 test-windows: ## run the Go quick start and the SQLite driver's fast tests for Windows, under Wine

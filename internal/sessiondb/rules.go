@@ -6,7 +6,6 @@ import (
 	"encoding/binary"
 	"time"
 
-	"klatch/internal/clock"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -30,17 +29,6 @@ type commonRules struct {
 	earliest time.Time    // by the slowest, or zero if unknown; only what has expired by then may be dropped
 	shared   time.Time    // by the one that all nodes choose; see moment
 	clock    *proto.Clock // issues the versions of the records to write
-}
-
-// moment returns the present in a form that other nodes can compare, to decide whether a request began before a login
-// or a logout. That is hybrid, a reading of the node's hybrid clock, unless it disagrees with shared; see
-// [clock.Skew.Shared]. Otherwise, after Ann has logged in on a node that is two hours ahead, any request with her old
-// cookie would seem to have begun before that login, and could save to her new session.
-func moment(hybrid proto.Version, shared time.Time) proto.Version {
-	if clock.Significant(hybrid.Time().Sub(shared)) != 0 {
-		return proto.VersionAt(shared)
-	}
-	return hybrid
 }
 
 // snapshot is what one attempt of a request has read.

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"time"
 
 	"klatch/internal/record"
 	"klatch/internal/record/quota"
@@ -24,11 +23,6 @@ func (t *sessionTable) rules() commonRules {
 		self: self, now: present.Latest, earliest: present.Earliest, shared: t.records.Skew.Shared(t.records.Now()),
 		clock: t.records.Clock,
 	}
-}
-
-// begin implements [Manager.Begin].
-func (t *sessionTable) begin(now time.Time) proto.Version {
-	return moment(t.records.Clock.Read(now), t.records.Skew.Shared(now))
 }
 
 // starvedAfter is the number of attempts after which a request counts as starved: other writers keep winning the

@@ -1,0 +1,24 @@
+package sessiondb
+
+import (
+	"time"
+
+	"klatch/internal/clock"
+	"klatch/proto"
+)
+
+// moment returns the present in a form that other nodes can compare, to decide whether a request began before a login
+// or a logout. That is hybrid, a reading of the node's hybrid clock, unless it disagrees with shared; see
+// [clock.Skew.Shared]. Otherwise, after Ann has logged in on a node that is two hours ahead, any request with her old
+// cookie would seem to have begun before that login, and could save to her new session.
+func moment(hybrid proto.Version, shared time.Time) proto.Version {
+	if clock.Significant(hybrid.Time().Sub(shared)) != 0 {
+		return proto.VersionAt(shared)
+	}
+	return hybrid
+}
+
+// begin implements [Manager.Begin].
+func (t *sessionTable) begin(now time.Time) proto.Version {
+	return moment(t.records.Clock.Read(now), t.records.Skew.Shared(now))
+}
