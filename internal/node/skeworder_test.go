@@ -153,3 +153,29 @@ func TestWrongClockSeparatesUsersOfOneCookie(t *testing.T) {
 		r.wantSaved(cookie, true)
 	})
 }
+
+func TestClockSetBackMakesNoRequestEarly(t *testing.T) {
+	t.Parallel()
+	for name, setBack := range map[string]func(*machine){
+		"reboot":  func(c *machine) { c.reboot(-time.Minute) },
+		"running": func(c *machine) { c.running().jumped.Add(-int64(time.Minute)) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			inRig(t, 1, func(rig *rig) {
+				r := race{rig: rig, loginOn: rig.nodes[0], requestOn: rig.nodes[0]}
+				old, kept := r.login(""), r.login("")
+				current := r.login(old)
+				r.call(r.loginOn, "POST /v1/session/save", kept, `{"user":"bob","keepSecret":true}`)
+				setBack(r.loginOn)
+				if got := r.call(r.requestOn, "POST /v1/session/lock", old, `{"ttl":"1s"}`); got.Code == http.StatusOK {
+					r.errorf("the old cookie got the lock")
+				}
+				for _, cookie := range []string{old, kept} {
+					r.serve(cookie, func(s *session.Current) { s.Set("mark", true) })
+				}
+				r.wantSaved(current, false)
+				r.wantSaved(kept, true)
+			})
+		})
+	}
+}

@@ -66,7 +66,7 @@ func (m *Manager) loadInto(ctx context.Context, s *Session, id string, opts Load
 	if err != nil {
 		return nil, err
 	}
-	access := accessTo(entry.Value, began, opts.Proof)
+	access := m.sessions.accessTo(entry.Value, began, opts.Proof)
 	if forgotten(entry.Value, access, began) {
 		_, err := m.sessions.expired(ctx, entry.Value, now) // by another clock, the grace period may still last
 		return nil, cmp.Or(err, ErrNotFound)

@@ -22,3 +22,17 @@ func moment(hybrid proto.Version, shared time.Time) proto.Version {
 func (t *sessionTable) begin(now time.Time) proto.Version {
 	return moment(t.records.Clock.Read(now), t.records.Skew.Shared(now))
 }
+
+// inFuture reports whether a stored moment has yet to come, because a clock has been set back since. It then says
+// nothing about the requests that begin now, which are in fact later.
+func (t *sessionTable) inFuture(stored proto.Version) bool {
+	return stored.Time().Sub(t.records.Skew.Shared(t.records.Now())) > clock.Tolerance
+}
+
+// accessTo is like the function of that name, but allows for a clock that has been set back since the ID ended.
+func (t *sessionTable) accessTo(r *revision, began proto.Version, proof string) access {
+	if r.End != nil && t.inFuture(r.End.At) {
+		began = r.End.At
+	}
+	return accessTo(r, began, proof)
+}

@@ -129,7 +129,7 @@ func (k Locker) lockable(ctx context.Context, id string, level Level, opts Lease
 	if err != nil {
 		return nil, err
 	}
-	access := accessTo(entry.Value, opts.Began, opts.Proof)
+	access := k.sessions.accessTo(entry.Value, opts.Began, opts.Proof)
 	if forgotten(entry.Value, access, opts.Began) {
 		return nil, ErrNotFound
 	}
