@@ -2,6 +2,7 @@ package redis
 
 import (
 	"fmt"
+	"net/netip"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -71,6 +72,43 @@ func TestFlushCoversFasterClockWhileAPeerHasFailed(t *testing.T) {
 		slow.expect("FLUSHDB", "OK")
 		fast.expect("DEL k", "0")
 	})
+}
+
+// A node that missed the flush would give its write the previous epoch, in which it counts as deleted.
+func TestWriteAfterFlushSurvivesLostInvalidations(t *testing.T) {
+	flusher, writer := netsim.Addr(1), netsim.Addr(3)
+	for name, fault := range map[string]func(*site){
+		"partition": func(s *site) {
+			s.network.Partition([]netip.AddrPort{flusher, netsim.Addr(2)}, []netip.AddrPort{writer})
+		},
+		"deaf": func(s *site) {
+			s.network.Cut(flusher, writer)
+			s.network.Cut(netsim.Addr(2), writer)
+		},
+		"mute": func(s *site) {
+			s.network.Cut(writer, flusher)
+			s.network.Cut(writer, netsim.Addr(2))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			for _, seconds := range []time.Duration{0, 1, 3, 5, 8, 15, 40} { // before and after the failure is detected
+				onSite(t, 1, func(_ *testing.T, s *site) {
+					all := []*member{s.start(1, serving), s.start(2, serving), s.start(3, serving)}
+					s.await(all...)
+					a, b := all[0].connect(), all[2].connect()
+					time.Sleep(10 * time.Second) // until the nodes trust their caches
+					b.expect("SET old v", "OK")
+					fault(s)
+					time.Sleep(seconds * time.Second)
+					b.expect("GET old", "v")
+					a.expect("FLUSHDB", "OK")
+					b.expect("SET new v", "OK")
+					a.expect("GET new", "v")
+					a.expect("EXISTS old", "0")
+				})
+			}
+		})
+	}
 }
 
 // A timeout of a confirmation, a stream or a query would take at least a second.

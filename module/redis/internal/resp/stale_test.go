@@ -24,6 +24,11 @@ var keyStates = []string{
 	"set k 1; set other 1",
 }
 
+// These states stand for a FLUSHDB by the node with the stale entries, and by another one. Neither invalidates the
+// keys. A real node cannot write after missing a flush, because that waits for its confirmation; see
+// TestWriteAfterFlushSurvivesLostInvalidations in package redis.
+const ownFlush, missedFlush = "own flush", "missed flush"
+
 const existsScript = "return redis.call('exists',KEYS[1])"
 
 // writeCommands holds examples of every write command that is not in sequenceWrites, keyed by name.
@@ -108,11 +113,14 @@ func outcomes(
 			}
 		}
 		time.Sleep(time.Second)
-		for i := range examples {
-			if current != "flushdb" {
+		switch current {
+		case ownFlush:
+			client.pipeline("flushdb")
+		case missedFlush:
+			writer.pipeline("flushdb")
+		default:
+			for i := range examples {
 				send(writer, i, "del k other; "+current)
-			} else if i == 0 {
-				writer.pipeline(current)
 			}
 		}
 		time.Sleep(time.Second)
@@ -160,7 +168,7 @@ func TestWriteCommandsDoNotDependOnStaleEntries(t *testing.T) {
 		}
 		examples = append(examples, writeCommands[name]...)
 	}
-	for _, current := range append(slices.Clone(keyStates), "flushdb") {
+	for _, current := range append(slices.Clone(keyStates), ownFlush) {
 		wantNoEffectOfCache(t, keyStates, current, examples, asIs)
 	}
 }
@@ -168,7 +176,7 @@ func TestWriteCommandsDoNotDependOnStaleEntries(t *testing.T) {
 // If the store cannot list its records, FLUSHDB leaves them unchanged.
 func TestWriteWithoutEffectNoticesAFlush(t *testing.T) {
 	examples := []string{"setnx k 2", "hset k f 1", "persist k", "msetnx new 1 k 1"}
-	wantNoEffectOfCache(t, []string{"set k 1"}, "flushdb", examples,
+	wantNoEffectOfCache(t, []string{"set k 1"}, missedFlush, examples,
 		func(s store.Store) store.Store { return struct{ store.Store }{s} })
 }
 
