@@ -175,6 +175,14 @@ func TestClockSetBackMakesNoRequestEarly(t *testing.T) {
 				}
 				r.wantSaved(current, false)
 				r.wantSaved(kept, true)
+
+				// The moment from the future must not hide the next change of user.
+				r.serve(kept, func(s *session.Current) {
+					time.Sleep(2 * time.Second)
+					r.call(r.loginOn, "POST /v1/session/save", kept, `{"user":"eve","keepSecret":true,"delete":["mark"]}`)
+					s.Set("mark", true)
+				})
+				r.wantSaved(kept, false)
 			})
 		})
 	}

@@ -25,13 +25,17 @@ func (t *sessionTable) begin(now time.Time) proto.Version {
 
 // inFuture reports whether a stored moment has yet to come, because a clock has been set back since. It then says
 // nothing about the requests that begin now, which are in fact later.
-func (t *sessionTable) inFuture(stored proto.Version) bool {
-	return stored.Time().Sub(t.records.Skew.Shared(t.records.Now())) > clock.Tolerance
+func inFuture(stored proto.Version, shared time.Time) bool {
+	return stored.Time().Sub(shared) > clock.Tolerance
 }
 
-// accessTo is like the function of that name, but allows for a clock that has been set back since the ID ended.
+// sharedNow reads the clock by which all nodes order logins.
+func (t *sessionTable) sharedNow() time.Time { return t.records.Skew.Shared(t.records.Now()) }
+
+// accessTo is like the function of that name, but allows for a clock that has been set back since the ID ended. A
+// logout goes by the function instead, because in doubt it must count.
 func (t *sessionTable) accessTo(r *revision, began proto.Version, proof string) access {
-	if r.End != nil && t.inFuture(r.End.At) {
+	if r.End != nil && inFuture(r.End.At, t.sharedNow()) {
 		began = r.End.At
 	}
 	return accessTo(r, began, proof)

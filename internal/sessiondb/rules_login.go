@@ -318,7 +318,11 @@ func (r rules) changeUser(next *proto.Session, t *transition) {
 		next.Grace = &proto.Grace{Cleared: true}
 	}
 	next.User = t.User
-	next.Unbound = max(moment(r.clock.Next(next.Unbound), r.shared), next.Unbound+1)
+	unbound := moment(r.clock.Next(next.Unbound), r.shared)
+	if !inFuture(next.Unbound, r.shared) {
+		unbound = max(unbound, next.Unbound+1) // see origin.predatesUserOf
+	}
+	next.Unbound = unbound
 	next.Nonce = t.nonce
 }
 

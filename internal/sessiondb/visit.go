@@ -53,7 +53,8 @@ func (m *Manager) LoadCookie(ctx context.Context, spare *Session, token Token, o
 	}
 	// The request began after its cookie was issued, unless that version is from a wrong clock.
 	began := moment(max(opts.Began, token.Version), opts.Began.Time())
-	if unbound := s.base.Value.Unbound; opts.Began != 0 && began < unbound && !m.sessions.inFuture(unbound) {
+	unbound := s.base.Value.Unbound
+	if opts.Began != 0 && began < unbound && !inFuture(unbound, m.sessions.sharedNow()) {
 		// The request began before the user changed in place, but loads only now. It must not save into the new user's
 		// session, just as if it had loaded earlier.
 		s.access = mayRead
