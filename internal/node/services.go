@@ -72,7 +72,7 @@ func (s *services) startRecords(onStop *closers) (err error) {
 		Store: s.storage.data, Publisher: s.publisher, Node: cfg.Name, Writer: s.self.Incarnation,
 		MaxBytes: near.MaxBytes, InUseBytes: cfg.InUseBytes, MaxTimers: cfg.MaxTimers,
 		MaxAge: near.MaxAge, StaleIfError: near.StaleIfErrorOption(),
-		Down: s.storage.observed.Down, Impaired: s.isStoreImpaired,
+		Down: s.storage.observed.Down, Impaired: s.isStoreImpaired, Congested: s.storage.observed.Congested,
 		InSync: s.publisher.InSync, ServeStale: s.serveStale, Now: s.now, Skew: s.skew,
 		Quotas: s.newMeter(), Replicate: s.replicator(),
 		ReplicateAlways: cfg.Near.Replication == config.ReplicateAlways,

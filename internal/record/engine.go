@@ -53,6 +53,8 @@ type Options struct {
 	// Down reports whether the store is known to be unavailable, and Impaired whether some of its operations fail or
 	// stall. Default: always false.
 	Down, Impaired func() bool
+	// Congested reports whether goroutines wait long for a processor; see monitor.WithTimeout. Default: always false.
+	Congested func() bool
 	// InSync reports whether this node has received all invalidations from its peers. If not, reads bypass the cache.
 	// Every read calls it, so it must be fast. Default: always true.
 	InSync func(now time.Time) bool
@@ -140,6 +142,9 @@ func New(opts Options) *Engine {
 	}
 	if opts.Down == nil {
 		opts.Down = func() bool { return false }
+	}
+	if opts.Congested == nil {
+		opts.Congested = func() bool { return false }
 	}
 	if opts.Impaired == nil {
 		opts.Impaired = func() bool { return false }

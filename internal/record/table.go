@@ -237,10 +237,12 @@ func (t *Table[V]) read(
 	}
 	started := t.engine.reads.Go(func() {
 		life := monitor.WithLane(t.engine.life, lane)
-		ctx, cancel := context.WithTimeout(tracing.Continue(life, ctx), readTimeout)
-		defer cancel()
-		var err error
-		if f.entry, err = t.load(ctx, key, arrived); errors.Is(err, store.ErrNotFound) {
+		load := func(ctx context.Context) (err error) {
+			f.entry, err = t.load(ctx, key, arrived)
+			return err
+		}
+		err := monitor.WithTimeout(tracing.Continue(life, ctx), readTimeout, t.engine.Congested, load)
+		if errors.Is(err, store.ErrNotFound) {
 			t.drop(key) // even an entry from after the start of this read may predate the deletion
 		}
 		t.finish(key, f)

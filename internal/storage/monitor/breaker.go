@@ -24,9 +24,6 @@ const (
 	retryInterval = 250 * time.Millisecond
 	// probeTimeout is how long a probe may take. A slower store counts as unavailable.
 	probeTimeout = 2 * time.Second
-	// starvedProbeTimeout applies instead while the node is short of CPU time. A probe then waits for a processor
-	// several times, and an open breaker would keep even logouts from a healthy store.
-	starvedProbeTimeout = 10 * time.Second
 )
 
 // breaker is a circuit breaker. While it is closed, operations reach the store. While it is open, they fail at once

@@ -24,6 +24,8 @@ const (
 	minBacklog  = 128
 	// minBadSamples of the last 16 raise the problem, so a pause or a burst does not.
 	minBadSamples = 6
+	// congestedTimeout replaces a short timeout while the node is congested; see WithTimeout.
+	congestedTimeout = 10 * time.Second
 )
 
 // ErrCPU accompanies store.ErrOverloaded if the node is short of CPU time, so that the store is not to blame.
@@ -34,22 +36,52 @@ var ErrCPU = errors.New("the node is short of CPU time")
 func (s *Store) WatchCPU(ctx context.Context) {
 	var history cpuHistory
 	runnable := []metrics.Sample{{Name: "/sched/goroutines/runnable:goroutines"}}
-	backlog := func() int {
-		metrics.Read(runnable)
-		return int(runnable[0].Value.Uint64()) + s.reads.admission.pending() + s.writes.admission.pending()
-	}
 	for {
 		due := time.Now().Add(cpuInterval)
 		if clock.Sleep(ctx, cpuInterval) != nil {
 			return
 		}
-		ahead := backlog()
+		metrics.Read(runnable)
+		ahead := int(runnable[0].Value.Uint64())
+		backlog := ahead + s.reads.admission.pending() + s.writes.admission.pending()
 		woke := time.Now()
+		if ahead >= minBacklog {
+			s.crowded.CompareAndSwap(nil, &woke) // now, because the wait may take seconds
+		}
 		runtime.Gosched() // a goroutine that a timer wakes skips the queue
-		history.add(woke.Sub(due), time.Since(woke), ahead)
+		queued := time.Since(woke)
+		if ahead < minBacklog || queued < maxCPUDelay {
+			s.crowded.Store(nil)
+		}
+		history.add(woke.Sub(due), queued, backlog)
 		s.opts.Problems.SetIf(history.low, health.CPULow, "requests are slow or fail for lack of CPU time: "+
 			"add nodes or CPUs, or raise the CPU limit")
 	}
+}
+
+// Congested reports whether goroutines wait long for a processor. Unlike health.CPULow, it includes a short burst, and
+// the first seconds of a flood.
+func (s *Store) Congested() bool {
+	since := s.crowded.Load()
+	return since != nil && time.Since(*since) >= maxCPUDelay || s.opts.Problems.Has(health.CPULow)
+}
+
+// WithTimeout calls do with a timeout that is meant to detect a silent store. While congested reports true, the timeout
+// would expire on a healthy store, so do gets ten seconds instead. If the congestion begins during a call that then
+// times out, do is called once more, so it must be idempotent.
+func WithTimeout(
+	ctx context.Context, timeout time.Duration, congested func() bool, do func(context.Context) error,
+) error {
+	if !congested() {
+		short, cancel := context.WithTimeout(ctx, timeout)
+		defer cancel()
+		if err := do(short); err == nil || short.Err() == nil || !congested() {
+			return err
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, congestedTimeout)
+	defer cancel()
+	return do(ctx)
 }
 
 // cpuHistory decides whether the node is short of CPU time.

@@ -6,10 +6,12 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"go.uber.org/zap"
 
+	"klatch/internal/clock"
 	"klatch/internal/telemetry/health"
 	"klatch/proto"
 	"klatch/store"
@@ -75,6 +77,31 @@ func TestSlowProbesOfStarvedNodeKeepNoLogoutOut(t *testing.T) {
 			t.Errorf("Put() = %v, Down() = %t; want nil, false", err, s.Down())
 		}
 	})
+}
+
+func TestCongestionLengthensTimeout(t *testing.T) {
+	const never = time.Hour
+	for name, c := range map[string]struct {
+		congested, latency, took time.Duration // congested is when that begins
+		want                     error
+	}{
+		"prompt":                 {0, time.Second, time.Second, nil},
+		"silent store":           {never, never, 2 * time.Second, context.DeadlineExceeded},
+		"congested":              {0, 5 * time.Second, 5 * time.Second, nil},
+		"congested during a try": {time.Second, 5 * time.Second, 7 * time.Second, nil},
+		"congested and silent":   {time.Second, never, 12 * time.Second, context.DeadlineExceeded},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			began := time.Now()
+			congested := func() bool { return time.Since(began) >= c.congested }
+			err := WithTimeout(t.Context(), 2*time.Second, congested, func(ctx context.Context) error {
+				return clock.Sleep(ctx, c.latency)
+			})
+			if took := time.Since(began); !errors.Is(err, c.want) || took != c.took {
+				t.Errorf("%s: WithTimeout() = %v after %v, want %v after %v", name, err, took, c.want, c.took)
+			}
+		})
+	}
 }
 
 func TestOnlyTimeoutsOfStarvedNodeAreOverload(t *testing.T) {

@@ -60,6 +60,8 @@ type Store struct {
 	probed atomic.Uint64 // number of keys probed so far
 	trial  trial
 
+	crowded atomic.Pointer[time.Time] // since when the samples of WatchCPU have waited in a long run queue, or nil
+
 	reporting sync.Mutex // serializes report
 	// The last faults from before the node had a cluster. They are not reported. Guarded by reporting.
 	earlyRead, earlyWrite *fault
@@ -280,14 +282,8 @@ func (s *Store) Count(ctx context.Context, prefix proto.Key) (int, error) {
 // probe returns a function that probes several keys concurrently. That function returns nil as soon as one probe
 // shows that at least part of the store works, and otherwise one of the errors.
 func (s *Store) probe(write bool, one func(context.Context, proto.Key) error) func(context.Context) error {
-	return func(ctx context.Context) error {
-		timeout := probeTimeout
-		if s.opts.Problems.Has(health.CPULow) {
-			timeout = starvedProbeTimeout
-		}
+	attempt := func(ctx context.Context) error {
 		began := s.opts.Now()
-		ctx, cancel := context.WithTimeout(ctx, timeout)
-		defer cancel()
 		results := make(chan error, probeWidth)
 		for range probeWidth {
 			key := s.opts.Probe
@@ -307,6 +303,7 @@ func (s *Store) probe(write bool, one func(context.Context, proto.Key) error) fu
 		}
 		return err
 	}
+	return func(ctx context.Context) error { return WithTimeout(ctx, probeTimeout, s.Congested, attempt) }
 }
 
 func (s *Store) probeRead(ctx context.Context, key proto.Key) error {
