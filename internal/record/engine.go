@@ -53,7 +53,7 @@ type Options struct {
 	// Down reports whether the store is known to be unavailable, and Impaired whether some of its operations fail or
 	// stall. Default: always false.
 	Down, Impaired func() bool
-	// Congested reports whether goroutines wait long for a processor; see monitor.WithTimeout. Default: always false.
+	// Congested reports whether the scheduling latency is high; see monitor.WithTimeout. Default: always false.
 	Congested func() bool
 	// InSync reports whether this node has received all invalidations from its peers. If not, reads bypass the cache.
 	// Every read calls it, so it must be fast. Default: always true.

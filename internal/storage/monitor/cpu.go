@@ -59,7 +59,7 @@ func (s *Store) WatchCPU(ctx context.Context) {
 	}
 }
 
-// Congested reports whether goroutines wait long for a processor. Unlike health.CPULow, it includes a short burst, and
+// Congested reports whether the scheduling latency is high. Unlike health.CPULow, it includes a short burst, and
 // the first seconds of a flood.
 func (s *Store) Congested() bool {
 	since := s.crowded.Load()
