@@ -49,7 +49,7 @@ func appendItems(t *testing.T, m *keyspace.Manager, database int, name string, n
 	return items
 }
 
-// restore copies the values as the restore of a backup does.
+// restore copies the values as the restore of a backup does. Its versions are above all that from holds.
 func restore(t *testing.T, from, to store.Store) {
 	t.Helper()
 	rule := keyspace.Kind.Info().Restore
@@ -60,6 +60,9 @@ func restore(t *testing.T, from, to store.Store) {
 		return nil
 	})
 	clock := proto.NewClock(time.Now)
+	for _, value := range values {
+		clock.Observe(rule.Version(value)) // they may be from the current millisecond
+	}
 	next := func(v proto.Version) proto.Write { return proto.Write{Version: clock.Next(v), Writer: 2} }
 	for key, value := range values {
 		_, failed := to.Put(t.Context(), key, rule.Renew(value, next), store.PutOptions{TTL: store.Forever})
