@@ -179,7 +179,8 @@ func TestClockSetBackMakesNoRequestEarly(t *testing.T) {
 				// The moment from the future must not hide the next change of user.
 				r.serve(kept, func(s *session.Current) {
 					time.Sleep(2 * time.Second)
-					r.call(r.loginOn, "POST /v1/session/save", kept, `{"user":"eve","keepSecret":true,"delete":["mark"]}`)
+					const body = `{"user":"eve","keepSecret":true,"delete":["mark"]}`
+					r.call(r.loginOn, "POST /v1/session/save", kept, body)
 					s.Set("mark", true)
 				})
 				r.wantSaved(kept, false)
