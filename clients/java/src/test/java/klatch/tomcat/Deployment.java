@@ -13,6 +13,7 @@ import org.apache.catalina.connector.Response;
 import org.apache.catalina.core.StandardContext;
 import org.apache.catalina.manager.ManagerServlet;
 import org.apache.catalina.session.ManagerBase;
+import org.apache.catalina.startup.HostConfig;
 import org.apache.catalina.startup.Tomcat;
 import org.apache.catalina.valves.CrawlerSessionManagerValve;
 import org.apache.catalina.valves.LoadBalancerDrainingValve;
@@ -62,6 +63,7 @@ final class Deployment implements AutoCloseable {
         admin.setPrivileged(true);
         Tomcat.addServlet(admin, "manager", ManagerServlet.class.getName());
         admin.addServletMappingDecoded("/text/*", "manager");
+        tomcat.getHost().addLifecycleListener(new HostConfig()); // the deployer, which recent Tomcats need to reload
         tomcat.start();
         rewrite.setConfiguration("RewriteRule ^/app/rewritten$ /app/locked");
         url = "http://127.0.0.1:" + tomcat.getConnector().getLocalPort();
