@@ -183,7 +183,8 @@ class SessionStore(db.SessionStore):
         return await sync_to_async(self.load)()
 
     def save(self, must_create=False):
-        if not must_create and self.session_key != self.known_key:
+        unread = not hasattr(self, "_session_cache")  # a call of load() alone does not fill it
+        if not must_create and (unread or self.session_key != self.known_key):
             self.load()  # drops an unknown key, in place of UpdateError
         super().save(must_create)
         self.known_key = self.session_key
