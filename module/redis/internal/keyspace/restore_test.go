@@ -49,7 +49,7 @@ func appendItems(t *testing.T, m *keyspace.Manager, database int, name string, n
 	return items
 }
 
-// restore copies the values as the restore of a backup does. Its versions are above all that from holds.
+// restore copies the values as the restore of a backup does. The new versions are higher than all in the source.
 func restore(t *testing.T, from, to store.Store) {
 	t.Helper()
 	rule := keyspace.Kind.Info().Restore
