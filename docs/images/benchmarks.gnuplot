@@ -40,7 +40,7 @@ plot for [i = 2:5] data index "caches" using (column(i) / $2):xtic(1) title colu
 set terminal svg size 720,245 background "white" font "sans-serif,13" noenhanced
 set output "benchmarks-tomcat.svg"
 set title "Tomcat requests per second (higher is better)"
-set xrange [0:2200]
+set xrange [0:3000]
 set yrange [5.6:-0.6]
 unset grid
 plot data index "tomcat" using 2:0:(0):2:($0 - 0.35):($0 + 0.35):3:ytic(1) with boxxyerror linecolor variable notitle, \
