@@ -48,7 +48,7 @@ bin/gotestsum: test/go.mod
 
 .PHONY: test
 test: ## run the fast tests, and list what was skipped
-	@echo "Compiling and running the tests. The first run takes 8 to 12 minutes on two cores, and prints nothing for the first half. Later runs repeat only what has changed."
+	@echo "Compiling and running the tests. The first run takes 6 to 12 minutes on two cores, and prints nothing for the first half. Later runs repeat only what has changed."
 	@$(MAKE) --silent bin/gotestsum
 	@$(GOENV) bin/gotestsum --format-hide-empty-pkg --hide-summary=skipped --jsonfile bin/test.json -- -short -p 4 ./...
 	@grep -o 'NOT TESTED: [^\\]*' bin/test.json | sort | uniq -c
