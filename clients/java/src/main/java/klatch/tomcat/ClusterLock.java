@@ -6,7 +6,7 @@ import java.util.concurrent.TimeUnit;
 import klatch.client.Call;
 import klatch.client.KlatchException;
 
-/** A request's cluster-wide lock on a session. It renews itself until it is released. */
+/** A request's cluster-wide lock on a session. It renews itself until it is released, or has been held too long. */
 final class ClusterLock {
     private static final String TTL = "5s";
     private static final int RENEW_MILLIS = 1500;
@@ -17,6 +17,8 @@ final class ClusterLock {
 
     private final KlatchManager manager;
     private final Credentials credentials;
+    private final long deadline;
+    private final Runnable onOverdue;
     private final Future<?> renewal;
 
     /** Returns the call that waits for the lock, and reads the session. */
@@ -24,15 +26,22 @@ final class ClusterLock {
         return new Call("POST /v1/session/lock", key.secret()).json(Map.of("ttl", TTL));
     }
 
-    ClusterLock(KlatchManager manager, Credentials credentials, Key key, String token) {
+    ClusterLock(KlatchManager manager, Credentials credentials, Key key, String token, Runnable onOverdue) {
         this.manager = manager;
         this.credentials = credentials;
         this.key = key;
         this.token = token;
+        this.onOverdue = onOverdue;
+        deadline = System.nanoTime() + manager.maxLockTime.toNanos();
         renewal = manager.timers.scheduleWithFixedDelay(this::renew, RENEW_MILLIS, RENEW_MILLIS, TimeUnit.MILLISECONDS);
     }
 
     private void renew() {
+        if (System.nanoTime() - deadline > 0) {
+            onOverdue.run();
+            release();
+            return;
+        }
         send(new Call("PUT /v1/session/lock", key.secret()).json(Map.of("ttl", TTL)));
     }
 

@@ -15,6 +15,7 @@ import java.util.concurrent.atomic.AtomicBoolean;
 import klatch.client.Call;
 import klatch.client.KlatchException;
 import klatch.client.Reply;
+import klatch.servlet.SessionLock;
 import org.apache.catalina.Session;
 import org.apache.catalina.connector.Request;
 import org.apache.catalina.connector.Response;
@@ -33,6 +34,12 @@ final class Exchange implements AsyncListener {
 
     private final Request request;
     private final Response response;
+    /** The method with which the request has arrived. */
+    private final String method;
+    /** The decoded path within the application, without path parameters. */
+    private final String path;
+
+    private final LockedBlocks blocks = new LockedBlocks(this);
     private final SessionCookies cookies;
     private final CommitHook hook;
     private final AtomicBoolean finished = new AtomicBoolean();
@@ -40,6 +47,9 @@ final class Exchange implements AsyncListener {
     private final Set<Key> tried = new HashSet<>();
     /** Whether a session was missing because of a login, to which the browser's cookies may belong by now. */
     private boolean overtaken;
+
+    /** Whether Tomcat may have recycled the request and the response. A locked block can outlast them. */
+    private volatile boolean closed;
 
     private long loadedAt;
     private volatile StoredSession stored;
@@ -51,10 +61,20 @@ final class Exchange implements AsyncListener {
         this.manager = manager;
         this.request = request;
         this.response = response;
+        method = request.getMethod();
+        path = pathWithinApplication(request);
+        // Unlike request.setAttribute, this calls no listeners, and the application cannot list or remove it.
+        request.getCoyoteRequest().setAttribute(SessionLock.Provider.ATTRIBUTE, blocks);
         ignored = manager.ignores(request.getDecodedRequestURI());
         cookies = new SessionCookies(manager.getContext(), request, response);
         hook = new CommitHook(
                 manager.responseFields, response.getCoyoteResponse(), this::beforeSending, this::isDropped);
+    }
+
+    private static String pathWithinApplication(Request request) {
+        String uri = request.getDecodedRequestURI();
+        int start = request.getContext().getPath().length();
+        return uri.length() > start ? uri.substring(start) : "/";
     }
 
     /** Returns the exchange that the calling thread works for, or null if that is unknown. */
@@ -103,7 +123,7 @@ final class Exchange implements AsyncListener {
         saveNewId(key);
         stored = manager.cache.open(key, this);
         KlatchSession session = stored.session;
-        if (!stored.load(cookies.version(), manager.locks(request.getDecodedRequestURI())) || endIfUnreadable()) {
+        if (!stored.load(cookies.version(), manager.locks(method, path)) || endIfUnreadable()) {
             credentials.requestedKey = Objects.requireNonNullElse(credentials.requestedKey, key);
             overtaken |= stored.replaced;
             stored.close(false);
@@ -190,11 +210,11 @@ final class Exchange implements AsyncListener {
     }
 
     boolean isCommitted() {
-        return response.isCommitted();
+        return closed || response.isCommitted();
     }
 
     String method() {
-        return request.getMethod();
+        return closed || isDropped() ? method : request.getMethod(); // a FORM login replays a POST in a GET
     }
 
     int status() {
@@ -205,6 +225,73 @@ final class Exchange implements AsyncListener {
         failure = e instanceof KlatchException ? (KlatchException) e : new KlatchException(500, e.toString(), e);
     }
 
+    /** Reports whether the request has a session of this manager, even one that has just ended. */
+    boolean hasHadSession() {
+        return request.getSessionInternal(false) != null || stored != null;
+    }
+
+    /** Locks and reloads the session. It returns false if the request has the lock already, or needs none. */
+    boolean beforeBlock() {
+        if (finished.get() || isDropped()) {
+            throw new IllegalStateException("The request has ended");
+        }
+        if (failure != null) {
+            throw failure;
+        }
+        Key key = stored == null ? null : stored.view.state.storedKey;
+        if (key == null || key.equals(credentials.deletedKey)) {
+            return false;
+        }
+        boolean acquires = !stored.hasLock();
+        runForBlock(() -> {
+            if (!hasSession() || stored.hasLostLock()) {
+                throw new KlatchException(409, "The request has lost its session, or the session's lock", null);
+            }
+            if (acquires) {
+                checkChangeOfId();
+                StoredSession previous = stored;
+                stored = previous.restart();
+                stored.lockAfter(previous);
+            }
+        });
+        return acquires;
+    }
+
+    /** Saves a block's changes, and releases the lock if the block has acquired it. */
+    void afterBlock(boolean acquired) {
+        if (stored == null || !stored.hasLock()) {
+            return;
+        }
+        runForBlock(() -> {
+            if (failure != null) { // a new exception, because the block may be throwing this one
+                throw new KlatchException(failure.getStatus(), failure.getMessage(), failure);
+            }
+            if (hasSession()) {
+                checkChangeOfId();
+                stored.saveBlock(acquired);
+            } else if (!stored.view.state.storedKey.equals(credentials.deletedKey)) {
+                throw new KlatchException(409, "Another request has ended the session", null);
+            }
+            if (acquired) {
+                stored.unlock();
+            }
+        });
+    }
+
+    /** Runs a step whose failure fails the request, even if the application catches the exception. */
+    private void runForBlock(Runnable step) {
+        try {
+            manager.runInApplication(step);
+        } catch (RuntimeException e) {
+            fail(e);
+            blocks.whenIdle(() -> {
+                stored.discard();
+                stored.unlock();
+            });
+            throw failure;
+        }
+    }
+
     private void beforeSending() {
         save(false);
         if (failure != null && response.isCommitted()) {
@@ -213,6 +300,12 @@ final class Exchange implements AsyncListener {
             response.getCoyoteResponse().reset();
             hook.replaceBody(beginFailurePage());
         } else if (stored != null && stored.hasLock() && isStreamOrDownload()) {
+            blocks.whenIdle(this::unlockStream);
+        }
+    }
+
+    private void unlockStream() {
+        if (failure == null && !stored.hasLostLock()) {
             stored.unlock();
         }
     }
@@ -319,7 +412,8 @@ final class Exchange implements AsyncListener {
         if (isDropped()) {
             watchdog.cancel(false);
             if (!finished.getAndSet(true) && stored != null) {
-                closeSession(true);
+                closed = true;
+                blocks.whenIdle(() -> closeSession(true));
             }
         }
     }
@@ -334,7 +428,7 @@ final class Exchange implements AsyncListener {
         }
         hook.remove();
         try {
-            save(true);
+            save(!blocks.isRunning());
         } finally {
             close();
         }
@@ -360,7 +454,8 @@ final class Exchange implements AsyncListener {
             if (response.getStatus() == HttpServletResponse.SC_SWITCHING_PROTOCOLS) {
                 session.socketIds.add(session.key().cookie());
             }
-            closeSession(failure != null);
+            closed = true;
+            blocks.whenIdle(() -> closeSession(failure != null));
             if (failure == null && hasSession()) {
                 stored.touchIfSlow();
             }

@@ -1,19 +1,19 @@
 package klatch.tomcat;
 
 import java.lang.System.Logger.Level;
+import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Objects;
 import java.util.concurrent.ScheduledThreadPoolExecutor;
 import java.util.concurrent.TimeUnit;
-import java.util.function.Predicate;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
-import java.util.stream.Collectors;
 import klatch.client.Client;
 import klatch.client.ClientHealth;
 import klatch.client.ClientSettings;
 import klatch.client.KlatchException;
+import klatch.servlet.PathPrefixes;
 import org.apache.catalina.Container;
 import org.apache.catalina.LifecycleException;
 import org.apache.catalina.LifecycleState;
@@ -48,14 +48,19 @@ public final class KlatchManager extends ManagerBase {
     private String application;
     private String serialFilter;
     private String onUnreadable;
-    private List<String> lockPaths = List.of();
-    private List<String> noLockPaths = List.of();
+    private String lockPaths;
+    private String noLockPaths;
+    private PathPrefixes locked;
+    private PathPrefixes exempt;
     private String requestUriIgnorePattern;
     private Pattern ignoredUris;
     private int cacheSize = 10_000;
     private String userAttribute;
     /** The application's name while the manager runs, and otherwise null. */
     private volatile String claimedName;
+
+    /** How long a request may hold its session's lock. Only tests change it. */
+    volatile Duration maxLockTime = Duration.ofMinutes(5);
 
     Client client;
     Decoder decoder;
@@ -105,14 +110,17 @@ public final class KlatchManager extends ManagerBase {
         return client;
     }
 
-    /** Sets the path prefixes within the application, separated by commas, whose requests lock their session. */
+    /**
+     * Sets the path prefixes within the application whose requests lock their session. Each may have a method, as in
+     * "/cart, POST /".
+     */
     public void setLockPaths(String paths) {
-        lockPaths = prefixes(paths);
+        lockPaths = paths;
     }
 
     /** Sets the path prefixes that are exempt from lockPaths. Their requests still have their session. */
     public void setNoLockPaths(String paths) {
-        noLockPaths = prefixes(paths);
+        noLockPaths = paths;
     }
 
     /**
@@ -216,8 +224,8 @@ public final class KlatchManager extends ManagerBase {
         Compatibility.require(
                 invalidAttributes.isEmpty(), "unknown or invalid attributes of <Manager>: " + invalidAttributes);
         Compatibility.require(cacheSize >= 0, "cacheSize must not be negative");
-        requirePrefixes("lockPaths", lockPaths);
-        requirePrefixes("noLockPaths", noLockPaths);
+        locked = new PathPrefixes("lockPaths", lockPaths);
+        exempt = new PathPrefixes("noLockPaths", noLockPaths);
         ignoresUnreadable = "ignore".equals(onUnreadable);
         Compatibility.require(
                 ignoresUnreadable || onUnreadable == null || onUnreadable.equals("invalidate"),
@@ -397,22 +405,12 @@ public final class KlatchManager extends ManagerBase {
         return ignoredUris != null && ignoredUris.matcher(uri).matches();
     }
 
-    boolean locks(String uri) {
-        int start = getContext().getPath().length();
-        Predicate<String> matches = prefix -> (uri + "/").startsWith(prefix, start);
-        return lockPaths.stream().anyMatch(matches) && noLockPaths.stream().noneMatch(matches);
+    boolean locks(String method, String path) {
+        return locked.matches(method, path) && !exempt.matches(method, path);
     }
 
-    private static List<String> prefixes(String paths) {
-        return split(firstSet(paths)).stream()
-                .map(path -> path.replaceFirst("/\\*?$", "") + "/")
-                .collect(Collectors.toList());
-    }
-
-    private static void requirePrefixes(String setting, List<String> paths) {
-        Compatibility.require(
-                paths.stream().allMatch(path -> path.startsWith("/") && !path.contains("*")),
-                setting + " must be prefixes such as /cart, not " + paths);
+    int timeoutSeconds() {
+        return clientSettings.timeoutSeconds;
     }
 
     private static String firstSet(String... values) {
@@ -422,9 +420,5 @@ public final class KlatchManager extends ManagerBase {
             }
         }
         return null;
-    }
-
-    private static List<String> split(String list) {
-        return list == null ? List.of() : List.of(list.split("\\s*,\\s*"));
     }
 }

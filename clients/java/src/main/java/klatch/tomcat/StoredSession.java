@@ -1,5 +1,6 @@
 package klatch.tomcat;
 
+import java.lang.System.Logger.Level;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
@@ -45,6 +46,11 @@ final class StoredSession {
 
     private volatile ClusterLock lock;
     private volatile long savedBefore;
+    /** The {@link #savedVersion} of the use that this one continues, or 0. */
+    private volatile long savedEarlier;
+    /** Whether the request is saving in order to enter a locked block, so that it has no response yet. */
+    private volatile boolean enteringBlock;
+
     private volatile long lastCall = System.nanoTime();
 
     /** Begins a use of the session. The exchange is null for the manager, whose calls keep no session alive. */
@@ -124,14 +130,56 @@ final class StoredSession {
         }
     }
 
+    /** Saves and ends this use, and returns the one in which the request goes on to {@link #lockAfter} it. */
+    StoredSession restart() {
+        enteringBlock = true;
+        save(false);
+        StoredSession next;
+        synchronized (session.lock) {
+            next = new StoredSession(session, view.exchange);
+            if (!session.key().equals(view.state.key)) { // it has no right to the state after another request's login
+                next.view.state = view.state.fork(view.state.key);
+            }
+            next.savedEarlier = savedVersion();
+        }
+        close(false);
+        return next;
+    }
+
+    /** Locks and reloads the session in mid-request. */
+    void lockAfter(StoredSession previous) {
+        if (!load(savedEarlier, true)) {
+            throw new KlatchException(409, "Another request has ended the session, or changed its ID", null);
+        }
+        synchronized (session.lock) {
+            join();
+            view.adoptObjects(previous.view);
+        }
+    }
+
     private void takeLock(Reply reply) {
         State state = view.state;
-        lock = new ClusterLock(
-                manager, credentials, state.storedKey, (String) reply.json().get("token"));
+        String token = (String) reply.json().get("token");
+        lock = new ClusterLock(manager, credentials, state.storedKey, token, this::loseOverdueLock);
         session.saving.lock(); // the response to the save that released the lock may still be on its way
         session.saving.unlock();
         synchronized (session.lock) {
             otherHolders().forEach(View::discard); // they have lost the lock
+        }
+    }
+
+    /** The request keeps the lock's token, so that klatch refuses its later saves. */
+    private void loseOverdueLock() {
+        discard();
+        String message = "klatch: a request has held the lock of %s for %d seconds, and has lost it."
+                + " End such requests sooner, or list them in noLockPaths";
+        manager.logForClient(Level.ERROR, String.format(message, session, manager.maxLockTime.toSeconds()), null);
+    }
+
+    /** Hides the unsaved changes from later requests. */
+    void discard() {
+        synchronized (session.lock) {
+            view.discard();
         }
     }
 
@@ -142,7 +190,7 @@ final class StoredSession {
     /** Returns the version that has this request's changes, or 0. Another request may have saved them. */
     long savedVersion() {
         long version = view.state.lastSaved;
-        return version == savedBefore ? 0 : version;
+        return version == savedBefore ? savedEarlier : version;
     }
 
     /** Saves the changes, if there are any. The last save also releases the lock. */
@@ -154,6 +202,12 @@ final class StoredSession {
         if (isLockedHere() || settle(last, last) == Outcome.LOCKED) {
             saveUnderLock(last);
         }
+    }
+
+    /** Saves the changes of a locked block, if there are any. That save can also release the lock. */
+    void saveBlock(boolean release) {
+        view.encode(false);
+        settle(false, release);
     }
 
     private boolean isLockedHere() {
@@ -298,7 +352,7 @@ final class StoredSession {
             return snapshot;
         }
         snapshot.withContent(view.history.content(view.state), view.state.toWire(view.carriedReads()))
-                .withResponse(view.exchange.method(), view.exchange.status());
+                .withResponse(view.exchange.method(), enteringBlock ? 200 : view.exchange.status());
         boolean mayLose = !view.state.hasNewKey() && change.user.equals(change.previousUser);
         return form == Form.YIELDING && mayLose ? snapshot.yielding() : snapshot;
     }
@@ -338,7 +392,7 @@ final class StoredSession {
         synchronized (session.lock) {
             view.drop();
         }
-        if (!view.exchange.isCommitted()) {
+        if (enteringBlock || !view.exchange.isCommitted()) {
             throw refusal;
         }
         manager.report(refusal);
@@ -433,6 +487,13 @@ final class StoredSession {
 
     boolean hasLock() {
         return lock != null;
+    }
+
+    /** Reports whether the request is known to have lost the lock that it took. */
+    boolean hasLostLock() {
+        synchronized (session.lock) {
+            return lock != null && !view.exclusive;
+        }
     }
 
     /** Releases the lock after a save. The request goes on like one that never had it. */

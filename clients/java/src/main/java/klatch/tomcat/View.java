@@ -152,6 +152,16 @@ final class View {
         }
     }
 
+    /** Takes over the objects of the request's previous view that are still current. The application may have them. */
+    void adoptObjects(View previous) {
+        for (Attribute attribute : state.select(previous::uses)) {
+            if (!Values.isPlain(attribute.value)) {
+                read(attribute.name, attribute);
+                use(attribute);
+            }
+        }
+    }
+
     /** Leaves its changes to the next request. */
     void postpone() {
         used.values().forEach(attribute -> attribute.unattended |= attribute.isUnsaved());

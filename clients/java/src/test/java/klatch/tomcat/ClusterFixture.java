@@ -10,6 +10,7 @@ import java.io.Serializable;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.util.List;
+import java.util.Map;
 import java.util.Random;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.TimeUnit;
@@ -20,6 +21,7 @@ import java.util.logging.Logger;
 import java.util.logging.StreamHandler;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
+import klatch.client.Call;
 import klatch.client.Client;
 import klatch.client.ClientSettings;
 import org.apache.catalina.LifecycleException;
@@ -128,6 +130,12 @@ abstract class ClusterFixture {
 
     String id(Server server) throws IOException {
         return browser.ask(server, request -> Server.hash(request.getSession(false)));
+    }
+
+    boolean isLocked() {
+        String secret = a.manager.keyOf(browser.cookies.get("JSESSIONID")).secret();
+        Call save = new Call("POST /v1/session/save", secret).change(Map.of(), Map.of("probe", true));
+        return a.manager.client.send(save.withoutWaiting()).isError("session-locked");
     }
 
     @SuppressWarnings("unchecked")

@@ -16,9 +16,7 @@ import java.nio.charset.StandardCharsets;
 import java.util.ArrayList;
 import java.util.ConcurrentModificationException;
 import java.util.List;
-import java.util.Map;
 import java.util.concurrent.CompletableFuture;
-import klatch.client.Call;
 import klatch.client.FakeCluster;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
@@ -136,12 +134,6 @@ class LongWorkTest extends ClusterFixture {
         }
         assertEquals(100_000, connection.getInputStream().readAllBytes().length);
         assertEquals(keeps ? List.of("long") : List.of("long", "next", "next"), browser.get(b, "list"));
-    }
-
-    private boolean isLocked() {
-        String secret = a.manager.keyOf(browser.cookies.get("JSESSIONID")).secret();
-        Call save = new Call("POST /v1/session/save", secret).change(Map.of(), Map.of("probe", true));
-        return a.manager.client.send(save.withoutWaiting()).isError("session-locked");
     }
 
     @ParameterizedTest

@@ -1,0 +1,47 @@
+package klatch.servlet;
+
+import java.util.ArrayList;
+import java.util.List;
+import java.util.function.BiPredicate;
+import java.util.regex.Matcher;
+import java.util.regex.Pattern;
+
+/** The requests that a setting such as lockPaths selects. It is not for applications, and may change in any release. */
+public final class PathPrefixes {
+    private static final Pattern ENTRY = Pattern.compile("(?:([A-Z][A-Z-]*) )?(/[^*]*)");
+
+    private final List<BiPredicate<String, String>> entries = new ArrayList<>();
+
+    /**
+     * Parses a list such as "/cart, POST /", which may be null.
+     *
+     * @throws IllegalArgumentException with the setting's name, if an entry is malformed
+     */
+    public PathPrefixes(String setting, String list) {
+        if (list == null || list.isBlank()) {
+            return;
+        }
+        for (String text : list.strip().split("\\s*,\\s*")) {
+            Matcher entry = ENTRY.matcher(text.replaceFirst("/\\*$", "/"));
+            if (!entry.matches() || entry.group(2).contains(" /")) { // the latter lacks a comma
+                throw new IllegalArgumentException(
+                        setting + " must be prefixes such as \"/cart\" or \"POST /\", not \"" + text + "\"");
+            }
+            String listedMethod = entry.group(1);
+            String prefix = entry.group(2).replaceFirst("/?$", "/");
+            entries.add((method, path) -> covers(listedMethod, method) && (path + "/").startsWith(prefix));
+        }
+    }
+
+    /** Reports whether a request is selected. Its path is decoded and normalized, and lacks the context path. */
+    public boolean matches(String method, String path) {
+        return entries.stream().anyMatch(entry -> entry.test(method, path));
+    }
+
+    /** Ignores case, because Tomcat passes on a visitor's "post", which some frameworks take for POST. */
+    private static boolean covers(String listed, String method) {
+        return listed == null
+                || listed.equalsIgnoreCase(method)
+                || (listed.equals("GET") && method.equalsIgnoreCase("HEAD"));
+    }
+}

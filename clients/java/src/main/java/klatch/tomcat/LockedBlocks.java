@@ -1,0 +1,100 @@
+package klatch.tomcat;
+
+import java.util.ArrayList;
+import java.util.List;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.locks.ReentrantLock;
+import klatch.client.KlatchException;
+import klatch.servlet.SessionLock;
+
+/** The locked blocks of one request. Those of different threads take turns. */
+final class LockedBlocks implements SessionLock.Provider {
+    private final Exchange exchange;
+    private final ReentrantLock turn = new ReentrantLock();
+    /** What to do after the running block, or null if none is running. It is guarded by this object's monitor. */
+    private List<Runnable> deferred;
+
+    /** One step of leaving a block. As a resource, it does not hide the block's own exception. */
+    private interface Exit extends AutoCloseable {
+        @Override
+        void close();
+    }
+
+    LockedBlocks(Exchange exchange) {
+        this.exchange = exchange;
+    }
+
+    @Override
+    public boolean hasSession() {
+        return exchange.hasHadSession();
+    }
+
+    @Override
+    public <T, E extends Throwable> T call(SessionLock.Block<T, E> block) throws E {
+        try (Exit endTurn = takeTurn()) {
+            boolean acquired = exchange.beforeBlock();
+            try (Exit save = () -> exchange.afterBlock(acquired)) {
+                return block.run();
+            }
+        }
+    }
+
+    synchronized boolean isRunning() {
+        return deferred != null;
+    }
+
+    /**
+     * Runs an action that releases the lock, now or after the running block. A visitor can end an asynchronous request
+     * by disconnecting, which must not take the lock from a block in another thread.
+     */
+    void whenIdle(Runnable action) {
+        synchronized (this) {
+            if (deferred != null) {
+                deferred.add(action);
+                return;
+            }
+        }
+        action.run();
+    }
+
+    private Exit takeTurn() {
+        if (turn.isHeldByCurrentThread()) {
+            return () -> {};
+        }
+        if (!awaitTurn()) {
+            var failure = new KlatchException(503, "Another thread of the request has locked the session", null);
+            exchange.fail(failure);
+            throw failure;
+        }
+        synchronized (this) {
+            deferred = new ArrayList<>();
+        }
+        Exchange outer = Exchange.current();
+        Exchange.setCurrent(exchange);
+        return () -> endTurn(outer);
+    }
+
+    /** The wait has a bound because the running block may be waiting for this very thread. */
+    private boolean awaitTurn() {
+        try {
+            return turn.tryLock() || turn.tryLock(exchange.manager.timeoutSeconds(), TimeUnit.SECONDS);
+        } catch (InterruptedException e) {
+            Thread.currentThread().interrupt();
+            return false;
+        }
+    }
+
+    private void endTurn(Exchange outer) {
+        Exchange.setCurrent(outer);
+        List<Runnable> actions;
+        synchronized (this) {
+            actions = deferred;
+            deferred = null;
+        }
+        try {
+            actions.forEach(Runnable::run);
+        } finally {
+            turn.unlock();
+        }
+    }
+}
