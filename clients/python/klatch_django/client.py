@@ -18,6 +18,8 @@ __all__ = ["Client", "KlatchError", "Response", "SessionGone", "to_json"]
 LOCK_WAIT = 13.0  # outlasts the lock of a holder that has died, which then costs a delay but no error
 PARTIAL_MEMORY = 60.0  # a partial outage of the store is assumed to last this long
 RECOVERY_TIME = 10.0  # without a failure, after which a success is logged
+WARNING_INTERVAL = 60.0
+MAX_WARNINGS = 10  # in each interval
 
 _FAILURES = (401, 403, 421, 429, 503, 507)  # about the cluster or the settings, and not about one session
 
@@ -34,6 +36,8 @@ class Client:
         self._last_failure = math.inf  # finite while the log says that calls fail
         self._last_write = -math.inf  # that succeeded
         self._writes_fail_until = 0.0
+        self._warnings: set[str] = set()  # logged in this interval
+        self._warnings_until = -math.inf
 
     def can_store(self, secret: str) -> bool:
         """Return False if the secret maps to a store server that is down. It makes a call only in such an outage."""
@@ -71,6 +75,8 @@ class Client:
         except KlatchError as error:
             if error.code == "unavailable" or call.status in _FAILURES:
                 self._record_failure(call, write, error)
+            if error.warning:
+                self.log_conflict(error.warning)
             raise
         finally:
             with self._lock:
@@ -79,6 +85,18 @@ class Client:
         self.cluster.call_succeeded()
         self._record_success(write)
         return response
+
+    def log_conflict(self, warning: str) -> None:
+        """Log a node's warning, with a rate limit, because any visitor can cause conflicts."""
+        with self._lock:
+            now = time.monotonic()
+            if now >= self._warnings_until:
+                self._warnings.clear()
+                self._warnings_until = now + WARNING_INTERVAL
+            if warning in self._warnings or len(self._warnings) >= MAX_WARNINGS:
+                return
+            self._warnings.add(warning)
+        logger.warning("klatch: %s", warning)
 
     def health(self) -> dict[str, Any]:
         self.cluster.start()

@@ -16,6 +16,7 @@ from django.utils.module_loading import import_string
 
 from .client import Client
 from .cluster import Settings
+from .paths import Paths
 
 SETTLE_TIMEOUT = 0.25
 
@@ -32,6 +33,7 @@ def get_options() -> dict[str, Any]:
         "TIMEOUT": 10,
         "DISCOVERY": {"true": True, "false": False}.get((os.environ.get("KLATCH_DISCOVERY") or "true").lower()),
         "LOCK_PATHS": [],
+        "NO_LOCK_PATHS": [],
         "USER": lambda attributes: attributes.get("_auth_user_id"),
     }
     options: dict[str, Any] = defaults | getattr(settings, "KLATCH", {})
@@ -39,8 +41,13 @@ def get_options() -> dict[str, Any]:
         raise ImproperlyConfigured(f"KLATCH has the unknown keys {unknown}; use {', '.join(defaults)}")
     if isinstance(options["NODES"], str) or not options["NODES"]:
         raise ImproperlyConfigured("KLATCH['NODES'] must be a list of URLs")
-    if not all(path.startswith("/") and "*" not in path for path in options["LOCK_PATHS"]):
-        raise ImproperlyConfigured("KLATCH['LOCK_PATHS'] must be a list of path prefixes, such as ['/cart']")
+    for name in ("LOCK_PATHS", "NO_LOCK_PATHS"):
+        try:
+            options[name] = Paths(options[name])
+        except ValueError as error:
+            raise ImproperlyConfigured(
+                f"KLATCH['{name}'] must be a list of path prefixes, such as ['/cart', 'POST /']: {error}"
+            ) from None
     if not isinstance(options["TIMEOUT"], int | float) or options["TIMEOUT"] <= 0:
         raise ImproperlyConfigured("KLATCH['TIMEOUT'] must be a positive number of seconds")
     if not isinstance(options["DISCOVERY"], bool):

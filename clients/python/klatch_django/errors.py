@@ -10,12 +10,13 @@ _PREFIX = "urn:klatch:error:"
 class KlatchError(Exception):
     """A failed call. code is the API's error type, and status is the one for the application's own response."""
 
-    def __init__(self, code: str, detail: str, status: int, replaced: bool = False) -> None:
+    def __init__(self, code: str, detail: str, status: int, replaced: bool = False, warning: str = "") -> None:
         super().__init__(code, detail, status)
         self.code = code
         self.detail = detail
         self.status = status
         self.replaced = replaced  # a login has just replaced the session
+        self.warning = warning  # the node's description of a conflict, which the client logs
 
     @property
     def is_conflict(self) -> bool:
@@ -38,6 +39,7 @@ class Problem(NamedTuple):
     detail: str
     cluster_wide: bool = False
     replaced: bool = False
+    warning: str = ""
 
     @classmethod
     def of(cls, response: Response) -> Self:
@@ -46,8 +48,14 @@ class Problem(NamedTuple):
         if not str(fields.get("type")).startswith(_PREFIX):
             return cls(response.status, "unexpected-response", f"unexpected response with status {response.status}")
         code = fields["type"].removeprefix(_PREFIX)
-        detail = fields.get("detail", code)
-        return cls(response.status, code, detail, fields.get("clusterWide", False), fields.get("replaced", False))
+        return cls(
+            response.status,
+            code,
+            detail=fields.get("detail", code),
+            cluster_wide=fields.get("clusterWide", False),
+            replaced=fields.get("replaced", False),
+            warning=fields.get("warning", ""),
+        )
 
     def error(self) -> KlatchError:
         """Return the exception. The status is not passed on, because a rejected token is not the visitor's fault."""
@@ -55,4 +63,5 @@ class Problem(NamedTuple):
             return SessionGone(self.code, self.detail, 409, self.replaced)
         if self.status == 400 and 'unknown field "snapshot"' in self.detail:
             return KlatchError(self.code, "this client needs klatch 0.2.0 or later: upgrade the nodes first", 500)
-        return KlatchError(self.code, self.detail, {409: 409, 423: 503, 429: 503, 503: 503}.get(self.status, 500))
+        status = {409: 409, 423: 503, 429: 503, 503: 503}.get(self.status, 500)
+        return KlatchError(self.code, self.detail, status, warning=self.warning)

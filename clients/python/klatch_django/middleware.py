@@ -2,6 +2,7 @@
 
 import contextlib
 import functools
+import inspect
 import logging
 import re
 from collections.abc import Callable
@@ -18,65 +19,91 @@ from django.urls import get_resolver, get_urlconf
 from django.utils.cache import add_never_cache_headers
 from django.views import debug, defaults
 
+from .block import uninterrupted
 from .client import KlatchError
 from .conf import get_client, get_options
-from .store import SessionStore, check_django, current_request
+from .locks import REQUEST
+from .request import current_request, is_on_locked_path, locks_of, origin_of
+from .store import SessionStore, UnlockedBlock, check_django
 
 _VERSION = re.compile(r"[0-9]{1,18}")
 
 logger = logging.getLogger("klatch")
 
 
-class SessionMiddleware(middleware.SessionMiddleware):
-    """Django's SessionMiddleware with locks, the version cookie, and status 503 in an outage.
+def _scoped(call: Callable[..., Any]) -> Callable[..., Any]:
+    """Wrap a middleware's __call__, so that the request's lock is released however that call ends."""
+    is_async = inspect.iscoroutinefunction(call)
 
-    With another SESSION_ENGINE, as in tests, it adds nothing.
-    """
-
-    def __init__(self, get_response: Callable[[HttpRequest], Any]) -> None:
-        super().__init__(get_response)
-        if issubclass(self.SessionStore, SessionStore):
-            check_django()
-            get_client()  # report wrong settings at startup
-        self._lock_paths = tuple(path.rstrip("/") + "/" for path in get_options()["LOCK_PATHS"])
-        self._languages = {code.lower() for code in (settings.LANGUAGE_CODE, *dict(settings.LANGUAGES))}
-
-    def __call__(self, request: HttpRequest) -> Any:
-        if self.async_mode:
-            return self.__acall__(request)
+    @functools.wraps(call)
+    def handle(self: "SessionMiddleware", request: HttpRequest) -> Any:
+        if current_request.get() is request:  # a subclass has called super()
+            return call(self, request)
+        if is_async or self.async_mode:
+            return ahandle(self, request)
         token = current_request.set(request)
         try:
-            return super().__call__(request)
+            return call(self, request)
         except KlatchError as error:  # from the lock, or from an error page that has used the session too
             return _error_page(request, error)
         finally:
             current_request.reset(token)
             self._unlock(request)
 
-    async def __acall__(self, request: HttpRequest) -> HttpResponseBase:
-        locks = self._locks(request)
+    async def ahandle(self: "SessionMiddleware", request: HttpRequest) -> HttpResponseBase:
+        locked = is_on_locked_path(request)
         token = current_request.set(request)
         try:
-            return await super().__acall__(request)
+            return await call(self, request)
         except KlatchError as error:
             return await sync_to_async(_error_page)(request, error)
         finally:
             current_request.reset(token)
-            if locks:  # after a disconnect, this waits for whatever the request's thread is still doing
-                await sync_to_async(self._unlock)(request)
+            if locked or is_on_locked_path(request):  # a subclass may have rewritten the path or the method
+                # After a disconnect, this waits for whatever the request's thread is still doing.
+                await uninterrupted(sync_to_async(self._unlock)(request))
+
+    return handle
+
+
+class SessionMiddleware(middleware.SessionMiddleware):
+    """Django's SessionMiddleware with locks, the version cookie, and status 503 in an outage.
+
+    With another SESSION_ENGINE, as in tests, it only adds a request.session.lock() that excludes no other request.
+    """
+
+    def __init__(self, get_response: Callable[[HttpRequest], Any]) -> None:
+        super().__init__(get_response)
+        get_options()  # report wrong settings at startup
+        if issubclass(self.SessionStore, SessionStore):
+            check_django()
+            get_client()
+
+    def __init_subclass__(cls, **kwargs: Any) -> None:
+        """A subclass may have a __call__ that takes the lock through process_request, and never calls super()."""
+        super().__init_subclass__(**kwargs)
+        cls.__call__ = _scoped(cls.__call__)
+
+    @_scoped
+    def __call__(self, request: HttpRequest) -> Any:
+        return super().__call__(request)
 
     def process_request(self, request: HttpRequest) -> None:
         super().process_request(request)
         session = request.session
         if not isinstance(session, SessionStore):
+            if not hasattr(session, "lock"):
+                session.lock = functools.partial(UnlockedBlock, session, locks_of(request))
             return
         session.in_request = True
+        session.origin = origin_of(request)
+        session.remote.locks = locks_of(request)
         request._klatch_remote = session.remote  # the application may replace request.session
         if version := _VERSION.fullmatch(request.COOKIES.get(_version_cookie(), "")):
             session.remote.version = version[0]
-        if session.session_key and self._locks(request):
+        if session.session_key and is_on_locked_path(request):
             try:
-                session.remote.lock()
+                session.remote.lock(REQUEST)
             except KlatchError as error:
                 session.error = error
                 raise
@@ -87,6 +114,12 @@ class SessionMiddleware(middleware.SessionMiddleware):
         return None
 
     def process_response(self, request: HttpRequest, response: HttpResponseBase) -> HttpResponseBase:
+        try:
+            return self._respond(request, response)
+        finally:
+            locks_of(request).release(REQUEST)  # decorator_from_middleware, for one, never uses __call__
+
+    def _respond(self, request: HttpRequest, response: HttpResponseBase) -> HttpResponseBase:
         session = getattr(request, "session", None)
         if not isinstance(session, SessionStore):
             return super().process_response(request, response)
@@ -105,7 +138,7 @@ class SessionMiddleware(middleware.SessionMiddleware):
         return response
 
     def _save(self, request: HttpRequest, response: HttpResponseBase, session: SessionStore) -> HttpResponseBase:
-        session.responding = {"method": request.method, "status": response.status_code}
+        session.status = response.status_code
         try:
             response = super().process_response(request, response)
         except KlatchError as error:
@@ -113,23 +146,17 @@ class SessionMiddleware(middleware.SessionMiddleware):
             if session.remote.issued and (error.is_conflict or (session.user_name and not session.remote.user)):
                 _set_session_cookie(response, session)  # the key has been cycled, and the visitor keeps the cart
         finally:
-            session.responding = {}
-        session.streaming = response.streaming
+            session.status = None
+        if response.streaming:
+            session.streaming = True
+            session.origin = origin_of(request)
         _adjust_cookies(request, response, session)
         return response
 
-    def _locks(self, request: HttpRequest) -> bool:
-        """Match the path with and without a prefix of i18n_patterns, so that /cart also locks /de/cart."""
-        path = request.path_info + "/"
-        language, _, rest = path[1:].partition("/")
-        if language.lower() in self._languages and f"/{rest}".startswith(self._lock_paths):
-            return True
-        return path.startswith(self._lock_paths)
-
     def _unlock(self, request: HttpRequest) -> None:
-        if remote := getattr(request, "_klatch_remote", None):
-            remote.unlock()
-        elif isinstance(getattr(request, "session", None), SessionStore) and self._locks(request):
+        if hasattr(request, "_klatch_remote"):
+            locks_of(request).release(REQUEST)
+        elif isinstance(getattr(request, "session", None), SessionStore) and is_on_locked_path(request):
             _warn_of_override(type(self))
 
 
@@ -159,7 +186,8 @@ def _error_page(request: HttpRequest, error: KlatchError) -> HttpResponse:
     add_never_cache_headers(response)
     if error.status == HTTPStatus.SERVICE_UNAVAILABLE:
         response["Retry-After"] = "1"
-    if error.status != HTTPStatus.SERVICE_UNAVAILABLE or error.code == "session-locked":  # the client logs outages
+    is_outage = error.status == HTTPStatus.SERVICE_UNAVAILABLE and error.code != "session-locked"
+    if not is_outage and not error.warning:  # the client logs those, with a rate limit
         logger.warning("Cannot use the session: %s", error)
     return response
 

@@ -3,12 +3,10 @@
 Reads and locks are passive, because Django counts a session's lifetime from its last save.
 """
 
-import contextlib
 import hashlib
 import json
 import re
 import secrets
-import threading
 import time
 from typing import Any
 
@@ -16,9 +14,7 @@ from django.contrib.sessions.backends.base import CreateError
 
 from .client import KlatchError, Response, SessionGone
 from .conf import get_client
-
-LOCK_TTL = 5
-LOCK_RENEWAL = 1.5
+from .locks import LOCK_TTL, REQUEST, Lock, Locks
 
 LOGOUT_MEMORY = 55  # a little less than the minute for which the nodes remember who has ended a session
 
@@ -33,10 +29,9 @@ def secret_of(key: str) -> str:
 class RemoteSession:
     """A session in the cluster, as one request has last seen it. save, create and rotate return the new state."""
 
-    def __init__(self, key: str | None) -> None:
+    def __init__(self, key: str | None, locks: Locks | None = None) -> None:
         self.proof: str | None = None  # tells the nodes what the request has read, even after its session has ended
-        self._lock_token: str | None = None
-        self._unlocked: threading.Event | None = None
+        self.locks = locks or Locks()
         self._reset(key)
 
     def _reset(self, key: str | None) -> None:
@@ -47,7 +42,8 @@ class RemoteSession:
         self.replaced = False  # another request has cycled the key
         self.issued = False  # this request has made the key
         self.revoked = False  # this request has ended all sessions of the user
-        self._lock_refused = False
+        self._hidden = False
+        self._prefetched = False  # state has come with the lock, and has not been used
         self._deleted_at: float | None = None
 
     @property
@@ -56,14 +52,20 @@ class RemoteSession:
         return self.state["user"] if self.state else ""
 
     @property
-    def locked(self) -> bool:
-        """Whether the request holds the session's lock."""
-        return self._lock_token is not None
+    def secret(self) -> str:
+        return secret_of(self.key)
+
+    @property
+    def is_latest(self) -> bool:
+        """Whether the request holds the lock, and has seen the session's latest version through this object."""
+        lock = self.locks.get(self.secret)
+        return bool(lock and self.state) and lock.version == self.version
 
     def read(self) -> None:
-        """Fetch the state, unless the lock was refused."""
-        if self._lock_refused:
-            return  # or a visitor could cycle the key, and spend the old key's balance again and again
+        """Fetch the state, unless it is hidden, or has just come with the lock."""
+        if self._hidden or (self._prefetched and self.is_latest):
+            self._prefetched = False
+            return
         try:
             response = self._call("GET /v1/session?passive")
         except SessionGone as error:
@@ -72,53 +74,45 @@ class RemoteSession:
         else:
             self._accept(json.loads(response.body.decode()), response)
 
-    def lock(self) -> None:
-        """Fetch the state, and hold the session's lock until unlock is called."""
+    def lock(self, holder: object) -> None:
+        """Hold the session's lock until holder releases it. The next read gives the latest state.
+
+        If the session has ended or been replaced, raise KlatchError if the request has read it, and otherwise hide it.
+        """
+        if self.locks.join(self.secret, holder):
+            return
         try:
-            response = self._call("POST /v1/session/lock?passive", {"ttl": f"{LOCK_TTL}s"})
+            response = self._call("POST /v1/session/lock?passive", {"ttl": LOCK_TTL})
         except KlatchError as error:
-            if not isinstance(error, SessionGone) and error.code != "session-replaced":
+            has_ended = isinstance(error, SessionGone) or error.code == "session-replaced"
+            if self.state or not has_ended:
                 raise
-            self._lock_refused = True
+            self._hidden = True  # or a visitor could cycle the key, and spend the old key's balance again and again
             self.state = {}
             self.replaced = error.code == "session-replaced" or error.replaced
             return
         granted = json.loads(response.body)
+        self.locks.add(Lock(get_client(), self.secret, granted["token"]), holder)
         self._accept(granted["session"], response)
-        self._lock_token = granted["token"]
-        self._unlocked = threading.Event()
-        threading.Thread(target=self._renew, args=[self._unlocked], name="klatch-lock", daemon=True).start()
+        self._prefetched = True
 
-    def _renew(self, unlocked: threading.Event) -> None:
-        while not unlocked.wait(LOCK_RENEWAL) and self._lock_token:
-            with contextlib.suppress(KlatchError):  # if the lock is lost, the save fails
-                self._call("PUT /v1/session/lock?passive", {"ttl": f"{LOCK_TTL}s"})
+    def save(self, change: dict[str, Any], ending: object) -> dict[str, Any]:
+        """Apply a change, and keep the key. ending is REQUEST or a block if this is its last save, and otherwise None.
 
-    def unlock(self) -> None:
-        """Release the lock, if it is still held."""
-        if self._unlocked:
-            self._unlocked.set()
-        if self._lock_token:
-            with contextlib.suppress(KlatchError):  # the lock expires by itself
-                self._call("DELETE /v1/session/lock")
-            self._lock_token = None
-
-    def save(self, change: dict[str, Any], final: bool) -> dict[str, Any]:
-        """Apply a change, and keep the key. The final save of a request releases the lock.
-
-        Only the version of that save is certain to reach the next reader, so any other waits until all nodes have it.
+        Only the version of the request's last save is certain to reach the next reader, so any other save waits until
+        all nodes have it.
         """
-        route = "POST /v1/session/save"
-        if not final:
-            route += "?confirm"
-        elif self._lock_token:
-            route += "?release"
+        flags = [] if ending is REQUEST else ["confirm"]
+        lock = self.locks.get(self.secret)
+        if lock and lock.is_held_only_by(ending):
+            flags.append("release")
         if change.get("user"):
             change = change | {"keepSecret": True}
-        response = self._write(route, change)
+        query = "?" + "&".join(flags) if flags else ""
+        response = self._write("POST /v1/session/save" + query, change)
         self._accept(json.loads(response.body), response)
-        if final:
-            self._lock_token = None
+        if "release" in flags:
+            self.locks.forget(self.secret)
         return self.state
 
     def create(self, key: str, change: dict[str, Any]) -> dict[str, Any]:
@@ -129,7 +123,6 @@ class RemoteSession:
             if has_dead_key and change.get("user"):
                 self.rotate(key, change)
             else:
-                self.unlock()
                 self._issue("POST /v1/sessions", key, change, with_key=has_dead_key and self._deleted_at is None)
         except KlatchError as error:
             if error.code == "session-exists":
@@ -144,8 +137,13 @@ class RemoteSession:
             return self.state
         if "user" not in change:
             change = change | {"login": True}  # login() cycles the key before it names the user
+        lock = self.locks.get(self.secret)
         self._issue("POST /v1/session/rotate", key, change, with_key=True)
-        self.unlock()  # no other request knows the new key
+        if lock:  # it has moved to the new key, which no other request knows
+            self.locks.forget(lock.secret)
+            lock.secret = self.secret
+            self._share_with(lock)
+            lock.release()
         return self.state
 
     def delete(self) -> None:
@@ -153,7 +151,7 @@ class RemoteSession:
         self._call("DELETE /v1/session", logout=True)
         self.state = {}
         self._deleted_at = time.monotonic()
-        self._lock_token = None
+        self.locks.forget(self.secret)
 
     def forget_old_logout(self) -> None:
         """Let a WebSocket log in again long after its logout, which the nodes would take for that of someone else."""
@@ -174,14 +172,15 @@ class RemoteSession:
         return get_client().call(route, secret, headers, change, logout=logout)
 
     def _call(self, route: str, body: object = None, logout: bool = False) -> Response:
-        return get_client().call(route, secret_of(self.key), self._headers(), body, logout=logout)
+        return get_client().call(route, self.secret, self._headers(), body, logout=logout)
 
     def _headers(self) -> dict[str, str | None]:
+        lock = self.locks.get(self.secret)
         return {
-            "Klatch-Session": secret_of(self.key),
-            "Klatch-After": self.version,
+            "Klatch-Session": self.secret,
+            "Klatch-After": lock.version if lock else self.version,
             "Klatch-Proof": self.proof,
-            "Klatch-Lock": self._lock_token,
+            "Klatch-Lock": lock.token if lock else None,
         }
 
     def _accept(self, state: dict[str, Any], response: Response) -> None:
@@ -190,3 +189,12 @@ class RemoteSession:
         self.version = state["version"]
         self.replaced = state.get("replaced", False)
         self.proof = response.proof or self.proof
+        self._prefetched = False
+        if lock := self.locks.get(self.secret):
+            self._share_with(lock)
+        if warning := state.get("warning"):
+            get_client().log_conflict(warning)
+
+    def _share_with(self, lock: Lock) -> None:
+        lock.version = self.version
+        lock.proof = self.proof

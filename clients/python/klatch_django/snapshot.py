@@ -36,14 +36,14 @@ class Snapshot:
         return fields.get("session", fields)["attributes"]
 
     def save(
-        self, send: Callable[[Fields], Fields], change: Fields, bookkeeping: list[str], describe: Callable[[], Fields]
+        self, send: Callable[[Fields], Fields], change: Fields, common: Fields, describe: Callable[[], Fields]
     ) -> None:
         """Save a change, and include it in the snapshot unless the node drops it.
 
-        send makes one call with a body, and returns that of the response. describe returns the fields that say what
-        the request has read. They are needed only if another request has interfered.
+        send makes one call with a body, and returns that of the response. common has the snapshot's fields for both
+        steps. describe returns those that say what the request has read, if another request has interfered.
         """
-        fields = self._versions | {"bookkeeping": bookkeeping}
+        fields = self._versions | common
         try:
             result = send(change | {"snapshot": fields})
         except KlatchError as error:

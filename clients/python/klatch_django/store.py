@@ -1,39 +1,43 @@
 """The session engine. It writes when Django's database engine would, and reports what the request has read."""
 
+import asyncio
 import contextlib
 import copy
 import functools
 import logging
 import math
-from collections.abc import Callable, Iterator
-from contextvars import ContextVar
+from collections.abc import AsyncIterator, Callable, Iterator
 from datetime import datetime
+from http import HTTPStatus
 from typing import Any
 
 import django
 from asgiref.sync import sync_to_async
+from django.conf import settings
 from django.contrib.auth import SESSION_KEY as USER_KEY
 from django.contrib.sessions.backends.base import VALID_KEY_CHARS, SessionBase, UpdateError
 from django.contrib.sessions.exceptions import SessionInterrupted
 from django.core.exceptions import ImproperlyConfigured
-from django.http import HttpRequest
 from django.utils import timezone
+from django.utils.asyncio import async_unsafe
 from django.utils.crypto import get_random_string
 
+from .block import Block, uninterrupted
 from .client import KlatchError, SessionGone
 from .codec import SIGNATURE, Codec, has_signed_items
 from .conf import get_client, user_of
+from .locks import REQUEST, Locks
 from .observed import Accesses, ObservedDict, unobserved
 from .remote import RemoteSession
+from .request import current_locks, current_request, origin_of
 from .snapshot import MAX_READS, Fields, Snapshot
+from .turns import Turns
 
 EXPIRY_KEY = "_session_expiry"
 MAX_IDLE = 10**9  # seconds; the API's limit
 MAX_DRAWS = 16  # of a key, while a server of the store is down
 
 logger = logging.getLogger("klatch")
-
-current_request: ContextVar[HttpRequest | None] = ContextVar("klatch_request", default=None)  # set by the middleware
 
 
 def check_django() -> None:
@@ -58,14 +62,16 @@ class SessionStore(SessionBase):
 
     def __init__(self, session_key: str | None = None) -> None:
         super().__init__(session_key)
-        self.remote = RemoteSession(self.session_key)
+        self.remote = RemoteSession(self.session_key, current_locks())
         self.error: KlatchError | None = None  # of the last operation
         self.in_request = False  # set by the middleware
-        self.responding: Fields = {}  # the method and status, while the middleware makes its own save
+        self.origin: Fields = {}  # the method and route, for streams and threads, which have no current_request
+        self.status: int | None = None  # of the response, while the middleware makes its own save
         self.streaming = False  # set by the middleware once the status can no longer change
         self._known_key: str | None = None  # the last one that was read or written
         self._snapshot: Snapshot | None = None
         self._accesses = Accesses()
+        self._loads = Turns()
 
     @property
     def user_name(self) -> str:
@@ -75,7 +81,7 @@ class SessionStore(SessionBase):
     def load(self) -> dict[str, Any]:
         if not self.session_key:
             return {}
-        self._read(again=hasattr(self, "_session_cache") or self._snapshot is not None)
+        self._read()
         self._snapshot = None
         self._accesses = Accesses()
         data = self._decode(self.remote.state, self._accesses)
@@ -85,6 +91,21 @@ class SessionStore(SessionBase):
         self._known_key = self.session_key
         self._snapshot = Snapshot(self.remote.version, self.remote.body)
         return ObservedDict(data, self._accesses)
+
+    async def aload(self) -> dict[str, Any]:
+        was_loaded = self._is_loaded
+        async with self._loading():
+            if self._is_loaded and not was_loaded:  # by another task, whose changes must not be replaced
+                return self._session_cache
+            return await super().aload()
+
+    def lock(self) -> Block:
+        """Return a context manager, for `with` or `async with`, that holds the session's lock across all servers.
+
+        Entering saves earlier changes and reloads the session, so read it again inside. Leaving saves, even after an
+        exception. Both raise SessionInterrupted if another request has ended the session or replaced its key.
+        """
+        return _LockedBlock(self)
 
     def exists(self, session_key: str | None) -> bool:
         if not session_key:
@@ -98,21 +119,14 @@ class SessionStore(SessionBase):
         self.modified = True
 
     def save(self, must_create: bool = False) -> None:
-        if not must_create:
-            self._ensure_loaded()
-        if not self.session_key:
-            self.create()
-        elif must_create:
+        if must_create and self.session_key:
             self._create(self.session_key)
-        elif self.remote.revoked and self._has_written_user():
-            self.cycle_key()  # a login after logout_everywhere, which has ended this key too
-        else:
-            try:
-                self._update()
-            except KlatchError as error:
-                if not (error.is_conflict and self.streaming):
-                    raise
-                logger.warning("Cannot save the session during a streamed response: %s", error)
+            return
+        try:
+            self._save(self.status, ending=REQUEST if self.status else None)
+        except KlatchError as error:
+            if not (error.is_conflict and self.streaming):  # the client has logged the conflict
+                raise
 
     def delete(self, session_key: str | None = None) -> None:
         key = self.session_key if session_key is None else session_key
@@ -126,7 +140,7 @@ class SessionStore(SessionBase):
             with self._calling(SessionInterrupted):
                 self.remote.delete()
         else:
-            RemoteSession(key).delete()
+            RemoteSession(key, self.remote.locks).delete()
 
     def cycle_key(self) -> None:
         """Replace the key atomically. Raise SessionInterrupted if another request has logged out."""
@@ -160,6 +174,10 @@ class SessionStore(SessionBase):
         return Codec(self.serializer)
 
     @property
+    def _is_loaded(self) -> bool:
+        return hasattr(self, "_session_cache")
+
+    @property
     def _is_observed(self) -> bool:
         """Whether the data's use is known. It is not in a new session, or if the data is not from the last load()."""
         return isinstance(self._session, ObservedDict) and self._session.accesses is self._accesses
@@ -179,19 +197,26 @@ class SessionStore(SessionBase):
             self.load()  # clear() skips it, and a key from a cookie must never name a new session
             self._accesses.cleared = True
 
-    def _read(self, again: bool) -> None:
-        """Fetch the state, unless it has come with the lock."""
+    @contextlib.asynccontextmanager
+    async def _loading(self) -> AsyncIterator[None]:
+        """Let one task load at a time, or a slow read could replace the data that a block has got with its lock."""
+        owner = object()
+        await self._loads.atake(owner)
+        try:
+            yield
+        finally:
+            self._loads.end(owner)
+
+    def _prepare_read(self) -> None:
         if self.remote.key != self.session_key:  # the application has assigned _session_key
-            self.remote = RemoteSession(self.session_key)
+            self.remote = RemoteSession(self.session_key, self.remote.locks)
         if self.error and self.in_request and not self.error.is_conflict:
             raise self.error  # a page must not wait once for each use of request.user
-        if again or not self.remote.locked:
-            self.error = None
-            try:
-                self.remote.read()
-            except KlatchError as error:
-                self.error = error
-                raise
+
+    def _read(self) -> None:
+        self._prepare_read()
+        with self._calling(SessionInterrupted):
+            self.remote.read()
 
     def _decode(self, state: Fields, accesses: Accesses) -> dict[str, Any] | None:
         """Return the data, or None if the session has ended. A corrupt session counts as cleared."""
@@ -217,8 +242,17 @@ class SessionStore(SessionBase):
         if self._is_standalone:
             self._snapshot.start_request()
 
-    def _update(self) -> None:
-        if self.remote.replaced and not self.modified and self.responding:
+    def _save(self, status: int | None, ending: object) -> None:
+        self._ensure_loaded()
+        if not self.session_key:
+            self.create()
+        elif self.remote.revoked and self._has_written_user():
+            self.cycle_key()  # a login after logout_everywhere, which has ended this key too
+        else:
+            self._update(status, ending)
+
+    def _update(self, status: int | None = None, ending: object = None) -> None:
+        if self.remote.replaced and not self.modified and ending is REQUEST:
             return  # SESSION_SAVE_EVERY_REQUEST must not fail a page that overlaps a login
         options = {}
         user = self.user_name
@@ -229,7 +263,7 @@ class SessionStore(SessionBase):
         own = self._store_of_request(self.session_key)
         same_version = own is not None and own.remote.version == self.remote.version
         with self._calling(UpdateError):
-            self._write(functools.partial(self.remote.save, final=bool(self.responding)), options)
+            self._write(functools.partial(self.remote.save, ending=ending), options, status)
         if self._is_standalone:
             self._snapshot.start_request()  # or any change by a page would conflict with a WebSocket's next save
         elif same_version and own._snapshot and not self._snapshot.dropped:
@@ -250,7 +284,8 @@ class SessionStore(SessionBase):
         if not keeps_values:
             self._accesses.cleared = True
         with self._calling(SessionInterrupted):
-            self._write(functools.partial(self.remote.rotate, self._get_new_session_key()), options, sign=True)
+            send = functools.partial(self.remote.rotate, self._get_new_session_key())
+            self._write(send, options, self.status, sign=True)
         if keeps_values and before["created"] != self.remote.state["created"]:
             self._accesses.cleared = True  # the session had expired meanwhile, so the node has started an empty one
             self._update()
@@ -282,7 +317,7 @@ class SessionStore(SessionBase):
         self._snapshot = Snapshot.of_new_session(result["version"], change["attributes"])
         self._record_save()
 
-    def _write(self, send: Callable[[Fields], Fields], options: Fields, sign: bool = False) -> None:
+    def _write(self, send: Callable[[Fields], Fields], options: Fields, status: int | None, sign: bool = False) -> None:
         """Write what the request has changed. With sign, include the signature even if it is up to date."""
         snapshot = self._snapshot
         if not snapshot or not self.remote.state:
@@ -298,12 +333,27 @@ class SessionStore(SessionBase):
         elif sign or has_old_key:
             change["attributes"][SIGNATURE] = codec.signature
 
+        request = current_request.get()
+        origin = origin_of(request) if request else self.origin
+        common = {"bookkeeping": [EXPIRY_KEY, SIGNATURE], "framework": "django"} | origin
+        response = {"status": status} if status else {}
         dropped_before = snapshot.dropped
-        snapshot.save(send, change | options, [EXPIRY_KEY, SIGNATURE], lambda: self._reads(whole) | self.responding)
+        snapshot.save(send, change | options, common, lambda: self._reads(whole) | response)
         if not snapshot.dropped:
             self._record_save()
         elif dropped_before and self._is_standalone:  # or a WebSocket would lose all its saves, and never know
             raise KlatchError("conflict", "another request has changed what this SessionStore has read", 409)
+
+    def _has_changes(self) -> bool:
+        """Report whether the data has changed since it was loaded or saved, also in place."""
+        if not self._is_loaded or self.is_empty():
+            return False
+        if not self._snapshot or not self.remote.state or not self._is_observed:
+            return self.modified
+        if self._accesses.cleared or self._accesses.written:
+            return True
+        changed = self._difference(self._codec, whole=False)["attributes"]
+        return bool(changed.keys() - {EXPIRY_KEY})
 
     def _replacement(self) -> Fields:
         """Return the change that replaces all attributes."""
@@ -358,6 +408,94 @@ class SessionStore(SessionBase):
                 del self._session_cache  # the next use loads the session again, or every later save would conflict too
             self.error = error
             raise
+
+
+class _SessionBlock(Block):
+    def __init__(self, session: SessionBase, locks: Locks) -> None:
+        super().__init__(locks)
+        self.session = session
+
+    @async_unsafe("Use `async with session.lock()` in asynchronous code, because `with` would block the event loop.")
+    def __enter__(self) -> None:
+        super().__enter__()
+
+    async def __aexit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
+        try:
+            if isinstance(error, asyncio.CancelledError):
+                # The block's sync_to_async call may still be running. A visitor must not shed the lock by leaving.
+                await uninterrupted(sync_to_async(lambda: None)())
+        finally:
+            await super().__aexit__(kind, error, traceback)
+
+
+class UnlockedBlock(_SessionBlock):
+    """What lock() returns with another engine, so that an application's tests need no node."""
+
+    def begin(self) -> None:
+        self.session._get_session()
+
+    def save(self) -> None:
+        if not self.session.is_empty():
+            self.session.save()
+
+    async def run(self, step: Callable[[], None]) -> None:
+        await sync_to_async(step)()  # in the thread that has the test's transaction
+
+
+class _LockedBlock(_SessionBlock):
+    session: SessionStore
+
+    def __init__(self, session: SessionStore) -> None:
+        super().__init__(session, session.remote.locks)
+
+    def begin(self) -> None:
+        session = self.session
+        if session.session_key:
+            session._prepare_read()
+            if session.remote.state != {}:  # a missing session needs no lock
+                self._lock()
+        session._get_session()
+
+    async def abegin(self) -> None:
+        async with self.session._loading():
+            await super().abegin()
+
+    def save(self) -> None:
+        try:
+            self._save_changes(None, ending=self)
+        except KlatchError:
+            if self.session._is_loaded:
+                del self.session._session_cache  # or a later save would write these changes without the lock
+            raise
+
+    def _lock(self) -> None:
+        session = self.session
+        remote = session.remote
+        if remote.is_latest and session._is_observed and self.locks.join(remote.secret, self):
+            return
+        self._settle()
+        snapshot = session._snapshot
+        with session._calling(SessionInterrupted):
+            remote.lock(self)
+        if snapshot and not snapshot.dropped:
+            self._settle()  # what the request's other tasks have changed during the wait
+        session._session_cache = session.load()
+        if remote.replaced or (snapshot and not session.session_key):
+            raise SessionInterrupted("The session has ended, or its key has been replaced.")
+
+    def _settle(self) -> None:
+        """Save what Django would if the request ended here."""
+        if self.session.modified or settings.SESSION_SAVE_EVERY_REQUEST:
+            self._save_changes(HTTPStatus.OK, ending=None)
+
+    def _save_changes(self, status: int | None, ending: object) -> None:
+        if not self.session._has_changes():
+            return
+        self.session.modified = True  # so that the response renews the cookies
+        try:
+            self.session._save(status, ending)
+        except UpdateError as error:
+            raise SessionInterrupted(str(error)) from error
 
 
 def idle_until(date: datetime) -> int:

@@ -19,7 +19,8 @@ from django.utils.http import urlsafe_base64_encode
 from .conf import get_client, user_of, valid_user
 from .database import live_rows
 from .remote import RemoteSession, secret_of
-from .store import SessionStore, current_request
+from .request import current_request
+from .store import SessionStore
 
 
 @dataclass(frozen=True)

@@ -9,12 +9,13 @@ from django.http import HttpResponse
 from django.test import Client
 from django.urls import re_path
 
-from klatch_django import client
+from klatch_django import KlatchError, client
+from klatch_django.conf import get_client
 
 auth.user_logged_in.disconnect(dispatch_uid="update_last_login")  # most tests do not save their users
 
 
-def run_steps(request):
+def run_steps(request, **kwargs):
     for step in request.META["steps"]:
         step(request)
     return HttpResponse()
@@ -80,6 +81,20 @@ def put(**attributes):
 
 def login(pk):
     return lambda request: auth.login(request, User(pk=pk))
+
+
+def crash(request):
+    raise ZeroDivisionError
+
+
+def is_locked(key):
+    try:
+        get_client().call("POST /v1/session/lock", key, {"Klatch-Session": key}, {}, wait=0)
+    except KlatchError as error:
+        if error.code != "session-locked":
+            raise
+        return True
+    return False
 
 
 @contextlib.contextmanager

@@ -15,7 +15,7 @@ from klatch_django import KlatchError, SessionMiddleware, SessionStore
 from klatch_django.address import Address
 from klatch_django.connection import Response
 
-from . import start_node
+from . import NODE, start_node
 from .browser import Browser, call, load, login, put, recorded_calls
 
 SERIALIZERS = ["django.core.signing.JSONSerializer", "tests.operations.Pickle", f"{__name__}.Salted"]
@@ -164,6 +164,7 @@ class SeveralSavesTests(SimpleTestCase):
             browser.submit(get("a"), call("cycle_key"), interfere, put(b=1), last, want=409)
             self.assertEqual(browser.read(), {"a": None})
 
+    @override_settings(KLATCH={"NODES": [NODE]})  # a new client, which has not reached its limit of warnings
     def test_conflict_cuts_no_stream(self):
         def body(session):
             session["b"] = session["a"]
@@ -233,7 +234,8 @@ class EncodingTests(SimpleTestCase):
         session.set_expiry(600)
         browser.visit(call("pop", "a"))
         before = browser.state()
-        session.responding = {"method": "GET", "status": 200}
+        session.origin = {"method": "GET"}
+        session.status = 200
         with self.settings(SECRET_KEY="new", SECRET_KEY_FALLBACKS=["only for tests"]):
             session.save()
         for field in ("attributes", "idleSeconds"):

@@ -1,8 +1,10 @@
-"""The pool under gevent, in a process of its own, because gevent's patches cannot be undone."""
+"""The client under gevent, in a process of its own, because gevent's patches cannot be undone."""
 
 import subprocess
 import sys
 from unittest import TestCase
+
+from . import NODE
 
 # Kills requests after each number of switches, as gevent.Timeout might, and prints how many connections are lost.
 INTERRUPT = """
@@ -29,7 +31,61 @@ for switches in range(30):
 print(len(pool._busy[Kind.ORDINARY]))
 """
 
+SITE = """
+import gevent.monkey
+gevent.monkey.patch_all()
+import sys, threading, django.conf, django.http, django.test
+from klatch_django import SessionMiddleware, SessionStore
+
+django.conf.settings.configure(
+    SECRET_KEY="only for tests",
+    SESSION_ENGINE="klatch_django",
+    KLATCH={"NODES": [sys.argv[1]], "LOCK_PATHS": ["/locked"]},
+)
+
+def create(**data):
+    session = SessionStore()
+    session.update(data)
+    session.save()
+    return session.session_key
+"""
+
+# Raises gevent.Timeout at each point at which a request waits, and prints how many locks are still being renewed.
+TIMEOUTS = """
+import greenlet, itertools
+
+def view(request):
+    with request.session.lock():
+        request.session["n"] += 1
+        gevent.sleep(0.001)
+    return django.http.HttpResponse()
+
+def interrupt(event, args):
+    if args[0] is handler and next(waits) == point:
+        handler.kill(gevent.Timeout(), block=False)
+
+handler = None
+gevent.get_hub().NOT_ERROR += (gevent.Timeout,)
+greenlet.settrace(interrupt)
+for path, point in itertools.product(("/", "/locked"), range(10)):
+    request = django.test.RequestFactory().get(path, headers={"Cookie": f"sessionid={create(n=0)}"})
+    waits = itertools.count()
+    handler = gevent.spawn(SessionMiddleware(view), request)
+    handler.join()
+    assert isinstance(handler.exception, gevent.Timeout) or (point > 0 and handler.successful())
+renewals = [thread for thread in threading.enumerate() if thread.name == "klatch-lock"]
+gevent.joinall([gevent.spawn(thread.join) for thread in renewals], timeout=30)
+print(sum(thread.is_alive() for thread in renewals))
+"""
+
+
+def run(script):
+    return subprocess.check_output([sys.executable, "-W", "ignore", "-c", script, NODE], text=True, timeout=120)
+
 
 class GeventTests(TestCase):
     def test_interrupted_requests_leak_no_connections(self):
-        self.assertEqual(subprocess.check_output([sys.executable, "-W", "ignore", "-c", INTERRUPT], text=True), "0\n")
+        self.assertEqual(run(INTERRUPT), "0\n")
+
+    def test_timeout_leaves_no_lock_behind(self):
+        self.assertEqual(run(SITE + TIMEOUTS), "0\n")

@@ -5,11 +5,13 @@ import sys
 
 from django.contrib.sessions import middleware
 from django.core import checks
+from django.core.exceptions import ImproperlyConfigured
 from django.http import StreamingHttpResponse
 from django.test import RequestFactory, SimpleTestCase
 
 from klatch_django import SessionMiddleware
 
+from . import NODE
 from .browser import Browser, put, recorded_calls
 
 # A site as a production server runs it: without system checks.
@@ -43,10 +45,10 @@ def function(get_response):
     return get_response
 
 
-def locks(path):
+def locks(path, method="GET"):
     browser = Browser(a=1)
     with recorded_calls() as calls:
-        browser.visit(path=path)
+        browser.visit(path=path, method=method)
     return any(route.startswith("POST /v1/session/lock") for route, _, _ in calls)
 
 
@@ -77,6 +79,19 @@ class LockPathsTests(SimpleTestCase):
         locked = ["/locked", "/de/locked", "/pt-br/locked/1", "/pt-BR/locked/", "/en-us/locked"]
         others = ["/", "/de", "/de/lockedout", "/shop/locked", "/de/de/locked"]
         self.assertEqual([path for path in locked + others if locks(path)], locked)
+
+    def test_methods_and_exempt_paths(self):
+        paths = {"LOCK_PATHS": ["POST /", "GET /pay", "/cart"], "NO_LOCK_PATHS": ["/upload", "GET /cart/poll"]}
+        locked = ["POST /", "POST /uploads", "GET /pay", "HEAD /pay/1", "PUT /cart", "POST /cart/poll"]
+        others = ["GET /", "PUT /pay", "POST /upload/1", "POST /de/upload", "HEAD /cart/poll"]
+        with self.settings(KLATCH={"NODES": [NODE], **paths}):
+            self.assertEqual([line for line in locked + others if locks(*reversed(line.split()))], locked)
+
+    def test_malformed_entry_fails_the_start(self):
+        for name in ("LOCK_PATHS", "NO_LOCK_PATHS"):
+            for value in ("/cart", ["cart"], ["post /"], ["POST"], ["POST  /"], ["GET,POST /"], ["/a/*"], [None]):
+                with self.subTest(value), self.settings(KLATCH={name: value}):
+                    self.assertRaisesMessage(ImproperlyConfigured, f"['{name}']", SessionMiddleware, function)
 
     def test_stream_saves_and_releases_the_lock_before_its_body(self):
         browser = Browser(a=1)

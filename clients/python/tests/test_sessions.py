@@ -17,11 +17,10 @@ from django.test import AsyncRequestFactory, SimpleTestCase, override_settings
 
 from klatch_django import KlatchError, SessionMiddleware, SessionStore, logout_everywhere, store
 from klatch_django.codec import Codec
-from klatch_django.conf import get_client
-from klatch_django.remote import RemoteSession
+from klatch_django.locks import Lock
 
 from . import NODE, start_node
-from .browser import Browser, call, load, login, put, recorded_calls
+from .browser import Browser, call, crash, is_locked, load, login, put, recorded_calls
 
 
 def append(request):
@@ -33,10 +32,6 @@ def copy_back(request):
     values = dict(request.session)
     request.session.clear()
     request.session.update(values)
-
-
-def crash(request):
-    raise ZeroDivisionError
 
 
 class SavingTests(SimpleTestCase):
@@ -94,6 +89,7 @@ class SavingTests(SimpleTestCase):
         with recorded_calls() as calls:
             browser.visit(append, call("pop", "old"), lambda request: request.session["flag"].update(on=True))
         snapshot = {"version": mock.ANY, "bookkeeping": ["_session_expiry", "$signature"]}
+        snapshot |= {"framework": "django", "method": "GET", "route": "/"}
         attributes = {"list": [1], "flag": {"on": True}}
         self.assertEqual(calls[-1][2], {"attributes": attributes, "delete": ["old"], "snapshot": snapshot})
 
@@ -372,16 +368,6 @@ class LoginTests(SimpleTestCase):
             self.assertEqual((second.state()["user"], second.read()), ("", {"a": 1}))
 
 
-def is_locked(key):
-    try:
-        get_client().call("POST /v1/session/lock", key, {"Klatch-Session": key}, {}, wait=0)
-    except KlatchError as error:
-        if error.code != "session-locked":
-            raise
-        return True
-    return False
-
-
 class LockTests(SimpleTestCase):
     def test_concurrent_appends_are_kept(self):
         browser = Browser(list=[])
@@ -417,15 +403,15 @@ class LockTests(SimpleTestCase):
 
     def test_lock_is_renewed(self):
         renewed = threading.Event()
-        original = RemoteSession._call
+        original = Lock._call
 
-        def observe(remote, route, *args, **options):
-            response = original(remote, route, *args, **options)
+        def observe(lock, route, *args, **options):
+            response = original(lock, route, *args, **options)
             if route.startswith("PUT"):
                 renewed.set()
             return response
 
-        with mock.patch("klatch_django.remote.LOCK_RENEWAL", 0.01), mock.patch.object(RemoteSession, "_call", observe):
+        with mock.patch("klatch_django.locks.LOCK_RENEWAL", 0.01), mock.patch.object(Lock, "_call", observe):
             Browser(a=1).visit(lambda request: self.assertTrue(renewed.wait(60)), put(a=2), path="/locked")
 
 

@@ -1,0 +1,122 @@
+"""The locks that one request holds, as in "Locking" of docs/reference/clients.md."""
+
+import contextlib
+import logging
+import os
+import threading
+import time
+from typing import Any
+
+from .client import Client, KlatchError
+from .turns import Turns
+
+LOCK_TTL = "5s"
+LOCK_RENEWAL = 1.5
+MAX_LOCK_TIME = 300.0
+
+REQUEST = "request"  # the holder on a locked path; any other holder is a block
+
+logger = logging.getLogger("klatch")
+
+
+class Lock:
+    """A session's lock that a node has granted."""
+
+    def __init__(self, client: Client, secret: str, token: str) -> None:
+        self.secret = secret
+        self.token = token
+        self.version: str | None = None  # the session's latest
+        self.proof: str | None = None
+        self.holders: set[object] = set()
+        self.lost = False  # saves still carry the token, so that the nodes refuse them
+        self._client = client
+        self._pid = os.getpid()
+        self._stopped = threading.Event()
+
+    def is_held_only_by(self, holder: object) -> bool:
+        """Report whether holder may release the lock. After a fork, only the parent may."""
+        return self.holders == {holder} and os.getpid() == self._pid
+
+    def start_renewing(self) -> None:
+        threading.Thread(target=self._renew, name="klatch-lock", daemon=True).start()
+
+    def stop_renewing(self) -> None:
+        self._stopped.set()
+
+    def release(self) -> None:
+        with contextlib.suppress(KlatchError):  # the lock expires by itself
+            self._call("DELETE /v1/session/lock")
+
+    def _renew(self) -> None:
+        deadline = time.monotonic() + MAX_LOCK_TIME
+        while not self.lost and not self._stopped.wait(LOCK_RENEWAL):
+            if os.getpid() != self._pid:  # gevent's threads survive a fork
+                return
+            if time.monotonic() >= deadline:
+                self.lost = True
+                logger.error(
+                    "klatch: releasing a session's lock that a request has held for five minutes. "
+                    "That request can no longer save. Keep slow work out of locked paths and blocks."
+                )
+                self.release()
+                return
+            try:
+                self._call("PUT /v1/session/lock?passive", {"ttl": LOCK_TTL})
+            except KlatchError as error:
+                self.lost = error.code == "lock-lost"
+
+    def _call(self, route: str, body: object = None) -> None:
+        headers = {
+            "Klatch-Session": self.secret,
+            "Klatch-After": self.version,
+            "Klatch-Proof": self.proof,
+            "Klatch-Lock": self.token,
+        }
+        self._client.call(route, self.secret, headers, body)
+
+
+class Locks:
+    """The locks of one request. All its session objects share them, or the request could wait for itself."""
+
+    def __init__(self) -> None:
+        self.turns = Turns()  # of the request's blocks
+        self._held: dict[str, Lock] = {}  # by secret
+        self._mutex = threading.Lock()
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return Locks, ()  # a copy or pickle of a session holds no lock
+
+    def get(self, secret: str) -> Lock | None:
+        return self._held.get(secret)
+
+    def add(self, lock: Lock, holder: object) -> None:
+        """Keep a new lock until all its holders have released it."""
+        lock.holders.add(holder)
+        self._held[lock.secret] = lock
+        lock.start_renewing()  # last, because gevent may raise its Timeout here
+
+    def join(self, secret: str, holder: object) -> bool:
+        """Add a holder, or return False if the request does not have that lock."""
+        with self._mutex:
+            lock = self.get(secret)
+            if not lock:
+                return False
+            if lock.lost:
+                raise KlatchError("lock-lost", "the request has lost the session's lock", 409)
+            lock.holders.add(holder)
+            return True
+
+    def release(self, holder: object) -> None:
+        """Remove a holder, and release the locks that have no other."""
+        for lock in list(self._held.values()):
+            with self._mutex:
+                if not lock.is_held_only_by(holder):
+                    lock.holders.discard(holder)
+                    continue
+                self.forget(lock.secret)
+            lock.release()
+
+    def forget(self, secret: str) -> None:
+        """Drop a lock without a call, as when a save or a logout has released it."""
+        if lock := self._held.pop(secret, None):
+            lock.stop_renewing()

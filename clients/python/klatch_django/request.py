@@ -1,0 +1,83 @@
+"""What this package needs to know about a Django request."""
+
+import functools
+import re
+from contextvars import ContextVar
+from typing import Any
+
+from django.conf import settings
+from django.core.signals import setting_changed
+from django.dispatch import receiver
+from django.http import HttpRequest
+
+from .block import enclosing_blocks
+from .conf import get_options
+from .locks import Locks
+from .paths import Paths
+
+MAX_ROUTE_LENGTH = 200
+
+_ANCHORS = re.compile(r"^(\^|\\A)|(/\?)?(\$|\\[Zz])$")  # with an optional final slash
+_NAMED_GROUP = re.compile(r"\(\?P(<\w+>)[^()]*\)")
+_ESCAPED = re.compile(r"\\([-./])")
+_LITERAL_SEGMENTS = re.compile(r"(/[\w.~-]+(?=/|$))*")
+
+current_request: ContextVar[HttpRequest | None] = ContextVar("klatch_request", default=None)  # set by the middleware
+
+
+def locks_of(request: HttpRequest) -> Locks:
+    if not hasattr(request, "_klatch_locks"):
+        request._klatch_locks = Locks()
+    return request._klatch_locks
+
+
+def current_locks() -> Locks:
+    """Return the locks that a new store shares: those of the request, or of the block that a worker is in."""
+    if request := current_request.get():
+        return locks_of(request)
+    blocks = enclosing_blocks()
+    return blocks[-1].locks if blocks else Locks()
+
+
+def is_on_locked_path(request: HttpRequest) -> bool:
+    options = get_options()
+    return _matches(options["LOCK_PATHS"], request) and not _matches(options["NO_LOCK_PATHS"], request)
+
+
+def origin_of(request: HttpRequest) -> dict[str, str]:
+    """Return the fields of a save by which the nodes list its conflicts."""
+    return {"method": request.method, "route": _without_language(_route_of(request))[:MAX_ROUTE_LENGTH]}
+
+
+def _route_of(request: HttpRequest) -> str:
+    """Return the URL pattern, or else the path. The nodes suggest its literal segments for LOCK_PATHS."""
+    path = request.path_info or "/"
+    if not request.resolver_match:
+        return path
+    pattern = _ANCHORS.sub("", request.resolver_match.route or "")
+    pattern = _NAMED_GROUP.sub(r"\1", pattern)
+    pattern = _ESCAPED.sub(r"\1", pattern)
+    route = "/" + pattern.replace("?", "*")  # the nodes would take it for the start of a query string
+    prefix = _LITERAL_SEGMENTS.match(route)[0]
+    return route if f"{path}/".startswith(f"{prefix}/") else path  # re_path("cart") also matches /shop/carts
+
+
+def _matches(paths: Paths, request: HttpRequest) -> bool:
+    path = request.path_info
+    return paths.match(request.method, path) or paths.match(request.method, _without_language(path))
+
+
+def _without_language(path: str) -> str:
+    """Remove the prefix of i18n_patterns, so that /cart also stands for /de/cart."""
+    language, _, rest = path[1:].partition("/")
+    return f"/{rest}" if language.lower() in _languages() else path
+
+
+@functools.cache
+def _languages() -> set[str]:
+    return {code.lower() for code in (settings.LANGUAGE_CODE, *dict(settings.LANGUAGES))}
+
+
+@receiver(setting_changed)
+def _reset(**kwargs: Any) -> None:
+    _languages.cache_clear()
