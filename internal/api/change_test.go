@@ -209,6 +209,30 @@ func TestCreateWarnsOnlyAboutTheNodesOwnCookie(t *testing.T) {
 	}
 }
 
+func TestReuseOfDeletedSecretIsExplained(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		secret := rand.Text()
+		create := `{"secret":"` + secret + `"}`
+		r.expect(201, "POST", "/v1/sessions", create)
+		live := r.expectProblem(409, "session-exists", "POST", "/v1/sessions", create, opKey)
+		if live.body["ended"] != nil || strings.Contains(live.text, "Redis") {
+			t.Errorf("for a live session: got %s, want no mention of its end", live.text)
+		}
+
+		r.expect(204, "DELETE", "/v1/session", "", "Klatch-Session: "+secret)
+		time.Sleep(11*time.Minute - time.Second)
+		ended := r.expectProblem(409, "session-exists", "POST", "/v1/sessions", create, opKey)
+		for _, want := range []string{`"ended":true`, "logouts final", "eleven minutes", "Redis port"} {
+			if !strings.Contains(ended.text, want) {
+				t.Errorf("for a deleted session: got %s, want %s in it", ended.text, want)
+			}
+		}
+		time.Sleep(2 * time.Second)
+		r.expect(201, "POST", "/v1/sessions", create, opKey)
+	})
+}
+
 func TestSuppliedSecretMakesRetriesIdempotent(t *testing.T) {
 	nodes := newCluster(t, 2)
 	r := nodes[0]

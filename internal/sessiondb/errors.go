@@ -26,6 +26,9 @@ var (
 var (
 	// ErrExists means that a supplied secret belongs to another session, or to one that has recently ended.
 	ErrExists = fmt.Errorf("%w: the secret has been used before", ErrConflict)
+	// ErrEnded is the ErrExists for a session that has ended. The time is retryWindow plus ttlSlack.
+	ErrEnded = fmt.Errorf("%w, by a session that has ended: to keep logouts final, it is refused for up to eleven "+
+		"minutes; keep data whose IDs are reused on the Redis port", ErrExists)
 	// ErrOutdated means that a save has named only the version of its [Snapshot], and must be repeated with the rest.
 	ErrOutdated = fmt.Errorf("%w: the snapshot is outdated", ErrConflict)
 	// ErrNotFresh means that a request tried to bind a user to a secret that it has not issued itself.
@@ -53,6 +56,8 @@ type ConflictError struct {
 	// Attribute names the conflicting attribute. It is empty if Precondition is true, or if the request has read
 	// the user before a concurrent login.
 	Attribute string
+	// Warning is as in Result. It is empty if Precondition is true.
+	Warning string
 }
 
 func (e *ConflictError) Error() string {

@@ -168,7 +168,10 @@ func (r rules) transition(read fetched, t *transition) (plan, error) {
 // has taken it.
 func (r rules) repeatTransition(read fetched, t *transition) (plan, error) {
 	taken := read.taken.Value
-	if t.ID == "" || !taken.isLive() || taken.Request != digest(t.oldID()+t.ID) {
+	if !taken.isLive() {
+		return plan{}, ErrEnded
+	}
+	if t.ID == "" || taken.Request != digest(t.oldID()+t.ID) {
 		return plan{}, ErrExists
 	}
 	p := plan{unchanged: read.taken, repeated: true}

@@ -28,6 +28,8 @@ type Problem struct {
 	Current  proto.Version // stored version, if a precondition failed
 	Document string        // ID of the document whose precondition failed
 	Replaced bool          // a login has just replaced the cookie, so a new session would overwrite its successor
+	Ended    bool          // the supplied secret is that of a session that has ended
+	Warning  string        // describes a conflict for the application's log
 	// ClusterWide means that every node would refuse the request, so clients do not retry it.
 	ClusterWide bool
 	// RetryAfter is the Retry-After header value in seconds. Zero omits the header.
@@ -65,8 +67,14 @@ func (p Problem) Write(w http.ResponseWriter) {
 	if p.Document != "" {
 		body["document"] = p.Document
 	}
+	if p.Warning != "" {
+		body["warning"] = p.Warning
+	}
 	if p.Replaced {
 		body["replaced"] = true
+	}
+	if p.Ended {
+		body["ended"] = true
 	}
 	if p.ClusterWide {
 		body["clusterWide"] = true
@@ -89,6 +97,7 @@ func (p Problem) ServeHTTP(w http.ResponseWriter, _ *http.Request) { p.Write(w) 
 // without the detail, which is addressed to operators. Other clients get the problem document.
 func (p Problem) WriteToVisitor(w http.ResponseWriter, r *http.Request) {
 	if !wantsPage(r) {
+		p.Warning = ""
 		p.Write(w)
 		return
 	}
@@ -160,6 +169,7 @@ func Of(err error) Problem {
 				"Read the session and try again with its ETag."
 		}
 		p.Current = conflict.Current
+		p.Warning = conflict.Warning
 		return p
 	}
 	switch {
@@ -171,9 +181,16 @@ func Of(err error) Problem {
 		return New(http.StatusPreconditionFailed, "snapshot-outdated", "The session has changed",
 			"Another request has changed or locked the session. No changes were made. "+
 				"Send the save again, with the snapshot's attributes and what the web request has read.")
+	case errors.Is(err, sessiondb.ErrEnded):
+		p := New(http.StatusConflict, "session-exists", "The secret has been used",
+			"A session with this ID has recently been deleted or replaced, or has expired. To keep logouts final, "+
+				"the ID cannot be used again for up to eleven minutes. No changes were made. Generate a new ID. "+
+				"Keep data whose IDs are reused on the Redis port.")
+		p.Ended = true
+		return p
 	case errors.Is(err, sessiondb.ErrExists):
 		return New(http.StatusConflict, "session-exists", "The secret has been used",
-			"Another session has or had this secret. No changes were made. Generate a new one.")
+			"Another session has this secret. No changes were made. Generate a new one.")
 	case errors.Is(err, sessiondb.ErrNotFresh):
 		return New(http.StatusConflict, "rotation-required", "The secret predates the login",
 			"Only the request that created or rotated a session may bind a user to it, with the Klatch-Proof that it "+
