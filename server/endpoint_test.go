@@ -36,7 +36,7 @@ func TestEndpointIsUsableByDefault(t *testing.T) {
 		h := host{sockets: map[string]net.Listener{"http": boundTo{address: c.bound}}}
 		h.Config = certificates(t, authority, strings.Fields(c.certificate)...)
 		h.Config.HTTPAdvertise = c.advertise
-		if err := h.transport.watch(h.Config, new(node.Reloader)); err != nil {
+		if err := h.transport.watch(h.Config, new(node.Reloader), nil); err != nil {
 			t.Fatal(err)
 		}
 		gossip, _ := netip.ParseAddr(c.gossip)

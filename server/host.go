@@ -49,7 +49,7 @@ func (h *host) Check(cfg *config.Config) (problems []error) {
 	var files node.Reloader
 	trial := host{Host: module.Host{Config: cfg, Logger: zap.NewNop(), Guard: access.NewGuard(zap.NewNop())}}
 	if len(cfg.TLSCert) == len(cfg.TLSKey) { // a mismatch is reported by package config
-		problems = append(problems, trial.transport.watch(cfg, &files))
+		problems = append(problems, trial.transport.watch(cfg, &files, trial.Guard))
 	}
 	for m := range module.Each[module.Checker](h.modules) {
 		problems = append(problems, m.Check(cfg)...)
@@ -69,7 +69,7 @@ func (h *host) Bind(n *node.Node, cfg *config.Config, files *node.Reloader, logg
 		},
 	}
 	h.sockets = map[string]net.Listener{}
-	if err := errors.Join(h.watchTokens(files), h.transport.watch(cfg, files)); err != nil {
+	if err := errors.Join(h.watchTokens(files), h.transport.watch(cfg, files, h.Guard)); err != nil {
 		return err
 	}
 	for _, l := range cfg.ClientListeners() {

@@ -1,13 +1,16 @@
 package server
 
 import (
+	"bytes"
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/pem"
 	"fmt"
 	"os"
 	"sync/atomic"
 	"time"
 
+	"klatch/internal/access"
 	"klatch/internal/config"
 	"klatch/internal/node"
 	"klatch/internal/secret"
@@ -27,8 +30,8 @@ type transportFiles struct {
 	expiry  map[string]time.Time // certificate expiry by file path
 }
 
-// watch loads the certificate and key files, and reloads them whenever they change.
-func (t *transport) watch(c *config.Config, files *node.Reloader) error {
+// watch loads the certificate and key files, and reloads them whenever they change. It passes the client CAs to guard.
+func (t *transport) watch(c *config.Config, files *node.Reloader, guard *access.Guard) error {
 	if len(c.TLSCert) == 0 {
 		return nil
 	}
@@ -43,15 +46,27 @@ func (t *transport) watch(c *config.Config, files *node.Reloader) error {
 	}
 	return files.Add(c, "tls.cert", func(texts [][]byte) error {
 		read, err := readTransport(c, texts)
-		if err == nil {
-			t.current.Store(read)
+		if err != nil {
+			return err
 		}
-		return err
+		if c.TLSClientCA != "" {
+			bundle := texts[len(texts)-1]
+			authorities := parseCertificates(bundle)
+			// As with the last token, an operator removes the last CA of a running node by emptying the file.
+			emptied := t.current.Load() != nil && len(bytes.TrimSpace(bundle)) == 0
+			if len(authorities) == 0 && !emptied {
+				return fmt.Errorf("%s holds no certificate in PEM form", c.TLSClientCA)
+			}
+			read.acceptClientsOf(authorities)
+			guard.SetClientCAs(authorities)
+		}
+		t.current.Store(read)
+		return nil
 	}, all...)
 }
 
-// readTransport builds the TLS configurations from the file contents. texts holds alternating certificates and keys,
-// followed by the client CA bundle if --tls.client-ca is set.
+// readTransport builds the TLS configurations from the file contents. texts begins with alternating certificates and
+// keys.
 func readTransport(c *config.Config, texts [][]byte) (*transportFiles, error) {
 	// crypto/tls picks the first certificate that matches the SNI name, falling back to the first in the list.
 	sites := &tls.Config{MinVersion: tls.VersionTLS12, NextProtos: []string{"h2", "http/1.1"}}
@@ -65,14 +80,30 @@ func readTransport(c *config.Config, texts [][]byte) (*transportFiles, error) {
 		read.expiry[path] = pair.Leaf.NotAfter
 	}
 	read.callers = sites.Clone()
-	if c.TLSClientCA != "" {
-		read.callers.ClientCAs = x509.NewCertPool()
-		read.callers.ClientAuth = tls.VerifyClientCertIfGiven
-		if !read.callers.ClientCAs.AppendCertsFromPEM(texts[len(texts)-1]) {
-			return nil, fmt.Errorf("%s holds no certificate in PEM form", c.TLSClientCA)
+	return read, nil
+}
+
+// acceptClientsOf makes the API accept the client certificates that the authorities have issued.
+func (f *transportFiles) acceptClientsOf(authorities []*x509.Certificate) {
+	f.callers.ClientAuth = tls.VerifyClientCertIfGiven
+	f.callers.ClientCAs = x509.NewCertPool()
+	for _, authority := range authorities {
+		f.callers.ClientCAs.AddCert(authority)
+	}
+}
+
+// parseCertificates returns the certificates in a PEM bundle. Like [x509.CertPool.AppendCertsFromPEM], whose result
+// cannot be listed, it skips everything else.
+func parseCertificates(bundle []byte) (certificates []*x509.Certificate) {
+	for block, rest := pem.Decode(bundle); block != nil; block, rest = pem.Decode(rest) {
+		if block.Type != "CERTIFICATE" || len(block.Headers) > 0 {
+			continue
+		}
+		if certificate, err := x509.ParseCertificate(block.Bytes); err == nil {
+			certificates = append(certificates, certificate)
 		}
 	}
-	return read, nil
+	return certificates
 }
 
 // config returns the TLS configuration of a listener, or nil if the node has no certificates. The keys of

@@ -12,6 +12,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"klatch/internal/access"
 	"klatch/internal/config"
 	"klatch/internal/node"
 	"klatch/internal/testkit/testcert"
@@ -33,7 +34,7 @@ func TestTLSSelectsCertificateByNameAndReloadsIt(t *testing.T) {
 	cfg := certificates(t, authority, "a.example", "b.example")
 	var files node.Reloader
 	var secure transport
-	if err := secure.watch(cfg, &files); err != nil {
+	if err := secure.watch(cfg, &files, nil); err != nil {
 		t.Fatal(err)
 	}
 	server := httptest.NewUnstartedServer(http.NotFoundHandler())
@@ -86,7 +87,7 @@ func TestTLSResumesSessionsAcrossReloads(t *testing.T) {
 	cfg := certificates(t, authority, "a.example")
 	var files node.Reloader
 	var secure transport
-	if err := secure.watch(cfg, &files); err != nil {
+	if err := secure.watch(cfg, &files, nil); err != nil {
 		t.Fatal(err)
 	}
 	server := httptest.NewUnstartedServer(http.NotFoundHandler())
@@ -132,7 +133,8 @@ func TestStartFailsOnInvalidTLSFiles(t *testing.T) {
 	} {
 		cfg := certificates(t, authority, "a.example", "b.example")
 		spoil(cfg)
-		if err := new(transport).watch(cfg, &node.Reloader{}); err == nil || !strings.Contains(err.Error(), want) {
+		err := new(transport).watch(cfg, &node.Reloader{}, nil)
+		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("watch = %v, want an error with %q", err, want)
 		}
 	}
@@ -144,7 +146,7 @@ func TestTLSRequestsClientCertificatesOnlyOnAPI(t *testing.T) {
 	cfg := certificates(t, authority, "a.example")
 	cfg.TLSClientCA = authority.File
 	var secure transport
-	if err := secure.watch(cfg, &node.Reloader{}); err != nil {
+	if err := secure.watch(cfg, &node.Reloader{}, access.NewGuard(zap.NewNop())); err != nil {
 		t.Fatal(err)
 	}
 	for key, requested := range map[string]bool{"http": true, "admin": true, "app": false} {

@@ -1,6 +1,7 @@
 package access
 
 import (
+	"crypto/x509"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -112,4 +113,26 @@ func TestGuardNeverDelaysValidToken(t *testing.T) {
 			t.Errorf("Identify = %v, %q after %s, want token shop without delay", caller, reason, time.Since(begin))
 		}
 	})
+}
+
+func TestGuardKnowsClientCAByNameAndKey(t *testing.T) {
+	authority := func(name, key, serial string) *x509.Certificate {
+		return &x509.Certificate{Raw: []byte(serial), RawSubject: []byte(name), RawSubjectPublicKeyInfo: []byte(key)}
+	}
+	chain := []*x509.Certificate{{}, authority("issuer", "a", "1"), authority("root", "b", "2")}
+	for name, c := range map[string]struct {
+		trusted *x509.Certificate
+		want    bool
+	}{
+		"renewed root":          {authority("root", "b", "3"), true},
+		"only the intermediate": {chain[1], true},
+		"root with a new key":   {authority("root", "c", "4"), false},
+		"root with a new name":  {authority("other", "b", "5"), false},
+	} {
+		g := NewGuard(zap.NewNop())
+		g.SetClientCAs([]*x509.Certificate{c.trusted})
+		if got := g.trusts(chain); got != c.want {
+			t.Errorf("%s: trusts = %t, want %t", name, got, c.want)
+		}
+	}
 }

@@ -1,9 +1,12 @@
 package access
 
 import (
+	"bytes"
+	"crypto/x509"
 	"errors"
 	"hash/maphash"
 	"net/http"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -22,12 +25,14 @@ const (
 	NoToken      Reason = "no token"
 	UnknownToken Reason = "unknown token"
 	UnknownName  Reason = "unknown certificate"
+	RemovedCA    Reason = "removed CA"
 	OtherScope   Reason = "scope"
 )
 
 // Guard authenticates API callers by token or client certificate. It is safe for concurrent use.
 type Guard struct {
-	tokens atomic.Pointer[Tokens] // nil disables authentication
+	tokens    atomic.Pointer[Tokens]              // nil disables authentication
+	clientCAs atomic.Pointer[[]*x509.Certificate] // nil leaves certificates to the listener alone
 	refusals
 }
 
@@ -47,6 +52,28 @@ func (g *Guard) SetTokens(tokens Tokens) error {
 	}
 	g.tokens.Store(&tokens)
 	return nil
+}
+
+// SetClientCAs replaces the CAs of client certificates. A listener verifies a certificate only in the handshake, and a
+// connection can outlast its CA by months, so Identify checks on each call that the CA is still among these.
+func (g *Guard) SetClientCAs(authorities []*x509.Certificate) { g.clientCAs.Store(&authorities) }
+
+// trusts reports whether a verified chain includes a current client CA. A CA is its name and key (RFC 5280, 6.1.1), so
+// renewing its certificate disturbs no connection.
+func (g *Guard) trusts(chain []*x509.Certificate) bool {
+	authorities := g.clientCAs.Load()
+	if authorities == nil {
+		return true
+	}
+	for _, authority := range *authorities {
+		for _, certificate := range chain {
+			if bytes.Equal(certificate.RawSubject, authority.RawSubject) &&
+				bytes.Equal(certificate.RawSubjectPublicKeyInfo, authority.RawSubjectPublicKeyInfo) {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // everything is the admin token given to every caller while authentication is disabled.
@@ -73,6 +100,8 @@ func (g *Guard) identify(r *http.Request) (*Token, Reason) {
 	case header != "":
 	case r.TLS == nil || len(r.TLS.VerifiedChains) == 0:
 		return nil, NoToken
+	case !slices.ContainsFunc(r.TLS.VerifiedChains, g.trusts):
+		return nil, RemovedCA
 	default:
 		if token := known.named(r.TLS.VerifiedChains[0][0].Subject.CommonName); token != nil {
 			return token, ""

@@ -44,7 +44,7 @@ func (f *refusals) count(address string, reason Reason) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.reasons[reason]++
-	if reason == UnknownToken || reason == UnknownName {
+	if reason == UnknownToken || reason == UnknownName || reason == RemovedCA {
 		copy(f.unknown[:], f.unknown[1:])
 		f.unknown[len(f.unknown)-1] = time.Now()
 	}

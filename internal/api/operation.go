@@ -141,6 +141,8 @@ var unauthorized = map[access.Reason]string{
 		"klatch token new makes one, with its line for the node's token file (api-tokens).",
 	access.UnknownName: "The common name of the certificate has no line in the node's token file (api-tokens). " +
 		"Add one, such as: NAME - read",
+	access.RemovedCA: "The CA of the certificate has been removed from the node's tls.client-ca. " +
+		"Connect again with a certificate from a CA in that file.",
 }
 
 // dispatch selects the operation for the request's method, authenticates the caller and serves the request.
@@ -166,6 +168,9 @@ func (c Call) dispatch(m methods, find finder) error {
 	if reason != "" {
 		c.api.Service.Guard.Refuse(c.Request.RemoteAddr, reason, "")
 		c.SetHeader("WWW-Authenticate", `Bearer realm="klatch"`)
+		if reason == access.RemovedCA { // only a new connection can present another certificate
+			c.SetHeader("Connection", "close")
+		}
 		return problem.New(http.StatusUnauthorized, "unauthorized", "The caller is unknown", "%s", unauthorized[reason])
 	}
 	isRead := c.Request.Method == http.MethodGet || c.Request.Method == http.MethodHead
