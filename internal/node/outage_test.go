@@ -249,6 +249,39 @@ func TestOutageAfterAShortPartitionKeepsTheStalenessBound(t *testing.T) {
 	}
 }
 
+// A program without gossip logs a user out and exits, after the last read of the store by n3. Only the store has a
+// trace of it. If the others lose the store soon enough to confirm the outage, that is the last exception to the
+// staleness bound in docs/reference/guarantees.md. They cannot always warn n3, since they may miss the program too.
+func TestOutageHidesAWriterWithoutGossipOnlyIfItIsConfirmed(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		othersFailAfter        time.Duration
+		staleOnN3, staleOnPeer bool
+	}{
+		{0, true, true},
+		{2 * time.Second, true, false},
+		{cluster.MaxLag + time.Second, false, false},
+	} {
+		inOutageRigs(t, c.othersFailAfter.String(), false, false, func(r *outageRig) {
+			session := r.kinds[:1]
+			r.n4.noGossip = true
+			r.disconnect(r.n3)
+			r.n4.start()
+			r.n4.remove(session)
+			r.n4.leave()
+			time.Sleep(c.othersFailAfter)
+			r.disconnect(r.n1, r.n2)
+			time.Sleep(10 * time.Second)
+			r.n3.wantServed(session, c.staleOnN3)
+			r.n1.wantServed(session, c.staleOnPeer)
+
+			r.n3.faults.set(0, 0, false)
+			time.Sleep(2 * cluster.MaxLag)
+			r.n3.wantServed(session, false)
+		})
+	}
+}
+
 // Nodes that lose the store at almost the same time confirm the outage to each other. If one of them was partitioned
 // during the last writes, only its staleness barrier says so.
 func TestOutageServesNothingFromBeforeABarrier(t *testing.T) {
