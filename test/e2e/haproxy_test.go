@@ -388,9 +388,10 @@ func TestHAProxyKeepsLogoutsApart(t *testing.T) {
 	for flood, others := range map[string][]string{
 		"/page": {
 			"POST /shop/logout", "GET /accounts/logout/", "DELETE /users/sign_out", "GET /LogOff.do",
+			"POST /logout-everywhere", "POST /logout_others", "POST /auth/logoutAll",
 			"DELETE /v1/session", "DELETE /v1/sessions/1", "DELETE /v1/users/ann/sessions",
 		},
-		"/logout": {"GET /", "GET /blog/outlook", "GET /v1/session", "DELETE /v1/documents/1"},
+		"/logout": {"GET /", "GET /blog/outlook", "GET /log-output", "GET /v1/session", "DELETE /v1/documents/1"},
 	} {
 		t.Run(flood[1:], func(t *testing.T) {
 			var held atomic.Int32
