@@ -72,6 +72,13 @@ func (c *testCluster) node(name string) *testNode {
 	return n
 }
 
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
 func listen(t *testing.T, address string) net.Listener {
 	t.Helper()
 	socket, err := net.Listen("tcp", address)
@@ -82,6 +89,13 @@ func listen(t *testing.T, address string) net.Listener {
 }
 
 func (n *testNode) open() {
+	n.cluster.t.Helper()
+	if err := n.tryOpen(); err != nil {
+		n.cluster.t.Fatal(err)
+	}
+}
+
+func (n *testNode) tryOpen() error {
 	t := n.cluster.t
 	t.Helper()
 	if n.peering.Listener == nil {
@@ -95,9 +109,12 @@ func (n *testNode) open() {
 	peering.Seeds = n.cluster.seeds
 	if n.Conn, err = connector.(embedding.Connector).OpenNode(t.Context(),
 		&peering, store.OpenOptions{Logger: logger(t, n.peering.Node)}); err != nil {
-		t.Fatal(err)
+		n.peering.Listener.Close()
+		n.peering.Listener = nil
+		return err
 	}
 	t.Cleanup(n.close)
+	return nil
 }
 
 // logger returns a node's logger, which is silent unless EMBEDDED_LOG is set.

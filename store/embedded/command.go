@@ -26,6 +26,9 @@ func openForCommand(ctx context.Context, dir string, opts store.OpenOptions) (*n
 		return nil, fmt.Errorf("%w: read the cluster secret (use --secret-file for another path): %w",
 			store.ErrInvalid, err)
 	}
+	if err := checkCopyMarker(dir, secrets); err != nil { // the saved addresses are those of the original's cluster
+		return nil, err
+	}
 	text, err := os.ReadFile(filepath.Join(dir, remote.MembersFile))
 	if err != nil {
 		return nil, fmt.Errorf("%w: no node has used this directory yet: start one first, "+

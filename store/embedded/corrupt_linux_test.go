@@ -91,13 +91,6 @@ func (c corruption) apply(t *testing.T, dir, older string) {
 	}
 }
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 // inChild runs a test in a subprocess with small WAL segments, because a failed member leaks its goroutines.
 func inChild(t *testing.T, test func(t *testing.T)) {
 	disktest.Run(t, func(t *testing.T, _ string) {

@@ -75,7 +75,7 @@ func (r *storageState) memberOff() bool {
 func newStore(dir string, peering *embedding.Peering, opts store.OpenOptions) *nodeStore {
 	return &nodeStore{
 		Client: remote.NewClient(dir, peering, opts), dir: dir, clusterID: clusterIDFile{dir: dir}, peering: peering,
-		logger: opts.Logger,
+		logger: opts.Logger, stop: func() {},
 	}
 }
 
@@ -103,6 +103,9 @@ func open(ctx context.Context, dir string, p *embedding.Peering, opts store.Open
 	if err := checkVoters(dir, p); err != nil {
 		return nil, err
 	}
+	if err := checkCopyMarker(dir, p.Secrets()); err != nil {
+		return nil, err
+	}
 	s := newStore(dir, p, opts)
 	if err := s.loadClusterID(); err != nil {
 		return nil, errors.Join(err, s.Store.Close())
@@ -116,10 +119,12 @@ func open(ctx context.Context, dir string, p *embedding.Peering, opts store.Open
 		s.reportBootstrapping("looking for the other nodes")
 	}
 	s.listener = remote.Listen(p.Listener, p.Secrets, s.state)
+	if err := s.detectCopy(ctx); err != nil {
+		return nil, errors.Join(err, s.Close())
+	}
 	first, err := s.bootstrap(ctx)
 	if err != nil {
-		s.listener.Close()
-		return nil, err
+		return nil, errors.Join(err, s.Close())
 	}
 	s.start(ctx, first, remote.OpenTimeout)
 	return s, nil

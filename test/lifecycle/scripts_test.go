@@ -25,6 +25,8 @@ func TestScripts(t *testing.T) {
 	}{
 		{"Couchbase failures", onCouchbase, 1, (*site).couchbaseFailures},
 		{"bootstrap", onCluster, 1, (*site).bootstrapWithDefaults},
+		{"restore drill", onCluster, 2, (*site).restoreDrill},
+		{"copies with the same secret", onCluster, 2, (*site).copiesWithSameSecret},
 		{"gray network", onCluster, 1, (*site).grayNetwork},
 		{"hung disk", onCluster, 1, (*site).hungLeaderDisk},
 		{"silent connections on cluster", onCluster, 2, (*site).silentConnections},
