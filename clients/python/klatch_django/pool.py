@@ -2,7 +2,6 @@
 
 import _thread
 import bisect
-import dataclasses
 import enum
 import math
 import threading
@@ -33,32 +32,46 @@ class Kind(enum.IntEnum):
     LOCK_WAIT = enum.auto()
 
 
-@dataclasses.dataclass(eq=False)
-class _Waiter:
-    """A request that has no connection yet."""
+class _Claim:
+    """A request's place in the pool, first in the queue and then with a connection."""
 
-    kind: Kind
-    done: threading.Event
-    connection: Connection | None = None
-    error: Exception | None = None  # of its own dial
-    dialing: bool = False
+    def __init__(self, kind: Kind) -> None:
+        self.kind = kind
+        self.connection: Connection | None = None
+        self.reusable = True  # whether the connection can serve another request
+        self.error: Exception | None = None  # of its own dial
+        self.dialing = False
+        self._asleep = threading.Lock()  # not an Event, whose own lock stays held if a signal handler raises in it
+        self._asleep.acquire()
+
+    def wait(self, timeout: float) -> None:
+        self._asleep.acquire(timeout=timeout)
+
+    def wake(self) -> None:
+        """End the wait. The caller must hold the pool's lock."""
+        if self._asleep.locked():
+            self._asleep.release()
 
 
 class Pool:
-    """Connections to one address. It is thread-safe. Each dial has a thread, so that it can outlive its request."""
+    """Connections to one address. It is thread-safe. Each dial has a thread, so that it can outlive its request.
+
+    A signal handler, such as that of Celery's soft time limit, can raise between any two steps. So each place belongs
+    to a claim or a dial that already exists, and that gives it up whatever state it is in.
+    """
 
     def __init__(self, dialer: Dialer) -> None:
         self._dialer = dialer
         # Under gevent, nothing may yield while it holds this lock. A request that had to wait for the lock could get
         # its Timeout there, and would never release its connection. A Condition on a plain Lock yields in notify_all.
         self._lock = threading.RLock()
-        self._busy: dict[Kind, set[Connection]] = {kind: set() for kind in Kind}
+        self._busy: dict[Kind, set[_Claim]] = {kind: set() for kind in Kind}
         # Any other connection is in one of these three, with the time at which it expires.
         self._idle: dict[Connection, float] = {}  # the most recently used last
         self._for_probes: dict[Connection, float] = {}  # at most one
         self._set_aside: dict[Connection, float] = {}  # until their node responds again
-        self._queue: list[_Waiter] = []
-        self._dials: list[float] = []  # the timeouts of those in flight
+        self._queue: list[_Claim] = []
+        self._dials: dict[_Claim, float] = {}  # the timeouts of those in flight
         self._fastest_dial = math.inf
         self._pauses: list[float] = []  # when those of the last slow dials end
         self._dial_ended = threading.Condition(self._lock)
@@ -78,25 +91,17 @@ class Pool:
         """
         data = request.encode()
         began = time.monotonic()
-        connection = self._acquire(kind, began + min(QUEUE_TIMEOUT, limit))
-        healthy = False  # or a late response would reach another request
-        try:
-            deadline = min(time.monotonic() + timeout, began + limit)
-            response = connection.exchange(data, deadline, MAX_PROBE_BYTES if kind is Kind.PROBE else math.inf)
-            node = response.fields().get("node") if kind is Kind.PROBE else None
-            connection.node = response.node or node or connection.node
-            healthy = is_healthy(response)
-            return response
-        except OSError as error:
-            self._close_idle_after(error)
-            raise
-        finally:
-            with self._lock:
-                if healthy:
-                    self._resume_node(connection.node)
-                else:
-                    self._suspend_node(connection.node)
-                self._release(connection, kind, reuse=healthy and connection.keep_alive)
+        while True:
+            claim = _Claim(kind)
+            try:
+                try:
+                    if self._acquire(claim, began + min(QUEUE_TIMEOUT, limit)):
+                        return self._exchange(claim, data, min(time.monotonic() + timeout, began + limit), is_healthy)
+                finally:
+                    self._release(claim)
+            except BaseException:  # it may have interrupted the release itself
+                self._release(claim)
+                raise
 
     def close_idle(self, expired_only: bool = False) -> None:
         """Close the connections that are not in use."""
@@ -111,8 +116,9 @@ class Pool:
     def abort(self, kind: Kind) -> None:
         """Make the requests in flight of one kind time out now."""
         with self._lock:
-            for connection in self._busy[kind]:
-                connection.abort()
+            for claim in self._busy[kind]:
+                if claim.connection:
+                    claim.connection.abort()
 
     def settle(self, timeout: float) -> None:
         """Wait until no dial is in flight, for at most timeout seconds."""
@@ -124,36 +130,60 @@ class Pool:
         self._closed = True
         self.close_idle()
 
-    def _acquire(self, kind: Kind, deadline: float) -> Connection:
-        while True:
-            with self._lock:
-                connection = self._take(kind)
-            connection = connection or self._wait(kind, deadline)
-            # A new connection is not checked: if a load balancer closes each one at once, this loop would keep dialing.
-            if not connection.used or not connection.is_stale():
-                return connection
-            with self._lock:
-                self._release(connection, kind, reuse=False)
-
-    def _wait(self, kind: Kind, deadline: float) -> Connection:
-        waiter = _Waiter(kind, threading.Event())  # not a default_factory: gevent may replace Event after the import
-        try:
-            with self._lock:
-                bisect.insort(self._queue, waiter, key=lambda other: other.kind)
+    def _acquire(self, claim: _Claim, deadline: float) -> bool:
+        """Get a connection, and report whether it is still open."""
+        with self._lock:
+            if not self._take(claim):
+                bisect.insort(self._queue, claim, key=lambda other: other.kind)
                 self._dispatch()
-            waiter.done.wait(time_until(deadline))
-            if not waiter.connection:
-                raise waiter.error or TimeoutError("no connection in time")
-            return waiter.connection
-        except BaseException:  # also gevent's Timeout
-            with self._lock:
-                if waiter.connection:
-                    self._release(waiter.connection, kind, reuse=True)
-                else:
-                    self._queue.remove(waiter)
-            raise
+            must_wait = not claim.connection
+        if must_wait:
+            claim.wait(time_until(deadline))
+        if not claim.connection:
+            raise claim.error or TimeoutError("no connection in time")
+        claim.reusable = False  # until the response is complete, or a late one would reach another request
+        # A new connection is not checked: if a load balancer closes each one at once, the request would keep dialing.
+        return not claim.connection.used or not claim.connection.is_stale()
 
-    def _dial(self, waiter: _Waiter, timeout: float) -> None:
+    def _exchange(
+        self, claim: _Claim, data: bytes, deadline: float, is_healthy: Callable[[Response], bool]
+    ) -> Response:
+        connection = claim.connection
+        is_probe = claim.kind is Kind.PROBE
+        healthy = False
+        try:
+            response = connection.exchange(data, deadline, MAX_PROBE_BYTES if is_probe else math.inf)
+            node = response.fields().get("node") if is_probe else None
+            connection.node = response.node or node or connection.node
+            healthy = is_healthy(response)
+            claim.reusable = healthy and connection.keep_alive
+            return response
+        except OSError as error:
+            self._close_idle_after(error)
+            raise
+        finally:
+            with self._lock:
+                if healthy:
+                    self._resume_node(connection.node)
+                else:
+                    self._suspend_node(connection.node)
+
+    def _release(self, claim: _Claim) -> None:
+        """Give up whatever the claim has. Repeating this does no harm."""
+        with self._lock:
+            if claim in self._queue:
+                self._queue.remove(claim)
+            self._busy[claim.kind].discard(claim)
+            connection = claim.connection
+            claim.connection = None
+            if connection and claim.reusable and not self._closed:
+                group = self._for_probes if claim.kind is Kind.PROBE else self._idle
+                group[connection] = time.monotonic() + (MAX_IDLE_TIME if connection.used else MAX_UNUSED_TIME)
+            elif connection:
+                connection.close()
+            self._dispatch()
+
+    def _dial(self, waiter: _Claim, timeout: float) -> None:
         connection = None
         began = time.monotonic()
         try:
@@ -163,13 +193,13 @@ class Pool:
             self._close_idle_after(error)
         finally:
             with self._lock:
-                self._dials.remove(timeout)
+                self._dials.pop(waiter, None)
                 if connection:
                     self._idle[connection] = time.monotonic() + MAX_UNUSED_TIME
                     self._pause_if_slow(time.monotonic() - began)
                     waiter.dialing = False  # another waiter may be first
                 else:
-                    waiter.done.set()
+                    waiter.wake()
                 self._dial_ended.notify_all()
                 self._dispatch()
 
@@ -180,34 +210,26 @@ class Pool:
 
     # The remaining methods need the lock.
 
-    def _take(self, kind: Kind) -> Connection | None:
+    def _take(self, claim: _Claim) -> bool:
+        kind = claim.kind
         while len(self._busy[kind]) < MAX_IN_FLIGHT:
             group = self._for_probes if kind is Kind.PROBE and self._for_probes else self._idle
             if not group:
                 break
             connection, expiry = group.popitem()
             if time.monotonic() < expiry:
-                self._busy[kind].add(connection)
-                return connection
+                self._busy[kind].add(claim)
+                claim.connection = connection
+                return True
             connection.close()
-        return None
-
-    def _release(self, connection: Connection, kind: Kind, reuse: bool) -> None:
-        self._busy[kind].remove(connection)
-        if reuse and not self._closed:
-            group = self._for_probes if kind is Kind.PROBE else self._idle
-            group[connection] = time.monotonic() + (MAX_IDLE_TIME if connection.used else MAX_UNUSED_TIME)
-        else:
-            connection.close()
-        self._dispatch()
+        return False
 
     def _dispatch(self) -> None:
         """Give the idle connections to the first waiters, and start dials for the next."""
         for waiter in self._queue.copy():
-            if connection := self._take(waiter.kind):
+            if waiter.connection or self._take(waiter):
+                waiter.wake()
                 self._queue.remove(waiter)
-                waiter.connection = connection
-                waiter.done.set()
             elif not waiter.dialing and self._may_dial(waiter.kind):
                 self._start_dial(waiter)
         while self._closed and self._idle:
@@ -224,16 +246,16 @@ class Pool:
         if took > self._fastest_dial + SLOW_DIAL:
             self._pauses = [*self._pauses, time.monotonic() + DIAL_PAUSE][-MAX_DIALS:]
 
-    def _start_dial(self, waiter: _Waiter) -> None:
-        timeout = SHORT_DIAL_TIMEOUT if LONG_DIAL_TIMEOUT in self._dials else LONG_DIAL_TIMEOUT
-        waiter.dialing = True
-        self._dials.append(timeout)
+    def _start_dial(self, waiter: _Claim) -> None:
+        timeout = SHORT_DIAL_TIMEOUT if LONG_DIAL_TIMEOUT in self._dials.values() else LONG_DIAL_TIMEOUT
         try:
             _thread.start_new_thread(self._dial, (waiter, timeout))  # Thread.start would wait, with the lock held
         except RuntimeError as error:  # the process is exiting, or is out of threads
-            self._dials.remove(timeout)
             waiter.error = OSError(str(error))
-            waiter.done.set()
+            waiter.wake()
+        else:
+            self._dials[waiter] = timeout
+        waiter.dialing = True
 
     def _suspend_node(self, node: str) -> None:
         """Set aside the idle connections that may lead to a node, so that a load balancer picks a node again."""

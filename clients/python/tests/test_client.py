@@ -170,14 +170,14 @@ class CallTests(FakeClusterCase):
 
     def test_wait_for_a_connection_does_not_shorten_the_time_to_respond(self):
         self.connect(self.node("a"))
-        wait = Pool._wait
+        wait = Pool._acquire
 
         def wait_long(*args):
-            connection = wait(*args)
+            is_open = wait(*args)
             self.clock.sleep(3)
-            return connection
+            return is_open
 
-        with mock.patch.object(Pool, "_wait", wait_long):
+        with mock.patch.object(Pool, "_acquire", wait_long):
             self.read()
         self.assertEqual(self.clock.pauses, [3])
 

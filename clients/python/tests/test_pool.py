@@ -1,6 +1,9 @@
 """The rules in "Connections" of docs/reference/clients.md. The tests decide when each dial ends."""
 
+import contextlib
+import itertools
 import queue
+import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from unittest import TestCase, mock
@@ -172,3 +175,46 @@ class PoolTests(TestCase):
         connections[0].error = ConnectionResetError()
         self.assertRaises(ConnectionResetError, self.send)
         self.assertTrue(all(connection.closed for connection in connections))
+
+
+class Interrupt(BaseException):
+    pass
+
+
+def interrupt_at(point, function, *args):
+    """Raise Interrupt at one of the points where CPython runs signal handlers. Return False if there are fewer."""
+    points = itertools.count()
+
+    def profile(frame, event, arg):
+        if event in ("call", "c_return") and next(points) == point:
+            raise Interrupt
+
+    with contextlib.suppress(Interrupt, OSError):
+        try:
+            sys.setprofile(profile)
+            function(*args)
+        finally:
+            sys.setprofile(None)
+    return next(points) > point
+
+
+class SignalTests(TestCase):
+    def test_exception_from_a_signal_handler_leaks_no_place(self):
+        def send(pool):
+            pool.send(Request("GET", "/", {}), Kind.ORDINARY, 60, 60, lambda response: True)
+
+        self.enterContext(mock.patch("klatch_django.pool.MAX_IN_FLIGHT", 1))
+        for state in ("none", "idle", "stale", "broken"):
+            for point in itertools.count():
+                first = FakeConnection()
+                pool = Pool(mock.Mock(**{"dial.side_effect": itertools.chain([first], iter(FakeConnection, None))}))
+                if state != "none":
+                    send(pool)
+                    first.is_stale = lambda state=state: state == "stale"
+                    first.error = TimeoutError() if state == "broken" else None
+                interrupted = interrupt_at(point, send, pool)
+                self.assertFalse(pool.is_full(Kind.ORDINARY), f"connection: {state}, point {point}")
+                first.error = None
+                send(pool)
+                if not interrupted:
+                    break
