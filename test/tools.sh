@@ -242,7 +242,7 @@ if [ "$tier" = kubernetes ]; then
 fi
 if [ "$tier" = runtimes ]; then
 	install_runtimes oldest 'nodejs=20.18.1 python=3.11.0' \
-		'Django==5.2 asgiref==3.8.1 httptools==0.6.4 gevent==26.9.0 h11==0.16.0 redis==8.2.1' \
+		'Django==5.2 asgiref==3.8.1 httptools==0.6.4 gevent==26.9.0 h11==0.16.0 redis==8.2.1 django-tenants==4.0.1 psycopg==3.3.11' \
 		'express@5.0.0 express4@npm:express@4.17.1 express-session@1.18.1 passport@0.6.0'
 	install_runtimes newest 'nodejs=26.10.0 python=3.15.1 openjdk=25.0.2' '-r clients/python/requirements-dev.txt' ''
 	exit $status
@@ -265,6 +265,7 @@ fetch_shop_libraries
 npm_install bin/keyv @keyv/redis@5.1.6 @redis/client@5.12.5 keyv@5.6.0
 npm_install bin/old-stores express-session@1.19.0 connect-mongo@6.0.0 mongodb@7.10.1 connect-pg-simple@10.0.0 pg@8.23.1 \
 	session-file-store@1.5.0
+npm_install bin/oauth oidc-provider@8.8.1 # version 9 needs Node.js 22
 npm_install bin/conformance http-cache-tests@0.4.5
 install -d bin/redis-apps && cp test/redis/apps/package.json bin/redis-apps
 npm_install bin/redis-apps --legacy-peer-deps

@@ -1,6 +1,6 @@
 """A Django session engine for klatch. Name this package in SESSION_ENGINE, and use its SessionMiddleware."""
 
-from . import checks  # noqa: F401 (registers the system check)
+from . import checks  # noqa: F401 (registers the system checks)
 from .client import KlatchError
 from .conf import health
 from .database import import_sessions

@@ -81,6 +81,8 @@ class Call:
 
     def _choose(self) -> Address | None:
         """Return the best address that has not been tried, if any. Raise KlatchError if the call must end."""
+        if self._cluster.inherited:
+            raise KlatchError("forked", "the call began before a fork, and only the parent process completes it", 503)
         candidates = self._cluster.candidates(self._operation.key)
         address = next((other for other in candidates if other not in self._tried), None)
         if self._partial and not address:

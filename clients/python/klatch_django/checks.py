@@ -1,7 +1,6 @@
-"""The system check for a site that lacks klatch's middleware."""
+"""The system checks for settings that would silently leave sessions unprotected."""
 
 import logging
-from importlib import import_module
 from typing import Any
 
 from django.conf import settings
@@ -12,13 +11,13 @@ from django.dispatch import receiver
 from django.utils.module_loading import import_string
 
 from .middleware import SessionMiddleware
-from .store import SessionStore
+from .store import uses_klatch
 
 
 @checks.register()
 def check_middleware(**kwargs: Any) -> list[checks.CheckMessage]:
     """Report a site that lacks the middleware that takes the locks, and responds to conflicts."""
-    if not issubclass(import_module(settings.SESSION_ENGINE).SessionStore, SessionStore):  # as in a site's tests
+    if not uses_klatch():
         return []
     if any(_derives_from(path, SessionMiddleware) for path in settings.MIDDLEWARE):
         return []
@@ -28,6 +27,23 @@ def check_middleware(**kwargs: Any) -> list[checks.CheckMessage]:
         return [checks.Error(f"KLATCH['LOCK_PATHS'] has no effect, {cause}", hint, id="klatch.E001")]
     if any(_derives_from(path, middleware.SessionMiddleware) for path in settings.MIDDLEWARE):
         return [checks.Warning(f"Overlapping requests can fail with status 500, {cause}", hint, id="klatch.W001")]
+    return []
+
+
+@checks.register()
+def check_sites(**kwargs: Any) -> list[checks.CheckMessage]:
+    """Report customers whose sessions Django's own engines would keep apart, by schema or by cache key."""
+    if not uses_klatch() or getattr(settings, "KLATCH", {}).get("SITE"):
+        return []
+    hint = "Set KLATCH['SITE'] to a function that returns the current site's name. That ends the existing sessions."
+    routers = [router for router in settings.DATABASE_ROUTERS if isinstance(router, str)]
+    engines = [database.get("ENGINE", "") for database in settings.DATABASES.values()]
+    if any(path.partition(".")[0] == "django_tenants" for path in (*settings.INSTALLED_APPS, *routers, *engines)):
+        text = "With django-tenants, all schemas would share their sessions and users in klatch."
+        return [checks.Error(text, hint, id="klatch.E002")]
+    if settings.CACHES.get(settings.SESSION_CACHE_ALIAS, {}).get("KEY_FUNCTION"):
+        text = "If the cache's KEY_FUNCTION separates sites, they still share their sessions and users in klatch."
+        return [checks.Warning(text, hint, id="klatch.W002")]
     return []
 
 
@@ -41,8 +57,8 @@ def _derives_from(path: str, base: type) -> bool:
 
 @receiver(request_started)
 def _check_at_first_request(**kwargs: Any) -> None:
-    """Log the result too. Gunicorn runs no checks, and manage.py may miss this one unless the app is installed."""
+    """Log the result too. Gunicorn runs no checks, and manage.py may miss these unless the app is installed."""
     if request_started.disconnect(_check_at_first_request):
-        for message in check_middleware():
+        for message in check_middleware() + check_sites():
             if not message.is_silenced():
                 logging.getLogger("klatch").log(message.level, "%s %s", message.msg, message.hint)

@@ -15,6 +15,7 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from .address import Address, Target, is_ip
+from .pool import Kind
 
 ROUND_INTERVAL = 2.0
 STALE_AFTER = 10.0  # without any result for this long, an outage is no longer assumed
@@ -52,6 +53,12 @@ class Cluster:
         self._last_result = -math.inf
         self._started = False
         self._closed = threading.Event()
+        self._pid = os.getpid()
+
+    @property
+    def inherited(self) -> bool:
+        """Whether this is the parent's object in a forked child, where gevent's threads and calls go on."""
+        return os.getpid() != self._pid
 
     @property
     def available(self) -> bool:
@@ -104,7 +111,7 @@ class Cluster:
         with self._lock:
             if self._started:
                 return
-            threading.Thread(target=self._run, args=[os.getpid()], name="klatch-cluster", daemon=True).start()
+            threading.Thread(target=self._run, name="klatch-cluster", daemon=True).start()
             self._started = True
         self.refresh()
 
@@ -121,6 +128,13 @@ class Cluster:
         for address in self.addresses:
             address.pool.close_idle(expired_only=True)
 
+    def drop_connections(self) -> None:
+        """Replace all connections for calls. The attempts in flight are repeated."""
+        for address in self.addresses:
+            address.pool.abort(Kind.ORDINARY)
+            address.pool.abort(Kind.LOCK_WAIT)
+            address.pool.close_idle()
+
     def settle(self, timeout: float) -> None:
         """Wait until no lookup, probe or dial is in flight, for at most timeout seconds."""
         deadline = time.monotonic() + timeout
@@ -136,8 +150,8 @@ class Cluster:
         for address in self.addresses:
             address.pool.close()
 
-    def _run(self, pid: int) -> None:
-        while not self._closed.wait(ROUND_INTERVAL) and os.getpid() == pid:  # gevent's threads survive a fork
+    def _run(self) -> None:
+        while not self._closed.wait(ROUND_INTERVAL) and not self.inherited:
             self.refresh()
 
     def _run_step(self, subject: Target | Address, step: Callable[[Any], None]) -> None:
@@ -165,7 +179,7 @@ class Cluster:
         was_ready = address.state == "ready"
         address.probe()
         with self._lock:
-            if self._closed.is_set() or address not in self.addresses:
+            if self._closed.is_set() or self.inherited or address not in self.addresses:
                 return
             self._track_outage(began)
             # The first of the best addresses to respond lists the members, so that a slow one delays nothing.

@@ -7,6 +7,7 @@ import os
 import re
 from pathlib import Path
 from typing import Any
+from uuid import UUID
 
 from django.conf import settings
 from django.core.exceptions import ImproperlyConfigured
@@ -16,6 +17,7 @@ from django.utils.module_loading import import_string
 
 from .client import Client
 from .cluster import Settings
+from .connection import disown_sockets
 from .paths import Paths
 
 SETTLE_TIMEOUT = 0.25
@@ -35,6 +37,7 @@ def get_options() -> dict[str, Any]:
         "LOCK_PATHS": [],
         "NO_LOCK_PATHS": [],
         "USER": lambda attributes: attributes.get("_auth_user_id"),
+        "SITE": None,
     }
     options: dict[str, Any] = defaults | getattr(settings, "KLATCH", {})
     if unknown := sorted(options.keys() - defaults.keys()):
@@ -55,8 +58,11 @@ def get_options() -> dict[str, Any]:
     options["TOKEN"] = (options["TOKEN"] or "").strip() or _read_token()
     if not re.fullmatch("[!-~]*", options["TOKEN"]):
         raise ImproperlyConfigured("KLATCH['TOKEN'] must be the single line that klatch token new prints")
-    if isinstance(options["USER"], str):
-        options["USER"] = import_string(options["USER"])
+    for name in ("USER", "SITE"):
+        if isinstance(options[name], str):
+            options[name] = import_string(options[name])
+    if options["SITE"] is not None and not callable(options["SITE"]):
+        raise ImproperlyConfigured("KLATCH['SITE'] must be a function, or its dotted path")
     return options
 
 
@@ -74,14 +80,32 @@ def _read_token() -> str:
     return token
 
 
-def user_of(data: dict[str, Any]) -> str:
-    """Return the name of the user who is logged in to a session, or an empty string."""
+def current_site() -> str:
+    """Return the name of the site that the caller serves, or an empty string without KLATCH["SITE"]."""
+    function = get_options()["SITE"]
+    if function is None:
+        return ""
+    site = function()
+    name = str(site)
+    # A model's str() may be the same for two sites. With a slash, the users of two sites could have the same name.
+    if not isinstance(site, str | int | UUID) or isinstance(site, bool) or not name or "/" in name:
+        raise ImproperlyConfigured(
+            f"KLATCH['SITE'] has returned {site!r}, but must return the current site's name or ID, without a slash. "
+            "Select a site before using sessions, also in workers and commands."
+        )
+    return name
+
+
+def user_of(data: dict[str, Any], site: str) -> str:
+    """Return the API's name for the user who is logged in to a session, or an empty string."""
     name = get_options()["USER"](data)
-    return "" if name is None else valid_user(str(name))
+    return "" if name in (None, "") else valid_user(str(name), site)
 
 
-def valid_user(name: str) -> str:
-    """Return name, or its hash if the API would refuse it. Such a user can then still log in, and be logged out."""
+def valid_user(name: str, site: str) -> str:
+    """Return the API's name for a site's user. One that the API would refuse is hashed, so that logouts still work."""
+    if site:
+        name = f"{site}/{name}"
     if len(name.encode()) > 256 or name in (".", "..", "/"):
         return "sha256:" + hashlib.sha256(name.encode()).hexdigest()
     return name
@@ -148,4 +172,4 @@ def _close() -> None:
 
 
 if hasattr(os, "register_at_fork"):
-    os.register_at_fork(before=_settle)
+    os.register_at_fork(before=_settle, after_in_child=disown_sockets)

@@ -6,9 +6,11 @@ call than all the rest of this package.
 
 import contextlib
 import json
+import os
 import socket
 import ssl
 import time
+import weakref
 from collections.abc import Mapping
 from typing import Any, NamedTuple
 
@@ -16,6 +18,8 @@ import httptools
 
 _READ_BYTES = 64 << 10
 _WOULD_BLOCK = (BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError)
+
+_sockets: weakref.WeakSet[socket.socket] = weakref.WeakSet()  # of this process
 
 
 class Request(NamedTuple):
@@ -61,6 +65,7 @@ class Dialer:
         self.session: ssl.SSLSession | None = None
         self._address = (ip, port)
         self._tls = tls
+        self._pid = os.getpid()
         self._server_name = server_name.partition("%")[0].rstrip(".")  # certificates have no IPv6 zone or final dot
 
     def dial(self, timeout: float) -> "Connection":
@@ -68,10 +73,17 @@ class Dialer:
         deadline = time.monotonic() + timeout
         sock = socket.create_connection(self._address, time_until(deadline))
         try:
+            if os.getpid() != self._pid:
+                raise ConnectionError("the connection belongs to the parent process")
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             if self._tls:
+                sock = self._tls.wrap_socket(
+                    sock, server_hostname=self._server_name, session=self.session, do_handshake_on_connect=False
+                )
+            _sockets.add(sock)
+            if self._tls:
                 sock.settimeout(time_until(deadline))
-                sock = self._tls.wrap_socket(sock, server_hostname=self._server_name, session=self.session)
+                sock.do_handshake()
         except BaseException:
             sock.close()
             raise
@@ -210,6 +222,20 @@ class _Reader:
         self._headers.clear()
         self._body.clear()
         self._ends_at_close = False
+
+
+def disown_sockets() -> None:
+    """Cut a forked child off from its parent's connections, which stay open in the parent.
+
+    Greenlets survive a fork. One that waits for a response would take it from the parent, and one that sends would
+    leave the parent another user's session to read. Their descriptors now lead to an unconnected socket. Closing them
+    instead would free their numbers while the event loop still watches them.
+    """
+    descriptors = [sock.fileno() for sock in _sockets if sock.fileno() >= 0]
+    _sockets.clear()
+    for descriptor in descriptors:
+        with socket.socket() as unconnected:
+            os.dup2(unconnected.fileno(), descriptor, inheritable=False)
 
 
 def is_printable_ascii(text: str) -> bool:

@@ -1,5 +1,6 @@
 """Importing sessions from Django's own engines."""
 
+import functools
 import itertools
 import logging
 import math
@@ -19,9 +20,10 @@ from django.core.exceptions import ImproperlyConfigured
 from django.db.models import QuerySet
 from django.utils import timezone
 
+from .checks import check_sites
 from .client import KlatchError
 from .codec import Codec
-from .conf import user_of
+from .conf import current_site, user_of
 from .remote import RemoteSession
 from .store import idle_until
 
@@ -57,10 +59,15 @@ def import_sessions(
 
     An engine without a table cannot list its sessions, so it needs expiries, which maps each session key to the time
     at which the old store would drop it. progress receives a line of text at the start, and after each batch.
+    With KLATCH["SITE"], call it once for each site, while that site is the current one.
 
     Raise KlatchError if klatch is unavailable. An import overwrites nothing, so it can be repeated, but only until the
     application uses klatch: after that, it would bring back the sessions of users who have logged out.
     """
+    for message in check_sites():
+        if message.is_serious() and not message.is_silenced():
+            raise ImproperlyConfigured(f"{message.msg} {message.hint}")
+    site = current_site()  # the pool's threads have none
     store = import_module(engine).SessionStore
     if expiries is not None:
         total = len(expiries)
@@ -74,17 +81,19 @@ def import_sessions(
             "expiry of each session key"
         )
 
-    progress(f"Importing {total} sessions.")
+    progress(f"Importing {total} sessions of the site {site}." if site else f"Importing {total} sessions.")
+    if not total:
+        logger.warning("There are no sessions to import: check the engine, and which site or database is selected")
     began = time.monotonic()
     codec = Codec(store().serializer)
     outcomes: Counter[str] = Counter()
     found_user = False
     with ThreadPoolExecutor(_THREADS) as pool:
         while batch := list(itertools.islice(sessions, _BATCH_SIZE)):
-            changes = {old.key: change for old in batch if (change := _change_for(old, codec))}
+            changes = {old.key: change for old in batch if (change := _change_for(old, codec, site))}
             found_user = found_user or any("user" in change for change in changes.values())
             outcomes["failed"] += len(batch) - len(changes)
-            outcomes.update(pool.map(_create, changes.keys(), changes.values()))
+            outcomes.update(pool.map(functools.partial(_create, site), changes.keys(), changes.values()))
             done = outcomes.total()
             if done < total:
                 seconds_left = (time.monotonic() - began) / done * (total - done)
@@ -125,7 +134,7 @@ def _read_keys(store: type, expiries: Mapping[str, datetime]) -> Iterator[_OldSe
         yield _OldSession(key, data, expiry)
 
 
-def _change_for(old: _OldSession, codec: Codec) -> dict[str, Any] | None:
+def _change_for(old: _OldSession, codec: Codec, site: str) -> dict[str, Any] | None:
     if old.data is None:
         return None
     try:
@@ -134,15 +143,15 @@ def _change_for(old: _OldSession, codec: Codec) -> dict[str, Any] | None:
         logger.warning("SESSION_SERIALIZER cannot encode a session: %s", error)
         return None
     change["idle"] = idle_until(old.expiry)
-    if user := user_of(old.data):
+    if user := user_of(old.data, site):
         change["user"] = user
     return change
 
 
-def _create(key: str, change: dict[str, Any]) -> str:
+def _create(site: str, key: str, change: dict[str, Any]) -> str:
     """Return the field of ImportResult that counts the outcome."""
     try:
-        RemoteSession(None).create(key, change)
+        RemoteSession(None, site=site).create(key, change)
     except CreateError:
         return "existing"
     except KlatchError as error:

@@ -3,8 +3,10 @@
 Reads and locks are passive, because Django counts a session's lifetime from its last save.
 """
 
+import base64
 import hashlib
 import json
+import logging
 import re
 import secrets
 import time
@@ -13,25 +15,35 @@ from typing import Any
 from django.contrib.sessions.backends.base import CreateError
 
 from .client import KlatchError, Response, SessionGone
-from .conf import get_client
+from .conf import current_site, get_client
 from .locks import LOCK_TTL, REQUEST, Lock, Locks
 
 LOGOUT_MEMORY = 55  # a little less than the minute for which the nodes remember who has ended a session
 
 _SECRET = re.compile(r"[A-Za-z0-9_-]{22,128}")
 
+logger = logging.getLogger("klatch")
 
-def secret_of(key: str) -> str:
+
+def secret_of(key: str, site: str) -> str:
     """Return the API's secret for a session key. Django's own keys are valid, but a subclass may make others."""
+    if site:
+        return hashlib.sha256(json.dumps([site, key]).encode()).hexdigest()
     return key if _SECRET.fullmatch(key) else hashlib.sha256(ascii(key).encode()).hexdigest()
+
+
+def id_of(secret: str) -> str:
+    """Return the API's ID of the session that has a secret."""
+    return base64.urlsafe_b64encode(hashlib.sha256(secret.encode()).digest()[:20]).decode().rstrip("=")
 
 
 class RemoteSession:
     """A session in the cluster, as one request has last seen it. save, create and rotate return the new state."""
 
-    def __init__(self, key: str | None, locks: Locks | None = None) -> None:
+    def __init__(self, key: str | None, locks: Locks | None = None, site: str | None = None) -> None:
         self.proof: str | None = None  # tells the nodes what the request has read, even after its session has ended
         self.locks = locks or Locks()
+        self._site = site
         self._reset(key)
 
     def _reset(self, key: str | None) -> None:
@@ -52,8 +64,15 @@ class RemoteSession:
         return self.state["user"] if self.state else ""
 
     @property
+    def site(self) -> str:
+        """The site that was current at the first call. A view may switch to another before the session is saved."""
+        if self._site is None:
+            self._site = current_site()
+        return self._site
+
+    @property
     def secret(self) -> str:
-        return secret_of(self.key)
+        return secret_of(self.key, self.site)
 
     @property
     def is_latest(self) -> bool:
@@ -72,7 +91,9 @@ class RemoteSession:
             self.state = {}
             self.replaced = error.replaced
         else:
-            self._accept(json.loads(response.body.decode()), response)
+            state = response.fields()
+            self._verify(state)
+            self._accept(state, response)
 
     def lock(self, holder: object) -> None:
         """Hold the session's lock until holder releases it. The next read gives the latest state.
@@ -91,7 +112,8 @@ class RemoteSession:
             self.state = {}
             self.replaced = error.code == "session-replaced" or error.replaced
             return
-        granted = json.loads(response.body)
+        granted = response.fields()
+        self._verify(granted.get("session", {}))
         self.locks.add(Lock(get_client(), self.secret, granted["token"]), holder)
         self._accept(granted["session"], response)
         self._prefetched = True
@@ -126,7 +148,7 @@ class RemoteSession:
                 self._issue("POST /v1/sessions", key, change, with_key=has_dead_key and self._deleted_at is None)
         except KlatchError as error:
             if error.code == "session-exists":
-                raise CreateError from error
+                raise CreateError(error.detail) from error
             raise
         return self.state
 
@@ -159,7 +181,7 @@ class RemoteSession:
             self.proof = None
 
     def _issue(self, route: str, key: str, change: dict[str, Any], with_key: bool) -> None:
-        response = self._write(route, change | {"secret": secret_of(key)}, with_key)
+        response = self._write(route, change | {"secret": secret_of(key, self.site)}, with_key)
         self._reset(key)
         self.issued = True
         self._accept(json.loads(response.body), response)
@@ -182,6 +204,15 @@ class RemoteSession:
             "Klatch-Proof": self.proof,
             "Klatch-Lock": lock.token if lock else None,
         }
+
+    def _verify(self, state: dict[str, Any]) -> None:
+        """Refuse the response to someone else's call. A replaced key has its own ID throughout its grace period."""
+        if state.get("id") == id_of(self.secret):
+            return
+        get_client().cluster.drop_connections()  # each later response on that connection would be wrong too
+        detail = "a response has another session than the one requested; a proxy or another process may have mixed them"
+        logger.error("klatch: %s", detail)
+        raise KlatchError("wrong-session", detail, 503)
 
     def _accept(self, state: dict[str, Any], response: Response) -> None:
         self.state = state

@@ -9,6 +9,7 @@ import math
 from collections.abc import AsyncIterator, Callable, Iterator
 from datetime import datetime
 from http import HTTPStatus
+from importlib import import_module
 from typing import Any
 
 import django
@@ -25,10 +26,10 @@ from django.utils.crypto import get_random_string
 from .block import Block, uninterrupted
 from .client import KlatchError, SessionGone
 from .codec import SIGNATURE, Codec, has_signed_items
-from .conf import get_client, user_of
+from .conf import current_site, get_client, get_options, user_of
 from .locks import REQUEST, Locks
 from .observed import Accesses, ObservedDict, unobserved
-from .remote import RemoteSession
+from .remote import RemoteSession, secret_of
 from .request import current_locks, current_request, origin_of
 from .snapshot import MAX_READS, Fields, Snapshot
 from .turns import Turns
@@ -72,11 +73,12 @@ class SessionStore(SessionBase):
         self._snapshot: Snapshot | None = None
         self._accesses = Accesses()
         self._loads = Turns()
+        self._site_checked = False
 
     @property
     def user_name(self) -> str:
         """The user that the data names, or an empty string. The lookup does not count as a read."""
-        return user_of(unobserved(self._session))
+        return user_of(unobserved(self._session), self.remote.site)
 
     def load(self) -> dict[str, Any]:
         if not self.session_key:
@@ -165,7 +167,7 @@ class SessionStore(SessionBase):
     def _get_new_session_key(self) -> str:
         for _ in range(MAX_DRAWS):
             key = get_random_string(32, VALID_KEY_CHARS)
-            if get_client().can_store(key):
+            if get_client().can_store(secret_of(key, self.remote.site)):
                 break
         return key
 
@@ -207,9 +209,19 @@ class SessionStore(SessionBase):
         finally:
             self._loads.end(owner)
 
+    def _check_site(self) -> None:
+        """A locked path asks for the site earlier than any view does, and may have got that of the previous request."""
+        if not self._site_checked and self.remote.site != current_site():
+            raise ImproperlyConfigured(
+                "KLATCH['SITE'] has changed between locking the session and reading it. "
+                "In MIDDLEWARE, list the one that selects the site before klatch_django.SessionMiddleware."
+            )
+        self._site_checked = True
+
     def _prepare_read(self) -> None:
+        self._check_site()
         if self.remote.key != self.session_key:  # the application has assigned _session_key
-            self.remote = RemoteSession(self.session_key, self.remote.locks)
+            self.remote = RemoteSession(self.session_key, self.remote.locks, self.remote.site)
         if self.error and self.in_request and not self.error.is_conflict:
             raise self.error  # a page must not wait once for each use of request.user
 
@@ -294,7 +306,9 @@ class SessionStore(SessionBase):
     def _store_of_request(self, key: str) -> "SessionStore | None":
         """Return request.session if it is another store for that key."""
         own = getattr(current_request.get(), "session", None)
-        return own if isinstance(own, SessionStore) and own is not self and key == own.remote.key else None
+        if not isinstance(own, SessionStore) or own is self or key != own.remote.key:
+            return None
+        return own if own.remote.site == self.remote.site else None
 
     def _choose_proof(self) -> None:
         """Before a new key, pick the proof by which the node sees whether a login would undo a logout."""
@@ -457,6 +471,8 @@ class _LockedBlock(_SessionBlock):
         session._get_session()
 
     async def abegin(self) -> None:
+        if get_options()["SITE"] and not self.session._site_checked:
+            await sync_to_async(self.session._check_site)()  # django-tenants keeps the site in the request's thread
         async with self.session._loading():
             await super().abegin()
 
@@ -496,6 +512,11 @@ class _LockedBlock(_SessionBlock):
             self.session._save(status, ending)
         except UpdateError as error:
             raise SessionInterrupted(str(error)) from error
+
+
+def uses_klatch() -> bool:
+    """Report whether SESSION_ENGINE is this one. In an application's tests, it may not be."""
+    return issubclass(import_module(settings.SESSION_ENGINE).SessionStore, SessionStore)
 
 
 def idle_until(date: datetime) -> int:

@@ -2,9 +2,9 @@
 
 A user is a model instance, its primary key, or the name that KLATCH["USER"] returns. The functions raise KlatchError if
 a call fails. So that tests need no node, they also work with Django's database engines, by reading the whole table.
+With KLATCH["SITE"], they apply to the current site.
 """
 
-import hashlib
 import json
 from dataclasses import dataclass
 from datetime import datetime
@@ -14,13 +14,12 @@ from urllib.parse import quote
 from django.conf import settings
 from django.contrib.sessions.backends.base import SessionBase
 from django.http import HttpRequest
-from django.utils.http import urlsafe_base64_encode
 
-from .conf import get_client, user_of, valid_user
+from .conf import current_site, get_client, user_of, valid_user
 from .database import live_rows
-from .remote import RemoteSession, secret_of
+from .remote import RemoteSession, id_of, secret_of
 from .request import current_request
-from .store import SessionStore
+from .store import SessionStore, uses_klatch
 
 
 @dataclass(frozen=True)
@@ -38,7 +37,7 @@ def sessions_of(user: object) -> list[UserSession]:
     name = _name_of(user)
     key = getattr(_current_session(), "session_key", None)
     own = key and _id_of(key)
-    if not _uses_klatch():
+    if not uses_klatch():
         return [UserSession(session_id, session_id == own) for session_id in _in_database(name)]
     response = get_client().call(f"GET {_path_of(name)}", name, {})
     return [
@@ -55,12 +54,12 @@ def sessions_of(user: object) -> list[UserSession]:
 def logout_session(user: object, session_id: str) -> bool:
     """End a session from sessions_of. Return False if the user has no such session, so the ID may come from a form."""
     name = _name_of(user)
-    listed = next((session for session in sessions_of(name) if session.id == session_id), None)
+    listed = next((session for session in sessions_of(user) if session.id == session_id), None)
     if listed is None:
         return False
     if listed.current:
         _current_session().flush()
-    elif _uses_klatch():
+    elif uses_klatch():
         get_client().call(f"DELETE /v1/sessions/{listed.id}?confirm", name, {}, logout=True)
     else:
         _in_database(name)[listed.id].delete()
@@ -70,7 +69,7 @@ def logout_session(user: object, session_id: str) -> bool:
 def logout_everywhere(user: object) -> None:
     """End all sessions of a user. Of the user's requests in flight, only the calling one can log in again."""
     name = _name_of(user)
-    if not _uses_klatch():
+    if not uses_klatch():
         for session in _in_database(name).values():
             session.delete()
         return
@@ -85,8 +84,9 @@ def logout_others(request: HttpRequest) -> None:
     if isinstance(request.session, SessionStore):
         request.session.logout_others()
         return
-    if name := user_of(dict(request.session.items())):
-        logout_everywhere(name)
+    if name := user_of(dict(request.session.items()), current_site()):
+        for session in _in_database(name).values():
+            session.delete()
     request.session.cycle_key()
 
 
@@ -96,7 +96,7 @@ def _name_of(user: object) -> str:
         raise ValueError(f"{user!r} is not a user: pass a saved user, its primary key, or its name in klatch")
     if hasattr(user, "_meta"):
         value = user._meta.pk.value_to_string(user)  # as login() does
-    return valid_user(str(value))
+    return valid_user(str(value), current_site())
 
 
 def _path_of(name: str) -> str:
@@ -104,15 +104,11 @@ def _path_of(name: str) -> str:
 
 
 def _id_of(key: str) -> str:
-    return urlsafe_base64_encode(hashlib.sha256(secret_of(key).encode()).digest()[:20])
+    return id_of(secret_of(key, current_site()))
 
 
 def _current_session() -> SessionBase | None:
     return getattr(current_request.get(), "session", None)
-
-
-def _uses_klatch() -> bool:
-    return issubclass(import_module(settings.SESSION_ENGINE).SessionStore, SessionStore)
 
 
 def _in_database(name: str) -> dict[str, SessionBase]:
@@ -121,5 +117,5 @@ def _in_database(name: str) -> dict[str, SessionBase]:
     return {
         _id_of(row.session_key): store(row.session_key)
         for row in live_rows(store).iterator()
-        if user_of(store().decode(row.session_data)) == name
+        if user_of(store().decode(row.session_data), current_site()) == name
     }

@@ -13,13 +13,15 @@ import django
 from django.conf import settings
 from django.core.management import call_command
 
+BINARY = Path(os.environ.get("KLATCH_BINARY") or Path(__file__).parents[3] / "bin" / "klatch").resolve()
+ADMIN_ADDRESSES = {}  # by the URL of their node
+
 
 def start_node(*flags):
     """Start a node that runs until the tests end, and return its URL."""
-    binary = Path(os.environ.get("KLATCH_BINARY") or Path(__file__).parents[3] / "bin" / "klatch").resolve()
     directory = tempfile.TemporaryDirectory()
     listeners = [f"--{name}=127.0.0.1:0" for name in ("http", "admin", "gossip")]
-    command = [binary, "serve", "--store=memory:", *listeners, *flags]
+    command = [BINARY, "serve", "--store=memory:", *listeners, *flags]
     process = subprocess.Popen(command, cwd=directory.name, env={}, stderr=subprocess.PIPE, text=True)
     for step in (directory.cleanup, process.wait, process.kill):  # they run in reverse
         atexit.register(step)
@@ -28,7 +30,9 @@ def start_node(*flags):
         log += line
         if re.search(r"\bready\b", log) and (address := re.search(r'"http": ?"(.+?)"', log)):
             threading.Thread(target=process.communicate, daemon=True).start()
-            return f"http://{address[1]}"
+            url = f"http://{address[1]}"
+            ADMIN_ADDRESSES[url] = re.search(r'"admin": ?"(.+?)"', log)[1]
+            return url
     raise RuntimeError(f"the node has exited: {log}")
 
 

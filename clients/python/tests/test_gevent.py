@@ -78,6 +78,54 @@ gevent.joinall([gevent.spawn(thread.join) for thread in renewals], timeout=30)
 print(sum(thread.is_alive() for thread in renewals))
 """
 
+# Twenty greenlets read their sessions while the process forks. Each process prints what goes wrong in it.
+FORKS = """
+import multiprocessing, os
+from klatch_django import KlatchError, health
+
+def read(user, key):
+    while reading:
+        try:
+            if SessionStore(key).get("user") != user:
+                print("another user's session", flush=True)
+        except KlatchError as error:
+            if os.getpid() == parent or error.code != "forked":
+                print(error, flush=True)
+            return
+
+def work():
+    assert SessionStore(keys[0])["user"] == 0
+    gevent.sleep(0.1)
+
+parent = os.getpid()
+reading = True
+keys = [create(user=user) for user in range(20)]
+readers = [gevent.spawn(read, user, key) for user, key in enumerate(keys)]
+for _ in range(5):
+    gevent.sleep(0.05)
+    child = multiprocessing.get_context("fork").Process(target=work)
+    child.start()
+    child.join()
+    assert child.exitcode == 0
+reading = False
+gevent.joinall(readers, raise_error=True)
+print(health()["retries"], "retries")
+"""
+
+# A child leaves the block in which it was forked.
+FORK_IN_BLOCK = """
+import os
+
+session = SessionStore(create(n=0))
+with session.lock():
+    if child := os.fork():
+        os.waitpid(child, 0)
+        session["n"] += 1
+if not child:
+    os._exit(0)
+print(session.load())
+"""
+
 
 def run(script):
     return subprocess.check_output([sys.executable, "-W", "ignore", "-c", script, NODE], text=True, timeout=120)
@@ -89,3 +137,9 @@ class GeventTests(TestCase):
 
     def test_timeout_leaves_no_lock_behind(self):
         self.assertEqual(run(SITE + TIMEOUTS), "0\n")
+
+    def test_child_uses_no_connection_of_its_parent(self):
+        self.assertEqual(run(SITE + FORKS), "0 retries\n")
+
+    def test_child_releases_no_lock_of_its_parent(self):
+        self.assertEqual(run(SITE + FORK_IN_BLOCK), "{'n': 1}\n")

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import contextvars
 import itertools
 import threading
 from unittest import mock
@@ -146,7 +147,8 @@ class RequestEndTests(SimpleTestCase):
             held = []
             key = Browser(n=0).key
             with self.subTest(names), override_settings(ROOT_URLCONF=__name__, MIDDLEWARE=names):
-                asyncio.run(serve(key))
+                # asgiref 3.8 would share the executors of earlier tests among all tasks, and hang in Django.
+                contextvars.Context().run(asyncio.run, serve(key))
                 self.assertEqual(held, [True] * 10)
 
     def test_request_that_hangs_loses_its_lock_and_cannot_save(self):

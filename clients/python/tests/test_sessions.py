@@ -10,13 +10,14 @@ from unittest import mock
 
 from django.contrib.auth import alogin, logout
 from django.contrib.auth.models import User
-from django.contrib.sessions.backends.base import UpdateError
+from django.contrib.sessions.backends.base import CreateError, UpdateError
 from django.core.signing import Signer
 from django.http import HttpResponse
 from django.test import AsyncRequestFactory, SimpleTestCase, override_settings
 
 from klatch_django import KlatchError, SessionMiddleware, SessionStore, logout_everywhere, store
 from klatch_django.codec import Codec
+from klatch_django.connection import Connection
 from klatch_django.locks import Lock
 
 from . import NODE, start_node
@@ -133,6 +134,33 @@ class SavingTests(SimpleTestCase):
         session["a"] = 1
         session.save()
         self.assertEqual(SessionStore("short:key").load(), {"a": 1})
+
+    def test_refusal_of_a_deleted_key_gives_cause_time_and_cure(self):
+        key = secrets.token_hex(16)
+        SessionStore(key).save(must_create=True)
+        with self.assertRaises(CreateError) as live:
+            SessionStore(key).save(must_create=True)
+        self.assertNotIn("Redis", str(live.exception))
+        SessionStore(key).delete()
+        with self.assertRaisesRegex(CreateError, "deleted.*eleven minutes.*Redis port"):
+            SessionStore(key).save(must_create=True)
+
+    def test_response_with_another_session_is_refused(self):
+        def mix_up(connection, request, *args):
+            if ann.key.encode() in request:
+                connections.append(connection)
+            return original(connection, request.replace(ann.key.encode(), bob.key.encode()), *args)
+
+        original = Connection.exchange
+        connections = []
+        bob = Browser(name="bob")
+        ann = Browser(name="ann")
+        del ann.cookies["sessionid.v"]
+        for path in ("/", "/locked"):
+            with mock.patch.object(Connection, "exchange", mix_up), self.assertLogs("klatch", "ERROR"):
+                ann.visit(load, path=path, want=503)
+            self.assertTrue(connections[-1].is_stale())
+            self.assertEqual(ann.read(), {"name": "ann"})
 
     def test_custom_serializer(self):
         browser = Browser(unsigned="x")
