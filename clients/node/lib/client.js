@@ -11,6 +11,8 @@ const { KlatchError, checkOption, isFailure } = require("./errors.js");
 const LOCK_WAIT_MS = 13_000; // outlasts the lock of a holder that has died, which then costs a delay but no error
 const PARTIAL_MS = 60_000; // how long a partial outage of the store is assumed to last
 const RECOVERY_MS = 10_000; // without a failure, after which a success is logged
+const WARNING_PERIOD_MS = 60_000;
+const MAX_WARNINGS = 10; // in each period
 
 /** A client of the HTTP API, as specified in docs/reference/clients.md. */
 class Client {
@@ -21,6 +23,8 @@ class Client {
   #lastFailure; // undefined unless the log says that calls fail
   #lastWrite = -Infinity; // that succeeded
   #writesFailUntil = 0;
+  #warnings = new Set(); // logged in this period
+  #warningPeriodEnd = 0;
 
   constructor(options) {
     this.#settings = parseOptions(options);
@@ -51,8 +55,10 @@ class Client {
       const response = await call.run();
       this.cluster.callSucceeded();
       this.#recordSuccess(write);
+      this.#logWarning(response.body?.warning);
       return response;
     } catch (error) {
+      this.#logWarning(error.problem?.warning);
       if (isFailure(error)) {
         if (write) this.#recordFailedWrite(call, began);
         this.#recordFailure(error);
@@ -71,6 +77,19 @@ class Client {
 
   close() {
     this.cluster.close();
+  }
+
+  /** Logs a node's description of a conflict, with a rate limit. */
+  #logWarning(text) {
+    if (typeof text !== "string") return;
+    const now = performance.now();
+    if (now >= this.#warningPeriodEnd) {
+      this.#warnings.clear();
+      this.#warningPeriodEnd = now + WARNING_PERIOD_MS;
+    }
+    if (this.#warnings.has(text) || this.#warnings.size >= MAX_WARNINGS) return;
+    this.#warnings.add(text);
+    this.logger.warn(`klatch: ${text}`);
   }
 
   #recordSuccess(write) {
@@ -150,4 +169,4 @@ function isNodeUrl(text) {
   return url && /^https?:$/.test(url.protocol) && url.href === url.origin + url.pathname;
 }
 
-module.exports = { Client, KlatchError, checkOption };
+module.exports = { Client, KlatchError, LOCK_WAIT_MS, checkOption };

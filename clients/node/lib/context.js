@@ -1,8 +1,9 @@
 "use strict";
 
-const { AsyncLocalStorage } = require("node:async_hooks");
+const { AsyncResource } = require("node:async_hooks");
 
-const outsideRequests = AsyncLocalStorage.snapshot();
+// Like AsyncLocalStorage.snapshot, whose resource is never destroyed, so that `jest --detectOpenHandles` reports it.
+const outsideRequests = new AsyncResource("klatch").emitDestroy();
 
 // An application that uses OpenTelemetry has both packages, because its SDK depends on them. If one is missing,
 // Next.js bundles an empty module in its place (https://github.com/websockets/ws/issues/2288).
@@ -19,8 +20,8 @@ try {
  * request that happened to create it, and OpenTelemetry would make a span for each lookup and probe.
  */
 function inBackground(work) {
-  if (!core?.suppressTracing) return outsideRequests(work);
-  return outsideRequests(() => api.context.with(core.suppressTracing(api.ROOT_CONTEXT), work));
+  if (!core?.suppressTracing) return outsideRequests.runInAsyncScope(work);
+  return outsideRequests.runInAsyncScope(() => api.context.with(core.suppressTracing(api.ROOT_CONTEXT), work));
 }
 
 /** Adds the caller's W3C Trace Context to the headers of a message, which no instrumentation of HTTP sees. */

@@ -6,6 +6,7 @@ const { changedNames, equal, isModified, toAttributes } = require("./attributes.
 const { isHttps, restoreCookie } = require("./cookies.js");
 const { KlatchError, droppedError, isConflict } = require("./errors.js");
 const { observe } = require("./observer.js");
+const { onRequestEnd } = require("./request-end.js");
 const { holdResponse, useDictionaryMode } = require("./response.js");
 const { lifetimeOf } = require("./stored-session.js");
 
@@ -15,6 +16,9 @@ const COOKIE_RENEWAL = 0.01;
 
 // The read has reset the idle timeout. Only a request that takes longer than this does so again.
 const TOUCH_AFTER_MS = 1_000;
+
+const LATE_OVERRIDE =
+  "a request has avoided lockPaths, because its method changed later; mount method-override before store.middleware";
 
 /**
  * One request in the middleware. It loads or locks the session, saves it before the response starts and again before
@@ -28,6 +32,7 @@ class Exchange {
   #cookies;
   #began = performance.now();
   #initial; // the ID, the cookie and the attributes of the session with which the request began
+  #unlockedMethod; // with which the request has matched no lock path
   #savedEarly = false; // before the end of a streamed response
   #renewsCookie = false;
 
@@ -43,7 +48,12 @@ class Exchange {
   async load(id) {
     const { stored } = this.#visit;
     stored.id = id;
-    await (this.#config.locks(this.#req) ? stored.lock(() => this.#res.destroyed) : stored.read());
+    if (!this.#visit.upgraded && this.#config.locks(this.#req)) {
+      await this.#lock();
+    } else {
+      this.#unlockedMethod = this.#req.method;
+      await stored.read();
+    }
     if (!stored.exists) return null;
     this.#visit.adopt(stored);
     const session = new Session(this.#req);
@@ -66,14 +76,27 @@ class Exchange {
     holdResponse(this.#res, (output) => this.#prepareResponse(output), onError);
   }
 
+  async #lock() {
+    const req = this.#req;
+    const visit = this.#visit;
+    await visit.stored.lock((error) => this.#config.onError(error, req));
+    if (!visit.stored.hasLock) return;
+    visit.addHolder(this);
+    const isCaller = () => this.#config.currentRequest()?.req === req;
+    onRequestEnd(req, this.#res, isCaller, () => visit.unlock(this));
+  }
+
   /** Returns a promise if the response has to wait. */
   #prepareResponse({ status, last, longLived }) {
     const visit = this.#visit;
     const release = last || longLived; // a download must not keep the user's next page waiting for the lock
+    const overridden = this.#unlockedMethod && this.#unlockedMethod !== this.#req.method;
+    if (overridden && this.#config.locks(this.#req)) this.#config.warn(LATE_OVERRIDE);
     try {
+      visit.continueAsGuest(this.#req, visit.canSetCookie);
       if (visit.canSetCookie) this.#req.session?.touch();
       if (!visit.pending && !visit.failure && !this.#nextOperation(last) && !this.#needsRenewal()) {
-        if (release) visit.stored.unlock();
+        if (release) visit.unlock(this);
         return null;
       }
     } catch (error) {
@@ -102,8 +125,8 @@ class Exchange {
       if (visit.canSetCookie || !isConflict(error)) throw error;
       this.#config.onError(error, this.#req); // the headers have been sent, and a conflict must not cut the stream
     } finally {
-      visit.response = undefined;
-      if (release || visit.failure) visit.stored.unlock();
+      visit.status = undefined;
+      if (release || visit.failure) visit.unlock(this);
       if (visit.failure && !(visit.failure instanceof KlatchError)) await this.#endRegenerated();
     }
   }
@@ -145,8 +168,8 @@ class Exchange {
     } else if (operation === "save") {
       session.cookie.serialize("name", ""); // invalid options must fail the request before anything is saved
       this.#savedEarly = !last;
-      this.#visit.release = release;
-      this.#visit.response = { method: this.#req.method, status };
+      if (release) this.#visit.removeHolder(this);
+      this.#visit.status = status;
       await call("set", session.id, session);
       if (this.#visit.stored.conflicted && !this.#visit.canSetCookie) throw droppedError();
     } else {

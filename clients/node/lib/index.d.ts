@@ -1,3 +1,4 @@
+import type { IncomingMessage } from "node:http";
 import type { Request, RequestHandler } from "express";
 import { MemoryStore as ExpressMemoryStore, Store, type SessionData, type SessionOptions } from "express-session";
 
@@ -14,7 +15,10 @@ export interface KlatchStoreOptions {
   discovery?: boolean;
   /** Receives a line at startup, and whenever a node fails or returns. Default: standard error. */
   logger?: { info(message: string): void; warn(message: string): void };
-  /** Path prefixes, such as `/cart`, below which a session's requests run one at a time. Needs the middleware. */
+  /**
+   * Path prefixes below which a session's requests run one at a time, each with an optional method: `/cart`, or
+   * `POST /`. Needs the middleware.
+   */
   lockPaths?: readonly string[];
   /** Path prefixes that are exempt from `lockPaths`, such as that of a long poll. They still have their session. */
   noLockPaths?: readonly string[];
@@ -72,6 +76,13 @@ export class KlatchStore extends Store {
    * locks, and saves before the headers are sent. `req.session` is a Proxy, which `structuredClone` rejects.
    */
   middleware(options: SessionOptions): RequestHandler;
+  /**
+   * Locks the session, brings `req.session` up to date, and calls `fn`. Then it saves and releases the lock, even if `fn`
+   * has thrown. Resolves to the result of `fn`. Blocks can be nested, and concurrent ones take turns. Needs the middleware.
+   *
+   * Rejects with a KlatchError, without calling `fn`, if the session has ended or the lock is not available in time.
+   */
+  withLock<T>(req: IncomingMessage, fn: () => T | PromiseLike<T>): Promise<T>;
   /** Lists a user's sessions. */
   sessionsOf(user: string | number, req?: { session: object }): Promise<UserSession[]>;
   /** Ends the session with this public ID. Resolves to false if the user has no such session. */
@@ -104,6 +115,7 @@ export class MemoryStore extends ExpressMemoryStore {
   /** Only `user` has an effect. */
   constructor(options?: KlatchStoreOptions);
   middleware: KlatchStore["middleware"];
+  withLock: KlatchStore["withLock"];
   sessionsOf: KlatchStore["sessionsOf"];
   logoutSession: KlatchStore["logoutSession"];
   logoutEverywhere: KlatchStore["logoutEverywhere"];

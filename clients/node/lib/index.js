@@ -2,9 +2,9 @@
 
 const { AsyncLocalStorage } = require("node:async_hooks");
 const { randomUUID } = require("node:crypto");
-const querystring = require("node:querystring");
 const expressSession = require("express-session");
 const { isModified, toAttributes } = require("./attributes.js");
+const { Block } = require("./block.js");
 const { Client } = require("./client.js");
 const { Cookies, isInCookiePath } = require("./cookies.js");
 const { KlatchError, checkOption, droppedError, isConflict } = require("./errors.js");
@@ -13,8 +13,10 @@ const { Ids } = require("./ids.js");
 const { importSessions } = require("./import.js");
 const { MemoryStore } = require("./memory-store.js");
 const { Reads, observe, unobserved } = require("./observer.js");
+const { lockMatcher } = require("./paths.js");
 const { holdResponse } = require("./response.js");
 const { StoredSession } = require("./stored-session.js");
+const { Turns } = require("./turns.js");
 const { userFinder, userName } = require("./users.js");
 const { Visit } = require("./visit.js");
 
@@ -33,7 +35,7 @@ class KlatchStore extends expressSession.Store {
   #generate;
   #connected = true; // an application can emit "disconnect" to serve its requests without sessions
   #origins = new WeakMap(); // for each session object: its ID, its Visit, and the read that it came from
-  #requests = new WeakMap(); // for each request, its entry: `{ req, res, visit }`, and what #saveEarly adds
+  #requests = new WeakMap(); // for each request, its entry: `{ req, res, visit }`, and what withLock and #saveEarly add
   #caller; // an entry, during a synchronous call on behalf of that request
   #context = new AsyncLocalStorage(); // an entry too, but callbacks can lose it, so it is only a fallback
 
@@ -68,13 +70,16 @@ class KlatchStore extends expressSession.Store {
     }
     const { resave = true, saveUninitialized = true } = given;
     const options = { ...given, name, resave, saveUninitialized };
-    const config = { ...this.#config, options };
+    const config = { ...this.#config, options, currentRequest: () => this.#currentRequest() };
     return (req, res, next) => {
       if (req.session || !this.#connected || !isInCookiePath(req, options.cookie)) return next();
       if (!options.secret && !req.secret) return next(new Error("secret option required for sessions"));
       const cookies = new Cookies(req, options);
       const visit = this.#newVisit(cookies.id, cookies.id && cookies.version);
-      if ("destroyed" in res) return this.#serve(config, { req, res, visit }, cookies, next);
+      // Node.js sets req.upgrade only if it has handed over the socket, so a header alone cannot avoid a lock.
+      visit.upgraded = Boolean(req.upgrade) && req.method === "GET";
+      const isRealResponse = "destroyed" in res || "stream" in res; // of HTTP/1 or HTTP/2
+      if (isRealResponse) return this.#serve(config, { req, res, visit }, cookies, next);
       this.#serveHandshake(stock, { req, visit }, res, next);
     };
   }
@@ -166,7 +171,7 @@ class KlatchStore extends expressSession.Store {
     if (origin?.id !== id) {
       const { req, visit } = this.#currentRequest() ?? {};
       const proof = req?.sessionID === id ? visit?.stored.proof : undefined;
-      return toCallback(this.#newVisit().overwrite(id, session, proof), callback);
+      return toCallback(this.#sideVisit(id).overwrite(id, session, proof), callback);
     }
     return toCallback(this.#save(origin, session), callback);
   }
@@ -176,7 +181,7 @@ class KlatchStore extends expressSession.Store {
     if (earlySave && id === req.sessionID && !req.res.writableEnded) return toCallback(earlySave, callback);
     const origin = this.#origins.get(session);
     const isStored = origin?.visit.stored.id === id;
-    return toCallback((isStored ? origin.visit : this.#newVisit(id)).touch(session), callback);
+    return toCallback((isStored ? origin.visit : this.#sideVisit(id)).touch(session), callback);
   }
 
   destroy(id, callback) {
@@ -192,6 +197,26 @@ class KlatchStore extends expressSession.Store {
     );
   }
 
+  async withLock(req, fn) {
+    checkOption(typeof fn === "function", "withLock takes a request and a function");
+    const request = this.#requests.get(req);
+    checkOption(request?.visit.reads, "withLock needs a request that has got its session from store.middleware");
+    const { res, visit } = request;
+    const block = new Block(request, {
+      onReload: (session, stored) => this.#origins.set(session, { id: session.id, visit, stored }),
+      onError: (error) => this.#config.onError(error, req),
+    });
+    const call = async (nested) => {
+      try {
+        return await this.#context.run({ req, res, visit, turns: nested }, fn);
+      } finally {
+        await nested.close();
+      }
+    };
+    request.turns ??= new Turns();
+    return this.#turnsOf(request).take((nested) => block.run(() => call(nested)));
+  }
+
   async sessionsOf(user, req) {
     const { body } = await this.#callUser("GET", user);
     const currentId = this.#visitOf(req)?.stored.publicId;
@@ -205,8 +230,11 @@ class KlatchStore extends expressSession.Store {
 
   async logoutSession(user, id) {
     const found = (await this.sessionsOf(user)).some((session) => session.id === id);
-    if (found) await (this.#destroyOwn(id) ?? this.#destroyByPublicId(id));
-    return found;
+    if (!found) return false;
+    const { req, visit } = this.#currentRequest() ?? {};
+    await (this.#destroyOwn(id) ?? this.#destroyByPublicId(id));
+    if (id === visit?.stored.publicId) visit.noteLogout(req.session);
+    return true;
   }
 
   async logoutEverywhere(user, req = this.#currentRequest()?.req) {
@@ -215,7 +243,7 @@ class KlatchStore extends expressSession.Store {
     const stored = visit?.stored;
     const headers = { "Idempotency-Key": randomUUID(), ...(stored?.proof && { "Klatch-Proof": stored.proof }) };
     await this.#callUser("DELETE", user, { headers, logout: true });
-    if (stored?.user === userName(user)) stored.markEnded();
+    if (stored?.user === userName(user)) visit.noteLogout(req.session);
   }
 
   async logoutOthers(req) {
@@ -244,9 +272,12 @@ class KlatchStore extends expressSession.Store {
     this.#client.close();
   }
 
-  async #get(id, { res, visit = this.#newVisit() } = {}) {
-    const ongoing = res?.writableEnded === false;
-    const stored = await visit.peek(id, ongoing);
+  async #get(id, request = {}) {
+    const { res, visit = this.#sideVisit(id) } = request;
+    const peek = () => visit.peek(id, res?.writableEnded === false);
+    let stored = request.turns ? undefined : await peek();
+    // A socket's next message must not reload the session under a block, not even one that began during that read.
+    if (request.turns) stored = await this.#turnsOf(request).take(peek);
     if (!stored.exists) return null;
     const data = stored.toSession();
     const origin = { id, visit: new Visit(this.#config, stored), stored };
@@ -258,11 +289,13 @@ class KlatchStore extends expressSession.Store {
   async #save({ id, visit, stored }, session) {
     const { req, res, savingEarly } = this.#requests.get(session.req) ?? {};
     // Without the middleware, express-session sends the response while it saves. An error would reset the connection.
-    const responding = visit.response && !visit.reads && !savingEarly && res?.writableEnded === false;
+    const responding = visit.status && !visit.reads && !savingEarly && res?.writableEnded === false;
     // It also saves again below the error page of a refused login.
     const reported = visit.failure?.status === 409 && this.#caller?.res?.statusCode >= 400;
     if (reported && !(isConflict(visit.failure) && visit.logsOut(session))) return;
-    const detached = !res || res.writableEnded || Boolean(req.ws); // express-ws never ends its response
+    const detached = !res || res.writableEnded || visit.upgraded || Boolean(req.ws); // express-ws never ends its response
+    const isCurrent = !detached && session === req.session;
+    if (isCurrent && visit.continueAsGuest(req, !res.headersSent)) return visit.save(req.sessionID, req.session);
     try {
       await visit.save(id, session, stored, { detached });
       if (responding && visit.stored.conflicted) throw droppedError();
@@ -325,7 +358,8 @@ class KlatchStore extends expressSession.Store {
       }
     };
     function prepare({ status, last }) {
-      if (last) visit.response = { method: req.method, status };
+      if (last) visit.status = status;
+      visit.continueAsGuest(req, !res.headersSent);
       const startsSuccess = !res.headersSent && status < 400;
       const waits = visit.failure ? rotationRefused() : visit.pending || visit.regenerated;
       return (waits || (startsSuccess && mayConflict())) && save(status, last, startsSuccess);
@@ -339,7 +373,7 @@ class KlatchStore extends expressSession.Store {
    */
   async #saveEarly(request, status, last) {
     const { req, visit } = request;
-    visit.response = { method: req.method, status };
+    visit.status = status;
     request.savingEarly = true;
     req.session.touch();
     const result = new Promise((resolve, reject) => req.session.save((error) => (error ? reject(error) : resolve())));
@@ -351,7 +385,7 @@ class KlatchStore extends expressSession.Store {
       request.earlySave = result;
     } finally {
       request.savingEarly = false;
-      if (!last) visit.response = undefined;
+      if (!last) visit.status = undefined;
     }
   }
 
@@ -410,6 +444,18 @@ class KlatchStore extends expressSession.Store {
     return (this.#requests.get(req) ?? this.#origins.get(req?.session))?.visit;
   }
 
+  /** Returns the queue of the block that is calling, or else that of the request. */
+  #turnsOf(request) {
+    const current = this.#context.getStore();
+    return current?.req === request.req ? current.turns : request.turns;
+  }
+
+  /** Returns a Visit for a direct call of the store. It shares the caller's lock, for which it would otherwise wait. */
+  #sideVisit(id) {
+    const stored = this.#currentRequest()?.visit?.stored;
+    return stored?.hasLock ? new Visit(this.#config, stored.fork(id)) : this.#newVisit(id);
+  }
+
   #newVisit(id, version) {
     return new Visit(this.#config, new StoredSession(this.#client, id, version));
   }
@@ -462,26 +508,6 @@ function oncePerText(log) {
   return (text) => {
     if (!logged.has(text)) log(text);
     logged.add(text);
-  };
-}
-
-/**
- * Returns a test for the requests that lock their session. So that no visitor can avoid a lock, `lockPaths` match every
- * spelling that Express may route to the same handler, and `noLockPaths` match only as they are written.
- */
-function lockMatcher(lockPaths, noLockPaths) {
-  for (const [name, paths] of Object.entries({ lockPaths, noLockPaths })) {
-    const valid = Array.isArray(paths) && paths.every((path) => typeof path === "string" && /^\/[^*:]*$/.test(path));
-    checkOption(valid, `${name} must be path prefixes without patterns, such as ["/cart"]`);
-  }
-  const normalize = (path) => `${querystring.unescape(path)}/`.toLowerCase().replace(/\/+/g, "/");
-  const isBelow = (prefixes, path) => prefixes.some((prefix) => path.startsWith(prefix));
-  const locked = lockPaths.map(normalize);
-  const exempt = noLockPaths.map((path) => (path.endsWith("/") ? path : `${path}/`));
-  return (req) => {
-    if (locked.length === 0) return false;
-    const path = (req.baseUrl ?? "") + (req.path ?? req.url.split("?")[0]);
-    return isBelow(locked, normalize(path)) && !isBelow(exempt, `${path}/`);
   };
 }
 

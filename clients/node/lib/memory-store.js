@@ -18,6 +18,10 @@ class MemoryStore extends expressSession.MemoryStore {
     return expressSession({ ...options, store: options?.store ?? this });
   }
 
+  async withLock(req, fn) {
+    return fn();
+  }
+
   async sessionsOf(user, req) {
     const now = new Date().toJSON();
     const ids = await this.#idsOf(user);
@@ -30,8 +34,10 @@ class MemoryStore extends expressSession.MemoryStore {
     return Boolean(found);
   }
 
-  async logoutEverywhere(user) {
-    for (const id of await this.#idsOf(user)) this.destroy(id);
+  async logoutEverywhere(user, req) {
+    const ids = await this.#idsOf(user);
+    for (const id of ids) this.destroy(id);
+    if (req?.session && ids.includes(req.sessionID)) this.generate(req); // or a flash message would restore the login
   }
 
   async logoutOthers(req) {

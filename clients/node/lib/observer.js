@@ -35,6 +35,27 @@ class Observer {
     return names;
   }
 
+  /**
+   * Gives the session the values of a new snapshot, and returns its Reads. An object that the application may still
+   * hold stays in the session if it is up to date, and so still counts as read.
+   */
+  reset(attributes) {
+    const { session } = this;
+    const reads = new Reads();
+    for (const name of Object.keys({ ...session, ...attributes }).filter(isAttribute)) {
+      const used = this.reads.names.has(name) || this.written.has(name);
+      const mayBeHeld = used && typeof session[name] === "object";
+      if (!Object.hasOwn(attributes, name)) delete session[name];
+      else if (mayBeHeld && JSON.stringify(session[name]) === JSON.stringify(attributes[name])) reads.names.add(name);
+      else session[name] = attributes[name];
+    }
+    this.reads = reads;
+    this.written.clear();
+    this.#recent.clear();
+    this.#shared = attributes;
+    return reads;
+  }
+
   get(session, name, receiver) {
     if (name === OBSERVER) return this;
     if (isAttribute(name)) {

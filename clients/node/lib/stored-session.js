@@ -1,7 +1,7 @@
 "use strict";
 
 const { createHash, randomUUID } = require("node:crypto");
-const { isConflict } = require("./errors.js");
+const { KlatchError, isConflict } = require("./errors.js");
 const { copyJson } = require("./observer.js");
 
 // What express-session and crypto.randomUUID generate. Any other ID may rely on the cookie's signature to be secret.
@@ -11,6 +11,10 @@ const BOOKKEEPING = ["cookie"];
 
 const LOCK_TTL_MS = 5_000;
 const LOCK_RENEWAL_MS = 1_500;
+const MAX_LOCK_MS = 300_000;
+const HELD_TOO_LONG =
+  "the session's lock was released after five minutes; end every response and withLock block, " +
+  "and list slow routes in noLockPaths";
 
 const MAX_IDLE_SECONDS = 100 * 365 * 86_400;
 
@@ -26,13 +30,14 @@ class StoredSession {
   attributes = {}; // as last read or sent, even if that save was dropped
   unsaved = new Set(); // the names that the next save writes, which stay if a save is skipped, is dropped or fails
   conflicted = false; // the last save was dropped or refused
+  lockError; // of a save that had lost its lock; later saves of these changes fail too
   exists = false;
   ended = false; // by this request
   replaced = false; // a concurrent login has given the browser a newer cookie
   #client;
   #lastAccess;
   #snapshot; // `{ version, saved, attributes }`; see docs/reference/clients.md#saving
-  #lock = {};
+  #lock = {}; // `{ token, renewal, limit, error }`
 
   constructor(client, id, version) {
     this.#client = client;
@@ -40,8 +45,13 @@ class StoredSession {
     this.version = version;
   }
 
-  /** Returns an instance for another read by the same request, which shares the lock. */
-  fork() {
+  get hasLock() {
+    return Boolean(this.#lock.token);
+  }
+
+  /** Returns an instance for another read by the same request. One for the same session shares the lock. */
+  fork(id) {
+    if (id !== this.id) return new StoredSession(this.#client, id);
     const fork = new StoredSession(this.#client, this.id, this.version);
     fork.#lock = this.#lock;
     return fork;
@@ -80,22 +90,32 @@ class StoredSession {
     this.replaced = false;
   }
 
-  /** Locks and reads the session. The lock is renewed until it is released, or until `abandoned` returns true. */
-  async lock(abandoned) {
+  /** Locks and reads the session. The lock is renewed until it is released. `onError` is told if that takes too long. */
+  async lock(onError) {
     const ttl = `${LOCK_TTL_MS}ms`;
     const response = await this.#find("POST", "/v1/session/lock", { body: { ttl } });
     if (!response) return; // a replaced ID may still be readable, but its balance could be spent any number of times
     this.#load(response.proof, response.body.session);
     this.#lock.token = response.body.token;
     this.#lock.renewal = setInterval(() => {
-      if (abandoned()) return clearInterval(this.#lock.renewal);
       this.#call("PUT", "/v1/session/lock", { body: { ttl } }).catch(() => {}); // the save reports a lost lock
     }, LOCK_RENEWAL_MS).unref();
+    this.#lock.limit = setTimeout(() => {
+      this.#releaseLock();
+      this.#lock.error = new KlatchError(409, "lock-lost", HELD_TOO_LONG);
+      onError(this.#lock.error);
+    }, MAX_LOCK_MS).unref();
+  }
+
+  /** Throws if the lock is known to be lost. */
+  checkLock() {
+    this.lockError ??= this.#lock.error;
+    if (this.lockError) throw this.lockError;
   }
 
   /** Releases the lock, if any, in the background. */
   unlock() {
-    if (this.#lock.token) this.#call("DELETE", "/v1/session/lock").catch(() => {}); // the lock then expires
+    if (this.hasLock && !this.#lock.error) this.#releaseLock();
     this.#forgetLock();
   }
 
@@ -114,7 +134,7 @@ class StoredSession {
 
   /**
    * Applies a change that results in `attributes`. It fails if the session has ended. `report` has the fields of the
-   * snapshot that describe the request, such as `read`.
+   * snapshot that describe the request, such as `read`. Those in `report.request` are sent even without a conflict.
    */
   async save(attributes, change, report, query) {
     this.#advance(await this.#writeChecked("/v1/session/save", this.id, attributes, change, report, query));
@@ -168,24 +188,26 @@ class StoredSession {
   }
 
   /** Names the snapshot's version, and sends the rest only if another request has interfered. */
-  async #writeChecked(path, id, attributes, body, report, query) {
+  async #writeChecked(path, id, attributes, body, { request, ...report }, query) {
     const write = (snapshot) => this.#write(path, id, attributes, { ...body, snapshot }, query);
     if (!this.exists) return write();
+    this.checkLock();
     const { version, saved } = this.#snapshot;
     try {
-      return await write({ version, saved, bookkeeping: BOOKKEEPING }).catch((error) => {
+      return await write({ version, saved, ...request, bookkeeping: BOOKKEEPING }).catch((error) => {
         if (error.code !== "snapshot-outdated") throw error;
-        return write({ ...this.#snapshot, ...report, bookkeeping: BOOKKEEPING });
+        return write({ ...this.#snapshot, ...request, ...report, bookkeeping: BOOKKEEPING });
       });
     } catch (error) {
       this.conflicted ||= isConflict(error);
+      if (error.code === "lock-lost") this.lockError = error;
       throw error;
     }
   }
 
   async #write(path, id, attributes, { idle, ...body }, { release, wait, ...query } = {}) {
     if (idle) body.idle = `${Math.min(idle, MAX_IDLE_SECONDS)}s`;
-    query.release = release && Boolean(this.#lock.token);
+    query.release = release && this.hasLock;
     const search = new URLSearchParams(Object.entries(query).filter(([, value]) => value)).toString();
     const response = await this.#call("POST", search ? `${path}?${search}` : path, {
       headers: { "Idempotency-Key": randomUUID(), Prefer: "return=minimal" },
@@ -194,7 +216,7 @@ class StoredSession {
       affinity: this.exists ? this.id : id,
       logout: body.user === "" || body.logoutOthers,
     });
-    if (release) this.#forgetLock();
+    if (query.release) this.#forgetLock();
     if (response.body.outcome === "dropped") idle = undefined;
     // Like the attributes, the timeout stays as this request knows it, so that it does not undo another's change.
     this.#remember(response.proof, { ...response.body, attributes, idleSeconds: idle ?? this.idle });
@@ -236,8 +258,15 @@ class StoredSession {
     this.#lastAccess = session.lastAccess;
   }
 
+  #releaseLock() {
+    clearInterval(this.#lock.renewal);
+    this.#call("DELETE", "/v1/session/lock").catch(() => {}); // the lock then expires
+  }
+
   #forgetLock() {
     clearInterval(this.#lock.renewal);
+    clearTimeout(this.#lock.limit);
+    this.#lock.error = undefined;
     this.#lock.token = undefined;
   }
 }

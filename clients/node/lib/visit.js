@@ -3,6 +3,7 @@
 const { changedNames, isEmpty, isModified, toAttributes, toWrites } = require("./attributes.js");
 const { KlatchError } = require("./errors.js");
 const { observerOf } = require("./observer.js");
+const { describeRequest } = require("./paths.js");
 const { StoredSession, lifetimeOf } = require("./stored-session.js");
 
 const LOGOUT_WAIT_MS = 1_000; // for another request's lock
@@ -10,12 +11,17 @@ const MAX_READ_NAMES = 1_000; // klatch limits the size of a snapshot
 
 const FIXATION =
   "a user has logged in without a new session ID, which allows session fixation; call req.session.regenerate first";
+const REUSED_ID =
+  "a session with this ID has recently ended; to keep logouts final, the ID is refused for up to eleven minutes; " +
+  "generate a new ID, or keep data whose IDs are reused on klatch's Redis port";
+const DROPPED_AFTER_LOGOUT =
+  "changes to a session were dropped, because the request has logged it out; call req.session.regenerate first";
 
 /** What one request, socket or background job does with its session. It picks the call for each operation. */
 class Visit {
   stored; // the session as it was last read or written
   reads; // the Reads of that session, if the middleware observes them
-  response; // `{ method, status }`, while the response is what causes a save
+  status; // of the response, while that is what causes a save
   pending = null; // settles when the operations in flight have ended
   failure; // of the last operation
   regenerated; // the session object that regenerate has replaced, until klatch has been told
@@ -24,12 +30,14 @@ class Visit {
   rotated = false; // klatch counts the ID in the browser's cookie as replaced
   canSetCookie = true;
   confirm = true; // writes wait for the other nodes, because no cookie carries their version
-  release = false; // the next write releases the lock
+  upgraded = false; // the request has become a WebSocket, so its response never ends
   #config;
+  #holders; // the Exchange on a locked path, and the running Blocks; undefined if there never was one
   #issuedIds = new Set();
   #formerIds = new Set();
   #loggedOut = false;
   #hadUser = false;
+  #atLogout; // the attributes when the request ended its own session, but kept req.session
 
   constructor(config, stored) {
     this.#config = config;
@@ -42,11 +50,40 @@ class Visit {
    */
   async peek(id, ongoing) {
     await this.pending;
-    const own = id === this.stored.id;
-    const stored = own ? this.stored.fork() : new StoredSession(this.#config.client, id);
-    if (own && ongoing && this.#hadUser) stored.proof = this.stored.proof;
-    if (!(own && this.regenerated)) await stored.peek();
+    const stored = this.#fork(id, ongoing);
+    if (!(id === this.stored.id && this.regenerated)) await stored.peek();
     return stored;
+  }
+
+  /** Locks the session in mid-request, and returns its latest state. `ongoing` is as in `peek`. */
+  async lockLatest(ongoing, onError) {
+    const stored = this.#fork(this.stored.id, ongoing);
+    await stored.lock(onError);
+    if (stored.exists) return stored;
+    if (stored.replaced) throw new KlatchError(409, "session-replaced", "another request has regenerated the session");
+    throw new KlatchError(409, "session-gone", "the session has ended");
+  }
+
+  /** Keeps the lock from being released while `holder` needs it. */
+  addHolder(holder) {
+    this.#holders ??= new Set();
+    this.#holders.add(holder);
+  }
+
+  /** Lets the next write release the lock, unless it has another holder. */
+  removeHolder(holder) {
+    this.#holders?.delete(holder);
+  }
+
+  /** Releases the lock after the operations in flight, unless it has another holder. */
+  unlock(holder) {
+    if (!this.#holders) return;
+    if (this.pending) {
+      this.pending.then(() => this.unlock(holder));
+      return;
+    }
+    this.removeHolder(holder);
+    if (this.#holders.size === 0) this.stored.unlock();
   }
 
   /** Continues from a later read, which discards the unsaved changes. */
@@ -114,15 +151,52 @@ class Visit {
     });
   }
 
+  /** Records that the request has ended its session through the store, so that `session` still has its values. */
+  noteLogout(session) {
+    this.stored.markEnded();
+    this.#atLogout = session && toAttributes(session);
+  }
+
+  /**
+   * Moves what the request has set since `noteLogout`, such as a flash message, to a new session without a user, and
+   * reports whether it did. That waits for a save, because a login may yet copy the whole of the old session.
+   */
+  continueAsGuest(req, canSetCookie) {
+    if (!this.#atLogout || !this.stored.ended || req.session?.id !== this.stored.id) return false;
+    const current = toAttributes(req.session);
+    const names = changedNames(this.#atLogout, current).filter((name) => name !== "cookie");
+    const { attributes } = toWrites(names, current);
+    if (isEmpty(attributes)) return false;
+    if (!canSetCookie || this.#config.userOf(attributes)) {
+      this.#config.warn(DROPPED_AFTER_LOGOUT);
+      return false;
+    }
+    this.#atLogout = undefined;
+    this.regenerated = req.session;
+    req.sessionStore.generate(req);
+    Object.assign(req.session, attributes);
+    return true;
+  }
+
   /** Reports whether saving a session would log its user out. */
   logsOut(session) {
     return Boolean(session && this.stored.user) && !this.#config.userOf(toAttributes(session));
   }
 
+  #fork(id, ongoing) {
+    const stored = this.stored.fork(id);
+    if (id === this.stored.id && ongoing && this.#hadUser) stored.proof = this.stored.proof;
+    return stored;
+  }
+
   #capture(session, stored, detached) {
     const attributes = toAttributes(session, stored.attributes);
     const { userOf, ttl } = this.#config;
-    const report = { ...reportReads(observerOf(session), stored, detached), ...(!detached && this.response) };
+    const report = {
+      ...reportReads(observerOf(session), stored, detached),
+      request: describeRequest(session.req),
+      status: detached ? undefined : this.status,
+    };
     return { attributes, report, user: userOf(attributes), cookie: session.cookie, ...lifetimeOf(session, ttl) };
   }
 
@@ -156,7 +230,7 @@ class Visit {
     if (!passive && idle !== stored.idle) change.idle = idle;
     if (binds) Object.assign(change, { user, keepSecret: true });
     if (binds && userChanged && !this.#issuedIds.has(stored.id)) this.#config.warn(FIXATION);
-    const query = { passive, confirm: this.confirm, release: this.release };
+    const query = { passive, confirm: this.confirm, release: this.#holders?.size === 0 };
     if (userChanged && !user) {
       await this.#unbind(stored, state, change, query);
     } else if (onlyBookkeeping) {
@@ -165,7 +239,7 @@ class Visit {
       await stored.save(attributes, change, report, query).catch(async (error) => {
         const onlyDeletes = !change.clear && isEmpty(change.attributes);
         if (error.code !== "session-gone" || !onlyDeletes) throw error;
-        if (await stored.fork().touch()) throw error; // otherwise the values are gone anyway, as in a second logout
+        if (await stored.fork(stored.id).touch()) throw error; // otherwise the values are gone anyway, as in a second logout
       });
     }
     this.#didWrite(stored, expires);
@@ -231,10 +305,10 @@ class Visit {
       await stored.create(id, state.attributes, { user: state.user, idle: state.idle }, { confirm: this.confirm });
     } catch (error) {
       if (error.code !== "session-exists") throw error;
-      stored = new StoredSession(this.#config.client, id);
+      stored = this.stored.fork(id);
       stored.proof = this.stored.proof;
       await stored.peek();
-      if (!stored.exists) throw new KlatchError(409, "session-gone", "the ID of an ended session cannot be reused");
+      if (!stored.exists) throw new KlatchError(409, "session-gone", REUSED_ID);
       await this.#update(stored, state, true);
     }
     this.adopt(stored);

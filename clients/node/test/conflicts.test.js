@@ -361,3 +361,52 @@ test("a node of 0.1.0 gets no save without a snapshot", async (t) => {
   assert.deepEqual([status, await browser.values()], [500, { a: 1 }]);
   assert.match(body, /upgrade the nodes first/);
 });
+
+test("a save names its framework, method and route", async (t) => {
+  const change = (req, res, next) => {
+    req.session.n++;
+    if (req.query.fail) next(new Error());
+    else res.end();
+  };
+  const { Router } = require("express");
+  const shop = Router().post("/", change).post("/items/:id", change).post("/files/*rest", change).use(change);
+  for (const plain of [false, true]) {
+    const site = await startSite(t, node, { plain, after: [Router().use("/shop", shop)] });
+    const browser = site.browser();
+    await browser.visit(set({ n: 0 }));
+    for (const [path, want] of [
+      ["/shop/", "/shop"],
+      ["/shop/items/secret?a=1", "/shop/items/:id"],
+      ["/shop/items/secret?fail=1", "/shop/items/:id"],
+      ["/shop/files/a/b", "/shop/files/*rest"],
+      ["/shop/other?secret", "/shop/other"],
+      ["/shop/".padEnd(300, "a"), "/shop/".padEnd(200, "a")],
+    ]) {
+      site.calls = [];
+      await browser.visit(undefined, path, "POST");
+      const { framework, method, route } = JSON.parse(
+        site.calls.find(({ line }) => line.includes("/save")).body,
+      ).snapshot;
+      assert.deepEqual([framework, method, route], ["express", "POST", want]);
+    }
+  }
+});
+
+test("conflicts are logged: in each minute, each text once, and at most ten", async (t) => {
+  const site = await startSite(t, node);
+  const add = (name) => (req) => req.session[name]++;
+  const race = (name) => overlap(site, { [name]: 0 }, add(name), add(name));
+  await race("cart");
+  await race("cart");
+  const derive = (req) => (req.session.total = req.session.cart);
+  for (const method of ["GET", "POST"]) await overlap(site, { cart: 0 }, add("cart"), derive, method);
+  assert.equal(site.warnings.length, 3, site.warnings.join("\n"));
+  assert.match(site.warnings[0], /POST \/.*cart/);
+  for (const name of "abcdefghi") await race(name);
+  assert.equal(site.warnings.length, 10);
+
+  const now = performance.now.bind(performance);
+  t.mock.method(performance, "now", () => now() + 60_000);
+  await race("cart");
+  assert.deepEqual(site.warnings.slice(10), [site.warnings[0]]);
+});

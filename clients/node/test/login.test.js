@@ -2,7 +2,7 @@
 
 const assert = require("node:assert/strict");
 const { after, before, test } = require("node:test");
-const { copyToNewId, invoke, login, logout, set, startNode, startSite } = require("./site.js");
+const { copyToNewId, inOrder, invoke, login, logout, set, startNode, startSite } = require("./site.js");
 
 let node;
 before(async () => (node = await startNode()));
@@ -243,6 +243,44 @@ test("a password change can log out everywhere and log in again", async (t) => {
     await login("bob")(req);
   });
   assert.deepEqual(await browser.values(), { user: "bob" });
+});
+
+for (const plain of [false, true]) {
+  test(`a flash message survives the request's own logout, and nothing else does (plain: ${plain})`, async (t) => {
+    const site = await startSite(t, node, { plain });
+    const user = `flash-${plain}`;
+    const everywhere = (req) => site.store.logoutEverywhere(user, req);
+    const thisDevice = async () => site.store.logoutSession(user, (await site.store.sessionsOf(user))[0].id);
+    const flash = set({ flash: "Bye" });
+    for (const [name, steps, want] of [
+      ["no message", [everywhere], {}],
+      ["everywhere", [set({ before: 1 }), everywhere, flash], { flash: "Bye" }],
+      ["this device", [thisDevice, flash], { flash: "Bye" }],
+      ["explicit save", [everywhere, flash, (req) => invoke(req.session, "save")], { flash: "Bye" }],
+      ["Passport's logout", [everywhere, logout, flash], { flash: "Bye" }],
+    ]) {
+      const browser = site.browser();
+      await browser.visit(inOrder(login(user), set({ role: "admin" })));
+      const thief = site.browser(browser.cookies);
+      const { status } = await browser.visit(inOrder(...steps));
+      assert.deepEqual([status, await browser.values(), await thief.values()], [200, want, {}], name);
+    }
+
+    const browser = site.browser();
+    await browser.visit(login(user));
+    await browser.visit(inOrder(everywhere, (req) => (req.session.passport.seen = 1)));
+    assert.deepEqual(await browser.values(), {});
+    assert.match(site.warnings.join(), /dropped, because the request has logged it out/);
+  });
+}
+
+test("reusing a deleted ID fails with the cause, the time and the remedy", async (t) => {
+  const site = await startSite(t, node, { session: { genid: () => "chosen" } });
+  const explanation = /keep logouts final.*eleven minutes.*Redis port/;
+  for (const n of [1, 2]) await site.store.set("chosen", { n });
+  await site.store.destroy("chosen");
+  await assert.rejects(site.store.set("chosen", { n: 3 }), { status: 409, message: explanation });
+  assert.match((await site.browser().visit(set({ n: 4 }))).body, explanation);
 });
 
 test("a request that has ended its own session through the store can log in again", async (t) => {

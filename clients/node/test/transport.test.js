@@ -385,6 +385,16 @@ test("importing and using the package changes nothing global", async (t) => {
   await runScript(script, { setup, env: { KLATCH_NODES: node.url } });
 });
 
+test("importing the package leaves no resource for jest --detectOpenHandles to report", async () => {
+  const setup = `
+    const open = new Map();
+    const init = (id, type) => !["PROMISE", "DNSCHANNEL"].includes(type) && open.set(id, type); // as in Jest
+    void [process.stdout, process.stderr, require("express-session")];
+    async_hooks.createHook({ init, destroy: (id) => open.delete(id) }).enable()`;
+  const script = `require("connect-klatch"); setImmediate(() => console.log([...open.values()].join()));`;
+  assert.equal(await runScript(script, { setup }), "Immediate\n");
+});
+
 testBoth("with OpenTelemetry, an idle client makes no spans, and a call continues its trace", async (t, fakeNode) => {
   const node = await fakeNode(t, "a");
   node.members = [{ id: "unreachable", address: "localhost:1" }];

@@ -19,7 +19,8 @@ express()
   .use(store.middleware({ secret: "secret", cookie: { maxAge: 60_000 } }))
   .post("/password", async (req, res) => {
     await store.logoutOthers(req);
-    res.json(await store.sessionsOf(req.session.userId!, req));
+    const user: number = await store.withLock(req, async () => req.session.userId!);
+    res.json(await store.sessionsOf(user, req));
   });
 
 session({ store, secret: "secret" });

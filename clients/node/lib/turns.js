@@ -1,0 +1,58 @@
+"use strict";
+
+const { LOCK_WAIT_MS } = require("./client.js");
+const { KlatchError } = require("./errors.js");
+
+const TIMED_OUT =
+  "another withLock block of this request is still running; if that block waits for this call, " +
+  "a callback between the two has lost its asynchronous context, and needs AsyncResource.bind";
+
+/**
+ * A queue in which the blocks of one request take turns, since they share its lock. Each block has a queue of its own
+ * for the blocks inside it, which therefore wait for each other, but not for the outer block.
+ */
+class Turns {
+  #parent;
+  #last = null; // settles when the queue is empty
+  #closed = false;
+
+  constructor(parent) {
+    this.#parent = parent;
+  }
+
+  /** Calls `task` after the earlier tasks have ended, and passes it the queue for nested tasks. */
+  async take(task) {
+    if (this.#closed) return this.#parent.take(task); // for example from a timer that has outlived its block
+    const previous = this.#last;
+    let finish;
+    const finished = new Promise((resolve) => (finish = resolve));
+    const last = Promise.all([previous, finished]).then(() => {
+      if (this.#last === last) this.#last = null;
+    });
+    this.#last = last;
+    try {
+      if (previous) await waitFor(previous);
+      return await task(new Turns(this));
+    } finally {
+      finish();
+    }
+  }
+
+  /** Waits until the queue is empty. Later tasks go to the outer queue. */
+  async close() {
+    while (this.#last) await this.#last;
+    this.#closed = true;
+  }
+}
+
+function waitFor(turn) {
+  return new Promise((resolve, reject) => {
+    const timer = setTimeout(() => reject(new KlatchError(503, "session-locked", TIMED_OUT)), LOCK_WAIT_MS);
+    turn.then(() => {
+      clearTimeout(timer);
+      resolve();
+    });
+  });
+}
+
+module.exports = { Turns };
