@@ -16,14 +16,14 @@ public final class KlatchException extends RuntimeException {
         this.status = status;
     }
 
-    /** Returns an exception for an outage, which the client logs once for all requests. */
+    /** Returns an exception for an outage or a conflict, which the client does not log for each request. */
     static KlatchException logged(int status, String message) {
         var e = new KlatchException(status, message, null);
         e.logged = true;
         return e;
     }
 
-    /** Reports whether the cause is an outage that the client has logged already. */
+    /** Reports whether the cause is an outage or a conflict that the client has logged already. */
     public boolean isLogged() {
         return logged;
     }

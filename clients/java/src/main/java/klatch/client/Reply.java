@@ -145,6 +145,16 @@ public final class Reply {
         return (String) json.getOrDefault("attribute", "");
     }
 
+    /** Returns the text for the {@link ConflictLog} if a save was in conflict, and otherwise null. */
+    public String warning() {
+        return (String) json.get("warning");
+    }
+
+    /** Returns the exception for a {@linkplain #isRefused refusal} whose warning the caller has logged. */
+    public KlatchException refusal() {
+        return KlatchException.logged(409, describe());
+    }
+
     /** Returns the version that the web request's next {@link Snapshot} must name as saved, or 0. */
     public long savedVersion() {
         Object saved =

@@ -17,6 +17,8 @@ public final class Snapshot {
     /** More names count as a read of everything, because the nodes limit the size of a snapshot. */
     private static final int MAX_READS = 1000;
 
+    private static final int MAX_ROUTE_LENGTH = 200;
+
     final Map<String, Object> fields = new HashMap<>();
     /** The stored values, or null if only the version is named. */
     Map<String, Object> values;
@@ -65,9 +67,17 @@ public final class Snapshot {
         return this;
     }
 
-    /** Adds the request's method and its response's status, which decide between dropping and refusing a save. */
-    public Snapshot withResponse(String method, int status) {
+    /** Adds what names the web request in the list of conflicts. */
+    public Snapshot withRequest(String framework, String method, String route) {
+        int length = Math.min(route.codePointCount(0, route.length()), MAX_ROUTE_LENGTH);
+        fields.put("framework", framework);
         fields.put("method", method);
+        fields.put("route", route.substring(0, route.offsetByCodePoints(0, length)));
+        return this;
+    }
+
+    /** Adds the response's status. With the method, it decides between dropping and refusing a save. */
+    public Snapshot withStatus(int status) {
         fields.put("status", status);
         return this;
     }

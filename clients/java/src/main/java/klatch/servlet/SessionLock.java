@@ -56,16 +56,13 @@ public final class SessionLock {
         if (provider != null && (session == null || provider.hasSession())) {
             return provider.call(block);
         }
+        if (!WARNED.getAndSet(true)) {
+            String warning = "klatch does not keep this request's session, so SessionLock only synchronizes on the"
+                    + " HttpSession. That excludes no other server.";
+            System.getLogger(SessionLock.class.getName()).log(Level.WARNING, warning);
+        }
         if (session == null) {
             return block.run();
-        }
-        if (!WARNED.getAndSet(true)) {
-            System.getLogger(SessionLock.class.getName())
-                    .log(
-                            Level.WARNING,
-                            "klatch does not keep this session, so SessionLock only synchronizes on its {0}."
-                                    + " That excludes no other server.",
-                            session.getClass().getName());
         }
         synchronized (session) {
             return block.run();

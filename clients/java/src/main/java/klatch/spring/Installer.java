@@ -19,7 +19,7 @@ final class Installer implements ServletContextInitializer, LifecycleListener {
     static final String NOT_TOMCAT = "klatch.nodes is set, but this is not a servlet application on Tomcat. "
             + "On Jetty, Undertow and WebFlux, use Spring Session with klatch's Redis port";
 
-    final KlatchManager manager = new KlatchManager();
+    final KlatchManager manager = KlatchManager.forSpringBoot();
 
     Installer(Settings settings) {
         settings.applyTo(manager);

@@ -34,11 +34,8 @@ final class Exchange implements AsyncListener {
 
     private final Request request;
     private final Response response;
-    /** The method with which the request has arrived. */
     private final String method;
-    /** The decoded path within the application, without path parameters. */
     private final String path;
-
     private final LockedBlocks blocks = new LockedBlocks(this);
     private final SessionCookies cookies;
     private final CommitHook hook;
@@ -62,19 +59,13 @@ final class Exchange implements AsyncListener {
         this.request = request;
         this.response = response;
         method = request.getMethod();
-        path = pathWithinApplication(request);
+        path = Route.pathOf(request);
         // Unlike request.setAttribute, this calls no listeners, and the application cannot list or remove it.
         request.getCoyoteRequest().setAttribute(SessionLock.Provider.ATTRIBUTE, blocks);
         ignored = manager.ignores(request.getDecodedRequestURI());
         cookies = new SessionCookies(manager.getContext(), request, response);
         hook = new CommitHook(
                 manager.responseFields, response.getCoyoteResponse(), this::beforeSending, this::isDropped);
-    }
-
-    private static String pathWithinApplication(Request request) {
-        String uri = request.getDecodedRequestURI();
-        int start = request.getContext().getPath().length();
-        return uri.length() > start ? uri.substring(start) : "/";
     }
 
     /** Returns the exchange that the calling thread works for, or null if that is unknown. */
@@ -217,6 +208,10 @@ final class Exchange implements AsyncListener {
         return closed || isDropped() ? method : request.getMethod(); // a FORM login replays a POST in a GET
     }
 
+    String route() {
+        return closed || isDropped() ? path : Route.of(request, path);
+    }
+
     int status() {
         return response.getStatus();
     }
@@ -284,16 +279,24 @@ final class Exchange implements AsyncListener {
             manager.runInApplication(step);
         } catch (RuntimeException e) {
             fail(e);
-            blocks.whenIdle(() -> {
-                stored.discard();
-                stored.unlock();
-            });
+            blocks.whenIdle(this::abandonLock);
             throw failure;
+        }
+    }
+
+    /** Releases the lock of a request that has failed, and so will save nothing more. */
+    private void abandonLock() {
+        if (stored != null && stored.hasLock()) {
+            stored.discard();
+            stored.unlock();
         }
     }
 
     private void beforeSending() {
         save(false);
+        if (failure != null) {
+            blocks.whenIdle(this::abandonLock);
+        }
         if (failure != null && response.isCommitted()) {
             abort();
         } else if (failure != null) {

@@ -12,6 +12,7 @@ import java.util.regex.Pattern;
 import klatch.client.Client;
 import klatch.client.ClientHealth;
 import klatch.client.ClientSettings;
+import klatch.client.ConflictLog;
 import klatch.client.KlatchException;
 import klatch.servlet.PathPrefixes;
 import org.apache.catalina.Container;
@@ -40,6 +41,9 @@ public final class KlatchManager extends ManagerBase {
     private static final Pattern COOKIE = Pattern.compile("([0-9A-F]{32,100})([^.]*)(\\..*)?");
     private static final int TIMER_THREADS = 8;
 
+    /** Selects the syntax in which the nodes suggest lock paths. */
+    final String framework;
+
     final SessionCache cache = new SessionCache(this, sessions);
     private final List<String> invalidAttributes = new ArrayList<>();
     private final ClientSettings clientSettings = new ClientSettings();
@@ -67,6 +71,7 @@ public final class KlatchManager extends ManagerBase {
     boolean ignoresUnreadable;
     UserAttributes users;
     Warnings warnings;
+    ConflictLog conflicts;
     CommitHook.Fields responseFields;
     Listeners listeners;
     ScheduledThreadPoolExecutor timers;
@@ -77,7 +82,17 @@ public final class KlatchManager extends ManagerBase {
 
     /** Creates a manager with the default settings. */
     public KlatchManager() {
+        this("tomcat");
+    }
+
+    private KlatchManager(String framework) {
+        this.framework = framework;
         setProcessExpiresFrequency(1);
+    }
+
+    /** Returns a manager whose settings are Spring Boot's properties. It is for {@code klatch.spring}. */
+    public static KlatchManager forSpringBoot() {
+        return new KlatchManager("spring-boot");
     }
 
     /** Sets the nodes' URLs, separated by commas. The default is $KLATCH_NODES, or else http://127.0.0.1:7070. */
@@ -242,6 +257,7 @@ public final class KlatchManager extends ManagerBase {
             throw new IllegalArgumentException("requestUriIgnorePattern: " + e.getMessage(), e);
         }
         responseFields = new CommitHook.Fields(org.apache.coyote.Response.class);
+        conflicts = new ConflictLog(this::logForClient, System::nanoTime);
         warnings = new Warnings(getContext().getLogger());
         if (WebSockets.hasUnknownCloser()) {
             warnings.unknownWebSockets();
@@ -370,7 +386,7 @@ public final class KlatchManager extends ManagerBase {
         }
     }
 
-    /** Logs a failure. The client logs an outage once for all requests. */
+    /** Logs a failure. Outages and conflicts have their own, limited entries. */
     void report(KlatchException e) {
         if (e.isLogged()) {
             getContext().getLogger().debug(e.getMessage(), e.getCause());

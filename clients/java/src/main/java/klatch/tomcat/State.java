@@ -7,6 +7,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.function.Consumer;
 import java.util.function.Predicate;
+import java.util.regex.Matcher;
 import java.util.stream.Collectors;
 import klatch.client.Reads;
 
@@ -119,14 +120,18 @@ final class State {
         return stored;
     }
 
-    /** Returns a node's message with each group's stream named after its first member. */
-    String translate(String message) {
-        String translated = message;
+    /**
+     * Returns a node's warning with a group's stream named after its first member. The warning has that name masked, so
+     * this takes another text of the reply, which has it in full.
+     */
+    String translate(String warning, String unmasked) {
         for (Attribute attribute : select(linked -> linked.stored instanceof Group)) {
             List<String> members = Group.membersOf(attribute.stored);
-            translated = translated.replace(Group.streamName(members), members.get(0));
+            if (unmasked.contains(Group.streamName(members))) {
+                return warning.replaceAll(Names.GROUP + "[\\w*-]*", Matcher.quoteReplacement(members.get(0)));
+            }
         }
-        return translated;
+        return warning;
     }
 
     /**

@@ -314,6 +314,7 @@ final class StoredSession {
                 String largest = "; largest in this save, before compression: " + change.describeLargest();
                 throw new KlatchException(500, reply.describe() + largest, null);
             }
+            logConflict(reply);
             if (reply.isRefused()) {
                 refused(reply);
                 return Outcome.SETTLED;
@@ -348,11 +349,14 @@ final class StoredSession {
 
     private Snapshot snapshot(Change change, Form form) {
         Snapshot snapshot = view.history.snapshot(view.state);
+        if (view.exchange != null) {
+            snapshot.withRequest(manager.framework, view.exchange.method(), view.exchange.route());
+        }
         if (form == Form.VERSION) {
             return snapshot;
         }
         snapshot.withContent(view.history.content(view.state), view.state.toWire(view.carriedReads()))
-                .withResponse(view.exchange.method(), enteringBlock ? 200 : view.exchange.status());
+                .withStatus(enteringBlock ? 200 : view.exchange.status());
         boolean mayLose = !view.state.hasNewKey() && change.user.equals(change.previousUser);
         return form == Form.YIELDING && mayLose ? snapshot.yielding() : snapshot;
     }
@@ -381,27 +385,29 @@ final class StoredSession {
         return call.header("Klatch-Lock", lock == null ? null : lock.token).after(state.newest());
     }
 
-    /** Fails the request. If its headers are sent, it only logs the refusal, so that a conflict cuts no stream. */
+    /** Fails the request, unless that would cut a stream without need. */
     private void refused(Reply reply) {
-        String message = "A save was refused. Use sticky routing, or list the paths that conflict in lockPaths. "
-                + translate(reply.describe());
-        var refusal = new KlatchException(409, message, null);
         if (view.exchange == null || view.state.hasNewKey()) {
-            throw refusal;
+            throw reply.refusal();
         }
         synchronized (session.lock) {
             view.drop();
         }
         if (enteringBlock || !view.exchange.isCommitted()) {
-            throw refusal;
+            throw reply.refusal();
         }
-        manager.report(refusal);
     }
 
-    private String translate(String message) {
-        synchronized (session.lock) {
-            return view.state.translate(message);
+    private void logConflict(Reply reply) {
+        if (reply.warning() == null) {
+            return;
         }
+        String unmasked = reply.isRefused() ? reply.describe() : reply.conflictingAttribute();
+        String warning;
+        synchronized (session.lock) {
+            warning = view.state.translate(reply.warning(), unmasked);
+        }
+        manager.conflicts.add(warning);
     }
 
     private void accepted(Reply reply, List<Attribute> attributes, Map<String, Object> written, boolean released) {
@@ -409,11 +415,6 @@ final class StoredSession {
         credentials.update(reply);
         replaced = result.isReplaced();
         confirmed = view.state;
-        if (reply.isDropped()) {
-            manager.warnings.dropped(translate(reply.conflictingAttribute()));
-        } else if (!reply.conflictingAttribute().isEmpty()) {
-            manager.warnings.overwritten(translate(reply.conflictingAttribute()));
-        }
         synchronized (session.lock) {
             if (reply.isDropped()) {
                 view.drop();

@@ -74,22 +74,6 @@ final class Warnings {
                 type.getName());
     }
 
-    void overwritten(String name) {
-        once(
-                "overwritten " + name,
-                "Concurrent requests on two servers changed session attribute \"%s\", and one change is "
-                        + "lost. Use sticky routing, or list their paths in lockPaths.",
-                name);
-    }
-
-    void dropped(String name) {
-        once(
-                "dropped " + name,
-                "A request's changes were dropped, because another request had changed session attribute \"%s\". "
-                        + "Use sticky routing, or list their paths in lockPaths.",
-                name);
-    }
-
     void unknownUser(String name, Class<?> type) {
         once(
                 "user " + name + " " + type.getName(),

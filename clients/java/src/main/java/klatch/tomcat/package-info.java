@@ -12,6 +12,7 @@
  *   <li>The request's {@code View} knows which attributes it has used, and so which changes it must save.
  *   <li>Its {@code History} knows what it has read. If another server changes that, {@code Views} detaches the request.
  *   <li>Its {@code StoredSession} makes the calls, through {@link klatch.client.Client}.
+ *   <li>Its {@code LockedBlocks} serves {@link klatch.servlet.SessionLock}.
  *   <li>{@code Listeners} finds the sessions that have ended without {@code invalidate()}.
  * </ul>
  *

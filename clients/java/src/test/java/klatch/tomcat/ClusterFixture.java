@@ -24,10 +24,12 @@ import java.util.regex.Pattern;
 import klatch.client.Call;
 import klatch.client.Client;
 import klatch.client.ClientSettings;
+import klatch.client.ConflictLog;
 import org.apache.catalina.LifecycleException;
 import org.apache.catalina.util.ServerInfo;
 import org.junit.jupiter.api.AfterAll;
 import org.junit.jupiter.api.BeforeAll;
+import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.TestInfo;
 import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.api.io.TempDir;
@@ -63,6 +65,7 @@ abstract class ClusterFixture {
     static Server b;
     private static Process klatch;
     static String node;
+    static String admin;
 
     final Browser browser = new Browser();
 
@@ -83,14 +86,27 @@ abstract class ClusterFixture {
                 "--log.format=json");
         command.environment().keySet().removeIf(name -> name.startsWith("KLATCH_"));
         klatch = command.redirectErrorStream(true).redirectOutput(log.toFile()).start();
-        Matcher address = Pattern.compile("\"http\":\"(?:http://)?([\\d.:]+)\"").matcher("");
-        while (!address.reset(Files.readString(log)).find()) {
-            assertFalse(klatch.waitFor(20, TimeUnit.MILLISECONDS), Files.readString(log));
-        }
-        node = "http://" + address.group(1);
+        node = awaitUrl("http", log);
+        admin = awaitUrl("admin", log);
         LOG.clear();
         a = new Server(directory, "a", node + "," + DEAD_NODE);
         b = new Server(directory, "b", DEAD_NODE + "," + node);
+    }
+
+    private static String awaitUrl(String listener, Path log) throws Exception {
+        Matcher address = Pattern.compile('"' + listener + "\":\"(?:http://)?([\\d.:]+)\"")
+                .matcher("");
+        while (!address.reset(Files.readString(log)).find()) {
+            assertFalse(klatch.waitFor(20, TimeUnit.MILLISECONDS), Files.readString(log));
+        }
+        return "http://" + address.group(1);
+    }
+
+    @BeforeEach
+    void resetRateLimits() {
+        for (KlatchManager manager : List.of(a.manager, b.manager)) {
+            manager.conflicts = new ConflictLog(manager::logForClient, System::nanoTime);
+        }
     }
 
     @AfterAll

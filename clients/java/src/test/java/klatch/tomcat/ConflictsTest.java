@@ -69,7 +69,7 @@ class ConflictsTest extends ClusterFixture {
     @ParameterizedTest
     @CsvSource({"POST, 409", "GET, 200"})
     void codeForOneAccountVerifiesNoOther(String method, int status) throws Exception {
-        long refusals = logged("409: Another request changed attribute \"account\"");
+        long refusals = logged("POST / over attribute \"account\": the save was refused");
         browser.heldMethod = method;
         var code = browser.hold(a, READ_ACCOUNT, VERIFY.andThen(buy(1)));
         browser.change(b, session -> {
@@ -80,7 +80,8 @@ class ConflictsTest extends ClusterFixture {
         assertStored("verified", false);
         assertStored("list", List.of());
         assertEquals(
-                status == 409 ? refusals + 1 : refusals, logged("409: Another request changed attribute \"account\""));
+                status == 409 ? refusals + 1 : refusals,
+                logged("POST / over attribute \"account\": the save was refused"));
     }
 
     @Test
@@ -339,6 +340,21 @@ class ConflictsTest extends ClusterFixture {
         browser.change(b, session -> list(session).add(1));
         assertEquals(409, slow.call().status());
         assertEquals(0, logged(Names.GROUP), "the log has the application's names");
+    }
+
+    @Test
+    void warningHasThePathWithinTheApplication() throws Exception {
+        var tab = new Browser();
+        Server.Handler count = (request, response) -> {
+            HttpSession session = request.getSession();
+            session.setAttribute("paid", session.getAttribute("paid") + "+");
+        };
+        tab.send("GET", a.url + "/other/", count);
+        tab.send("POST", a.url + "/other/shop;v=1/p%61y;jsessionid=secret?card=secret", (request, response) -> {
+            count.handle(request, response);
+            tab.send("POST", b.url + "/other/", count); // the same change, as in a double payment
+        });
+        assertEquals(1, logged("POST /shop/pay over attribute \"paid\""), LOG::toString);
     }
 
     @Test

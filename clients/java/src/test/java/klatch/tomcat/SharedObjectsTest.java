@@ -298,7 +298,7 @@ class SharedObjectsTest extends ClusterFixture {
             tab.set(b, "views", 2);
             assertEquals(200, slow.call().status());
             assertEquals(1, tab.get(b, "views"));
-            assertEquals(1, logged("changed session attribute \"views\""));
+            assertEquals(1, logged("GET / over attribute \"views\""));
         }
         assertEquals(0, logged("\"alone\""));
     }
