@@ -204,10 +204,10 @@ test-windows: ## run the Go quick start and the SQLite driver's fast tests for W
 bin/applications/go: build
 	$(GO) build -C test -ldflags "-s -w" -o ../$@ ./applications/go
 
-# The applications compile without klatch, which only their configuration names.
-bin/applications/java: $(wildcard test/applications/*/*.java)
+# Only OAuth.java needs klatch's classes, for its locked block.
+bin/applications/java: $(wildcard test/applications/*/*.java) | jar
 	$(call need,javac bin/java/installed)
-	rm -rf $@ && javac -proc:none -cp 'bin/java/spring/*' -d $@ $^
+	rm -rf $@ && javac -proc:none -cp 'bin/java/spring/*:clients/java/target/classes' -d $@ $^
 
 # Short runs of Maven take less CPU time without the optimizing compiler.
 MAVEN = MAVEN_OPTS="-XX:TieredStopAtLevel=1 -XX:+UseSerialGC $$MAVEN_OPTS" mvn -B -q
@@ -240,7 +240,7 @@ test-runtimes: build ## run the clients' tests on the oldest and newest Node.js,
 	test/runtimes.sh '$(value RUN)'
 
 .PHONY: frameworks
-frameworks: build jar ## run applications on Mojarra, Vaadin, Shiro, Jetty and WebFlux, and a Spring Boot WAR (RUN=WAR: only that)
+frameworks: build jar ## run applications on Mojarra, Vaadin, Shiro, Struts, Web Flow, Jetty and WebFlux, and a Spring Boot WAR (RUN=WAR: only that)
 	$(call need,apache2 bin/java/installed)
 	$(MVN) package -Dmaven.test.skip -Pjavax
 	rm -rf bin/frameworks && $(MAVEN) -f test/applications/frameworks process-classes
@@ -248,8 +248,8 @@ frameworks: build jar ## run applications on Mojarra, Vaadin, Shiro, Jetty and W
 
 .PHONY: clients
 clients: jar bin/cbserver bin/applications/go bin/applications/java ## run one suite of scenarios on an application of each framework (RUN=django/sticky: only those)
-	$(call need,apache2 caddy haproxy node redis-server clients/node/node_modules bin/python/installed)
-	$(E2E) -timeout 20m -run 'Test(Scenarios|Overlaps|PartialOutage)/$(value RUN)' ./applications $(ARGS)
+	$(call need,apache2 caddy haproxy node redis-server clients/node/node_modules bin/oauth/node_modules bin/python/installed)
+	$(E2E) -timeout 20m -run 'Test(Scenarios|Overlaps|PartialOutage|Refresh)/$(value RUN)' ./applications $(ARGS)
 
 .PHONY: shops
 shops: build ## test the example shops for Tomcat, Express and Django (RUN=express: only that)

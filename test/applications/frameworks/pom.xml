@@ -13,8 +13,10 @@
     <module>login</module>
     <module>mojarra</module>
     <module>shiro</module>
+    <module>struts</module>
     <module>vaadin</module>
     <module>war</module>
+    <module>webflow</module>
     <module>webflux</module>
     <module>webflux4</module>
   </modules>

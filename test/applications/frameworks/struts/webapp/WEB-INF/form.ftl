@@ -1,0 +1,1 @@
+<form method="post" action="pay.action"><@s.token/></form>
