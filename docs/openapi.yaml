@@ -69,7 +69,10 @@ paths:
       operationId: createSession
       security: [{ token: [write] }]
       summary: Create a session
-      description: Only inserts. A `secret` that another request has used results in 409 `session-exists`.
+      description: >-
+        Only inserts. A `secret` that another request has used results in 409 `session-exists`. To keep logouts final,
+        that lasts for up to eleven minutes after its session has ended. Keep data whose IDs are reused on the Redis
+        port.
       parameters:
         - name: Klatch-Session
           in: header
@@ -920,6 +923,10 @@ paths:
                     type: array
                     items: { type: string }
                     description: The tenants that have had a save without `snapshot` in the last 15 minutes.
+                  racing:
+                    type: array
+                    items: { type: string }
+                    description: The tenants that have had a conflict between requests in the last hour.
                   sessions:
                     type: object
                     properties:
@@ -1244,6 +1251,46 @@ paths:
         "200": { $ref: "#/components/responses/Receipt" }
         "400": { $ref: "#/components/responses/Problem" }
         "503": { $ref: "#/components/responses/Problem" }
+  /v1/conflicts:
+    get:
+      operationId: listConflicts
+      security: [{ token: [admin] }]
+      summary: List a tenant's recent conflicts between requests, and their cures
+      description: |
+        Only on the admin listener. Each node keeps a route's counts in memory, until a day after its last conflict.
+        In names and paths, `*` stands for a token or an ID.
+      responses:
+        "200":
+          description: The conflicts on the live nodes by attribute, most first.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  conflicts:
+                    type: array
+                    items:
+                      allOf: [{ $ref: "#/components/schemas/ConflictCounts" }]
+                      properties:
+                        routes:
+                          type: array
+                          description: Those with conflicts, and then the others that write the attribute.
+                          items:
+                            allOf: [{ $ref: "#/components/schemas/ConflictCounts" }]
+                            properties:
+                              framework: { type: string }
+                              method: { type: string }
+                              path: { type: string }
+                              last: { type: string, format: date-time, description: The latest conflict. }
+                        lock:
+                          type: array
+                          items: { type: string }
+                          description: The setting that locks the routes, for each of their frameworks.
+                        independent: { type: string, description: The setting that makes the attribute independent. }
+                  unreachable:
+                    type: array
+                    items: { type: string }
+                    description: Live nodes that did not report their conflicts.
   /v1/caches:
     get:
       operationId: listCaches
@@ -1663,6 +1710,7 @@ components:
         seen: { type: string, description: Present with `session.conflict=strict`. For a save without `snapshot`. }
         outcome: { enum: [saved, overwritten, dropped], description: What has become of a change with `snapshot`. }
         attribute: { type: string, description: "An attribute that was in conflict, unless `outcome` is `saved`." }
+        warning: { type: string, description: Describes that conflict for the application's log. }
         snapshot:
           type: object
           description: Present with `outcome`. Send its fields in the `snapshot` of the web request's next save.
@@ -1730,7 +1778,16 @@ components:
         listed: { enum: [names, values], description: What the application has listed. }
         whole: { type: boolean, description: "The reads are unknown, so a change replaces the whole session." }
         method: { type: string, description: That of the web request. }
+        route: { type: string, description: "Its route's pattern, or else its path, for the list of conflicts." }
+        framework: { type: string, description: "Selects the syntax of that list's advice, such as `express`." }
         status: { type: integer, description: That of its response. Absent for an explicit save. }
+    ConflictCounts:
+      type: object
+      properties:
+        attribute: { type: string, description: Empty for conflicts over the session's user. }
+        overwritten: { type: integer }
+        dropped: { type: integer }
+        refused: { type: integer }
     WithBinary:
       type: string
       description: |
@@ -1783,6 +1840,8 @@ components:
         status: { type: integer }
         detail: { type: string }
         replaced: { type: boolean, description: A login has just replaced the cookie. Do not create a session. }
+        ended: { type: boolean, description: "With `session-exists`: the secret's session has ended." }
+        warning: { type: string, description: Describes a conflict for the application's log. }
         clusterWide: { type: boolean, description: Every node would refuse. Do not try another. }
         currentVersion: { $ref: "#/components/schemas/Version" }
         document: { type: string, description: The document whose condition failed. }

@@ -43,11 +43,15 @@ type requestState struct {
 	db       *sessiondb.Manager // nil without the middleware
 	readOnly bool               // the request must not modify the session
 	request  *http.Request
+	routed   *http.Request        // the handler's copy of request, in which a router sets the pattern
 	cookies  []string             // the Cookie header on arrival; the handler may modify the request's
 	began    proto.Version        // when the request arrived
 	tenant   *sessionhttp.Binding // if it has a TenantErr, db is not the request's
 	writer   *responseWriter
 	late     atomic.Bool // the handler tried to modify the session after the response started
+
+	outerOnce sync.Once
+	outerTurn chan struct{} // the semaphore of the outermost calls of WithLock
 
 	// mu guards the fields below. It is held during a load or save, so concurrent changes are ordered around it.
 	mu         sync.Mutex
@@ -70,6 +74,9 @@ type requestState struct {
 	pinning      bool               // see pin
 	loadErr      error
 	loadReported bool // loadErr has been returned to the handler
+
+	blocks      int       // calls of WithLock in progress
+	lockedSince time.Time // when Tick first saw the lease
 
 	tracking sessiondb.Tracking
 }
@@ -242,40 +249,9 @@ func (cur *Current) LogoutOthers(ctx context.Context) error {
 	return c.Save(ctx)
 }
 
-// Lock acquires the session's cluster-wide lock, waiting if another request holds it. The session then shows the latest
-// stored state, so read its values again. The lock is released by [Current.Save] or when the response starts.
-// Read the request body first, so that a slow client cannot hold the lock.
-//
-// Changes from before the call are validated as by a save. They stay on top of the latest state unless they have lost
-// a race. Those of a GET or HEAD are then discarded, and others may make Lock fail.
-//
-// Lock does nothing if the request already holds the lock, or if the session has never been saved, because no other
-// request can know it yet. It fails with [ErrLocked], [ErrGone], [ErrConflict], [ErrReadOnly], [ErrLate],
-// [ErrNoMiddleware] or a store error.
-func (cur *Current) Lock(ctx context.Context) (err error) {
-	c := stateOf(cur)
-	if err := c.Load(ctx); err != nil {
-		return err
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	switch {
-	case c.over:
-		return ErrLate
-	case c.readOnly:
-		return ErrReadOnly
-	case c.lease != nil, c.session == nil, !c.session.Saved():
-		return nil
-	}
-	if c.lease, err = c.db.Lock(ctx, c.session, c.response(http.StatusOK)); err != nil {
-		return fmt.Errorf("locking the session: %w", err)
-	}
-	return nil
-}
-
 // Save saves the session now and releases its lock. Calling it is optional: the middleware saves before the response
 // starts, and sends an error page if that fails. Call Save to handle the error yourself; [Status] maps it to an HTTP
-// status code. After an error, the unsaved changes are discarded.
+// status code. After an error, the unsaved changes are discarded. Within [Current.WithLock], the lock is kept.
 //
 // Canceling ctx does not abort the save, so a client that disconnects loses no change.
 func (cur *Current) Save(ctx context.Context) error {
@@ -285,6 +261,11 @@ func (cur *Current) Save(ctx context.Context) error {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	return c.saveNow(ctx, c.blocks == 0)
+}
+
+// saveNow performs an explicit save, and releases the lock if release is set. The caller must hold c.mu.
+func (c *requestState) saveNow(ctx context.Context, release bool) error {
 	if c.loadErr != nil {
 		c.loadReported = true
 		return c.loadErr
@@ -292,8 +273,10 @@ func (cur *Current) Save(ctx context.Context) error {
 	if c.over && (c.unsaved() || c.late.Load()) {
 		return ErrLate
 	}
-	err := c.save(ctx, sessiondb.Response{})
-	c.unlock()
+	err := c.save(ctx, sessiondb.Request{Response: c.response(0), Release: release})
+	if release {
+		c.unlock()
+	}
 	if !c.over {
 		c.db.Track(c, &c.tracking) // the save may have created a session
 	}

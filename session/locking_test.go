@@ -264,25 +264,25 @@ func TestLockLosesNoUpdates(t *testing.T) {
 	}
 }
 
+// isUnlocked reports whether the second node can lock a session.
+func (n *nodes) isUnlocked(id string) bool {
+	// The previous call may have timed out before the lease reached its node, which then needs a moment to release it.
+	l, err := n.all[1].Locker().Acquire(n.t.Context(), id, sessiondb.LeaseOptions{Wait: 100 * time.Millisecond})
+	if err == nil {
+		n.release(l)
+	}
+	return err == nil
+}
+
 func TestLockLastsUntilSave(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		s := n.create(0, map[string]string{"x": "0"})
-		free := func() bool {
-			// The previous call may have timed out before the lease reached its node, which then needs a moment to
-			// release it.
-			l, err := n.all[1].Locker().Acquire(t.Context(), s.ID(),
-				sessiondb.LeaseOptions{Wait: 100 * time.Millisecond})
-			if err == nil {
-				n.release(l)
-			}
-			return err == nil
-		}
 		visit(n.all[0], s.Token().Cookie(), func(_ http.ResponseWriter, r *http.Request) {
 			for _, change := range []bool{true, false} {
 				if err := From(r).Lock(r.Context()); err != nil {
 					t.Error(err)
 				}
-				if free() {
+				if n.isUnlocked(s.ID()) {
 					t.Error("another request acquired the lock")
 				}
 				if change {
@@ -291,7 +291,7 @@ func TestLockLastsUntilSave(t *testing.T) {
 				if err := From(r).Save(r.Context()); err != nil {
 					t.Error(err)
 				}
-				if !free() {
+				if !n.isUnlocked(s.ID()) {
 					t.Errorf("modified = %t: the session is still locked after Save", change)
 				}
 			}

@@ -103,7 +103,8 @@ func (m *Manager) Update(
 // Use it if change has side effects. Other writers wait in the meantime, and the lock is renewed automatically.
 //
 // If the lock is lost, the context passed to change is canceled with the cause [ErrLockLost], and nothing is written.
-// UpdateLocked fails with [ErrLocked] if it cannot acquire the lock within the setting session.lock-wait.
+// UpdateLocked fails with [ErrLocked] if it cannot acquire the lock within the setting session.lock-wait. It is not
+// reentrant: for a request's own session, use [Current.WithLock].
 func (m *Manager) UpdateLocked(
 	ctx context.Context, id string, opts LoadOptions, change func(context.Context, *Session) error,
 ) (*Session, error) {

@@ -53,7 +53,7 @@ func (m *Manager) Serve(w http.ResponseWriter, r *http.Request, next http.Handle
 	e := &exchange{Context: r.Context()}
 	e.current = requestState{
 		db: bound.DB, readOnly: bound.Policy.ReadOnly(r), request: r, cookies: r.Header["Cookie"], tenant: bound,
-		writer: &e.writer, spare: &e.session,
+		routed: &e.request, writer: &e.writer, spare: &e.session,
 	}
 	e.current.state = &e.current
 	if err := e.current.arrive(); err != nil {

@@ -3,8 +3,11 @@ package session
 import (
 	"context"
 	"errors"
+	"time"
 
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/races"
+	"klatch/internal/sessionhttp"
 )
 
 // This file ends a request: it saves the session, releases the lock and decides on the cookie.
@@ -18,7 +21,7 @@ type outcome struct {
 // saveLast performs the request's final save when a response with the given status starts.
 func (c *requestState) saveLast(ctx context.Context, status int) (outcome, error) {
 	c.mu.Lock()
-	err := c.save(ctx, c.response(status))
+	err := c.save(ctx, sessiondb.Request{Response: c.response(status), Release: true})
 	if c.session != nil && c.session.LastSave().Outcome == sessiondb.Dropped {
 		c.session.Discard() // or finish would take the changes for late ones
 	}
@@ -67,12 +70,12 @@ func (c *requestState) finish() (missed bool) {
 	return c.session != nil && c.session.Seal(c)
 }
 
-// response describes the request's response for a save.
+// response describes the request's response for a save. The status is zero if it is not known yet.
 func (c *requestState) response(status int) sessiondb.Response {
-	return sessiondb.Response{Method: c.request.Method, Status: status}
+	return sessiondb.Response{Route: sessionhttp.RouteOf(c.routed, races.Go), Status: status}
 }
 
-func (c *requestState) save(ctx context.Context, response sessiondb.Response) error {
+func (c *requestState) save(ctx context.Context, req sessiondb.Request) error {
 	if !c.unsaved() {
 		return nil
 	}
@@ -89,7 +92,7 @@ func (c *requestState) save(ctx context.Context, response sessiondb.Response) er
 	defer cancel()
 	if s := c.session; c.sessionUnsaved() {
 		before := s.Version()
-		if err := c.commit(ctx, s, response); err != nil {
+		if err := c.commit(ctx, s, req); err != nil {
 			c.discard(err)
 			return err
 		}
@@ -146,10 +149,11 @@ func (c *requestState) discard(err error) {
 	}
 }
 
-func (c *requestState) commit(ctx context.Context, s *sessiondb.Session, response sessiondb.Response) error {
+func (c *requestState) commit(ctx context.Context, s *sessiondb.Session, req sessiondb.Request) error {
 	if login := c.login; login != nil {
 		c.login = nil
 		login.Remember = c.persist
+		login.Response = req.Response
 		_, err := c.db.Rotate(ctx, s, *login)
 		return err
 	}
@@ -158,7 +162,8 @@ func (c *requestState) commit(ctx context.Context, s *sessiondb.Session, respons
 			return err
 		}
 	}
-	return c.db.Commit(ctx, s, sessiondb.Request{Release: true, Visited: s == c.visited, Response: response})
+	req.Visited = s == c.visited
+	return c.db.Commit(ctx, s, req)
 }
 
 // unlock releases the lock unless the save already did.
@@ -171,6 +176,7 @@ func (c *requestState) unlock() {
 		c.session.DropLease()
 	}
 	c.lease = nil
+	c.lockedSince = time.Time{}
 }
 
 // unsaved reports whether there is anything to save.

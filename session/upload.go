@@ -9,7 +9,6 @@ import (
 	"net/http"
 	"time"
 
-	"klatch/internal/sessiondb"
 	"klatch/proto"
 )
 
@@ -109,7 +108,7 @@ func (u *lockedUpload) lockAgain() (err error) {
 	if c.over || c.session == nil {
 		return nil
 	}
-	c.lease, err = c.db.Lock(u.ctx, c.session, sessiondb.Response{})
+	c.lease, err = c.db.Lock(u.ctx, c.session, c.response(0))
 	if err != nil && !errors.Is(err, ErrConflict) {
 		return fmt.Errorf("relocking the session after the upload stalled for %s: %w", maxStall, err)
 	}

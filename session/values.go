@@ -190,7 +190,7 @@ func (cur *Current) pop(key string, accept func(sessiondb.Value) error) (found b
 			ctx, cancel := context.WithTimeout(context.WithoutCancel(c.request.Context()), sessiondb.SaveTimeout)
 			defer cancel()
 			before := s.Version()
-			found, err = c.db.Pop(ctx, s, key, accept)
+			found, err = c.db.Pop(ctx, s, key, c.response(0), accept)
 			c.wrote = c.wrote || s.Version() != before
 		}
 	})

@@ -265,6 +265,7 @@ func (c *requestState) Tick() {
 		c.pin()
 	}
 	c.keepAlive(now)
+	c.limitHold(now)
 	if s := cmp.Or(c.session, c.visited); c.ticked && s != nil && s.Saved() {
 		c.db.KeepLatestAlive(s, now)
 	}

@@ -36,11 +36,11 @@ func idsLast(args []string) []string {
 func newSession() *cobra.Command {
 	return cli.Parent(&cobra.Command{
 		Use:   "session",
-		Short: "List, inspect or destroy sessions",
+		Short: "List, inspect or destroy sessions, or find their conflicts",
 		Example: `  klatch session list --user ann
   klatch session get Zk3J…
   klatch session delete Zk3J…`,
-	}, newSessionList(), newSessionGet(), newSessionDelete())
+	}, newSessionList(), newSessionGet(), newSessionDelete(), newSessionConflicts())
 }
 
 // sessionIDs returns the IDs that arg may stand for. arg is a session's ID, which may be shortened as in the console,

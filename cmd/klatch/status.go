@@ -13,6 +13,7 @@ import (
 	"klatch/internal/cli"
 	"klatch/internal/node/agent"
 	"klatch/internal/platform/terminal"
+	"klatch/proto"
 )
 
 func newStatus() *cobra.Command {
@@ -38,7 +39,8 @@ func newStatus() *cobra.Command {
 				admin.Status
 				Sessions  agent.SessionCount `json:"sessions"`
 				Unchecked []string           `json:"unchecked,omitempty"`
-			}{result, summary.Sessions, summary.Unchecked}, nil)
+				Racing    []string           `json:"racing,omitempty"`
+			}{result, summary.Sessions, summary.Unchecked, summary.Racing}, nil)
 		}
 		return terminal.New(client.Out).Print(statusLines(summary, result)...)
 	})
@@ -73,20 +75,37 @@ func statusLines(summary admin.Overview, result admin.Status) []terminal.Line {
 	if len(summary.Unchecked) > 0 {
 		lines = append(lines, terminal.Line{Text: describeUnchecked(summary.Unchecked)})
 	}
+	if len(summary.Racing) > 0 {
+		lines = append(lines, terminal.Line{Text: describeRacing(summary.Racing)})
+	}
 	if !summary.Well {
 		lines = append(lines, terminal.Line{Text: "To see when each problem began, run klatch timeline."})
 	}
 	return lines
 }
 
-func describeUnchecked(tenants []string) string {
+func nameSome(tenants []string) string {
 	const maxNamed = 5
 	names := strings.Join(tenants[:min(len(tenants), maxNamed)], ", ")
 	if len(tenants) > maxNamed {
 		names += fmt.Sprintf(" and %d more", len(tenants)-maxNamed)
 	}
-	return "Tenants whose recent saves named no snapshot: " + names + ". Their concurrent requests are merged " +
-		"unchecked, which a visitor can exploit. Upgrade their clients; see docs/reference/concurrent-requests.md."
+	return names
+}
+
+func describeRacing(tenants []string) string {
+	const lost = "Concurrent requests have lost changes to their sessions in the last hour"
+	const cure = ". For the routes and the cure, run klatch session conflicts"
+	if slices.Equal(tenants, []string{proto.DefaultTenant}) {
+		return lost + cure + "."
+	}
+	return lost + ", in these tenants: " + nameSome(tenants) + cure + " --tenant NAME."
+}
+
+func describeUnchecked(tenants []string) string {
+	return "Tenants whose recent saves named no snapshot: " + nameSome(tenants) + ". " +
+		"Their concurrent requests are merged unchecked, which a visitor can exploit. " +
+		"Upgrade their clients; see docs/reference/concurrent-requests.md."
 }
 
 func describeSessions(s agent.SessionCount, now time.Time) string {

@@ -14,8 +14,8 @@ import (
 	"klatch/internal/node/agent"
 )
 
-// cachesTimeout is how long a node has to report its caches.
-const cachesTimeout = 2 * time.Second
+// queryTimeout is how long a node has to report its caches or conflicts.
+const queryTimeout = 2 * time.Second
 
 // Cache holds the figures of one cache for the whole cluster.
 type Cache struct {
@@ -62,7 +62,7 @@ func (all Caches) ForOneTenant() Caches {
 
 // Caches asks all live nodes for their caches. Each may run a different program, with different modules.
 func (s *Service) Caches(ctx context.Context, query agent.CacheQuery) Caches {
-	ctx, cancel := context.WithTimeout(ctx, cachesTimeout)
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 	all := Caches{Items: []Cache{}, Unreachable: []string{}}
 	for _, reply := range cluster.CallAll(ctx, s.Cluster, agent.CachesMethod, query) {

@@ -15,6 +15,8 @@ type Overview struct {
 	Sessions agent.SessionCount `json:"sessions"`
 	// Unchecked names the tenants whose recent saves named no snapshot, in order. That does not affect the verdict.
 	Unchecked []string `json:"unchecked,omitempty"`
+	// Racing likewise names the tenants that have had a conflict between requests in the last hour.
+	Racing []string `json:"racing,omitempty"`
 }
 
 // Overview returns the cluster's status. The reports are cached, so more callers cause no more RPCs.
@@ -27,10 +29,13 @@ func Summarize(nodes []Node) Overview {
 		if n.Alive && !n.Unregistered {
 			s.Usage = cmp.Or(n.Usage, s.Usage)
 			s.Unchecked = append(s.Unchecked, n.Unchecked...)
+			s.Racing = append(s.Racing, n.Racing...)
 		}
 	}
 	slices.Sort(s.Unchecked)
 	s.Unchecked = slices.Compact(s.Unchecked)
+	slices.Sort(s.Racing)
+	s.Racing = slices.Compact(s.Racing)
 	return s
 }
 

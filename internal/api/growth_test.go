@@ -74,7 +74,7 @@ var samples = map[string][]string{
 
 // needNode lists the routes that need a whole node. Each has an entry in the growth test in test/admin.
 var needNode = []string{
-	"GET /v1/overview", "GET /v1/cluster/timeline", "GET /v1/caches", "POST /v1/caches/purge",
+	"GET /v1/overview", "GET /v1/cluster/timeline", "GET /v1/caches", "POST /v1/caches/purge", "GET /v1/conflicts",
 	"GET /v1/keyring", "POST /v1/keyring/install", "POST /v1/keyring/use", "POST /v1/keyring/remove",
 	"GET /debug/pprof/{name}", "GET /metrics", "GET /v1/store", "POST /v1/cluster/log-level",
 }

@@ -94,3 +94,7 @@ func (c Call) listDocuments(paging pager.Paging) error {
 	}
 	return writePage(c, "documents", page)
 }
+
+func listConflicts(c Call) error {
+	return c.writeJSON(http.StatusOK, c.api.Service.Conflicts(c.Context(), c.tenant))
+}

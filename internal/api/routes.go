@@ -64,6 +64,7 @@ func adminRoutes() Routes {
 		"GET /v1/sessions":  listing(Call.listSessions, "prefix", "user", "minAge", "maxAge", "minBytes"),
 		"GET /v1/users":     listing(listUsers, "prefix"),
 		"GET /v1/documents": listing(Call.listDocuments, "prefix"),
+		"GET /v1/conflicts": feature(admin.ManageData, listConflicts),
 
 		"GET /v1/tenants":           OfNode(admin.ViewTenant.Scope, Call.getTenants, "after", "limit"),
 		"PUT /v1/tenants":           OfNode(access.Admin, Call.putTenants),

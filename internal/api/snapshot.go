@@ -9,6 +9,7 @@ import (
 
 	"klatch/internal/http/problem"
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/races"
 	"klatch/proto"
 )
 
@@ -28,8 +29,10 @@ type snapshotBody struct {
 	Listed     string     `json:"listed"`
 	Whole      bool       `json:"whole"`
 
-	Method string `json:"method"`
-	Status int    `json:"status"`
+	Framework string `json:"framework"`
+	Method    string `json:"method"`
+	Route     string `json:"route"`
+	Status    int    `json:"status"`
 }
 
 // readSnapshot sets ch.snapshot and ch.response from the field "snapshot", if there is one. trailer has the bytes of
@@ -48,7 +51,10 @@ func (c Call) readSnapshot(ch *change, trailer []byte) error {
 		return err
 	}
 	ch.Snapshot = nil // it may be large
-	ch.response = sessiondb.Response{Method: body.Method, Status: body.Status}
+	ch.response = sessiondb.Response{
+		Route:  races.Route{Framework: body.Framework, Method: body.Method, Path: body.Route},
+		Status: body.Status,
+	}
 	var err error
 	ch.snapshot, err = body.decode(trailer)
 	return err
@@ -113,6 +119,9 @@ func appendResult(text []byte, result *sessiondb.Result) []byte {
 	text = fmt.Appendf(text, `,"outcome":"%s"`, result.Outcome)
 	if result.Attribute != "" {
 		text = gjson.AppendJSONString(append(text, `,"attribute":`...), result.Attribute)
+	}
+	if result.Warning != "" {
+		text = gjson.AppendJSONString(append(text, `,"warning":`...), result.Warning)
 	}
 	text = appendVersion(append(text, `,"snapshot":{"version":`...), result.Next.Version)
 	if result.Next.Saved != 0 {

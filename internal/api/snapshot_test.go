@@ -54,6 +54,28 @@ func TestSaveNeedsWholeSnapshotOnlyIfOutdated(t *testing.T) {
 	}
 }
 
+func TestConflictComesWithWarning(t *testing.T) {
+	const page = `,"attributes":{},"read":["cart"],"route":"/item/7?a=b","status":200,"method":`
+	r := newRig(t)
+	for _, c := range []struct {
+		method, change string
+		status         int
+		want           string
+	}{
+		{"POST", `{"cart":1}`, 200, `POST /item/* over attribute "cart": a concurrent`}, // the same change, twice
+		{"POST", `{"paid":1}`, 409, `POST /item/* over attribute "cart": the save was refused`},
+		{"GET", `{"seen":1}`, 200, `GET /item/* over attribute "seen": this request's change was dropped`},
+	} {
+		cookie := r.start(`{}`)
+		read := r.read(cookie)
+		r.expect(200, "POST", save, read.naming(`"attributes":{"cart":1}`, ""), cookie)
+		got := r.expect(c.status, "POST", save, read.naming(`"attributes":`+c.change, page+`"`+c.method+`"`), cookie)
+		if !strings.Contains(fmt.Sprint(got.body["warning"]), c.want) {
+			t.Errorf("got %s, want a warning with %s", got.text, c.want)
+		}
+	}
+}
+
 func TestDroppedSaveKeepsTimeoutsOfOtherRequest(t *testing.T) {
 	r := newRig(t)
 	cookie := r.start(`{}`)

@@ -92,7 +92,7 @@ func (s *services) startRecords(onStop *closers) (err error) {
 		Records: s.records, Settings: cfg.Session.Settings,
 		Gone: s.publisher.IncarnationExited, Serving: s.publisher.Serving,
 		Writable:  func(key proto.Key) error { return store.Writable(s.storage.driver, key) },
-		OnNoUsers: s.warnOfNoUsers,
+		OnNoUsers: s.warnOfNoUsers, OnConflict: s.warnOfConflict,
 	})
 	if err != nil {
 		return err
@@ -106,6 +106,12 @@ func (s *services) warnOfNoUsers(tenant string, sessions int) {
 	s.logger.Warn("this node has created many sessions, and has seen none with a user; if the application has logins, "+
 		"klatch cannot list or log out its users: see 'Is it working?' in the guide for your framework",
 		zap.String("tenant", tenant), zap.Int("sessions", sessions))
+}
+
+// warnOfConflict reports a conflict between the requests of a Go program.
+func (s *services) warnOfConflict(tenant, warning string) {
+	s.tenants.requestLog.Warn("concurrent requests have lost a change of their session",
+		zap.String("tenant", tenant), zap.String("conflict", warning))
 }
 
 // raiseEpochs advances the epoch of a tenant's valid cache entries. It is called before old purges are compacted into

@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
-	"net/http"
 	"reflect"
 	"slices"
 
@@ -23,12 +22,14 @@ type DecodedSave struct {
 
 	Response Response
 	Conflict Conflict // overrides the tenant's setting
-	Rotates  bool     // the values move to a new ID
+	Rotates  bool     // the values move to a new ID, or the user changes
+
+	OwnUser, LatestUser string // the users in Own and Latest, if the library names them
 }
 
 // ValidateDecoded returns the keys that are to be stored as in save.Own, or deleted if that lacks them. It returns a
 // ConflictError if the save is refused. It writes and counts nothing, so it can run inside [Request.Change].
-func (m *Manager) ValidateDecoded(save DecodedSave) (keys []string, _ Outcome, err error) {
+func (m *Manager) ValidateDecoded(save DecodedSave) (keys []string, _ Result, err error) {
 	standIns := standIns{}
 	snapshot := &Snapshot{
 		Attributes: standIns.attributes(save.Snapshot),
@@ -42,22 +43,21 @@ func (m *Manager) ValidateDecoded(save DecodedSave) (keys []string, _ Outcome, e
 			made.changes[key] = change{value: &value}
 		}
 	}
-	record := &proto.Session{Changed: save.Version, Attributes: standIns.attributes(save.Latest)}
+	record := &proto.Session{Changed: save.Version, User: save.LatestUser, Attributes: standIns.attributes(save.Latest)}
 	records := chain{{Value: newRevision(proto.Key{}, record)}}
 	req := request{view: view(records[0]).state}
 	req.Request = Request{Snapshot: snapshot, Response: save.Response, Conflict: save.Conflict}
 
 	var v verdict
 	if save.Rotates {
+		req.User = save.OwnUser
+		req.Unbind = save.OwnUser == "" && save.LatestUser != ""
 		v, err = m.rules().validateTransition(&transition{request: req}, made, records, record, false)
 	} else {
 		v, err = m.rules().validateSave(&req, made, records)
 	}
-	return slices.Collect(maps.Keys(v.edit.changes)), v.Outcome, err
+	return slices.Collect(maps.Keys(v.edit.changes)), v.Result, err
 }
-
-// CountDecoded adds the final result of [Manager.ValidateDecoded] for a save to the statistics.
-func (m *Manager) CountDecoded(outcome Outcome, err error) { m.conflicts.count(outcome, err) }
 
 // standIns has the distinct values of each key, of which a save has at most three. An attribute stands in for a value
 // with one byte for its index, followed by the key. So two attributes are equal if their values are.
@@ -114,10 +114,4 @@ func outline(value reflect.Value, depth int) any {
 		return true
 	}
 	return members
-}
-
-// PresumedResponse returns the Response for a library that saves before the status is known. It presumes a redirect,
-// so changes are dropped only if they would be with any status.
-func PresumedResponse(method string) Response {
-	return Response{Method: method, Status: http.StatusSeeOther}
 }

@@ -64,7 +64,7 @@ func (m *Manager) transit(ctx context.Context, s *Session, t *transition) (uncon
 	}
 
 	p, saved, err := m.commitOrWait(ctx, t)
-	m.conflicts.count(p.verdict.Outcome, err)
+	m.NoteConflict(t.Response.Route, &p.verdict.Result, err)
 	if err != nil {
 		span.Fail(err)
 		return nil, fmt.Errorf("saving the session: %w", err)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"klatch/internal/record"
+	"klatch/internal/sessiondb/races"
 	"klatch/proto"
 )
 
@@ -27,6 +28,9 @@ type Options struct {
 	// OnNoUsers is called once per tenant, if this node has created many sessions and has seen none with a user. It
 	// must not block. Default: nothing happens.
 	OnNoUsers func(tenant string, sessions int)
+	// OnConflict is called for each conflict of a request that this process serves. Clients of the HTTP API log their
+	// own. It must not block. Default: nothing happens.
+	OnConflict func(tenant, warning string)
 
 	NewSecret func() Secret // default: 160 bits from crypto/rand
 }
@@ -51,7 +55,7 @@ type shared struct {
 	locks     *lockTable
 	inFlight  inFlight
 	created   atomic.Uint64
-	conflicts conflictCounts
+	conflicts *races.Log
 	unchecked sync.Map // the time of each tenant's last NoteUnchecked
 }
 
@@ -72,11 +76,14 @@ func New(opts Options) (*Manager, error) {
 	if opts.OnNoUsers == nil {
 		opts.OnNoUsers = func(string, int) {}
 	}
+	if opts.OnConflict == nil {
+		opts.OnConflict = func(string, string) {}
+	}
 	if opts.NewSecret == nil {
 		opts.NewSecret = newSecret
 	}
 	m := &Manager{&shared{
-		opts: opts, records: opts.Records, locks: newLockTable(opts.Records, opts.Gone),
+		opts: opts, records: opts.Records, locks: newLockTable(opts.Records, opts.Gone), conflicts: races.NewLog(),
 	}, proto.DefaultTenant, opts.Settings.withDefaults(), new(userWatch)}
 	m.sessions = newSessionTable(m.records, tableOptions{
 		locks: m.locks, writable: opts.Writable, replicates: m.replicates, notified: m.onNotification,
@@ -108,6 +115,7 @@ func (m *Manager) Tenant(name string, settings Settings) *Manager {
 func (m *Manager) Unregister() {
 	m.others.Delete(m.tenant)
 	m.unchecked.Delete(m.tenant)
+	m.conflicts.Forget(m.tenant)
 	m.sessions.deadlines.CancelFunc(func(key proto.Key) bool { return key.Tenant == m.tenant })
 }
 

@@ -11,7 +11,9 @@ import (
 //
 // The value is the latest one, so the view then shows the latest revision too. If something that the request has read
 // has changed in that revision, Pop returns a ConflictError. Neither applies to an independent attribute.
-func (m *Manager) Pop(ctx context.Context, s *Session, name string, accept func(Value) error) (found bool, err error) {
+func (m *Manager) Pop(
+	ctx context.Context, s *Session, name string, response Response, accept func(Value) error,
+) (found bool, err error) {
 	defer s.Read(name) // last, so that a request that loses the value to another has no conflict
 	fork := s.fork()
 	value, visible := fork.Peek(name)
@@ -47,7 +49,7 @@ func (m *Manager) Pop(ctx context.Context, s *Session, name string, accept func(
 		latest.Delete(name)
 		return accept(v)
 	}
-	saved, _, err := m.save(ctx, fork, Request{Change: rememberFailure(remove), Conflict: Merge})
+	saved, _, err := m.save(ctx, fork, Request{Change: rememberFailure(remove), Conflict: Merge, Response: response})
 	switch {
 	case independent && errors.Is(err, ErrGone): // after a rotation, a message is left for the new cookie
 		return false, nil

@@ -86,6 +86,9 @@ func (r rules) validateSave(req *request, made edit, records chain) (verdict, er
 	case !req.completesLogin(own) && c.mayDrop(req.Response):
 		// The timeouts go too. Otherwise a page that has seen no administrator could give one a session of 30 days.
 		v.Outcome = Dropped
+		if !c.modified[attribute] { // a page that shows the cart and stamps the time has lost the stamp
+			v.Attribute = slices.Min(slices.Collect(maps.Keys(c.modified)))
+		}
 		v.edit = edit{changes: c.made.changes.filter(r.settings.isIndependent)}
 		v.behind = true
 	default:

@@ -87,7 +87,7 @@ func rememberFailure(change func(*Session) error) func(*Session) error {
 func (m *Manager) save(ctx context.Context, s *Session, public Request) (saved *storedRevision, v verdict, err error) {
 	ctx, span := tracing.Start(ctx, "save session")
 	defer func() {
-		m.conflicts.count(v.Outcome, err)
+		m.NoteConflict(public.Response.Route, &v.Result, err)
 		span.Fail(err)
 		span.End()
 	}()
@@ -148,6 +148,9 @@ func (m *Manager) trySave(
 	p, saved, err := m.sessions.run(ctx, read, func(read fetched) (plan, error) { return m.rules().save(read, req) })
 	if err == nil && p.repeated {
 		return nil, verdict{}, record.ErrApplied
+	}
+	if err == nil {
+		m.noteWrites(req, base.Value, saved.Value)
 	}
 	return saved, p.verdict, err
 }

@@ -90,7 +90,7 @@ func (b *serialBrowser) open(node *Manager, secret Secret) *Session {
 func (b *serialBrowser) Begin(req serialtest.Request) serialtest.Session {
 	time.Sleep(time.Millisecond)
 	b.begun++
-	r := &serialRequest{serialBrowser: b, node: b.all[b.begun%len(b.all)], response: Response{req.Method, req.Status}}
+	r := &serialRequest{serialBrowser: b, node: b.all[b.begun%len(b.all)], response: respond(req.Method, req.Status)}
 	r.view = b.open(r.node, b.secrets[0])
 	r.position.Version = r.view.Version()
 	if b.hidden {
@@ -205,4 +205,10 @@ func (r *serialRequest) writeRemotely(call func(*Session, Request) error) error 
 		r.view = onNode
 	}
 	return nil
+}
+
+func respond(method string, status int) (r Response) {
+	r.Method = method
+	r.Status = status
+	return r
 }

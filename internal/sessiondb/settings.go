@@ -73,9 +73,6 @@ func parseIndependent(patterns []string) ([]string, error) {
 
 // isIndependent reports whether an attribute matches Settings.Independent.
 func (s *Settings) isIndependent(name string) bool {
-	if s.Independent == nil {
-		return slices.Contains(defaultIndependent, name)
-	}
 	return slices.ContainsFunc(s.Independent, func(pattern string) bool {
 		if pattern == "default" {
 			return slices.Contains(defaultIndependent, name)
@@ -160,6 +157,9 @@ func (s Settings) withDefaults() Settings {
 	s.MaxSessions = min(cmp.Or(s.MaxSessions, defaultMaxSessions), maxListed)
 	s.LeaseWait = cmp.Or(s.LeaseWait, defaultLeaseWait)
 	s.MaxBytes = cmp.Or(s.MaxBytes, 1<<20)
+	if s.Independent == nil {
+		s.Independent = []string{"default"}
+	}
 	return s
 }
 

@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"slices"
 
+	"klatch/internal/sessiondb/races"
 	"klatch/proto"
 )
 
@@ -54,10 +55,10 @@ func (r *Reads) add(name string) {
 	}
 }
 
-// Response describes the response that follows a save. It is zero for an explicit save, which does not know it.
+// Response describes the response that follows a save.
 type Response struct {
-	Method string // of the web request
-	Status int
+	races.Route     // of the web request
+	Status      int // zero for an explicit save, which does not know it
 }
 
 // safe reports whether the response is to a request that should have no effects (RFC 9110, 9.2.1).
@@ -86,6 +87,7 @@ func (o Outcome) String() string { return [...]string{"saved", "overwritten", "d
 type Result struct {
 	Outcome   Outcome
 	Attribute string   // one that was in conflict; empty if Outcome is Saved
+	Warning   string   // describes that conflict for the application's log
 	Next      Position // of the request's snapshot after the save
 }
 

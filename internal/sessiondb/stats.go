@@ -1,9 +1,7 @@
 package sessiondb
 
 import (
-	"errors"
-	"sync/atomic"
-
+	"klatch/internal/sessiondb/races"
 	"klatch/internal/telemetry/metrics"
 )
 
@@ -24,23 +22,7 @@ type Stats struct {
 
 	Corrupt uint64 // reads of corrupt records
 
-	Overwritten, Dropped, Refused uint64 // saves that were in conflict with another request, by outcome
-}
-
-// conflictCounts counts the saves that were in conflict with another request.
-type conflictCounts struct{ overwritten, dropped, refused atomic.Uint64 }
-
-// count counts a save that has ended with an outcome or an error.
-func (c *conflictCounts) count(outcome Outcome, err error) {
-	switch conflict, refused := errors.AsType[*ConflictError](err); {
-	case refused && !conflict.Precondition:
-		c.refused.Add(1)
-	case err != nil:
-	case outcome == Overwritten:
-		c.overwritten.Add(1)
-	case outcome == Dropped:
-		c.dropped.Add(1)
-	}
+	races.Counts // saves that were in conflict with another request
 }
 
 // Stats returns a snapshot of the statistics.
@@ -54,9 +36,7 @@ func (m *Manager) Stats() Stats {
 		Waiting:        m.locks.queues.waiting(),
 		WaitedForTurn:  m.locks.queueWaits.Read(),
 		WaitedForLease: m.locks.leaseWaits.Read(),
-		Overwritten:    m.conflicts.overwritten.Load(),
-		Dropped:        m.conflicts.dropped.Load(),
-		Refused:        m.conflicts.refused.Load(),
+		Counts:         m.conflicts.Total(),
 		Created:        m.created.Load(),
 		Alive:          m.sessions.deadlines.Len(),
 		Timers:         m.sessions.deadlines.Armed(),

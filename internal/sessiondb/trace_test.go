@@ -183,11 +183,11 @@ func (s *story) runInRequest(r *storyRequest, c storyCommand) (_ *Session, err e
 	switch c.verb {
 	case "GET", "POST":
 		status, _ := strconv.Atoi(c.argument)
-		err = r.node.Commit(ctx, r.view, Request{Response: Response{c.verb, status}, Release: true})
+		err = r.node.Commit(ctx, r.view, Request{Response: respond(c.verb, status), Release: true})
 	case "relock":
-		_, err = r.node.Lock(ctx, r.view, Response{c.argument, 200})
+		_, err = r.node.Lock(ctx, r.view, respond(c.argument, 200))
 	case "pop":
-		found, err := r.node.Pop(ctx, r.view, c.argument, func(Value) error { return nil })
+		found, err := r.node.Pop(ctx, r.view, c.argument, Response{}, func(Value) error { return nil })
 		if !found {
 			return nil, cmp.Or(err, ErrNotFound)
 		}

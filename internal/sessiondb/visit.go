@@ -179,7 +179,7 @@ func (m *Manager) Lock(ctx context.Context, s *Session, response Response) (*Lea
 		req := &request{view: before}
 		req.Response = response
 		v, err = m.rules().validateSave(req, before.edit, chain{lease.session.base})
-		m.conflicts.count(v.Outcome, err)
+		m.NoteConflict(response.Route, &v.Result, err)
 	}
 	if err != nil {
 		_ = lease.Release(ctx) // on failure the lease expires

@@ -30,6 +30,7 @@ func (c *console) ownPages() page.Set {
 				Load: showSession,
 			},
 			{Path: "/users", Title: "Users", Need: admin.ManageData, Data: true, Load: listUsers, Find: findUsers},
+			{Path: "/conflicts", Title: "Conflicts", Need: admin.ManageData, Data: true, Load: listConflicts},
 			{Path: "/nodes", Title: "Nodes", Need: admin.ViewCluster, Live: true, Load: listNodes},
 			{Path: "/tenants", Title: "Tenants", Need: admin.ViewTenant, InUse: c.hasTenants, Load: c.showTenants},
 			{Path: "/cache", Title: "Cache", Need: admin.ManageData, Data: true, Load: c.showCaches},

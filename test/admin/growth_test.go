@@ -32,6 +32,7 @@ type routeSample struct {
 var operatorSamples = []routeSample{
 	{`GET /v1/overview`, 200, growth.Constant},
 	{`GET /v1/cluster/timeline`, 200, growth.Constant},
+	{`GET /v1/conflicts`, 200, growth.Constant},
 	{`GET /v1/caches`, 200, growth.Constant},
 	{`POST /v1/caches/purge {"name":"prices","tags":[<"#",>"a"]}`, 404, growth.Constant},
 	{`POST /v1/cluster/log-level {"level":"<#>"}`, 400, growth.Constant},

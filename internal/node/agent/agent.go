@@ -14,6 +14,7 @@ import (
 	"klatch/internal/http/traffic"
 	"klatch/internal/record"
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/races"
 	"klatch/internal/storage/monitor"
 	"klatch/internal/telemetry/health"
 	"klatch/internal/telemetry/vitals"
@@ -91,6 +92,9 @@ func (a *Agent) Register(mux *cluster.Mux) {
 	cluster.Handle(mux, ReportMethod, a.report)
 	cluster.Handle(mux, CachesMethod, a.caches)
 	cluster.Handle(mux, LogLevelMethod, a.setLogLevel)
+	cluster.Handle(mux, ConflictsMethod, func(_ context.Context, space string) ([]races.Entry, error) {
+		return a.Sessions.Conflicts(space), nil
+	})
 	cluster.Handle(mux, DrainMethod, func(_ context.Context, r DrainRequest) (struct{}, error) {
 		a.Node.Drain(!r.Now)
 		return struct{}{}, nil

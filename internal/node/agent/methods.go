@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"klatch/cluster"
+	"klatch/internal/sessiondb/races"
 	"klatch/internal/telemetry/vitals"
 )
 
@@ -13,6 +14,8 @@ var (
 	ReportMethod = cluster.Method[int64, Report]{Name: "admin.report", AnyMember: true}
 	DrainMethod  = cluster.Method[DrainRequest, struct{}]{Name: "admin.drain", AnyMember: true}
 	CachesMethod = cluster.Method[CacheQuery, []Cache]{Name: "admin.caches"}
+	// ConflictsMethod takes the storage space of a tenant.
+	ConflictsMethod = cluster.Method[string, []races.Entry]{Name: "admin.conflicts"}
 	// LogLevelMethod sets the log level, and returns the previous one.
 	LogLevelMethod = cluster.Method[string, string]{Name: "admin.log-level", AnyMember: true}
 )
@@ -39,6 +42,8 @@ type Report struct {
 	Relayed []string `json:"relayed,omitempty"`
 	// Unchecked names the tenants whose recent saves on this node named no snapshot.
 	Unchecked []string `json:"unchecked,omitempty"`
+	// Racing names the tenants that have had a conflict between requests on this node in the last hour.
+	Racing []string `json:"racing,omitempty"`
 }
 
 // Problem is an active health problem on a node.

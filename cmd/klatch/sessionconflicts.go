@@ -1,0 +1,72 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"klatch/internal/admin"
+	"klatch/internal/cli"
+	"klatch/internal/platform/terminal"
+	"klatch/internal/sessiondb/races"
+)
+
+func newSessionConflicts() *cobra.Command {
+	var client cli.Client
+	return client.TenantCommand(&cobra.Command{
+		Use:   "conflicts",
+		Short: "List the routes whose concurrent requests lose changes, and the setting that cures each",
+		Long: `List the routes whose concurrent requests lose changes, and the setting that cures each.
+
+A save in conflict has overwritten another request's change, has been dropped, or has been refused with 409. Each node
+keeps a route's counts in memory, until a day after its last conflict.`,
+		Example: "  klatch session conflicts\n  klatch session conflicts --tenant acme -o json",
+		Args:    cli.NoArguments,
+	}, func(ctx context.Context, _ []string) error {
+		var conflicts admin.Conflicts
+		text, err := client.Get(ctx, "/v1/conflicts", &conflicts)
+		if err != nil {
+			return err
+		}
+		return client.Print(text, func(w io.Writer) { writeConflicts(w, conflicts) })
+	})
+}
+
+func writeConflicts(w io.Writer, conflicts admin.Conflicts) {
+	if len(conflicts.Unreachable) > 0 {
+		fmt.Fprintf(w, "The conflicts on %s are missing, because there was no response.\n",
+			strings.Join(conflicts.Unreachable, ", "))
+	}
+	if len(conflicts.Races) == 0 {
+		fmt.Fprintln(w, "No recent conflicts.")
+	}
+	for i, race := range conflicts.Races {
+		if i > 0 {
+			fmt.Fprintln(w)
+		}
+		writeRace(w, race)
+	}
+}
+
+func writeRace(w io.Writer, race races.Race) {
+	fmt.Fprintf(w, "Conflicts over %s:\n", race.Subject())
+	fmt.Fprintln(w, "  ROUTE\tOVERWRITTEN\tDROPPED\tREFUSED\tLAST")
+	for _, e := range race.Routes {
+		last := "-"
+		if e.Total() > 0 {
+			last = e.Last.Format(time.RFC3339)
+		}
+		fmt.Fprintf(w, "  %s\t%d\t%d\t%d\t%s\n", terminal.Escape(e.String()), e.Overwritten, e.Dropped, e.Refused, last)
+	}
+	fmt.Fprintln(w, race.LockAdvice())
+	for _, line := range race.Lock {
+		fmt.Fprintf(w, "  %s\n", line)
+	}
+	if race.Independent != "" {
+		fmt.Fprintf(w, "%s\n  %s\n", race.IndependentAdvice(), terminal.Escape(race.Independent))
+	}
+}

@@ -1,0 +1,31 @@
+package admin
+
+import (
+	"context"
+
+	"klatch/cluster"
+	"klatch/internal/node"
+	"klatch/internal/node/agent"
+	"klatch/internal/sessiondb/races"
+)
+
+// Conflicts lists the recent conflicts between the requests of one tenant's sessions.
+type Conflicts struct {
+	Races       []races.Race `json:"conflicts"`
+	Unreachable []string     `json:"unreachable"` // live nodes that have not reported theirs
+}
+
+// Conflicts asks all live nodes for a tenant's recent conflicts.
+func (s *Service) Conflicts(ctx context.Context, t *node.Tenant) Conflicts {
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
+	defer cancel()
+	unreachable := []string{}
+	var entries []races.Entry
+	for _, reply := range cluster.CallAll(ctx, s.Cluster, agent.ConflictsMethod, t.Space) {
+		if reply.Err != nil {
+			unreachable = append(unreachable, reply.Member)
+		}
+		entries = append(entries, reply.Value...)
+	}
+	return Conflicts{races.Summarize(entries, t.Sessions.Settings().Independent), unreachable}
+}

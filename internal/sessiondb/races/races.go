@@ -1,0 +1,73 @@
+// Package races remembers which routes of an application have been in conflict over which session attributes, and
+// derives the settings that would end those conflicts. It keeps no values, and masks the tokens in paths and names.
+package races
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+	"time"
+)
+
+// The frameworks that run in the node's process. Clients of the HTTP API send their own names.
+const (
+	Go        = "go"         // klatch's middleware
+	GoAdapter = "go-adapter" // scs or gorilla, which cannot lock
+)
+
+// Route is the part of an application that has saved a session. Its fields are empty if they are unknown.
+type Route struct {
+	Framework string `json:"framework,omitempty"`
+	Method    string `json:"method,omitempty"`
+	Path      string `json:"path,omitempty"` // the framework's pattern, or else the request's path
+}
+
+// String returns the method and the path.
+func (r Route) String() string {
+	return strings.TrimSpace(r.Method + " " + cmp.Or(r.Path, "(unknown route)"))
+}
+
+// Counts are numbers of saves that were in conflict with another request, by outcome.
+type Counts struct {
+	Overwritten uint64 `json:"overwritten"`
+	Dropped     uint64 `json:"dropped"`
+	Refused     uint64 `json:"refused"`
+}
+
+// Total returns the sum over all outcomes.
+func (c Counts) Total() uint64 { return c.Overwritten + c.Dropped + c.Refused }
+
+func (c *Counts) add(more Counts) {
+	c.Overwritten += more.Overwritten
+	c.Dropped += more.Dropped
+	c.Refused += more.Refused
+}
+
+// Entry has the conflicts of one route over one attribute. If there are none, the route has only written it.
+type Entry struct {
+	Attribute string `json:"attribute"` // empty if the conflicts were over the session's user
+	Route
+	Counts
+	Last time.Time `json:"last,omitzero"` // the latest conflict
+}
+
+// warning describes an entry with a single conflict for an application's log.
+func (e Entry) warning() string {
+	outcome := "the save was refused"
+	switch {
+	case e.Overwritten > 0:
+		outcome = "a concurrent request's change was overwritten"
+	case e.Dropped > 0:
+		outcome = "this request's change was dropped"
+	}
+	return fmt.Sprintf("session conflict in %s over %s: %s; for the cure, run klatch session conflicts",
+		e.Route, subject(e.Attribute), outcome)
+}
+
+// subject says what a conflict was over.
+func subject(attribute string) string {
+	if attribute == "" {
+		return "the session's user"
+	}
+	return fmt.Sprintf("attribute %q", attribute)
+}
