@@ -2,6 +2,8 @@
 //
 //	store := gorilla.New(node.Sessions(), hashKey)
 //
+// Set [Store.User], so that klatch can list and log out users.
+//
 // The store cannot see which values a handler reads, so it cannot merge concurrent requests safely. A request that
 // changes a value replaces the whole session, as with other stores, except for the keys in the setting
 // session.independent. But a save never restores what a concurrent request has deleted, or set to nil or false. Such a

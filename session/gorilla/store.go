@@ -26,6 +26,12 @@ type Store struct {
 	//
 	// MaxAge is also the session's idle timeout. If it is zero, the setting session.idle applies.
 	Options *sessions.Options
+	// User returns the name of the user who is logged in, at most 256 bytes, or "" for a guest. It must not modify
+	// values. Without it, klatch cannot list, limit or log out a user's sessions.
+	//
+	// A save that changes the user is a login or a logout, with or without a new ID. Requests that have loaded the
+	// session earlier can then no longer save.
+	User func(values map[any]any) string
 
 	tenants sessionhttp.Tenants
 	views   views
@@ -75,6 +81,16 @@ func (s *Store) Get(r *http.Request, name string) (*sessions.Session, error) {
 //   - If the load fails, the session is new, and saving it fails too, so that it cannot displace the stored one.
 //   - If a value cannot be decoded, the session is empty, as with gorilla's own stores. Saving it replaces all values.
 func (s *Store) New(r *http.Request, name string) (*sessions.Session, error) {
+	made, err := s.find(r, name)
+	if known := s.views.get(made); known != nil && known.unbound != "" {
+		known.bind(r.Context(), s.tenants.OfRequest(r).DB)
+		return s.find(r, name)
+	}
+	return made, err
+}
+
+// find is like New, but binds no user.
+func (s *Store) find(r *http.Request, name string) (*sessions.Session, error) {
 	made := sessions.NewSession(s, name)
 	options := *s.Options
 	made.Options = &options
@@ -94,6 +110,7 @@ func (s *Store) New(r *http.Request, name string) (*sessions.Session, error) {
 		s.views.put(made, known)
 		err = known.read(made.Values)
 		made.IsNew = err != nil
+		s.noteUser(known, made.Values)
 		return made, err
 	}
 	if len(tokens) > 0 {
@@ -201,10 +218,13 @@ func (s *Store) Save(r *http.Request, w http.ResponseWriter, saved *sessions.Ses
 			return err
 		}
 	}
-	if saved.ID == "" {
-		_, err = tenant.DB.Rotate(ctx, current, sessiondb.Login{Unnamed: true})
-	} else {
-		err = tenant.DB.Commit(ctx, current, sessiondb.Request{Response: sessiondb.PresumedResponse(r.Method)})
+	user := s.userIn(saved.Values)
+	req := sessiondb.Request{Response: sessionhttp.PresumedResponse(r)}
+	err = known.save(ctx, tenant.DB, req, user, saved.ID == "")
+	if err != nil && known.logsOut(user) {
+		// The logout must not fail just because a thief's request has renewed the ID, so end the session instead.
+		_, err := tenant.DB.DeleteWith(ctx, current.ID(), sessiondb.DeleteOptions{Proof: current.Proof()})
+		return err
 	}
 	if err != nil {
 		return err
@@ -226,7 +246,9 @@ func (s *Store) open(ctx context.Context, tenant *sessionhttp.Binding, saved *se
 	case known != nil && known.destroyed:
 		// The handler still knows the user, whom another request may have logged out.
 		begun, err := tenant.DB.Start(sessiondb.Draft{Proof: known.session.Proof()})
-		return newView(tenant, begun), err
+		next := newView(tenant, begun)
+		next.unbound = known.unbound
+		return next, err
 	case known != nil:
 		return known, nil
 	case saved.ID == "":
@@ -236,13 +258,16 @@ func (s *Store) open(ctx context.Context, tenant *sessionhttp.Binding, saved *se
 	// The session was not loaded by New, so the handler has not seen the stored values. Replace them all.
 	current, err := tenant.DB.Load(ctx, saved.ID, sessiondb.LoadOptions{})
 	if errors.Is(err, session.ErrNotFound) {
-		err = session.ErrGone
+		err = fmt.Errorf("%w: to keep logouts final, this store never reuses an ID; clear the ID to get a new one, "+
+			"or keep data whose IDs are reused on the Redis port", session.ErrGone)
 	}
 	if err != nil {
 		return nil, err
 	}
 	known := newView(tenant, current)
-	_ = known.read(map[any]any{}) // values that cannot be decoded are replaced too
+	stored := map[any]any{}
+	_ = known.read(stored) // values that cannot be decoded are replaced too
+	s.noteUser(known, stored)
 	return known, nil
 }
 

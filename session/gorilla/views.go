@@ -18,6 +18,9 @@ type view struct {
 	seen    map[string][]byte // the encoded values that the handler has loaded or saved, by attribute name
 	failed  error             // the load error, if any
 
+	user    string // in the values that the handler has loaded or saved; see Store.User
+	unbound string // the loaded user, if klatch does not have the session under that name; see bind
+
 	destroyed bool // by this request, whose next save starts a new session
 }
 

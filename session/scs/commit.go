@@ -7,8 +7,12 @@ import (
 	"time"
 
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/races"
 	"klatch/session"
 )
+
+// unknownRoute is the route of a commit. scs does not show the HTTP request to its store.
+var unknownRoute = races.Route{Framework: races.GoAdapter}
 
 // commit is one call of [Store.CommitCtx].
 type commit struct {
@@ -22,7 +26,7 @@ type commit struct {
 
 // create saves a new session. It fails with sessiondb.ErrExists if the token has been used before.
 func (c *commit) create(ctx context.Context) error {
-	draft, err := c.draft(ctx)
+	draft, renews, err := c.draft(ctx)
 	if err != nil {
 		return err
 	}
@@ -35,61 +39,87 @@ func (c *commit) create(ctx context.Context) error {
 		return err
 	}
 	made.Set(contentName, sessiondb.Bytes(c.encoded))
-	if _, err := c.db.Rotate(ctx, made, sessiondb.Login{Unnamed: draft.Proof != "", Secret: draft.Secret}); err != nil {
+	login := sessiondb.Login{User: draft.User, Unnamed: renews && draft.User == "", Secret: draft.Secret}
+	if _, err := c.db.Rotate(ctx, made, login); err != nil {
 		return err
 	}
-	c.store.requests.remember(ctx, loadedSession{token: c.known.token, content: c.encoded, proof: made.Proof()})
+	c.remember(ctx, made)
 	return nil
 }
 
-// draft describes the session for a new token.
+// remember makes saved, which has exactly the commit's values, the request's snapshot.
+func (c *commit) remember(ctx context.Context, saved *sessiondb.Session) {
+	c.store.requests.remember(ctx, loadedSession{
+		token: c.known.token, content: c.encoded, proof: saved.Proof(),
+		user: c.own.user, bound: c.own.user == saved.User(),
+	})
+}
+
+// draft describes the session for a new token, and reports whether it has values of the request's previous session.
 //
 // RenewToken reaches the store as a delete and a create with the old values, any of which may stand for the user. If
 // another request has deleted the old session too, that may have been a logout, so the proof makes the create fail.
-func (c *commit) draft(ctx context.Context) (sessiondb.Draft, error) {
-	draft := sessiondb.Draft{Secret: sessiondb.Secret(c.known.token)}
+func (c *commit) draft(ctx context.Context) (draft sessiondb.Draft, renews bool, err error) {
+	draft = sessiondb.Draft{Secret: sessiondb.Secret(c.known.token), User: c.own.user}
 	previous, found := c.store.requests.lastDeleted(ctx)
 	if !found {
-		return draft, nil
+		return draft, false, nil
+	}
+	if previous.user != "" { // even after Destroy, the handler still knows the user
+		draft.Proof = previous.proof
 	}
 	snapshot, err := c.store.decode(previous.content)
 	if err != nil || !c.own.sharesKeyWith(snapshot) {
-		return draft, err
+		return draft, false, err
 	}
 	draft.Proof = previous.proof
+	if c.own.user == previous.user && !previous.bound {
+		draft.User = "" // to klatch, that user would be new, and so could log in despite another request's logout
+	}
 	if c.own.includes(snapshot) { // so this request is no logout, and others may still renew the old token
 		draft.Replaces = idOf(previous.token)
 	}
-	return draft, c.validateRenewal(previous, snapshot)
+	return draft, true, c.validateRenewal(previous)
 }
 
 // validateRenewal checks a renewal against what other requests had saved under the previous token. The delete could not
 // do that, because it might have been a Destroy, which no conflict may refuse.
-func (c *commit) validateRenewal(previous loadedSession, snapshot content) error {
+func (c *commit) validateRenewal(previous loadedSession) error {
 	if previous.last == nil {
 		return nil
 	}
-	stored, _ := previous.last.Get(contentName)
-	if bytes.Equal(stored.Data, previous.content) {
-		return nil
+	result, err := c.validateTransition(previous, previous.last)
+	c.db.NoteConflict(unknownRoute, &result, err)
+	return err
+}
+
+// validateTransition checks a renewal or a change of user. The request has loaded known, and last is what it replaces.
+func (c *commit) validateTransition(known loadedSession, last *sessiondb.Session) (sessiondb.Result, error) {
+	stored, _ := last.Get(contentName)
+	if known.content == nil || bytes.Equal(stored.Data, known.content) {
+		return sessiondb.Result{}, nil
+	}
+	snapshot, err := c.store.decode(known.content)
+	if err != nil {
+		return sessiondb.Result{}, err
 	}
 	latest, err := c.store.decode(stored.Data)
 	if err != nil {
-		return err
+		return sessiondb.Result{}, err
 	}
 	save := sessiondb.DecodedSave{
-		Snapshot: snapshot.values, Own: c.own.values, Latest: latest.values, Version: previous.last.Version(),
-		Rotates: true,
+		Snapshot: snapshot.values, Own: c.own.values, Latest: latest.values, Version: last.Version(),
+		Rotates: true, OwnUser: c.own.user, LatestUser: latest.user,
 	}
-	submittedTwice := previous.last.ID() != idOf(previous.token) // another request has renewed the same token
+	submittedTwice := last.ID() != idOf(known.token) // another request has renewed the same token
 	if submittedTwice {
 		save.Conflict = sessiondb.Merge // as for any login, only a removal is then a conflict
 	}
-	_, outcome, err := c.db.ValidateDecoded(save)
-	if err != nil || !submittedTwice {
-		c.db.CountDecoded(outcome, err)
+	_, result, err := c.db.ValidateDecoded(save)
+	if submittedTwice {
+		return sessiondb.Result{}, err
 	}
-	return err
+	return result, err
 }
 
 // refusedError is a conflict that has refused a commit. A page's changes are to be dropped instead, but scs passes the
@@ -103,40 +133,41 @@ func (e *refusedError) Unwrap() error { return e.error }
 
 // save saves an existing session, and counts any conflict once.
 func (c *commit) save(ctx context.Context) error {
-	outcome, err := c.trySave(ctx, sessiondb.Response{})
+	result, err := c.trySave(ctx, sessiondb.Response{})
 	if !errors.Is(err, session.ErrConflict) {
-		c.db.CountDecoded(outcome, err)
+		c.db.NoteConflict(unknownRoute, &result, err)
 		return err
 	}
 	// The refusal is final if the request ends without a call of ErrorFunc.
-	cancelCount := context.AfterFunc(ctx, func() { c.db.CountDecoded(outcome, err) })
+	cancelCount := context.AfterFunc(ctx, func() { c.db.NoteConflict(unknownRoute, &result, err) })
 	return &refusedError{err, func(response sessiondb.Response) error {
-		outcome, err := c.trySave(ctx, response)
+		result, err := c.trySave(ctx, response)
 		if cancelCount() {
-			c.db.CountDecoded(outcome, err)
+			c.db.NoteConflict(response.Route, &result, err)
 		}
 		return err
 	}}
 }
 
 // trySave saves an existing session, and advances the request's snapshot.
-func (c *commit) trySave(ctx context.Context, response sessiondb.Response) (sessiondb.Outcome, error) {
+func (c *commit) trySave(ctx context.Context, response sessiondb.Response) (sessiondb.Result, error) {
 	var result applied
-	err := update(ctx, c.db, idOf(c.known.token), func(current *sessiondb.Session) (err error) {
+	err := update(ctx, c.db, idOf(c.known.token), c.known.proof, func(current *sessiondb.Session) (err error) {
 		result, err = c.apply(current, response)
 		return err
 	})
 	switch {
 	case errors.Is(err, session.ErrGone) && c.changesNothing():
-		return 0, errNothingLost
+		return sessiondb.Result{}, errNothingLost
 	case err != nil:
-		return 0, err
+		return sessiondb.Result{}, err
 	case result.refusal != nil:
-		return 0, result.refusal
+		return sessiondb.Result{}, result.refusal
 	}
 	c.known.content = result.snapshot
+	c.known.user = c.own.user
 	c.store.requests.remember(ctx, c.known)
-	return result.outcome, nil
+	return result.Result, nil
 }
 
 func (c *commit) changesNothing() bool {
@@ -149,7 +180,7 @@ func (c *commit) changesNothing() bool {
 
 // applied is the result of applying a commit to one revision.
 type applied struct {
-	outcome  sessiondb.Outcome
+	sessiondb.Result
 	snapshot []byte // the request's next one
 	refusal  error  // kept from update, which would count it before it is final
 }
@@ -171,7 +202,7 @@ func (c *commit) apply(current *sessiondb.Session, response sessiondb.Response) 
 	}
 	var result applied
 	var keys []string
-	keys, result.outcome, result.refusal = c.db.ValidateDecoded(sessiondb.DecodedSave{
+	keys, result.Result, result.refusal = c.db.ValidateDecoded(sessiondb.DecodedSave{
 		Snapshot: snapshot.values, Own: c.own.values, Latest: latest.values, Version: current.Version(),
 		Response: response,
 	})
@@ -179,7 +210,7 @@ func (c *commit) apply(current *sessiondb.Session, response sessiondb.Response) 
 		return result, nil //nolint:nilerr // see applied.refusal
 	}
 	next := latest.with(keys, c.own)
-	if result.outcome != sessiondb.Dropped && !c.own.deadline.Equal(snapshot.deadline) {
+	if result.Outcome != sessiondb.Dropped && !c.own.deadline.Equal(snapshot.deadline) {
 		next.deadline = c.own.deadline
 		snapshot.deadline = c.own.deadline
 	}

@@ -11,6 +11,7 @@ import (
 type content struct {
 	deadline time.Time
 	values   map[string]any
+	user     string // see Options.User; set only by decode
 }
 
 func (s *Store) decode(b []byte) (content, error) {
@@ -18,7 +19,11 @@ func (s *Store) decode(b []byte) (content, error) {
 	if err != nil {
 		return content{}, fmt.Errorf("decoding the session (does Options.Codec match SessionManager.Codec?): %w", err)
 	}
-	return content{deadline: deadline, values: values}, nil
+	decoded := content{deadline: deadline, values: values}
+	if s.user != nil {
+		decoded.user = s.user(values)
+	}
+	return decoded, nil
 }
 
 func (s *Store) encode(c content) ([]byte, error) {

@@ -4,6 +4,8 @@
 //	sessions.Store = klatchscs.New(node.Sessions(), klatchscs.Options{})
 //	sessions.ErrorFunc = klatchscs.ErrorFunc
 //
+// Set [Options.User], so that klatch can list and log out users.
+//
 // The store cannot see which values a handler reads, so it cannot merge concurrent requests safely. A request that
 // changes a value replaces the whole session, as with other stores, except for the keys in the setting
 // session.independent. But a commit never restores what a concurrent request has removed, or set to nil or false. Such

@@ -23,6 +23,8 @@ type loadedSession struct {
 	token   string
 	content []byte // the request's snapshot; never modified, because the store shares these bytes
 	proof   string
+	user    string             // in content
+	bound   bool               // klatch has the session under that user; see Store.load
 	deleted bool               // by this request
 	last    *sessiondb.Session // what was stored when this request deleted it, if anything
 }

@@ -25,6 +25,12 @@ type Options struct {
 	// one node. By default every request reads the store, because an scs cookie carries no version with which a node
 	// could detect a stale cache entry.
 	Sticky bool
+	// User returns the name of the user who is logged in, at most 256 bytes, or "" for a guest. It must not modify
+	// values. Without it, klatch cannot list, limit or log out a user's sessions.
+	//
+	// A commit that changes the user is a login or a logout, with or without RenewToken. Requests that have loaded the
+	// session earlier can then no longer commit.
+	User func(values map[string]any) string
 }
 
 // Store implements scs.CtxStore and scs.IterableCtxStore. It is safe for concurrent use.
@@ -32,6 +38,7 @@ type Store struct {
 	tenants  sessionhttp.Tenants
 	codec    upstream.Codec
 	level    sessiondb.Level
+	user     func(values map[string]any) string // may be nil
 	requests requests
 }
 
@@ -58,7 +65,7 @@ func idOf(token string) string {
 
 // New returns a Store that keeps its sessions in m.
 func New(m *session.Manager, opts Options) *Store {
-	s := &Store{tenants: (*sessionhttp.Handle)(m).Tenants(), codec: opts.Codec}
+	s := &Store{tenants: (*sessionhttp.Handle)(m).Tenants(), codec: opts.Codec, user: opts.User}
 	if s.codec == nil {
 		s.codec = upstream.GobCodec{}
 	}
@@ -76,7 +83,7 @@ var errNothingLost = fmt.Errorf("%w; the request changed no value", session.ErrG
 // during a request that changed no value, and if the changes of a GET or HEAD are in conflict and can be dropped.
 func ErrorFunc(w http.ResponseWriter, r *http.Request, err error) {
 	if refused, ok := errors.AsType[*refusedError](err); ok {
-		err = refused.repeat(sessiondb.PresumedResponse(r.Method))
+		err = refused.repeat(sessionhttp.PresumedResponse(r))
 	}
 	if err == nil || errors.Is(err, errNothingLost) {
 		return
@@ -100,7 +107,7 @@ func (s *Store) FindCtx(ctx context.Context, token string) (b []byte, found bool
 	if sessiondb.Secret(token).IsWeak() { // an application may take the token from anywhere, not only from a cookie
 		return nil, false, nil
 	}
-	loaded, err := db.Load(ctx, sessiondb.Secret(token).ID(), sessiondb.LoadOptions{Level: s.level})
+	loaded, user, err := s.load(ctx, db, sessiondb.Secret(token).ID())
 	if errors.Is(err, session.ErrNotFound) {
 		return nil, false, nil
 	}
@@ -111,8 +118,10 @@ func (s *Store) FindCtx(ctx context.Context, token string) (b []byte, found bool
 	if !found {
 		return nil, false, nil
 	}
-	s.requests.remember(ctx, loadedSession{token: token, content: stored.Data, proof: loaded.Proof()})
-	s.keepAlive(ctx, db, loaded.ID(), time.Until(loaded.Created().Add(loaded.Absolute())))
+	s.requests.remember(ctx, loadedSession{
+		token: token, content: stored.Data, proof: loaded.Proof(), user: user, bound: user == loaded.User(),
+	})
+	s.keepAlive(ctx, db, loaded.ID(), time.Until(expiryOf(loaded)))
 	return bytes.Clone(stored.Data), true, nil // a codec may modify its input
 }
 
@@ -145,6 +154,8 @@ func (s *Store) Commit(token string, b []byte, expiry time.Time) error {
 
 // CommitCtx saves the encoded session b for token until expiry. If the same request loaded the session, its changes are
 // checked against those of concurrent requests. If expiry has passed, the session is deleted.
+//
+// To keep logouts final, a token whose session has recently ended fails with [session.ErrGone].
 func (s *Store) CommitCtx(ctx context.Context, token string, b []byte, expiry time.Time) error {
 	if !expiry.After(time.Now()) {
 		return s.DeleteCtx(ctx, token)
@@ -159,13 +170,30 @@ func (s *Store) CommitCtx(ctx context.Context, token string, b []byte, expiry ti
 	}
 	known, found := s.requests.lookup(ctx, token)
 	c := &commit{store: s, db: db, known: known, encoded: b, own: own, expiry: expiry}
+	if known.deleted {
+		return errReused
+	}
 	if !found && !strings.HasPrefix(token, idMark) {
-		if err := c.create(ctx); !errors.Is(err, sessiondb.ErrExists) {
+		switch err := c.create(ctx); {
+		case errors.Is(err, sessiondb.ErrEnded):
+			return errReused
+		case !errors.Is(err, sessiondb.ErrExists):
 			return err
 		}
 	}
-	return c.save(ctx)
+	switch changesUser, err := c.changesUser(ctx); {
+	case err != nil:
+		return err
+	case !changesUser:
+		return c.save(ctx)
+	case own.user == "":
+		return c.logOut(ctx)
+	}
+	return c.setUser(ctx)
 }
+
+// errReused is the error for the token of an ended session. It does not wrap ErrConflict, since no retry would help.
+var errReused = fmt.Errorf("%w: %s", session.ErrGone, sessiondb.ErrEnded.Error())
 
 // minExtension is the shortest time by which keepAlive extends a session.
 const minExtension = 10 * time.Second
@@ -188,13 +216,13 @@ func (s *Store) keepAlive(ctx context.Context, db *sessiondb.Manager, id string,
 			if expiry.After(latest.deadline) {
 				expiry = latest.deadline
 			}
-			if timeout(current.Created(), expiry) <= current.Absolute() { // another request has extended it further
+			if timeout(current.LoggedIn(), expiry) <= current.Absolute() { // another request has extended it further
 				return nil
 			}
 			return setExpiry(current, expiry, latest.deadline)
 		}
 		// If this fails, the request's own commit reports the error.
-		if ctx.Err() == nil && update(ctx, db, id, extend) == nil {
+		if ctx.Err() == nil && update(ctx, db, id, "", extend) == nil {
 			s.keepAlive(ctx, db, id, left)
 		}
 	})
@@ -225,19 +253,24 @@ func (s *Store) AllCtx(ctx context.Context) (map[string][]byte, error) {
 	return all, nil
 }
 
-// update applies change to the latest revision of a session.
-func update(ctx context.Context, db *sessiondb.Manager, id string, change func(*sessiondb.Session) error) error {
+// update applies change to the latest revision of a session. With a request's proof, it fails if the user has changed
+// since that request loaded the session.
+func update(ctx context.Context, db *sessiondb.Manager, id, proof string, change func(*sessiondb.Session) error) error {
 	// The setting session.conflict is meant for the values, not for the one attribute that holds them all.
-	_, err := db.Update(ctx, id, sessiondb.LoadOptions{}, sessiondb.Request{Conflict: sessiondb.Merge}, change)
+	req := sessiondb.Request{Conflict: sessiondb.Merge}
+	_, err := db.Update(ctx, id, sessiondb.LoadOptions{Proof: proof}, req, change)
 	if errors.Is(err, session.ErrNotFound) {
 		return session.ErrGone
 	}
 	return err
 }
 
+// expiryOf returns when a stored session ends.
+func expiryOf(stored *sessiondb.Session) time.Time { return stored.LoggedIn().Add(stored.Absolute()) }
+
 // setExpiry makes a stored session end at expiry, or a little later, but not after deadline.
 func setExpiry(current *sessiondb.Session, expiry, deadline time.Time) error {
-	earliest, latest := timeouts(current.Created(), expiry, deadline)
+	earliest, latest := timeouts(current.LoggedIn(), expiry, deadline)
 	if stored := current.Absolute(); earliest <= stored && stored <= latest {
 		return nil
 	}
@@ -247,12 +280,12 @@ func setExpiry(current *sessiondb.Session, expiry, deadline time.Time) error {
 // timeouts returns the range of acceptable absolute timeouts for a session that ends at expiry, unless a request
 // extends it, and never after deadline. The range spans 10% of the remaining idle time. A stored timeout within it is
 // left alone, so most read-only requests need no write.
-func timeouts(created, expiry, deadline time.Time) (earliest, latest time.Duration) {
+func timeouts(start, expiry, deadline time.Time) (earliest, latest time.Duration) {
 	slack := max(min(time.Until(expiry)/10, deadline.Sub(expiry)), 0)
-	return timeout(created, expiry), timeout(created, expiry.Add(slack))
+	return timeout(start, expiry), timeout(start, expiry.Add(slack))
 }
 
-// timeout returns the time from created to end, rounded up to a millisecond and at least one second.
-func timeout(created, end time.Time) time.Duration {
-	return max(end.Sub(created)+time.Millisecond-1, time.Second).Truncate(time.Millisecond)
+// timeout returns the time from start to end, rounded up to a millisecond and at least one second.
+func timeout(start, end time.Time) time.Duration {
+	return max(end.Sub(start)+time.Millisecond-1, time.Second).Truncate(time.Millisecond)
 }

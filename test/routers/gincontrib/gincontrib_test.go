@@ -69,6 +69,7 @@ func (s ginStore) Logout(c *gin.Context) error {
 // contribSite is an application on gin-contrib/sessions whose requests bring their own handler.
 type contribSite struct {
 	t       *testing.T
+	manager *session.Manager
 	store   ginStore
 	router  *gin.Engine
 	handler func(*gin.Context) error
@@ -79,8 +80,14 @@ func newContribSite(t *testing.T) *contribSite {
 	signingKey := make([]byte, 32)
 	router := gin.New()
 	store := ginStore{gorilla.New(node.Sessions(), signingKey)}
+	store.User = func(values map[any]any) string {
+		if user := values[userKey]; user != nil {
+			return fmt.Sprint(user)
+		}
+		return ""
+	}
 	router.Use(store.Middleware)
-	s := &contribSite{t: t, store: store, router: router}
+	s := &contribSite{t: t, manager: node.Sessions(), store: store, router: router}
 	router.GET("/", func(c *gin.Context) {
 		c.Request = c.Request.WithContext(c.Request.Context()) // as middleware for tracing does
 		if err := s.handler(c); err != nil {
@@ -153,6 +160,21 @@ func TestGinContribLoginKeepsItsValuesWhenTheUserChanges(t *testing.T) {
 	s.expect("Bob's cookie in Ann's browser", bob, "bob", "pen")
 }
 
+func TestGinContribUserCanBeLoggedOutEverywhere(t *testing.T) {
+	s := newContribSite(t)
+	laptop, bob := s.login(nil, "ann"), s.login(nil, "bob")
+	phone := s.visit(s.visit(nil, fillCart), func(c *gin.Context) error {
+		sessions.Default(c).Set(userKey, "ann")
+		return sessions.Default(c).Save()
+	})
+	if err := s.manager.LogoutUser(t.Context(), "ann"); err != nil {
+		t.Fatal(err)
+	}
+	s.expect("Ann's cookie from Login", laptop, nil, nil)
+	s.expect("Ann's cookie from Set and Save", phone, nil, nil)
+	s.expect("Bob's cookie", bob, "bob", nil)
+}
+
 func TestGinContribLogoutIsFinal(t *testing.T) {
 	s := newContribSite(t)
 	for name, late := range map[string]func(*gin.Context) error{
@@ -176,6 +198,7 @@ func TestGinContribLogoutIsFinal(t *testing.T) {
 
 func TestGinContribSaveMergesNothingAndUndoesNoRemoval(t *testing.T) {
 	s := newContribSite(t)
+	s.store.User = nil // or a change of user would refuse the slow request
 	for _, test := range []struct{ meanwhile, wantUser, wantCart any }{
 		{meanwhile: "bob", wantUser: "ann", wantCart: "tea"},
 		{meanwhile: nil, wantUser: nil, wantCart: nil},

@@ -1,0 +1,105 @@
+package scs
+
+import (
+	"context"
+	"errors"
+
+	"klatch/internal/sessiondb"
+	"klatch/session"
+)
+
+// This file keeps a session's user in step with its values; see Options.User.
+
+// userIn returns the user in a stored session's values.
+func (s *Store) userIn(loaded *sessiondb.Session) string {
+	stored, found := loaded.Get(contentName)
+	if s.user == nil || !found {
+		return ""
+	}
+	decoded, _ := s.decode(stored.Data) // scs decodes it too, and reports the error
+	return decoded.user
+}
+
+// load returns a session and the user in its values. If the login predates Options.User, load binds that user first.
+func (s *Store) load(ctx context.Context, db *sessiondb.Manager, id string) (*sessiondb.Session, string, error) {
+	loaded, err := db.Load(ctx, id, sessiondb.LoadOptions{Level: s.level})
+	if err != nil {
+		return nil, "", err
+	}
+	user := s.userIn(loaded)
+	if user == "" || user == loaded.User() {
+		return loaded, user, nil
+	}
+	login := sessiondb.Login{User: user, KeepSecret: true}
+	login.Change = func(latest *sessiondb.Session) error { // a login restarts the absolute timeout
+		return latest.SetTimeouts(0, timeout(db.Now(), expiryOf(latest)))
+	}
+	// A full store must not keep the user from reading or logging out. The next request tries again.
+	_, _ = db.SetUser(ctx, loaded, login)
+	loaded, err = db.Load(ctx, id, sessiondb.LoadOptions{Level: s.level})
+	if err != nil {
+		return nil, "", err
+	}
+	return loaded, s.userIn(loaded), nil
+}
+
+// changesUser reports whether the commit of an existing session is a login or a logout.
+func (c *commit) changesUser(ctx context.Context) (bool, error) {
+	if c.store.user == nil || c.known.content != nil {
+		return c.own.user != c.known.user, nil
+	}
+	current, err := c.loadLatest(ctx) // there is no snapshot, as inside Iterate
+	if err != nil {
+		return false, err
+	}
+	return c.own.user != current.User(), nil
+}
+
+func (c *commit) loadLatest(ctx context.Context) (*sessiondb.Session, error) {
+	opts := sessiondb.LoadOptions{Level: sessiondb.Latest, Proof: c.known.proof}
+	current, err := c.db.Load(ctx, idOf(c.known.token), opts)
+	if errors.Is(err, session.ErrNotFound) {
+		return nil, session.ErrGone
+	}
+	return current, err
+}
+
+// logOut saves a logout that keeps the token. If that fails, as when a thief's request has just renewed the token, it
+// ends the session instead.
+func (c *commit) logOut(ctx context.Context) error {
+	ctx = sessiondb.ForLogout(ctx)
+	if err := c.setUser(ctx); err != nil {
+		return c.store.DeleteCtx(ctx, c.known.token)
+	}
+	return nil
+}
+
+// setUser saves a login or logout that keeps the token. It replaces all values, because what other requests have saved
+// for one user must not reach the next.
+func (c *commit) setUser(ctx context.Context) error {
+	current, err := c.loadLatest(ctx)
+	if err != nil {
+		return err
+	}
+	var result sessiondb.Result
+	login := sessiondb.Login{User: c.own.user, KeepSecret: c.own.user != "", Unbind: c.own.user == ""}
+	login.Response.Route = unknownRoute
+	login.Change = func(latest *sessiondb.Session) (err error) {
+		if result, err = c.validateTransition(c.known, latest); err != nil {
+			return err
+		}
+		latest.Set(contentName, sessiondb.Bytes(c.encoded))
+		start := latest.LoggedIn()
+		if !login.Unbind { // a login restarts the absolute timeout
+			start = c.db.Now()
+		}
+		_, absolute := timeouts(start, c.expiry, c.own.deadline)
+		return latest.SetTimeouts(0, absolute)
+	}
+	if _, err := c.db.SetUser(ctx, current, login); err != nil {
+		return err
+	}
+	c.db.NoteConflict(unknownRoute, &result, nil)
+	c.remember(ctx, current)
+	return nil
+}
