@@ -24,10 +24,13 @@ func TestMiddlewareKeepsInFlightSessionAlive(t *testing.T) {
 				resp := httptest.NewRecorder()
 				wrap := middleware(n.all[0], sessionhttp.Policy{})
 				wrap(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
-					if locking == sessiondb.Optimistic { // an exclusive request has loaded its session on arrival
+					duration := 5*idle + time.Second
+					if locking == sessiondb.Optimistic {
 						From(r).User()
+					} else { // it has loaded its session on arrival; see also TestHungHandlerLosesItsLock
+						duration = min(duration, maxHold-time.Second)
 					}
-					time.Sleep(5*idle + time.Second)
+					time.Sleep(duration)
 					setX("1")(r)
 				})).ServeHTTP(resp, request)
 				if resp.Code != http.StatusOK {
