@@ -17,7 +17,7 @@ func TestConsoleBrowsesData(t *testing.T) {
 	all := startShop(t)
 	o := newOperator(openBrowser(t)("http://"+all[0].Admin), all[0].Admin, all)
 
-	o.wantTabs("Overview Sessions Users Nodes Cache")
+	o.wantTabs("Overview Sessions Users Conflicts Nodes Cache")
 	o.navigate("/nodes", "Nodes")
 	o.click(`#n2 a[href$="level=debug"]`)
 	o.waitFor("h1", "Set the log level of n2 to debug")
@@ -29,6 +29,9 @@ func TestConsoleBrowsesData(t *testing.T) {
 	o.submit("prefix", "customer5")
 	o.waitFor("#list tbody tr:first-child", "customer50@shop.example")
 	o.shoot("users")
+
+	o.navigate("/conflicts", "Conflicts")
+	o.shoot("conflicts")
 
 	o.navigate("/sessions", "Sessions")
 	o.submit("user", "grace")

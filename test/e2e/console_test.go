@@ -131,7 +131,7 @@ func (o operator) looksAtATenant() {
 		`{"hosts":["shop.example"],"settings":{"limits.rate":100,"limits.concurrent":8}}`, []int{http.StatusCreated})
 	o.open("/tenants")
 	o.waitFor("main", "shop.example")
-	o.wantTabs("Overview Sessions Users Nodes Tenants Cache")
+	o.wantTabs("Overview Sessions Users Conflicts Nodes Tenants Cache")
 	o.shoot("tenants")
 	o.reloadUntil("/tenants?tenant=shop", "main",
 		`(?s)session.idle\t2h\tnode n1.*`+
