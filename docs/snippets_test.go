@@ -19,6 +19,26 @@ func TestGuideSnippetsAreCompiled(t *testing.T) {
 	checkSnippets(t, gin, "../test/routers/gincontrib/gincontrib_test.go")
 }
 
+// TestRefresh in test/applications runs these files against an OAuth provider.
+func TestRefreshRecipesAreTested(t *testing.T) {
+	recipe := regexp.MustCompile("(?s)# Refreshing OAuth tokens\n.*?```\\w+\n(.*?)```")
+	for guide, source := range map[string]string{
+		"how-to/sessions.md":        "../test/applications/go/oauth.go",
+		"how-to/spring-boot.md":     "../test/applications/spring/OAuth.java",
+		"how-to/django.md":          "../test/applications/django/oauth.py",
+		"../clients/node/README.md": "../test/applications/express/oauth.cjs",
+	} {
+		code := read(t, source)
+		if strings.HasSuffix(source, ".java") {
+			code = strings.ReplaceAll(code, "\n    ", "\n") // the beans are in a nested class
+		}
+		match := recipe.FindStringSubmatch(read(t, guide))
+		if match == nil || !strings.Contains(code, match[1]) {
+			t.Errorf("%s lacks the recipe in %s", guide, source)
+		}
+	}
+}
+
 // checkSnippets reports each block of Go code in markdown that none of the source files contains.
 func checkSnippets(t *testing.T, markdown string, sources ...string) {
 	t.Helper()

@@ -35,6 +35,16 @@
 //	stream=ID           waits after the first byte of the response
 //	redirect=1          redirects to /app
 //
+// # OAuth tokens
+//
+// For TestRefresh, also part of make clients, all applications but Tomcat's are clients of the [Provider] in ISSUER:
+//
+//	PUT /tokens[?refresh=]   makes the session's access token expire now, and may replace its refresh token
+//	any [/locked]/api        calls the provider's API, after a refresh if the access token has expired
+//
+// With block=1, the refresh is the recipe in the framework's guide. With stamp=1, a middleware first writes the time to
+// an attribute that is not independent.
+//
 // # Remote handlers
 //
 // TestOverlaps, also part of make clients, writes its handlers once for all frameworks, and decides the order of their

@@ -196,10 +196,9 @@ func (s *site) waitForSessions(t *testing.T, user string, want int) (ids []strin
 	return ids
 }
 
-// storeOperations returns how many operations on sessions and users all nodes have sent to the store.
-func (s *site) storeOperations(t *testing.T) int {
+// metrics returns the metrics of all nodes, including embedded ones.
+func (s *site) metrics(t *testing.T) (metrics string) {
 	t.Helper()
-	var metrics string
 	for _, n := range s.nodes {
 		metrics += n.Metrics()
 	}
@@ -212,7 +211,14 @@ func (s *site) storeOperations(t *testing.T) int {
 			metrics += string(body)
 		}
 	}
+	return metrics
+}
+
+// storeOperations returns how many operations on sessions and users all nodes have sent to the store.
+func (s *site) storeOperations(t *testing.T) int {
+	t.Helper()
 	const name = "klatch_store_operations_total"
+	metrics := s.metrics(t)
 	sessions := testcluster.Metric(t, metrics, name, `kind="session"`)
 	return int(sessions + testcluster.Metric(t, metrics, name, `kind="user"`))
 }

@@ -12,6 +12,7 @@ import time
 from urllib.parse import urlsplit
 from urllib.request import ProxyHandler, build_opener
 
+import oauth
 from asgiref.sync import sync_to_async
 from django.conf import settings
 from django.contrib import auth
@@ -243,6 +244,8 @@ urlpatterns = [
     path("style.css", lambda request: HttpResponse()),
     path("renew", renew),
     path("remote", remote),
+    path("tokens", oauth.expire_tokens),
+    re_path(r"^(?:locked/)?api$", oauth.stamp(oauth.call_api)),
     path("readyz", lambda request: HttpResponse()),
 ]
 

@@ -7,6 +7,7 @@ const { promisify } = require("node:util");
 const express = require("express");
 const passport = require("passport");
 const { Strategy } = require("passport-local");
+const { callApi, expireTokens, stamp } = require("./oauth.cjs");
 const { runCommands } = require("./remote.cjs");
 
 const { ADDRESS, GATE, NAME, REDIS_URL, SENTINELS, SESSIONS } = process.env;
@@ -119,6 +120,8 @@ app.delete("/app", route(destroy));
 app.put("{/locked}/app", route(set));
 app.put("{/locked}/list", route(append));
 app.put("{/locked}/object", route(setMember));
+app.put("/tokens", expireTokens);
+app.all("{/locked}/api", stamp, callApi);
 app.all("/remote", async (req, res) => {
   await runCommands(req, req.sessionID);
   res.status(Number(req.query.status)).location("/app").send("done");

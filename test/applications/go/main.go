@@ -41,6 +41,9 @@ func main() {
 	pages.HandleFunc("POST /logout", logout)
 	pages.HandleFunc("POST /renew", renew)
 	pages.Handle("/remote", remoteHandler(node.Sessions()))
+	pages.Handle("PUT /tokens", change(expireToken))
+	pages.Handle("/api", stamp(callAPI))
+	pages.Handle("/locked/api", stamp(callAPI))
 	pages.Handle("POST /app", change(create))
 	pages.Handle("GET /app", change(func(*http.Request, *session.Current) error { return nil }))
 	pages.Handle("DELETE /app", change(func(r *http.Request, s *session.Current) error {
