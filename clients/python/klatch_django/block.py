@@ -24,7 +24,7 @@ class Block(abc.ABC):
 
     @abc.abstractmethod
     def begin(self) -> None:
-        """Save earlier changes, take the lock with this block as its holder, and reload the session."""
+        """Take the lock with this block as its holder, and bring the session up to date."""
 
     @abc.abstractmethod
     def save(self) -> None:

@@ -118,6 +118,18 @@ class RemoteSession:
         self._accept(granted["session"], response)
         self._prefetched = True
 
+    def prefetch(self) -> None:
+        """Fetch the state under the lock, so that the next read needs no call."""
+        self.read()
+        self._prefetched = True
+
+    def rewind(self, earlier: "RemoteSession") -> None:
+        """Return to a copy from before the lock, or a save would undo another request's change of user or timeout."""
+        self.state = earlier.state
+        self.version = earlier.version
+        self.proof = earlier.proof
+        self._prefetched = False
+
     def save(self, change: dict[str, Any], ending: object) -> dict[str, Any]:
         """Apply a change, and keep the key. ending is REQUEST or a block if this is its last save, and otherwise None.
 

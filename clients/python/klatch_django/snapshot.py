@@ -55,6 +55,10 @@ class Snapshot:
         if not self.dropped:
             self._apply(change)
 
+    def equals(self, attributes: Fields) -> bool:
+        """Report whether these are the snapshot's attributes. They are compared as JSON, in which 1 is not true."""
+        return json.dumps(sorted(attributes.items())) == json.dumps(sorted(self.attributes.items()))
+
     def start_request(self) -> None:
         """Let the next save count as the first of a new request, which has loaded this snapshot."""
         self._versions = {"version": self._versions["version"]}

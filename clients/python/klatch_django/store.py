@@ -37,6 +37,7 @@ from .turns import Turns
 EXPIRY_KEY = "_session_expiry"
 MAX_IDLE = 10**9  # seconds; the API's limit
 MAX_DRAWS = 16  # of a key, while a server of the store is down
+MAX_EARLY_SAVES = 5  # before a block, while other tasks of the request keep changing the session
 
 logger = logging.getLogger("klatch")
 
@@ -104,7 +105,7 @@ class SessionStore(SessionBase):
     def lock(self) -> Block:
         """Return a context manager, for `with` or `async with`, that holds the session's lock across all servers.
 
-        Entering saves earlier changes and reloads the session, so read it again inside. Leaving saves, even after an
+        Entering brings the session up to date, so read it again inside. Leaving saves, even after an
         exception. Both raise SessionInterrupted if another request has ended the session or replaced its key.
         """
         return _LockedBlock(self)
@@ -489,20 +490,45 @@ class _LockedBlock(_SessionBlock):
         remote = session.remote
         if remote.is_latest and session._is_observed and self.locks.join(remote.secret, self):
             return
-        self._settle()
+        if remote.revoked and self._has_earlier_changes():
+            self._save_changes(HTTPStatus.OK, ending=None)  # a login gets a new key, which is the one to lock
         snapshot = session._snapshot
+        unlocked = copy.copy(remote)
         with session._calling(SessionInterrupted):
             remote.lock(self)
-        if snapshot and not snapshot.dropped:
-            self._settle()  # what the request's other tasks have changed during the wait
+        if self._has_earlier_changes():
+            if self._is_up_to_date(unlocked.user):
+                # They go with the block's save. A request that loaded them without the block's would get a conflict.
+                session._snapshot = Snapshot(remote.version, remote.body)
+                return
+            if snapshot:
+                remote.rewind(unlocked)
+            self._save_earlier_changes()
         session._session_cache = session.load()
         if remote.replaced or (snapshot and not session.session_key):
             raise SessionInterrupted("The session has ended, or its key has been replaced.")
 
-    def _settle(self) -> None:
-        """Save what Django would if the request ended here."""
-        if self.session.modified or settings.SESSION_SAVE_EVERY_REQUEST:
+    def _has_earlier_changes(self) -> bool:
+        """Report whether Django would save any change if the request ended here."""
+        return (self.session.modified or settings.SESSION_SAVE_EVERY_REQUEST) and self.session._has_changes()
+
+    def _is_up_to_date(self, user: str) -> bool:
+        """Report whether the session that has come with the lock is the request's snapshot, and still has that user."""
+        session = self.session
+        remote = session.remote
+        if not (session._snapshot and session._is_observed and remote.is_latest):
+            return False
+        return remote.user == user and session._snapshot.equals(remote.state["attributes"])
+
+    def _save_earlier_changes(self) -> None:
+        """Save and fetch the result. Repeat that if another task has made a change, which the reload would lose."""
+        session = self.session
+        for _ in range(MAX_EARLY_SAVES):
             self._save_changes(HTTPStatus.OK, ending=None)
+            with session._calling(SessionInterrupted):
+                session.remote.prefetch()
+            if session._snapshot.dropped or not session._has_changes():
+                return
 
     def _save_changes(self, status: int | None, ending: object) -> None:
         if not self.session._has_changes():

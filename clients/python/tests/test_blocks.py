@@ -88,9 +88,39 @@ class BlockTests(SimpleTestCase):
                 session["cart"]["pen"] = value
             self.assertEqual([route for route, _, _ in calls], ["POST /v1/session/lock?passive", last])
 
-    def test_earlier_changes_are_saved_dropped_or_refused(self):
+    def test_earlier_changes_are_saved_with_the_block(self):
         browser = Browser(n=0)
-        browser.submit(put(a=1), self.block(stored(n=0, a=1)))
+        browser.submit(put(a=1), self.block(stored(n=0), increment), stored(n=1, a=1))
+        browser.submit(put(a=2), self.block(), stored(n=1, a=2))
+
+    def test_stamped_post_that_loads_during_the_block_of_another_succeeds(self):
+        def pause(request):
+            step.wait(60)
+            step.wait(60)
+
+        def finish_first(request):
+            step.wait(60)
+            first.result()
+
+        browser = Browser(n=0)
+        step = threading.Barrier(2)
+        with ThreadPoolExecutor(1) as pool:
+            first = pool.submit(browser.copy().submit, put(seen=1), call("get", "n"), self.block(pause, increment))
+            step.wait(60)
+            browser.submit(put(seen=2), call("get", "n"), finish_first, self.block(increment))
+        self.assertEqual(browser.read(), {"n": 2, "seen": 1})
+
+    def test_earlier_changes_undo_no_change_of_user_or_timeout(self):
+        browser = Browser(n=0)
+        browser.visit(login(1))
+        browser.submit(put(a=1), browser.meanwhile(call("set_expiry", 500)), self.block(increment))
+        self.assertEqual(browser.state()["idleSeconds"], 500)
+        browser.visit(put(a=2), browser.meanwhile(call("pop", "_auth_user_id")), self.block(crash), want=400)
+        self.assertEqual(browser.state()["user"], "")
+
+    def test_earlier_changes_to_an_outdated_session_are_saved_dropped_or_refused(self):
+        browser = Browser(n=-1)
+        browser.submit(put(a=1), browser.meanwhile(increment), self.block(locked, stored(n=0, a=1)))
         browser.visit(call("get", "n"), browser.meanwhile(increment), put(a=2), self.block(increment))
         self.assertEqual(browser.read(), {"n": 2, "a": 1})
         browser.submit(call("get", "n"), browser.meanwhile(increment), call("pop", "a"), self.block(crash), want=409)
@@ -234,6 +264,18 @@ class TaskTests(SimpleTestCase):
         with self.after_grant(lambda: self.session.update({"a": 1})):
             await increment_slowly(self.session)
         self.assert_released_with(n=1, a=1)
+
+    def test_change_by_another_task_during_the_reload_is_kept(self):
+        def read(remote):
+            original(remote)
+            self.session.setdefault("b", 1)
+
+        original = RemoteSession.read
+        self.session["a"] = 1
+        self.browser.visit(increment)
+        with mock.patch.object(RemoteSession, "read", read), self.session.lock():
+            self.session["n"] += 1
+        self.assert_released_with(n=2, a=1, b=1)
 
     async def test_canceled_waiter_releases_what_it_is_granted(self):
         task = asyncio.create_task(increment_slowly(self.session))

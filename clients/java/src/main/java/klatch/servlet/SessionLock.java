@@ -39,7 +39,7 @@ public final class SessionLock {
     private SessionLock() {}
 
     /**
-     * Saves the request's changes, locks and reloads its session, and returns the block's result. It then saves and
+     * Locks the request's session, brings it up to date, and returns the block's result. It then saves and
      * releases the lock, also if the block has thrown. If the request already has the lock, it keeps it.
      *
      * <p>The reload may replace the session's objects, so call {@code getAttribute} again in and after the block.

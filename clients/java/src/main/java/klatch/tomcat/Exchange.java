@@ -243,13 +243,19 @@ final class Exchange implements AsyncListener {
                 throw new KlatchException(409, "The request has lost its session, or the session's lock", null);
             }
             if (acquires) {
-                checkChangeOfId();
-                StoredSession previous = stored;
-                stored = previous.restart();
-                stored.lockAfter(previous);
+                lockForBlock();
             }
         });
         return acquires;
+    }
+
+    private void lockForBlock() {
+        checkChangeOfId();
+        if (!stored.lockWithChanges()) {
+            StoredSession previous = stored;
+            stored = previous.restart();
+            stored.lockAfter(previous);
+        }
     }
 
     /** Saves a block's changes, and releases the lock if the block has acquired it. */

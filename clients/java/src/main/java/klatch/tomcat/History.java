@@ -46,6 +46,10 @@ final class History {
         }
     }
 
+    boolean isPinned() {
+        return pinned != null;
+    }
+
     /** Returns the stored version that equals the snapshot, or 0. */
     long version(State state) {
         return pinned == null ? state.version : 0;

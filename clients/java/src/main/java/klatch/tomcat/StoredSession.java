@@ -130,10 +130,39 @@ final class StoredSession {
         }
     }
 
+    /**
+     * Locks the session if the request has unsaved changes, and reports whether its snapshot is still the latest state.
+     * The changes then go with the block's save: a request that loaded them without the block's would get a conflict.
+     * Otherwise the caller must {@link #restart}.
+     */
+    boolean lockWithChanges() {
+        view.encode(false);
+        if (view.state.hasNewKey() || !hasChanges()) {
+            return false;
+        }
+        Reply reply = tryLock();
+        if (lock == null) {
+            return false;
+        }
+        Revision latest = Revision.of(reply);
+        synchronized (session.lock) {
+            if (!view.isUpToDate(latest)) {
+                return false;
+            }
+            view.exclusive = true;
+        }
+        credentials.update(reply);
+        return true;
+    }
+
     /** Saves and ends this use, and returns the one in which the request goes on to {@link #lockAfter} it. */
     StoredSession restart() {
         enteringBlock = true;
-        save(false);
+        if (lock == null) {
+            save(false);
+        } else {
+            saveBlock(true);
+        }
         StoredSession next;
         synchronized (session.lock) {
             next = new StoredSession(session, view.exchange);
@@ -236,12 +265,18 @@ final class StoredSession {
     }
 
     private Outcome trySaveUnderLock(boolean last) {
+        tryLock();
+        view.encode(last);
+        return settle(last, true);
+    }
+
+    /** Takes the lock without a reload, unless the ID has ended or been replaced. */
+    private Reply tryLock() {
         Reply reply = send(ClusterLock.acquisition(view.state.storedKey));
         if (!reply.isGone() && reply.status() != 409) { // a login or an early save may succeed even then
             takeLock(reply.orThrow());
         }
-        view.encode(last);
-        return settle(last, true);
+        return reply;
     }
 
     /** Saves with the snapshot's version, and then with its content if klatch needs that. */

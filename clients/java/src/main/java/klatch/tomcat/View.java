@@ -109,6 +109,16 @@ final class View {
                         .anyMatch(author -> author.history.hasRead(name, addedOrRemoved));
     }
 
+    /** Reports whether the request can go on with its snapshot and its objects as if it had just loaded a revision. */
+    boolean isUpToDate(Revision latest) {
+        return !finishing
+                && state == session.views.state
+                && !history.isPinned()
+                && used.values().stream().allMatch(state::contains)
+                && state.user.equals(latest.text("user"))
+                && state.changesIn(latest).isEmpty();
+    }
+
     boolean overlaps(View other) {
         return used.values().stream().anyMatch(other::uses);
     }

@@ -72,6 +72,32 @@ class LockedBlocksTest extends ClusterFixture {
         }
     }
 
+    @ParameterizedTest
+    @ValueSource(booleans = {true, false})
+    void stampedPostThatLoadsDuringAnothersBlockSucceeds(boolean sameServer) throws Exception {
+        var firstHasLocked = new CompletableFuture<Void>();
+        var secondHasRead = new CompletableFuture<Void>();
+        var first = Browser.inBackground(() -> browser.send("POST", a.url, (request, response) -> {
+            request.getSession().setAttribute("stamp", 1);
+            SessionLock.call(request, () -> {
+                firstHasLocked.complete(null);
+                secondHasRead.get();
+                return list(request.getSession()).add("first");
+            });
+        }));
+        firstHasLocked.get();
+        var second = browser.send("POST", sameServer ? a.url : b.url, (request, response) -> {
+            request.getSession().setAttribute("stamp", 2);
+            list(request.getSession());
+            secondHasRead.complete(null);
+            first.get();
+            add(request, "second");
+        });
+        assertEquals(200, first.get().status());
+        assertEquals(200, second.status(), second.body());
+        assertEquals(List.of("first", "second"), browser.get(b, "list"));
+    }
+
     @Test
     void blocksOfManyRequestsAndThreadsLoseNothing() throws Exception {
         var tabs = new ArrayList<Future<?>>();
@@ -126,10 +152,16 @@ class LockedBlocksTest extends ClusterFixture {
         });
     }
 
-    @Test
-    void blockCostsTwoCalls() throws Exception {
+    @ParameterizedTest
+    @ValueSource(booleans = {true, false})
+    void blockCostsTwoCalls(boolean stamps) throws Exception {
         long calls = a.manager.getHealth().getCalls();
-        succeed(a.url, (request, response) -> add(request, 1));
+        succeed(a.url, (request, response) -> {
+            if (stamps) {
+                request.getSession().setAttribute("stamp", 1);
+            }
+            add(request, 1);
+        });
         assertEquals(1 + 2, a.manager.getHealth().getCalls() - calls);
     }
 
@@ -138,7 +170,8 @@ class LockedBlocksTest extends ClusterFixture {
         succeed(a.url, (request, response) -> {
             List<Object> list = list(request.getSession());
             list.add("before");
-            assertEquals(List.of("before"), SessionLock.call(request, () -> browser.get(b, "list")));
+            assertEquals(List.of(), SessionLock.call(request, () -> browser.get(b, "list")));
+            assertEquals(List.of("before"), browser.get(b, "list"));
             list.add("after");
         });
         assertEquals(List.of("before", "after"), browser.get(b, "list"));
@@ -169,6 +202,7 @@ class LockedBlocksTest extends ClusterFixture {
         assertEquals(status, page.status());
         assertEquals(seen, browser.get(b, "list").toString());
         assertNull(browser.get(a, "verified"));
+        assertFalse(isLocked());
     }
 
     @ParameterizedTest
