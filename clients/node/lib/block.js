@@ -5,7 +5,7 @@ const { restoreCookie } = require("./cookies.js");
 const { KlatchError } = require("./errors.js");
 const { observerOf } = require("./observer.js");
 
-const MAX_LOCK_ATTEMPTS = 5;
+const MAX_READS = 5;
 
 /** One call of `store.withLock`. docs/reference/clients.md#locking has its steps. */
 class Block {
@@ -38,48 +38,64 @@ class Block {
       await this.#commit();
       return result;
     } finally {
-      this.#visit.unlock(this);
+      await this.#visit.unlock(this);
     }
   }
 
   async #lock() {
     const visit = this.#visit;
-    for (let attempt = 0; attempt < MAX_LOCK_ATTEMPTS; attempt++) {
-      while (visit.pending) await visit.pending;
-      if (this.#hasEnded()) throw new KlatchError(409, "session-gone", "the request has ended its session");
-      if (visit.stored.hasLock) return visit.stored.checkLock();
-      if (!visit.stored.exists) return;
-      if (this.#hasEarlierChanges()) await this.#saveEarlierChanges();
-      const ongoing = this.#res?.writableEnded === false && !visit.upgraded;
-      const latest = await visit.lockLatest(ongoing, this.#onError);
+    while (visit.pending) await visit.pending;
+    this.#checkNotEnded();
+    if (visit.stored.hasLock) return visit.stored.checkLock();
+    if (visit.stored.exists && visit.regenerated) await this.#saveEarlierChanges(); // the lock must be on the new ID
 
-      // Other code of this request may have changed the session during the wait. Reloading would lose those changes,
-      // and klatch would not validate them under the lock.
-      const interfered = visit.pending || this.#hasEnded() || this.#hasEarlierChanges();
-      if (!interfered && latest.id === visit.stored.id) return this.#reload(latest);
-      latest.unlock();
+    // A third read is needed only if other code of this request changes the session during these calls.
+    for (let reads = 0; reads < MAX_READS; reads++) {
+      if (!visit.stored.exists) return;
+      const ongoing = this.#res?.writableEnded === false && !visit.upgraded;
+      const latest = await visit.readLocked(ongoing, this.#onError);
+      this.#checkNotEnded();
+      if (!visit.pending && !visit.regenerated) {
+        if (!this.#hasEarlierChanges()) return this.#reload(latest);
+        if (visit.stored.hasSnapshot(latest)) return this.#keepEarlierChanges(latest);
+      }
+      await this.#saveEarlierChanges();
     }
-    throw new KlatchError(409, "conflict", "the request keeps changing its session while withLock waits for the lock");
+    throw new KlatchError(409, "conflict", "the request keeps changing its session while withLock reloads it");
   }
 
   /** Updates `req.session` in place, because the application may hold a reference to it. */
   #reload(latest) {
+    this.#adopt(latest);
+    this.#visit.reads = observerOf(this.#req.session).reset(latest.attributes);
+  }
+
+  /** Leaves the changes to the block's save. A request that loaded them without the block's would get a conflict. */
+  #keepEarlierChanges(latest) {
+    latest.unsaved = this.#visit.stored.unsaved;
+    this.#adopt(latest);
+  }
+
+  #adopt(latest) {
     const { session } = this.#req;
     const previous = this.#visit.stored;
     if (equal(latest.attributes.cookie, previous.attributes.cookie)) latest.expires = previous.expires;
     else session.cookie = restoreCookie(latest.toCookie());
     this.#visit.adopt(latest);
-    this.#visit.reads = observerOf(session).reset(latest.attributes);
     this.#onReload(session, latest);
   }
 
   async #saveEarlierChanges() {
+    while (this.#visit.pending) await this.#visit.pending;
+    this.#checkNotEnded();
+    if (!this.#hasEarlierChanges()) return;
     this.#visit.status = 200; // so that a conflict drops the changes of a GET, instead of failing it
     try {
       await this.#save();
     } finally {
       this.#visit.status = undefined;
     }
+    this.#checkNotEnded(); // a save can end the session, as when its cookie has expired
   }
 
   async #commit() {
@@ -102,6 +118,10 @@ class Block {
     const { stored, regenerated } = this.#visit;
     const known = stored.exists ? stored.attributes : {};
     return Boolean(regenerated) || isModified(known, toAttributes(this.#req.session, known));
+  }
+
+  #checkNotEnded() {
+    if (this.#hasEnded()) throw new KlatchError(409, "session-gone", "the request has ended its session");
   }
 
   #hasEnded() {

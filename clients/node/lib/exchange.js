@@ -6,7 +6,7 @@ const { changedNames, equal, isModified, toAttributes } = require("./attributes.
 const { isHttps, restoreCookie } = require("./cookies.js");
 const { KlatchError, droppedError, isConflict } = require("./errors.js");
 const { observe } = require("./observer.js");
-const { onRequestEnd } = require("./request-end.js");
+const { watchRequest } = require("./request-end.js");
 const { holdResponse, useDictionaryMode } = require("./response.js");
 const { lifetimeOf } = require("./stored-session.js");
 
@@ -79,11 +79,15 @@ class Exchange {
   async #lock() {
     const req = this.#req;
     const visit = this.#visit;
-    await visit.stored.lock((error) => this.#config.onError(error, req));
+    const onError = (error) => this.#config.onError(error, req);
+    await visit.stored.lock(onError);
     if (!visit.stored.hasLock) return;
     visit.addHolder(this);
-    const isCaller = () => this.#config.currentRequest()?.req === req;
-    onRequestEnd(req, this.#res, isCaller, () => visit.unlock(this));
+    watchRequest(req, this.#res, {
+      isCaller: () => this.#config.currentRequest()?.req === req,
+      onEnd: () => visit.unlock(this),
+      onOverdue: () => visit.expire(this, onError),
+    });
   }
 
   /** Returns a promise if the response has to wait. */

@@ -2,39 +2,35 @@
 
 const { Socket } = require("node:net");
 
-// A handler that destroys the socket has ended. But the server's timeouts do the same to one that still runs.
-const DESTROYED_SOCKET_GRACE_MS = 5_000;
+// Longer than the second request of a double click waits for the lock, so that it never runs beside the first.
+const CLOSED_GRACE_MS = 30_000;
 
 /**
- * Calls `listener` when a request has ended, also if it never calls `res.end`. A browser that disconnects does not end
- * a handler, unless that is piping the response. `isCaller` reports whether the running code belongs to this request.
+ * Calls `onEnd` when a request has ended, also if it never calls `res.end`. A closed connection does not end a handler,
+ * unless that is piping the response. But the handler may have returned unnoticed, so `onOverdue` is called 30 seconds
+ * later. `isCaller` reports whether the running code belongs to this request.
  */
-function onRequestEnd(req, res, isCaller, listener) {
+function watchRequest(req, res, { isCaller, onEnd, onOverdue }) {
   // A pipelined response that waits for its turn gets no event from its socket. In HTTP/2, requests share the socket.
   const socket = req.httpVersionMajor === 1 && req.socket instanceof Socket ? req.socket : undefined;
   const connection = socket ?? res;
   let closed = false;
   let source;
+  let grace;
 
   function end() {
     connection.off("close", onClose);
     connection.off("newListener", onNewListener);
-    listener();
+    clearTimeout(grace);
+    onEnd();
   }
 
   function onClose() {
     closed = true;
     // A pipeline from a generator or a web stream emits no "pipe". Like any careful writer, it waits for "drain".
     const piping = source ? !source.readableEnded : res.listenerCount("drain") > 0;
-    const closedByServer = socket && !socket.readableEnded && !socket.errored;
-    if (piping || res.writableEnded) {
-      end();
-    } else if (closedByServer) {
-      setTimeout(end, DESTROYED_SOCKET_GRACE_MS).unref();
-    } else if (socket) {
-      // After the headers, Express's last error handler only destroys the socket, which by now emits no event.
-      beforeDestroy(socket, () => isCaller() && end());
-    }
+    if (piping || res.writableEnded) end();
+    else grace ??= setTimeout(onOverdue, CLOSED_GRACE_MS).unref();
   }
 
   /** A route that reads from the socket has taken it over, for example with `handleUpgrade` of the package ws. */
@@ -42,7 +38,11 @@ function onRequestEnd(req, res, isCaller, listener) {
     if (event === "data" && isCaller()) end();
   }
 
-  beforeDestroy(res, end);
+  const { destroy } = res;
+  res.destroy = (...args) => {
+    end();
+    return destroy.apply(res, args);
+  };
   res.on("finish", () => res.writableEnded && end()); // HTTP/2 also emits it when the browser cancels
   res.on("pipe", (stream) => {
     source = stream;
@@ -56,12 +56,4 @@ function onRequestEnd(req, res, isCaller, listener) {
   else if ((socket ?? res.stream ?? res).destroyed) onClose();
 }
 
-function beforeDestroy(stream, listener) {
-  const { destroy } = stream;
-  stream.destroy = (...args) => {
-    listener();
-    return destroy.apply(stream, args);
-  };
-}
-
-module.exports = { onRequestEnd };
+module.exports = { watchRequest };

@@ -1,6 +1,7 @@
 "use strict";
 
 const { createHash, randomUUID } = require("node:crypto");
+const { changedNames } = require("./attributes.js");
 const { KlatchError, isConflict } = require("./errors.js");
 const { copyJson } = require("./observer.js");
 
@@ -57,6 +58,11 @@ class StoredSession {
     return fork;
   }
 
+  /** Reports whether a later read has found the session as it is in this snapshot. */
+  hasSnapshot({ user, attributes }) {
+    return user === this.user && changedNames(this.#snapshot.attributes, attributes).length === 0;
+  }
+
   /** Returns the attributes as express-session expects them from a store. */
   toSession() {
     const session = copyJson({ cookie: null, ...this.attributes });
@@ -100,11 +106,16 @@ class StoredSession {
     this.#lock.renewal = setInterval(() => {
       this.#call("PUT", "/v1/session/lock", { body: { ttl } }).catch(() => {}); // the save reports a lost lock
     }, LOCK_RENEWAL_MS).unref();
-    this.#lock.limit = setTimeout(() => {
-      this.#releaseLock();
-      this.#lock.error = new KlatchError(409, "lock-lost", HELD_TOO_LONG);
-      onError(this.#lock.error);
-    }, MAX_LOCK_MS).unref();
+    this.#lock.limit = setTimeout(() => this.loseLock(HELD_TOO_LONG, onError), MAX_LOCK_MS).unref();
+  }
+
+  /** Releases the lock, if any, of a request that may still be running. Its later saves fail. */
+  loseLock(reason, onError) {
+    if (!this.hasLock || this.#lock.error) return;
+    this.#releaseLock();
+    this.#lock.error = new KlatchError(409, "lock-lost", reason);
+    this.lockError = this.#lock.error;
+    onError(this.#lock.error);
   }
 
   /** Throws if the lock is known to be lost. */
@@ -113,10 +124,11 @@ class StoredSession {
     if (this.lockError) throw this.lockError;
   }
 
-  /** Releases the lock, if any, in the background. */
-  unlock() {
-    if (this.hasLock && !this.#lock.error) this.#releaseLock();
+  /** Releases the lock, if any. It never fails, so callers need not wait. */
+  async unlock() {
+    const release = this.hasLock && !this.#lock.error ? this.#releaseLock() : undefined;
     this.#forgetLock();
+    await release;
   }
 
   /** Resets the idle timeout, and reports whether the ID is still the session's current one. */
@@ -260,7 +272,7 @@ class StoredSession {
 
   #releaseLock() {
     clearInterval(this.#lock.renewal);
-    this.#call("DELETE", "/v1/session/lock").catch(() => {}); // the lock then expires
+    return this.#call("DELETE", "/v1/session/lock").catch(() => {}); // the lock then expires
   }
 
   #forgetLock() {

@@ -14,6 +14,9 @@ const FIXATION =
 const REUSED_ID =
   "a session with this ID has recently ended; to keep logouts final, the ID is refused for up to eleven minutes; " +
   "generate a new ID, or keep data whose IDs are reused on klatch's Redis port";
+const CONNECTION_CLOSED =
+  "the session's lock was released 30 seconds after the request's connection had closed; " +
+  "end every response, and list slow routes in noLockPaths";
 const DROPPED_AFTER_LOGOUT =
   "changes to a session were dropped, because the request has logged it out; call req.session.regenerate first";
 
@@ -33,6 +36,8 @@ class Visit {
   upgraded = false; // the request has become a WebSocket, so its response never ends
   #config;
   #holders; // the Exchange on a locked path, and the running Blocks; undefined if there never was one
+  #overdue; // `{ holder, onError }`, once a holder's connection has been closed for too long
+  #locking; // settles when the call of readLocked has ended
   #issuedIds = new Set();
   #formerIds = new Set();
   #loggedOut = false;
@@ -55,10 +60,21 @@ class Visit {
     return stored;
   }
 
-  /** Locks the session in mid-request, and returns its latest state. `ongoing` is as in `peek`. */
-  async lockLatest(ongoing, onError) {
+  /**
+   * Returns the session's latest state, after locking it if necessary. `ongoing` is as in `peek`. Operations that begin
+   * meanwhile are held back, because a save without the lock's token would wait for its own request.
+   */
+  async readLocked(ongoing, onError) {
+    while (this.pending) await this.pending;
     const stored = this.#fork(this.stored.id, ongoing);
-    await stored.lock(onError);
+    const read = stored.hasLock ? stored.peek() : stored.lock(onError);
+    this.#locking = read.catch(() => {});
+    try {
+      await read;
+    } finally {
+      this.#locking = undefined;
+    }
+    this.stored.version = stored.version; // no later read may be older
     if (stored.exists) return stored;
     if (stored.replaced) throw new KlatchError(409, "session-replaced", "another request has regenerated the session");
     throw new KlatchError(409, "session-gone", "the session has ended");
@@ -75,15 +91,19 @@ class Visit {
     this.#holders?.delete(holder);
   }
 
-  /** Releases the lock after the operations in flight, unless it has another holder. */
+  /** Releases the lock after the operations in flight, unless it has another holder. Its promise, if any, never fails. */
   unlock(holder) {
     if (!this.#holders) return;
-    if (this.pending) {
-      this.pending.then(() => this.unlock(holder));
-      return;
-    }
+    if (this.pending) return this.pending.then(() => this.unlock(holder));
     this.removeHolder(holder);
-    if (this.#holders.size === 0) this.stored.unlock();
+    return this.#holders.size === 0 ? this.stored.unlock() : this.#loseOverdueLock();
+  }
+
+  /** Takes the lock from a holder whose connection has closed, as soon as no block or operation needs it. */
+  async expire(holder, onError) {
+    while (this.pending) await this.pending;
+    this.#overdue = { holder, onError };
+    this.#loseOverdueLock();
   }
 
   /** Continues from a later read, which discards the unsaved changes. */
@@ -183,6 +203,11 @@ class Visit {
     return Boolean(session && this.stored.user) && !this.#config.userOf(toAttributes(session));
   }
 
+  #loseOverdueLock() {
+    const { holder, onError } = this.#overdue ?? {};
+    if (this.#holders.size === 1 && this.#holders.has(holder)) this.stored.loseLock(CONNECTION_CLOSED, onError);
+  }
+
   #fork(id, ongoing) {
     const stored = this.stored.fork(id);
     if (id === this.stored.id && ongoing && this.#hadUser) stored.proof = this.stored.proof;
@@ -202,7 +227,8 @@ class Visit {
 
   /** Runs an operation after the earlier ones, since applications do not always wait for the callbacks. */
   #enqueue(operation) {
-    const result = this.pending ? this.pending.then(operation) : operation();
+    const earlier = this.pending ?? this.#locking;
+    const result = earlier ? earlier.then(operation) : operation();
     const settle = (error) => {
       this.failure = error;
       if (this.pending === pending) this.pending = null;

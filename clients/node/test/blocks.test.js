@@ -172,7 +172,34 @@ test("earlier references to the session, and to values that are up to date, stay
   assert.deepEqual(await browser.values(), { count: 1, cart: [1, 2, true], tokens: { n: 3 } });
 });
 
-test("earlier changes are validated first", async (t) => {
+test("a stamped POST that loads the session during another's block succeeds", async (t) => {
+  const { browser, block } = await start(t);
+  const stampAndRead = (stamp) => inOrder(set({ stamp }), (req) => req.session.count);
+  let finishSecond;
+  async function beginSecond() {
+    finishSecond = await browser.begin(inOrder(stampAndRead(2), block(increment)), "/", "POST");
+  }
+  await succeeds(browser.visit(inOrder(stampAndRead(1), block(beginSecond, increment)), "/", "POST"));
+  await succeeds(finishSecond());
+  assert.deepEqual(await browser.values(), { count: 2, stamp: 1 });
+});
+
+test("a block has saved earlier changes, or else released the lock, in one call when it resolves", async (t) => {
+  for (const [earlier, last] of [
+    [{ stamp: 1 }, "POST /v1/session/save"],
+    [{}, "DELETE /v1/session/lock"],
+  ]) {
+    const { site, browser, block } = await start(t);
+    function assertCalls() {
+      const lines = site.calls.map(({ line }) => line.split("?")[0]);
+      assert.deepEqual(lines, ["GET /v1/session", "POST /v1/session/lock", last]);
+    }
+    await succeeds(browser.visit(inOrder(set(earlier), block(), assertCalls, assertUnlocked)));
+    assert.deepEqual(await browser.values(), { count: 0, ...earlier });
+  }
+});
+
+test("earlier changes to an outdated session are validated first", async (t) => {
   const derive = (req) => (req.session.derived = req.session.count);
   for (const [method, earlier, status, want] of [
     ["POST", set({ stamp: 1 }), 200, { count: 2, stamp: 1 }],
@@ -183,13 +210,25 @@ test("earlier changes are validated first", async (t) => {
     const finish = await browser.begin(inOrder(earlier, block(increment)), "/", method);
     await browser.visit(increment);
     assert.deepEqual([(await finish()).status, await browser.values()], [status, want]);
+    await succeeds(browser.visit(assertUnlocked));
   }
 });
 
 test("a change that the request makes during the wait for the lock is kept", async (t) => {
-  const { browser, block } = await start(t);
-  await succeeds(browser.visit((req) => Promise.all([block(increment)(req), set({ meanwhile: 1 })(req)])));
-  assert.deepEqual(await browser.values(), { count: 1, meanwhile: 1 });
+  const change = set({ meanwhile: 1 });
+  for (const count of [0, 5]) {
+    for (const [meanwhile, want] of [
+      [change, { count: count + 1 }],
+      [inOrder(change, call("save")), { count: count + 1 }],
+      [inOrder(call("regenerate"), set({ count: 10 }), change), { count: 11 }],
+    ]) {
+      const { browser, block } = await start(t);
+      const finish = await browser.begin((req) => Promise.all([block(assertLocked, increment)(req), meanwhile(req)]));
+      await browser.visit(set({ count }));
+      await succeeds(finish());
+      assert.deepEqual(await browser.values(), { ...want, meanwhile: 1 });
+    }
+  }
 });
 
 test("a block does not run where it cannot lock", async (t) => {

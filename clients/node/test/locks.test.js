@@ -74,13 +74,9 @@ async function* endless() {
 for (const [name, steps] of Object.entries({
   "an error": [({ next }) => next(new Error())],
   "no route": [({ next }) => next()],
-  "an error after the headers": [({ res }) => res.write("a"), ({ next }) => next(new Error())],
   "an invalid status": [({ req }) => req.session.count++, ({ res }) => res.writeHead(1).end()],
   "an end that bypasses the middleware": [({ res }) => http.ServerResponse.prototype.end.call(res)],
   "res.destroy": [({ res }) => res.destroy()],
-  "req.destroy": [({ req }) => req.destroy()],
-  "socket.destroy": [({ req }) => req.socket.destroy()],
-  "the server's timeout": [({ res }) => res.setTimeout(1)],
   "a failed pipeline": [({ res }) => pipeline(new PassThrough().destroy(new Error()), res, () => {})],
   "an aborted pipe": [({ res }) => new PassThrough().pipe(res), disconnect],
   "an aborted generator": [({ res }) => pipeline(endless, res, () => {}), disconnect],
@@ -90,17 +86,10 @@ for (const [name, steps] of Object.entries({
   ],
   "a file for a browser that has left": [disconnect, ({ res }) => res.sendFile(__filename, { dotfiles: "allow" })],
   "an error for a browser that has left": [disconnect, ({ next }) => next(new Error())],
-  "an error after the headers, for a browser that has left": [
-    ({ res }) => res.write("a"),
-    disconnect,
-    ({ next }) => next(new Error()),
-  ],
 })) {
   test(`a lock ends with its request: ${name}`, async (t) => {
     const { site, browser, id } = await start(t);
-    const graces = captureTimers(t, 5_000);
-    const skipGrace = setInterval(() => graces.pop()?.(), 10);
-    t.after(() => clearInterval(skipGrace));
+    captureTimers(t, 30_000);
     const handler = await request(browser, connect(t, site));
     assert.ok(await isLocked(node, id));
     for (const step of steps) await step(handler);
@@ -108,6 +97,52 @@ for (const [name, steps] of Object.entries({
     assert.ok(called(site, "DELETE /v1/session/lock"), "the lock has only expired");
   });
 }
+
+for (const [name, steps] of Object.entries({
+  "an abandoned long poll": [disconnect],
+  "an error after the headers": [({ res }) => res.write("a"), ({ next }) => next(new Error())],
+  "req.destroy": [({ req }) => req.destroy()],
+  "socket.destroy": [({ req }) => req.socket.destroy()],
+  "the server's timeout": [({ res }) => res.setTimeout(1)],
+  "an error after the headers, for a browser that has left": [
+    ({ res }) => res.write("a"),
+    disconnect,
+    ({ next }) => next(new Error()),
+  ],
+})) {
+  test(`a lock is lost 30 seconds after the connection has closed: ${name}`, async (t) => {
+    const { site, browser, id } = await start(t);
+    const graces = captureTimers(t, 30_000);
+    const handler = await request(browser, connect(t, site));
+    for (const step of steps) await step(handler);
+    await until(() => graces.length > 0);
+    assert.ok(await isLocked(node, id));
+    graces[0]();
+    await untilUnlocked(node, id);
+    assert.ok(called(site, "DELETE /v1/session/lock"), "the lock has only expired");
+    assert.match(site.errors.join(), /released 30 seconds after/);
+    handler.req.session.count++;
+    await assert.rejects(invoke(handler.req.session, "save"), { code: "lock-lost" });
+    assert.deepEqual(await browser.values(), { count: 0 });
+  });
+}
+
+test("a running block keeps the lock that its path loses", async (t) => {
+  const { site, browser, id } = await start(t);
+  const graces = captureTimers(t, 30_000);
+  const handler = await request(browser, connect(t, site));
+  const { req } = handler;
+  await site.store.withLock(req, async () => {
+    await disconnect(handler);
+    graces[0]();
+    assert.ok(await isLocked(node, id));
+    req.session.count++;
+  });
+  await untilUnlocked(node, id);
+  req.session.count++;
+  await assert.rejects(invoke(req.session, "save"), { code: "lock-lost" });
+  assert.deepEqual(await browser.values(), { count: 1 });
+});
 
 for (const [name, how, headers] of [
   ["closing", (socket) => socket.end()],
@@ -117,11 +152,10 @@ for (const [name, how, headers] of [
 ]) {
   test(`a visitor cannot shed a lock by ${name}`, async (t) => {
     const { site, browser, id } = await start(t);
-    const graces = captureTimers(t, 5_000);
     const handler = await request(browser, connect(t, site), headers);
     await disconnect(handler, how);
     if (name === "closing") await until(() => called(site, "PUT /v1/session/lock"));
-    assert.deepEqual([await isLocked(node, id), graces], [true, []]);
+    assert.ok(await isLocked(node, id));
     handler.req.session.count++;
     handler.res.end();
     assert.deepEqual(await browser.values(), { count: 1 });
