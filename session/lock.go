@@ -55,6 +55,8 @@ type blockKey struct{ *requestState }
 // The session is saved even if block returns an error, because it may have spent a token or counted a failed attempt.
 // If block panics, the lock is only released. WithLock returns the errors of Lock, block and [Current.Save].
 //
+// block must not start the response, which releases the lock and discards later changes.
+//
 // Concurrent calls in one request take turns. A nested call must be given the context that block has received.
 func (cur *Current) WithLock(ctx context.Context, block func(context.Context) error) error {
 	c := stateOf(cur)

@@ -90,31 +90,40 @@ func (u *lockedUpload) setReading(reading bool) {
 	}
 }
 
-// yield releases the lock if the upload is still stalled.
+// yield releases the lock if the upload is still stalled, unless the handler relies on it. A visitor could otherwise
+// stall several requests after their check of his balance, and then let them all spend it.
 func (u *lockedUpload) yield() {
 	c := u.current
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if u.reading && c.lease != nil {
+	if !u.reading || c.lease == nil || c.session == nil {
+		return
+	}
+	if c.blocks == 0 && !c.session.HasReadAttributes() {
 		u.yielded = c.session.Version()
 		c.unlock()
 	}
 }
 
-// lockAgain reacquires the lock when the upload resumes. It fails if the handler has read the session and another
-// request has since modified it, because the handler's changes may be based on stale values.
+// lockAgain reacquires the lock when the upload resumes.
 func (u *lockedUpload) lockAgain() (err error) {
 	c := u.current
-	if c.over || c.session == nil {
+	if c.over || c.session == nil || c.lease != nil {
 		return nil
 	}
+	readUnlocked := c.session.HasReadAttributes() // by another goroutine of the handler
 	c.lease, err = c.db.Lock(u.ctx, c.session, c.response(0))
-	if err != nil && !errors.Is(err, ErrConflict) {
-		return fmt.Errorf("relocking the session after the upload stalled for %s: %w", maxStall, err)
+	outdated := err == nil && readUnlocked && c.session.Version() != u.yielded
+	if outdated || errors.Is(err, ErrConflict) {
+		err = fmt.Errorf("%w: another request modified the session", ErrLockLost)
 	}
-	if err != nil || (c.used && c.session.Version() != u.yielded) {
-		return fmt.Errorf("%w: the upload stalled for %s and another request modified the session",
-			ErrLockLost, maxStall)
+	if err == nil {
+		return nil
 	}
-	return nil
+	// The handler goes on, but cannot save. As after a failed load, it must see nothing that it could spend.
+	c.session.Hide()
+	c.used = true
+	c.loadErr = fmt.Errorf("relocking the session after the upload stalled for %s: %w", maxStall, err)
+	c.loadReported = false
+	return c.loadErr
 }

@@ -3,10 +3,12 @@ package session
 import (
 	"errors"
 	"io"
+	"math/rand/v2"
 	"net/http"
 	"net/http/httptest"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -17,8 +19,11 @@ import (
 // upload sends node 0 a request with a body of length bytes, pausing for stall after the first byte.
 func (n *nodes) upload(cookie string, length int, stall time.Duration, handler http.HandlerFunc) int {
 	body, client := io.Pipe()
+	defer body.Close()
 	go func() {
-		_, _ = client.Write([]byte("x"))
+		if _, err := client.Write([]byte("x")); err != nil { // the handler has not run
+			return
+		}
 		time.Sleep(stall)
 		_, _ = client.Write([]byte(strings.Repeat("x", length-1)))
 		client.Close()
@@ -39,10 +44,8 @@ func TestMiddlewareYieldsLockDuringStalledUpload(t *testing.T) {
 		want    int
 		n       int
 	}{
-		"a small body": {length: 1000, want: http.StatusOK, n: 11},
-		"a large body": {length: earlyBody + 1, maxWait: maxStall, want: http.StatusOK, n: 11},
-		"a large body after the session": {length: earlyBody + 1, before: true, maxWait: maxStall,
-			want: http.StatusConflict, n: 10},
+		"a small body":                         {length: 1000, want: http.StatusOK, n: 11},
+		"a large body":                         {length: earlyBody + 1, maxWait: maxStall, want: http.StatusOK, n: 11},
 		"a small body read after the session ": {length: 1000, before: true, want: http.StatusOK, n: 11},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -52,6 +55,7 @@ func TestMiddlewareYieldsLockDuringStalledUpload(t *testing.T) {
 				cookie := s.Token().Cookie()
 				increment := func(_ http.ResponseWriter, r *http.Request) {
 					before := From(r).Int
+					From(r).User() // as an authentication middleware does
 					seen := 0
 					if test.before {
 						seen = before("n")
@@ -86,6 +90,40 @@ func TestMiddlewareYieldsLockDuringStalledUpload(t *testing.T) {
 					}
 				})
 			})
+		})
+	}
+}
+
+func TestStalledUploadsSpendCreditOnce(t *testing.T) {
+	configure := func(o *sessiondb.Options) { o.Locking = sessiondb.Exclusive }
+	stalls := []time.Duration{2 * time.Second, 4 * time.Second, 8 * time.Second, time.Minute}
+	for seed := range uint64(30) {
+		onVirtualTime(t, configure, func(t *testing.T, n *nodes) {
+			random := rand.New(rand.NewPCG(seed, 0))
+			cookie := n.create(0, map[string]string{"credit": "1"}).Token().Cookie()
+			var payments atomic.Int32
+			var running sync.WaitGroup
+			for range 4 {
+				bodyFirst := random.IntN(2) == 0
+				pay := func(_ http.ResponseWriter, r *http.Request) {
+					if bodyFirst {
+						_, _ = io.Copy(io.Discard, r.Body)
+					}
+					credit := From(r).Int("credit")
+					_, _ = io.Copy(io.Discard, r.Body)
+					if credit > 0 {
+						payments.Add(1)
+						_ = From(r).Set("credit", credit-1)
+					}
+				}
+				stall := stalls[random.IntN(len(stalls))]
+				running.Go(func() { n.upload(cookie, earlyBody+1, stall, pay) })
+				time.Sleep(maxStall + 200*time.Millisecond)
+			}
+			running.Wait()
+			if got := payments.Load(); got != 1 {
+				t.Errorf("seed %d: got %d payments, want 1", seed, got)
+			}
 		})
 	}
 }

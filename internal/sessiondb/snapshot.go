@@ -128,6 +128,13 @@ func (s *Session) ReadUser() string {
 	return s.record.User
 }
 
+// HasReadAttributes reports whether the application has read or listed attributes since the view was loaded or locked.
+func (s *Session) HasReadAttributes() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.reads.Names) > 0 || s.reads.Listed
+}
+
 // HideReads declares that the application's reads cannot be observed; see [Reads].
 func (s *Session) HideReads(toJSON func(Value) Value) {
 	s.mu.Lock()
