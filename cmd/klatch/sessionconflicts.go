@@ -38,7 +38,7 @@ keeps a route's counts in memory, until a day after its last conflict.`,
 
 func writeConflicts(w io.Writer, conflicts admin.Conflicts) {
 	if len(conflicts.Unreachable) > 0 {
-		fmt.Fprintf(w, "The conflicts on %s are missing, because there was no response.\n",
+		fmt.Fprintf(w, "The conflicts on %s are missing. Those nodes did not respond, or run 0.1.x.\n",
 			strings.Join(conflicts.Unreachable, ", "))
 	}
 	if len(conflicts.Races) == 0 {

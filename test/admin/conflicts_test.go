@@ -63,7 +63,7 @@ func TestConflictsOfAnyNodeAreListedWithTheirCure(t *testing.T) {
 		}
 		return nil
 	})
-	if !strings.Contains(listed, `{\"POST /cart/\", \"POST /checkout/\"}`) || strings.Contains(listed, "secret") {
+	if !strings.Contains(listed, `{\"/cart/\", \"/checkout/\"}`) || strings.Contains(listed, "secret") {
 		t.Errorf("got %s, want a lock for both routes, and no secret", listed)
 	}
 	o.page("GET /", "/conflicts?tenant=default")

@@ -7,6 +7,8 @@ import (
 	"path"
 	"slices"
 	"strings"
+
+	"klatch/proto"
 )
 
 // Race describes a cluster's recent conflicts over one attribute, and the two ways to end them.
@@ -30,18 +32,19 @@ func (r Race) LockAdvice() string {
 		return "Lock the session in every request that writes it. This application's session store has no " +
 			"setting for that; see docs/how-to/races.md."
 	}
-	return "Lock these routes, and any other that writes it. Add this to the application's settings for klatch:"
+	return "Lock these routes, and any other that writes it, but not a login form. If any page may write it, use a " +
+		"locked block instead (docs/how-to/races.md). Merge this with the paths that the application already locks:"
 }
 
 // IndependentAdvice returns the sentences that introduce r.Independent.
 func (Race) IndependentAdvice() string {
-	return "Or, only for a timestamp or a hint, declare it independent on all nodes. Its concurrent changes are then " +
+	return "Or, only for a timestamp or a hint, declare it independent in klatch. Its concurrent changes are then " +
 		"lost silently, and a visitor can pair it with any other state. It must never decide access or prices:"
 }
 
 // Summarize combines the entries of all nodes into races, those with the most conflicts first. independent is the
 // tenant's setting session.independent.
-func Summarize(entries []Entry, independent []string) []Race {
+func Summarize(entries []Entry, tenant string, independent []string) []Race {
 	byAttribute := map[string][]Entry{}
 	for _, e := range sum(entries) {
 		byAttribute[e.Attribute] = append(byAttribute[e.Attribute], e)
@@ -54,7 +57,7 @@ func Summarize(entries []Entry, independent []string) []Race {
 		}
 		if race.Total() > 0 {
 			race.Lock = lockLines(routes)
-			race.Independent = independentLine(attribute, independent)
+			race.Independent = independentLine(attribute, tenant, independent)
 			races = append(races, race)
 		}
 	}
@@ -110,7 +113,8 @@ func lockLines(routes []Entry) (lines []string) {
 	return lines
 }
 
-// lockPath returns the narrowest lock path that covers a route.
+// lockPath returns a lock path that covers a route. It has no method, which a visitor could change if the handler
+// accepts any. The exception is the root, where that would lock every page.
 func lockPath(r Route) string {
 	prefix := r.Path
 	if rest := strings.TrimLeft(prefix, literal+"/"); rest != "" {
@@ -118,13 +122,16 @@ func lockPath(r Route) string {
 	}
 	subtree := strings.HasSuffix(prefix, "/")
 	prefix = path.Clean(prefix)
-	if r.Framework == Go && subtree && prefix != "/" { // only http.ServeMux needs the slash
-		prefix += "/"
+	switch {
+	case prefix == "/":
+		return strings.TrimSpace(r.Method + " /")
+	case r.Framework == Go && subtree: // only http.ServeMux needs the slash
+		return prefix + "/"
 	}
-	return strings.TrimSpace(r.Method + " " + prefix)
+	return prefix
 }
 
-func independentLine(attribute string, current []string) string {
+func independentLine(attribute, tenant string, current []string) string {
 	if prefix := strings.TrimSuffix(attribute, wildcard); prefix == "" || !consistsOf(prefix, literal+":") {
 		return ""
 	}
@@ -134,5 +141,8 @@ func independentLine(attribute string, current []string) string {
 	if !slices.Contains(current, attribute) {
 		current = append(slices.Clone(current), attribute)
 	}
-	return "--session.independent '" + strings.Join(current, ",") + "'"
+	if tenant == proto.DefaultTenant {
+		return fmt.Sprintf("--session.independent '%s'", strings.Join(current, ","))
+	}
+	return fmt.Sprintf("klatch tenant set %s --set 'session.independent=%s'", tenant, strings.Join(current, ","))
 }

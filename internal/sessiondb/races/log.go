@@ -2,6 +2,7 @@ package races
 
 import (
 	"math"
+	"slices"
 	"sync"
 	"time"
 
@@ -15,6 +16,7 @@ const Retention = 24 * time.Hour
 const (
 	maxConflicts = 100    // entries with conflicts, per tenant
 	maxWriters   = 400    // entries without, per tenant
+	maxRoutes    = 20     // entries of either kind, per attribute
 	maxEntries   = 10_000 // of all tenants; the one that has been idle the longest is forgotten first
 )
 
@@ -66,7 +68,7 @@ func (l *Log) AddConflict(tenant string, e Entry) (warning string) {
 		if earlier, ok := t.conflicts.Get(k); ok && e.Last.Sub(earlier.(Entry).Last) < Retention {
 			sum.add(earlier.(Entry).Counts)
 		}
-		t.conflicts.Add(k, sum)
+		put(t.conflicts, k, sum)
 		t.last = e.Last
 		l.total.add(e.Counts)
 	})
@@ -76,7 +78,19 @@ func (l *Log) AddConflict(tenant string, e Entry) (warning string) {
 // AddWriter notes that a route has changed an attribute.
 func (l *Log) AddWriter(tenant, attribute string, route Route) {
 	k := key{maskName(attribute), maskRoute(route)}
-	l.update(tenant, func(t *tenantLog) { t.writers.Add(k, nil) })
+	l.update(tenant, func(t *tenantLog) { put(t.writers, k, nil) })
+}
+
+// put adds to a list, within maxRoutes. If middleware writes an attribute on every path, a visitor could otherwise
+// displace all other attributes by inventing paths.
+func put(list *simplelru.LRU, k key, value any) {
+	if !list.Contains(k) {
+		routes := slices.DeleteFunc(list.Keys(), func(other any) bool { return other.(key).attribute != k.attribute })
+		if len(routes) >= maxRoutes {
+			list.Remove(routes[0]) // the oldest
+		}
+	}
+	list.Add(k, value)
 }
 
 // update calls change with l.mu held, and then enforces maxEntries.

@@ -12,10 +12,11 @@ import (
 // masks identifiers such as "accessTokenExpiry", without which the list could give no advice.
 
 const (
-	wildcard  = "*"
-	maxText   = 160 // bytes of a name or path
-	maxMethod = 20
-	maxWord   = 19 // letters in a row, if all have the same case
+	wildcard      = "*"
+	maxText       = 160 // bytes of a name or path
+	maxMethod     = 20
+	maxWord       = 19 // letters in a row, if all have the same case
+	maxConsonants = 6  // likewise; "csrftoken" has five
 
 	lowercase = "abcdefghijklmnopqrstuvwxyz"
 	uppercase = "ABCDEFGHIJKLMNOPQRSTUVWXYZ"
@@ -66,12 +67,13 @@ func maskName(name string) string {
 	return strings.Clone(name)
 }
 
-// beforeToken returns the length of the part of text that precedes any token, mail address or unprintable character.
+// beforeToken returns the length of the part of text that precedes any token, mail address, percent-encoding or
+// unprintable character.
 func beforeToken(text string) int {
 	if i := strings.IndexFunc(text, unprintable); i >= 0 {
 		text = text[:i]
 	}
-	if i := strings.IndexByte(text, '@'); i >= 0 {
+	if i := strings.IndexAny(text, "@%"); i >= 0 {
 		text = strings.TrimRight(text[:i], lowercase+uppercase+digits+".+_-")
 	}
 	for run := range strings.FieldsFuncSeq(text, endsRun) {
@@ -90,8 +92,8 @@ func beforeToken(text string) int {
 
 func unprintable(r rune) bool { return r == utf8.RuneError || !unicode.IsPrint(r) }
 
-// endsRun reports whether r is in no Base64 alphabet, and no part of a percent-encoding.
-func endsRun(r rune) bool { return !strings.ContainsRune(lowercase+uppercase+digits+"+/_-%", r) }
+// endsRun reports whether r is in no Base64 alphabet.
+func endsRun(r rune) bool { return !strings.ContainsRune(lowercase+uppercase+digits+"+/_-", r) }
 
 // isToken reports whether a run of characters looks random or like an ID, rather than like a programmer's name.
 func isToken(run string) bool {
@@ -109,10 +111,20 @@ func isToken(run string) bool {
 	case numerals > 2: // more than in "oauth2" or "i18n"
 		return true
 	case lower == 0 || upper == 0:
-		return longest > maxWord
+		return longest > maxWord || unpronounceable(run)
 	}
 	// Most of a name in camel case is lowercase, unless it is as short as "userUUID".
 	return upper+2*numerals > max(len(run)/4, 4)
+}
+
+func unpronounceable(run string) bool {
+	separates := func(r rune) bool { return strings.ContainsRune("aeiouyAEIOUY_-/", r) }
+	for consonants := range strings.FieldsFuncSeq(run, separates) {
+		if len(consonants) > maxConsonants {
+			return true
+		}
+	}
+	return false
 }
 
 func count(text string, matches func(rune) bool) (n int) {

@@ -55,19 +55,20 @@ func TestMaskHidesRandomTokens(t *testing.T) {
 
 func TestAdviceCoversRoute(t *testing.T) {
 	for _, c := range []struct{ framework, path, shown, want string }{
-		{"express", "/cart/:id?", "/cart/:id", `lockPaths: ["POST /cart"],`},
+		{"express", "/cart/:id?", "/cart/:id", `lockPaths: ["/cart"],`},
 		{"express", "/:language/cart", "/:language/cart", `lockPaths: ["POST /"],`},
-		{"express", "/cart?coupon=a/b", "/cart", `lockPaths: ["POST /cart"],`},
-		{"django", "/cart/<int:id>/add/", "/cart/<int:id>/add/", `"LOCK_PATHS": ["POST /cart"],`},
-		{"django", `/cart/(?P<id>\d+)/`, "/cart/*", `"LOCK_PATHS": ["POST /cart"],`},
-		{"tomcat", "/v1/pay.action;jsessionid=abc", "/v1/pay.action", `lockPaths="POST /v1/pay.action"`},
-		{"tomcat", "/users/ann@example.com/7/edit", "/users/*/*/edit", `lockPaths="POST /users"`},
-		{"spring-boot", "/cart/item-{id}", "/cart/item-{id}", `klatch.lock-paths=POST /cart`},
-		{Go, "/cart/{id}", "/cart/{id}", `Locking: klatch.Locking{Exclusive: []string{"POST /cart/"}},`},
+		{"express", "/cart?coupon=a/b", "/cart", `lockPaths: ["/cart"],`},
+		{"express", "/a/ann%40example.com/KXQ7PMZD", "/a/*/*", `lockPaths: ["/a"],`},
+		{"django", "/cart/<int:id>/add/", "/cart/<int:id>/add/", `"LOCK_PATHS": ["/cart"],`},
+		{"django", `/cart/(?P<id>\d+)/`, "/cart/*", `"LOCK_PATHS": ["/cart"],`},
+		{"tomcat", "/v1/pay.action;jsessionid=abc", "/v1/pay.action", `lockPaths="/v1/pay.action"`},
+		{"tomcat", "/users/ann@example.com/7/edit", "/users/*/*/edit", `lockPaths="/users"`},
+		{"spring-boot", "/cart/item-{id}", "/cart/item-{id}", `klatch.lock-paths=/cart`},
+		{Go, "/cart/{id}", "/cart/{id}", `Locking: klatch.Locking{Exclusive: []string{"/cart/"}},`},
 	} {
 		log := NewLog()
 		log.AddConflict("shop", overwritten("cart", Route{c.framework, "POST", c.path}))
-		race := Summarize(log.Entries("shop", noon), nil)[0]
+		race := Summarize(log.Entries("shop", noon), "default", nil)[0]
 		if race.Routes[0].Path != c.shown || !slices.Equal(race.Lock, []string{c.want}) {
 			t.Errorf("%s: got %s and %s, want %s and %s", c.path, race.Routes[0].Path, race.Lock, c.shown, c.want)
 		}
@@ -86,7 +87,7 @@ func FuzzAdviceIsSafeToPaste(f *testing.F) {
 		if len(warning) > 5*maxText || strings.ContainsFunc(warning, unprintable) {
 			t.Errorf("got the warning %q, want one short line", warning)
 		}
-		race := Summarize(log.Entries("shop", noon), nil)[0]
+		race := Summarize(log.Entries("shop", noon), "default", nil)[0]
 		pattern := lockPath(race.Routes[0].Route)
 		http.NewServeMux().Handle(pattern, http.NotFoundHandler()) // panics if the pattern is malformed
 		name := strings.TrimSuffix(strings.TrimPrefix(race.Independent, "--session.independent '"), "'")
@@ -107,13 +108,13 @@ func TestSummarizeCombinesNodes(t *testing.T) {
 	other.AddWriter("shop", "cart_7", checkout)
 	other.AddWriter("shop", "language", add)
 
-	got := Summarize(append(one.Entries("shop", noon), other.Entries("shop", noon)...), []string{"default"})
+	got := Summarize(append(one.Entries("shop", noon), other.Entries("shop", noon)...), "shop", []string{"default"})
 	counts := Counts{Overwritten: 2, Refused: 1}
 	want := []Race{{
 		Attribute: "cart_*", Counts: counts,
 		Routes:      []Entry{{"cart_*", checkout, counts, noon}, {Attribute: "cart_*", Route: add}},
-		Lock:        []string{`lockPaths="POST /add,POST /checkout"`},
-		Independent: "--session.independent 'default,cart_*'",
+		Lock:        []string{`lockPaths="/add,/checkout"`},
+		Independent: "klatch tenant set shop --set 'session.independent=default,cart_*'",
 	}}
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("got  %#v\nwant %#v", got, want)
@@ -129,10 +130,11 @@ func TestLogIsBounded(t *testing.T) {
 	log.AddConflict("shop", overwritten("cart", Route{}))
 	for i := range 2 * maxEntries {
 		log.AddWriter("shop", name(i), Route{})
+		log.AddConflict("shop", overwritten("visits", Route{Path: "/" + name(i)}))
 		log.AddConflict("noisy", overwritten(name(i), Route{}))
 	}
-	if got := Summarize(log.Entries("shop", noon), nil); len(got) != 1 {
-		t.Errorf("after a flood of writes, and of another tenant's conflicts: got %v, want the cart", got)
+	if got := Summarize(log.Entries("shop", noon), "default", nil); len(got) != 2 {
+		t.Errorf("after floods of writes, paths and another tenant's conflicts: got %v, want cart and visits", got)
 	}
 	if got := len(log.Entries("noisy", noon)); got != maxConflicts {
 		t.Errorf("one tenant has %d conflicts, want %d", got, maxConflicts)
@@ -143,7 +145,7 @@ func TestLogIsBounded(t *testing.T) {
 	if got := len(log.Tenants(time.Time{})); got != maxEntries {
 		t.Errorf("%d tenants have a conflict, want %d", got, maxEntries)
 	}
-	if got, want := log.Total().Overwritten, uint64(4*maxEntries+1); got != want {
+	if got, want := log.Total().Overwritten, uint64(6*maxEntries+1); got != want {
 		t.Errorf("total = %d, want %d", got, want)
 	}
 }
