@@ -7,8 +7,11 @@ import contextvars
 import logging
 from collections.abc import Awaitable, Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
+from typing import TypeVar
 
 from .locks import Locks
+
+T = TypeVar("T")
 
 logger = logging.getLogger("klatch")
 
@@ -96,8 +99,11 @@ def enclosing_blocks() -> tuple[Block, ...]:
     return tuple(block for block in _entered.get() if block in block.locks.turns)
 
 
-async def uninterrupted(work: Awaitable[None]) -> None:
-    """Delay any cancellation until work is done. Its thread cannot be stopped, and may yet be granted a lock."""
+async def uninterrupted(work: Awaitable[T], grace: float | None = None) -> T:
+    """Delay any cancellation until work is done. Its thread cannot be stopped, and may yet be granted a lock.
+
+    With grace, work itself is canceled after that many more seconds.
+    """
     future = asyncio.ensure_future(work)
     cancellation = None
     while not future.done():
@@ -105,6 +111,8 @@ async def uninterrupted(work: Awaitable[None]) -> None:
             await asyncio.wait([future])
         except asyncio.CancelledError as error:
             cancellation = error
+            if grace is not None:
+                asyncio.get_running_loop().call_later(grace, future.cancel)
     if cancellation:
         raise cancellation from future.exception()
-    future.result()
+    return future.result()

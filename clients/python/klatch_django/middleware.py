@@ -1,5 +1,6 @@
 """What klatch adds to Django's session middleware."""
 
+import asyncio
 import contextlib
 import functools
 import inspect
@@ -26,6 +27,8 @@ from .locks import REQUEST
 from .request import current_request, is_on_locked_path, locks_of, origin_of
 from .store import SessionStore, UnlockedBlock, check_django
 
+DISCONNECT_GRACE = 30.0  # seconds; longer than the next request waits for the lock
+
 _VERSION = re.compile(r"[0-9]{1,18}")
 
 logger = logging.getLogger("klatch")
@@ -46,6 +49,10 @@ def _scoped(call: Callable[..., Any]) -> Callable[..., Any]:
             return call(self, request)
         except KlatchError as error:  # from the lock, or from an error page that has used the session too
             return _error_page(request, error)
+        except asyncio.CancelledError:  # see ahandle; beside synchronous middleware, asgiref cancels the view itself
+            if is_on_locked_path(request):
+                self.process_response(request, HttpResponse())
+            raise
         finally:
             current_request.reset(token)
             self._unlock(request)
@@ -54,6 +61,10 @@ def _scoped(call: Callable[..., Any]) -> Callable[..., Any]:
         locked = is_on_locked_path(request)
         token = current_request.set(request)
         try:
+            if locked:
+                # Django cancels a request whose browser has left, as after a double click. The view may have spent a
+                # one-time token by then, and the next request would find it unused.
+                return await uninterrupted(call(self, request), DISCONNECT_GRACE)
             return await call(self, request)
         except KlatchError as error:
             return await sync_to_async(_error_page)(request, error)

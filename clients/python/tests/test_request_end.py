@@ -119,13 +119,14 @@ class RequestEndTests(SimpleTestCase):
         response.close()
         self.assertEqual((browser.read(), is_locked(browser.key)), ({"n": 1}, False))
 
-    def test_disconnect_releases_only_when_the_view_has_ended(self):
+    def test_disconnect_saves_and_releases_only_when_the_view_has_ended(self):
         async def serve(key):
             def view(request):
                 loop.call_soon_threadsafe(messages.put_nowait, {"type": "http.disconnect"})
                 held.extend(is_locked(key) for _ in range(5))
                 loop.call_soon_threadsafe(task.cancel)  # as Daphne does if the application does not end
                 held.extend(is_locked(key) for _ in range(5))
+                request.session["paid"] = True
                 return HttpResponse()
 
             loop = asyncio.get_running_loop()
@@ -150,6 +151,22 @@ class RequestEndTests(SimpleTestCase):
                 # asgiref 3.8 would share the executors of earlier tests among all tasks, and hang in Django.
                 contextvars.Context().run(asyncio.run, serve(key))
                 self.assertEqual(held, [True] * 10)
+                self.assertTrue(SessionStore(key).get("paid"))
+
+    def test_view_that_outlasts_its_browser_is_canceled(self):
+        async def serve():
+            async def poll(request):
+                task.cancel()
+                await asyncio.Event().wait()
+
+            task = asyncio.create_task(SessionMiddleware(poll)(request_of(browser)))
+            await asyncio.wait([task], timeout=60)
+            self.assertTrue(task.cancelled())
+
+        browser = Browser(n=0)
+        with mock.patch("klatch_django.middleware.DISCONNECT_GRACE", 0.01):
+            contextvars.Context().run(asyncio.run, serve())
+        self.assertFalse(is_locked(browser.key))
 
     def test_request_that_hangs_loses_its_lock_and_cannot_save(self):
         def hang(request):
