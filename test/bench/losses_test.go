@@ -19,11 +19,11 @@ import (
 	"klatch/test/applications"
 )
 
-// BenchmarkLosses counts the acknowledged updates and logouts that an application loses, on klatch and on its usual
+// BenchmarkLosses counts the updates, logouts and OAuth grants that an application loses, on klatch and on its usual
 // stores. It fails if any store loses something in a control, or if klatch loses what it promises to keep. It needs
 // root. docs/reference/benchmarks.md describes the method.
 func BenchmarkLosses(b *testing.B) {
-	report := &lossReport{rows: map[string][]string{}}
+	report := &lossReport{headers: map[string]string{}, rows: map[string][]string{}}
 	b.Run("Redis", func(b *testing.B) {
 		bridge := netns.NewBridge(b)
 		store := startRedisHosts(b, bridge)
@@ -44,6 +44,7 @@ func BenchmarkLosses(b *testing.B) {
 		t := trial{b, "klatch", pairs, report}
 		t.races()
 		t.race("Same attribute, with a lock", klatchKeeps, atOnce("/locked/app", "x", "x"))
+		t.refresh("Token refresh, in a locked block", klatchKeeps, "/api?block=1", callsPerPage)
 		t.failovers(store)
 	})
 	report.print(b)
@@ -66,6 +67,10 @@ type trial struct {
 	report *lossReport
 }
 
+func (t trial) mustKeep(want expectation) bool {
+	return want == control || (want == klatchKeeps && t.store == "klatch")
+}
+
 func (t trial) races() {
 	t.race("Control: one update after another", control, func(u *user) {
 		u.increment(0, "/app", "x", 0)
@@ -80,6 +85,8 @@ func (t trial) races() {
 	t.race("Logout during a slow request", klatchKeeps, func(u *user) {
 		u.slowRequest(0, func() { u.logOut(1) })
 	})
+	t.refresh("Control: token refresh by one call", control, "/api", 1)
+	t.refresh("Token refresh", anyMayLose, "/api", callsPerPage)
 }
 
 // atOnce increments an attribute on each server. Both requests take 100 ms between reading and changing the session.
@@ -158,6 +165,7 @@ func startUsers(users [][]*user, act func(*user)) *sync.WaitGroup {
 
 // count compares the sessions with what their users were told, and reports the result.
 func (t trial) count(scenario string, want expectation, users [][]*user) {
+	const header = "updates lost\tlogouts undone\tin the browser\tslowest\tfailed requests"
 	for i, pair := range t.pairs {
 		testcluster.Eventually(t.b, func() error { return forEach(users[i], (*user).inspect) })
 		got := losses{failures: map[string]int{}}
@@ -165,14 +173,13 @@ func (t trial) count(scenario string, want expectation, users [][]*user) {
 			got.add(u)
 		}
 		name := pair.framework + " on " + t.store
-		t.report.add(scenario, name+"\t"+got.String())
+		t.report.add(scenario, header, name+"\t"+got.String())
 		t.b.Logf("%s, %s: %s", scenario, name, got)
 
 		if got.updates+got.logouts == 0 || want == control && len(got.failures) > 0 {
 			t.b.Errorf("%s, %s: requests failed: %v", scenario, name, got.failures)
 		}
-		mustKeep := want == control || want == klatchKeeps && t.store == "klatch"
-		if mustKeep && got.lost+got.undone+got.undoneInBrowser > 0 {
+		if t.mustKeep(want) && got.lost+got.undone+got.undoneInBrowser > 0 {
 			t.b.Errorf("%s, %s: got %s, want no loss", scenario, name, got)
 		}
 	}
@@ -227,12 +234,14 @@ func (l losses) String() string {
 // lossReport groups the results of all stores by scenario.
 type lossReport struct {
 	scenarios []string
+	headers   map[string]string
 	rows      map[string][]string
 }
 
-func (r *lossReport) add(scenario, row string) {
+func (r *lossReport) add(scenario, header, row string) {
 	if r.rows[scenario] == nil {
 		r.scenarios = append(r.scenarios, scenario)
+		r.headers[scenario] = header
 	}
 	r.rows[scenario] = append(r.rows[scenario], row)
 }
@@ -241,7 +250,7 @@ func (r *lossReport) print(b *testing.B) {
 	table := tabwriter.NewWriter(os.Stdout, 0, 0, 2, ' ', 0)
 	for _, scenario := range r.scenarios {
 		fmt.Fprintf(table, "\n%s\n", scenario)
-		fmt.Fprintln(table, "\t\tupdates lost\tlogouts undone\tin the browser\tslowest\tfailed requests")
+		fmt.Fprintf(table, "\t\t%s\n", r.headers[scenario])
 		for _, row := range slices.Sorted(slices.Values(r.rows[scenario])) {
 			fmt.Fprintf(table, "\t%s\n", row)
 		}

@@ -30,15 +30,19 @@ import (
 type serverPair struct {
 	framework string
 	servers   []*applications.Server
+	provider  applications.Provider
 	transport *http.Transport
 	gates     sync.Map // from a gate's ID to the func() that runs while a request waits there
 }
 
 // startPairs starts two servers of each application on the bridge's host. env selects their store.
 func startPairs(b *testing.B, bridge *netns.Bridge, env []string, apps ...applications.Application) []*serverPair {
+	provider := applications.StartProvider(b, bridge.Address(netns.BridgeHost)+":9000", bridge)
+	env = append(env, provider.Env())
 	var pairs []*serverPair
 	for i, app := range apps {
-		pair := &serverPair{framework: app.Name, transport: &http.Transport{DialContext: netns.Dial}}
+		transport := &http.Transport{DialContext: netns.Dial}
+		pair := &serverPair{framework: app.Name, provider: provider, transport: transport}
 		b.Cleanup(pair.transport.CloseIdleConnections)
 		gate := pair.serveGates(b, bridge)
 		for n := 1; n <= 2; n++ {
