@@ -76,7 +76,9 @@ func (c *commit) draft(ctx context.Context) (draft sessiondb.Draft, renews bool,
 	if c.own.user == previous.user && !previous.bound {
 		draft.User = "" // to klatch, that user would be new, and so could log in despite another request's logout
 	}
-	if c.own.includes(snapshot) { // so this request is no logout, and others may still renew the old token
+	// Unless this request may be a logout, the old token leads to the new one, so that others can renew or destroy it.
+	keepsUser := c.own.user != "" && c.own.user == previous.user
+	if keepsUser || c.own.includes(snapshot) {
 		draft.Replaces = idOf(previous.token)
 	}
 	return draft, true, c.validateRenewal(previous)

@@ -25,6 +25,8 @@ type browser struct {
 	cookie   string
 	issued   []string // all cookies
 	requests map[string]request
+
+	mayBeRefused bool // a refusal ends its step, and not the test
 }
 
 func newBrowser(t *testing.T, begin library, settings sessiondb.Settings) *browser {
@@ -48,7 +50,11 @@ func (b *browser) run(script string) {
 			b.requests[name] = b.begin(b.t, b.nodes[0], b.cookie, name != "old")
 		}
 		for action := range strings.SplitSeq(actions, ",") {
-			if err := b.act(b.requests[name], action); err != nil {
+			err := b.act(b.requests[name], action)
+			if b.mayBeRefused && isRefusal(err) {
+				break
+			}
+			if err != nil {
 				b.t.Fatalf("%s in %s: %v", action, step, err)
 			}
 		}
@@ -74,7 +80,7 @@ func (b *browser) act(r request, action string) error {
 		b.issued = append(b.issued, cookie)
 		return err
 	case action == "refused":
-		if _, err := r.save(); !errors.Is(err, session.ErrGone) && !errors.Is(err, session.ErrConflict) {
+		if _, err := r.save(); !isRefusal(err) {
 			b.t.Errorf("save = %v, want ErrGone or ErrConflict", err)
 		}
 	case action != "load":
@@ -97,6 +103,19 @@ func (b *browser) expect(values string, users ...string) {
 			b.t.Errorf("%s has %d sessions, %v; want any = %t", user, len(devices), err, want)
 		}
 	}
+}
+
+func (b *browser) expectNoCookieOfAnn() {
+	b.t.Helper()
+	for _, cookie := range b.issued {
+		if got := b.read(cookie); strings.Contains(got, "ann") {
+			b.t.Errorf("an issued cookie reads %s, want no Ann", got)
+		}
+	}
+}
+
+func isRefusal(err error) bool {
+	return errors.Is(err, session.ErrGone) || errors.Is(err, session.ErrConflict)
 }
 
 func inLibraries(t *testing.T, name string, settings sessiondb.Settings, test func(*browser)) {
@@ -138,11 +157,7 @@ func TestUserLogoutEndsEveryLogin(t *testing.T) {
 			b.expect("cart:tea user:ann", "ann")
 			b.run("revoke")
 			b.expect("")
-			for _, cookie := range b.issued {
-				if got := b.read(cookie); strings.Contains(got, "ann") {
-					b.t.Errorf("an earlier cookie reads %s, want no user", got)
-				}
-			}
+			b.expectNoCookieOfAnn()
 		})
 	}
 	inLibraries(t, "control without the option", sessiondb.Settings{}, func(b *browser) {
@@ -163,6 +178,8 @@ func TestLogoutOfNamedUserIsFinal(t *testing.T) {
 		"a:load b:-cart,flash=hi,save a:-user,save":         "cart:tea",
 		"a:load b:-cart,save a:renew,-user,save":            "cart:tea",
 		"a:load b:renew,save a:-user,save":                  "",
+		"a:load b:-cart,renew,save a:-user,save":            "",
+		"a:load b:-cart,renew,save a:destroy":               "",
 		"a:load b:-user,save a:-user,save":                  "",
 		"a:load b:-user,save a:-user,save,user=ann,refused": "",
 		"a:load revoke a:renew,refused":                     "",
@@ -180,6 +197,34 @@ func TestLogoutOfNamedUserIsFinal(t *testing.T) {
 					b.expect(want)
 				})
 			}
+		}
+	}
+}
+
+// Two requests load Ann's session, and then finish in turn. One of them logs her out.
+func TestNoInterleavingUndoesLogout(t *testing.T) {
+	logouts := []string{"-user,save", "renew,-user,save", "destroy"}
+	requests := slices.Concat(logouts, []string{
+		"x=1,save", "user=bob,save", "renew,user=bob,save", "destroy,user=bob,save",
+		"renew,save", "renew,renew,save", "renew,save,renew,save", "renew,x=1,renew,save",
+		"-cart,renew,save", "cart=pen,renew,save",
+	})
+	var scripts []string
+	for _, first := range requests {
+		for _, second := range requests {
+			if slices.Contains(logouts, first) || slices.Contains(logouts, second) {
+				scripts = append(scripts, "b:"+first+" a:"+second)
+			}
+		}
+	}
+	for _, script := range scripts {
+		for _, login := range []string{ann, unnamed} {
+			inLibraries(t, login+script, sessiondb.Settings{}, func(b *browser) {
+				b.run(login + "a:load")
+				b.mayBeRefused = true
+				b.run(script)
+				b.expectNoCookieOfAnn()
+			})
 		}
 	}
 }
