@@ -11,6 +11,7 @@ from django.dispatch import receiver
 from django.utils.module_loading import import_string
 
 from .middleware import SessionMiddleware
+from .schemas import MISSING_SITE, uses_django_tenants
 from .store import uses_klatch
 
 
@@ -35,15 +36,11 @@ def check_sites(**kwargs: Any) -> list[checks.CheckMessage]:
     """Report customers whose sessions Django's own engines would keep apart, by schema or by cache key."""
     if not uses_klatch() or getattr(settings, "KLATCH", {}).get("SITE"):
         return []
-    hint = "Set KLATCH['SITE'] to a function that returns the current site's name. That ends the existing sessions."
-    routers = [router for router in settings.DATABASE_ROUTERS if isinstance(router, str)]
-    engines = [database.get("ENGINE", "") for database in settings.DATABASES.values()]
-    if any(path.partition(".")[0] == "django_tenants" for path in (*settings.INSTALLED_APPS, *routers, *engines)):
-        text = "With django-tenants, all schemas would share their sessions and users in klatch."
-        return [checks.Error(text, hint, id="klatch.E002")]
+    if uses_django_tenants():
+        return [MISSING_SITE]
     if settings.CACHES.get(settings.SESSION_CACHE_ALIAS, {}).get("KEY_FUNCTION"):
         text = "If the cache's KEY_FUNCTION separates sites, they still share their sessions and users in klatch."
-        return [checks.Warning(text, hint, id="klatch.W002")]
+        return [checks.Warning(text, MISSING_SITE.hint, id="klatch.W002")]
     return []
 
 

@@ -19,6 +19,7 @@ from .client import Client
 from .cluster import Settings
 from .connection import disown_sockets
 from .paths import Paths
+from .schemas import MISSING_SITE, uses_django_tenants
 
 SETTLE_TIMEOUT = 0.25
 
@@ -129,6 +130,8 @@ def health() -> dict[str, Any]:
 
 def _new_client() -> Client:
     options = get_options()
+    if not options["SITE"] and uses_django_tenants() and not MISSING_SITE.is_silenced():
+        raise ImproperlyConfigured(str(MISSING_SITE))  # Gunicorn runs no system checks
     try:
         return Client(
             Settings(options["NODES"], options["TOKEN"], options["CA"], options["TIMEOUT"], options["DISCOVERY"])

@@ -20,11 +20,11 @@ from django.core.exceptions import ImproperlyConfigured
 from django.db.models import QuerySet
 from django.utils import timezone
 
-from .checks import check_sites
 from .client import KlatchError
 from .codec import Codec
-from .conf import current_site, user_of
+from .conf import current_site, get_client, user_of
 from .remote import RemoteSession
+from .schemas import refuse_shared_table, uses_django_tenants
 from .store import idle_until
 
 DATABASE_ENGINE = "django.contrib.sessions.backends.db"
@@ -64,15 +64,15 @@ def import_sessions(
     Raise KlatchError if klatch is unavailable. An import overwrites nothing, so it can be repeated, but only until the
     application uses klatch: after that, it would bring back the sessions of users who have logged out.
     """
-    for message in check_sites():
-        if message.is_serious() and not message.is_silenced():
-            raise ImproperlyConfigured(f"{message.msg} {message.hint}")
+    get_client()  # report wrong settings even if there is nothing to import
     site = current_site()  # the pool's threads have none
     store = import_module(engine).SessionStore
     if expiries is not None:
         total = len(expiries)
         sessions = _read_keys(store, expiries)
     elif issubclass(store, db.SessionStore):
+        if site and uses_django_tenants():
+            refuse_shared_table(live_rows(store))
         total = live_rows(store).count()
         sessions = (_read_row(row, store()) for row in live_rows(store).iterator())
     else:

@@ -3,6 +3,7 @@
 import contextlib
 import io
 import unittest
+from pathlib import Path
 
 import django
 from asgiref.sync import async_to_sync
@@ -10,8 +11,9 @@ from django.conf import settings
 from django.contrib import auth
 from django.core.exceptions import ImproperlyConfigured
 from django.core.management import call_command
-from django.core.management.base import SystemCheckError
-from django.db import connection
+from django.core.management.base import CommandError, SystemCheckError
+from django.core.wsgi import get_wsgi_application
+from django.db import connection, transaction
 from django.http import JsonResponse
 from django.test import Client, override_settings
 from django.urls import re_path
@@ -20,6 +22,15 @@ import klatch_django
 
 APPS = ["django.contrib.auth", "django.contrib.contenttypes", "django.contrib.sessions"]
 SHARED_APPS = ["django_tenants", "customers", "klatch_django", *APPS]
+
+
+def options_in_guide():
+    guide = (Path(__file__).parents[4] / "docs/how-to/django.md").read_text("utf-8")
+    section = guide.partition("## Many sites in one process")[2]
+    names = {}
+    exec(section.split("```")[1].removeprefix("python"), names)
+    return names["KLATCH"]
+
 
 settings.configure(
     SECRET_KEY="only for tests",
@@ -39,11 +50,12 @@ settings.configure(
         "django.contrib.auth.middleware.AuthenticationMiddleware",
     ],
     SESSION_ENGINE="klatch_django",
-    KLATCH={"SITE": lambda: connection.schema_name, "LOCK_PATHS": ["/locked"]},
+    KLATCH=options_in_guide() | {"LOCK_PATHS": ["/locked"]},
 )
 django.setup()
 
 from customers.models import Customer, Domain  # noqa: E402
+from django_tenants.utils import schema_context, tenant_context  # noqa: E402
 
 database_engine = override_settings(SESSION_ENGINE="django.contrib.sessions.backends.db")
 
@@ -61,6 +73,9 @@ def view(request):
         klatch_django.logout_others(request)
     elif request.path == "/block":
         async_to_sync(read_in_block)(request)
+    elif request.path == "/signup":
+        with tenant_context(request.tenant):
+            create_customer("hooli")
     return JsonResponse({"plan": request.session.get("plan")})
 
 
@@ -75,16 +90,23 @@ def plan(host, key, path="/"):
     return Client().get(path, headers={"Host": host, "Cookie": f"sessionid={key}"}).json()["plan"]
 
 
+def create_customer(name):
+    connection.set_schema_to_public()
+    customer = Customer(schema_name=name)
+    customer.save(verbosity=0)
+    Domain.objects.create(tenant=customer, domain=name)
+    with customer:
+        auth.get_user_model().objects.create(pk=1)
+    return customer
+
+
 def setUpModule():
     with connection.schema_editor() as editor:
         editor.create_model(Customer)
         editor.create_model(Domain)
-    for name in ("acme", "globex"):
-        customer = Customer(schema_name=name)
-        customer.save(verbosity=0)
-        Domain.objects.create(tenant=customer, domain=name)
-        with customer:
-            auth.get_user_model().objects.create(pk=1)
+    call_command("migrate_schemas", shared=True, verbosity=0)
+    for name in ("public", "acme", "globex"):
+        create_customer(name)
 
 
 class TenantTests(unittest.TestCase):
@@ -102,6 +124,37 @@ class TenantTests(unittest.TestCase):
                 plan("acme", login("acme"), "/logout-others")
                 self.assertEqual([plan(*item) for item in keys.items()], [None, "globex"])
 
+    def test_new_customer_inherits_no_session_with_the_name_of_a_schema(self):
+        customer = create_customer("initech")
+        key = login("initech")
+        customer.delete(force_drop=True)
+        create_customer("initech")
+        self.assertIsNone(plan("initech", key))
+
+    def test_public_tenant_is_a_site(self):
+        key = login("public")
+        self.assertEqual([plan("acme", key), plan("public", key, "/signup")], [None, "public"])
+
+    def test_worker_must_select_a_tenant(self):
+        key = login("acme")
+        connection.set_schema_to_public()  # as in a new process
+        for context in (contextlib.nullcontext(), schema_context("acme")):
+            with context:
+                self.assertRaisesRegex(ImproperlyConfigured, "SITE", klatch_django.logout_everywhere, 1)
+        with tenant_context(Customer.objects.get(schema_name="acme")):
+            klatch_django.logout_everywhere(1)
+        self.assertIsNone(plan("acme", key))
+
+    def test_import_refuses_a_shared_table(self):
+        with transaction.atomic(), connection.cursor() as cursor:
+            for customer in Customer.objects.exclude(schema_name="public"):
+                cursor.execute(f"DROP TABLE {customer.schema_name}.django_session")
+                with customer:
+                    self.assertRaisesRegex(CommandError, "TENANT_APPS", call_command, "klatch_import_sessions")
+            with Customer.objects.get(schema_name="public"):
+                self.assertRaisesRegex(CommandError, "TENANT_APPS", call_command, "klatch_import_sessions")
+            transaction.set_rollback(True)
+
     def test_import_copies_each_schema(self):
         with database_engine:
             keys = {host: login(host) for host in ("acme", "globex")}
@@ -115,6 +168,13 @@ class TenantTests(unittest.TestCase):
         with override_settings(KLATCH={}):
             self.assertRaisesRegex(SystemCheckError, "klatch.E002", call_command, "check")
             self.assertRaisesRegex(ImproperlyConfigured, "SITE", klatch_django.import_sessions)
+
+    def test_server_and_worker_fail_without_the_setting_unless_silenced(self):
+        for start in (get_wsgi_application, lambda: klatch_django.SessionStore().create()):
+            with override_settings(KLATCH={}):
+                self.assertRaisesRegex(ImproperlyConfigured, "klatch.E002", start)
+            with override_settings(KLATCH={}, SILENCED_SYSTEM_CHECKS=["klatch.E002"]):
+                start()
 
 
 unittest.main()

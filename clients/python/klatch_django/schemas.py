@@ -1,0 +1,35 @@
+"""Safeguards for django-tenants, which gives each customer a schema in PostgreSQL."""
+
+from django.conf import settings
+from django.core import checks
+from django.core.exceptions import ImproperlyConfigured
+from django.db import connections
+from django.db.models import QuerySet
+
+MISSING_SITE = checks.Error(
+    "With django-tenants, all schemas would share their sessions and users in klatch.",
+    "Set KLATCH['SITE'] to a function that returns the current site's ID. That ends the existing sessions.",
+    id="klatch.E002",
+)
+
+
+def uses_django_tenants() -> bool:
+    routers = [router for router in settings.DATABASE_ROUTERS if isinstance(router, str)]
+    engines = [database.get("ENGINE", "") for database in settings.DATABASES.values()]
+    return any(path.partition(".")[0] == "django_tenants" for path in (*settings.INSTALLED_APPS, *routers, *engines))
+
+
+def refuse_shared_table(rows: QuerySet) -> None:
+    """Raise ImproperlyConfigured if the customers share the table of rows, because a row does not name its customer."""
+    connection = connections[rows.db]
+    schemas = set()
+    if hasattr(connection, "schema_name"):  # a router may keep the sessions in an ordinary database
+        with connection.cursor() as cursor:
+            cursor.execute("SELECT schemaname FROM pg_tables WHERE tablename = %s", [rows.model._meta.db_table])
+            schemas = {name for (name,) in cursor.fetchall()}
+    customers = schemas - {getattr(settings, "PUBLIC_SCHEMA_NAME", "public")}
+    if not customers or connection.schema_name not in schemas:
+        raise ImproperlyConfigured(
+            "The table of sessions is shared, so an import would give this site the sessions of all others. Only "
+            "sessions in TENANT_APPS can be imported. Switch without an import, which logs everyone out."
+        )
