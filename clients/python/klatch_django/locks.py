@@ -33,9 +33,14 @@ class Lock:
         self._pid = os.getpid()
         self._stopped = threading.Event()
 
+    @property
+    def is_inherited(self) -> bool:
+        """Whether this is the parent's lock in a forked child."""
+        return os.getpid() != self._pid
+
     def is_held_only_by(self, holder: object) -> bool:
         """Report whether holder may release the lock. After a fork, only the parent may."""
-        return self.holders == {holder} and os.getpid() == self._pid
+        return self.holders == {holder} and not self.is_inherited
 
     def start_renewing(self) -> None:
         threading.Thread(target=self._renew, name="klatch-lock", daemon=True).start()
@@ -50,7 +55,7 @@ class Lock:
     def _renew(self) -> None:
         deadline = time.monotonic() + MAX_LOCK_TIME
         while not self.lost and not self._stopped.wait(LOCK_RENEWAL):
-            if os.getpid() != self._pid:  # gevent's threads survive a fork
+            if self.is_inherited:  # gevent's threads survive a fork
                 return
             if time.monotonic() >= deadline:
                 self.lost = True
@@ -86,8 +91,16 @@ class Locks:
     def __reduce__(self) -> tuple[Any, ...]:
         return Locks, ()  # a copy or pickle of a session holds no lock
 
+    @property
+    def are_inherited(self) -> bool:
+        return any(lock.is_inherited for lock in list(self._held.values()))
+
     def get(self, secret: str) -> Lock | None:
-        return self._held.get(secret)
+        """Return a session's lock. In a forked child, fail rather than repeat the parent's work under its lock."""
+        lock = self._held.get(secret)
+        if lock and lock.is_inherited:
+            raise KlatchError("forked", "the session was locked before a fork, and only the parent may use it", 503)
+        return lock
 
     def add(self, lock: Lock, holder: object) -> None:
         """Keep a new lock until all its holders have released it."""

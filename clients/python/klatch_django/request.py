@@ -33,10 +33,13 @@ def locks_of(request: HttpRequest) -> Locks:
 
 def current_locks() -> Locks:
     """Return the locks that a new store shares: those of the request, or of the block that a worker is in."""
-    if request := current_request.get():
+    request = current_request.get()
+    if request and not locks_of(request).are_inherited:
         return locks_of(request)
     blocks = enclosing_blocks()
-    return blocks[-1].locks if blocks else Locks()
+    if blocks and not blocks[-1].locks.are_inherited:
+        return blocks[-1].locks
+    return Locks()
 
 
 def is_on_locked_path(request: HttpRequest) -> bool:

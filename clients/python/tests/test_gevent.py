@@ -80,18 +80,26 @@ print(sum(thread.is_alive() for thread in renewals))
 
 # Twenty greenlets read their sessions while the process forks. Each process prints what goes wrong in it.
 FORKS = """
-import multiprocessing, os
+import multiprocessing, os, random, socket
 from klatch_django import KlatchError, health
+
+# The pauses widen the race: a child sends an inherited call late, and the parent's next call finds that response.
+def send_slowly(sock, data, send=socket.socket.send):
+    gevent.sleep(random.uniform(0, 0.02))
+    sent = send(sock, data)
+    if os.getpid() != parent:
+        gevent.sleep(0.05)
+    return sent
 
 def read(user, key):
     while reading:
         try:
             if SessionStore(key).get("user") != user:
                 print("another user's session", flush=True)
-        except KlatchError as error:
-            if os.getpid() == parent or error.code != "forked":
-                print(error, flush=True)
-            return
+        except Exception as error:
+            if os.getpid() != parent and isinstance(error, KlatchError) and error.code == "forked":
+                return
+            print(error, flush=True)
 
 def work():
     assert SessionStore(keys[0])["user"] == 0
@@ -100,6 +108,7 @@ def work():
 parent = os.getpid()
 reading = True
 keys = [create(user=user) for user in range(20)]
+socket.socket.send = send_slowly
 readers = [gevent.spawn(read, user, key) for user, key in enumerate(keys)]
 for _ in range(5):
     gevent.sleep(0.05)
@@ -126,6 +135,32 @@ if not child:
 print(session.load())
 """
 
+# A child tries to use the lock of the request in which it was forked, and then opens the session for itself.
+FORK_ON_LOCKED_PATH = """
+import multiprocessing
+from klatch_django import KlatchError
+
+def work(session):
+    session["by"] = "child"
+    for use in (session.save, session.lock().__enter__, session.cycle_key):
+        try:
+            use()
+        except KlatchError as error:
+            print(error.code)
+    print(SessionStore(key).load())
+
+def view(request):
+    request.session["n"] += 1
+    child = multiprocessing.get_context("fork").Process(target=work, args=[request.session])
+    child.start()
+    child.join()
+    return django.http.HttpResponse()
+
+key = create(n=0)
+SessionMiddleware(view)(django.test.RequestFactory().post("/locked", headers={"Cookie": f"sessionid={key}"}))
+print(SessionStore(key).load())
+"""
+
 
 def run(script):
     return subprocess.check_output([sys.executable, "-W", "ignore", "-c", script, NODE], text=True, timeout=120)
@@ -140,6 +175,9 @@ class GeventTests(TestCase):
 
     def test_child_uses_no_connection_of_its_parent(self):
         self.assertEqual(run(SITE + FORKS), "0 retries\n")
+
+    def test_child_uses_no_lock_of_its_parent(self):
+        self.assertEqual(run(SITE + FORK_ON_LOCKED_PATH).splitlines(), ["forked"] * 3 + ["{'n': 0}", "{'n': 1}"])
 
     def test_child_releases_no_lock_of_its_parent(self):
         self.assertEqual(run(SITE + FORK_IN_BLOCK), "{'n': 1}\n")
