@@ -175,6 +175,7 @@ class _Reader:
         self._headers: dict[bytes, bytes] = {}
         self._body: list[bytes] = []
         self._ends_at_close = False
+        self._has_surplus = False
         self._response: Response | None = None
         self._parser = httptools.HttpResponseParser(self)
 
@@ -194,13 +195,15 @@ class _Reader:
         try:
             self._parser.feed_data(data)
         except httptools.HttpParserCallbackError as error:
-            raise (error.__context__ or error) from None  # ours, or a signal handler's, such as SystemExit
+            raise (error.__context__ or error) from None  # a signal handler's, such as SystemExit
         except (httptools.HttpParserError, httptools.HttpParserUpgrade):
             raise ConnectionError("malformed response") from None
+        if self._has_surplus:  # the next request would get it, and with it another user's session
+            raise ConnectionError("two responses to one request")
 
     def on_message_begin(self) -> None:
-        if self._response:  # the next request would get it, and with it another user's session
-            raise ConnectionError("two responses to one request")
+        if self._response:  # httptools loses a callback's exception if the caller is in an except clause
+            self._has_surplus = True
 
     def on_header(self, name: bytes, value: bytes) -> None:
         self._headers[name.lower()] = value

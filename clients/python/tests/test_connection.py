@@ -74,6 +74,12 @@ class ResponseTests(TestCase):
             with self.subTest(data=data):
                 self.assertRaises(ConnectionError, receive, data)
 
+    def test_second_response_is_refused_inside_an_except_clause(self):
+        try:
+            raise AttributeError
+        except AttributeError:  # which is where Django loads a session
+            self.assertRaises(ConnectionError, receive, self.sized * 2)
+
     def test_parser_does_not_swallow_the_exception_of_a_signal_handler(self):
         with mock.patch("klatch_django.connection._Reader.on_body", side_effect=SystemExit):
             self.assertRaises(SystemExit, receive, self.sized)
