@@ -1709,6 +1709,7 @@ components:
         replaced: { type: boolean, description: The cookie has been rotated. Do not send or delete it. }
         seen: { type: string, description: Present with `session.conflict=strict`. For a save without `snapshot`. }
         outcome: { enum: [saved, overwritten, dropped], description: What has become of a change with `snapshot`. }
+        keep: { type: array, items: { type: string }, description: What a dry run would have set or deleted. }
         attribute: { type: string, description: "An attribute that was in conflict, unless `outcome` is `saved`." }
         warning: { type: string, description: Describes that conflict for the application's log. }
         snapshot:
@@ -1771,6 +1772,9 @@ components:
         version: { $ref: "#/components/schemas/Version" }
         saved: { $ref: "#/components/schemas/Version", description: From the response to the request's last save. }
         bookkeeping: { type: array, items: { type: string }, maxItems: 32, description: These never conflict. }
+        dryRun:
+          type: boolean
+          description: Validates a save, and writes nothing. It needs a lock, and excludes `clear`, `user` and `release`.
         attributes:
           $ref: "#/components/schemas/Attributes"
           description: Without this field, the call gets 412 `snapshot-outdated` if another request has interfered.

@@ -2,6 +2,7 @@ package api
 
 import (
 	"cmp"
+	"encoding/json"
 	"fmt"
 	"slices"
 
@@ -22,6 +23,7 @@ type snapshotBody struct {
 	Version     string   `json:"version"`
 	Saved       string   `json:"saved"`
 	Bookkeeping []string `json:"bookkeeping"`
+	DryRun      bool     `json:"dryRun"`
 
 	Attributes attributes `json:"attributes"` // nil if only the version is named
 	Binary     attributes `json:"binary"`
@@ -50,6 +52,10 @@ func (c Call) readSnapshot(ch *change, trailer []byte) error {
 	if err := c.parseJSON(ch.Snapshot, &body); err != nil {
 		return err
 	}
+	if body.DryRun && !c.allowsDryRun(ch) {
+		return problem.BadRequest(`Field "snapshot.dryRun" belongs to POST %s with %s, `+
+			`and without "clear", "user" and ?release.`, savePath, lockHeader)
+	}
 	ch.Snapshot = nil // it may be large
 	ch.response = sessiondb.Response{
 		Route:  races.Route{Framework: body.Framework, Method: body.Method, Path: body.Route},
@@ -58,6 +64,12 @@ func (c Call) readSnapshot(ch *change, trailer []byte) error {
 	var err error
 	ch.snapshot, err = body.decode(trailer)
 	return err
+}
+
+// allowsDryRun reports whether the call is a plain save that keeps its lock. Without one, the result would not last.
+func (c Call) allowsDryRun(ch *change) bool {
+	keepsLock := c.Request.Header.Get(lockHeader) != "" && !c.Request.URL.Query().Has("release")
+	return keepsLock && c.Request.Pattern == savePath && !ch.Clear && ch.User == nil
 }
 
 func (b *snapshotBody) decode(trailer []byte) (*sessiondb.Snapshot, error) {
@@ -79,6 +91,7 @@ func (b *snapshotBody) decode(trailer []byte) (*sessiondb.Snapshot, error) {
 		Position:    sessiondb.Position{Version: version, Saved: saved},
 		Bookkeeping: b.Bookkeeping,
 		VersionOnly: b.Attributes == nil,
+		DryRun:      b.DryRun,
 	}
 	if snapshot.VersionOnly {
 		return snapshot, nil
@@ -122,6 +135,10 @@ func appendResult(text []byte, result *sessiondb.Result) []byte {
 	}
 	if result.Warning != "" {
 		text = gjson.AppendJSONString(append(text, `,"warning":`...), result.Warning)
+	}
+	if result.Keep != nil {
+		names, _ := json.Marshal(result.Keep) // strings cannot fail
+		text = fmt.Appendf(text, `,"keep":%s`, names)
 	}
 	text = appendVersion(append(text, `,"snapshot":{"version":`...), result.Next.Version)
 	if result.Next.Saved != 0 {

@@ -54,6 +54,44 @@ func TestSaveNeedsWholeSnapshotOnlyIfOutdated(t *testing.T) {
 	}
 }
 
+func TestDryRunNamesChangesToKeepAndWritesNothing(t *testing.T) {
+	const stamp = `"attributes":{"stamp":2,"flash":0}`
+	r := newRig(t)
+	cookie := r.start(`{"flash":0,"stamp":0}`)
+	read := r.read(cookie)
+	dryRun := func(change, reads string) string {
+		return read.naming(change, `,"dryRun":true,"attributes":{"flash":0,"stamp":0},"read":`+reads)
+	}
+	r.expect(200, "POST", save, `{"attributes":{"flash":1,"stamp":1}}`, cookie)
+	r.expect(400, "POST", save, dryRun(stamp, `[]`), cookie)
+	lock := fmt.Sprint("Klatch-Lock: ", r.expect(200, "POST", "/v1/session/lock", `{}`, cookie).body["token"])
+
+	const page = `["stamp"],"method":"GET","status":200`
+	for _, c := range []struct{ change, reads, want string }{
+		{stamp + `,"delete":["absent"]`, `[]`, "saved [absent stamp]"},
+		{stamp, `["stamp"]`, "overwritten [stamp]"},
+		{`"attributes":{"a":1,"flash":2}`, page, "dropped [flash]"},
+		{`"attributes":{"a":1}`, page, "dropped []"},
+	} {
+		got := r.expect(200, "POST", save, dryRun(c.change, c.reads), cookie, lock)
+		if fmt.Sprint(got.body["outcome"], " ", got.body["keep"]) != c.want {
+			t.Errorf("with %s: got %s, want %s", c.change, got.text, c.want)
+		}
+	}
+	r.expectProblem(409, "conflict", "POST", save, dryRun(`"attributes":{"a":1}`, `["stamp"]`), cookie, lock)
+	r.expectProblem(409, "lock-lost", "POST", save, dryRun(stamp, `[]`), cookie, "Klatch-Lock: 5")
+	r.expect(400, "POST", save, dryRun(`"clear":true`, `[]`), cookie, lock)
+	r.expect(400, "POST", save, dryRun(`"user":""`, `[]`), cookie, lock)
+	r.expect(400, "POST", save+"?release", dryRun(stamp, `[]`), cookie, lock)
+	r.expect(400, "POST", rotatePath, dryRun(stamp, `[]`), cookie, lock)
+
+	r.expectAttributes(cookie, `{"flash":1,"stamp":1}`)
+	if s := r.manager.Stats(); s.Overwritten != 1 || s.Dropped != 2 || s.Refused != 1 {
+		t.Errorf("counted %d overwritten, %d dropped and %d refused, want 1, 2 and 1",
+			s.Overwritten, s.Dropped, s.Refused)
+	}
+}
+
 func TestConflictComesWithWarning(t *testing.T) {
 	const page = `,"attributes":{},"read":["cart"],"route":"/item/7?a=b","status":200,"method":`
 	r := newRig(t)

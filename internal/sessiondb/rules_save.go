@@ -6,6 +6,7 @@ import (
 	"crypto/subtle"
 	"encoding/base64"
 	"encoding/binary"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -70,6 +71,11 @@ func (r rules) save(read fetched, req *request) (plan, error) {
 		if err := cmp.Or(checkAttributes(current.Attributes), checkLease(current, req.lock, read)); err != nil {
 			return plan{}, err
 		}
+	}
+	if req.Snapshot != nil && req.Snapshot.DryRun {
+		v.Keep = slices.AppendSeq([]string{}, maps.Keys(v.edit.changes))
+		slices.Sort(v.Keep)
+		return plan{unchanged: own, verdict: v}, nil
 	}
 	if !changed && !req.lock.release {
 		v.note(next[0].Changed, current.Changed)

@@ -18,6 +18,8 @@ type Snapshot struct {
 	VersionOnly bool
 	// Bookkeeping names the client's own attributes. They never conflict, and are written unless dropped.
 	Bookkeeping []string
+	// DryRun makes a save under a lock write nothing, and set Result.Keep. It is a client's form of [Manager.Lock].
+	DryRun bool
 }
 
 // Position places a snapshot in the history of its session.
@@ -89,6 +91,7 @@ type Result struct {
 	Attribute string   // one that was in conflict; empty if Outcome is Saved
 	Warning   string   // describes that conflict for the application's log
 	Next      Position // of the request's snapshot after the save
+	Keep      []string // the attributes that a dry run would have set or deleted; nil after any other save
 }
 
 // LastSave returns the result of the view's last successful save.

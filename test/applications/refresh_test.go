@@ -30,6 +30,7 @@ func TestRefresh(t *testing.T) {
 			s.start(t, s.startStore(t))
 			o := oauthSite{s, provider}
 			t.Run("Once", o.testRefreshesOnce)
+			t.Run("Outdated", o.testRefreshesFromOutdatedSnapshot)
 			t.Run("Cost", o.testCost)
 			t.Run("WithoutBlock", o.testFailsWithoutBlock)
 		})
@@ -63,6 +64,22 @@ func (s oauthSite) testRefreshesOnce(t *testing.T) {
 				s.open(b, p).wantRefreshes(t, 1)
 			}
 		})
+	}
+}
+
+// testRefreshesFromOutdatedSnapshot lets another request save its stamp while the first call waits for the lock. If
+// that call saved its own stamp ahead of the refresh, the calls that load it beside the old tokens would get 409.
+func (s oauthSite) testRefreshesFromOutdatedSnapshot(t *testing.T) {
+	if s.application.Name == Spring.Name {
+		t.Skip("the Java client saves such a stamp first; see docs/how-to/tomcat.md#locking-a-few-lines")
+	}
+	b := s.authorize(t)
+	for range 3 {
+		b.want(http.StatusOK, "PUT /tokens")
+		holder := b.begin("PUT /locked/app?name=stamp")
+		time.AfterFunc(60*time.Millisecond, holder.open)
+		s.open(b, apiPage{"POST /api?block=1&stamp=1", 6, 40 * time.Millisecond}).wantRefreshes(t, 1)
+		(<-holder.response).want(t, http.StatusOK)
 	}
 }
 

@@ -1,6 +1,6 @@
 "use strict";
 
-const { equal, isModified, toAttributes } = require("./attributes.js");
+const { equal, isModified, toAttributes, toWrites } = require("./attributes.js");
 const { restoreCookie } = require("./cookies.js");
 const { KlatchError } = require("./errors.js");
 const { observerOf } = require("./observer.js");
@@ -59,15 +59,28 @@ class Block {
         if (!this.#hasEarlierChanges()) return this.#reload(latest);
         if (visit.stored.hasSnapshot(latest)) return this.#keepEarlierChanges(latest);
       }
-      await this.#saveEarlierChanges();
+      const validated = await this.#saveEarlierChanges({ dryRun: reads === 0 });
+      if (validated && this.#stillHolds(validated, latest)) return this.#reload(latest, validated);
     }
     throw new KlatchError(409, "conflict", "the request keeps changing its session while withLock reloads it");
   }
 
-  /** Updates `req.session` in place, because the application may hold a reference to it. */
-  #reload(latest) {
+  /** Reports whether the request's other code has left the session alone since the lock and the dry run. */
+  #stillHolds({ version, attributes }, latest) {
+    if (this.#visit.pending || this.#visit.regenerated || version !== latest.version) return false;
+    return equal(toAttributes(this.#req.session, attributes), attributes);
+  }
+
+  /**
+   * Updates `req.session` in place, because the application may hold a reference to it. The names in `keep` stay as they
+   * are in `attributes`, and go with the block's save.
+   */
+  #reload(latest, { keep = [], attributes } = {}) {
+    const writes = toWrites(keep, attributes);
+    const merged = { ...latest.attributes, ...writes.attributes };
+    for (const name of writes.delete) delete merged[name];
     this.#adopt(latest);
-    this.#visit.reads = observerOf(this.#req.session).reset(latest.attributes);
+    this.#visit.reads = observerOf(this.#req.session).reset(merged);
   }
 
   /** Leaves the changes to the block's save. A request that loaded them without the block's would get a conflict. */
@@ -85,17 +98,23 @@ class Block {
     this.#onReload(session, latest);
   }
 
-  async #saveEarlierChanges() {
+  /** Returns the result of the dry run, if there was one. Some changes, such as a login, are always saved. */
+  async #saveEarlierChanges({ dryRun } = {}) {
     while (this.#visit.pending) await this.#visit.pending;
     this.#checkNotEnded();
     if (!this.#hasEarlierChanges()) return;
     this.#visit.status = 200; // so that a conflict drops the changes of a GET, instead of failing it
+    let validated;
+    if (dryRun) this.#visit.onDryRun = (result) => (validated = result);
+    const saving = this.#save();
+    this.#visit.onDryRun = undefined; // the application's own saves must write
     try {
-      await this.#save();
+      await saving;
     } finally {
       this.#visit.status = undefined;
     }
     this.#checkNotEnded(); // a save can end the session, as when its cookie has expired
+    return validated;
   }
 
   async #commit() {

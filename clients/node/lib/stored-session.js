@@ -152,6 +152,22 @@ class StoredSession {
     this.#advance(await this.#writeChecked("/v1/session/save", this.id, attributes, change, report, query));
   }
 
+  /** Validates a change under the lock. It returns the session's `version`, and the names of the writes to `keep`. */
+  async dryRun(change, { request, ...report }) {
+    this.checkLock();
+    const snapshot = { ...this.#snapshot, ...request, ...report, bookkeeping: BOOKKEEPING, dryRun: true };
+    try {
+      const response = await this.#call("POST", "/v1/session/save", {
+        headers: writeHeaders(),
+        body: { ...change, snapshot },
+      });
+      return response.body;
+    } catch (error) {
+      this.#noteFailure(error);
+      throw error;
+    }
+  }
+
   /** Saves a change of only the cookie or the timeout, which depends on nothing that the request has read. */
   async saveBookkeeping(attributes, change, query) {
     const snapshot = { version: "0", attributes: {}, bookkeeping: BOOKKEEPING };
@@ -211,10 +227,14 @@ class StoredSession {
         return write({ ...this.#snapshot, ...request, ...report, bookkeeping: BOOKKEEPING });
       });
     } catch (error) {
-      this.conflicted ||= isConflict(error);
-      if (error.code === "lock-lost") this.lockError = error;
+      this.#noteFailure(error);
       throw error;
     }
+  }
+
+  #noteFailure(error) {
+    this.conflicted ||= isConflict(error);
+    if (error.code === "lock-lost") this.lockError = error;
   }
 
   async #write(path, id, attributes, { idle, ...body }, { release, wait, ...query } = {}) {
@@ -222,7 +242,7 @@ class StoredSession {
     query.release = release && this.hasLock;
     const search = new URLSearchParams(Object.entries(query).filter(([, value]) => value)).toString();
     const response = await this.#call("POST", search ? `${path}?${search}` : path, {
-      headers: { "Idempotency-Key": randomUUID(), Prefer: "return=minimal" },
+      headers: writeHeaders(),
       body,
       wait,
       affinity: this.exists ? this.id : id,
@@ -281,6 +301,10 @@ class StoredSession {
     this.#lock.error = undefined;
     this.#lock.token = undefined;
   }
+}
+
+function writeHeaders() {
+  return { "Idempotency-Key": randomUUID(), Prefer: "return=minimal" };
 }
 
 /** Returns the header and the field that name a session. No other client's cookie can name one with a weak secret. */

@@ -25,6 +25,7 @@ class Visit {
   stored; // the session as it was last read or written
   reads; // the Reads of that session, if the middleware observes them
   status; // of the response, while that is what causes a save
+  onDryRun; // set while a block begins a save that need only be validated; it gets the result
   pending = null; // settles when the operations in flight have ended
   failure; // of the last operation
   regenerated; // the session object that regenerate has replaced, until klatch has been told
@@ -120,6 +121,7 @@ class Visit {
    */
   async save(id, session, stored, { logoutOthers, detached } = {}) {
     const state = this.#capture(session, stored ?? this.stored, detached);
+    state.onDryRun = this.onDryRun;
     const written = observerOf(session)?.takeWrites() ?? [];
     this.saved = true;
     await this.#enqueue(async () => {
@@ -253,6 +255,10 @@ class Visit {
     const names = onlyBookkeeping ? changed : stored.unsaved;
     // What other requests have saved for one user must not reach the next.
     const change = clear || userChanged ? { clear: true, attributes } : toWrites(names, attributes);
+    if (state.onDryRun && !change.clear && !binds && !stored.unsaved.has("cookie")) {
+      const { version, keep } = await stored.dryRun(change, report);
+      return state.onDryRun({ version, keep, attributes });
+    }
     if (!passive && idle !== stored.idle) change.idle = idle;
     if (binds) Object.assign(change, { user, keepSecret: true });
     if (binds && userChanged && !this.#issuedIds.has(stored.id)) this.#config.warn(FIXATION);

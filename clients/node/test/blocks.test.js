@@ -214,6 +214,27 @@ test("earlier changes to an outdated session are validated first", async (t) => 
   }
 });
 
+test("earlier changes to an outdated session are saved with the block", async (t) => {
+  const { browser, block } = await start(t);
+  await browser.visit(set({ old: 1, cart: [], flash: [] }));
+  const other = { count: 1, stamp: 1, flash: ["hello"] };
+  let cart;
+  function change({ session }) {
+    cart = session.cart;
+    cart.push(1);
+    delete session.old;
+  }
+  async function inside() {
+    assert.deepEqual(await browser.values(), { ...other, old: 1, cart: [] });
+    cart.push(2);
+  }
+  const handler = inOrder(set({ stamp: 2, flash: [] }), change, block(inside, increment));
+  const finish = await browser.begin(handler, "/", "POST");
+  await browser.visit(set(other));
+  await succeeds(finish());
+  assert.deepEqual(await browser.values(), { count: 2, stamp: 2, flash: ["hello"], cart: [1, 2] });
+});
+
 test("a change that the request makes during the wait for the lock is kept", async (t) => {
   const change = set({ meanwhile: 1 });
   for (const count of [0, 5]) {

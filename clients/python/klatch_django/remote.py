@@ -149,6 +149,14 @@ class RemoteSession:
             self.locks.forget(self.secret)
         return self.state
 
+    def dry_run(self, change: dict[str, Any]) -> set[str]:
+        """Validate a change under the lock, and return the names of the attributes that it may write."""
+        snapshot = change["snapshot"] | {"dryRun": True}
+        result = self._write("POST /v1/session/save", change | {"snapshot": snapshot}).fields()
+        if warning := result.get("warning"):
+            get_client().log_conflict(warning)
+        return set(result["keep"])
+
     def create(self, key: str, change: dict[str, Any]) -> dict[str, Any]:
         """Continue with a new session, and leave the present one as it is. Raise CreateError if the key is taken."""
         # A dead key lets the node refuse a session whose cookie would overwrite that of a concurrent login.

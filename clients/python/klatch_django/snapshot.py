@@ -43,17 +43,20 @@ class Snapshot:
         send makes one call with a body, and returns that of the response. common has the snapshot's fields for both
         steps. describe returns those that say what the request has read, if another request has interfered.
         """
-        fields = self._versions | common
         try:
-            result = send(change | {"snapshot": fields})
+            result = send(change | {"snapshot": self._versions | common})
         except KlatchError as error:
             if error.code != "snapshot-outdated":
                 raise
-            result = send(change | {"snapshot": fields | describe() | {"attributes": self.attributes}})
+            result = send(change | {"snapshot": self.in_full() | common | describe()})
         self._versions = result["snapshot"]
         self.dropped = result["outcome"] == "dropped"
         if not self.dropped:
             self._apply(change)
+
+    def in_full(self) -> Fields:
+        """Return the fields of the API's snapshot that have the versions and the attributes."""
+        return self._versions | {"attributes": self.attributes}
 
     def equals(self, attributes: Fields) -> bool:
         """Report whether these are the snapshot's attributes. They are compared as JSON, in which 1 is not true."""

@@ -348,16 +348,19 @@ class SessionStore(SessionBase):
         elif sign or has_old_key:
             change["attributes"][SIGNATURE] = codec.signature
 
-        request = current_request.get()
-        origin = origin_of(request) if request else self.origin
-        common = {"bookkeeping": [EXPIRY_KEY, SIGNATURE], "framework": "django"} | origin
         response = {"status": status} if status else {}
         dropped_before = snapshot.dropped
-        snapshot.save(send, change | options, common, lambda: self._reads(whole) | response)
+        snapshot.save(send, change | options, self._common_fields(), lambda: self._reads(whole) | response)
         if not snapshot.dropped:
             self._record_save()
         elif dropped_before and self._is_standalone:  # or a WebSocket would lose all its saves, and never know
             raise KlatchError("conflict", "another request has changed what this SessionStore has read", 409)
+
+    def _common_fields(self) -> Fields:
+        """Return the fields of the API's snapshot that every save has."""
+        request = current_request.get()
+        origin = origin_of(request) if request else self.origin
+        return {"bookkeeping": [EXPIRY_KEY, SIGNATURE], "framework": "django"} | origin
 
     def _has_changes(self) -> bool:
         """Report whether the data has changed since it was loaded or saved, also in place."""
@@ -496,15 +499,21 @@ class _LockedBlock(_SessionBlock):
         unlocked = copy.copy(remote)
         with session._calling(SessionInterrupted):
             remote.lock(self)
+        keep = None
         if self._has_earlier_changes():
-            if self._is_up_to_date(unlocked.user):
+            may_keep = self._may_keep_changes(unlocked.user)
+            if may_keep and session._snapshot.equals(remote.state["attributes"]):
                 # They go with the block's save. A request that loaded them without the block's would get a conflict.
                 session._snapshot = Snapshot(remote.version, remote.body)
                 return
-            if snapshot:
-                remote.rewind(unlocked)
-            self._save_earlier_changes()
-        session._session_cache = session.load()
+            try:
+                keep = self._dry_run() if may_keep else None
+            finally:
+                if snapshot and keep is None:
+                    remote.rewind(unlocked)
+            if keep is None:
+                self._save_earlier_changes()
+        self._reload(keep)
         if remote.replaced or (snapshot and not session.session_key):
             raise SessionInterrupted("The session has ended, or its key has been replaced.")
 
@@ -512,13 +521,44 @@ class _LockedBlock(_SessionBlock):
         """Report whether Django would save any change if the request ended here."""
         return (self.session.modified or settings.SESSION_SAVE_EVERY_REQUEST) and self.session._has_changes()
 
-    def _is_up_to_date(self, user: str) -> bool:
-        """Report whether the session that has come with the lock is the request's snapshot, and still has that user."""
+    def _may_keep_changes(self, user: str) -> bool:
+        """Report whether the request's changes are known, and the session has come with the lock and has that user."""
         session = self.session
         remote = session.remote
-        if not (session._snapshot and session._is_observed and remote.is_latest):
-            return False
-        return remote.user == user and session._snapshot.equals(remote.state["attributes"])
+        return bool(session._snapshot) and session._is_observed and remote.is_latest and remote.user == user
+
+    def _dry_run(self) -> set[str] | None:
+        """Return the names of the earlier changes that the node lets the request keep, or None if they need a save."""
+        session = self.session
+        if session._accesses.cleared or session.user_name != session.remote.user:
+            return None
+        writes = self._writes()
+        snapshot = session._snapshot.in_full() | session._common_fields() | session._reads(whole=False)
+        with session._calling(SessionInterrupted):
+            keep = session.remote.dry_run(writes | {"snapshot": snapshot | {"status": HTTPStatus.OK}})
+        if session._accesses.cleared or self._writes() != writes:  # by another task of the request
+            return None
+        if EXPIRY_KEY not in session._accesses.written:
+            keep.discard(EXPIRY_KEY)  # or it would undo another request's set_expiry
+        return keep
+
+    def _writes(self) -> Fields:
+        change = self.session._difference(self.session._codec, whole=False)
+        change.pop("idle", None)  # it may change with time alone
+        return change
+
+    def _reload(self, keep: set[str] | None) -> None:
+        """Show the latest state, except for the attributes in keep, which go with the block's save."""
+        session = self.session
+        latest = session.load()
+        if keep and session.session_key:
+            codec = session._codec
+            own = unobserved(session._session)
+            for key in unobserved(latest).keys() - own.keys():
+                if codec.name(key) in keep:
+                    del latest[key]
+            latest.update({key: value for key, value in own.items() if codec.name(key) in keep})
+        session._session_cache = latest
 
     def _save_earlier_changes(self) -> None:
         """Save and fetch the result. Repeat that if another task has made a change, which the reload would lose."""

@@ -14,6 +14,7 @@ from django.core.exceptions import SynchronousOnlyOperation
 from django.test import SimpleTestCase, TestCase
 
 from klatch_django import KlatchError, SessionStore
+from klatch_django.client import Client
 from klatch_django.remote import RemoteSession
 
 from .browser import Browser, call, crash, is_locked, load, login, put, recorded_calls
@@ -110,6 +111,14 @@ class BlockTests(SimpleTestCase):
             browser.submit(put(seen=2), call("get", "n"), finish_first, self.block(increment))
         self.assertEqual(browser.read(), {"n": 2, "seen": 1})
 
+    def test_kept_changes_include_deletions_overwrites_and_the_expiry(self):
+        browser = Browser(n=0, old=1, seen=0)
+        earlier = [call("pop", "old"), call("get", "seen"), put(seen=2), call("set_expiry", 500)]
+        browser.submit(*earlier, browser.meanwhile(put(seen=1)), self.block(stored(n=0, old=1, seen=1), increment))
+        self.assertEqual(browser.read(), {"n": 1, "seen": 2})
+        self.assertEqual(browser.state()["attributes"]["_session_expiry"], 500)
+        self.assertEqual(browser.state()["idleSeconds"], 500)
+
     def test_earlier_changes_undo_no_change_of_user_or_timeout(self):
         browser = Browser(n=0)
         browser.visit(login(1))
@@ -118,9 +127,9 @@ class BlockTests(SimpleTestCase):
         browser.visit(put(a=2), browser.meanwhile(call("pop", "_auth_user_id")), self.block(crash), want=400)
         self.assertEqual(browser.state()["user"], "")
 
-    def test_earlier_changes_to_an_outdated_session_are_saved_dropped_or_refused(self):
+    def test_earlier_changes_to_an_outdated_session_are_kept_dropped_or_refused(self):
         browser = Browser(n=-1)
-        browser.submit(put(a=1), browser.meanwhile(increment), self.block(locked, stored(n=0, a=1)))
+        browser.submit(put(a=1), browser.meanwhile(increment), self.block(locked, stored(n=0)), stored(n=0, a=1))
         browser.visit(call("get", "n"), browser.meanwhile(increment), put(a=2), self.block(increment))
         self.assertEqual(browser.read(), {"n": 2, "a": 1})
         browser.submit(call("get", "n"), browser.meanwhile(increment), call("pop", "a"), self.block(crash), want=409)
@@ -266,16 +275,17 @@ class TaskTests(SimpleTestCase):
         self.assert_released_with(n=1, a=1)
 
     def test_change_by_another_task_during_the_reload_is_kept(self):
-        def read(remote):
-            original(remote)
-            self.session.setdefault("b", 1)
+        def send(client, route, *args, **kwargs):
+            if "/lock" not in route:  # the dry run, and then the read that follows the real save
+                self.session.setdefault("b" if route.startswith("GET") else "c", 1)
+            return original(client, route, *args, **kwargs)
 
-        original = RemoteSession.read
+        original = Client.call
         self.session["a"] = 1
         self.browser.visit(increment)
-        with mock.patch.object(RemoteSession, "read", read), self.session.lock():
+        with mock.patch.object(Client, "call", send), self.session.lock():
             self.session["n"] += 1
-        self.assert_released_with(n=2, a=1, b=1)
+        self.assert_released_with(n=2, a=1, b=1, c=1)
 
     async def test_canceled_waiter_releases_what_it_is_granted(self):
         task = asyncio.create_task(increment_slowly(self.session))
