@@ -143,6 +143,6 @@ class SpringRacesTest extends ClusterFixture {
             assertEquals(1, logged("GET " + route + " over"), LOG::toString);
         }
         String list = browser.send("GET", admin + "/v1/conflicts", NOTHING).body();
-        assertTrue(list.contains("klatch.lock-paths=GET /api/race,GET /forward,GET /race"), list);
+        assertTrue(list.contains("klatch.lock-paths=/api/race,/forward,/race"), list);
     }
 }
