@@ -44,5 +44,8 @@ func openForCommand(ctx context.Context, dir string, opts store.OpenOptions) (*n
 			"or copy their secret to %s if it has changed", store.ErrUnavailable, strings.Join(seeds, ", "), file),
 			s.Close())
 	}
+	if err := s.checkCommandDir(ctx); err != nil {
+		return nil, errors.Join(err, s.Close())
+	}
 	return s, nil
 }

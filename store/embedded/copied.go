@@ -1,6 +1,7 @@
 package embedded
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,6 +11,9 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"go.etcd.io/bbolt"
+	bolterrors "go.etcd.io/bbolt/errors"
 
 	"klatch/internal/platform/atomicfile"
 	"klatch/internal/secret"
@@ -59,32 +63,71 @@ func (s *nodeStore) detectCopy(ctx context.Context) error {
 	if !exists(data) {
 		return nil
 	}
-	ctx = context.WithoutCancel(ctx) // an interrupted search would let a copy pass
-	id, _ := readID(data)            // 0 if the WAL is unreadable
-	twin, ok := s.findTwin(ctx, id)
-	if !ok || s.joinsAsNewNode(ctx, twin) {
-		return nil
+	ctx = context.WithoutCancel(ctx)  // an interrupted search would let a copy pass
+	identity, _ := readIdentity(data) // nil if the WAL is unreadable
+	id := identity.GetNodeID()
+	suspect := func(other state) bool {
+		otherStore := other.Member != 0 && other.Cluster != identity.GetClusterID()
+		return otherStore || hasDataOf(other, id) || other.Node == s.peering.Node
+	}
+	if _, ok := s.findTwin(ctx, id, s.peering.Node, suspect); !ok {
+		return nil // the usual case, which must not wait for a scan of the database
 	}
 	found, err := readMember(data)
-	if err != nil && !errors.Is(err, errCorrupt) { // for example, the twin runs on this very directory
-		return fmt.Errorf("%s at %s may be using %s: %w", twin.Node, twin.Address, s.dir, err)
+	if errors.Is(err, bolterrors.ErrTimeout) {
+		return nil // the previous process still runs on this very directory, and resume waits for it
+	} else if err != nil && !errors.Is(err, errCorrupt) {
+		return err
 	}
-	if find(found.members, id).Address == s.peering.Address {
+	savedName, savedAddress, _ := found.owner(data, id)
+	if savedAddress == s.peering.Address {
 		return nil // this node is the original
 	}
+	if savedName == salvagedName {
+		savedName = ""
+	}
+	// Ask again: readMember may have waited for the previous process on this directory to exit.
+	name := cmp.Or(savedName, s.peering.Node)
+	twin, ok := s.findTwin(ctx, id, name, func(other state) bool { return s.isOriginal(other, found, id, name) })
+	if !ok || (hasDataOf(twin, id) && s.joinsAsNewNode(ctx, twin)) {
+		return nil
+	}
 	original := twin.Node + " at " + twin.Address
+	if savedName == "" && !hasDataOf(twin, id) {
+		return copyError(s.dir, original) // no marker, because the only evidence is --name, which may be a mistake
+	}
 	text := original + "\n" + strings.Join(s.trusted(), "\n") + "\n"
 	err = atomicfile.WriteFile(filepath.Join(s.dir, copiedName), []byte(text), 0o600)
 	return errors.Join(copyError(s.dir, original), err)
 }
 
-// findTwin looks for another running node that has the member id, or this node's name. The name identifies an original
-// that has not read its data yet, or that has rejoined as a new member since the copy was made.
-func (s *nodeStore) findTwin(ctx context.Context, id uint64) (twin state, ok bool) {
-	isTwin := func(p peer) bool {
-		sameMember := id != 0 && p.ID == id
-		return p.Address != s.peering.Address && (sameMember || p.Name == s.peering.Node)
+// hasDataOf reports whether the member id wrote the data of the other node.
+func hasDataOf(other state, id uint64) bool { return id != 0 && other.Saved == id }
+
+// isOriginal reports whether found, the data of the member with this id and name, was copied from the other node.
+func (s *nodeStore) isOriginal(other state, found saved, id uint64, name string) bool {
+	own := state{Revision: found.revision}
+	switch {
+	case other.Leaving && other.Member == 0:
+		return false // it may have just released this very directory
+	case hasDataOf(other, id):
+		return true
+	case other.Node != name:
+		return false
+	case other.Member != 0 && own.NewerThan(other):
+		return true // klatch store recover has given the copy a new ID
+	case id != 0 && find(found.members, other.Saved).ID != 0:
+		return false // a fellow member: etcd saves the name of each start, even a mistaken one
+	default:
+		// The original has not read its data yet, or has rejoined as a new member since the copy was made.
+		return name == s.peering.Node
 	}
+}
+
+// findTwin returns another running node that matches. It asks the saved addresses, and then those that the members
+// report for this id or name.
+func (s *nodeStore) findTwin(ctx context.Context, id uint64, name string, matches func(state) bool) (state, bool) {
+	isTwin := func(p peer) bool { return p.Address != s.peering.Address && (p.ID == id || p.Name == name) }
 	addresses := remote.ReadMembers(s.dir)
 	if len(addresses) == 0 {
 		found, _ := readMember(memberDir(s.dir)) // slow; resume reports the error
@@ -95,7 +138,7 @@ func (s *nodeStore) findTwin(ctx context.Context, id uint64) (twin state, ok boo
 	for _, timeout := range []time.Duration{remote.StateTimeout, originalTimeout} {
 		var reported []string
 		for _, reply := range s.Network.StatesWithin(ctx, timeout, addresses) {
-			if isTwin(peer{ID: reply.Saved, Name: reply.Node, Address: reply.Address}) {
+			if reply.Address != s.peering.Address && matches(reply) {
 				return reply, true
 			}
 			if reply.Member != 0 {
@@ -116,4 +159,36 @@ func (s *nodeStore) joinsAsNewNode(ctx context.Context, twin state) bool {
 	members := append(remote.Addresses(twin.Peers), twin.Address)
 	seeds := remote.Resolve(ctx, s.peering.Seeds, s.peering.Address)
 	return slices.ContainsFunc(seeds, func(seed string) bool { return slices.Contains(members, seed) })
+}
+
+// checkCommandDir returns an error if a command has reached a cluster through a copy that no node has marked yet. A
+// serving member locks its database, so if the one in this directory is unlocked, the member runs on another.
+func (s *nodeStore) checkCommandDir(ctx context.Context) error {
+	data := memberDir(s.dir)
+	if !isUnlocked(data) {
+		return nil
+	}
+	id, _ := readID(data) // 0 if the WAL is unreadable
+	for _, other := range s.Network.States(ctx, remote.Addresses(s.KnownPeers(), hasID(id))) {
+		if other.Member == id && isUnlocked(data) { // a node may have started here in the meantime
+			return fmt.Errorf("%w: %s is a copy of the data of %s at %s, so this command would use the live store of "+
+				"that node. To use the copy, follow docs/how-to/backup.md#a-restore-drill. To use the live store, "+
+				"name a directory that has only the files %s and %s",
+				store.ErrInvalid, s.dir, other.Node, other.Address, secret.FileName, remote.MembersFile)
+		}
+	}
+	return nil
+}
+
+// isUnlocked reports whether data has a readable database that no member has open. It does not wait.
+func isUnlocked(data string) bool {
+	path := recordsFile(data)
+	err := parseSafely(path, func() error {
+		db, err := bbolt.Open(path, 0o600, &bbolt.Options{ReadOnly: true, Timeout: time.Nanosecond})
+		if err != nil {
+			return err
+		}
+		return db.Close()
+	})
+	return err == nil
 }

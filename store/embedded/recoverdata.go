@@ -32,6 +32,9 @@ import (
 // that are recovered independently almost never pick the same bump.
 const maxRecoverySteps = 1 << 12
 
+// salvagedName is the name of a recovered member whose own name was lost with its WAL.
+const salvagedName = "recovered"
+
 // recoverData builds a single-member store in the directory to from the member files in from. Records keep their
 // revisions, and the next write gets a much higher one, so no revision is reused even if the latest writes were lost.
 func recoverData(ctx context.Context, from, to string, logger *zap.Logger) error {
@@ -62,14 +65,11 @@ func finishLog(ctx context.Context, data string, logger *zap.Logger) (name, addr
 		return "", "", err
 	}
 	id, _ := readID(data) // fails only if the WAL is corrupt
-	if self := find(found.members, id); self.ID != 0 {
-		return self.Name, self.Address, nil
-	}
-	if name, address, ok := readRemoved(data); ok {
+	if name, address, ok := found.owner(data, id); ok {
 		return name, address, nil
 	}
 	if salvage {
-		return "recovered", "127.0.0.1:1", nil // the node announces its name and address when it starts
+		return salvagedName, "127.0.0.1:1", nil // the node announces its name and address when it starts
 	}
 	return "", "", errors.New("this node was removed from the store, so its data is old: recover another node")
 }

@@ -156,6 +156,14 @@ func (s saved) peers(self string) []peer {
 	return remote.Filter(s.members, func(p peer) bool { return p.Name != self })
 }
 
+// owner returns the last name and address of the member id, which wrote the files in memberDir.
+func (s saved) owner(memberDir string, id uint64) (name, address string, ok bool) {
+	if self := find(s.members, id); self.ID != 0 {
+		return self.Name, self.Address, true
+	}
+	return readRemoved(memberDir)
+}
+
 func walDir(memberDir string) string { return filepath.Join(memberDir, "member", "wal") }
 
 func recordsFile(memberDir string) string { return filepath.Join(memberDir, "member", "snap", "db") }
