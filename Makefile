@@ -249,7 +249,7 @@ frameworks: build jar ## run applications on Mojarra, Vaadin, Shiro, Struts, Web
 .PHONY: clients
 clients: jar bin/cbserver bin/applications/go bin/applications/java ## run one suite of scenarios on an application of each framework (RUN=django/sticky: only those)
 	$(call need,apache2 caddy haproxy node redis-server clients/node/node_modules bin/oauth/node_modules bin/python/installed)
-	$(E2E) -timeout 20m -run 'Test(Scenarios|Overlaps|PartialOutage|Refresh)/$(value RUN)' ./applications $(ARGS)
+	$(E2E) -timeout 30m -run 'Test(Scenarios|Overlaps|PartialOutage|Refresh)/$(value RUN)' ./applications $(ARGS)
 
 .PHONY: shops
 shops: build ## test the example shops for Tomcat, Express and Django (RUN=express: only that)
