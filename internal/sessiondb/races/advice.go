@@ -135,7 +135,7 @@ func independentLine(attribute, tenant string, current []string) string {
 	if prefix := strings.TrimSuffix(attribute, wildcard); prefix == "" || !consistsOf(prefix, literal+":") {
 		return ""
 	}
-	if strings.HasPrefix(attribute, "tomcat:") { // the client's own: the login, or several attributes that share objects
+	if strings.HasPrefix(attribute, "tomcat:") { // the client's own: the login, or attributes that share objects
 		return ""
 	}
 	if !slices.Contains(current, attribute) {
