@@ -127,6 +127,9 @@ var uses = map[string]use{
 		s.Clear()
 		return errors.Join(err, s.Save(f.ctx))
 	}),
+	"Current.WithLock": inRequest(func(f *fixture, s *session.Current) error {
+		return s.WithLock(f.ctx, func(context.Context) error { return nil })
+	}),
 	"Current.Watch": inRequest(func(f *fixture, s *session.Current) error {
 		ctx, cancel := s.Watch(f.ctx)
 		defer cancel()
