@@ -70,13 +70,10 @@ func (s oauthSite) testRefreshesOnce(t *testing.T) {
 // testRefreshesFromOutdatedSnapshot lets another request save its stamp while the first call waits for the lock. If
 // that call saved its own stamp ahead of the refresh, the calls that load it beside the old tokens would get 409.
 func (s oauthSite) testRefreshesFromOutdatedSnapshot(t *testing.T) {
-	if s.application.Name == Spring.Name {
-		t.Skip("the Java client saves such a stamp first; see docs/how-to/tomcat.md#locking-a-few-lines")
-	}
 	b := s.authorize(t)
-	for range 3 {
+	for _, stamp := range []string{"a", "b", "c"} {
 		b.want(http.StatusOK, "PUT /tokens")
-		holder := b.begin("PUT /locked/app?name=stamp")
+		holder := b.begin("PUT /locked/app?name=stamp&value=" + stamp)
 		time.AfterFunc(60*time.Millisecond, holder.open)
 		s.open(b, apiPage{"POST /api?block=1&stamp=1", 6, 40 * time.Millisecond}).wantRefreshes(t, 1)
 		(<-holder.response).want(t, http.StatusOK)
