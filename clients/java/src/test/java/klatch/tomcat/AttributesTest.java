@@ -88,8 +88,10 @@ class AttributesTest extends ClusterFixture {
         manager.cache.maintain(0);
         for (int x = 0; x < 2; x++) {
             retained.setAttribute("x", x);
-            manager.cache.maintain(0);
-            assertTrue(api("GET", path).contains("\"x\":" + x));
+            do { // after the response, Tomcat's thread may be making this very save, in endAccess
+                manager.cache.maintain(0);
+                Thread.sleep(1);
+            } while (!api("GET", path).contains("\"x\":" + x));
         }
         assertEquals(1, retained.getAttribute("x"));
         manager.cache.maintain(0);
