@@ -11,7 +11,6 @@ package klatchgin
 
 import (
 	"bufio"
-	"cmp"
 	"io"
 	"net"
 	"net/http"
@@ -34,7 +33,6 @@ func Middleware(node *klatch.Node) gin.HandlerFunc {
 		admitted := false
 		node.Middleware(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			admitted = true
-			r.Pattern = cmp.Or(c.FullPath(), r.Pattern) // names the route in the list of conflicts
 			c.Request = r
 			c.Writer = &writer{ResponseWriter: c.Writer, session: w}
 			// Later middleware may copy the request. The node removes the temporary files of r's form.
