@@ -12,7 +12,7 @@ GOVULNCHECK := golang.org/x/vuln/cmd/govulncheck@latest
 export PATH := $(CURDIR)/bin/tools/bin:$(PATH):/usr/sbin:/sbin
 
 # The compiler is faster if it collects garbage less often. The limit is for SQLite, by far the largest package.
-TOOLEXEC := '-toolexec=env GOGC=400 GOMEMLIMIT=2GiB'
+TOOLEXEC := '-toolexec=env GOGC=1600 GOMEMLIMIT=2GiB'
 
 # Everything except the race-enabled tests uses the same build settings, so the dependencies are compiled once.
 # make vet runs go vet. The linker strips debug information, so the compiler need not generate it.
