@@ -1,7 +1,10 @@
 "use strict";
 
 const assert = require("node:assert/strict");
+const path = require("node:path");
 const { send } = require("./site.js");
+
+const LIBRARY = path.dirname(require.resolve("connect-klatch"));
 
 /** Asks the node whether a session stays locked for `wait`, by trying to lock it. */
 async function isLocked(node, id, wait = "50ms") {
@@ -18,12 +21,15 @@ async function untilUnlocked(node, id) {
   assert.equal(await isLocked(node, id, "20s"), false, "the session stays locked");
 }
 
-/** Returns a growing list with a function for each timeout of `ms`, which fires only when that is called. */
+/**
+ * Returns a growing list with a function for each of the library's timeouts of `ms`, which fires only when that is
+ * called. Other timeouts are left alone: an earlier test's WebSocket server starts one of 30 seconds as it closes.
+ */
 function captureTimers(t, ms) {
   const callbacks = [];
   const original = setTimeout;
   t.mock.method(globalThis, "setTimeout", (callback, delay, ...args) => {
-    if (delay !== ms) return original(callback, delay, ...args);
+    if (delay !== ms || !new Error().stack.includes(LIBRARY)) return original(callback, delay, ...args);
     callbacks.push(callback);
     return original(() => {}, 0);
   });
