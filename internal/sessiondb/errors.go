@@ -31,6 +31,8 @@ var (
 		"minutes; keep data whose IDs are reused on the Redis port", ErrExists)
 	// ErrOutdated means that a save has named only the version of its [Snapshot], and must be repeated with the rest.
 	ErrOutdated = fmt.Errorf("%w: the snapshot is outdated", ErrConflict)
+	// errOvertaken is ErrOutdated for a snapshot that is older than a known revision. A cached revision proves that.
+	errOvertaken = fmt.Errorf("%w", ErrOutdated)
 	// ErrNotFresh means that a request tried to bind a user to a secret that it has not issued itself.
 	ErrNotFresh = fmt.Errorf("%w: a login needs a new secret", ErrConflict)
 )

@@ -133,6 +133,40 @@ func TestCommitPreconditionIgnoresStaleEntry(t *testing.T) {
 	})
 }
 
+// saveVersionOnly saves on node 1 like a client whose snapshot has the version of read.
+func saveVersionOnly(t *testing.T, n *nodes, read *Session) error {
+	req := Request{Snapshot: &Snapshot{Position: Position{Version: read.Version()}, VersionOnly: true}}
+	_, err := n.all[1].Update(t.Context(), read.ID(), LoadOptions{Level: record.Local}, req, func(s *Session) error {
+		s.Set("y", Bytes([]byte("3")))
+		return nil
+	})
+	return err
+}
+
+func TestCachedRevisionProvesOlderSnapshotOutdated(t *testing.T) {
+	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
+		read := n.create(1, map[string]string{"x": "1"})
+		other := n.load(1, read.ID())
+		set("2")(other)
+		if err := n.all[1].Commit(t.Context(), other, Request{}); err != nil {
+			t.Fatal(err)
+		}
+		n.store.Inject(fake.Get, fake.Fail(store.ErrUnavailable))
+		if err := saveVersionOnly(t, n, read); !errors.Is(err, ErrOutdated) {
+			t.Errorf("save = %v, want ErrOutdated without a store read", err)
+		}
+	})
+}
+
+func TestStaleEntryDoesNotOutdateNewerSnapshot(t *testing.T) {
+	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
+		_, current := behind(t, n, set("2"))
+		if err := saveVersionOnly(t, n, current); err != nil {
+			t.Errorf("save = %v, want nil", err)
+		}
+	})
+}
+
 func TestCommitStrictDetectsNoOpConflict(t *testing.T) {
 	onVirtualTime(t, func(o *Options) { o.Conflict = Strict }, func(t *testing.T, n *nodes) {
 		id, current := behind(t, n, set("2"))

@@ -51,6 +51,9 @@ func (t *sessionTable) run(
 		switch {
 		case len(p.sessions) > 0:
 			result, err = t.commit(ctx, level, p, record.OperationFrom(ctx) != nil)
+		case errors.Is(refusal, errOvertaken):
+			// The store would say the same. Requests overlap most when a node is behind, so reading it would add work
+			// just when there is no time for it.
 		case !records.current:
 			err = record.ErrStale
 		case refusal == nil:
