@@ -3,7 +3,7 @@
 package applications
 
 import (
-	"cmp"
+	"context"
 	"flag"
 	"fmt"
 	"math/rand/v2"
@@ -20,10 +20,9 @@ import (
 )
 
 var (
-	recoveryCPU      = flag.Int("recovery.cpu", 5, "the node's CPU limit, in percent of a core")
-	recoveryServers  = flag.Int("recovery.servers", 4, "the number of processes of each application")
-	recoveryCapacity = flag.Float64("recovery.capacity", 0, "pages per second to assume, instead of those measured")
-	recoveryClients  = flag.String("recovery.clients", "", "the absolute path of another checkout with built clients")
+	recoveryCPU     = flag.Int("recovery.cpu", 5, "the node's CPU limit, in percent of a core")
+	recoveryServers = flag.Int("recovery.servers", 4, "the number of processes of each application")
+	recoveryClients = flag.String("recovery.clients", "", "the absolute path of another checkout with built clients")
 )
 
 const (
@@ -43,41 +42,36 @@ const (
 func TestRecovery(t *testing.T) {
 	for _, application := range []Application{Express, Django, Tomcat} {
 		t.Run(application.Name, func(t *testing.T) {
-			s := startBusySite(t, application)
-			node := s.nodes[0]
-			s.saturate(t, 5*time.Second) // opens the connections, and lets the runtimes compile
-			node.LimitCPU(*recoveryCPU)
-			measured := s.saturate(t, 15*time.Second)
-			capacity := cmp.Or(*recoveryCapacity, measured)
-			usual := usualLoad * capacity
-			t.Logf("%d %% of a core serves %.0f pages per second; offering %.0f", *recoveryCPU, measured, usual)
+			s := startBusySite(t, application, *recoveryClients)
+			s.paceBy(t, startBusySite(t, application, ""))
 
 			t.Run("Pause", func(t *testing.T) {
-				s.wantRecovery(t, usual, func() {
-					node.Pause()
-					s.offer(t, usual, 8*time.Second)
-					node.Resume()
+				s.wantRecovery(t, func() {
+					s.nodes[0].Pause()
+					s.offer(usualLoad, 8*time.Second)
+					s.nodes[0].Resume()
 				})
 			})
 			t.Run("Flood", func(t *testing.T) {
-				s.wantRecovery(t, usual, func() { s.offer(t, 2*capacity, 15*time.Second) })
+				s.wantRecovery(t, func() { s.offer(2, 15*time.Second) })
 			})
 		})
 	}
 }
 
-// busySite is one node with TLS, the servers of an application, and their users.
+// busySite is one node with TLS and a CPU limit, the servers of an application, and their users.
 type busySite struct {
 	site
 	browsers []browser
 	turn     atomic.Int64 // selects the next browser
 
 	inFlight sync.WaitGroup
-	mu       sync.Mutex // guards offered
+	mu       sync.Mutex // guards the fields below
+	load     float64    // as a share of the capacity
 	offered  results
 }
 
-func startBusySite(t *testing.T, application Application) *busySite {
+func startBusySite(t *testing.T, application Application, checkout string) *busySite {
 	s := &busySite{site: site{application: application, nodes: testcluster.New(t, 1)}}
 	node, ca := s.nodes[0], testcert.New(t)
 	token, tokens := createTokens(t, s.nodes)
@@ -88,7 +82,7 @@ func startBusySite(t *testing.T, application Application) *busySite {
 	for i := range *recoveryServers {
 		server := &Server{
 			Name: fmt.Sprint("n", i+1), Address: testkit.ReserveAddress(t), Workers: tomcatThreads,
-			Checkout: *recoveryClients,
+			Checkout: checkout,
 		}
 		application.start(t, server,
 			"KLATCH_NODES=https://"+node.API, "KLATCH_TOKEN="+token, "KLATCH_CA="+ca.File, javaOptions)
@@ -100,6 +94,10 @@ func startBusySite(t *testing.T, application Application) *busySite {
 		s.url = "http://" + s.servers[i%len(s.servers)].Address
 		s.browsers = append(s.browsers, s.login(t))
 	}
+	warmUp, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+	defer cancel()
+	s.saturate(warmUp, func() {}) // opens the connections, and lets the runtimes compile
+	node.LimitCPU(*recoveryCPU)
 	return s
 }
 
@@ -112,47 +110,68 @@ func (s *busySite) requestPage() result {
 	return b.measure("GET /app")
 }
 
-// saturate returns the pages per second of users who each wait for their response.
-func (s *busySite) saturate(t *testing.T, duration time.Duration) float64 {
-	var served atomic.Int64
-	load := loadgen.Workload{Clients: 32, Duration: duration, Do: func(_, _ int) {
+// saturate runs users who each wait for their response, until ctx is done. It calls served after each success.
+func (s *busySite) saturate(ctx context.Context, served func()) {
+	loadgen.Workload{Clients: 32, Do: func(_, _ int) {
 		if s.requestPage().ok {
-			served.Add(1)
+			served()
 		}
-	}}
-	took := load.Run(t.Context())
-	if served.Load() == 0 {
-		t.Fatal("no page was served; raise -recovery.cpu")
-	}
-	return float64(served.Load()) / took.Seconds()
+	}}.Run(ctx)
 }
 
-// offer requests pages at a fixed rate. Like independent visitors, it does not wait for responses.
-func (s *busySite) offer(t *testing.T, perSecond float64, duration time.Duration) {
-	period := time.Duration(float64(time.Second) / perSecond)
-	loadgen.Workload{Clients: 1, Period: period, Duration: duration, Do: func(_, _ int) {
-		s.mu.Lock()
-		i := len(s.offered)
-		s.offered = append(s.offered, result{began: time.Now(), took: pageTimeout}) // failed, until it succeeds
-		s.mu.Unlock()
-		s.inFlight.Go(func() {
-			r := s.requestPage()
-			r.ok = r.ok && r.took <= pageTimeout
+// paceBy saturates an identical site for the rest of the test, and requests s.load pages for each that it serves.
+//
+// Measuring the capacity once would not do. A virtual machine's speed drifts by more than the spare fifth within a
+// minute, and an error of a twentieth already makes the backlog outlast maxRecovery.
+func (s *busySite) paceBy(t *testing.T, reference *busySite) {
+	var due float64 // guarded by s.mu
+	var running sync.WaitGroup
+	t.Cleanup(running.Wait)
+	running.Go(func() {
+		reference.saturate(t.Context(), func() {
 			s.mu.Lock()
 			defer s.mu.Unlock()
-			s.offered[i] = r
+			for due += s.load; due >= 1; due-- {
+				s.visit()
+			}
 		})
-	}}.Run(t.Context())
+	})
+}
+
+// visit requests a page. Like an independent visitor, it does not wait for earlier responses. The caller holds s.mu.
+func (s *busySite) visit() {
+	i := len(s.offered)
+	s.offered = append(s.offered, result{began: time.Now(), took: pageTimeout}) // failed, until it succeeds
+	s.inFlight.Go(func() {
+		r := s.requestPage()
+		r.ok = r.ok && r.took <= pageTimeout
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.offered[i] = r
+	})
+}
+
+// offer requests pages at a share of the capacity.
+func (s *busySite) offer(load float64, duration time.Duration) {
+	s.setLoad(load)
+	time.Sleep(duration)
+	s.setLoad(0)
+}
+
+func (s *busySite) setLoad(load float64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.load = load
 }
 
 // wantRecovery offers the usual load before and after an overload. Pages must succeed before it, and in two
 // consecutive periods that begin at most maxRecovery after it.
-func (s *busySite) wantRecovery(t *testing.T, usual float64, overload func()) {
+func (s *busySite) wantRecovery(t *testing.T, overload func()) {
 	const period = 10 * time.Second
 	defer s.inFlight.Wait()
 	s.waitForRecovery(t) // from the previous scenario
 	started := time.Now()
-	s.offer(t, usual, period+pageTimeout)
+	s.offer(usualLoad, period+pageTimeout)
 	if !s.succeeded(t, "before", started, period) {
 		t.Fatalf("want %d %% before the overload; is the machine idle?", minSuccess)
 	}
@@ -160,11 +179,11 @@ func (s *busySite) wantRecovery(t *testing.T, usual float64, overload func()) {
 	began := time.Now()
 	overload()
 	ended := time.Now()
-	s.offer(t, usual, pageTimeout) // a period is judged once its last page is due
+	s.offer(usualLoad, pageTimeout) // a period is judged once its last page is due
 	s.succeeded(t, "during", began, ended.Sub(began))
 	var recovery time.Duration // until the end of the last bad period
 	for since := time.Duration(0); since < recovery+2*period; since += period {
-		s.offer(t, usual, period)
+		s.offer(usualLoad, period)
 		if !s.succeeded(t, fmt.Sprintf("from %s after", since), ended.Add(since), period) {
 			recovery = since + period
 		}
@@ -180,6 +199,9 @@ func (s *busySite) succeeded(t *testing.T, name string, from time.Time, length t
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	pages := s.offered.where(func(r result) bool { return r.began.After(from) && r.began.Sub(from) <= length })
+	if len(pages) == 0 {
+		t.Fatal("the reference served no page; raise -recovery.cpu")
+	}
 	got := 100 * float64(len(pages)-len(pages.failed())) / float64(len(pages))
 	t.Logf("%-16s %5.1f %% of %d pages succeeded; median %s",
 		name, got, len(pages), min(pages.percentile(50), pageTimeout))
