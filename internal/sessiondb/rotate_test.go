@@ -367,3 +367,26 @@ func TestClientLeaseOutlivesOldID(t *testing.T) {
 		n.expectGone(2, old)
 	})
 }
+
+// A client must not be asked for its whole snapshot here. It would send that with a new key, and find its secret taken.
+func TestRetriedRotationSucceedsAfterSaveUnderOldID(t *testing.T) {
+	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
+		read := n.create(0, map[string]string{"x": "0"})
+		inFlight := n.load(0, read.ID())
+		login := Login{User: "ann", Secret: newSecret(), Request: Request{
+			ID:       "key",
+			Change:   func(*Session) error { return nil },
+			Snapshot: &Snapshot{Position: Position{Version: read.Version()}, VersionOnly: true},
+		}}
+		if _, err := n.all[0].Rotate(t.Context(), n.load(0, read.ID()), login); err != nil {
+			t.Fatal(err)
+		}
+		set("1")(inFlight)
+		if err := n.all[0].Commit(t.Context(), inFlight, Request{}); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := n.all[0].Rotate(t.Context(), n.load(0, read.ID()), login); err != nil {
+			t.Errorf("retry = %v, want nil", err)
+		}
+	})
+}

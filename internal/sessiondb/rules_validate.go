@@ -168,7 +168,7 @@ func (r rules) compare(req *request, made edit, latest *proto.Session, live bool
 	case live && snapshot.Version == latest.Changed:
 		v.current = true
 		return v, nil, nil
-	case snapshot.VersionOnly && snapshot.Version < latest.Changed:
+	case live && snapshot.VersionOnly && snapshot.Version < latest.Changed:
 		return v, nil, errOvertaken
 	case snapshot.VersionOnly:
 		return v, nil, ErrOutdated

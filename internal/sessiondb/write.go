@@ -52,8 +52,8 @@ func (t *sessionTable) run(
 		case len(p.sessions) > 0:
 			result, err = t.commit(ctx, level, p, record.OperationFrom(ctx) != nil)
 		case errors.Is(refusal, errOvertaken):
-			// The store would say the same. Requests overlap most when a node is behind, so reading it would add work
-			// just when there is no time for it.
+			// The save with the whole snapshot gets the final result. Requests overlap most when a node is behind, so
+			// reading the store here would add work just when there is no time for it.
 		case !records.current:
 			err = record.ErrStale
 		case refusal == nil:
