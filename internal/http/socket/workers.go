@@ -1,6 +1,9 @@
 package socket
 
-import "sync"
+import (
+	"runtime"
+	"sync"
+)
 
 // workers runs tasks concurrently, and reuses up to freeCalls of its goroutines. A new goroutine has to grow its stack
 // several times, which takes a sixth of the CPU time of a cached read. Only one goroutine may call its methods.
@@ -10,7 +13,11 @@ type workers struct {
 	running sync.WaitGroup
 }
 
-// start runs task at once.
+// start runs task at once. If all the reused goroutines are busy, it also yields to the tasks that can run.
+//
+// Reading a request is much faster than serving it. Without the yield, a node that is short of CPU time would move the
+// clients' backlog into its scheduler's queue. Each step of a save would wait behind it, until saves time out and are
+// retried. With the yield, the backlog stays in the socket and fills the client's window. Blocked tasks cause no wait.
 func (w *workers) start(task func()) {
 	select {
 	case w.next <- task:
@@ -19,6 +26,7 @@ func (w *workers) start(task func()) {
 	}
 	if w.kept == freeCalls {
 		w.running.Go(task)
+		runtime.Gosched()
 		return
 	}
 	w.kept++
