@@ -35,8 +35,9 @@ class Kind(enum.IntEnum):
 class _Claim:
     """A request's place in the pool, first in the queue and then with a connection."""
 
-    def __init__(self, kind: Kind) -> None:
+    def __init__(self, kind: Kind, request: Request) -> None:
         self.kind = kind
+        self.rank = (kind, "Klatch-Proof" not in request.headers)  # a web request that has read its session goes first
         self.connection: Connection | None = None
         self.reusable = True  # whether the connection can serve another request
         self.error: Exception | None = None  # of its own dial
@@ -92,7 +93,7 @@ class Pool:
         data = request.encode()
         began = time.monotonic()
         while True:
-            claim = _Claim(kind)
+            claim = _Claim(kind, request)
             try:
                 try:
                     if self._acquire(claim, began + min(QUEUE_TIMEOUT, limit)):
@@ -134,7 +135,7 @@ class Pool:
         """Get a connection, and report whether it is still open."""
         with self._lock:
             if not self._take(claim):
-                bisect.insort(self._queue, claim, key=lambda other: other.kind)
+                bisect.insort(self._queue, claim, key=lambda other: other.rank)
                 self._dispatch()
             must_wait = not claim.connection
         if must_wait:

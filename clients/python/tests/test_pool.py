@@ -66,12 +66,12 @@ class PoolTests(TestCase):
             self.results.put(result)
         self.pool.settle(60)
 
-    def send(self, kind=Kind.ORDINARY, limit=10, meanwhile=lambda: None):
+    def send(self, kind=Kind.ORDINARY, limit=10, meanwhile=lambda: None, headers=()):
         def is_healthy(response):
             meanwhile()
             return True
 
-        return self.pool.send(Request("GET", "/", {}), kind, 3, limit, is_healthy).node
+        return self.pool.send(Request("GET", "/", dict(headers)), kind, 3, limit, is_healthy).node
 
     def time_out(self, kind=Kind.ORDINARY):
         self.assertRaisesRegex(TimeoutError, "no connection", self.send, kind, limit=0)
@@ -128,17 +128,19 @@ class PoolTests(TestCase):
     def test_waiters_share_a_connection_by_priority_while_dials_are_stuck(self):
         self.open("a")
         self.waiting.acquire()
+        proof = {"Klatch-Proof": "p"}
+        waiters = [(Kind.LOCK_WAIT, proof), (Kind.ORDINARY, {}), (Kind.ORDINARY, {}), (Kind.ORDINARY, proof)]
         order = []
 
         def enqueue():
-            for kind in (Kind.LOCK_WAIT, Kind.ORDINARY, Kind.ORDINARY):
-                threads.submit(self.send, kind, meanwhile=lambda kind=kind: order.append(kind))
+            for i, (kind, headers) in enumerate(waiters):
+                threads.submit(self.send, kind, meanwhile=lambda i=i: order.append(i), headers=headers)
                 self.waiting.acquire(timeout=60)
 
-        with ThreadPoolExecutor(3) as threads:
+        with ThreadPoolExecutor(len(waiters)) as threads:
             self.send(meanwhile=enqueue)
         self.end_dials(TimeoutError(), TimeoutError())
-        self.assertEqual(order, [Kind.ORDINARY, Kind.ORDINARY, Kind.LOCK_WAIT])
+        self.assertEqual(order, [3, 1, 2, 0])
         self.assertEqual(self.send(limit=0), "a")
 
     def test_failed_dial_ends_only_its_own_request(self):

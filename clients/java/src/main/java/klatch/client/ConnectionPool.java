@@ -39,14 +39,19 @@ final class ConnectionPool {
 
     /** An attempt that needs a connection. */
     private static final class Waiter {
+        static final Comparator<Waiter> ORDER = Comparator.<Waiter, Purpose>comparing(waiter -> waiter.purpose)
+                .thenComparing(waiter -> !waiter.followsUp);
+
         final Purpose purpose;
+        final boolean followsUp;
         final CountDownLatch done = new CountDownLatch(1);
         boolean dialing;
         Connection connection;
         IOException failure;
 
-        Waiter(Purpose purpose) {
+        Waiter(Purpose purpose, boolean followsUp) {
             this.purpose = purpose;
+            this.followsUp = followsUp;
         }
     }
 
@@ -83,14 +88,14 @@ final class ConnectionPool {
     }
 
     /** Returns an open connection. It throws SocketTimeoutException at the deadline, or the error of its dial. */
-    Connection take(Purpose purpose, long deadline) throws IOException {
-        var waiter = new Waiter(purpose);
+    Connection take(Purpose purpose, boolean followsUp, long deadline) throws IOException {
+        var waiter = new Waiter(purpose, followsUp);
         synchronized (this) {
             if (purpose == Purpose.PROBE && !forProbes.isEmpty()) {
                 return forProbes.pop();
             }
             waiters.add(waiter);
-            waiters.sort(Comparator.comparing(each -> each.purpose)); // stable, so each purpose is served in turn
+            waiters.sort(Waiter.ORDER); // stable, so equals are served in turn
             serveWaiters();
         }
         await(waiter, deadline);

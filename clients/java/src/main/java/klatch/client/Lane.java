@@ -24,6 +24,9 @@ final class Lane {
 
     private final Background background;
     private final Semaphore permits = new Semaphore(Address.MAX_CONNECTIONS, true);
+    /** Lets one first call at a time wait for a permit, so that a follow-up overtakes all the others. */
+    private final Semaphore turnstile = new Semaphore(1, true);
+
     private final Set<Connection> busy = ConcurrentHashMap.newKeySet();
 
     Lane(ConnectionPool pool, Purpose purpose, Predicate<Reply> isFailure, Background background) {
@@ -39,9 +42,11 @@ final class Lane {
      */
     Reply send(ClassicHttpRequest request, long stepNanos, long deadline) throws IOException {
         long connectDeadline = stepDeadline(stepNanos, deadline);
-        acquire(connectDeadline);
+        if (!tryAcquire()) {
+            awaitPermit(followsUp(request), connectDeadline);
+        }
         try {
-            Connection connection = pool.take(purpose, connectDeadline);
+            Connection connection = pool.take(purpose, followsUp(request), connectDeadline);
             return exchange(connection, request, stepDeadline(stepNanos, deadline));
         } finally {
             permits.release();
@@ -54,11 +59,16 @@ final class Lane {
             return null;
         }
         try {
-            Connection connection = pool.take(purpose, System.nanoTime() + stepNanos);
+            Connection connection = pool.take(purpose, followsUp(request), System.nanoTime() + stepNanos);
             return exchange(connection, request, System.nanoTime() + waitNanos + stepNanos);
         } finally {
             permits.release();
         }
+    }
+
+    /** Reports whether the call continues a web request that has read its session. */
+    private static boolean followsUp(ClassicHttpRequest request) {
+        return request.containsHeader("Klatch-Proof");
     }
 
     private static long stepDeadline(long stepNanos, long deadline) {
@@ -70,9 +80,22 @@ final class Lane {
         return !permits.hasQueuedThreads() && permits.tryAcquire();
     }
 
-    private void acquire(long deadline) throws InterruptedIOException {
+    private void awaitPermit(boolean followsUp, long deadline) throws InterruptedIOException {
+        if (followsUp) {
+            acquire(permits, deadline);
+            return;
+        }
+        acquire(turnstile, deadline);
         try {
-            if (!tryAcquire() && !permits.tryAcquire(deadline - System.nanoTime(), TimeUnit.NANOSECONDS)) {
+            acquire(permits, deadline);
+        } finally {
+            turnstile.release();
+        }
+    }
+
+    private static void acquire(Semaphore semaphore, long deadline) throws InterruptedIOException {
+        try {
+            if (!semaphore.tryAcquire(deadline - System.nanoTime(), TimeUnit.NANOSECONDS)) {
                 throw new SocketTimeoutException("all connections are in use");
             }
         } catch (InterruptedException e) {

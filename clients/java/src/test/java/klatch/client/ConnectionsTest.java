@@ -17,6 +17,7 @@ import java.util.List;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.Future;
+import java.util.concurrent.FutureTask;
 import java.util.concurrent.TimeUnit;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
@@ -190,6 +191,27 @@ class ConnectionsTest extends FakeCluster {
         assertEquals("/waiter", node.calls.get(2).target());
     }
 
+    /** The second case has more first calls than may be in flight. */
+    @ParameterizedTest
+    @ValueSource(ints = {POOL, 2 * Address.MAX_CONNECTIONS})
+    void followUpOvertakesFirstCalls(int firstCalls) throws Exception {
+        FakeNode node = connectWithTls();
+        CountDownLatch responses = holdCalls(node);
+        List<Future<Reply>> calls = startCalls(node, 1);
+        holdDials(node);
+        for (int i = 0; i < firstCalls; i++) {
+            calls.add(block(() -> sendWithin(NEVER)));
+        }
+        ClassicHttpRequest followUp = request("/follow-up");
+        followUp.setHeader("Klatch-Proof", "proof");
+        calls.add(block(() -> address.ordinary.send(followUp, NEVER, System.nanoTime() + NEVER)));
+        responses.countDown();
+        finish(calls);
+        int position =
+                node.calls.stream().map(FakeNode.Request::target).toList().indexOf("/follow-up");
+        assertTrue(position <= firstCalls / 4, "the follow-up was call " + position);
+    }
+
     @Test
     void interruptedThreadStillConnects() throws Exception {
         connectToNewNode();
@@ -318,6 +340,15 @@ class ConnectionsTest extends FakeCluster {
         int before = balancer.accepted.size();
         Future<Reply> reply = threads.submit(send);
         await(() -> balancer.accepted.size() > before);
+        return reply;
+    }
+
+    /** Starts an attempt, and returns once that waits. */
+    private static Future<Reply> block(Callable<Reply> send) throws InterruptedException {
+        var reply = new FutureTask<>(send);
+        var thread = new Thread(reply);
+        thread.start();
+        await(() -> thread.getState() == Thread.State.TIMED_WAITING);
         return reply;
     }
 
