@@ -37,7 +37,8 @@ class _Claim:
 
     def __init__(self, kind: Kind, request: Request) -> None:
         self.kind = kind
-        self.rank = (kind, "Klatch-Proof" not in request.headers)  # a web request that has read its session goes first
+        urgent = "Klatch-Proof" in request.headers or request.method == "DELETE"  # it follows a read, or is a logout
+        self.rank = (kind, not urgent)
         self.connection: Connection | None = None
         self.reusable = True  # whether the connection can serve another request
         self.error: Exception | None = None  # of its own dial

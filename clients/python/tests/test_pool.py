@@ -13,6 +13,8 @@ from klatch.pool import Kind, Pool
 
 from .fake_nodes import Clock
 
+READ = Request("GET", "/", {})
+
 
 class FakeConnection:
     """It leads to one node, and responds as that node until it gets an error."""
@@ -66,12 +68,12 @@ class PoolTests(TestCase):
             self.results.put(result)
         self.pool.settle(60)
 
-    def send(self, kind=Kind.ORDINARY, limit=10, meanwhile=lambda: None, headers=()):
+    def send(self, kind=Kind.ORDINARY, limit=10, meanwhile=lambda: None, request=READ):
         def is_healthy(response):
             meanwhile()
             return True
 
-        return self.pool.send(Request("GET", "/", dict(headers)), kind, 3, limit, is_healthy).node
+        return self.pool.send(request, kind, 3, limit, is_healthy).node
 
     def time_out(self, kind=Kind.ORDINARY):
         self.assertRaisesRegex(TimeoutError, "no connection", self.send, kind, limit=0)
@@ -128,19 +130,20 @@ class PoolTests(TestCase):
     def test_waiters_share_a_connection_by_priority_while_dials_are_stuck(self):
         self.open("a")
         self.waiting.acquire()
-        proof = {"Klatch-Proof": "p"}
-        waiters = [(Kind.LOCK_WAIT, proof), (Kind.ORDINARY, {}), (Kind.ORDINARY, {}), (Kind.ORDINARY, proof)]
+        save = Request("POST", "/", {"Klatch-Proof": "p"})
+        logout = Request("DELETE", "/", {})
+        waiters = [(Kind.LOCK_WAIT, save), *((Kind.ORDINARY, request) for request in (READ, READ, save, logout))]
         order = []
 
         def enqueue():
-            for i, (kind, headers) in enumerate(waiters):
-                threads.submit(self.send, kind, meanwhile=lambda i=i: order.append(i), headers=headers)
+            for i, (kind, request) in enumerate(waiters):
+                threads.submit(self.send, kind, meanwhile=lambda i=i: order.append(i), request=request)
                 self.waiting.acquire(timeout=60)
 
         with ThreadPoolExecutor(len(waiters)) as threads:
             self.send(meanwhile=enqueue)
         self.end_dials(TimeoutError(), TimeoutError())
-        self.assertEqual(order, [3, 1, 2, 0])
+        self.assertEqual(order, [3, 4, 1, 2, 0])
         self.assertEqual(self.send(limit=0), "a")
 
     def test_failed_dial_ends_only_its_own_request(self):

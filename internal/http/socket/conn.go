@@ -77,7 +77,7 @@ func (c *conn) serve() {
 	c.handlers.stop()
 }
 
-// receive handles the next message. It never waits for a handler. An error ends the socket.
+// receive handles the next message. It does not wait for a handler to return. An error ends the socket.
 func (c *conn) receive() error {
 	head, headBytes, err := c.readHead()
 	if err != nil {

@@ -17,7 +17,7 @@ type workers struct {
 //
 // Reading a request is much faster than serving it. Without the yield, a node that is short of CPU time would move the
 // clients' backlog into its scheduler's queue. Each step of a save would wait behind it, until saves time out and are
-// retried. With the yield, the backlog stays in the socket and fills the client's window. Blocked tasks cause no wait.
+// retried. With the yield, the backlog stays in the socket and fills the client's window.
 func (w *workers) start(task func()) {
 	select {
 	case w.next <- task:

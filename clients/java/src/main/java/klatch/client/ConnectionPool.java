@@ -39,19 +39,19 @@ final class ConnectionPool {
 
     /** An attempt that needs a connection. */
     private static final class Waiter {
-        static final Comparator<Waiter> ORDER = Comparator.<Waiter, Purpose>comparing(waiter -> waiter.purpose)
-                .thenComparing(waiter -> !waiter.followsUp);
+        static final Comparator<Waiter> ORDER =
+                Comparator.<Waiter, Purpose>comparing(waiter -> waiter.purpose).thenComparing(waiter -> !waiter.urgent);
 
         final Purpose purpose;
-        final boolean followsUp;
+        final boolean urgent;
         final CountDownLatch done = new CountDownLatch(1);
         boolean dialing;
         Connection connection;
         IOException failure;
 
-        Waiter(Purpose purpose, boolean followsUp) {
+        Waiter(Purpose purpose, boolean urgent) {
             this.purpose = purpose;
-            this.followsUp = followsUp;
+            this.urgent = urgent;
         }
     }
 
@@ -88,8 +88,8 @@ final class ConnectionPool {
     }
 
     /** Returns an open connection. It throws SocketTimeoutException at the deadline, or the error of its dial. */
-    Connection take(Purpose purpose, boolean followsUp, long deadline) throws IOException {
-        var waiter = new Waiter(purpose, followsUp);
+    Connection take(Purpose purpose, boolean urgent, long deadline) throws IOException {
+        var waiter = new Waiter(purpose, urgent);
         synchronized (this) {
             if (purpose == Purpose.PROBE && !forProbes.isEmpty()) {
                 return forProbes.pop();

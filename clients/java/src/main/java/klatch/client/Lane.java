@@ -24,7 +24,7 @@ final class Lane {
 
     private final Background background;
     private final Semaphore permits = new Semaphore(Address.MAX_CONNECTIONS, true);
-    /** Lets one first call at a time wait for a permit, so that a follow-up overtakes all the others. */
+    /** Calls that are not urgent pass it one at a time to wait for a permit, so that urgent ones overtake them. */
     private final Semaphore turnstile = new Semaphore(1, true);
 
     private final Set<Connection> busy = ConcurrentHashMap.newKeySet();
@@ -43,10 +43,10 @@ final class Lane {
     Reply send(ClassicHttpRequest request, long stepNanos, long deadline) throws IOException {
         long connectDeadline = stepDeadline(stepNanos, deadline);
         if (!tryAcquire()) {
-            awaitPermit(followsUp(request), connectDeadline);
+            awaitPermit(isUrgent(request), connectDeadline);
         }
         try {
-            Connection connection = pool.take(purpose, followsUp(request), connectDeadline);
+            Connection connection = pool.take(purpose, isUrgent(request), connectDeadline);
             return exchange(connection, request, stepDeadline(stepNanos, deadline));
         } finally {
             permits.release();
@@ -59,16 +59,16 @@ final class Lane {
             return null;
         }
         try {
-            Connection connection = pool.take(purpose, followsUp(request), System.nanoTime() + stepNanos);
+            Connection connection = pool.take(purpose, isUrgent(request), System.nanoTime() + stepNanos);
             return exchange(connection, request, System.nanoTime() + waitNanos + stepNanos);
         } finally {
             permits.release();
         }
     }
 
-    /** Reports whether the call continues a web request that has read its session. */
-    private static boolean followsUp(ClassicHttpRequest request) {
-        return request.containsHeader("Klatch-Proof");
+    /** Reports whether the call continues a web request that has read its session, or is a logout. */
+    private static boolean isUrgent(ClassicHttpRequest request) {
+        return request.containsHeader("Klatch-Proof") || request.getMethod().equals("DELETE");
     }
 
     private static long stepDeadline(long stepNanos, long deadline) {
@@ -77,11 +77,11 @@ final class Lane {
     }
 
     private boolean tryAcquire() {
-        return !permits.hasQueuedThreads() && permits.tryAcquire();
+        return !turnstile.hasQueuedThreads() && !permits.hasQueuedThreads() && permits.tryAcquire();
     }
 
-    private void awaitPermit(boolean followsUp, long deadline) throws InterruptedIOException {
-        if (followsUp) {
+    private void awaitPermit(boolean urgent, long deadline) throws InterruptedIOException {
+        if (urgent) {
             acquire(permits, deadline);
             return;
         }
@@ -93,14 +93,20 @@ final class Lane {
         }
     }
 
+    /** As in {@link ConnectionPool#take}, an earlier interrupt does not end the wait. */
     private static void acquire(Semaphore semaphore, long deadline) throws InterruptedIOException {
+        boolean interrupted = Thread.interrupted();
         try {
             if (!semaphore.tryAcquire(deadline - System.nanoTime(), TimeUnit.NANOSECONDS)) {
                 throw new SocketTimeoutException("all connections are in use");
             }
         } catch (InterruptedException e) {
-            Thread.currentThread().interrupt();
+            interrupted = true;
             throw new InterruptedIOException("interrupted");
+        } finally {
+            if (interrupted) {
+                Thread.currentThread().interrupt();
+            }
         }
     }
 

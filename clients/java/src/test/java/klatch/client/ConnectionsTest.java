@@ -191,7 +191,7 @@ class ConnectionsTest extends FakeCluster {
         assertEquals("/waiter", node.calls.get(2).target());
     }
 
-    /** The second case has more first calls than may be in flight. */
+    /** The second case has more first calls than may be in flight. An earlier interrupt must not end the wait. */
     @ParameterizedTest
     @ValueSource(ints = {POOL, 2 * Address.MAX_CONNECTIONS})
     void followUpOvertakesFirstCalls(int firstCalls) throws Exception {
@@ -204,7 +204,10 @@ class ConnectionsTest extends FakeCluster {
         }
         ClassicHttpRequest followUp = request("/follow-up");
         followUp.setHeader("Klatch-Proof", "proof");
-        calls.add(block(() -> address.ordinary.send(followUp, NEVER, System.nanoTime() + NEVER)));
+        calls.add(block(() -> {
+            Thread.currentThread().interrupt();
+            return address.ordinary.send(followUp, NEVER, System.nanoTime() + NEVER);
+        }));
         responses.countDown();
         finish(calls);
         int position =
@@ -348,7 +351,7 @@ class ConnectionsTest extends FakeCluster {
         var reply = new FutureTask<>(send);
         var thread = new Thread(reply);
         thread.start();
-        await(() -> thread.getState() == Thread.State.TIMED_WAITING);
+        await(() -> thread.getState() == Thread.State.TIMED_WAITING || reply.isDone());
         return reply;
     }
 
