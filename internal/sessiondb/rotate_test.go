@@ -368,7 +368,7 @@ func TestClientLeaseOutlivesOldID(t *testing.T) {
 	})
 }
 
-// A client must not be asked for its whole snapshot here. It would send that with a new key, and find its secret taken.
+// After ErrOutdated, a client would send its whole snapshot with a new idempotency key, and get ErrExists.
 func TestRetriedRotationSucceedsAfterSaveUnderOldID(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		read := n.create(0, map[string]string{"x": "0"})
