@@ -89,17 +89,22 @@ func (c *cluster) subscribe(node int, lastID string, topics ...string) *Subscrib
 	if len(topics) == 0 {
 		topics = []string{"user:ann"}
 	}
+	return subscribe(c.t, c.logs[node], "default", lastID, topics...)
+}
+
+func subscribe(tb testing.TB, l *Log, tenant, lastID string, topics ...string) *Subscriber {
+	tb.Helper()
 	var parsed []Topic
 	for _, s := range topics {
-		topic, err := ParseTopic("default", s)
+		topic, err := ParseTopic(tenant, s)
 		if err != nil {
-			c.t.Fatal(err)
+			tb.Fatal(err)
 		}
 		parsed = append(parsed, topic)
 	}
-	f, err := c.logs[node].Subscribe(parsed, lastID)
+	f, err := l.Subscribe(parsed, lastID)
 	if err != nil {
-		c.t.Fatal(err)
+		tb.Fatal(err)
 	}
 	return f
 }

@@ -47,6 +47,7 @@ type Log struct {
 	older       map[proto.Key]last // the previous generation of recent
 	ring        []pastEvent        // recently released events, oldest first
 	subscribers map[*Subscriber]bool
+	index       *index      // the subscribers by topic
 	joined      bool        // cursors have been received from a peer
 	overdue     *time.Timer // calls giveUp after maxWait; nil if no event is waiting
 	closed      bool
@@ -76,6 +77,7 @@ func New(self proto.Sender, now func() time.Time) *Log {
 	return &Log{
 		self: self.Incarnation, now: now, senders: map[uint64]*sender{}, reached: position{},
 		recent: map[proto.Key]last{}, holders: map[change]*sender{}, subscribers: map[*Subscriber]bool{},
+		index: newIndex(),
 	}
 }
 
@@ -255,7 +257,7 @@ func (l *Log) release(o *sender, e proto.Event) {
 		return
 	}
 	id := sync.OnceValue(l.reached.String) // computed once; most subscribers share this position
-	for sub := range l.subscribers {
+	for sub := range l.index.subscribersOf(e) {
 		sub.offer(incarnation, e, l.reached, id)
 	}
 }

@@ -72,6 +72,7 @@ func (l *Log) admit(s *Subscriber, lastID string) (ring []pastEvent, at position
 		return nil, nil, ErrBusy
 	}
 	l.subscribers[s] = true
+	l.index.add(s)
 	if lastID == "" {
 		return nil, nil, nil
 	}
@@ -145,11 +146,11 @@ func (s *Subscriber) covers(e proto.Event) bool {
 	return slices.ContainsFunc(s.topics, func(t Topic) bool { return t.covers(e) })
 }
 
-// offer delivers an event that matches a topic and that the client has not seen. id returns the event ID for fresh
+// offer delivers an event of one of the topics, unless the client has seen it. id returns the event ID for fresh
 // subscribers; a resumed subscriber gets an ID merged with its earlier position. The caller holds the log's lock, here
 // and in all methods below.
 func (s *Subscriber) offer(incarnation uint64, e proto.Event, reached position, id func() string) {
-	if s.seen.has(incarnation, e) || !s.covers(e) {
+	if s.seen.has(incarnation, e) {
 		return
 	}
 	if len(s.seen) > 0 {
@@ -183,6 +184,7 @@ func (s *Subscriber) push(e Event) {
 func (s *Subscriber) close(err error) {
 	if s.log.subscribers[s] {
 		delete(s.log.subscribers, s)
+		s.log.index.remove(s)
 		s.err = err
 		close(s.events)
 	}
