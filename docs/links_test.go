@@ -78,7 +78,7 @@ func anchors(text string) map[string]bool {
 // files lists the source files below the working directory that have one of the extensions.
 func files(t *testing.T, extensions ...string) []string {
 	t.Helper()
-	generated := []string{".git", "bin", "klatch-data", "klatch.egg-info", "node_modules"}
+	generated := []string{".git", "bin", "klatch-data", "node_modules"}
 	var paths []string
 	err := filepath.WalkDir(".", func(path string, entry fs.DirEntry, err error) error {
 		if err != nil {

@@ -146,7 +146,7 @@ fetch_shop_libraries() {
 	npm_install "$downloads/src/examples/express" --cache "$downloads/npm-cache"
 	npm config get registry >"$downloads/npm-registry" # part of the cache's keys
 	(cd examples/django && ../../bin/python/bin/python -m pip -q --disable-pip-version-check download \
-		-d "$downloads/wheels" -c ../../clients/python/requirements-dev.txt -r requirements.txt setuptools)
+		-d "$downloads/wheels" -c ../../clients/python/requirements-dev.txt -r requirements.txt flit_core)
 }
 
 npm_install() { # DIRECTORY [ARGUMENT…]
