@@ -19,6 +19,7 @@ theme:
   font: false
   features: [content.code.copy, navigation.footer, navigation.sections, navigation.tabs, toc.integrate]
   palette:
+    - {media: "(prefers-color-scheme)"} # follows the system; otherwise the first visit's scheme would stay
     - {media: "(prefers-color-scheme: light)", scheme: default}
     - {media: "(prefers-color-scheme: dark)", scheme: slate}
 
