@@ -49,11 +49,12 @@ store.url: sqlite:/var/lib/klatch/sqlite/klatch.db
 
 # --- Sessions ---------------------------------------------------------------------------------------------------------
 # Idle timeout, only for direct API calls: the clients for Java, Node.js and Python send their framework's timeout.
-# Until a visitor's second request, it is capped at first-idle.
 #session.idle: 30m
+
+# While space is scarce, a guest who never returns expires after ten minutes, or after this timeout if it is shorter.
 #session.first-idle: 24h
 
-# Absolute timeout, after which a session expires even if it is in use.
+# Absolute timeout of new sessions, after which one expires even if it is in use.
 #session.absolute: never
 
 # --- Memory -----------------------------------------------------------------------------------------------------------

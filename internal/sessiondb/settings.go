@@ -87,14 +87,14 @@ func (s *Settings) Table() []setting.Setting {
 	return []setting.Setting{
 		{Key: "session.idle", Default: "30m", PerTenant: true, MustAgree: true, Common: true, Value: lifetime(&s.Idle),
 			Only: setting.GoAndAPI,
-			Help: "idle `timeout` of a session, or never"},
+			Help: "idle `timeout` of new sessions, or never"},
 		{Key: "session.first-idle", Default: "24h", PerTenant: true, MustAgree: true,
 			Value: lifetime(&s.FirstIdle),
-			Help: "idle `timeout` until a client's second request, to expire crawlers; at most 10m while the store " +
-				"is 60% or the quota 70% full, unless never; outside Go's middleware, only then"},
+			Help: "idle `timeout` until a guest's second request, to expire crawlers, or never; " +
+				"usually only for Go's middleware, but while space is scarce, for all frameworks and at most 10m"},
 		{Key: "session.absolute", Default: "never", PerTenant: true, MustAgree: true,
 			Value: lifetime(&s.Absolute),
-			Help:  "absolute `timeout` of a session, regardless of activity, or never; scs uses its Lifetime instead"},
+			Help:  "absolute `timeout` of new sessions, regardless of activity, or never; scs uses its Lifetime instead"},
 		{Key: "session.max-bytes", Default: "1MiB", PerTenant: true, MustAgree: true,
 			Value: setting.Size(&s.MaxBytes, 1<<10, maxSessionBytes),
 			Help:  "maximum size of a session in `bytes`, after compression"},
