@@ -94,7 +94,8 @@ func (s *Settings) Table() []setting.Setting {
 				"usually only for Go's middleware, but while space is scarce, for all frameworks and at most 10m"},
 		{Key: "session.absolute", Default: "never", PerTenant: true, MustAgree: true,
 			Value: lifetime(&s.Absolute),
-			Help:  "absolute `timeout` of new sessions, regardless of activity, or never; scs uses its Lifetime instead"},
+			Help: "absolute `timeout` of new sessions, regardless of activity, or never; " +
+				"scs uses its Lifetime instead"},
 		{Key: "session.max-bytes", Default: "1MiB", PerTenant: true, MustAgree: true,
 			Value: setting.Size(&s.MaxBytes, 1<<10, maxSessionBytes),
 			Help:  "maximum size of a session in `bytes`, after compression"},
