@@ -10,12 +10,8 @@ import (
 
 // This file reports the conflicts that rules_validate.go finds.
 
-const (
-	// racingMemory is how long after a conflict its tenant is named in the node's status.
-	racingMemory = time.Hour
-	// maxNotedWrites is the most attributes for which one save notes its route.
-	maxNotedWrites = 32
-)
+// racingMemory is how long after a conflict its tenant is named in the node's status.
+const racingMemory = time.Hour
 
 // NoteConflict records a save that has ended with result or err, if it was in conflict, and then sets the Warning of
 // the result or the ConflictError. Other packages call it only after [Manager.ValidateDecoded].
@@ -38,24 +34,6 @@ func (m *Manager) NoteConflict(route races.Route, result *Result, err error) {
 	*warning = m.conflicts.AddConflict(m.tenant, entry)
 	if route.Framework == races.Go || route.Framework == races.GoAdapter {
 		m.opts.OnConflict(m.TenantName(), *warning)
-	}
-}
-
-// noteWrites records which attributes a request's route has changed.
-func (m *Manager) noteWrites(req *request, before, after *revision) {
-	if req.Response.Path == "" {
-		return
-	}
-	snapshot, _ := req.snapshot()
-	noted := 0
-	for name := range before.Attributes.Differences(after.Attributes) {
-		if noted == maxNotedWrites {
-			return
-		}
-		if !snapshot.exempts(name, &m.settings) {
-			m.conflicts.AddWriter(m.tenant, name, req.Response.Route)
-			noted++
-		}
 	}
 }
 

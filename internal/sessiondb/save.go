@@ -150,9 +150,6 @@ func (m *Manager) trySave(
 	if err == nil && p.repeated {
 		return nil, verdict{}, record.ErrApplied
 	}
-	if err == nil {
-		m.noteWrites(req, base.Value, saved.Value)
-	}
 	return saved, p.verdict, err
 }
 

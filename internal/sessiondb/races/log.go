@@ -60,7 +60,7 @@ func newLRU(size int, onEvict simplelru.EvictCallback) *simplelru.LRU {
 
 // AddConflict adds an entry with a single conflict. It returns a warning for the application's log.
 func (l *Log) AddConflict(tenant string, e Entry) (warning string) {
-	e.Attribute = maskName(e.Attribute)
+	e.Attribute = MaskName(e.Attribute)
 	e.Route = maskRoute(e.Route)
 	l.update(tenant, func(t *tenantLog) {
 		k := key{e.Attribute, e.Route}
@@ -77,7 +77,7 @@ func (l *Log) AddConflict(tenant string, e Entry) (warning string) {
 
 // AddWriter notes that a route has changed an attribute.
 func (l *Log) AddWriter(tenant, attribute string, route Route) {
-	k := key{maskName(attribute), maskRoute(route)}
+	k := key{MaskName(attribute), maskRoute(route)}
 	l.update(tenant, func(t *tenantLog) { put(t.writers, k, nil) })
 }
 

@@ -59,8 +59,9 @@ func maskPath(path string) string {
 	return masked.String()
 }
 
-// maskName masks a name from its first token on. The result is a pattern as in the setting session.independent.
-func maskName(name string) string {
+// MaskName returns an attribute's name as it may appear in a log or an error. Some libraries put a token into the name,
+// so "*" replaces everything from the first token on. The result is a pattern as in the setting session.independent.
+func MaskName(name string) string {
 	if safe := beforeToken(name[:min(len(name), maxText)]); safe < len(name) {
 		return name[:safe] + wildcard
 	}

@@ -23,8 +23,8 @@ func TestMaskKeepsProgrammersNames(t *testing.T) {
 		"scopedTarget.shoppingCart", "_auth_user_id", "struts.tokens.token", "webflowConversationContainer",
 		"org.springframework.security.oauth2.client.web.HttpSessionOAuth2AuthorizedClientRepository.AUTHORIZED_CLIENTS",
 	} {
-		if got := maskName(name); got != name {
-			t.Errorf("maskName(%q) = %q, want it unchanged", name, got)
+		if got := MaskName(name); got != name {
+			t.Errorf("MaskName(%q) = %q, want it unchanged", name, got)
 		}
 	}
 }
@@ -42,7 +42,7 @@ func TestMaskHidesRandomTokens(t *testing.T) {
 			for i := range token {
 				token[i] = alphabet[random.IntN(len(alphabet))]
 			}
-			masked := maskName("state_"+string(token)) + maskPath("/reset/"+string(token)+"/confirm")
+			masked := MaskName("state_"+string(token)) + maskPath("/reset/"+string(token)+"/confirm")
 			if strings.Contains(masked, string(token[10:])) {
 				shown++
 			}
