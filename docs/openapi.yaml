@@ -1255,7 +1255,7 @@ paths:
     get:
       operationId: listConflicts
       security: [{ token: [admin] }]
-      summary: List a tenant's recent conflicts between requests, and their cures
+      summary: List a tenant's recent conflicts between requests
       description: |
         Only on the admin listener. Each node keeps a route's counts in memory, until a day after its last conflict.
         In names and paths, `*` stands for a token or an ID.
@@ -1274,7 +1274,7 @@ paths:
                       properties:
                         routes:
                           type: array
-                          description: Those with conflicts, and then the others that write the attribute.
+                          description: Those with the most conflicts first.
                           items:
                             allOf: [{ $ref: "#/components/schemas/ConflictCounts" }]
                             properties:
@@ -1282,11 +1282,6 @@ paths:
                               method: { type: string }
                               path: { type: string }
                               last: { type: string, format: date-time, description: The latest conflict. }
-                        lock:
-                          type: array
-                          items: { type: string }
-                          description: The setting that locks the routes, for each of their frameworks.
-                        independent: { type: string, description: The setting that makes the attribute independent. }
                   unreachable:
                     type: array
                     items: { type: string }
@@ -1789,12 +1784,12 @@ components:
         whole: { type: boolean, description: "The reads are unknown, so a change replaces the whole session." }
         method: { type: string, description: That of the web request. }
         route: { type: string, description: "Its route's pattern, or else its path, for the list of conflicts." }
-        framework: { type: string, description: "Selects the syntax of that list's advice, such as `express`." }
+        framework: { type: string, description: "The client's framework, such as `express`." }
         status: { type: integer, description: That of its response. Absent for an explicit save. }
     ConflictCounts:
       type: object
       properties:
-        attribute: { type: string, description: Empty for conflicts over the session's user. }
+        attribute: { type: string, description: "Empty for conflicts over a login, logout or expiry." }
         overwritten: { type: integer }
         dropped: { type: integer }
         refused: { type: integer }

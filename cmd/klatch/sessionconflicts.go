@@ -19,8 +19,8 @@ func newSessionConflicts() *cobra.Command {
 	var client cli.Client
 	return client.TenantCommand(&cobra.Command{
 		Use:   "conflicts",
-		Short: "List the routes whose concurrent requests lose changes, and the setting that cures each",
-		Long: `List the routes whose concurrent requests lose changes, and the setting that cures each.
+		Short: "List the routes whose concurrent requests lose changes",
+		Long: `List the routes whose concurrent requests lose changes.
 
 A save in conflict has overwritten another request's change, has been dropped, or has been refused with 409. Each node
 keeps a route's counts in memory, until a day after its last conflict.`,
@@ -43,30 +43,23 @@ func writeConflicts(w io.Writer, conflicts admin.Conflicts) {
 	}
 	if len(conflicts.Races) == 0 {
 		fmt.Fprintln(w, "No recent conflicts.")
+		return
 	}
-	for i, race := range conflicts.Races {
-		if i > 0 {
-			fmt.Fprintln(w)
-		}
+	for _, race := range conflicts.Races {
 		writeRace(w, race)
+		fmt.Fprintln(w)
 	}
+	fmt.Fprintln(w, races.Advice)
 }
 
 func writeRace(w io.Writer, race races.Race) {
 	fmt.Fprintf(w, "Conflicts over %s:\n", race.Subject())
 	fmt.Fprintln(w, "  ROUTE\tOVERWRITTEN\tDROPPED\tREFUSED\tLAST")
 	for _, e := range race.Routes {
-		last := "-"
-		if e.Total() > 0 {
-			last = e.Last.Format(time.RFC3339)
+		if e.Total() == 0 { // a node of 0.2.0 also lists the routes that have merely written the attribute
+			continue
 		}
-		fmt.Fprintf(w, "  %s\t%d\t%d\t%d\t%s\n", terminal.Escape(e.String()), e.Overwritten, e.Dropped, e.Refused, last)
-	}
-	fmt.Fprintln(w, race.LockAdvice())
-	for _, line := range race.Lock {
-		fmt.Fprintf(w, "  %s\n", line)
-	}
-	if race.Independent != "" {
-		fmt.Fprintf(w, "%s\n  %s\n", race.IndependentAdvice(), terminal.Escape(race.Independent))
+		fmt.Fprintf(w, "  %s\t%d\t%d\t%d\t%s\n",
+			terminal.Escape(e.String()), e.Overwritten, e.Dropped, e.Refused, e.Last.Format(time.RFC3339))
 	}
 }

@@ -27,5 +27,5 @@ func (s *Service) Conflicts(ctx context.Context, t *node.Tenant) Conflicts {
 		}
 		entries = append(entries, reply.Value...)
 	}
-	return Conflicts{races.Summarize(entries, t.Name, t.Sessions.Settings().Independent), unreachable}
+	return Conflicts{races.Summarize(entries), unreachable}
 }

@@ -40,7 +40,7 @@ func raceOverCart(program *klatch.Node) {
 	post("http://shop.test/checkout/secret4711?coupon=secret")
 }
 
-func TestConflictsOfAnyNodeAreListedWithTheirCure(t *testing.T) {
+func TestConflictsOfAnyNodeAreListed(t *testing.T) {
 	o := newOperator(t)
 	o.page("GET /conflicts", "No recent conflicts")
 	var log bytes.Buffer
@@ -63,11 +63,11 @@ func TestConflictsOfAnyNodeAreListedWithTheirCure(t *testing.T) {
 		}
 		return nil
 	})
-	if !strings.Contains(listed, `{\"/cart/\", \"/checkout/\"}`) || strings.Contains(listed, "secret") {
-		t.Errorf("got %s, want a lock for both routes, and no secret", listed)
+	if !strings.Contains(listed, `"path":"/checkout/*"`) || strings.Contains(listed, "secret") {
+		t.Errorf("got %s, want the checkout's route, and no secret", listed)
 	}
 	o.page("GET /", "/conflicts?tenant=default")
-	o.page("GET /conflicts", "POST /checkout/*", "POST /cart/{item}", "default,cart", "access or prices")
+	o.page("GET /conflicts", "POST /checkout/*", "lock their paths", "session.independent")
 
 	o.api(`PUT /v1/tenants/blog {"hosts":["blog.test"]}`, 201, nil)
 	o.logIn("admin:blog", "blog")

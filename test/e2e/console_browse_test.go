@@ -31,6 +31,8 @@ func TestConsoleBrowsesData(t *testing.T) {
 	o.shoot("users")
 
 	o.navigate("/conflicts", "Conflicts")
+	o.waitFor(".race", "POST /checkout")
+	o.waitFor("#advice", "session.independent")
 	o.shoot("conflicts")
 
 	o.navigate("/sessions", "Sessions")
@@ -57,7 +59,7 @@ func TestConsoleBrowsesData(t *testing.T) {
 	o.reloadUntil("/sessions", "#list", "No sessions yet")
 }
 
-// startShop starts two nodes, and fills them with sessions.
+// startShop starts two nodes, and fills them with sessions and a conflict.
 func startShop(t *testing.T) nodes {
 	all, store := newNodes(t, 2), testcluster.SQLite(t)
 	all[0].startOn(store)
@@ -73,6 +75,13 @@ func startShop(t *testing.T) nodes {
 	for i := range 55 {
 		logIn(fmt.Sprintf("customer%d@shop.example", i), "")
 	}
+
+	// A checkout has read the cart before another request emptied it.
+	path, created := all[1].create(`{"cart":["oolong"]}`)
+	all[1].do(http.MethodPost, path+"/save", `{"attributes":{"cart":[]}}`, ok)
+	checkout := fmt.Sprintf(`{"attributes":{"paid":true},"snapshot":{"version":%q,"attributes":{"cart":["oolong"]},`+
+		`"read":["cart"],"method":"POST","route":"/checkout"}}`, created.session.Version)
+	all[1].do(http.MethodPost, path+"/save", checkout, []int{http.StatusConflict})
 	return all
 }
 

@@ -9,14 +9,14 @@ import (
 // This file replaces the tokens and IDs in paths and attribute names with a wildcard.
 //
 // Package redact would not do. It keeps masked texts apart, whereas /item/7 and /item/8 must become one route. It also
-// masks identifiers such as "accessTokenExpiry", without which the list could give no advice.
+// masks identifiers such as "accessTokenExpiry", which an operator needs in order to find the code that races.
 
 const (
 	wildcard      = "*"
 	maxText       = 160 // bytes of a name or path
-	maxMethod     = 20
-	maxWord       = 19 // letters in a row, if all have the same case
-	maxConsonants = 6  // likewise; "csrftoken" has five
+	maxLabel      = 20  // bytes of a framework's name or a method
+	maxWord       = 19  // letters in a row, if all have the same case
+	maxConsonants = 6   // likewise; "csrftoken" has five
 
 	lowercase = "abcdefghijklmnopqrstuvwxyz"
 	uppercase = "ABCDEFGHIJKLMNOPQRSTUVWXYZ"
@@ -25,10 +25,10 @@ const (
 
 // maskRoute returns a route that is safe to show, and that keeps none of the request's memory alive.
 func maskRoute(r Route) (masked Route) {
-	if _, known := lockSettings[r.Framework]; known {
+	if len(r.Framework) <= maxLabel && consistsOf(r.Framework, lowercase+"-") {
 		masked.Framework = strings.Clone(r.Framework)
 	}
-	if len(r.Method) <= maxMethod && consistsOf(r.Method, uppercase) {
+	if len(r.Method) <= maxLabel && consistsOf(r.Method, uppercase) {
 		masked.Method = strings.Clone(r.Method)
 	}
 	if strings.HasPrefix(r.Path, "/") {
@@ -60,7 +60,7 @@ func maskPath(path string) string {
 }
 
 // MaskName returns an attribute's name as it may appear in a log or an error. Some libraries put a token into the name,
-// so "*" replaces everything from the first token on. The result is a pattern as in the setting session.independent.
+// so "*" replaces everything from the first token on.
 func MaskName(name string) string {
 	if safe := beforeToken(name[:min(len(name), maxText)]); safe < len(name) {
 		return name[:safe] + wildcard

@@ -1,5 +1,5 @@
-// Package races remembers which routes of an application have been in conflict over which session attributes, and
-// derives the settings that would end those conflicts. It keeps no values, and masks the tokens in paths and names.
+// Package races remembers which routes of an application have been in conflict over which session attributes. It keeps
+// no values, and masks the tokens in paths and names.
 package races
 
 import (
@@ -12,7 +12,7 @@ import (
 // The frameworks that run in the node's process. Clients of the HTTP API send their own names.
 const (
 	Go        = "go"         // klatch's middleware
-	GoAdapter = "go-adapter" // scs or gorilla, which cannot lock
+	GoAdapter = "go-adapter" // scs or gorilla
 )
 
 // Route is the part of an application that has saved a session. Its fields are empty if they are unknown.
@@ -43,13 +43,17 @@ func (c *Counts) add(more Counts) {
 	c.Refused += more.Refused
 }
 
-// Entry has the conflicts of one route over one attribute. If there are none, the route has only written it.
+// Entry has the conflicts of one route over one attribute.
 type Entry struct {
-	Attribute string `json:"attribute"` // empty if the conflicts were over the session's user
+	Attribute string `json:"attribute"` // empty if the conflicts were over a login, logout or expiry
 	Route
 	Counts
-	Last time.Time `json:"last,omitzero"` // the latest conflict
+	Last time.Time `json:"last"` // the latest conflict
 }
+
+// curable reports whether the application could have avoided the conflicts. Any site has requests in flight when a
+// visitor logs in or out in another tab, or when a session expires.
+func (e Entry) curable() bool { return e.Attribute != "" }
 
 // warning describes an entry with a single conflict for an application's log.
 func (e Entry) warning() string {
@@ -60,14 +64,17 @@ func (e Entry) warning() string {
 	case e.Dropped > 0:
 		outcome = "this request's change was dropped"
 	}
-	return fmt.Sprintf("session conflict in %s over %s: %s; for the cure, run klatch session conflicts",
-		e.Route, subject(e.Attribute), outcome)
+	cure := "for the cure, run klatch session conflicts"
+	if !e.curable() {
+		cure = "this needs no cure"
+	}
+	return fmt.Sprintf("session conflict in %s over %s: %s; %s", e.Route, subject(e.Attribute), outcome, cure)
 }
 
 // subject says what a conflict was over.
 func subject(attribute string) string {
 	if attribute == "" {
-		return "the session's user"
+		return "a login, logout or expiry"
 	}
 	return fmt.Sprintf("attribute %q", attribute)
 }

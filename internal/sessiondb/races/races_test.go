@@ -3,7 +3,6 @@ package races
 import (
 	"fmt"
 	"math/rand/v2"
-	"net/http"
 	"reflect"
 	"slices"
 	"strings"
@@ -53,68 +52,76 @@ func TestMaskHidesRandomTokens(t *testing.T) {
 	}
 }
 
-func TestAdviceCoversRoute(t *testing.T) {
-	for _, c := range []struct{ framework, path, shown, want string }{
-		{"express", "/cart/:id?", "/cart/:id", `lockPaths: ["/cart"],`},
-		{"express", "/:language/cart", "/:language/cart", `lockPaths: ["POST /"],`},
-		{"express", "/cart?coupon=a/b", "/cart", `lockPaths: ["/cart"],`},
-		{"express", "/a/ann%40example.com/KXQ7PMZD", "/a/*/*", `lockPaths: ["/a"],`},
-		{"django", "/cart/<int:id>/add/", "/cart/<int:id>/add/", `"LOCK_PATHS": ["/cart"],`},
-		{"django", `/cart/(?P<id>\d+)/`, "/cart/*", `"LOCK_PATHS": ["/cart"],`},
-		{"tomcat", "/v1/pay.action;jsessionid=abc", "/v1/pay.action", `lockPaths="/v1/pay.action"`},
-		{"tomcat", "/users/ann@example.com/7/edit", "/users/*/*/edit", `lockPaths="/users"`},
-		{"spring-boot", "/cart/item-{id}", "/cart/item-{id}", `klatch.lock-paths=/cart`},
-		{Go, "/cart/{id}", "/cart/{id}", `Locking: klatch.Locking{Exclusive: []string{"/cart/"}},`},
+func TestLogMasksPaths(t *testing.T) {
+	for path, want := range map[string]string{
+		"/cart/:id?":                    "/cart/:id",
+		"/:language/cart":               "/:language/cart",
+		"/cart?coupon=a/b":              "/cart",
+		"/a/ann%40example.com/KXQ7PMZD": "/a/*/*",
+		"/cart/<int:id>/add/":           "/cart/<int:id>/add/",
+		`/cart/(?P<id>\d+)/`:            "/cart/*",
+		"/v1/pay.action;jsessionid=abc": "/v1/pay.action",
+		"/users/ann@example.com/7/edit": "/users/*/*/edit",
+		"/cart/item-{id}":               "/cart/item-{id}",
 	} {
 		log := NewLog()
-		log.AddConflict("shop", overwritten("cart", Route{c.framework, "POST", c.path}))
-		race := Summarize(log.Entries("shop", noon), "default", nil)[0]
-		if race.Routes[0].Path != c.shown || !slices.Equal(race.Lock, []string{c.want}) {
-			t.Errorf("%s: got %s and %s, want %s and %s", c.path, race.Routes[0].Path, race.Lock, c.shown, c.want)
+		log.AddConflict("shop", overwritten("cart", Route{Path: path}))
+		if got := log.Entries("shop", noon)[0].Path; got != want {
+			t.Errorf("%s: got %s, want %s", path, got, want)
 		}
 	}
 }
 
-func FuzzAdviceIsSafeToPaste(f *testing.F) {
-	f.Add("POST", `/a"+process.exit()+"`, "x';reboot;'")
-	f.Add("A\"", "/a,/b\n\x1b[2J", "lastSeen,isAdmin")
-	f.Add("GET", "/a//../b", "*")
-	f.Add("GET", strings.Repeat("/é", 500), strings.Repeat("é", 500))
-	f.Fuzz(func(t *testing.T, method, path, attribute string) {
+func FuzzConflictIsSafeToShow(f *testing.F) {
+	f.Add("express", "A\"", "/a,/b\n\x1b[2J", "last\nSeen")
+	f.Add("\x1b[2J", "GET", "/a//../b", "*")
+	f.Add(strings.Repeat("x", 1000), "GET", strings.Repeat("/é", 500), strings.Repeat("é", 500))
+	f.Fuzz(func(t *testing.T, framework, method, path, attribute string) {
 		log := NewLog()
-		path = "/" + strings.TrimPrefix(path, "/")
-		warning := log.AddConflict("shop", overwritten(attribute, Route{Go, method, path}))
-		if len(warning) > 5*maxText || strings.ContainsFunc(warning, unprintable) {
-			t.Errorf("got the warning %q, want one short line", warning)
-		}
-		race := Summarize(log.Entries("shop", noon), "default", nil)[0]
-		pattern := lockPath(race.Routes[0].Route)
-		http.NewServeMux().Handle(pattern, http.NotFoundHandler()) // panics if the pattern is malformed
-		name := strings.TrimSuffix(strings.TrimPrefix(race.Independent, "--session.independent '"), "'")
-		if strings.ContainsAny(pattern+name, "\"'`$\\,<&\n") || name == "*" {
-			t.Errorf("got the advice %q and %q", pattern, race.Independent)
+		warning := log.AddConflict("shop", overwritten(attribute, Route{framework, method, path}))
+		for _, text := range []string{warning, log.Entries("shop", noon)[0].Framework} {
+			if len(text) > 5*maxText || strings.ContainsFunc(text, unprintable) {
+				t.Errorf("got %q, want one short line", text)
+			}
 		}
 	})
 }
 
+func TestLogSuggestsNoCureForALogin(t *testing.T) {
+	log := NewLog()
+	poll := Route{"express", "GET", "/poll"}
+	got := log.AddConflict("shop", Entry{Route: poll, Counts: Counts{Dropped: 1}, Last: noon})
+	want := "session conflict in GET /poll over a login, logout or expiry: " +
+		"this request's change was dropped; this needs no cure"
+	if got != want {
+		t.Errorf("got  %s\nwant %s", got, want)
+	}
+	if got := Summarize(log.Entries("shop", noon)); len(got) != 1 || got[0].Dropped != 1 {
+		t.Errorf("got the list %v, want the dropped save", got)
+	}
+	if got := log.Tenants(time.Time{}); len(got) > 0 {
+		t.Errorf("got the tenants %v for the node's status, want none", got)
+	}
+}
+
 func TestSummarizeCombinesNodes(t *testing.T) {
-	add, checkout := Route{"tomcat", "POST", "/add"}, Route{"tomcat", "POST", "/checkout"}
+	add, checkout := Route{"spring-boot", "POST", "/add"}, Route{"spring-boot", "POST", "/checkout"}
 	one, other := NewLog(), NewLog()
 	one.AddConflict("shop", overwritten("cart_7", checkout))
 	one.AddConflict("shop", overwritten("cart_8", checkout))
 	one.AddConflict("blog", overwritten("draft", add))
 	other.AddConflict("shop", Entry{"cart_9", checkout, Counts{Refused: 1}, noon.Add(-time.Minute)})
-	other.AddWriter("shop", "cart_7", add)
-	other.AddWriter("shop", "cart_7", checkout)
-	other.AddWriter("shop", "language", add)
+	other.AddConflict("shop", overwritten("cart_7", add))
+	writersOnOldNode := []Entry{
+		{Attribute: "cart_*", Route: checkout},
+		{Attribute: "cart_*", Route: Route{"spring-boot", "POST", "/remove"}},
+		{Attribute: "language", Route: add},
+	}
 
-	got := Summarize(append(one.Entries("shop", noon), other.Entries("shop", noon)...), "shop", []string{"default"})
-	counts := Counts{Overwritten: 2, Refused: 1}
+	got := Summarize(slices.Concat(one.Entries("shop", noon), other.Entries("shop", noon), writersOnOldNode))
 	want := []Race{{
-		Attribute: "cart_*", Counts: counts,
-		Routes:      []Entry{{"cart_*", checkout, counts, noon}, {Attribute: "cart_*", Route: add}},
-		Lock:        []string{`lockPaths="/add,/checkout"`},
-		Independent: "klatch tenant set shop --set 'session.independent=default,cart_*'",
+		Attribute: "cart_*", Counts: Counts{Overwritten: 3, Refused: 1},
+		Routes: []Entry{{"cart_*", checkout, Counts{Overwritten: 2, Refused: 1}, noon}, overwritten("cart_*", add)},
 	}}
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("got  %#v\nwant %#v", got, want)
@@ -129,12 +136,11 @@ func TestLogIsBounded(t *testing.T) {
 	log := NewLog()
 	log.AddConflict("shop", overwritten("cart", Route{}))
 	for i := range 2 * maxEntries {
-		log.AddWriter("shop", name(i), Route{})
 		log.AddConflict("shop", overwritten("visits", Route{Path: "/" + name(i)}))
 		log.AddConflict("noisy", overwritten(name(i), Route{}))
 	}
-	if got := Summarize(log.Entries("shop", noon), "default", nil); len(got) != 2 {
-		t.Errorf("after floods of writes, paths and another tenant's conflicts: got %v, want cart and visits", got)
+	if got := Summarize(log.Entries("shop", noon)); len(got) != 2 {
+		t.Errorf("after floods of paths and of another tenant's conflicts: got %v, want cart and visits", got)
 	}
 	if got := len(log.Entries("noisy", noon)); got != maxConflicts {
 		t.Errorf("one tenant has %d conflicts, want %d", got, maxConflicts)

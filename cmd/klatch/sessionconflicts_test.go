@@ -1,0 +1,43 @@
+package main
+
+import (
+	"encoding/json"
+	"strings"
+	"testing"
+
+	"klatch/internal/admin"
+	"klatch/internal/sessiondb/races"
+)
+
+func TestSessionConflictsEndWithOneAdvice(t *testing.T) {
+	// The response is that of 0.2.0, which adds settings, and the routes that have merely written the attribute.
+	const response = `{"conflicts": [
+		{"attribute": "csrfSecret", "refused": 2, "lock": ["lockPaths: [\"/login\"],"], "routes": [
+			{"method": "POST", "path": "/login", "refused": 2, "last": "2026-01-01T12:00:00Z"},
+			{"method": "GET", "path": "/form"}]},
+		{"attribute": "", "dropped": 1, "routes": [
+			{"method": "GET", "path": "/poll", "dropped": 1, "last": "2026-01-01T12:00:00Z"}]}]}`
+	const tables = `Conflicts over attribute "csrfSecret":
+  ROUTE	OVERWRITTEN	DROPPED	REFUSED	LAST
+  POST /login	0	0	2	2026-01-01T12:00:00Z
+
+Conflicts over a login, logout or expiry:
+  ROUTE	OVERWRITTEN	DROPPED	REFUSED	LAST
+  GET /poll	0	1	0	2026-01-01T12:00:00Z
+
+`
+	for response, want := range map[string]string{
+		response:            tables + races.Advice + "\n",
+		`{"conflicts": []}`: "No recent conflicts.\n",
+	} {
+		var conflicts admin.Conflicts
+		if err := json.Unmarshal([]byte(response), &conflicts); err != nil {
+			t.Fatal(err)
+		}
+		var got strings.Builder
+		writeConflicts(&got, conflicts)
+		if got.String() != want {
+			t.Errorf("got\n%s\nwant\n%s", &got, want)
+		}
+	}
+}

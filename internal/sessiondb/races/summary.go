@@ -1,0 +1,69 @@
+package races
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+)
+
+// Advice accompanies every list of races. Blank lines separate its paragraphs.
+//
+// It names no setting's value, because a conflict does not reveal which cure is safe: the route may be a login form,
+// and the attribute may be a CSRF token.
+const Advice = `To end the conflicts over an attribute, lock their paths, or the few lines that use the attribute.
+Those requests then take turns. Do not lock login forms, logout forms or uploads.
+
+Or, only for a timestamp or a hint, add the attribute to the setting session.independent.
+Its concurrent changes are then lost silently. Never do so for anything that decides access
+or prices, for a CSRF token, or for the security context.
+
+Conflicts over a login, logout or expiry need no cure: the session had been replaced or had
+ended by the time the request saved. For details, see docs/how-to/races.md.`
+
+// Race describes a cluster's recent conflicts over one attribute.
+type Race struct {
+	Attribute string `json:"attribute"` // as in Entry
+	Counts
+	Routes []Entry `json:"routes"` // those with the most conflicts first
+}
+
+// Subject says what the conflicts were over, as in `attribute "cart"`.
+func (r Race) Subject() string { return subject(r.Attribute) }
+
+// Summarize combines the entries of all nodes into races, those with the most conflicts first.
+func Summarize(entries []Entry) []Race {
+	byAttribute := map[string][]Entry{}
+	for _, e := range sum(entries) {
+		if e.Total() > 0 { // a node of 0.2.0 also reports the routes that have merely written an attribute
+			byAttribute[e.Attribute] = append(byAttribute[e.Attribute], e)
+		}
+	}
+	races := []Race{}
+	for attribute, routes := range byAttribute {
+		race := Race{Attribute: attribute, Routes: routes}
+		for _, e := range routes {
+			race.add(e.Counts)
+		}
+		races = append(races, race)
+	}
+	slices.SortFunc(races, func(a, b Race) int {
+		return cmp.Or(cmp.Compare(b.Total(), a.Total()), cmp.Compare(a.Attribute, b.Attribute))
+	})
+	return races
+}
+
+// sum adds up the entries of each attribute and route, and returns those with the most conflicts first.
+func sum(entries []Entry) []Entry {
+	sums := map[key]Entry{}
+	for _, e := range entries {
+		k := key{e.Attribute, e.Route}
+		e.add(sums[k].Counts)
+		if sums[k].Last.After(e.Last) {
+			e.Last = sums[k].Last
+		}
+		sums[k] = e
+	}
+	return slices.SortedFunc(maps.Values(sums), func(a, b Entry) int {
+		return cmp.Or(cmp.Compare(b.Total(), a.Total()), cmp.Compare(a.Path, b.Path), cmp.Compare(a.Method, b.Method))
+	})
+}
