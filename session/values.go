@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/races"
 	"klatch/proto"
 )
 
@@ -15,7 +16,7 @@ import (
 func encodeValue(key string, value any) (sessiondb.Value, error) {
 	text, err := json.Marshal(value)
 	if err != nil {
-		return sessiondb.Value{}, fmt.Errorf("%w: value %.64q: %w", ErrInvalid, key, err)
+		return sessiondb.Value{}, fmt.Errorf("%w: value %.64q: %w", ErrInvalid, races.MaskName(key), err)
 	}
 	return sessiondb.JSON(text), nil
 }
@@ -49,7 +50,7 @@ func decodeValue[T any](key string, stored sessiondb.Value) (T, error) {
 	}
 	if err := json.Unmarshal(stored.Data, &value); err != nil {
 		var zero T // Unmarshal may have partially filled value
-		return zero, fmt.Errorf("%w: value %.64q is not a valid %T: %w", ErrInvalid, key, zero, err)
+		return zero, fmt.Errorf("%w: value %.64q is not a valid %T: %w", ErrInvalid, races.MaskName(key), zero, err)
 	}
 	return value, nil
 }

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"klatch/internal/sessiondb"
 	"klatch/internal/sessionhttp"
 	"klatch/internal/testkit/fake"
 	"klatch/store"
@@ -96,6 +97,17 @@ func TestCurrentTypedValues(t *testing.T) {
 	})
 	for _, url := range urls {
 		browse(t, browser, url)
+	}
+}
+
+func TestValueErrorsMaskKeys(t *testing.T) {
+	const key = "state_4f9c2e71b8"
+	_, encoding := encodeValue(key, make(chan int))
+	_, decoding := decodeValue[int](key, sessiondb.JSON([]byte("true")))
+	for _, err := range []error{encoding, decoding} {
+		if want := `value "state_*"`; !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("got %v, want an error with %s", err, want)
+		}
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 
 	"klatch/internal/http/problem"
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/races"
 	"klatch/proto"
 )
 
@@ -132,7 +133,7 @@ func (a attributes) slice(trailer []byte) (map[string][]byte, error) {
 		offset, length, err := parseExtent(string(text))
 		if err != nil || offset < 0 || length < 0 || length > unused || offset > len(trailer)-length {
 			return nil, problem.BadRequest("Binary attribute %.64q needs an [offset, length] within the %d bytes "+
-				"after the first line of a body of type %s.", name, len(trailer), binaryType)
+				"after the first line of a body of type %s.", races.MaskName(name), len(trailer), binaryType)
 		}
 		values[name] = trailer[offset:][:length]
 		unused -= length

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"klatch/internal/sessiondb/races"
 	"klatch/proto"
 )
 
@@ -93,7 +94,7 @@ func tooLarge(attributes proto.Attributes, limit int, where string) error {
 	})
 	var largest []string
 	for _, name := range names[:min(len(names), maxNamedAttributes)] {
-		largest = append(largest, fmt.Sprintf("%.100q (%d bytes)", name, sizes[name]))
+		largest = append(largest, fmt.Sprintf("%.100q (%d bytes)", races.MaskName(name), sizes[name]))
 	}
 	return fmt.Errorf("%w: over %d bytes %s; largest attributes: %s",
 		ErrTooLarge, limit, where, strings.Join(largest, ", "))

@@ -48,6 +48,15 @@ func (n *nodes) fill(id string) {
 	}
 }
 
+func TestTooLargeMasksNames(t *testing.T) {
+	onVirtualTime(t, limitSize, func(t *testing.T, n *nodes) {
+		err := n.trySet(0, n.createWith(digits(1)), "state_4f9c2e71b8", Bytes(make([]byte, smallLimit)))
+		if want := `largest attributes: "state_*"`; !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("got %v, want an error with %s", err, want)
+		}
+	})
+}
+
 func TestFullSessionCanLogInShrinkAndLogOut(t *testing.T) {
 	for name, view := range map[string]Value{
 		"opaque":    Bytes(make([]byte, 10_000)),

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -373,7 +374,7 @@ func TestStoreStartsAfreshIfAValueIsUndecodable(t *testing.T) {
 		t.Fatal(err)
 	}
 	foreign := func(s *sessiondb.Session) error {
-		s.Set("later", sessiondb.Bytes([]byte("of a later release")))
+		s.Set("later_4f9c2e71b8", sessiondb.Bytes([]byte("of a later release")))
 		s.Set("cart", sessiondb.JSON([]byte("[]")))
 		return nil
 	}
@@ -385,6 +386,9 @@ func TestStoreStartsAfreshIfAValueIsUndecodable(t *testing.T) {
 	s, err = stores[1].New(r, cookieName)
 	if err == nil || !s.IsNew || len(s.Values) != 0 {
 		t.Fatalf("New() = %v, %v, want a new, empty session and an error", s.Values, err)
+	}
+	if want := `value "later_*"`; !strings.Contains(err.Error(), want) {
+		t.Errorf("New() = %v, want an error with %s", err, want)
 	}
 	s.Values["fresh"] = true
 	if err := s.Save(r, httptest.NewRecorder()); err != nil {

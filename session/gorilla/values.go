@@ -10,6 +10,7 @@ import (
 	"reflect"
 
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/races"
 	"klatch/proto"
 )
 
@@ -43,7 +44,7 @@ func (v *view) read(values map[any]any) error {
 		names = append(names, name)
 		e, err := decode(attribute.Data)
 		if err != nil {
-			failed = append(failed, fmt.Errorf("decoding session value %.64q: %w", name, err))
+			failed = append(failed, fmt.Errorf("decoding session value %.64q: %w", races.MaskName(name), err))
 			continue
 		}
 		values[e.Key] = e.Value
@@ -66,7 +67,7 @@ func (v *view) write(values map[any]any) error {
 	for name, data := range v.seen {
 		before, err := decode(data)
 		if err != nil {
-			return fmt.Errorf("decoding session value %.64q: %w", name, err)
+			return fmt.Errorf("decoding session value %.64q: %w", races.MaskName(name), err)
 		}
 		now, has := values[before.Key]
 		if !has {
@@ -81,7 +82,7 @@ func (v *view) write(values map[any]any) error {
 		}
 		var data bytes.Buffer
 		if err := gob.NewEncoder(&data).Encode(entry{key, value}); err != nil {
-			return fmt.Errorf("encoding session value %.64q: %w", fmt.Sprint(key), err)
+			return fmt.Errorf("encoding session value %.64q: %w", races.MaskName(fmt.Sprint(key)), err)
 		}
 		name := attributeName(key)
 		if before, had := v.seen[name]; had && sameDecoded(before, data.Bytes()) {
