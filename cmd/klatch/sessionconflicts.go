@@ -22,8 +22,8 @@ func newSessionConflicts() *cobra.Command {
 		Short: "List the routes whose concurrent requests lose changes",
 		Long: `List the routes whose concurrent requests lose changes.
 
-A save in conflict has overwritten another request's change, has been dropped, or has been refused with 409. Each node
-keeps a route's counts in memory, until a day after its last conflict.`,
+A save in conflict has overwritten another request's change, has been dropped, or has been refused. Each node keeps a
+route's counts in memory, until a day after its last conflict.`,
 		Example: "  klatch session conflicts\n  klatch session conflicts --tenant acme -o json",
 		Args:    cli.NoArguments,
 	}, func(ctx context.Context, _ []string) error {

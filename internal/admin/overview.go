@@ -15,7 +15,7 @@ type Overview struct {
 	Sessions agent.SessionCount `json:"sessions"`
 	// Unchecked names the tenants whose recent saves named no snapshot, in order. That does not affect the verdict.
 	Unchecked []string `json:"unchecked,omitempty"`
-	// Racing likewise names the tenants that have had a conflict between requests in the last hour.
+	// Racing likewise names the tenants that have had a conflict over an attribute in the last hour.
 	Racing []string `json:"racing,omitempty"`
 }
 

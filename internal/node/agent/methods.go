@@ -42,7 +42,7 @@ type Report struct {
 	Relayed []string `json:"relayed,omitempty"`
 	// Unchecked names the tenants whose recent saves on this node named no snapshot.
 	Unchecked []string `json:"unchecked,omitempty"`
-	// Racing names the tenants that have had a conflict between requests on this node in the last hour.
+	// Racing names the tenants that have had a conflict over an attribute on this node in the last hour.
 	Racing []string `json:"racing,omitempty"`
 }
 
