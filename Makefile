@@ -216,7 +216,7 @@ test-windows: ## run the Go quick start and the SQLite driver's fast tests for W
 bin/applications/go: build
 	$(GO) build -C test -ldflags "-s -w" -o ../$@ ./applications/go
 
-# Only OAuth.java needs klatch's classes, for its locked block.
+# Only OAuth.java and Remote.java need klatch's classes, for their locked blocks.
 bin/applications/java: $(wildcard test/applications/*/*.java) | jar
 	$(call need,javac bin/java/installed)
 	rm -rf $@ && javac -proc:none -cp 'bin/java/spring/*:clients/java/target/classes' -d $@ $^
@@ -270,7 +270,7 @@ frameworks: build jar bin/applications/java ## run applications on Mojarra, Vaad
 .PHONY: clients
 clients: jar bin/cbserver bin/applications/go bin/applications/java bin/applications/reactive ## run one suite of scenarios on an application of each framework (RUN=django/sticky: only those)
 	$(call need,apache2 caddy haproxy node redis-server clients/node/node_modules bin/oauth/node_modules bin/python/installed)
-	$(E2E) -timeout 30m -run 'Test(Scenarios|Overlaps|PartialOutage|Refresh|Crawlers|SpringSession|LockWaiters)/$(value RUN)' ./applications $(ARGS)
+	$(E2E) -timeout 30m -run 'Test(Scenarios|Cases|Overlaps|PartialOutage|Refresh|Crawlers|SpringSession|LockWaiters)/$(value RUN)' ./applications $(ARGS)
 
 .PHONY: shops
 shops: build jar ## test the example shops for Tomcat, Express and Django (RUN=express: only that)

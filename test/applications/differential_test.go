@@ -102,7 +102,7 @@ func randomCommands(random *rand.Rand) (commands []string) {
 	// After an unsaved change of ID, the repository for Redis deletes the new ID, and leaves the session alive.
 	rotates := slices.Contains(commands, "rotate 901") || slices.Contains(commands, "login 901")
 	if random.IntN(10) == 0 && !rotates {
-		commands = append(commands, "invalidate")
+		commands = append(commands, "destroy")
 	}
 	return commands
 }

@@ -20,7 +20,7 @@
 //	POST   /login                         takes a form with a username from 1 to 999, and the password "secret"
 //	POST   /logout                        logs out
 //	POST   /renew[?flush=1]               logs in again as the user that it has read, with flush in a new session
-//	any    /remote?id=ID&status=N         runs the test's commands on the session; see below
+//	any    /remote?id=ID&status=N         runs the test's commands on the session, also below /locked; see below
 //
 // Reading or changing a session that lacks "created" gives 404. Otherwise, the response is JSON:
 //
@@ -55,10 +55,12 @@
 //
 // # Remote handlers
 //
-// TestOverlaps, also part of make clients, writes its handlers once for all frameworks, and decides the order of their
-// statements. The handler of /remote loads its session, and posts to GATE/remote/ID whether there is one: true or
-// false. The response is a command, whose result the handler posts in turn, until it gets an empty one. A result is
-// JSON, or empty if there is no value, or "refused" after a conflict or the end of the session.
+// TestCases and TestOverlaps, also part of make clients, write their handlers once for all frameworks, and decide the
+// order of their statements. TestCases runs the table in testdata/cases.txt, which describes its own format.
+//
+// The handler of /remote loads its session, and posts to GATE/remote/ID whether there is one: true or false. The
+// response is a command, whose result the handler posts in turn, until it gets an empty one. A result is JSON, or empty
+// if there is no value, or "refused" after a conflict, the end of the session or too long a wait for its lock.
 //
 //	get NAME, pop NAME   returns an attribute, which pop also deletes
 //	names, values        returns an array of all names, or an object of all attributes
@@ -66,12 +68,16 @@
 //	edit NAME JSON       replaces the members of an object, in place
 //	delete NAME, clear   deletes one attribute, or all
 //	save                 saves before the handler ends; in Flask and FastAPI, with an empty locked block
+//	lock, unlock         enters a locked block, or leaves it
+//	user                 returns the user
 //	rotate USER          gives the session a new ID, and keeps its attributes; only Go's middleware needs the user
-//	login USER           does the same, and names the user where the framework has one
+//	login USER           does the same, and names the user
+//	logout               deletes only the attribute that names the user; Go's middleware has none
+//	destroy              ends the session
+//	throw                ends the block or the handler with the error of the previous command
 //
 // Only the Java applications have these:
 //
 //	timeout SECONDS      sets the idle timeout
-//	invalidate           ends the session
 //	describe             returns its ID, creation time, timeout and user, and whether it is new
 package applications

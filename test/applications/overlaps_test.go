@@ -50,9 +50,13 @@ var integrations = []integration{
 	{Go, "non-sticky", "gorilla-redis"},
 }
 
+func (in integration) name() string { return in.application.Name + "/" + cmp.Or(in.sessions, in.mode) }
+
 func (in integration) merges() bool  { return in.sessions == "" }
 func (in integration) onRedis() bool { return strings.HasSuffix(in.sessions, "redis") }
-func (in integration) stock() bool   { return in.onRedis() || in.sessions == "cookie" }
+func (in integration) stock() bool {
+	return in.onRedis() || in.sessions == "cookie" || in.sessions == "memory"
+}
 
 // onlyDict reports whether the framework's session is only a dictionary: it has no explicit save, and an empty one is
 // the same as none.
@@ -64,27 +68,32 @@ func (in integration) sharesObjects() bool {
 	return in.application.Name == Tomcat.Name || in.application.Name == Spring.Name
 }
 
-// start starts a site with an [observer].
+// start starts a site with two servers.
 func (in integration) start(t *testing.T) *site {
 	s := &site{application: in.application, mode: in.mode, env: []string{"SESSIONS=" + in.sessions}}
 	if in.onRedis() {
 		s.env = append(s.env, "REDIS_URL=redis://"+testcluster.StartRedis(t).Address)
 	}
 	s.start(t, s.startStore(t))
-	s.servers = append(s.servers, &Server{Name: "n3", Address: testkit.ReserveAddress(t)})
-	in.application.StartServer(t, s.servers[observer], s.env...)
 	return s
+}
+
+// startObserver adds the [observer] to a site's two servers.
+func (s *site) startObserver(t *testing.T) {
+	s.servers = append(s.servers, &Server{Name: "n3", Address: testkit.ReserveAddress(t)})
+	s.application.StartServer(t, s.servers[observer], s.env...)
 }
 
 // TestOverlaps checks the rule of docs/reference/concurrent-requests.md through each integration.
 func TestOverlaps(t *testing.T) {
 	cpus := make(chan struct{}, runtime.GOMAXPROCS(0))
 	for _, in := range integrations {
-		t.Run(in.application.Name+"/"+cmp.Or(in.sessions, in.mode), func(t *testing.T) {
+		t.Run(in.name(), func(t *testing.T) {
 			t.Parallel()
 			cpus <- struct{}{}
 			t.Cleanup(func() { <-cpus })
 			s := in.start(t)
+			s.startObserver(t)
 			run := func(name string, scenario func(*testing.T, *site)) {
 				t.Run(name, func(t *testing.T) { scenario(t, s) })
 			}

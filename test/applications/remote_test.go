@@ -31,16 +31,22 @@ type remote struct {
 	response chan page
 }
 
-// remote begins a request, and returns once its handler has loaded the session.
-func (b browser) remote(method string, status int) *remote {
-	b.t.Helper()
+// sendRemote sends a request to /remote or /locked/remote, and returns at once.
+func (b browser) sendRemote(method, path string, status int) *remote {
 	r := &remote{
 		t: b.t, status: status,
 		commands: make(chan string, 1), results: make(chan string, 1), response: make(chan page, 1),
 	}
 	id := rand.Text()
 	b.site.remotes.Store(id, r)
-	go func() { r.response <- b.try(fmt.Sprintf("%s /remote?id=%s&status=%d", method, id, status)) }()
+	go func() { r.response <- b.try(fmt.Sprintf("%s %s?id=%s&status=%d", method, path, id, status)) }()
+	return r
+}
+
+// remote begins a request, and returns once its handler has loaded the session.
+func (b browser) remote(method string, status int) *remote {
+	b.t.Helper()
+	r := b.sendRemote(method, "/remote", status)
 	select {
 	case result := <-r.results:
 		r.found = result == "true"
@@ -59,7 +65,10 @@ func (s *site) serveRemote(w http.ResponseWriter, request *http.Request) {
 	if err != nil {
 		panic(http.ErrAbortHandler)
 	}
-	r.results <- string(result)
+	select {
+	case r.results <- string(result):
+	case <-r.t.Context().Done():
+	}
 	select {
 	case command := <-r.commands:
 		fmt.Fprint(w, command)

@@ -13,6 +13,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	"klatch/internal/testkit/pgtest"
@@ -37,10 +38,10 @@ type site struct {
 	nodes       testcluster.Cluster
 	store       *pgtest.Server
 
-	host    string   // if set, the Host header of the browsers
-	gates   sync.Map // from ID to *gate
-	remotes sync.Map // from ID to *remote
-	users   int      // how many names newUser has returned
+	host    string       // if set, the Host header of the browsers
+	gates   sync.Map     // from ID to *gate
+	remotes sync.Map     // from ID to *remote
+	users   atomic.Int64 // how many names newUser has returned
 }
 
 func startSite(t *testing.T, application Application, mode string) *site {
@@ -243,8 +244,7 @@ func (s *site) useStrictTenant(t *testing.T) {
 
 // newUser returns the name of a user who has never logged in.
 func (s *site) newUser() string {
-	s.users++
-	return fmt.Sprint(s.users)
+	return fmt.Sprint(s.users.Add(1))
 }
 
 // check ends the test if there is an error.

@@ -141,7 +141,7 @@ func pollAcrossTimeout(b browser) string {
 
 // On WebFlux, Spring Security logs out by removing the user and changing the ID. It invalidates only if configured to.
 func testLogoutWithNewID(t *testing.T, s *site) {
-	for _, last := range []string{"save", "invalidate"} {
+	for _, last := range []string{"save", "destroy"} {
 		b := s.login(t)
 		thief := b.clone()
 		slow := thief.begin("POST /renew?")

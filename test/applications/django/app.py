@@ -135,7 +135,15 @@ def remote(request):
         session[auth.SESSION_KEY] = user
 
     session.get("unused")  # loads the session
-    commands = {"save": session.save, "rotate": session.cycle_key, "login": login}
+    commands = {
+        "save": session.save,
+        "lock": lambda: session.lock(),  # which the stock engines lack
+        "user": lambda: session.get(auth.SESSION_KEY),
+        "rotate": session.cycle_key,
+        "login": login,
+        "logout": lambda: session.pop(auth.SESSION_KEY, None),
+        "destroy": session.flush,
+    }
     routes.remote(session, request.GET["id"], session.session_key is not None, commands, UpdateError)
     return HttpResponse("done", status=int(request.GET["status"]), headers={"Location": "/app"})
 
@@ -158,7 +166,7 @@ urlpatterns = [
     path("logout", logout),
     path("style.css", lambda request: HttpResponse()),
     path("renew", renew),
-    path("remote", remote),
+    re_path(r"^(?:locked/)?remote$", remote),
     path("tokens", lambda request: HttpResponse(oauth.expire_tokens(request.session, request.GET))),
     re_path(r"^(?:locked/)?api$", call_api),
     path("readyz", lambda request: HttpResponse()),

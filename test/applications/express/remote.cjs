@@ -31,6 +31,14 @@ const commands = {
   async save({ session }) {
     await promisify(session.save).call(session);
   },
+  lock: (req) => req.sessionStore.withLock(req, () => runUntilEnd(req, "")),
+  user: ({ session }) => session.passport?.user,
+  logout({ session }) {
+    delete session.passport?.user;
+  },
+  async destroy({ session }) {
+    await promisify(session.destroy).call(session);
+  },
   rotate: (req) => regenerate(req, {}),
   login: (req, user) => regenerate(req, { passport: { user } }),
 };
@@ -43,16 +51,23 @@ async function regenerate(req, added) {
   await commands.save(req);
 }
 
-async function runCommands(req) {
-  let body = String(decodeURIComponent(req.headers.cookie ?? "").includes(req.sessionID));
+function runCommands(req) {
+  return runUntilEnd(req, String(decodeURIComponent(req.headers.cookie ?? "").includes(req.sessionID)));
+}
+
+// Posts body, and runs commands until the end of the handler or of its locked block.
+async function runUntilEnd(req, body) {
+  let lastError;
   for (;;) {
     const response = await fetch(`${process.env.GATE}/remote/${req.query.id}`, { method: "POST", body });
     const [op, ...args] = (await response.text()).split(" ");
-    if (!op) return;
+    if (!op || op === "unlock") return;
+    if (op === "throw") throw lastError;
     try {
       body = JSON.stringify(await commands[op](req, ...args));
     } catch (error) {
-      body = error.status === 409 ? "refused" : error.stack;
+      lastError = error;
+      body = [409, 503].includes(error.status) ? "refused" : error.stack;
     }
   }
 }

@@ -80,6 +80,7 @@ def renew(request: Request, flush: str = ""):
 
 
 @app.api_route("/remote", methods=["GET", "POST"])
+@app.api_route("/locked/remote", methods=["GET", "POST"])
 def remote(request: Request, id: str, status: int):
     def save():
         with lock(request):
@@ -89,7 +90,15 @@ def remote(request: Request, id: str, status: int):
         rotate(request)
         request.session["_user_id"] = user
 
-    commands = {"save": save, "rotate": lambda: rotate(request), "login": login}
+    commands = {
+        "save": save,
+        "lock": lambda: lock(request),
+        "user": lambda: request.session.get("_user_id"),
+        "rotate": lambda: rotate(request),
+        "login": login,
+        "logout": lambda: request.session.pop("_user_id", None),
+        "destroy": request.session.clear,
+    }
     routes.remote(request.session, id, bool(request.session), commands)
     return Response("done", status, {"Location": "/app"})
 

@@ -102,6 +102,7 @@ def user_name():
 
 
 @app.route("/remote", methods=["GET", "POST"])
+@app.route("/locked/remote", methods=["GET", "POST"])
 def remote():
     def save():
         with lock():
@@ -111,7 +112,16 @@ def remote():
         rotate()
         session["_user_id"] = user
 
-    routes.remote(session, request.args["id"], bool(session), {"save": save, "rotate": rotate, "login": login})
+    commands = {
+        "save": save,
+        "lock": lambda: lock(),  # which Flask-Session lacks
+        "user": lambda: session.get("_user_id"),
+        "rotate": rotate,
+        "login": login,
+        "logout": logout_user,
+        "destroy": session.clear,
+    }
+    routes.remote(session, request.args["id"], bool(session), commands)
     return "done", int(request.args["status"]), {"Location": "/app"}
 
 

@@ -25,11 +25,14 @@ func remoteHandler(manager *session.Manager) http.Handler {
 	pool := &redis.Pool{MaxIdle: 4, Dial: func() (redis.Conn, error) { return redis.DialURL(os.Getenv("REDIS_URL")) }}
 	switch os.Getenv("SESSIONS") {
 	case "scs":
-		return withSCS(klatchscs.New(manager, klatchscs.Options{}))
+		user := func(values map[string]any) string { return asUser(values[userKey]) }
+		return withSCS(klatchscs.New(manager, klatchscs.Options{User: user}))
 	case "scs-redis":
 		return withSCS(redisstore.New(pool))
 	case "gorilla":
-		return withGorilla(gorilla.New(manager, key))
+		store := gorilla.New(manager, key)
+		store.User = func(values map[any]any) string { return asUser(values[userKey]) }
+		return withGorilla(store)
 	case "gorilla-redis":
 		store, err := redistore.NewRediStoreWithPool(pool, key)
 		if err != nil {
@@ -38,10 +41,14 @@ func remoteHandler(manager *session.Manager) http.Handler {
 		return withGorilla(store)
 	default:
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			runCommands(r, klatchSession{session.From(r), r})
-			respondToRemote(w, r)
+			serveRemote(w, r, klatchSession{session.From(r), r})
 		})
 	}
+}
+
+func asUser(value any) string {
+	user, _ := value.(string)
+	return user
 }
 
 type klatchSession struct {
@@ -56,7 +63,10 @@ func (s klatchSession) names() []string                  { return s.Keys() }
 func (s klatchSession) set(name string, value any) error { return s.Set(name, value) }
 func (s klatchSession) delete(name string)               { s.Delete(name) }
 func (s klatchSession) save() error                      { return s.Save(s.r.Context()) }
-func (s klatchSession) rotate(user string) error         { return s.Login(s.r.Context(), user) }
+func (s klatchSession) user() string                     { return s.User() }
+func (s klatchSession) rotate(user string) error         { return s.login(user) }
+func (s klatchSession) login(user string) error          { return s.Login(s.r.Context(), user) }
+func (s klatchSession) destroy() error                   { return s.Logout(s.r.Context()) }
 
 func (s klatchSession) clear() error {
 	s.Clear()
@@ -68,8 +78,7 @@ func withSCS(store scs.Store) http.Handler {
 	manager.Store = store
 	manager.ErrorFunc = klatchscs.ErrorFunc
 	return manager.LoadAndSave(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		runCommands(r, scsSession{manager, r})
-		respondToRemote(w, r)
+		serveRemote(w, r, scsSession{manager, r})
 	}))
 }
 
@@ -84,6 +93,15 @@ func (s scsSession) names() []string              { return s.Keys(s.r.Context())
 func (s scsSession) delete(name string)           { s.Remove(s.r.Context(), name) }
 func (s scsSession) clear() error                 { return s.Clear(s.r.Context()) }
 func (s scsSession) rotate(string) error          { return s.RenewToken(s.r.Context()) }
+func (s scsSession) user() string                 { return s.GetString(s.r.Context(), userKey) }
+func (s scsSession) destroy() error               { return s.Destroy(s.r.Context()) }
+
+func (s scsSession) login(user string) error {
+	if err := s.rotate(user); err != nil {
+		return err
+	}
+	return s.set(userKey, user)
+}
 
 func (s scsSession) get(name string) (any, bool) {
 	return s.Get(s.r.Context(), name), s.Exists(s.r.Context(), name)
@@ -104,16 +122,12 @@ func withGorilla(store sessions.Store) http.HandlerFunc {
 		loaded, err := store.Get(r, "gorilla")
 		s := &gorillaSession{Session: loaded, w: w, r: r}
 		if err == nil {
-			runCommands(r, s)
+			err = runCommands(r, s, fmt.Sprint(s.exists()))
 		}
-		if s.unsaved {
+		if err == nil && s.unsaved {
 			err = s.save()
 		}
-		if err != nil {
-			http.Error(w, err.Error(), session.Status(err))
-			return
-		}
-		respondToRemote(w, r)
+		respondToRemote(w, r, err)
 	}
 }
 
@@ -125,6 +139,7 @@ type gorillaSession struct {
 }
 
 func (s *gorillaSession) exists() bool { return !s.IsNew }
+func (s *gorillaSession) user() string { return asUser(s.Values[userKey]) }
 
 func (s *gorillaSession) get(name string) (any, bool) {
 	value, found := s.Values[name]
@@ -168,5 +183,15 @@ func (s *gorillaSession) save() error {
 
 func (s *gorillaSession) rotate(string) error {
 	s.ID = ""
+	return s.save()
+}
+
+func (s *gorillaSession) login(user string) error {
+	s.Values[userKey] = user
+	return s.rotate(user)
+}
+
+func (s *gorillaSession) destroy() error {
+	s.Options.MaxAge = -1
 	return s.save()
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -23,27 +24,50 @@ type remoteSession interface {
 	delete(name string)
 	clear() error
 	save() error
+	user() string
 	rotate(user string) error
+	login(user string) error
+	destroy() error
 }
 
-// runCommands runs the test's commands. See ../doc.go for the protocol.
-func runCommands(r *http.Request, s remoteSession) {
-	result := fmt.Sprint(s.exists())
+// userKey is the attribute in which scs and gorilla keep the user.
+const userKey = "_user_id"
+
+// serveRemote handles /remote for a library that saves by itself.
+func serveRemote(w http.ResponseWriter, r *http.Request, s remoteSession) {
+	respondToRemote(w, r, runCommands(r, s, fmt.Sprint(s.exists())))
+}
+
+// runCommands runs the test's commands, and returns the error that it was told to throw, if any. result is the first
+// one to post. See ../doc.go for the protocol.
+func runCommands(r *http.Request, s remoteSession, result string) error {
+	var err error
 	for {
-		command := nextCommand(r.FormValue("id"), result)
-		if command == "" {
-			return
+		var encoded []byte
+		switch command := nextCommand(r.FormValue("id"), result); command {
+		case "", "unlock":
+			return nil
+		case "throw":
+			return err
+		case "lock":
+			err = session.From(r).WithLock(r.Context(), func(context.Context) error { return runCommands(r, s, "") })
+		default:
+			encoded, err = runCommand(s, command)
 		}
-		encoded, err := runCommand(s, command)
 		switch {
 		case err == nil:
 			result = string(encoded)
-		case session.Status(err) == http.StatusConflict || errors.Is(err, session.ErrGone):
+		case isRefusal(err):
 			result = "refused"
 		default:
 			result = err.Error()
 		}
 	}
+}
+
+func isRefusal(err error) bool {
+	return session.Status(err) == http.StatusConflict || errors.Is(err, session.ErrGone) ||
+		errors.Is(err, session.ErrLocked)
 }
 
 func nextCommand(id, result string) string {
@@ -89,13 +113,29 @@ func runCommand(s remoteSession, command string) (result []byte, err error) {
 		err = s.clear()
 	case "save":
 		err = s.save()
-	case "rotate", "login":
+	case "user":
+		if user := s.user(); user != "" {
+			return json.Marshal(user)
+		}
+	case "rotate":
 		err = s.rotate(words[1])
+	case "login":
+		err = s.login(words[1])
+	case "logout":
+		s.delete(userKey)
+	case "destroy":
+		err = s.destroy()
+	default:
+		err = fmt.Errorf("unknown command %q", command)
 	}
 	return nil, err
 }
 
-func respondToRemote(w http.ResponseWriter, r *http.Request) {
+func respondToRemote(w http.ResponseWriter, r *http.Request, err error) {
+	if err != nil {
+		http.Error(w, err.Error(), session.Status(err))
+		return
+	}
 	w.Header().Set("Location", "/app")
 	w.WriteHeader(number(r, "status", http.StatusOK))
 }

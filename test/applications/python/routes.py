@@ -59,14 +59,27 @@ def change(session, method, resource, query):
 
 
 def remote(session, remote_id, found, commands, refusals=()):
-    """Run the test's commands. The framework supplies save, rotate and login, and its own errors for a refused save."""
-    result = json.dumps(found)
-    while words := next_command(remote_id, result):
-        try:
-            result = run_command(session, commands, *words)
-        except Exception as error:
-            refused = isinstance(error, refusals) or getattr(error, "status", None) == 409
-            result = "refused" if refused else repr(error)
+    """Run the test's commands. The framework supplies those that a dictionary lacks, and its errors for a refusal."""
+
+    def run_until_end(result):
+        """Post result, and run commands until the end of the handler or of its locked block."""
+        last_error = None
+        while (words := next_command(remote_id, result)) not in ([], ["unlock"]):
+            if words == ["throw"]:
+                raise last_error
+            try:
+                result = run_block() if words == ["lock"] else run_command(session, commands, *words)
+            except Exception as error:
+                last_error = error
+                refused = isinstance(error, refusals) or getattr(error, "status", None) in (409, 503)
+                result = "refused" if refused else repr(error)
+
+    def run_block():
+        with commands["lock"]():
+            run_until_end("")
+        return ""
+
+    run_until_end(json.dumps(found))
 
 
 def next_command(remote_id, result):
@@ -94,7 +107,9 @@ def run_command(session, commands, op, name=None, value=None):
             session.pop(name, None)
         case "clear":
             session.clear()
-        case "save" | "rotate":
+        case "user" if user := commands[op]():
+            return json.dumps(user)
+        case "save" | "rotate" | "logout" | "destroy":
             commands[op]()
         case "login":
             commands[op](name)

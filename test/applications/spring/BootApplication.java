@@ -47,7 +47,7 @@ public class BootApplication {
     new Exchange(request, response).renewSession().setAttribute(name, context);
   }
 
-  @RequestMapping("/remote")
+  @RequestMapping({"/remote", "/locked/remote"})
   void remote(HttpServletRequest request, HttpServletResponse response) throws Exception {
     new Remote(request, response).serve();
   }

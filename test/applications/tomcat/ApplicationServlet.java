@@ -31,7 +31,7 @@ public class ApplicationServlet extends HttpServlet {
         request.logout();
         request.login(user, "secret");
       }
-      case "/remote" -> new Remote(request, response).serve();
+      case "/remote", "/locked/remote" -> new Remote(request, response).serve();
       default -> new Exchange(request, response).serve();
     }
   }

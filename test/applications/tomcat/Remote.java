@@ -14,10 +14,13 @@ import java.util.Collections;
 import java.util.List;
 import java.util.Map;
 import java.util.TreeMap;
+import java.util.concurrent.Callable;
 import java.util.regex.Pattern;
+import klatch.servlet.SessionLock;
 
 /** A request to /remote, in Tomcat or Spring Boot. See ../doc.go for the commands. */
-record Remote(HttpServletRequest request, HttpServletResponse response) {
+class Remote {
+  private static final String CONTEXT = "SPRING_SECURITY_CONTEXT";
   private static final Pattern MEMBER = Pattern.compile("\"(\\w+)\":([^,}]+)");
 
   /** Stands for JSON's null, since setAttribute would take Java's for a deletion. */
@@ -30,24 +33,59 @@ record Remote(HttpServletRequest request, HttpServletResponse response) {
     }
   }
 
+  private final HttpServletRequest request;
+  private final HttpServletResponse response;
+  private HttpSession session;
+
+  Remote(HttpServletRequest request, HttpServletResponse response) {
+    this.request = request;
+    this.response = response;
+  }
+
   void serve() throws IOException, ServletException {
     response.setStatus(Integer.parseInt(request.getParameter("status")));
     response.setHeader("Location", "/app");
-    HttpSession session = request.getSession(false);
-    String command = nextCommand(String.valueOf(session != null));
-    while (!command.isEmpty()) {
-      if (session == null) {
-        session = request.getSession();
-      }
-      String result;
-      try {
-        Object value = run(session, command.split(" "));
-        result = value == null ? "" : Exchange.json(value);
-      } catch (IllegalStateException | IOException invalidatedOrNotSaved) {
-        result = "refused";
-      }
-      command = nextCommand(result);
+    session = request.getSession(false);
+    try {
+      runUntilEnd(String.valueOf(session != null));
+    } catch (IOException | ServletException | RuntimeException e) {
+      throw e;
+    } catch (Exception e) {
+      throw new ServletException(e);
     }
+  }
+
+  /** Runs a locked block. */
+  Object locked(Callable<Object> block) throws Exception {
+    return SessionLock.call(request, block::call);
+  }
+
+  /** Posts a result, and runs commands until the end of the handler or of its locked block. */
+  private Object runUntilEnd(String result) throws Exception {
+    Exception lastError = null;
+    while (true) {
+      String command = nextCommand(result);
+      if (command.isEmpty() || command.equals("unlock")) {
+        return null;
+      }
+      if (command.equals("throw")) {
+        throw lastError;
+      }
+      try {
+        Object value = run(command.split(" "));
+        result = value == null ? "" : Exchange.json(value);
+      } catch (Exception e) {
+        lastError = e;
+        result = isRefusal(e) ? "refused" : e.toString();
+      }
+    }
+  }
+
+  /** Compares the name of klatch's exception, because the stock stores run without that class. */
+  private static boolean isRefusal(Exception e) {
+    return e instanceof IllegalStateException
+        || e instanceof IOException
+        || e.getClass().getSimpleName().equals("KlatchException");
   }
 
   private String nextCommand(String result) throws IOException {
@@ -60,7 +98,10 @@ record Remote(HttpServletRequest request, HttpServletResponse response) {
     }
   }
 
-  private Object run(HttpSession session, String[] words) throws IOException, ServletException {
+  private Object run(String[] words) throws Exception {
+    if (session == null) {
+      session = request.getSession();
+    }
     Object result = null;
     switch (words[0]) {
       case "get" -> result = session.getAttribute(words[1]);
@@ -75,9 +116,12 @@ record Remote(HttpServletRequest request, HttpServletResponse response) {
       case "delete" -> session.removeAttribute(words[1]);
       case "clear" -> names(session).forEach(session::removeAttribute);
       case "save" -> response.flushBuffer(); // a servlet has no other way, and this works only once
+      case "lock" -> locked(() -> runUntilEnd(""));
+      case "user" -> result = request.getRemoteUser();
+      case "logout" -> logout();
+      case "destroy" -> session.invalidate();
       case "rotate", "login" -> rotate(words[0].equals("login"), words[1]);
       case "timeout" -> session.setMaxInactiveInterval(Integer.parseInt(words[1]));
-      case "invalidate" -> session.invalidate();
       case "describe" -> result = describe(session);
       default -> throw new IllegalArgumentException(words[0]);
     }
@@ -94,6 +138,15 @@ record Remote(HttpServletRequest request, HttpServletResponse response) {
     }
   }
 
+  /** Spring Security's own logout would also invalidate the session. */
+  private void logout() throws ServletException {
+    if (session.getAttribute(CONTEXT) != null) {
+      session.removeAttribute(CONTEXT);
+    } else if (request.getRemoteUser() != null) {
+      request.logout();
+    }
+  }
+
   private Map<String, Object> describe(HttpSession session) {
     return Map.of(
         "id", session.getId(),
@@ -105,7 +158,7 @@ record Remote(HttpServletRequest request, HttpServletResponse response) {
 
   private static List<String> names(HttpSession session) {
     List<String> names = Collections.list(session.getAttributeNames());
-    names.remove("SPRING_SECURITY_CONTEXT");
+    names.remove(CONTEXT);
     return names;
   }
 

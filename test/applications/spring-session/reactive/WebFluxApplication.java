@@ -63,7 +63,13 @@ public class WebFluxApplication {
           }
         };
     switch (request.getRequestURI()) {
-      case "/remote" -> new Remote(request, response).serve();
+      case "/remote" ->
+          new Remote(request, response) {
+            @Override
+            Object locked(Callable<Object> block) {
+              return ReactiveSessionLock.call(exchange, () -> offload(block)).block();
+            }
+          }.serve();
       case "/renew" -> {
         String user = request.getRemoteUser();
         new Exchange(request, response).renewSession();
