@@ -66,7 +66,7 @@ class Call:
         self._tried: set[Address] = set()
         self._cause = ""  # of the last attempt's failure
         self._partial: KlatchError | None = None  # once a node has missed a server of the store
-        self._locked = False  # a node has responded with 423
+        self._locked: Problem | None = None  # of the last response with 423
         self._wait_left = operation.wait if _WAITING_ROUTE.match(operation.route) else 0
 
     def run(self) -> Response:
@@ -90,6 +90,8 @@ class Call:
         self.timed_out = time.monotonic() >= self._deadline
         if not self.timed_out and not self._fails_fast(address):
             return address
+        if self.timed_out and self._locked and not self._cause:  # the lock has used up the time, and not an outage
+            raise self._locked.error()
         cause = self._cause or "; ".join(self._cluster.problems()) or "no response in time"
         raise self._partial or KlatchError("unavailable", cause, 503)
 
@@ -103,7 +105,7 @@ class Call:
         began = time.monotonic()
         left = self._deadline - began
         # After a failure, an ordinary attempt comes first, because a hung node looks like one that waits.
-        waiting = self._locked and not self._cause and address.can_wait
+        waiting = self._locked is not None and not self._cause and address.can_wait
         wait = min(self._wait_left, left) if waiting else 0
         if self._cause:
             self.retries += 1
@@ -113,6 +115,8 @@ class Call:
         except OSError as error:
             if self._partial:
                 raise self._partial from None
+            if waiting and time.monotonic() >= self._deadline:  # the node was still waiting for the lock
+                raise self._locked.error() from None
             self._cause = f"{address}: {error}"
             return None
         if response.status < 300:
@@ -147,7 +151,7 @@ class Call:
             self._back_off()
         else:
             self._deadline += self._wait_left
-        self._locked = True
+        self._locked = problem
         self._wait_left = max(0, self._wait_left - (time.monotonic() - began))
 
     def _back_off(self) -> None:

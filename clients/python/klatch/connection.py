@@ -48,6 +48,7 @@ class Response(NamedTuple):
     proof: str
     node: str
     body: bytes
+    last_version: str = ""  # of the session that a DELETE has ended
 
     def fields(self) -> dict[str, Any]:
         """Return the body's JSON object, or an empty one for any other body, such as that of a load balancer."""
@@ -220,7 +221,8 @@ class _Reader:
         if status >= 200:  # otherwise the final response follows
             proof = self._headers.get(b"klatch-proof", b"").decode("latin-1")
             node = self._headers.get(b"klatch-node", b"").decode("latin-1")
-            self._response = Response(status, proof, node, b"".join(self._body))
+            last_version = self._headers.get(b"klatch-last-version", b"").decode("latin-1")
+            self._response = Response(status, proof, node, b"".join(self._body), last_version)
             self.keep_alive = self._parser.should_keep_alive()
         self._headers.clear()
         self._body.clear()

@@ -7,17 +7,23 @@ from .connection import Response
 
 _PREFIX = "urn:klatch:error:"
 
+# How nodes of 0.1.x refuse a save, and those of 0.2.x a creation.
+_OLD_NODE_DETAILS = ('unknown field "snapshot"', '"snapshot" belongs to a save or a rotation')
+
 
 class KlatchError(Exception):
     """A failed call. code is the API's error type, and status is the one for the application's own response."""
 
-    def __init__(self, code: str, detail: str, status: int, replaced: bool = False, warning: str = "") -> None:
+    def __init__(
+        self, code: str, detail: str, status: int, replaced: bool = False, warning: str = "", outcome: str = ""
+    ) -> None:
         super().__init__(code, detail, status)
         self.code = code
         self.detail = detail
         self.status = status
         self.replaced = replaced  # a login has just replaced the session
         self.warning = warning  # the node's description of a conflict, which the client logs
+        self.outcome = outcome  # "dropped" or "ended" if the node lets the application's response stand
 
     @property
     def is_conflict(self) -> bool:
@@ -47,6 +53,7 @@ class Problem(NamedTuple):
     cluster_wide: bool = False
     replaced: bool = False
     warning: str = ""
+    outcome: str = ""
 
     @classmethod
     def of(cls, response: Response) -> Self:
@@ -62,13 +69,14 @@ class Problem(NamedTuple):
             cluster_wide=fields.get("clusterWide", False),
             replaced=fields.get("replaced", False),
             warning=fields.get("warning", ""),
+            outcome=fields.get("outcome", ""),
         )
 
     def error(self) -> KlatchError:
         """Return the exception. The status is not passed on, because a rejected token is not the visitor's fault."""
         if self.code in ("session-gone", "session-corrupt"):
-            return SessionGone(self.code, self.detail, 409, self.replaced)
-        if self.status == 400 and 'unknown field "snapshot"' in self.detail:
-            return KlatchError(self.code, "this client needs klatch 0.2.0 or later: upgrade the nodes first", 500)
+            return SessionGone(self.code, self.detail, 409, self.replaced, self.warning, self.outcome)
+        if self.status == 400 and any(detail in self.detail for detail in _OLD_NODE_DETAILS):
+            return KlatchError(self.code, "this client needs klatch 0.3.0 or later: upgrade the nodes first", 500)
         status = {409: 409, 423: 503, 429: 503, 503: 503}.get(self.status, 500)
-        return KlatchError(self.code, self.detail, status, warning=self.warning)
+        return KlatchError(self.code, self.detail, status, warning=self.warning, outcome=self.outcome)

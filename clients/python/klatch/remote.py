@@ -10,7 +10,7 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-from .client import Client, KlatchError, Response, SessionGone
+from .client import LOCK_WAIT, Client, KlatchError, Response, SessionGone
 from .locks import LOCK_TTL, REQUEST, Lock, Locks
 
 LOGOUT_MEMORY = 55  # a little less than the minute for which the nodes remember who has ended a session
@@ -37,6 +37,7 @@ class RemoteSession:
 
     site = ""  # sites of one application share no sessions
     passive = True  # whether reads and locks leave the lifetime to count from the last save
+    wait = LOCK_WAIT  # seconds for which a call may wait for another request's lock
 
     def __init__(self, get_client: Callable[[], Client], key: str | None, locks: Locks | None = None) -> None:
         self.get_client = get_client  # a session may outlive a fork
@@ -67,6 +68,11 @@ class RemoteSession:
         if self._secret is None:
             self._secret = secret_of(self.key, self.site)
         return self._secret
+
+    @property
+    def is_deleted(self) -> bool:
+        """Whether this request has ended the session."""
+        return self._deleted_at is not None
 
     @property
     def is_latest(self) -> bool:
@@ -151,22 +157,27 @@ class RemoteSession:
             self.get_client().log_conflict(warning)
         return set(result["keep"])
 
-    def create(self, key: str, change: dict[str, Any], first_visit: bool = False) -> dict[str, Any]:
+    def create(
+        self, key: str, change: dict[str, Any], first_visit: bool = False, request: dict[str, Any] | None = None
+    ) -> dict[str, Any]:
         """Continue with a new session, and leave the present one as it is.
 
         With first_visit, the nodes end the session early if space is scarce and its guest does not return.
+        request has the fields of the API's snapshot that describe the web request.
         """
         # A dead key lets the node refuse a session whose cookie would overwrite that of a concurrent login.
         has_dead_key = self.state == {} and key != self.key
         if has_dead_key and change.get("user"):
             return self.rotate(key, change)
-        with_key = has_dead_key and self._deleted_at is None
+        with_key = has_dead_key and not self.is_deleted
+        if with_key and request:
+            change = change | {"snapshot": {"version": "0", "attributes": {}} | request}
         self._issue("POST /v1/sessions", key, change, with_key, first_visit)
         return self.state
 
     def rotate(self, key: str, change: dict[str, Any]) -> dict[str, Any]:
         """Move the session to a new key. Even a dead key lets the per-user limit recognize a repeated login."""
-        if not self.key or (self._deleted_at is not None and not change.get("user")):
+        if not self.key or (self.is_deleted and not change.get("user")):
             self._issue("POST /v1/sessions", key, change, with_key=False)
             return self.state
         if "user" not in change:
@@ -180,16 +191,24 @@ class RemoteSession:
             lock.release()
         return self.state
 
-    def delete(self) -> None:
-        """End the session and its lock."""
-        self._call("DELETE /v1/session", logout=True)
+    def delete(self) -> str:
+        """End the session and its lock.
+
+        Return its last version, or an empty string if it had ended, or another request had replaced or locked it.
+        """
+        response = self._call("DELETE /v1/session", logout=True)
+        self.record_deletion()
+        return response.last_version
+
+    def record_deletion(self) -> None:
+        """Note that a call of this request has ended the session."""
         self.state = {}
         self._deleted_at = time.monotonic()
         self.locks.forget(self.secret)
 
     def forget_old_logout(self) -> None:
         """Let a WebSocket log in again long after its logout, which the nodes would take for that of someone else."""
-        if self._deleted_at is not None and time.monotonic() - self._deleted_at > LOGOUT_MEMORY:
+        if self.is_deleted and time.monotonic() - self._deleted_at > LOGOUT_MEMORY:
             self.proof = None
 
     @property
@@ -208,10 +227,10 @@ class RemoteSession:
         headers |= {"Idempotency-Key": secrets.token_hex(16), "Prefer": prefer}
         logout = change.get("user") == "" or "logoutOthers" in change
         secret = headers.get("Klatch-Session") or change["secret"]
-        return self.get_client().call(route, secret, headers, change, logout=logout)
+        return self.get_client().call(route, secret, headers, change, wait=self.wait, logout=logout)
 
     def _call(self, route: str, body: object = None, logout: bool = False) -> Response:
-        return self.get_client().call(route, self.secret, self._headers(), body, logout=logout)
+        return self.get_client().call(route, self.secret, self._headers(), body, wait=self.wait, logout=logout)
 
     def _headers(self) -> dict[str, str | None]:
         lock = self.locks.get(self.secret)

@@ -15,6 +15,7 @@ from typing import Any
 from .block import Block
 from .codec import SIGNATURE, BaseCodec
 from .errors import KlatchError, SessionGone
+from .locks import REQUEST
 from .observed import Accesses, ObservedDict, unobserved
 from .remote import RemoteSession, secret_of
 from .snapshot import MAX_READS, Fields, Snapshot
@@ -43,6 +44,7 @@ class BaseSession(abc.ABC):
         self.error: KlatchError | None = None  # of the last operation
         self.in_request = False
         self.status: int | None = None  # of the response, during the request's last save
+        self.lost_race = False  # the last save has lost, but the response stands, without the session's cookies
         self._known_key: str | None = None  # the last one that was read or written
         self._snapshot: Snapshot | None = None
         self._accesses = Accesses()
@@ -93,8 +95,8 @@ class BaseSession(abc.ABC):
         """Save with _create, _update or _rotate. ending is as in RemoteSession.save."""
 
     @abc.abstractmethod
-    def _interrupted(self, reason: str, updating: bool = False) -> Exception:
-        """Return the exception for a session that another request has ended or replaced."""
+    def _interrupted(self, reason: str, updating: bool = False, warning: str = "") -> Exception:
+        """Return the exception for a session that another request has ended or replaced. warning is the node's."""
 
     def load(self) -> dict[str, Any]:
         """Return the stored data, which becomes the snapshot. Drop a key that names no session."""
@@ -143,17 +145,18 @@ class BaseSession(abc.ABC):
                 break
         return key
 
-    def _create(self, key: str, first_visit: bool = False) -> None:
+    def _create(self, key: str, first_visit: bool = False, ending: object = None) -> None:
         user = self._user_for_new_key()
-        with self._calling():
-            send = functools.partial(self.remote.create, key, first_visit=first_visit)
+        request = self._origin() | ({"status": self.status} if ending is REQUEST else {})
+        with self._calling(), self._obeying_outcome(ending):
+            send = functools.partial(self.remote.create, key, first_visit=first_visit, request=request)
             self._write_new(send, {"user": user} if user else {})
 
     def _update(self, status: int | None = None, ending: object = None) -> None:
         """Save under the same key."""
         user = self.user_name
         options = {} if user == self.remote.user else {"user": user}
-        with self._calling(updating=True):
+        with self._calling(updating=True), self._obeying_outcome(ending):
             self._write(functools.partial(self.remote.save, ending=ending), options, status)
 
     def _rotate(self, options: Fields) -> None:
@@ -165,7 +168,7 @@ class BaseSession(abc.ABC):
         keeps_values = before and self.remote.user in ("", user)
         if not keeps_values:
             self._accesses.cleared = True
-        with self._calling():
+        with self._calling(), self._obeying_outcome():
             send = functools.partial(self.remote.rotate, self._new_key())
             self._write(send, options, self.status, sign=True)
         if keeps_values and before["created"] != self.remote.state["created"]:
@@ -266,8 +269,36 @@ class BaseSession(abc.ABC):
             self._show(ObservedDict(data, self._accesses))
         self._accesses.record_save()
 
+    def _record_deletion(self) -> None:
+        self._set_key(None)
+        self._known_key = None
+        self._snapshot = None
+
     def _record_error(self, error: KlatchError) -> None:
         self.error = error
+
+    @contextlib.contextmanager
+    def _obeying_outcome(self, ending: object = None) -> Iterator[None]:
+        """Suppress a write's error if the node lets the response stand. ending is as in RemoteSession.save."""
+        try:
+            yield
+        except KlatchError as error:
+            if error.outcome == "ended":  # the node could not unbind the user, and has deleted the session instead
+                self.remote.record_deletion()
+                self.remote.replaced = False  # a user's logout deletes even a newer cookie
+                self._record_deletion()
+                self._get_data().clear()
+            elif error.outcome == "dropped" and ending is REQUEST and not self._logs_in():
+                self.lost_race = True
+            else:
+                raise
+
+    def _logs_in(self) -> bool:
+        """Report whether the request has assigned a user. If it is the same one, the node cannot see that login.
+
+        A thief's page renews Ann's login while she logs out. If it were served, it could set a remember cookie.
+        """
+        return bool(self.user_name) and self._has_written_user()
 
     @contextlib.contextmanager
     def _calling(self, updating: bool = False) -> Iterator[None]:
@@ -277,7 +308,7 @@ class BaseSession(abc.ABC):
             yield
         except KlatchError as error:
             if isinstance(error, SessionGone) or error.code in ("session-replaced", "session-logged-out"):
-                raise self._interrupted(str(error), updating) from error
+                raise self._interrupted(str(error), updating, error.warning) from error
             self._record_error(error)
             raise
 
@@ -382,7 +413,7 @@ class LockedBlock(Block):
             self._save_changes(HTTPStatus.OK, ending=None)
             with session._calling():
                 session.remote.prefetch()
-            if session._snapshot.dropped or not session._has_changes():
+            if not session._has_changes() or session._snapshot.dropped:
                 return
 
     def _save_changes(self, status: int | None, ending: object) -> None:

@@ -29,6 +29,11 @@ class Snapshot:
         snapshot.attributes = attributes
         return snapshot
 
+    @property
+    def version(self) -> str:
+        """The last stored version that was equal to the snapshot. A save that merges with another leaves it behind."""
+        return self._versions["version"]
+
     @functools.cached_property
     def attributes(self) -> Fields:
         """The stored values. They are parsed again, because the application may have changed a loaded list in place."""
@@ -64,7 +69,7 @@ class Snapshot:
 
     def start_request(self) -> None:
         """Let the next save count as the first of a new request, which has loaded this snapshot."""
-        self._versions = {"version": self._versions["version"]}
+        self._versions = {"version": self.version}
 
 
 def apply_change(attributes: Fields, change: Fields) -> Fields:

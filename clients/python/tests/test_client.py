@@ -55,6 +55,9 @@ class FakeClusterCase(SimpleTestCase):
         self.addCleanup(node.shutdown)
         return node
 
+    def after(self, seconds, step):
+        return lambda request: self.clock.sleep(seconds) or step(request)
+
     def connect(self, *nodes, ca=None, timeout=10, discovery=True):
         self.klatch = RedactedClient(Settings([str(node) for node in nodes], TOKEN, ca, timeout, discovery))
         self.addCleanup(self.klatch.cluster.close)
@@ -308,18 +311,20 @@ class CallTests(FakeClusterCase):
         self.save()
 
     def test_call_waits_only_after_423_and_survives_the_loss_of_its_node(self):
-        def after(seconds, step):
-            return lambda request: self.clock.sleep(seconds) or step(request)
-
-        node = self.node("a", locked, after(13, locked), locked, ok)
+        node = self.node("a", locked, self.after(13, locked), locked, ok)
         self.connect(node)
         self.assertRaisesMessage(KlatchError, "session-locked", self.lock)
         self.save()
         waits = [call.body.get("wait") or call.path.split("?")[1] for call in node.calls]
         self.assertEqual(waits, ["0s", "13000ms", "wait=0s", "wait=13000ms"])
-        node.script = [locked, after(16, reset), locked, ok]
+        node.script = [locked, self.after(16, reset), locked, ok]
         self.lock()
         self.assertEqual(self.klatch.health()["failures"], 0)
+
+    def test_deadline_ends_a_wait_with_the_last_423(self):
+        for seconds in (6.9, 7):  # the time ends in a backoff, or in an attempt
+            self.connect(self.node("a", locked, self.after(16, reset), locked, self.after(seconds, locked)))
+            self.assertRaisesMessage(KlatchError, "session-locked", self.save)
 
     def test_waiter_leaves_a_node_that_a_probe_finds_unreachable(self):
         def fail_probe(request):

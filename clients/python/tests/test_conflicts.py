@@ -7,18 +7,21 @@ import secrets
 from unittest import mock
 
 from asgiref.sync import async_to_sync
+from django.contrib import messages
 from django.contrib.auth import logout
 from django.http import StreamingHttpResponse
-from django.test import RequestFactory, SimpleTestCase, override_settings
+from django.middleware.csrf import get_token
+from django.test import RequestFactory, SimpleTestCase, modify_settings, override_settings
 
 from klatch.address import Address
 from klatch.connection import Response
 from klatch.django import KlatchError, SessionMiddleware, SessionStore
 
 from . import NODE, start_node
-from .browser import Browser, call, load, login, put, recorded_calls
+from .browser import Browser, call, is_locked, load, login, put, recorded_calls
 
 SERIALIZERS = ["django.core.signing.JSONSerializer", "tests.operations.Pickle", f"{__name__}.Salted"]
+DJANGOS_MIDDLEWARE = "django.contrib.sessions.middleware.SessionMiddleware"
 
 
 class Salted:
@@ -202,6 +205,62 @@ class LoginTests(SimpleTestCase):
                     self.assertNotIn("_auth_user_id", thief.state().get("attributes", {}))
 
 
+class PageTests(SimpleTestCase):
+    """Django and its middleware save on their own, even for a view that only reads."""
+
+    def assert_served(self, *steps):
+        """Check a page that overlaps a logout, and one that has the cookie from before a login."""
+        browser = Browser(a=1)
+        late = browser.copy()
+        browser.visit(login(1))
+        for path in ("/", "/locked"):
+            self.assertEqual(late.visit(load, *steps, path=path).cookies, {})
+        self.assertEqual(browser.visit(load, browser.meanwhile(logout), *steps).cookies, {})
+
+    @override_settings(SESSION_SAVE_EVERY_REQUEST=True)
+    def test_saving_every_request(self):
+        self.assert_served()
+
+    @override_settings(MESSAGE_STORAGE="django.contrib.messages.storage.session.SessionStorage")
+    @modify_settings(MIDDLEWARE={"append": "django.contrib.messages.middleware.MessageMiddleware"})
+    def test_messages(self):
+        self.assert_served(lambda request: messages.info(request, "hello"))
+
+    @override_settings(CSRF_USE_SESSIONS=True)
+    @modify_settings(MIDDLEWARE={"append": "django.middleware.csrf.CsrfViewMiddleware"})
+    def test_csrf_token(self):
+        self.assert_served(get_token)
+
+
+class LogoutTests(SimpleTestCase):
+    """Beside a lock, the node ends the session, because it cannot unbind the user."""
+
+    def log_out(self, *steps):
+        browser = Browser(a=1)
+        browser.visit(login(1))
+        thief = browser.copy()
+        self.assertFalse(is_locked(browser.key))  # which takes the lock
+        browser.submit(call("pop", "_auth_user_id"), *steps)
+        self.assertEqual(thief.read(), {})
+        return browser
+
+    def test_cookies_are_deleted(self):
+        for step in (load, call("clear"), call("save"), call("cycle_key")):
+            cookies = self.log_out(step).cookies
+            ages = {name: cookie["max-age"] for name, cookie in cookies.items()}
+            self.assertEqual(ages, {"sessionid": 0, "sessionid.v": 0})
+
+    def test_request_goes_on_with_an_empty_session(self):
+        for step in (call("save"), call("cycle_key")):
+            self.assertEqual(self.log_out(step, put(note="bye")).read(), {"note": "bye"})
+            self.assertEqual(self.log_out(step, login(1)).state()["user"], "1")
+
+    @override_settings(MIDDLEWARE=[DJANGOS_MIDDLEWARE])
+    def test_with_djangos_middleware(self):
+        browser = self.log_out()
+        self.assertEqual((browser.read(), browser.key), ({}, ""))
+
+
 class EncodingTests(SimpleTestCase):
     def test_different_keys_merge_with_any_serializer(self):
         value = ["é<\ud800", 1.0, 2**80, {2: None}]
@@ -253,6 +312,12 @@ class OtherStoreTests(SimpleTestCase):
         browser.submit(get("a"), save_elsewhere, put(c=1))
         self.assertEqual(browser.read(), {"a": 1, "c": 1})
 
+    @override_settings(MIDDLEWARE=[DJANGOS_MIDDLEWARE])
+    def test_conflict_in_djangos_middleware_is_a_bad_request(self):
+        browser = Browser(a=1)
+        response = browser.submit(get("a"), browser.meanwhile(put(a=2)), put(b=1), want=400)
+        self.assertEqual((response.text, browser.read()), ("our page for 400", {"a": 2}))
+
     def test_long_lived_store_merges_with_pages(self):
         browser = Browser(messages=0)
         session = SessionStore(browser.key)
@@ -290,8 +355,9 @@ class OldNodeTests(SimpleTestCase):
     def test_error_says_to_upgrade(self):
         session = SessionStore(Browser(a=1).key)
         session["a"] = 2
-        problem = {"type": "urn:klatch:error:bad-request", "detail": 'json: unknown field "snapshot"'}
-        response = mock.Mock(Response, status=400, fields=lambda: problem)
-        with mock.patch.object(Address, "send", return_value=response), recorded_calls() as calls:
-            self.assertRaisesMessage(KlatchError, "upgrade the nodes first", session.save)
-        self.assertEqual(len(calls), 1)
+        for detail in ('json: unknown field "snapshot"', 'Field "snapshot" belongs to a save or a rotation: a new…'):
+            problem = {"type": "urn:klatch:error:bad-request", "detail": detail}
+            response = mock.Mock(Response, status=400, fields=problem.copy)
+            with mock.patch.object(Address, "send", return_value=response), recorded_calls() as calls:
+                self.assertRaisesMessage(KlatchError, "upgrade the nodes first", session.save)
+            self.assertEqual(len(calls), 1)

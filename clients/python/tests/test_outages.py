@@ -61,7 +61,7 @@ class OutageTests(SimpleTestCase):
             for step, path in ((load, "/"), (call("clear"), "/"), (load, "/locked")):
                 response = browser.visit(step, path=path, want=503)
                 self.assertEqual((response.text, response["Retry-After"]), ("our page for 500", "1"))
-        response = browser.visit(load, browser.meanwhile(login(1), put(a=2)), put(a=3), want=409)
+        response = browser.submit(load, browser.meanwhile(login(1), put(a=2)), put(a=3), want=409)
         self.assertEqual(response.text, "our page for 400")
 
     def test_error_page_that_needs_the_session_makes_no_second_call(self):

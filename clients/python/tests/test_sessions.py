@@ -299,7 +299,7 @@ class LoginTests(SimpleTestCase):
         key = browser.key
         with self.assertLogs("klatch") as logs:
             for user in ("1", "2"):
-                browser.visit(load, browser.meanwhile(put(_auth_user_id=user)), put(otp_ok=True), want=400)
+                browser.submit(load, browser.meanwhile(put(_auth_user_id=user)), put(otp_ok=True), want=400)
                 self.assertEqual((browser.key, browser.state()["user"], browser.read()), (key, user, {"a": 1}))
         [warning] = logs.output
         self.assertIn("session fixation", warning)
@@ -322,12 +322,12 @@ class LoginTests(SimpleTestCase):
                 self.assertNotIn("_auth_user_id", browser.state().get("attributes", {}))
 
     def test_slow_request_does_not_undo_a_logout(self):
-        for step in (put(a=2), call("cycle_key"), call("save"), call("clear")):
+        for step, status in ((put(a=2), 400), (call("cycle_key"), 400), (call("save"), 400), (call("clear"), 200)):
             browser = Browser(a=1)
             browser.visit(login(1))
             thief = browser.copy()
             with contextlib.suppress(UpdateError):  # from save()
-                browser.visit(load, browser.meanwhile(logout), step, want=400)
+                browser.submit(load, browser.meanwhile(logout), step, want=status)
             self.assertEqual((browser.key, thief.read()), ("", {}))
 
     def test_only_a_logout_with_a_replaced_cookie_deletes_the_newer_one(self):
@@ -361,7 +361,7 @@ class LoginTests(SimpleTestCase):
         browser = Browser(a=1)
         attacker = browser.copy()
         browser.visit(login(1))
-        attacker.visit(put(a=2), want=400)
+        attacker.submit(put(a=2), want=400)
         attacker.visit(logout)
         self.assertEqual(browser.read(), {"a": 1})
 
@@ -412,7 +412,7 @@ class LockTests(SimpleTestCase):
             browser.visit(call("cycle_key"))
             response = late.visit(load, path="/locked")
             self.assertEqual((dict(response.wsgi_request.session), response.cookies), ({}, {}))
-            self.assertEqual(late.visit(put(a=1), path="/locked", want=400).cookies, {})
+            self.assertEqual(late.submit(put(a=1), path="/locked", want=400).cookies, {})
             late.visit(login(1), path="/locked")
             self.assertEqual((late.state()["user"], late.read()), ("1", {}))
 

@@ -7,7 +7,9 @@ from collections.abc import Awaitable, Callable, Sequence
 from http import HTTPStatus
 from typing import Literal
 
+from starlette.concurrency import run_in_threadpool
 from starlette.datastructures import MutableHeaders, Secret
+from starlette.exceptions import HTTPException
 from starlette.requests import HTTPConnection, Request
 from starlette.responses import PlainTextResponse, Response
 from starlette.status import WS_1013_TRY_AGAIN_LATER
@@ -28,8 +30,22 @@ _REPLACED = (
 )
 
 
-def _plain_page(request: Request | None, error: KlatchError) -> Response:
+def _plain_page(error: KlatchError) -> Response:
     return PlainTextResponse(HTTPStatus(error.status).phrase)
+
+
+async def _application_page(request: Request, error: KlatchError) -> Response:
+    """Call the application's handler for the status. Starlette cannot, because middleware runs outside its handlers."""
+    handlers = getattr(request.scope.get("app"), "exception_handlers", {})
+    handler = handlers.get(error.status) or handlers.get(HTTPException)
+    if not handler:
+        return _plain_page(error)
+    exception = HTTPException(error.status)
+    exception.__cause__ = error
+    if inspect.iscoroutinefunction(handler):
+        return await handler(request, exception)
+    response = await run_in_threadpool(handler, request, exception)
+    return await response if inspect.isawaitable(response) else response  # from an object with an async __call__
 
 
 class SessionMiddleware:
@@ -60,7 +76,7 @@ class SessionMiddleware:
         lock_paths: Sequence[str] = (),
         no_lock_paths: Sequence[str] = (),
         exempt_paths: Sequence[str] = (),
-        on_error: Callable[[Request, KlatchError], Response | Awaitable[Response]] = _plain_page,
+        on_error: Callable[[Request, KlatchError], Response | Awaitable[Response]] = _application_page,
         in_memory: bool = False,
     ) -> None:
         if not secret_key:
@@ -136,7 +152,7 @@ class SessionMiddleware:
     async def _error_page(self, session: RequestSession, scope: Scope, error: KlatchError) -> Response:
         session.fail(error)
         scope["session"] = session.data
-        response = _plain_page(None, error) if session.is_websocket else self._on_error(Request(scope), error)
+        response = _plain_page(error) if session.is_websocket else self._on_error(Request(scope), error)
         if inspect.isawaitable(response):
             response = await response
         response.status_code = error.status

@@ -63,9 +63,16 @@ class RequestSession(WebSession):
 
     async def run(self, step: Callable[[], None], may_wait: bool = True) -> None:
         """Run a step in a thread. The lock's holder never queues behind those that wait for it."""
-        waits_for = self.session_key if may_wait and not self.remote.locks.are_held else None
+
+        def run_step(wait: float) -> None:
+            self.remote.wait = wait
+            step()
+
         try:
-            await self.threads.run(step, waits_for)
+            if may_wait and self.session_key and not self.remote.locks.are_held:
+                await self.threads.run_waiting(self.session_key, run_step)
+            else:
+                await self.threads.run(step)
         except KlatchError as error:
             self.error = error
             raise

@@ -7,6 +7,7 @@ threads, and leave none for the lock's holder or for other visitors.
 import asyncio
 import contextlib
 import contextvars
+import functools
 import os
 import weakref
 from collections.abc import Callable, Iterator
@@ -38,19 +39,24 @@ class Threads:
         """Run a call that neither locks nor writes, so a cancellation can abandon it."""
         return await _submit(self._pool("call"), call)
 
-    async def run(self, call: Callable[[], T], waits_for: str | None = None) -> T:
-        """Run a call to its end. waits_for is the key of the session for whose lock it may wait."""
-        if waits_for is None:
-            return await _complete(self._pool("call"), call)
+    async def run(self, call: Callable[[], T]) -> T:
+        """Run a call that waits for no lock to its end."""
+        return await _complete(self._pool("call"), call)
+
+    async def run_waiting(self, key: str, call: Callable[[float], T]) -> T:
+        """Run a call to its end, and pass it the seconds for which it may wait for the lock of the session with key.
+
+        A call that has used up that time in the queue still runs, because only a node knows whether its request fails.
+        """
         loop = asyncio.get_running_loop()  # a test client has one for each request
-        places = self._places.setdefault((loop, waits_for), asyncio.Semaphore(MAX_THREADS_PER_SESSION))
+        places = self._places.setdefault((loop, key), asyncio.Semaphore(MAX_THREADS_PER_SESSION))
         try:
             async with asyncio.timeout(LOCK_WAIT if places.locked() else None):
                 await places.acquire()
         except TimeoutError:
-            raise _crowded() from None
+            return await self.run(functools.partial(call, 0))
         try:
-            return await _complete(self._pool("wait"), call)
+            return await _complete(self._pool("wait"), functools.partial(call, LOCK_WAIT))
         finally:
             places.release()
 
@@ -58,7 +64,7 @@ class Threads:
     def replacing_worker(self) -> Iterator[None]:
         """Enlarge Starlette's pool for `def` handlers by one thread, while one of its own waits for a lock."""
         if self._replacements >= MAX_THREADS:
-            raise _crowded()
+            raise KlatchError("session-locked", "too many requests are waiting for a session's lock", 503)
         limiter = anyio.to_thread.current_default_thread_limiter()
         self._replacements += 1
         limiter.total_tokens += 1
@@ -83,7 +89,3 @@ def _submit(pool: ThreadPoolExecutor, call: Callable[[], T]) -> asyncio.Future[T
 async def _complete(pool: ThreadPoolExecutor, call: Callable[[], T]) -> T:
     with anyio.CancelScope(shield=True):  # AnyIO would repeat its cancellation in a busy loop
         return await uninterrupted(_submit(pool, call))
-
-
-def _crowded() -> KlatchError:
-    return KlatchError("session-locked", "too many requests are waiting for a session's lock", 503)

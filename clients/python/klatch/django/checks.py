@@ -27,7 +27,7 @@ def check_middleware(**kwargs: Any) -> list[checks.CheckMessage]:
     if getattr(settings, "KLATCH", {}).get("LOCK_PATHS"):
         return [checks.Error(f"KLATCH['LOCK_PATHS'] has no effect, {cause}", hint, id="klatch.E001")]
     if any(_derives_from(path, middleware.SessionMiddleware) for path in settings.MIDDLEWARE):
-        return [checks.Warning(f"Overlapping requests can fail with status 500, {cause}", hint, id="klatch.W001")]
+        return [checks.Warning(f"Even a page can fail if it overlaps another request, {cause}", hint, id="klatch.W001")]
     return []
 
 

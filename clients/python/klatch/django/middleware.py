@@ -219,18 +219,24 @@ def _version_cookie() -> str:
 
 
 def _adjust_cookies(request: HttpRequest, response: HttpResponseBase, session: SessionStore) -> None:
-    """Set or delete the version cookie with the session's, or withhold both if a login has sent newer ones."""
+    """Set or delete the version cookie with the session's, or withhold both if the browser may have newer ones."""
+    if session.remote.is_deleted and not session.session_key and settings.SESSION_COOKIE_NAME in response.cookies:
+        _delete_cookie(response, settings.SESSION_COOKIE_NAME)  # Django sets it even if its save has ended the session
     cookie = response.cookies.get(settings.SESSION_COOKIE_NAME)
     name = _version_cookie()
-    if session.remote.replaced:
+    if session.remote.replaced or session.lost_race:
         response.cookies.pop(settings.SESSION_COOKIE_NAME, None)
     elif cookie is not None:
         response.cookies[name] = (cookie.value and session.remote.version) or ""
         response.cookies[name].update(cookie)
     elif name in request.COOKIES and session.accessed and session.is_empty():
-        response.delete_cookie(
-            name, settings.SESSION_COOKIE_PATH, settings.SESSION_COOKIE_DOMAIN, settings.SESSION_COOKIE_SAMESITE
-        )
+        _delete_cookie(response, name)
+
+
+def _delete_cookie(response: HttpResponseBase, name: str) -> None:
+    response.delete_cookie(
+        name, settings.SESSION_COOKIE_PATH, settings.SESSION_COOKIE_DOMAIN, settings.SESSION_COOKIE_SAMESITE
+    )
 
 
 def _set_session_cookie(response: HttpResponseBase, session: SessionStore) -> None:

@@ -23,10 +23,10 @@ class SiteSession(RemoteSession):
             self._site = current_site()
         return self._site
 
-    def create(self, key: str, change: Fields, first_visit: bool = False) -> Fields:
+    def create(self, key: str, change: Fields, first_visit: bool = False, request: Fields | None = None) -> Fields:
         """Raise CreateError if the key is taken."""
         try:
-            return super().create(key, change, first_visit)
+            return super().create(key, change, first_visit, request)
         except KlatchError as error:
             if error.code == "session-exists":
                 raise CreateError(error.detail) from error

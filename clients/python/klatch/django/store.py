@@ -50,6 +50,10 @@ def check_django() -> None:
             )
 
 
+class _RefusedSave(KlatchError, UpdateError):
+    """A conflict outside klatch's middleware. Django's own responds to it with 400, and to a KlatchError with 500."""
+
+
 class SessionStore(BaseSession, SessionBase):
     """A session in klatch. Any method that needs a node can raise KlatchError.
 
@@ -95,7 +99,7 @@ class SessionStore(BaseSession, SessionBase):
         return not other.replaced and self._decode(other.state, Accesses()) is not None
 
     def create(self) -> None:
-        self._create(self._get_new_session_key(), first_visit=not self._is_standalone)
+        self._create(self._get_new_session_key(), first_visit=not self._is_standalone, ending=self._ending)
         self.modified = True
 
     def save(self, must_create: bool = False) -> None:
@@ -103,10 +107,13 @@ class SessionStore(BaseSession, SessionBase):
             self._create(self.session_key)
             return
         try:
-            self._save(self.status, ending=REQUEST if self.status else None)
+            self._save(self.status, self._ending)
         except KlatchError as error:
-            if not (error.is_conflict and self.streaming):  # the client has logged the conflict
-                raise
+            if error.is_conflict and self.streaming:
+                return  # the client has logged the conflict
+            if error.is_conflict and self._is_standalone:
+                raise _RefusedSave(error.code, error.detail, error.status, warning=error.warning) from None
+            raise
 
     def delete(self, session_key: str | None = None) -> None:
         key = self.session_key if session_key is None else session_key
@@ -163,7 +170,7 @@ class SessionStore(BaseSession, SessionBase):
         request = current_request.get()
         return {"framework": "django"} | (origin_of(request) if request else self.origin)
 
-    def _interrupted(self, reason: str, updating: bool = False) -> Exception:
+    def _interrupted(self, reason: str, updating: bool = False, warning: str = "") -> Exception:
         return UpdateError(reason) if updating else SessionInterrupted(reason)
 
     def _record_error(self, error: KlatchError) -> None:
@@ -182,6 +189,11 @@ class SessionStore(BaseSession, SessionBase):
     @property
     def _is_loaded(self) -> bool:
         return hasattr(self, "_session_cache")
+
+    @property
+    def _ending(self) -> object:
+        """REQUEST while klatch's middleware makes the request's last save, and otherwise None."""
+        return REQUEST if self.status else None
 
     @property
     def _is_standalone(self) -> bool:
@@ -242,10 +254,10 @@ class SessionStore(BaseSession, SessionBase):
         else:
             self._update(status, ending)
 
-    def _create(self, key: str, first_visit: bool = False) -> None:
+    def _create(self, key: str, first_visit: bool = False, ending: object = None) -> None:
         self._get_session(no_load=True)
         self._choose_proof()
-        super()._create(key, first_visit)
+        super()._create(key, first_visit, ending)
         if self._is_standalone:
             self._snapshot.start_request()
 
@@ -257,6 +269,8 @@ class SessionStore(BaseSession, SessionBase):
         own = self._store_of_request(self.session_key)
         same_version = own is not None and own.remote.version == self.remote.version
         super()._update(status, ending)
+        if self.remote.is_deleted:  # by a logout
+            return
         if self.remote.user not in ("", user_before) and self.in_request and not self.remote.issued:
             _warn_of_fixation()
         if self._is_standalone:

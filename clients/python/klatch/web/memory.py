@@ -32,7 +32,8 @@ class MemoryClient(Client):
         with self._lock:
             self._keep(lambda session: session["deadline"] > time.time())
             result = self._handle(route, id_of(key), body)
-            return Response(200, "", "", to_json(result).encode())
+            last_version = result.get("version", "") if route == "DELETE /v1/session" else ""
+            return Response(200, "", "", to_json(result).encode(), last_version)
 
     def _handle(self, route: str, own: str, body: Fields) -> Fields:
         route, _, query = route.partition("?")
@@ -55,7 +56,7 @@ class MemoryClient(Client):
             case "DELETE", "sessions", other:
                 self._sessions.pop(other, None)
             case "DELETE", "session":
-                self._sessions.pop(own, None)
+                return self._sessions.pop(own, {})
         return {}
 
     def _keep(self, wanted: Callable[[Fields], bool]) -> None:

@@ -58,6 +58,7 @@ class WebSession(BaseSession):
         self._rotation_wanted = False
         self._has_saved = False
         self._has_deleted = False
+        self._has_logged_out = False  # of a session that had a user
         self._is_key_confirmed = False  # by the last step
         self._has_responded = False
         self._cookie_name = cookie_name
@@ -126,7 +127,7 @@ class WebSession(BaseSession):
         """Return the cookies to set, also after an error. An empty value deletes one. After this, the key is final."""
         self._has_responded = True
         name = self._cookie_name
-        if self.remote.replaced:  # a concurrent login has sent newer ones
+        if self.remote.replaced or self.lost_race:  # the browser may have newer ones
             return {}
         if self.session_key and (self._is_key_confirmed or self.remote.issued):
             return {name: self.session_key, f"{name}.v": f"{self.remote.version}.{int(time.time())}"}
@@ -204,11 +205,10 @@ class WebSession(BaseSession):
         return any(self._codec.diff(self._snapshot.attributes, used, set(), self._codec.names(keys)).values())
 
     def _must_delete(self) -> bool:
-        """Report whether the request has logged out, and kept nothing. Showing the last flash message is no logout."""
-        is_empty = not unobserved(self._data)
-        if self.remote.user and not self.user_name:
-            return self._accesses.cleared or is_empty
-        return self._accesses.cleared and is_empty
+        """Report whether the request has logged out. Showing the last flash message is no logout."""
+        if self.remote.user:
+            return not self.user_name
+        return self._accesses.cleared and not unobserved(self._data)
 
     def _needs_new_key(self) -> bool:
         """Without a new key, whoever has planted the cookie would be logged in too. Many logins begin with clear()."""
@@ -221,12 +221,9 @@ class WebSession(BaseSession):
     def _save(self, status: int | None, ending: object) -> None:
         self._check_writable()
         if self.session_key and self._must_delete():
-            self._delete()
-        if not self.session_key:
-            if unobserved(self._data):
-                self._create(self._new_key(), first_visit=True)
-        elif self.remote.user and not self.user_name:
             self._save_logout()
+        if not self.session_key:
+            self._start_session(ending)
         elif self._needs_new_key():
             self._check_rotatable()
             self._rotate({})
@@ -234,33 +231,54 @@ class WebSession(BaseSession):
             self._update(status, ending)
 
     def _save_logout(self) -> None:
-        """Move the remaining data to a new key. If that fails, as beside a login or over a quota, log out anyway."""
-        if not self._can_set_cookies():
-            self._log_out()
+        """Delete the session, and keep the remaining data for a new one if no other request has interfered.
+
+        Otherwise parallel logouts would each copy a credit, or bring back one that a locked request is spending.
+        A rotation would not do, because the old cookie could then start no session for ten seconds, as after a login.
+        """
+        version = self._snapshot.version
+        last_version = self._delete()
+        if last_version != version:
+            self._discard_data()
+
+    def _start_session(self, ending: object) -> None:
+        """Store the data, if any, under a new key. That is optional if the data only remains from a logout."""
+        if not unobserved(self._data):
+            return
+        is_optional = self._has_logged_out and not self.user_name
+        if is_optional and not self._can_set_cookies():
             return
         try:
-            self._rotate({})
-        except KlatchError:
+            self._create(self._new_key(), first_visit=True, ending=ending)
+        except KlatchError as error:
+            if not is_optional:
+                raise
+            error.log()
             self.error = None
-            self._log_out()
 
     def _log_out(self) -> None:
-        kept = {key: value for key, value in unobserved(self.data).items() if key in self._kept_at_logout}
+        self._get_data()
         self._delete()
+        self._discard_data()
+
+    def _discard_data(self) -> None:
+        kept = {key: value for key, value in unobserved(self._data).items() if key in self._kept_at_logout}
         self._data.clear()
         self._data.update(kept)
 
-    def _delete(self) -> None:
-        if self.remote.user:
-            self.remote.replaced = False  # a user's logout deletes even a newer cookie
+    def _delete(self) -> str:
+        """End the session, and return the result of RemoteSession.delete."""
+        had_user = bool(self.remote.user)
         earlier_error = self.error
         with self._calling():
-            self.remote.delete()
+            last_version = self.remote.delete()
         self.error = earlier_error
-        self.session_key = None
-        self._known_key = None
-        self._snapshot = None
+        self._record_deletion()
         self._has_deleted = True
+        if had_user:
+            self._has_logged_out = True
+            self.remote.replaced = False  # a user's logout deletes even a newer cookie
+        return last_version
 
     def _record_save(self) -> None:
         super()._record_save()
@@ -325,8 +343,8 @@ class WebSession(BaseSession):
             self.remote = RemoteSession(self.config.get_client, None, self.remote.locks)
         return data
 
-    def _interrupted(self, reason: str, updating: bool = False) -> KlatchError:
-        self.error = KlatchError("session-interrupted", reason, HTTPStatus.CONFLICT)
+    def _interrupted(self, reason: str, updating: bool = False, warning: str = "") -> KlatchError:
+        self.error = KlatchError("session-interrupted", reason, HTTPStatus.CONFLICT, warning=warning)
         return self.error
 
 

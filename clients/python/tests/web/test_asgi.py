@@ -10,6 +10,7 @@ from unittest import TestCase, mock
 import anyio.to_thread
 from fastapi import BackgroundTasks, FastAPI, Request, WebSocket
 from fastapi.responses import JSONResponse
+from starlette.exceptions import HTTPException
 from starlette.middleware import sessions as stock
 
 from klatch.asgi import SessionMiddleware, health, lock
@@ -18,7 +19,7 @@ from klatch.client import Client
 from .. import NODE
 from ..browser import is_locked, recorded_calls
 from ..test_outages import outage
-from .sites import ASGISite, Browser, clear, increment, put, run_recipe, unique
+from .sites import ASGISite, Browser, clear, get, increment, locked, put, run_recipe, unique
 
 MAX_WAIT = 60
 
@@ -75,6 +76,33 @@ class MiddlewareTests(TestCase):
         with outage():
             response = Browser(ASGISite(on_error=on_error)).visit(increment)
         self.assertEqual((response.status_code, response.json()), (503, "POST"))
+
+    def test_refused_action_reaches_the_exception_handler(self):
+        def handler(request, error):
+            return JSONResponse([error.status_code, error.__cause__.code])
+
+        async def async_handler(request, error):
+            return handler(request, error)
+
+        for handlers, want in (
+            ({}, {"detail": "Conflict"}),
+            ({409: handler}, [409, "conflict"]),
+            ({HTTPException: async_handler}, [409, "conflict"]),
+        ):
+            browser = Browser(ASGISite())
+            browser.site.app.exception_handlers.update(handlers)
+            browser.visit(increment)
+            for ending in ([], [locked()]):
+                response = browser.visit(get("n"), browser.meanwhile(increment), put(a=1), *ending)
+                self.assertEqual((response.status_code, response.json()), (409, want))
+
+    @mock.patch.multiple("klatch.asgi.threads", MAX_THREADS_PER_SESSION=0, LOCK_WAIT=0.01)
+    def test_page_that_gets_no_thread_to_wait_for_the_lock_is_served(self):
+        key = self.browser.cookies["session"]
+        self.assertFalse(is_locked(key))  # which takes the lock
+        for method, status in (("GET", 200), ("POST", 503)):
+            response = self.browser.visit(increment, method=method)
+            self.assertEqual((response.status_code, response.set_cookies), (status, {}))
 
     def call(self, app, method, path):
         """Send a request without HTTPX, which would hide exceptions and normalize the method."""

@@ -2,6 +2,7 @@
 
 import contextlib
 import io
+import itertools
 import subprocess
 import sys
 import tempfile
@@ -15,6 +16,7 @@ import flask
 import flask_login
 import flask_session
 import redis
+from werkzeug.exceptions import HTTPException
 
 from klatch.flask import Klatch, import_sessions, logout_everywhere, sessions_of
 
@@ -48,6 +50,12 @@ class ExtensionTests(TestCase):
             with outage():
                 response = self.browser.visit(*steps)
             self.assertEqual((response.status_code, response.text), (503, "unavailable"))
+
+    def test_refused_action_reaches_the_error_handler(self):
+        self.app.register_error_handler(HTTPException, lambda error: f"{error.code} {error.__cause__.code}")
+        for ending in ([], [locked()]):
+            response = self.browser.visit(get("a"), self.browser.meanwhile(put(a=unique())), put(b=1), *ending)
+            self.assertEqual((response.status_code, response.text), (409, "409 conflict"))
 
     def test_propagated_exception_releases_the_lock(self):
         self.app.testing = True
@@ -165,15 +173,24 @@ class FlaskLoginTests(TestCase):
         self.browser.visit(lambda web: flask_login.logout_user(), lambda web: logout_everywhere(self.user.get_id()))
         self.assertEqual(self.browser.cookies, {})
 
+    def test_logout_that_keeps_no_keys_still_deletes_the_remember_cookie(self):
+        def logout(web):
+            flask_login.logout_user()
+
+        for ending in ([], [locked()]):
+            browser = self.browser.copy()
+            browser.visit(is_logged_in, browser.meanwhile(put(a=unique())), logout, *ending).raise_for_status()
+            self.assertEqual(browser.visit(is_logged_in).results, [False])
+
     def test_refused_login_sets_no_remember_cookie(self):
         logout = self.browser.meanwhile(lambda web: flask_login.logout_user())
 
         def login(web):
             flask_login.login_user(self.user, remember=True)
 
-        for ending in ([], [locked()]):
+        for method, ending in itertools.product(("GET", "POST"), ([], [locked()])):
             self.browser.visit(login)
-            response = self.browser.visit(is_logged_in, logout, login, *ending)
+            response = self.browser.visit(is_logged_in, logout, login, *ending, method=method)
             self.assertEqual((response.status_code, response.set_cookies), (409, {}))
 
     def test_pages_of_a_user_merge(self):

@@ -3,10 +3,13 @@
 import contextlib
 import itertools
 import secrets
+import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 from unittest import TestCase, mock
 
 from klatch.errors import KlatchError
+from klatch.remote import RemoteSession
 
 from .. import start_node
 from ..browser import crash, is_locked, recorded_calls
@@ -57,6 +60,12 @@ class SequentialRules:
                 browser.visit(*steps, path=path).raise_for_status()
                 self.assertIsNone(browser.data().get("user"))
                 self.assertEqual(thief.data(), {})
+
+    def test_logout_keeps_the_remaining_keys(self):
+        for steps, path in itertools.product(([pop("user")], [locked(pop("user"))]), ("/page", "/locked")):
+            browser = self.browser(user=self.user, n=0)
+            browser.visit(locked(increment), *steps, put(note="bye"), path=path).raise_for_status()
+            self.assertEqual(browser.data(), {"n": 1, "note": "bye"})
 
     def test_devices(self):
         first, second, third = (self.browser(user=self.user) for _ in range(3))
@@ -124,6 +133,74 @@ class Rules(SequentialRules):
                 thief = browser.copy()
                 browser.visit(get("cart"), thief.meanwhile(other), *logout).raise_for_status()
                 self.assertEqual((browser.data().get("user"), thief.data().get("user")), (None, None))
+
+    def test_cookie_from_before_a_logout_starts_a_session_at_once(self):
+        for logout in LOGOUTS:
+            browser = self.browser(user=self.user, cart=1)
+            browser.copy().visit(*logout)  # the response is lost
+            browser.visit(put(csrf="token")).raise_for_status()
+            self.assertEqual(browser.data(), {"csrf": "token"})
+
+    def test_parallel_logouts_copy_no_credit(self):
+        def log_out(tab, steps):
+            tab.visit(get("credit"), lambda web: loaded.wait(60), *steps).raise_for_status()
+            return tab.data()
+
+        for steps in ([pop("user")], [clear, put(credit=1)], [pop("user"), locked()]):
+            browser = self.browser(user=self.user, credit=1)
+            tabs = [browser.copy() for _ in range(4)]
+            loaded = threading.Barrier(len(tabs))
+            with ThreadPoolExecutor(len(tabs)) as pool:
+                sessions = list(pool.map(log_out, tabs, itertools.repeat(steps)))
+            self.assertEqual([data for data in sessions if data], [{"credit": 1}])
+
+    def test_logout_brings_back_no_spent_credit(self):
+        for steps in ([], [lambda web: web.logout_others()]):  # it merges, so the request's data stays outdated
+            browser = self.browser(user=self.user, credit=1)
+            browser.visit(get("user"), browser.meanwhile(put(credit=0)), *steps, pop("user")).raise_for_status()
+            self.assertEqual((browser.cookies, browser.data()), ({}, {}))
+
+    def test_logout_copies_no_credit_that_a_locked_request_is_spending(self):
+        browser = self.browser(user=self.user, credit=1)
+        response = browser.copy().visit(browser.meanwhile(pop("user")), put(credit=0), path="/locked")
+        self.assertEqual((response.status_code, browser.cookies), (409, {}))
+
+    def test_failed_creation_fails_a_login_but_no_logout(self):
+        outage_at_creation = mock.patch.object(RemoteSession, "create", side_effect=KlatchError("unavailable", "", 503))
+        for steps, status in (
+            ([pop("user")], 200),
+            ([clear, put(note="bye")], 200),
+            ([locked(pop("user")), put(note="bye")], 200),
+            ([lambda web: web.logout_everywhere(self.user), put(note="bye")], 200),
+            ([locked(clear), put(user=self.user)], 503),
+        ):
+            browser = self.browser(user=self.user, cart=1)
+            thief = browser.copy()
+            with outage_at_creation:
+                response = browser.visit(*steps)
+            self.assertEqual((response.status_code, browser.cookies, thief.data()), (status, {}, {}))
+
+    def test_page_that_has_lost_is_served_without_cookies(self):
+        def visit(*steps, path="/page"):
+            response = browser.copy().visit(*steps, path=path, method="GET")
+            self.assertEqual((response.status_code, response.text, response.set_cookies), (200, "done", {}))
+
+        browser = self.browser(user=self.user)
+        visit(get("user"), browser.meanwhile(clear), put(seen=1))
+        browser = self.browser(cart=1)
+        browser.copy().visit(put(user=self.user))
+        visit(put(seen=1))
+        visit(put(seen=1), path="/locked")  # it finds no session, and tries to create one
+
+    @mock.patch("klatch.client.WARNING_INTERVAL", 0)
+    def test_lost_race_is_logged_once(self):
+        self.site = self.Site(timeout=11)  # another client, which has not reached its limit of warnings
+        for method in ("GET", "POST"):
+            browser = self.browser(user=self.user)
+            with self.assertLogs("klatch", "WARNING") as logs:
+                browser.visit(get("user"), browser.meanwhile(clear), put(a=1), method=method)
+            [line] = logs.output
+            self.assertIn(f"{method} /page", line)
 
     def test_oversized_session_can_log_out(self):
         self.site = self.Site(nodes=[start_node("--session.max-bytes=65536")])
