@@ -3,12 +3,13 @@ package proto
 import "time"
 
 const (
-	sessionSchema = 2
-	sessionFields = 29
-	leaseFields   = 5
-	endFields     = 4
-	graceFields   = 4
-	noticeFields  = 4
+	sessionSchema   = 2
+	sessionFields   = 29
+	sessionAppended = 1
+	leaseFields     = 5
+	endFields       = 4
+	graceFields     = 4
+	noticeFields    = 4
 )
 
 // Lease is a lock on a session: until it expires, only its holder may change the session's attributes. A Lease is
@@ -93,6 +94,10 @@ type Session struct {
 	// DeletedBy is set in the tombstone of a logout. It identifies the request, which alone may log in again.
 	DeletedBy uint64
 
+	// LockedChange is the version of the last save under a lock that has changed an attribute, or 0. An older snapshot
+	// may not overwrite the session. Nodes of 0.2.0 preserve this field, but neither set nor respect it.
+	LockedChange Version
+
 	newer *NewerElements
 }
 
@@ -130,7 +135,7 @@ func verifySession(p []byte) (*Session, error) {
 }
 
 func (s *Session) wire(c *Codec) {
-	c.Record(sessionSchema, sessionFields, s.newer.Len())
+	c.Record(sessionSchema, sessionFields, sessionAppended+s.newer.Len())
 	c.Version(&s.Version)
 	c.Uint(&s.Writer)
 	c.Version(&s.Changed)
@@ -180,5 +185,8 @@ func (s *Session) wire(c *Codec) {
 		c.Version(&s.Notice.Claimed)
 	}
 	c.Uint(&s.DeletedBy)
+	if c.Appended(sessionAppended) {
+		c.Version(&s.LockedChange)
+	}
 	c.Newer(&s.newer)
 }

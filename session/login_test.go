@@ -56,7 +56,7 @@ func TestPasswordChangeKeepsOnlyItsOwnSession(t *testing.T) {
 	}
 }
 
-// A slow request sets "shipto" after other requests of the browser have come and gone.
+// A slow request sets "shipto" after other requests of the browser have come and gone. A page is always served.
 func TestSaveAcrossLoginDoesNotDependOnLoading(t *testing.T) {
 	type requests []func(*Current) error
 	deleteAddress := func(s *Current) error { s.Delete("shipto"); return nil }
@@ -77,11 +77,18 @@ func TestSaveAcrossLoginDoesNotDependOnLoading(t *testing.T) {
 		"alias gone":        {requests{loginAnn}, 5 * time.Minute, http.StatusNotFound},
 		"logout":            {requests{logout}, 0, http.StatusNotFound},
 	} {
-		for _, eager := range []bool{false, true} {
+		for _, slow := range []struct {
+			method string
+			eager  bool
+			want   int
+		}{
+			{http.MethodPost, false, test.want}, {http.MethodPost, true, test.want},
+			{http.MethodGet, false, http.StatusOK}, {http.MethodGet, true, http.StatusOK},
+		} {
 			onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 				cookie := n.request(0, "", fillCart)
-				resp := visit(n.all[0], cookie, func(_ http.ResponseWriter, r *http.Request) {
-					if eager {
+				resp := visitWith(slow.method, n.all[0], cookie, func(_ http.ResponseWriter, r *http.Request) {
+					if slow.eager {
 						From(r).ID()
 					}
 					for _, do := range test.meanwhile {
@@ -91,9 +98,9 @@ func TestSaveAcrossLoginDoesNotDependOnLoading(t *testing.T) {
 					time.Sleep(test.pause)
 					_ = From(r).Set("shipto", 1)
 				})
-				if resp.StatusCode != test.want || len(resp.Cookies()) > 0 {
-					t.Errorf("%s, eager %t: got status %d and the cookies %v, want %d and none",
-						name, eager, resp.StatusCode, resp.Cookies(), test.want)
+				if resp.StatusCode != slow.want || len(resp.Cookies()) > 0 {
+					t.Errorf("%s, %s, eager %t: got status %d and the cookies %v, want %d and none",
+						name, slow.method, slow.eager, resp.StatusCode, resp.Cookies(), slow.want)
 				}
 			})
 		}

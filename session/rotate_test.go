@@ -204,7 +204,7 @@ func TestRotateLockedSessionContinues(t *testing.T) {
 		for i := range requests {
 			running.Go(func() {
 				want := http.StatusConflict
-				resp := visit(n.all[i%3], cookie, func(_ http.ResponseWriter, r *http.Request) {
+				resp := visitWith(http.MethodPost, n.all[i%3], cookie, func(_ http.ResponseWriter, r *http.Request) {
 					if From(r).Has("n") {
 						want = http.StatusOK
 						saved.Add(1)
@@ -236,7 +236,9 @@ func TestRotateIsNotOverwrittenByWaiter(t *testing.T) {
 		login := n.acquire(0, old.ID())
 		var waiting sync.WaitGroup
 		waiting.Go(func() {
-			resp := visit(n.all[1], cookie, func(_ http.ResponseWriter, r *http.Request) { _ = From(r).Set("x", 2) })
+			resp := visitWith(http.MethodPost, n.all[1], cookie, func(_ http.ResponseWriter, r *http.Request) {
+				_ = From(r).Set("x", 2)
+			})
 			if resp.StatusCode != http.StatusConflict {
 				t.Errorf("status %d, want 409", resp.StatusCode)
 			}

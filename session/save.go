@@ -22,6 +22,9 @@ type outcome struct {
 func (c *requestState) saveLast(ctx context.Context, status int) (outcome, error) {
 	c.mu.Lock()
 	err := c.save(ctx, sessiondb.Request{Response: c.response(status), Release: true})
+	if sessiondb.ResponseStands(err) {
+		err = nil
+	}
 	if c.session != nil && c.session.LastSave().Outcome == sessiondb.Dropped {
 		c.session.Discard() // or finish would take the changes for late ones
 	}
@@ -88,7 +91,7 @@ func (c *requestState) save(ctx context.Context, req sessiondb.Request) error {
 		c.discard(err)
 		return err
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), sessiondb.SaveTimeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.db.SaveTimeoutWithLock())
 	defer cancel()
 	if s := c.session; c.sessionUnsaved() {
 		before := s.Version()
@@ -158,7 +161,7 @@ func (c *requestState) commit(ctx context.Context, s *sessiondb.Session, req ses
 		return err
 	}
 	if !s.Saved() && c.visited == nil && !c.wrote { // the cookie had no session, and the handler has not logged out
-		if err := c.db.CheckNotReplaced(ctx, c.cookieID(), c.began); err != nil {
+		if err := c.db.CheckNotReplaced(ctx, s, c.began, req.Response); err != nil {
 			return err
 		}
 	}

@@ -21,7 +21,11 @@ import (
 
 // visit sends a request to handler through the middleware, with the cookie if it is not empty.
 func visit(m *sessiondb.Manager, cookie string, handler http.HandlerFunc) *http.Response {
-	request := httptest.NewRequest(http.MethodGet, "/", nil)
+	return visitWith(http.MethodGet, m, cookie, handler)
+}
+
+func visitWith(method string, m *sessiondb.Manager, cookie string, handler http.HandlerFunc) *http.Response {
+	request := httptest.NewRequest(method, "/", nil)
 	if cookie != "" {
 		request.AddCookie(&http.Cookie{Name: "klatch", Value: cookie})
 	}

@@ -365,3 +365,17 @@ func TestClearAndLoginFollowConflictSetting(t *testing.T) {
 		}
 	}
 }
+
+func TestBadRequestMasksAttributeName(t *testing.T) {
+	r := newRig(t)
+	cookie := r.start(`{}`)
+	for _, got := range []testResponse{
+		r.expect(400, "POST", "/v1/session/add", `{"state_4f9c2e71b8":"one"}`, cookie),
+		r.expect(400, "POST", save, `{"attributes":{"state_4f9c2e71b8\ud800":1}}`, cookie),
+		r.expect(400, "POST", save, `{"binary":{"state_4f9c2e71b8":[0,9]}}`+"\n", cookie, "Content-Type: "+binaryType),
+	} {
+		if want := `"state_*"`; !strings.Contains(fmt.Sprint(got.body["detail"]), want) {
+			t.Errorf("got %s, want a detail with %s", got.text, want)
+		}
+	}
+}

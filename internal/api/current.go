@@ -107,6 +107,9 @@ func (c Call) login(ch *change, save loginFunc) error {
 		Unnamed: ch.Login, KeepSecret: ch.KeepSecret && !ch.unbinds(),
 	}
 	unconfirmed, err := save(c.Context(), s, login)
+	if sessiondb.ResponseStands(err) { // a logout has ended the session
+		c.finishLogout(unconfirmed)
+	}
 	if err != nil {
 		return err
 	}

@@ -18,6 +18,7 @@ import (
 	"klatch/internal/http/problem"
 	"klatch/internal/record"
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/races"
 	"klatch/proto"
 )
 
@@ -34,7 +35,7 @@ func (a *attributes) UnmarshalJSON(text []byte) error {
 	for key, value := range gjson.ParseBytes(text).ForEach { // text is valid, so a fast scan suffices
 		var name string
 		if json.Unmarshal([]byte(key.Raw), &name) != nil || strings.ContainsRune(name, utf8.RuneError) {
-			return fmt.Errorf("attribute name %.64q has a character that is not Unicode", name)
+			return fmt.Errorf("attribute name %.64q has a character that is not Unicode", races.MaskName(name))
 		}
 		(*a)[name] = pretty.UglyInPlace([]byte(value.Raw))
 	}
@@ -63,8 +64,9 @@ func (c Call) createSession() error {
 	if ch.LogoutOthers {
 		return problem.BadRequest(`Field "logoutOthers" belongs to POST /v1/session/rotate.`)
 	}
-	if ch.snapshot != nil {
-		return problem.BadRequest(`Field "snapshot" belongs to a save or a rotation: a new session has none.`)
+	if ch.snapshot != nil && (ch.snapshot.Version != 0 || ch.snapshot.Attributes.Len() > 0) {
+		return problem.BadRequest(`A new session's "snapshot" only describes the web request: ` +
+			`send the version "0", and no attributes.`)
 	}
 	if err := c.checkRepeatable(ch); err != nil {
 		return err
@@ -75,11 +77,6 @@ func (c Call) createSession() error {
 	if c.cookie.Secret != "" {
 		draft.Replaces = c.cookie.Secret.ID()
 	}
-	if draft.User == "" { // a login may overwrite another's cookie
-		if err := c.tenant.Sessions.CheckNotReplaced(c.Context(), draft.Replaces, 0); err != nil {
-			return err
-		}
-	}
 	s, err := c.tenant.Sessions.Start(draft)
 	if err != nil {
 		return err
@@ -87,7 +84,12 @@ func (c Call) createSession() error {
 	if err := c.apply(ch, s); err != nil {
 		return err
 	}
-	if err := c.tenant.Sessions.Commit(c.Context(), s, sessiondb.Request{}); err != nil {
+	if draft.User == "" { // a login may overwrite another's cookie
+		if err := c.tenant.Sessions.CheckNotReplaced(c.Context(), s, 0, ch.response); err != nil {
+			return err
+		}
+	}
+	if err := c.tenant.Sessions.Commit(c.Context(), s, sessiondb.Request{Response: ch.response}); err != nil {
 		return err
 	}
 	if budget.Excess(s.SavedBytes()-c.held.Bytes()) > 0 { // the session has grown since an earlier attempt created it
@@ -214,7 +216,7 @@ func (c Call) addToSession() error {
 	for name, text := range body {
 		n, err := strconv.ParseInt(string(text), 10, 64)
 		if err != nil {
-			return problem.BadRequest("%.64q must be a whole number, such as 1 or -1.", name)
+			return problem.BadRequest("%.64q must be a whole number, such as 1 or -1.", races.MaskName(name))
 		}
 		numbers[name] = n
 	}
@@ -239,7 +241,10 @@ func (c Call) deleteSession() error {
 	if err != nil {
 		return err
 	}
-	opts := sessiondb.DeleteOptions{Proof: c.Request.Header.Get(proofHeader), IfMatch: condition, Handled: handled}
+	lease, _ := c.namedLock() // not even a malformed token keeps a logout out
+	opts := sessiondb.DeleteOptions{
+		Proof: c.Request.Header.Get(proofHeader), IfMatch: condition, Handled: handled, Lease: lease,
+	}
 	deleted, err := c.tenant.Sessions.DeleteWith(c.writeContext(), c.id, opts)
 	if err != nil {
 		return err
@@ -247,12 +252,20 @@ func (c Call) deleteSession() error {
 	if deleted.Receipt != "" {
 		c.SetHeader("Klatch-Receipt", deleted.Receipt)
 	}
+	if deleted.Intact && c.operation == nil { // a replay could not repeat the header
+		c.SetHeader("Klatch-Last-Version", deleted.Last.Version().String())
+	}
+	c.finishLogout(deleted.Unconfirmed)
+	return c.noContent()
+}
+
+// finishLogout prepares the response to a call that has ended a session.
+func (c Call) finishLogout(unconfirmed []string) {
 	c.settle(nil)
-	c.setUnconfirmed(deleted.Unconfirmed)
+	c.setUnconfirmed(unconfirmed)
 	if c.cookie.Secret != "" {
 		c.setCookie(nil)
 	}
-	return c.noContent()
 }
 
 // writeOptions parses the query parameters and headers of a session write.

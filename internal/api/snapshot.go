@@ -24,6 +24,7 @@ type snapshotBody struct {
 	Saved       string   `json:"saved"`
 	Bookkeeping []string `json:"bookkeeping"`
 	DryRun      bool     `json:"dryRun"`
+	Waited      bool     `json:"waited"`
 
 	Attributes attributes `json:"attributes"` // nil if only the version is named
 	Binary     attributes `json:"binary"`
@@ -93,6 +94,7 @@ func (b *snapshotBody) decode(trailer []byte) (*sessiondb.Snapshot, error) {
 		Bookkeeping: b.Bookkeeping,
 		VersionOnly: b.Attributes == nil,
 		DryRun:      b.DryRun,
+		Waited:      b.Waited,
 	}
 	if snapshot.VersionOnly {
 		return snapshot, nil

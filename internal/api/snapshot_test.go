@@ -168,7 +168,8 @@ func TestMalformedSnapshotChangesNothing(t *testing.T) {
 	} {
 		r.expect(400, "POST", save, `{"attributes":{"a":2},"snapshot":`+snapshot+`}`, cookie)
 	}
-	r.expect(400, "POST", "/v1/sessions", `{"snapshot":{"version":"0"}}`)
+	r.expect(400, "POST", "/v1/sessions", `{"snapshot":{"version":"1"}}`)
+	r.expect(400, "POST", "/v1/sessions", `{"snapshot":{"version":"0","attributes":{"a":1}}}`)
 	r.expectAttributes(cookie, `{"a":1}`)
 }
 

@@ -8,32 +8,37 @@ import (
 	"klatch/proto"
 )
 
-// This file reports the conflicts that rules_validate.go finds.
+// This file reports the conflicts that rules_validate.go and rules_loss.go find.
 
 // racingMemory is how long after a conflict its tenant is named in the node's status.
 const racingMemory = time.Hour
 
-// NoteConflict records a save that has ended with result or err, if it was in conflict, and then sets the Warning of
-// the result or the ConflictError. Other packages call it only after [Manager.ValidateDecoded].
+// NoteConflict lists a save that has ended with result or err, if it has lost or won a race. It then completes the
+// Result, which is that of the RaceError if err is one. Other packages call it only after [Manager.ValidateDecoded].
 func (m *Manager) NoteConflict(route races.Route, result *Result, err error) {
+	if err != nil {
+		lost, ok := errors.AsType[*RaceError](err)
+		if !ok || lost.unlisted {
+			return
+		}
+		result = &lost.Result
+	}
 	entry := races.Entry{Route: route, Attribute: result.Attribute}
-	warning := &result.Warning
-	switch refusal, refused := errors.AsType[*ConflictError](err); {
-	case refused && !refusal.Precondition:
-		entry.Refused = 1
-		entry.Attribute = refusal.Attribute
-		warning = &refusal.Warning
-	case err != nil, result.Outcome == Saved:
+	switch result.Outcome {
+	case Saved:
 		return
-	case result.Outcome == Overwritten:
+	case Overwritten:
 		entry.Overwritten = 1
-	default:
+	case Dropped, Ended:
 		entry.Dropped = 1
+	case Refused:
+		entry.Refused = 1
 	}
 	entry.Last = m.Now().UTC()
-	*warning = m.conflicts.AddConflict(m.tenant, entry)
+	result.Attribute = races.MaskName(result.Attribute)
+	result.Warning = m.conflicts.AddConflict(m.tenant, entry)
 	if route.Framework == races.Go || route.Framework == races.GoAdapter {
-		m.opts.OnConflict(m.TenantName(), *warning)
+		m.opts.OnConflict(m.TenantName(), result.Warning)
 	}
 }
 

@@ -84,10 +84,10 @@ func (m *Manager) chooseSecret(supplied Secret) Secret {
 }
 
 // saveNew creates the session that was started from draft.
-func (m *Manager) saveNew(ctx context.Context, s *Session, draft *Draft, change func(*Session) error) error {
+func (m *Manager) saveNew(ctx context.Context, s *Session, draft *Draft, req Request) error {
 	t := &transition{creation: true}
 	t.Login = Login{User: draft.User, Label: draft.Label, Secret: draft.Secret}
-	t.Request = Request{ID: draft.Request, Change: change}
+	t.Request = Request{ID: draft.Request, Change: req.Change, Response: req.Response}
 	_, err := m.transit(ctx, s, t)
 	return err
 }

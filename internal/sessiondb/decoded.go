@@ -22,13 +22,14 @@ type DecodedSave struct {
 
 	Response Response
 	Conflict Conflict // overrides the tenant's setting
+	Lost     error    // if set, why nothing can be saved, such as ErrGone. Latest is then ignored
 	Rotates  bool     // the values move to a new ID, or the user changes
 
 	OwnUser, LatestUser string // the users in Own and Latest, if the library names them
 }
 
 // ValidateDecoded returns the keys that are to be stored as in save.Own, or deleted if that lacks them. It returns a
-// ConflictError if the save is refused. It writes and counts nothing, so it can run inside [Request.Change].
+// RaceError if nothing is to be stored. It writes and counts nothing, so it can run inside [Request.Change].
 func (m *Manager) ValidateDecoded(save DecodedSave) (keys []string, _ Result, err error) {
 	standIns := standIns{}
 	snapshot := &Snapshot{
@@ -46,17 +47,21 @@ func (m *Manager) ValidateDecoded(save DecodedSave) (keys []string, _ Result, er
 	record := &proto.Session{Changed: save.Version, User: save.LatestUser, Attributes: standIns.attributes(save.Latest)}
 	records := chain{{Value: newRevision(proto.Key{}, record)}}
 	req := request{view: view(records[0]).state}
+	req.view.edit = made
 	req.Request = Request{Snapshot: snapshot, Response: save.Response, Conflict: save.Conflict}
 
 	var v verdict
-	if save.Rotates {
+	switch {
+	case save.Lost != nil:
+		err = save.Lost
+	case save.Rotates:
 		req.User = save.OwnUser
 		req.Unbind = save.OwnUser == "" && save.LatestUser != ""
 		v, err = m.rules().validateTransition(&transition{request: req}, made, records, record, false)
-	} else {
+	default:
 		v, err = m.rules().validateSave(&req, made, records)
 	}
-	return slices.Collect(maps.Keys(v.edit.changes)), v.Result, err
+	return slices.Collect(maps.Keys(v.edit.changes)), v.Result, m.rules().lose(&req, err)
 }
 
 // standIns has the distinct values of each key, of which a save has at most three. An attribute stands in for a value

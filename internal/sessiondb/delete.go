@@ -36,6 +36,8 @@ type DeleteOptions struct {
 	// Handled means that the caller does the work of the session's listener itself. If there is a listener, the session
 	// is queued as that caller's [Claim]. All callers but the one that ends it get ErrNotFound.
 	Handled bool
+	// Lease is the caller's lock token, if it has one. It affects only Deleted.Intact.
+	Lease proto.Version
 }
 
 // Deleted is the result of [Manager.DeleteWith].
@@ -43,6 +45,9 @@ type Deleted struct {
 	Unconfirmed []string // as for Delete
 	Receipt     string   // for [Listeners.Acknowledge], if DeleteOptions.Handled has resulted in a claim
 	Last        *Session // what the session was when this call ended it; nil if it had ended already
+	// Intact means that Last had the given ID, and that no other request was holding its lock or may have changed it.
+	// Of several concurrent logouts, at most one gets it, so that one can move values to a new session.
+	Intact bool
 }
 
 // DeleteWith is like Delete, with options.
@@ -76,6 +81,7 @@ func (m *Manager) delete(ctx context.Context, id string, d deletion) (Deleted, e
 	case err == nil && p.repeated:
 		err = ErrNotFound
 	case errors.Is(err, store.ErrNoSpace), errors.Is(err, ErrCorrupt):
+		p.intact = false
 		if d.IfMatch == 0 || target.CAS != store.Any {
 			err = m.sessions.erase(ctx, target, proto.Destroyed)
 		}
@@ -104,6 +110,7 @@ func (m *Manager) delete(ctx context.Context, id string, d deletion) (Deleted, e
 	deleted := Deleted{Unconfirmed: m.records.Confirm(ctx, gone), Receipt: p.receipt}
 	if len(p.sessions) > 0 && target.Value.isLive() {
 		deleted.Last = view(target)
+		deleted.Intact = p.intact && err == nil
 	}
 	return deleted, err
 }

@@ -64,10 +64,14 @@ func (m *Manager) transit(ctx context.Context, s *Session, t *transition) (uncon
 	}
 
 	p, saved, err := m.commitOrWait(ctx, t)
+	if t.mustEndSession(err) {
+		unconfirmed, err = m.endInstead(ctx, s)
+	}
+	err = t.lose(err)
 	m.NoteConflict(t.Response.Route, &p.verdict.Result, err)
 	if err != nil {
 		span.Fail(err)
-		return nil, fmt.Errorf("saving the session: %w", err)
+		return unconfirmed, fmt.Errorf("saving the session: %w", err)
 	}
 	m.userWatch.observe(saved.Value.User)
 	if !p.repeated && (t.view.base == nil || p.startsOver) {
@@ -107,10 +111,23 @@ func (m *Manager) transit(ctx context.Context, s *Session, t *transition) (uncon
 	return unconfirmed, nil
 }
 
-// commitOrWait is like tryTransition, but acquires the session's lock if that is necessary.
+// endInstead ends the session of a logout that could not be saved. It returns a RaceError if that succeeds.
+func (m *Manager) endInstead(ctx context.Context, s *Session) (unconfirmed []string, err error) {
+	var deleted Deleted
+	if s.Saved() { // otherwise the session had already ended when the request opened it
+		deleted, err = m.DeleteWith(ctx, s.ID(), DeleteOptions{Proof: s.Proof()})
+	}
+	if err != nil {
+		return nil, err
+	}
+	endedEarlier := deleted.Last == nil // as after a double click
+	return deleted.Unconfirmed, &RaceError{Result: Result{Outcome: Ended}, Cause: ErrGone, unlisted: endedEarlier}
+}
+
+// commitOrWait is like tryTransition, but acquires the session's lock if that is necessary. A logout never waits.
 func (m *Manager) commitOrWait(ctx context.Context, t *transition) (plan, *storedRevision, error) {
 	p, saved, err := m.tryTransition(ctx, t, t.view.lease)
-	if !errors.Is(err, ErrLocked) || t.lock.token != 0 {
+	if !errors.Is(err, ErrLocked) || t.lock.token != 0 || t.unbindsUser() {
 		return p, saved, err
 	}
 	lease, err := m.awaitLock(ctx, &t.request, LeaseOptions{})

@@ -29,6 +29,9 @@ func (m *Manager) Pop(
 		return true, nil
 	}
 	independent := m.settings.isIndependent(name)
+	if independent {
+		response = Response{} // losing a message is no conflict
+	}
 	remove := func(latest *Session) error {
 		if latest.UnderOldID() {
 			return ErrReplaced

@@ -63,7 +63,8 @@ type Login struct {
 	// LogoutOthers also revokes the user's other sessions, and grants the old secret no grace period.
 	LogoutOthers bool
 	// Unbind logs the user out and keeps the values. Requests that began earlier can then no longer save.
-	// It excludes User and LogoutOthers.
+	// Such a logout waits for no lock: if it cannot be saved, it ends the session, and returns a RaceError whose
+	// Outcome is Ended. Unbind excludes User and LogoutOthers.
 	Unbind bool
 }
 
@@ -86,6 +87,13 @@ func (req *request) snapshot() (Snapshot, bool) {
 		return *req.Snapshot, true
 	}
 	return req.view.snapshot(), req.Change == nil && req.view.base != nil
+}
+
+// holdsLock reports whether the request has run under the session's lock. One that only takes the lock for its save,
+// because it has found the session locked, has not.
+func (req *request) holdsLock() bool {
+	waited := req.Snapshot != nil && req.Snapshot.Waited
+	return !waited && (req.Lease != 0 || req.view.lease != nil)
 }
 
 // editOf returns the request's changes to latest.

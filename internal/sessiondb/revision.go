@@ -122,8 +122,11 @@ func (r *revision) replaced() bool { return r.End != nil && r.End.Successor != "
 
 // gone returns the error for a request that can no longer save to this ID.
 func (r *revision) gone() error {
-	if r.replaced() {
+	switch {
+	case r.replaced():
 		return ErrReplaced
+	case r.isLive():
+		return errUserChanged
 	}
 	return ErrGone
 }

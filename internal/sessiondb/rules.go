@@ -70,6 +70,7 @@ type plan struct {
 	quiet      bool                 // the commit need not wait until its invalidations have been sent
 	confirm    []proto.Notification // the invalidations that the peers must confirm
 	receipt    string               // see Deleted.Receipt
+	intact     bool                 // see Deleted.Intact
 	startsOver bool                 // the new session has none of the old session's attributes
 	evicted    []string             // the IDs of the sessions to delete, because the user has too many
 	unlisted   []string             // the IDs of ended sessions that the commit removes from the user's list

@@ -48,6 +48,8 @@ func (r commonRules) delete(read fetched, d deletion) (plan, error) {
 		by = origin{} // the write may replace another request's tombstone, so this request may not undo it
 	}
 	p := plan{quiet: true} // Manager.delete waits for the peers itself
+	lease := own.Value.Lease
+	p.intact = own.Value.isLive() && !read.starved && (lease == nil || lease.Token == d.Lease)
 	tombstone := r.logoutTombstone(target.Value, by)
 	if d.Handled && tombstone.Notice != nil {
 		tombstone.Notice.Claimed = r.nextClaim(0)

@@ -118,7 +118,7 @@ func (r rules) transition(read fetched, t *transition) (plan, error) {
 	}
 	if current && read.starved && t.lock.token == 0 {
 		// A login is slower than the saves that it competes with, and could lose to them forever. ErrLocked makes
-		// commitOrWait take the session's lock.
+		// commitOrWait take the session's lock, and a logout end the session.
 		return plan{}, ErrLocked
 	}
 
@@ -151,7 +151,9 @@ func (r rules) transition(read fetched, t *transition) (plan, error) {
 	if err := r.fit(next, inherited, !t.creation); err != nil {
 		return plan{}, err
 	}
-	r.put(&p, r.newWrite(t.key, base, next, r.stampChange(t.key, next, base == nil)))
+	event := r.stampChange(t.key, next, base == nil)
+	r.noteLockedChange(&t.request, next, inherited)
+	r.put(&p, r.newWrite(t.key, base, next, event))
 	v.note(next.Changed, next.Changed)
 	p.verdict = v
 

@@ -33,6 +33,8 @@ import (
 //     change Ann's session. Nor may it start a new session, whose cookie would overwrite her login in the browser. Its
 //     save gets ErrReplaced (409); see writable.
 //   - Later. The browser has the new cookie by now, so the old one is like any unknown cookie; see forgotten.
+//
+// A page is not refused with these errors, but only loses its changes; see rules_loss.go.
 
 // save applies a request's changes to the latest revision of its session.
 func (r rules) save(read fetched, req *request) (plan, error) {
@@ -95,6 +97,7 @@ func (r rules) save(read fetched, req *request) (plan, error) {
 	for i, base := range records {
 		key := base.Value.key
 		notifications := r.stampSave(key, next[i], changed)
+		r.noteLockedChange(req, next[i], base.Value.Attributes)
 		if next[i] == current && req.lock.release {
 			r.passLease(current, read.nextHolder)
 			notifications = append(notifications, leaseNotification(key, base.Value.Lease, current))
@@ -115,6 +118,21 @@ func (r rules) save(read fetched, req *request) (plan, error) {
 // the user as an attribute. That save is part of the login: it is never dropped, and succeeds on a full session too.
 func (req *request) completesLogin(own *revision) bool {
 	return req.view.access == mayBind && own.Parent != 0
+}
+
+// noteLockedChange keeps older snapshots from overwriting next, if the request holds the lock and has changed any of
+// the attributes in before that can conflict. next must have its new version.
+func (r rules) noteLockedChange(req *request, next *proto.Session, before proto.Attributes) {
+	if !req.holdsLock() {
+		return
+	}
+	snapshot, _ := req.snapshot()
+	for name := range before.Differences(next.Attributes) {
+		if !snapshot.exempts(name, r.settings) {
+			next.LockedChange = next.Changed
+			return
+		}
+	}
 }
 
 // applyToChain returns clones of the records with e applied, and whether any of them has changed.
@@ -227,7 +245,7 @@ func (e edit) checkPrecedes(records chain) error {
 			return ErrReplaced
 		}
 		if name, found := e.overwrites(successor.Value.Grace); found {
-			return &ConflictError{Current: records[0].Value.Changed, Attribute: name}
+			return &ConflictError{Current: records[0].Value.Changed, Attribute: name, afterLogin: true}
 		}
 	}
 	return nil

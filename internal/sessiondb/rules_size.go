@@ -2,13 +2,7 @@ package sessiondb
 
 import (
 	"bytes"
-	"cmp"
-	"fmt"
-	"maps"
-	"slices"
-	"strings"
 
-	"klatch/internal/sessiondb/races"
 	"klatch/proto"
 )
 
@@ -20,8 +14,6 @@ const (
 	maxSessionBytes = 16 << 20
 	// maxExpansion is the ratio of the limits. By default, any session then fits the buffers of the smallest node.
 	maxExpansion = 4
-	// maxNamedAttributes is the number of attributes that ErrTooLarge names.
-	maxNamedAttributes = 3
 )
 
 // maxExpandedBytes returns the limit of a session's attributes before compression.
@@ -83,19 +75,4 @@ func allowance(limit, old int, essential bool) int {
 		// sessions that happen to be just below it.
 		return min(old+room, proto.MaxExpandedBytes)
 	}
-}
-
-// tooLarge returns ErrTooLarge with the names of the largest attributes. It reports no compressed size, from which a
-// visitor who supplies one part of a value could guess the rest, as in the CRIME attack.
-func tooLarge(attributes proto.Attributes, limit int, where string) error {
-	sizes := maps.Collect(attributes.Sizes())
-	names := slices.SortedFunc(maps.Keys(sizes), func(a, b string) int {
-		return cmp.Or(cmp.Compare(sizes[b], sizes[a]), cmp.Compare(a, b))
-	})
-	var largest []string
-	for _, name := range names[:min(len(names), maxNamedAttributes)] {
-		largest = append(largest, fmt.Sprintf("%.100q (%d bytes)", races.MaskName(name), sizes[name]))
-	}
-	return fmt.Errorf("%w: over %d bytes %s; largest attributes: %s",
-		ErrTooLarge, limit, where, strings.Join(largest, ", "))
 }

@@ -19,6 +19,7 @@ import (
 //
 //  1. Nothing that the request has read has changed. Its writes merge, as if it had run last.
 //  2. It writes everything that has changed, and undoes no removal. It wins, as if the others had never run.
+//     But it never wins against a save under the lock.
 //  3. Otherwise it writes nothing. It is refused, or its changes are dropped; see comparison.mayDrop.
 //
 // Independent attributes and a client's bookkeeping are exempt. The traces in testdata/overlap-*.txt have examples.
@@ -78,16 +79,23 @@ func (r rules) validateSave(req *request, made edit, records chain) (verdict, er
 	}
 	// A request that began before a login never wins, because it may be an attacker's.
 	mayWin := own.isLive() && (c.Reads.Unknown || req.completesLogin(own) || c.coversChanged())
+	mayWin = mayWin && !c.undoesRemoval(own.Attributes)
+	// A slow page reprices the cart that a locked checkout has emptied. Its win would undo the checkout.
+	predatesLock := c.Version < own.LockedChange && !req.completesLogin(own)
 	v.Attribute = attribute
 	switch {
-	case mayWin && !c.undoesRemoval(own.Attributes):
+	case mayWin && !predatesLock:
 		v.Outcome = Overwritten
 		v.edit = c.restored()
+	case mayWin && req.Response.safe() && req.Response.redirects():
+		// The link "Leave admin mode" sets role to "user". If it were dropped, a visitor could keep his privilege by
+		// sending a locked form at the same time.
+		return v, c.refusal(attribute)
 	case !req.completesLogin(own) && c.mayDrop(req.Response):
 		// The timeouts go too. Otherwise a page that has seen no administrator could give one a session of 30 days.
 		v.Outcome = Dropped
 		if !c.modified[attribute] { // a page that shows the cart and stamps the time has lost the stamp
-			v.Attribute = slices.Min(slices.Collect(maps.Keys(c.modified)))
+			v.Attribute = c.firstModified()
 		}
 		v.edit = edit{changes: c.made.changes.filter(r.settings.isIndependent)}
 		v.behind = true
@@ -244,6 +252,14 @@ func (c *comparison) addSuccessor(record *proto.Session) {
 	c.made.changes = c.made.changes.filter(func(name string) bool {
 		return !c.exempt(name) || (!grace.Cleared && !slices.Contains(grace.Written, name))
 	})
+}
+
+// firstModified returns an attribute that the request has changed, or "" if there is none.
+func (c *comparison) firstModified() string {
+	if len(c.modified) == 0 {
+		return ""
+	}
+	return slices.Min(slices.Collect(maps.Keys(c.modified)))
 }
 
 // latest returns the last record that the save would write.

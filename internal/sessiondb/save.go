@@ -14,17 +14,24 @@ import (
 // SaveTimeout bounds the duration of a save.
 const SaveTimeout = 10 * time.Second
 
+// SaveTimeoutWithLock is like SaveTimeout for a save that may have to wait for another request's lock. It is longer
+// only if the setting session.lock-wait would leave less than half of that time for the save itself.
+func (m *Manager) SaveTimeoutWithLock() time.Duration {
+	return max(SaveTimeout, m.settings.LeaseWait+SaveTimeout/2)
+}
+
 // Commit saves the changes in s by the rule in rules_validate.go, and updates s with the result. [Session.LastSave]
 // says whether they were dropped. The first Commit of a session returned by Start creates it. Nothing is written if
 // nothing has changed.
 //
 // Commit returns a ConflictError, ErrGone, ErrLocked, ErrLockLost, ErrTooLarge, ErrTooMany, ErrInvalid or a store
-// error, in which case nothing was written. After ErrOutcomeUnknown, reload the session to find out whether the write
+// error, in which case nothing was written. If the request has lost a race, a RaceError wraps that error.
+// After ErrOutcomeUnknown, reload the session to find out whether the write
 // was applied.
 func (m *Manager) Commit(ctx context.Context, s *Session, req Request) error {
 	fork := s.fork()
 	if fork.base == nil {
-		return m.saveNew(ctx, s, fork.draft, req.Change)
+		return m.saveNew(ctx, s, fork.draft, req)
 	}
 	if !fork.hasChanges() && req.Change == nil && req.IfMatch == 0 && !req.Release {
 		return nil
@@ -50,15 +57,15 @@ func (m *Manager) Update(
 	// Do not expand the attributes. The save may wait for the store or the lock until the cache entry is evicted, and
 	// no budget would then count their memory.
 	load.Lazy = true
+	req.Change = rememberFailure(change)
 	s, err := m.loadInto(ctx, new(Session), id, load)
 	if err != nil {
-		return nil, err
+		return nil, m.lose(&request{Login: Login{Request: req}}, err)
 	}
 	// A lock token serves as a proof, because only a request that may save gets the lock. checkLease verifies it.
 	if req.Lease != 0 {
 		s.access = max(s.access, maySave)
 	}
-	req.Change = rememberFailure(change)
 	req.Visited = load.use().isFirstReturn(s.base.Value) // the load's touch is only best effort
 	saved, v, err := m.save(ctx, s, req)
 	if err != nil {
@@ -87,12 +94,13 @@ func rememberFailure(change func(*Session) error) func(*Session) error {
 // save waits for it and releases it in the same write.
 func (m *Manager) save(ctx context.Context, s *Session, public Request) (saved *storedRevision, v verdict, err error) {
 	ctx, span := tracing.Start(ctx, "save session")
+	req := &request{Login: Login{Request: public}, view: s.state}
 	defer func() {
+		err = m.rules().lose(req, err)
 		m.NoteConflict(public.Response.Route, &v.Result, err)
 		span.Fail(err)
 		span.End()
 	}()
-	req := &request{Login: Login{Request: public}, view: s.state}
 	saved, v, err = m.trySave(ctx, req, s)
 	if !errors.Is(err, ErrLocked) || s.lease != nil {
 		return saved, v, err
@@ -104,6 +112,13 @@ func (m *Manager) save(ctx context.Context, s *Session, public Request) (saved *
 	defer lease.Release(ctx) //nolint:errcheck // a no-op unless the save fails
 	req.Release = true
 	return m.trySave(ctx, req, lease.session)
+}
+
+// lose is like rules.lose, and also lists the conflict. cause must not be nil.
+func (m *Manager) lose(req *request, cause error) error {
+	err := m.rules().lose(req, cause)
+	m.NoteConflict(req.Response.Route, nil, err)
+	return err
 }
 
 // awaitLock acquires the lock for a write that has found its session locked.

@@ -18,6 +18,9 @@ type serialKind struct {
 	logsIn    bool // a rotation is an unnamed login, which also succeeds from an alias
 	remote    bool // like a client of the HTTP API, whose snapshot advances only by its own writes
 	unchecked bool // like a client of 0.1.0, which names no snapshot
+	locked    bool // every POST holds the lock
+	// unmarked makes a remote save under the lock count as one that has only waited for it, as all did in 0.2.0.
+	unmarked bool
 }
 
 func TestOverlappingRequestsStoreOnlySerialStates(t *testing.T) {
@@ -25,14 +28,19 @@ func TestOverlappingRequestsStoreOnlySerialStates(t *testing.T) {
 		"views": {}, "strict": {conflict: Strict}, "hidden reads": {hidden: true}, "logins": {logsIn: true},
 		"remote": {remote: true}, "remote logins": {remote: true, logsIn: true},
 		"remote with hidden reads": {remote: true, hidden: true, logsIn: true},
+		"locked forms":             {locked: true}, "remote locked forms": {remote: true, locked: true},
+		"locked forms with hidden reads": {remote: true, locked: true, hidden: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			merged, violations := kind.run(t)
+			total, violations := kind.run(t)
+			if (total.Locked > 0) != kind.locked {
+				t.Errorf("got %d locked changes beside other requests, want some if and only if forms lock", total.Locked)
+			}
 			if len(violations) > 0 {
 				t.Errorf("got %d violations, the first: %v", len(violations), violations[0])
 			}
-			if (merged == 0) != kind.hidden {
-				t.Errorf("got %d merged states, want some if and only if reads are observed", merged)
+			if (total.Merged == 0) != kind.hidden {
+				t.Errorf("got %d merged states, want some if and only if reads are observed", total.Merged)
 			}
 		})
 	}
@@ -45,11 +53,23 @@ func TestUncheckedSavesStoreImpossibleStates(t *testing.T) {
 	}
 }
 
-// run returns the number of merged states in all histories, and the unreachable ones.
-func (kind serialKind) run(t *testing.T) (merged int, violations []error) {
+// This is the control for locks: unless a save marks the session, slow pages undo the changes of locked forms.
+func TestUnmarkedLockedSavesAreUndone(t *testing.T) {
+	_, violations := serialKind{remote: true, locked: true, unmarked: true}.run(t)
+	if !errors.Is(errors.Join(violations...), serialtest.ErrUndone) {
+		t.Error("got no undone change, so the histories prove nothing")
+	}
+}
+
+// run returns the sums over all histories, and their violations.
+func (kind serialKind) run(t *testing.T) (total serialtest.Result, violations []error) {
+	refused := 0
 	onVirtualTime(t, func(o *Options) { o.Conflict = kind.conflict }, func(t *testing.T, n *nodes) {
 		for seed := range *serialRuns {
 			history := serialtest.Generate(seed)
+			if kind.locked {
+				history = history.WithLockedForms(seed)
+			}
 			draft := Draft{Attributes: map[string]Value{}}
 			for name, value := range history.Initial {
 				draft.Attributes[name] = JSON([]byte(value))
@@ -58,25 +78,30 @@ func (kind serialKind) run(t *testing.T) (merged int, violations []error) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			result, err := history.Run(&serialBrowser{nodes: n, serialKind: kind, secrets: []Secret{s.secret}})
-			if errors.Is(err, serialtest.ErrUnreachable) {
+			browser := &serialBrowser{nodes: n, serialKind: kind, secrets: []Secret{s.secret}}
+			result, err := history.Run(browser)
+			if errors.Is(err, serialtest.ErrUnreachable) || errors.Is(err, serialtest.ErrUndone) {
 				violations = append(violations, err)
 			} else if err != nil {
 				t.Fatal(err)
 			}
-			merged += result.Merged
+			total.Merged += result.Merged
+			total.Locked += result.Locked
+			refused += min(browser.refusals, 1)
 		}
 	})
-	t.Logf("%d histories: %d merged states, %d violations", *serialRuns, merged, len(violations))
-	return merged, violations
+	t.Logf("%d histories: %d merged states, %d with a refusal, %d violations",
+		*serialRuns, total.Merged, refused, len(violations))
+	return total, violations
 }
 
 // serialBrowser implements serialtest.Store. Its requests take turns on the nodes.
 type serialBrowser struct {
 	*nodes
 	serialKind
-	secrets []Secret // newest first
-	begun   int
+	secrets  []Secret // newest first
+	begun    int
+	refusals int
 }
 
 func (b *serialBrowser) open(node *Manager, secret Secret) *Session {
@@ -92,6 +117,13 @@ func (b *serialBrowser) Begin(req serialtest.Request) serialtest.Session {
 	b.begun++
 	r := &serialRequest{serialBrowser: b, node: b.all[b.begun%len(b.all)], response: respond(req.Method, req.Status)}
 	r.view = b.open(r.node, b.secrets[0])
+	if req.Locked {
+		var err error
+		if r.view, err = r.node.Locker().AcquireCookie(b.t.Context(), r.view.Token(), 0); err != nil {
+			b.t.Fatal(err)
+		}
+		r.lease = r.view.Held()
+	}
 	r.position.Version = r.view.Version()
 	if b.hidden {
 		r.view.HideReads(nil)
@@ -119,6 +151,7 @@ type serialRequest struct {
 	*serialBrowser
 	node     *Manager
 	view     *Session
+	lease    *Lease // nil unless the request is locked
 	response Response
 	position Position // of a remote request
 }
@@ -141,7 +174,13 @@ func (r *serialRequest) Set(name, value string) { r.view.Set(name, JSON([]byte(v
 func (r *serialRequest) Delete(name string)     { r.view.Delete(name) }
 func (r *serialRequest) Clear()                 { r.view.Replace(nil) }
 func (r *serialRequest) Save() bool             { return r.save(Response{}) }
-func (r *serialRequest) End()                   { r.save(r.response) }
+
+func (r *serialRequest) End() {
+	r.save(r.response)
+	if r.lease != nil {
+		r.release(r.lease)
+	}
+}
 
 func (r *serialRequest) save(response Response) bool {
 	return r.write(func(s *Session, req Request) error {
@@ -172,6 +211,9 @@ func (r *serialRequest) write(call func(*Session, Request) error) bool {
 	if err != nil && !errors.Is(err, ErrConflict) && !errors.Is(err, ErrGone) {
 		r.t.Fatal(err)
 	}
+	if err != nil && !ResponseStands(err) {
+		r.refusals++
+	}
 	return err == nil
 }
 
@@ -187,12 +229,14 @@ func (r *serialRequest) writeRemotely(call func(*Session, Request) error) error 
 		return nil
 	}}
 	if !r.unchecked {
-		req.Snapshot = &Snapshot{Position: r.position, VersionOnly: true}
+		req.Snapshot = &Snapshot{Position: r.position, VersionOnly: true, Waited: r.unmarked}
 	}
 	onNode := r.view.fork()
 	err := call(onNode, req)
 	if errors.Is(err, ErrOutdated) {
-		req.Snapshot = &Snapshot{Position: r.position, Attributes: r.view.record.Attributes, Reads: r.view.reads}
+		req.Snapshot.VersionOnly = false
+		req.Snapshot.Attributes = r.view.record.Attributes
+		req.Snapshot.Reads = r.view.reads
 		err = call(onNode, req)
 	}
 	if err != nil {

@@ -40,6 +40,9 @@ type Settings struct {
 var defaultIndependent = []string{
 	"flash",                           // connect-flash, and the examples of scs
 	"returnTo",                        // Passport
+	"messages",                        // Passport
+	"lastActivity",                    // many hand-made middlewares
+	"last_activity",                   // likewise
 	"_messages",                       // Django
 	"_session_security",               // django-session-security
 	"_session_init_timestamp_",        // django-session-timeout

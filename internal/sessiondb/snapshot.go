@@ -20,6 +20,8 @@ type Snapshot struct {
 	Bookkeeping []string
 	// DryRun makes a save under a lock write nothing, and set Result.Keep. It is a client's form of [Manager.Lock].
 	DryRun bool
+	// Waited means that the request has taken the lock only for this save, because it had found the session locked.
+	Waited bool
 }
 
 // Position places a snapshot in the history of its session.
@@ -63,14 +65,17 @@ type Response struct {
 	Status      int // zero for an explicit save, which does not know it
 }
 
-// safe reports whether the response is to a request that should have no effects (RFC 9110, 9.2.1).
-func (r Response) safe() bool {
-	return r.Status != 0 && (r.Method == http.MethodGet || r.Method == http.MethodHead)
+// hasSafeMethod reports whether the request should have no effects (RFC 9110, 9.2.1).
+func (r Response) hasSafeMethod() bool {
+	return r.Method == http.MethodGet || r.Method == http.MethodHead
 }
+
+// safe reports whether the save is the final one of such a request.
+func (r Response) safe() bool { return r.Status != 0 && r.hasSafeMethod() }
 
 func (r Response) redirects() bool { return r.Status/100 == 3 && r.Status != http.StatusNotModified }
 
-// Outcome is what has become of the changes in a save that was not refused.
+// Outcome is what has become of the changes in a save.
 type Outcome uint8
 
 const (
@@ -78,17 +83,24 @@ const (
 	Saved Outcome = iota
 	// Overwritten means that the changes have replaced those of another request.
 	Overwritten
-	// Dropped means that the changes were not saved, except for independent attributes.
+	// Dropped means that the changes were not saved, but that the request's response stands. Unless the save has
+	// returned a RaceError, it has stored the independent attributes.
 	Dropped
+	// Refused means that the changes were not saved, and that the request must fail. Only a RaceError has it.
+	Refused
+	// Ended means that a logout has ended the session, because it could not unbind the user. Only a RaceError has it.
+	Ended
 )
 
 // String returns the name of o in the HTTP API.
-func (o Outcome) String() string { return [...]string{"saved", "overwritten", "dropped"}[o] }
+func (o Outcome) String() string {
+	return [...]string{"saved", "overwritten", "dropped", "refused", "ended"}[o]
+}
 
-// Result describes a save that was not refused.
+// Result describes a save.
 type Result struct {
 	Outcome   Outcome
-	Attribute string   // one that was in conflict; empty if Outcome is Saved
+	Attribute string   // one that was in conflict, if any; masked as in the list of conflicts
 	Warning   string   // describes that conflict for the application's log
 	Next      Position // of the request's snapshot after the save
 	Keep      []string // the attributes that a dry run would have set or deleted; nil after any other save

@@ -23,6 +23,11 @@ type waitLimit struct {
 	polls bool // the caller chose a short wait, so a timeout does not count in Stats.LeasesRefused
 }
 
+// polls reports whether wait, as in LeaseOptions, is shorter than a request would wait before it gives up.
+func (s *Settings) polls(wait time.Duration) bool {
+	return cmp.Or(wait, s.LeaseWait) < min(s.LeaseWait, defaultLeaseWait)
+}
+
 // acquire waits for the head of the local queue and then for the lease in the store. The caller must dequeue the waiter
 // when it is done with the lease.
 func (k Locker) acquire(
@@ -37,7 +42,7 @@ func (k Locker) acquire(
 	}
 	opts.Began = cmp.Or(opts.Began, k.sessions.begin(k.records.Now()))
 	limit := waitLimit{until: k.records.Now().Add(max(wait, 0))}
-	limit.polls = wait < min(k.settings.LeaseWait, defaultLeaseWait)
+	limit.polls = k.settings.polls(opts.Wait)
 	w, err := k.awaitHead(ctx, id, k.key(id), opts, limit)
 	if err != nil {
 		return nil, nil, err

@@ -26,7 +26,7 @@ import (
 //
 // The other commands start with the name of a request and a colon. Consecutive requests go to different nodes. Before
 // the command, ?NAME reads an attribute, ? lists the names, NAME=VALUE sets one, -NAME deletes it, and +NAME adds one.
-// The result of a save begins with its outcome, if it was in conflict.
+// The result of a save begins with its outcome, if it was in conflict. So does an error that lets the response stand.
 //
 //	start                        the request begins without a cookie
 //	read COOKIE                  the request begins, and the application reads its session
@@ -223,6 +223,9 @@ func (s *story) cookie(name string) Token { return Token{Secret: s.cookies[name[
 // describe returns the result of a command, and names the view's cookie if that is new.
 func (s *story) describe(view *Session, err error) string {
 	switch {
+	case ResponseStands(err):
+		lost, _ := errors.AsType[*RaceError](err)
+		return lost.Outcome.String() + " " + errorName(err)
 	case err != nil:
 		return errorName(err)
 	case view == nil:

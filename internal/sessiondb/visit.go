@@ -126,12 +126,14 @@ func (m *Manager) Outdated(s *Session, token Token, level Level) bool {
 	return moved || level != Local && token.Version > s.Version()
 }
 
-// CheckNotReplaced returns ErrReplaced if a login has replaced an ID for which the request found no session. The cookie
-// of a new session would overwrite that of the login. began is as in LoadOptions.
-func (m *Manager) CheckNotReplaced(ctx context.Context, id string, began proto.Version) error {
-	s, err := m.Load(ctx, id, LoadOptions{Passive: true, Lazy: true, Began: began})
-	if errors.Is(err, ErrReplaced) || (err == nil && s.UnderOldID()) { // a locked path sees no session in an alias
-		return ErrReplaced
+// CheckNotReplaced returns ErrReplaced, as Commit would, if s must not be created: a login has replaced the ID in its
+// [Draft.Replaces], and the cookie of s would overwrite that of the login. began is as in LoadOptions.
+func (m *Manager) CheckNotReplaced(ctx context.Context, s *Session, began proto.Version, response Response) error {
+	req := &request{view: s.fork().state}
+	req.Response = response
+	old, err := m.Load(ctx, req.view.draft.Replaces, LoadOptions{Passive: true, Lazy: true, Began: began})
+	if errors.Is(err, ErrReplaced) || (err == nil && old.UnderOldID()) { // a locked path sees no session in an alias
+		return m.lose(req, ErrReplaced)
 	}
 	return nil // a store error will also fail the creation
 }
@@ -181,6 +183,7 @@ func (m *Manager) Lock(ctx context.Context, s *Session, response Response) (*Lea
 		req := &request{view: before}
 		req.Response = response
 		v, err = m.rules().validateSave(req, before.edit, chain{lease.session.base})
+		err = m.rules().lose(req, err)
 		m.NoteConflict(response.Route, &v.Result, err)
 	}
 	if err != nil {

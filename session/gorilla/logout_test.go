@@ -38,6 +38,7 @@ func TestSaveAfterDestroyStartsUnrelatedSession(t *testing.T) {
 	}
 
 	inFlight.Values["admin"] = true
+	r.Method = http.MethodPost
 	if err := inFlight.Save(r, httptest.NewRecorder()); !errors.Is(err, session.ErrGone) {
 		t.Errorf("Save() of the previous user = %v, want ErrGone", err)
 	}

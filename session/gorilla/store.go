@@ -39,9 +39,6 @@ type Store struct {
 
 var _ sessions.Store = (*Store)(nil)
 
-// saveTimeout bounds the duration of a save.
-const saveTimeout = 10 * time.Second
-
 // New returns a Store that keeps its sessions in m.
 //
 // keyPairs are as for [sessions.NewCookieStore]: each pair is an authentication key of 32 or 64 bytes followed by an
@@ -186,7 +183,8 @@ func (s *Store) isFromCookieStore(cookie *http.Cookie) bool {
 // stored under that ID and sets no cookie.
 //
 // Save fails with [session.ErrGone] if the session expired or was deleted after it was loaded, and with
-// [session.ErrConflict] as the package documentation describes. It completes even if the request is canceled.
+// [session.ErrConflict] as the package documentation describes. The changes of a GET or HEAD are usually dropped
+// instead, without an error. Save completes even if the request is canceled.
 func (s *Store) Save(r *http.Request, w http.ResponseWriter, saved *sessions.Session) error {
 	tenant := s.tenants.OfRequest(r)
 	if tenant.TenantErr != nil {
@@ -195,7 +193,7 @@ func (s *Store) Save(r *http.Request, w http.ResponseWriter, saved *sessions.Ses
 	if known := s.views.get(saved); known != nil && known.failed == nil && known.space != tenant.Space {
 		return fmt.Errorf("%w: it belongs to another tenant than the request", session.ErrGone)
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), saveTimeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), tenant.DB.SaveTimeoutWithLock())
 	defer cancel()
 	if saved.Options.MaxAge < 0 {
 		if err := s.destroy(ctx, tenant.DB, r, saved); err != nil {
@@ -221,10 +219,8 @@ func (s *Store) Save(r *http.Request, w http.ResponseWriter, saved *sessions.Ses
 	user := s.userIn(saved.Values)
 	req := sessiondb.Request{Response: sessionhttp.PresumedResponse(r)}
 	err = known.save(ctx, tenant.DB, req, user, saved.ID == "")
-	if err != nil && known.logsOut(user) {
-		// The logout must not fail just because a thief's request has renewed the ID, so end the session instead.
-		_, err := tenant.DB.DeleteWith(ctx, current.ID(), sessiondb.DeleteOptions{Proof: current.Proof()})
-		return err
+	if sessiondb.ResponseStands(err) { // without a cookie, which could overwrite that of a login
+		return nil
 	}
 	if err != nil {
 		return err

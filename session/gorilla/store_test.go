@@ -169,8 +169,8 @@ func TestSaveDoesNotResurrectSession(t *testing.T) {
 	browser.Expect("/", "1")
 	var running sync.WaitGroup
 	running.Go(func() {
-		if status, body := browser.Get("/slow"); status != http.StatusNotFound {
-			t.Errorf("GET /slow during a logout = %d %q, want 404", status, body)
+		if status, body := browser.Get("/slow"); status != http.StatusOK {
+			t.Errorf("GET /slow during a logout = %d %q, want 200", status, body)
 		}
 	})
 	<-entered
@@ -498,6 +498,7 @@ func TestSaveOverwritesUnloadedSession(t *testing.T) {
 		t.Fatal(err)
 	}
 	second.Values["a"] = 3
+	r.Method = http.MethodPost
 	if err := second.Save(r, w); !errors.Is(err, session.ErrGone) {
 		t.Errorf("Save(deleted session) = %v, want ErrGone", err)
 	}

@@ -127,7 +127,7 @@ func (c *commit) validateTransition(known loadedSession, last *sessiondb.Session
 	return result, err
 }
 
-// refusedError is a conflict that has refused a commit. A page's changes are to be dropped instead, but scs passes the
+// refusedError is a lost race that has refused a commit. A page's changes are to be dropped instead, but scs passes the
 // HTTP request only to ErrorFunc. So ErrorFunc repeats the commit, and says what the response is.
 type refusedError struct {
 	error
@@ -138,8 +138,8 @@ func (e *refusedError) Unwrap() error { return e.error }
 
 // save saves an existing session, and counts any conflict once.
 func (c *commit) save(ctx context.Context) error {
-	result, err := c.trySave(ctx, sessiondb.Response{})
-	if !errors.Is(err, session.ErrConflict) {
+	result, err := c.trySave(ctx, sessiondb.Response{Route: unknownRoute})
+	if _, lost := errors.AsType[*sessiondb.RaceError](err); !lost {
 		c.db.NoteConflict(unknownRoute, &result, err)
 		return err
 	}
@@ -154,6 +154,21 @@ func (c *commit) save(ctx context.Context) error {
 	}}
 }
 
+// lose returns the error for a commit that cannot be saved, because its session has ended or has a new user.
+func (c *commit) lose(response sessiondb.Response, cause error) error {
+	if c.known.content == nil { // there is no snapshot, as inside Iterate
+		return cause
+	}
+	snapshot, err := c.store.decode(c.known.content)
+	if err != nil {
+		return err
+	}
+	_, _, err = c.db.ValidateDecoded(sessiondb.DecodedSave{
+		Snapshot: snapshot.values, Own: c.own.values, Response: response, Lost: cause,
+	})
+	return err
+}
+
 // trySave saves an existing session, and advances the request's snapshot.
 func (c *commit) trySave(ctx context.Context, response sessiondb.Response) (sessiondb.Result, error) {
 	var result applied
@@ -164,6 +179,8 @@ func (c *commit) trySave(ctx context.Context, response sessiondb.Response) (sess
 	switch {
 	case errors.Is(err, session.ErrGone) && c.changesNothing():
 		return sessiondb.Result{}, errNothingLost
+	case errors.Is(err, session.ErrGone):
+		return sessiondb.Result{}, c.lose(response, err)
 	case err != nil:
 		return sessiondb.Result{}, err
 	case result.refusal != nil:

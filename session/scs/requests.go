@@ -20,13 +20,14 @@ type requests struct {
 }
 
 type loadedSession struct {
-	token   string
-	content []byte // the request's snapshot; never modified, because the store shares these bytes
-	proof   string
-	user    string             // in content
-	bound   bool               // klatch has the session under that user; see Store.load
-	deleted bool               // by this request
-	last    *sessiondb.Session // what was stored when this request deleted it, if anything
+	token     string
+	content   []byte // the request's snapshot; never modified, because the store shares these bytes
+	proof     string
+	user      string             // in content
+	bound     bool               // klatch has the session under that user; see Store.load
+	deleted   bool               // by this request
+	loggedOut bool               // it was deleted in place of a commit without the user; see commit.logOut
+	last      *sessiondb.Session // what was stored when this request deleted it, if anything
 }
 
 // remember records the state of a session that a request has loaded, saved or deleted.

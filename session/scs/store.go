@@ -80,12 +80,12 @@ var errNothingLost = fmt.Errorf("%w; the request changed no value", session.ErrG
 
 // ErrorFunc is an error handler for SessionManager.ErrorFunc. It logs err and responds with the status code from
 // [session.Status]. In two cases the client gets the handler's response instead, without a cookie: if the session ended
-// during a request that changed no value, and if the changes of a GET or HEAD are in conflict and can be dropped.
+// during a request that changed no value, and if a GET or HEAD has lost a race, and its changes can be dropped.
 func ErrorFunc(w http.ResponseWriter, r *http.Request, err error) {
 	if refused, ok := errors.AsType[*refusedError](err); ok {
 		err = refused.repeat(sessionhttp.PresumedResponse(r))
 	}
-	if err == nil || errors.Is(err, errNothingLost) {
+	if err == nil || errors.Is(err, errNothingLost) || sessiondb.ResponseStands(err) {
 		return
 	}
 	log.Print(err)
@@ -170,6 +170,9 @@ func (s *Store) CommitCtx(ctx context.Context, token string, b []byte, expiry ti
 	}
 	known, found := s.requests.lookup(ctx, token)
 	c := &commit{store: s, db: db, known: known, encoded: b, own: own, expiry: expiry}
+	if known.loggedOut && own.user == "" { // LoadAndSave repeats the handler's own Commit
+		return nil
+	}
 	if known.deleted {
 		return errReused
 	}

@@ -234,9 +234,12 @@ func TestFindKeepsSessionAliveDuringRequest(t *testing.T) {
 	})
 }
 
-// If the session ends during a request, a lost change is reported, but a read-only request succeeds.
-func TestErrorFuncFailsOnlyRequestsWithChanges(t *testing.T) {
-	for path, want := range map[string]int{"/put": http.StatusNotFound, "/get": http.StatusOK} {
+// If the session ends during a request, an action's lost change is reported, but a page or a read-only request succeeds.
+func TestErrorFuncFailsOnlyActionsWithChanges(t *testing.T) {
+	for request, want := range map[string]int{
+		"POST /put": http.StatusNotFound, "POST /get": http.StatusOK, "GET /put": http.StatusOK,
+	} {
+		method, path, _ := strings.Cut(request, " ")
 		entered, leave := make(chan struct{}), make(chan struct{})
 		app := newApplication(pair.New(t, nil), func(sessions *upstream.SessionManager) {
 			sessions.IdleTimeout, sessions.ErrorFunc = time.Minute, scs.ErrorFunc
@@ -253,14 +256,14 @@ func TestErrorFuncFailsOnlyRequestsWithChanges(t *testing.T) {
 		browser.Expect("/begin", "")
 		got := make(chan int)
 		go func() {
-			status, _ := browser.Get("/slow" + path)
+			status, _ := browser.Do(method, "/slow"+path)
 			got <- status
 		}()
 		<-entered
 		browser.Expect("/logout", "")
 		close(leave)
 		if status := <-got; status != want {
-			t.Errorf("GET %s during a logout: status %d, want %d", path, status, want)
+			t.Errorf("%s during a logout: status %d, want %d", request, status, want)
 		}
 	}
 }

@@ -64,13 +64,22 @@ func (c *commit) loadLatest(ctx context.Context) (*sessiondb.Session, error) {
 	return current, err
 }
 
-// logOut saves a logout that keeps the token. If that fails, as when a thief's request has just renewed the token, it
-// ends the session instead.
+// logOut saves a logout that keeps the token. If that is impossible, as when a thief's request has just renewed the
+// token, the session ends instead.
 func (c *commit) logOut(ctx context.Context) error {
 	ctx = sessiondb.ForLogout(ctx)
-	if err := c.setUser(ctx); err != nil {
-		return c.store.DeleteCtx(ctx, c.known.token)
+	err := c.setUser(ctx)
+	if err == nil {
+		return nil
 	}
+	if !sessiondb.ResponseStands(err) { // setUser has not got as far as its save, or klatch does not know the user
+		if err := c.store.DeleteCtx(ctx, c.known.token); err != nil {
+			return err
+		}
+	}
+	c.known.deleted = true
+	c.known.loggedOut = true
+	c.store.requests.remember(ctx, c.known)
 	return nil
 }
 

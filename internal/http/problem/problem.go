@@ -13,6 +13,7 @@ import (
 	"klatch/internal/budget"
 	"klatch/internal/record/pager"
 	"klatch/internal/sessiondb"
+	"klatch/internal/sessiondb/races"
 	"klatch/internal/storage/monitor"
 	"klatch/proto"
 	"klatch/session"
@@ -29,6 +30,7 @@ type Problem struct {
 	Document string        // ID of the document whose precondition failed
 	Replaced bool          // a login has just replaced the cookie, so a new session would overwrite its successor
 	Ended    bool          // the supplied secret is that of a session that has ended
+	Outcome  string        // "dropped" or "ended" if the web request goes on although its save has lost a race
 	Warning  string        // describes a conflict for the application's log
 	// ClusterWide means that every node would refuse the request, so clients do not retry it.
 	ClusterWide bool
@@ -66,6 +68,9 @@ func (p Problem) Write(w http.ResponseWriter) {
 	}
 	if p.Document != "" {
 		body["document"] = p.Document
+	}
+	if p.Outcome != "" {
+		body["outcome"] = p.Outcome
 	}
 	if p.Warning != "" {
 		body["warning"] = p.Warning
@@ -155,11 +160,28 @@ func Of(err error) Problem {
 	if p, ok := errors.AsType[Problem](err); ok {
 		return p
 	}
+	lost, ok := errors.AsType[*sessiondb.RaceError](err)
+	if !ok {
+		return ofCause(err)
+	}
+	p := ofCause(lost.Cause)
+	p.Warning = lost.Warning
+	if lost.Outcome != sessiondb.Refused {
+		p.Outcome = lost.Outcome.String()
+	}
+	if lost.Outcome == sessiondb.Ended {
+		p.Detail = "The user is logged out. The session could not be saved without its user, so it has been deleted."
+	}
+	return p
+}
+
+// ofCause is like Of for an error that says nothing about a race.
+func ofCause(err error) Problem {
 	status := session.Status(err)
 	if conflict, ok := errors.AsType[*sessiondb.ConflictError](err); ok {
 		p := New(status, "conflict", "The session has changed",
 			"Another request changed attribute %.64q. No changes were made. Read the session and try again.",
-			conflict.Attribute)
+			races.MaskName(conflict.Attribute))
 		if conflict.Attribute == "" {
 			p.Detail = "Another request changed the session. No changes were made. Read it and try again."
 		}
@@ -169,7 +191,6 @@ func Of(err error) Problem {
 				"Read the session and try again with its ETag."
 		}
 		p.Current = conflict.Current
-		p.Warning = conflict.Warning
 		return p
 	}
 	switch {

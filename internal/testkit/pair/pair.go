@@ -95,7 +95,18 @@ func Browse(t testing.TB, handler http.Handler) *Browser {
 // Get returns the status and the body of the response.
 func (b *Browser) Get(path string) (status int, body string) {
 	b.t.Helper()
-	resp, err := b.client.Get(b.url + path)
+	return b.Do(http.MethodGet, path)
+}
+
+// Do is like Get for any method.
+func (b *Browser) Do(method, path string) (status int, body string) {
+	b.t.Helper()
+	request, err := http.NewRequestWithContext(b.t.Context(), method, b.url+path, nil)
+	if err != nil {
+		b.t.Error(err)
+		return 0, ""
+	}
+	resp, err := b.client.Do(request)
 	if err != nil {
 		b.t.Error(err)
 		return 0, ""

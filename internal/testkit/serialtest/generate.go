@@ -44,6 +44,21 @@ func Generate(seed uint64, without ...Op) History {
 	return h
 }
 
+// WithLockedForms returns the history on a site that locks every POST. Those requests save only when they end, because
+// some frameworks release the lock at an explicit save or a rotation.
+func (h History) WithLockedForms(seed uint64) History {
+	h.Requests = slices.Clone(h.Requests)
+	for i, r := range h.Requests {
+		if r.Method == http.MethodPost {
+			r.Locked = true
+			r.Steps = slices.DeleteFunc(slices.Clone(r.Steps), func(s Step) bool { return s.Op.saves() })
+			h.Requests[i] = r
+		}
+	}
+	h.Turns = randomTurns(rand.New(rand.NewPCG(seed, 1)), h.Requests)
+	return h
+}
+
 func randomSteps(random *rand.Rand) (steps []Step) {
 	add := func(count int, ops ...Op) {
 		for range count {

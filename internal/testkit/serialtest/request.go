@@ -75,6 +75,7 @@ func (s Step) String() string { return strings.TrimSpace(fmt.Sprint(s.Op, " ", s
 type Request struct {
 	Method string // GET or POST
 	Status int    // 200 or 303
+	Locked bool   // it holds the session's lock from its beginning to its end
 	Steps  []Step
 }
 

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"slices"
 	"strings"
 )
 
@@ -20,20 +21,26 @@ type Store interface {
 // The violations that [History.Run] reports.
 var (
 	ErrUnreachable = errors.New("no requests, run one at a time, produce this session")
+	ErrUndone      = errors.New("a change that was made under the lock has been undone")
 	ErrNotSaved    = errors.New("a request that ran alone was not saved")
 )
 
 // Result shows that a run was not vacuous. A store that saves nothing, for example, never stores an unreachable state.
 type Result struct {
 	Lone   int // requests that ended before the first overlap, and were saved in full
+	Locked int // requests that changed the session under the lock, while another was in flight
 	Merged int // stored states that combine overlapping requests; a store that saves whole sessions has none
 }
 
 // Run runs the history on a store, one step at a time, and checks what is stored after each save. An error has a trace.
 func (h History) Run(store Store) (Result, error) {
 	r := run{History: h, store: store, running: map[int]*handler{}, stored: []State{h.Initial}, serial: h.Initial}
+	r.latest = h.Initial
 	turns := make([]int, len(h.Requests))
-	for _, request := range h.Turns {
+	for pending := slices.Clone(h.Turns); len(pending) > 0; {
+		next := slices.IndexFunc(pending, func(request int) bool { return !r.waitsForLock(request, turns[request]) })
+		request := pending[next]
+		pending = slices.Delete(pending, next, next+1)
 		if err := r.takeTurn(request, turns[request]); err != nil {
 			for _, other := range r.running {
 				other.session.End()
@@ -55,9 +62,31 @@ type run struct {
 	stored   []State // all states so far
 	unmerged []State // what each request makes of the states that it may have loaded
 	serial   State   // the only correct state; nil once requests have overlapped
+	latest   State   // under the browser's current ID
+
+	// locked is the result of the last locked request that has changed the session, or nil. Any later state must follow
+	// from it. That no longer holds once a request has rotated the ID, since a login may replace anything.
+	locked  State
+	ended   []int // the requests that had ended by then
+	rotated bool
 
 	trace  []string
 	result Result
+}
+
+// waitsForLock reports whether a turn needs the lock while another request holds it.
+func (r *run) waitsForLock(request, turn int) bool {
+	steps := r.Requests[request].Steps
+	needsLock := r.Requests[request].Locked
+	if turn > 0 {
+		needsLock = turn > len(steps) || steps[turn-1].Op.saves()
+	}
+	for other := range r.running {
+		if other != request && r.Requests[other].Locked {
+			return needsLock
+		}
+	}
+	return false
 }
 
 func (r *run) takeTurn(request, turn int) error {
@@ -73,6 +102,7 @@ func (r *run) takeTurn(request, turn int) error {
 	}
 	step := steps[turn-1]
 	r.logf("r%d %v", request, step)
+	r.rotated = r.rotated || step.Op == Rotate
 	if !r.running[request].do(step) {
 		r.logf("r%d is refused", request)
 		return r.end(request)
@@ -112,7 +142,21 @@ func (r *run) end(request int) error {
 		}
 		r.result.Lone++
 	}
+	if r.Requests[request].Locked && len(states) > 0 && !maps.Equal(states[0], r.latest) {
+		r.locked = states[0]
+		r.ended = slices.DeleteFunc(slices.Clone(r.begun), func(other int) bool { return r.running[other] != nil })
+		r.result.Locked += min(len(r.running), 1)
+	}
 	return r.check(states)
+}
+
+// checkLockedChange checks that the latest state follows from the last change under the lock.
+func (r *run) checkLockedChange() error {
+	later := slices.DeleteFunc(slices.Clone(r.begun), func(request int) bool { return slices.Contains(r.ended, request) })
+	if r.locked == nil || r.rotated || r.reaches(r.locked, r.latest, later) {
+		return nil
+	}
+	return fmt.Errorf("%w: %v does not follow from %v", ErrUndone, r.latest, r.locked)
 }
 
 func (r *run) check(states []State) error {
@@ -129,7 +173,10 @@ func (r *run) check(states []State) error {
 			r.result.Merged++
 		}
 	}
-	return nil
+	if len(states) > 0 {
+		r.latest = states[0]
+	}
+	return r.checkLockedChange()
 }
 
 func (r *run) logf(format string, args ...any) {

@@ -1,0 +1,115 @@
+package sessiondb
+
+import (
+	"cmp"
+	"errors"
+
+	"klatch/proto"
+)
+
+// This file decides what a request is told if it has lost a race, and nothing of its save can be stored.
+//
+// A page polls for messages, and stamps the session. Meanwhile, Ann logs out in another tab. A stock store would serve
+// that page, and so does klatch: the stamp is dropped, and the response stands. An action is refused instead, because
+// its response would report a change that has not happened. The traces in testdata/lost-*.txt have examples.
+
+// lose returns the error for a request whose save has failed with cause. That is a RaceError if the request has lost a
+// race, or ErrOutdated if the decision needs the rest of its snapshot. Any other cause, such as an outage, is returned
+// as it is.
+func (r rules) lose(req *request, cause error) error {
+	lost := req.refusal(cause)
+	if lost == nil {
+		return cause
+	}
+	if !r.mayBeServed(req, cause) {
+		return lost
+	}
+	snapshot, _ := req.snapshot()
+	if snapshot.VersionOnly {
+		return ErrOutdated
+	}
+	loaded := &proto.Session{Attributes: snapshot.Attributes}
+	made, err := req.editOf(loaded)
+	if err != nil {
+		return lost
+	}
+	c := newComparison(r.settings, snapshot, made, loaded)
+	locked := errors.Is(cause, ErrLocked)
+	switch {
+	case !req.Response.safe(), c.hasDelta():
+		return lost
+	case req.Response.redirects() && locked: // see validateSave
+		return lost
+	case req.Response.redirects() && !hasEnded(cause) && c.removesStored(): // see comparison.mayDrop
+		return lost
+	}
+	lost.Outcome = Dropped
+	lost.unlisted = len(c.modified) == 0
+	if locked {
+		lost.Attribute = c.firstModified()
+		lost.unlisted = lost.unlisted || r.settings.polls(req.Wait) // the client will try again, and wait
+	}
+	return lost
+}
+
+// refusal returns the error that refuses the request, or nil unless cause is a lost race that nobody has judged yet.
+func (req *request) refusal(cause error) *RaceError {
+	if _, judged := errors.AsType[*RaceError](cause); judged || cause == nil {
+		return nil
+	}
+	lost := &RaceError{Cause: cause, Result: Result{Outcome: Refused}}
+	conflict, conflicts := errors.AsType[*ConflictError](cause)
+	switch {
+	case conflicts && !conflict.Precondition:
+		lost.Attribute = conflict.Attribute
+	case errors.Is(cause, ErrLoggedOut):
+	case req.Response == Response{}:
+		return nil // without a web request, the session may have been gone all along
+	case errors.Is(cause, ErrLocked):
+		lost.unlisted = true // Stats.LeasesRefused counts it
+	case errors.Is(cause, ErrCorrupt):
+		return nil
+	case !errors.Is(cause, ErrGone) && !errors.Is(cause, ErrNotFound):
+		return nil
+	}
+	return lost
+}
+
+// mayBeServed reports whether a request that has lost may keep its response, as far as is known without its status and
+// its changes.
+func (r rules) mayBeServed(req *request, cause error) bool {
+	if conflict, ok := errors.AsType[*ConflictError](cause); ok && !conflict.afterLogin {
+		return false // validateSave has already dropped what it could
+	}
+	logsIn := req.view.base != nil && req.completesLogin(req.view.base.Value)
+	strict := cmp.Or(req.Conflict, r.settings.Conflict) == Strict
+	return req.Response.hasSafeMethod() && !logsIn && !req.holdsLock() && !strict
+}
+
+// hasEnded reports whether cause means that the session no longer exists, under any ID.
+func hasEnded(cause error) bool {
+	goesOn := errors.Is(cause, ErrReplaced) || errors.Is(cause, errUserChanged)
+	return !goesOn && (errors.Is(cause, ErrGone) || errors.Is(cause, ErrNotFound))
+}
+
+// lose is like rules.lose for a login, a rotation or a logout, none of which can be dropped.
+func (t *transition) lose(cause error) error {
+	if lost := t.refusal(cause); lost != nil {
+		return lost
+	}
+	return cause
+}
+
+// unbindsUser reports whether t is the logout of a user whom the session has, or whom the request has read from it.
+func (t *transition) unbindsUser() bool {
+	return t.Unbind && (t.view.record.User != "" || !t.view.origin.hasUser(""))
+}
+
+// mustEndSession reports whether t is a logout that has to end the session, because unbinding its user has failed with
+// err. A thief could otherwise keep Ann logged in, by holding the session's lock or by rotating its ID.
+func (t *transition) mustEndSession(err error) bool {
+	if conflict, ok := errors.AsType[*ConflictError](err); ok && conflict.Precondition {
+		return false
+	}
+	return t.unbindsUser() && err != nil && !errors.Is(err, ErrOutdated) && !errors.Is(err, ErrInvalid)
+}
