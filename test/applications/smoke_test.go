@@ -21,6 +21,7 @@ func TestSmokeApplications(t *testing.T) {
 			t.Run("ReadYourWrites", func(t *testing.T) { testReadYourWrites(t, s) })
 			t.Run("ChangesInPlace", func(t *testing.T) { testChangesInPlace(t, s) })
 			t.Run("Logout", func(t *testing.T) { testLogoutReachesAllServers(t, s) })
+			t.Run("Cases", func(t *testing.T) { runQuickCases(t, s) })
 		})
 	}
 }
