@@ -77,6 +77,7 @@ nav:
           - reference/integrations.md
           - how-to/is-it-working.md
           - reference/concurrent-requests.md
+          - reference/reads-and-writes.md
           - how-to/races.md
           - A shared cache: how-to/shared-cache.md
       - Java:

@@ -196,6 +196,11 @@ paths:
             The session was destroyed or did not exist. Only the nodes in `Klatch-Unconfirmed` may still serve it.
           headers:
             Klatch-Receipt: { description: The claim to acknowledge after `handled`., schema: { type: string } }
+            Klatch-Last-Version:
+              description: |
+                The version that this call has ended. Absent if the session had ended, had a new ID, or was locked by
+                anyone but the caller's `Klatch-Lock`, and with `Idempotency-Key`.
+              schema: { $ref: "#/components/schemas/Version" }
             Klatch-Unconfirmed: { $ref: "#/components/headers/Unconfirmed" }
         "400": { $ref: "#/components/responses/Problem" }
         "404": { description: The session does not exist. Returned only with `If-Match` or `handled`. }
@@ -1711,7 +1716,7 @@ components:
         seen: { type: string, description: Present with `session.conflict=strict`. For a save without `snapshot`. }
         outcome: { enum: [saved, overwritten, dropped], description: What has become of a change with `snapshot`. }
         keep: { type: array, items: { type: string }, description: What a dry run would have set or deleted. }
-        attribute: { type: string, description: "An attribute that was in conflict, unless `outcome` is `saved`." }
+        attribute: { type: string, description: "One that was in conflict, with its tokens masked." }
         warning: { type: string, description: Describes that conflict for the application's log. }
         snapshot:
           type: object
@@ -1741,9 +1746,9 @@ components:
           type: string
           maxLength: 256
           description: |
-            An empty name unbinds the user. A save needs `Klatch-Session`, and for any other name `keepSecret` or the
-            proof from this web request's create or rotate, or fails with 409 `rotation-required`. `.`, `..` and `/`
-            are invalid.
+            An empty name unbinds the user, or else ends the session; see `outcome` in Problem. A save needs
+            `Klatch-Session`, and for any other name `keepSecret` or the proof from this web request's create or
+            rotate, or fails with 409 `rotation-required`. `.`, `..` and `/` are invalid.
         keepSecret:
           type: boolean
           description: For a save with `user`. Accepts a secret from a cookie, at the risk of session fixation.
@@ -1765,8 +1770,9 @@ components:
     Snapshot:
       type: object
       description: |
-        For save and rotate: what the web request has seen, against which its change is validated. Without it, the change
-        is merged unchecked. It excludes `seen`, `require`, `merge` and paths in `delete`. See docs/reference/clients.md.
+        What the web request has seen, against which its change is validated. Without it, the change is merged
+        unchecked. It excludes `seen`, `require`, `merge` and paths in `delete`. For a new session, it has the version
+        "0" and no attributes, and only describes the request. See docs/reference/clients.md.
       required: [version]
       additionalProperties: false
       properties:
@@ -1776,6 +1782,7 @@ components:
         dryRun:
           type: boolean
           description: Validates a save, and writes nothing. It needs a lock, and excludes `clear`, `user` and `release`.
+        waited: { type: boolean, description: "The caller has taken its lock only for this save, after 423." }
         attributes:
           $ref: "#/components/schemas/Attributes"
           description: Without this field, the call gets 412 `snapshot-outdated` if another request has interfered.
@@ -1846,6 +1853,11 @@ components:
         detail: { type: string }
         replaced: { type: boolean, description: A login has just replaced the cookie. Do not create a session. }
         ended: { type: boolean, description: "With `session-exists`: the secret's session has ended." }
+        outcome:
+          enum: [dropped, ended]
+          description: |
+            The web request goes on. With `dropped`, it is a page whose changes are lost; send its response without
+            cookies. With `ended`, it is a logout that has succeeded by deleting the session.
         warning: { type: string, description: Describes a conflict for the application's log. }
         clusterWide: { type: boolean, description: Every node would refuse. Do not try another. }
         currentVersion: { $ref: "#/components/schemas/Version" }

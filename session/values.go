@@ -188,7 +188,7 @@ func (cur *Current) pop(key string, accept func(sessiondb.Value) error) (found b
 		case c.lockErr != nil:
 			err = c.lockErr
 		default:
-			ctx, cancel := context.WithTimeout(context.WithoutCancel(c.request.Context()), sessiondb.SaveTimeout)
+			ctx, cancel := context.WithTimeout(context.WithoutCancel(c.request.Context()), c.db.SaveTimeoutWithLock())
 			defer cancel()
 			before := s.Version()
 			found, err = c.db.Pop(ctx, s, key, c.response(0), accept)
