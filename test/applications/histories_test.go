@@ -19,9 +19,10 @@ var (
 	seeds     = flag.Uint64("overlaps.runs", 100, "how many histories each integration runs")
 )
 
-// Random handlers in random overlaps store only sessions that they could have produced one at a time.
-func testGeneratedHistories(t *testing.T, s *site, in integration) {
-	var failed, lone, merged int
+// Random handlers in random overlaps store only sessions that they could have produced one at a time. With
+// lockForms, the forms go to a locked path, and no request undoes their changes.
+func testGeneratedHistories(t *testing.T, s *site, in integration, lockForms bool) {
+	var failed, lone, merged, locked int
 	statuses := map[int]int{}
 	for seed := *firstSeed; seed < *firstSeed+*seeds; seed++ {
 		store := &historyStore{sharesObjects: in.sharesObjects(), statuses: statuses, rotation: "rotate"}
@@ -36,6 +37,9 @@ func testGeneratedHistories(t *testing.T, s *site, in integration) {
 			without = append(without, serialtest.Clear) // which would be a logout
 		}
 		history := serialtest.Generate(seed, without...)
+		if lockForms {
+			history = history.WithLockedForms(seed)
+		}
 		store.browser = s.visitWith(t, history.Initial)
 		result, err := history.Run(store)
 		if err != nil {
@@ -44,15 +48,19 @@ func testGeneratedHistories(t *testing.T, s *site, in integration) {
 		}
 		lone += result.Lone
 		merged += result.Merged
+		locked += result.Locked
 	}
-	t.Logf("%d of %d histories failed; %d lone requests, %d merges, responses %v",
-		failed, *seeds, lone, merged, statuses)
+	t.Logf("%d of %d histories failed; %d lone requests, %d merges, %d locked changes, responses %v",
+		failed, *seeds, lone, merged, locked, statuses)
 
 	if *seeds < 100 {
 		return // too few to be sure of each case
 	}
 	if lone == 0 {
 		t.Error("no request ran alone, want some")
+	}
+	if lockForms && locked == 0 {
+		t.Error("no locked change overlapped another request, want some")
 	}
 	if got, want := merged > 0, in.merges(); got != want {
 		t.Errorf("got %d merges, want any: %t", merged, want)
@@ -115,7 +123,7 @@ type historyStore struct {
 // never overlap there. One that only reads does, since it may save or refresh what another is working on.
 func (s *historyStore) Begin(request serialtest.Request) serialtest.Session {
 	server := len(s.servers) % 2
-	writesInJVM := s.sharesObjects && !request.ReadOnly()
+	writesInJVM := s.sharesObjects && (request.Locked || !request.ReadOnly())
 	if writesInJVM {
 		if s.writers[server] != nil {
 			server = 1 - server
@@ -124,7 +132,11 @@ func (s *historyStore) Begin(request serialtest.Request) serialtest.Session {
 			return nil
 		}
 	}
-	r := s.browser.at(server).remote(request.Method, request.Status)
+	path := "/remote"
+	if request.Locked {
+		path = "/locked/remote"
+	}
+	r := s.browser.at(server).remoteAt(request.Method, path, request.Status)
 	if !r.found {
 		r.finish()
 		return nil

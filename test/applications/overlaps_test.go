@@ -118,7 +118,10 @@ func TestOverlaps(t *testing.T) {
 				run("CartInOneJVM", testCartInOneJVM)
 				runStrict("CartInOneJVM", testCartInOneJVM)
 			}
-			t.Run("Generated", func(t *testing.T) { testGeneratedHistories(t, s, in) })
+			t.Run("Generated", func(t *testing.T) { testGeneratedHistories(t, s, in, false) })
+			if in.merges() && !in.application.onWebFlux() {
+				t.Run("GeneratedWithLocks", func(t *testing.T) { testGeneratedHistories(t, s, in, true) })
+			}
 		})
 	}
 }

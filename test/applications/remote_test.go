@@ -46,7 +46,12 @@ func (b browser) sendRemote(method, path string, status int) *remote {
 // remote begins a request, and returns once its handler has loaded the session.
 func (b browser) remote(method string, status int) *remote {
 	b.t.Helper()
-	r := b.sendRemote(method, "/remote", status)
+	return b.remoteAt(method, "/remote", status)
+}
+
+func (b browser) remoteAt(method, path string, status int) *remote {
+	b.t.Helper()
+	r := b.sendRemote(method, path, status)
 	select {
 	case result := <-r.results:
 		r.found = result == "true"
