@@ -144,7 +144,7 @@ final class Attempts {
         }
         sleep(start + wait - System.nanoTime()); // time is left if the lane was full, or the node is stopping
         lockWaitLeft = start + wait - System.nanoTime();
-        return locked;
+        return reply == null ? locked : reply; // the last 423 says whether a page may be served without its save
     }
 
     private void backOff() {

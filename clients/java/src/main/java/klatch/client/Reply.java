@@ -10,6 +10,7 @@ import com.google.gson.stream.JsonReader;
 import java.io.IOException;
 import java.io.StringReader;
 import java.nio.ByteBuffer;
+import java.util.List;
 import java.util.Map;
 import java.util.Objects;
 import org.apache.hc.core5.http.ClassicHttpResponse;
@@ -23,6 +24,9 @@ public final class Reply {
             .getAdapter(Object.class);
     /** More than any session or batch of claims. A learned address may belong to something that never stops sending. */
     private static final int MAX_BYTES = 64 << 20;
+    /** How a node of 0.1.x refuses any snapshot, and one of 0.2.0 that of a creation. */
+    private static final List<String> OLD_NODE_ERRORS =
+            List.of("unknown field \"snapshot\"", "\"snapshot\" belongs to a save or a rotation");
 
     private final int status;
     private final String node;
@@ -130,7 +134,7 @@ public final class Reply {
         return isError("snapshot-outdated");
     }
 
-    /** Reports whether a save has lost a conflict, so that its web request must fail. */
+    /** Reports whether a save has lost a conflict. Its web request must fail, unless it {@link #isLostPage}. */
     public boolean isRefused() {
         return isError("conflict");
     }
@@ -140,19 +144,27 @@ public final class Reply {
         return "dropped".equals(json.get("outcome"));
     }
 
-    /** Returns an attribute over which a save has overwritten another or was dropped, or "". */
-    public String conflictingAttribute() {
-        return (String) json.getOrDefault("attribute", "");
+    /**
+     * Reports whether a page's save has lost to a login, a logout or a lock, and has stored nothing. The page is served,
+     * but must leave the cookies alone: the browser may have those of a login by now.
+     */
+    public boolean isLostPage() {
+        return status >= 400 && isDropped();
     }
 
-    /** Returns the text for the {@link ConflictLog} if a save was in conflict, and otherwise null. */
+    /** Reports whether a logout could not be saved, and has succeeded by ending the session instead. */
+    public boolean hasEndedSession() {
+        return "ended".equals(json.get("outcome"));
+    }
+
+    /** Reports whether another request has the session's lock. */
+    public boolean isLocked() {
+        return isError("session-locked");
+    }
+
+    /** Returns the text that the caller must add to the {@link ConflictLog} if a save was in a race, or else null. */
     public String warning() {
         return (String) json.get("warning");
-    }
-
-    /** Returns the exception for a {@linkplain #isRefused refusal} whose warning the caller has logged. */
-    public KlatchException refusal() {
-        return KlatchException.logged(409, describe());
     }
 
     /** Returns the version of the web request's next {@link Snapshot}, or 0. */
@@ -215,13 +227,20 @@ public final class Reply {
         if (isFailure()) {
             throw KlatchException.logged(isUnavailable() ? 503 : 500, describe());
         }
-        if (status == 400 && describe().contains("unknown field \"snapshot\"")) {
+        if (status == 400 && OLD_NODE_ERRORS.stream().anyMatch(describe()::contains)) {
             throw new KlatchException(
-                    500, "This client needs klatch 0.2.0 or later to save a session. Upgrade the nodes first", null);
+                    500, "This client needs klatch 0.3.0 or later to save a session. Upgrade the nodes first", null);
         }
-        if (isError("session-locked")) {
-            throw new KlatchException(503, describe(), null);
+        if (warning() != null) {
+            throw KlatchException.logged(statusForBrowser(), describe());
         }
-        throw new KlatchException(status == 409 || isGone() ? 409 : 500, describe(), null);
+        throw new KlatchException(statusForBrowser(), describe(), null);
+    }
+
+    private int statusForBrowser() {
+        if (isLocked()) {
+            return 503;
+        }
+        return status == 409 || isGone() ? 409 : 500;
     }
 }

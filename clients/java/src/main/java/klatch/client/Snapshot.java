@@ -28,7 +28,8 @@ public final class Snapshot {
     /**
      * Names a snapshot by its version.
      *
-     * @param version 0 if the snapshot equals no stored version
+     * @param version the last one that the request has seen in full, or 0. The snapshot overwrites no change that a
+     *     lock holder has saved after it.
      * @param saved the {@link Reply#savedVersion} of the request's previous save, or 0
      * @param bookkeeping the client's own attributes, which never conflict
      */
@@ -40,6 +41,11 @@ public final class Snapshot {
         if (!bookkeeping.isEmpty()) {
             fields.put("bookkeeping", bookkeeping);
         }
+    }
+
+    /** Returns the snapshot of a request that has found no session. It only tells the node whether that is a page. */
+    public static Snapshot empty() {
+        return new Snapshot(0, 0, Set.of()).withContent(Map.of(), new Reads());
     }
 
     /** Adds the attributes, exactly as they were stored, and which of them the request has read. */
@@ -64,6 +70,12 @@ public final class Snapshot {
     public Snapshot yielding() {
         values.put(NEVER_STORED, true);
         read.add(NEVER_STORED);
+        return this;
+    }
+
+    /** Says that the request has run without the lock, and has taken that only to have its turn for this save. */
+    public Snapshot waited() {
+        fields.put("waited", true);
         return this;
     }
 

@@ -10,7 +10,7 @@ import klatch.client.Reply;
 public final class Credentials {
     /** The key in the request's cookie, or null. */
     public volatile Key requestedKey;
-    /** The key of the stored session that the request has invalidated, or null. */
+    /** The key of the stored session that the request has ended, or null. */
     public volatile Key deletedKey;
     /** The latest Klatch-Proof, or null. */
     public volatile String proof;
@@ -29,13 +29,25 @@ public final class Credentials {
 
     /** Returns the call that stores a new session, without its body. The user is "" for a guest. */
     public Call creation(Key key, String user, boolean forVisitor) {
-        Key previous = deletedKey == null ? requestedKey : deletedKey;
+        Key previous = previousKey();
         if (previous != null && !user.isEmpty()) {
             // Even a dead cookie tells klatch that two logins, or a login and a logout, come from one browser.
             return new Call("POST /v1/session/rotate", previous.secret());
         }
-        boolean deadCookie = previous != null && proof == null;
-        Call call = new Call("POST /v1/sessions", deadCookie ? previous.secret() : null).affinity(key.secret());
+        String deadSecret = replacesDeadCookie(user) ? previous.secret() : null;
+        Call call = new Call("POST /v1/sessions", deadSecret).affinity(key.secret());
         return forVisitor ? call.prefer("first-visit") : call;
+    }
+
+    /**
+     * Reports whether a {@link #creation} is that of a guest whose cookie has led to no session. It loses if a login has
+     * just replaced that cookie, so it needs a snapshot, by which klatch tells a page from an action.
+     */
+    public boolean replacesDeadCookie(String user) {
+        return user.isEmpty() && previousKey() != null && proof == null;
+    }
+
+    private Key previousKey() {
+        return deletedKey == null ? requestedKey : deletedKey;
     }
 }

@@ -45,6 +45,8 @@ final class Attribute {
     boolean removedByThread;
     /** Whether it has changes that a failed request had no right to make, such as one that has lost its lock. */
     boolean rejected;
+    /** Whether only one {@link View} has it, until that has saved it, because it might undo a change under the lock. */
+    boolean isPrivate;
 
     /** How the stored value encodes after decoding, which changes details such as a HashMap's capacity. */
     private Object baseline;
@@ -152,8 +154,13 @@ final class Attribute {
         sending = isUnsaved() ? encoded : stored;
     }
 
+    /** Reports whether the save in flight has another value than the stored one. */
+    boolean sendsChange() {
+        return sending != stored;
+    }
+
     void saved() {
-        if (sending != stored) {
+        if (sendsChange()) {
             stored = sending;
             baseline = null;
         }

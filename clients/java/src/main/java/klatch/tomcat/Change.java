@@ -13,6 +13,7 @@ import klatch.common.Group;
 import klatch.common.Identity;
 import klatch.common.Names;
 import klatch.common.Revision;
+import klatch.common.UserAttributes;
 
 /** The content of one create, save or rotate. It is built under the session's lock. */
 final class Change {
@@ -20,14 +21,19 @@ final class Change {
     /** The encoded attributes and streams, or {@link Attribute#REMOVED}. */
     final Map<String, Object> values = new HashMap<>();
 
+    /**
+     * The stored values on which the request's changes are based, if this server has saved others since. They take the
+     * place of those in the snapshot, so that klatch sees the conflict.
+     */
+    final Map<String, Object> outdated = new HashMap<>();
+
     final String previousUser;
     /** The user after the change, or "". */
     final String user;
 
     Change(KlatchManager manager, State state, Collection<Attribute> changed) {
         previousUser = state.user;
-        boolean setsUser = changed.stream().anyMatch(attribute -> manager.users.isIdentifiedBy(attribute.name));
-        user = setsUser ? userOf(manager.users.names(), state, changed) : previousUser;
+        user = userAfter(manager.users, state, changed);
 
         fields.putAll(Identity.fields(state.storedKey, state.key, previousUser, user));
         if (state.hasNewKey()) {
@@ -38,7 +44,7 @@ final class Change {
             state.attributes.forEach((name, attribute) -> put(name, attribute.stored));
         }
         deleteReplacedStreams(state, changed);
-        changed.forEach(attribute -> put(attribute.name, attribute.sending));
+        changed.forEach(attribute -> add(state, attribute));
 
         boolean binds = changed.stream().anyMatch(attribute -> attribute.value instanceof HttpSessionBindingListener);
         if (state.hasListener ? state.hasNewKey() : binds || manager.listeners.areDeclared()) {
@@ -85,25 +91,44 @@ final class Change {
         }
     }
 
+    private void add(State state, Attribute attribute) {
+        if (state.hasReplaced(attribute) && !Names.isBookkeeping(attribute.name)) {
+            putEncoded(outdated, attribute.name, attribute.stored);
+            if (attribute.isPrivate && !attribute.sendsChange()) {
+                return; // to set back what was read is no write
+            }
+        }
+        put(attribute.name, attribute.sending);
+    }
+
     private void put(String name, Object encoded) {
-        if (encoded instanceof Group) {
-            var group = (Group) encoded;
-            values.put(name, Map.of(Group.TAG, group.names));
-            values.put(Group.streamName(group.names), group.bytes);
-        } else if (name.equals(Names.TIMEOUT) && encoded instanceof Number) {
+        if (name.equals(Names.TIMEOUT) && encoded instanceof Number) {
             int seconds = ((Number) encoded).intValue();
             fields.put("idle", seconds > 0 ? seconds + "s" : "never");
             values.put(name, seconds < 0 ? encoded : Attribute.REMOVED);
         } else {
-            values.put(name, encoded);
+            putEncoded(values, name, encoded);
+        }
+    }
+
+    private static void putEncoded(Map<String, Object> target, String name, Object encoded) {
+        if (encoded instanceof Group) {
+            var group = (Group) encoded;
+            target.put(name, Map.of(Group.TAG, group.names));
+            target.put(Group.streamName(group.names), group.bytes);
+        } else {
+            target.put(name, encoded);
         }
     }
 
     /** Returns the user that a state has after a change, or "". The attributes that name users must be decoded. */
-    private static String userOf(List<String> names, State state, Collection<Attribute> changed) {
+    static String userAfter(UserAttributes users, State state, Collection<Attribute> changed) {
+        if (changed.stream().noneMatch(attribute -> users.isIdentifiedBy(attribute.name))) {
+            return state.user;
+        }
         var attributes = new HashMap<>(state.attributes);
         changed.forEach(attribute -> attributes.put(attribute.name, attribute));
-        return names.stream()
+        return users.names().stream()
                 .filter(attributes::containsKey)
                 .map(name -> attributes.get(name).user)
                 .filter(user -> !user.isEmpty())

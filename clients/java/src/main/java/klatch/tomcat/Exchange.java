@@ -239,8 +239,7 @@ final class Exchange implements AsyncListener {
         if (failure != null) {
             throw failure;
         }
-        Key key = stored == null ? null : stored.view.state.storedKey;
-        if (key == null || key.equals(credentials.deletedKey)) {
+        if (stored == null || stored.view.state.storedKey == null || stored.isEndedByRequest()) {
             return false;
         }
         boolean acquires = !stored.hasLock();
@@ -257,7 +256,11 @@ final class Exchange implements AsyncListener {
 
     private void lockForBlock() {
         checkChangeOfId();
-        if (!stored.lockWithChanges()) {
+        if (stored.lockWithChanges()) {
+            return;
+        }
+        stored.saveBeforeBlock();
+        if (!stored.isEndedByRequest()) { // as the save of a logout may have
             StoredSession previous = stored;
             stored = previous.restart();
             stored.lockAfter(previous);
@@ -276,7 +279,7 @@ final class Exchange implements AsyncListener {
             if (hasSession()) {
                 checkChangeOfId();
                 stored.saveBlock(acquired);
-            } else if (!stored.view.state.storedKey.equals(credentials.deletedKey)) {
+            } else if (!stored.isEndedByRequest()) {
                 throw new KlatchException(409, "Another request has ended the session", null);
             }
             if (acquired) {
@@ -364,7 +367,7 @@ final class Exchange implements AsyncListener {
     }
 
     private void setCookies() {
-        if (ignored) {
+        if (ignored || (stored != null && stored.lostPage)) {
             cookies.withhold();
         } else if (!hasSession()) {
             if (credentials.deletedKey != null || (stored == null && credentials.requestedKey != null && !overtaken)) {

@@ -19,6 +19,8 @@ final class History {
     private long saved;
     /** The request's snapshot if that is no longer the state's, and otherwise null. */
     private Map<String, Object> pinned;
+    /** The state's {@link State#baseVersion} when the snapshot was pinned. */
+    private long pinnedVersion;
 
     boolean hasRead(String name, boolean addedOrRemoved) {
         return reads.names().contains(name) || (addedOrRemoved && reads.hasListing());
@@ -31,6 +33,7 @@ final class History {
     void beforeRefresh(State state, Revision latest) {
         if (pinned == null && saved != 0 && saved != latest.number("version")) {
             pinned = state.wire;
+            pinnedVersion = state.baseVersion();
         }
     }
 
@@ -52,19 +55,27 @@ final class History {
         return pinned != null;
     }
 
-    /** Returns the stored version that equals the snapshot, or 0. */
-    long version(State state) {
-        return pinned == null ? state.version : 0;
+    /** Reports whether a save's snapshot equals a stored version, so that klatch may not need its content. */
+    boolean equalsStoredVersion(State state, Change change) {
+        return pinned == null && state.version != 0 && change.outdated.isEmpty();
     }
 
-    Map<String, Object> content(State state) {
-        return pinned == null ? state.wire : pinned;
+    /** Returns the content of a save's snapshot. */
+    Map<String, Object> content(State state, Change change) {
+        return Revision.apply(Revision.toWire(change.outdated), pinned == null ? state.wire : pinned);
     }
 
-    /** Returns the snapshot without its content. */
-    Snapshot snapshot(State state) {
+    /** Returns a save's snapshot without its content. */
+    Snapshot snapshot(State state, Change change) {
         Set<String> bookkeeping =
                 state.attributes.keySet().stream().filter(Names::isBookkeeping).collect(Collectors.toSet());
-        return new Snapshot(version(state), saved, bookkeeping);
+        return new Snapshot(version(state, change), saved, bookkeeping);
+    }
+
+    private long version(State state, Change change) {
+        if (!change.outdated.isEmpty()) {
+            return 0; // no version has had those values beside the state's others
+        }
+        return pinned == null ? state.baseVersion() : pinnedVersion;
     }
 }

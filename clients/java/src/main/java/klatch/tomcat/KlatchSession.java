@@ -448,22 +448,25 @@ final class KlatchSession extends StandardSession {
         } finally {
             saving.unlock();
         }
-        if (reply == null) {
-            end(notify);
+        if (reply != null && reply.isGone()) { // even if an attempt of this call has ended it
+            endGone(state, notify);
             return;
         }
-        // If it was gone, it is queued for the listeners, even if an attempt of this call has ended it.
-        boolean queued = reply.isGone() && state.hasListener;
         try {
-            if (queued) {
-                klatch.listeners.check(List.of(this));
-            }
-            end(notify && !queued);
+            end(notify);
         } finally {
-            if (reply.receipt() != null) {
+            if (reply != null && reply.receipt() != null) {
                 klatch.listeners.queue.acknowledge(reply.receipt());
             }
         }
+    }
+
+    /** Ends a session that klatch has ended already. If it has listeners, only the server that claims it calls them. */
+    synchronized void endGone(State state, boolean notify) {
+        if (state.hasListener) {
+            klatch.listeners.check(List.of(this));
+        }
+        end(notify && !state.hasListener);
     }
 
     private Reply delete(State state) {

@@ -82,6 +82,11 @@ final class State {
         return Math.max(lastRead, lastSaved);
     }
 
+    /** Returns the version that {@link #wire} is based on, or 0. It has all changes up to that, and maybe later ones. */
+    long baseVersion() {
+        return Math.max(version, lastRead);
+    }
+
     /** Returns an attribute, after adding an absent one if necessary. */
     Attribute attribute(String name) {
         return attributes.computeIfAbsent(name, absent -> new Attribute(name, Attribute.REMOVED));
@@ -89,6 +94,11 @@ final class State {
 
     boolean contains(Attribute attribute) {
         return attributes.get(attribute.name) == attribute;
+    }
+
+    /** Reports whether a request's own attribute is based on a stored value that a save has replaced since. */
+    boolean hasReplaced(Attribute own) {
+        return !attribute(own.name).stored.equals(own.stored);
     }
 
     List<Attribute> select(Predicate<Attribute> condition) {
@@ -125,17 +135,17 @@ final class State {
     }
 
     /**
-     * Returns a node's warning with a group's stream named after its first member. The warning has that name masked, so
-     * this takes another text of the reply, which has it in full.
+     * Returns a node's warning with a group's stream named after its first member. The node masks the stream's name, so
+     * if there are several groups, this names them all.
      */
-    String translate(String warning, String unmasked) {
-        for (Attribute attribute : select(linked -> linked.stored instanceof Group)) {
-            List<String> members = Group.membersOf(attribute.stored);
-            if (unmasked.contains(Group.streamName(members))) {
-                return warning.replaceAll(Names.GROUP + "[\\w*-]*", Matcher.quoteReplacement(members.get(0)));
-            }
-        }
-        return warning;
+    String translate(String warning) {
+        String names = select(attribute -> attribute.stored instanceof Group).stream()
+                .map(attribute -> Group.membersOf(attribute.stored).get(0))
+                .distinct()
+                .collect(Collectors.joining("\" or \""));
+        return names.isEmpty()
+                ? warning
+                : warning.replaceAll(Names.GROUP + "[\\w*-]*", Matcher.quoteReplacement(names));
     }
 
     /**

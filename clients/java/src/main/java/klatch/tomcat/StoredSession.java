@@ -36,6 +36,15 @@ final class StoredSession {
         LOCKED
     }
 
+    /** Whether a save has found the session locked. */
+    private enum Wait {
+        NONE,
+        /** The request takes the lock, only for this save. */
+        ONGOING,
+        /** The time is up, so the next attempt is the last. */
+        OVER
+    }
+
     private static final long MAX_RETRY_NANOS = TimeUnit.SECONDS.toNanos(13);
     private static final long RETRY_PAUSE_NANOS = TimeUnit.MILLISECONDS.toNanos(50);
 
@@ -43,6 +52,8 @@ final class StoredSession {
     final View view;
     /** Whether another request has changed the ID, so that the browser may have newer cookies. */
     volatile boolean replaced;
+    /** Whether the last save was that of a {@linkplain Reply#isLostPage lost page}. */
+    volatile boolean lostPage;
 
     private final KlatchManager manager;
     private final Credentials credentials;
@@ -55,6 +66,8 @@ final class StoredSession {
     private volatile long savedEarlier;
     /** Whether the request is saving in order to enter a locked block, so that it has no response yet. */
     private volatile boolean enteringBlock;
+
+    private volatile Wait wait = Wait.NONE;
 
     private volatile long lastCall = System.nanoTime();
 
@@ -141,14 +154,17 @@ final class StoredSession {
     /**
      * Locks the session if the request has unsaved changes, and reports whether its snapshot is still the latest state.
      * The changes then go with the block's save: a request that loaded them without the block's would get a conflict.
-     * Otherwise the caller must {@link #restart}.
+     * Otherwise the caller must {@link #saveBeforeBlock} and {@link #restart}.
      */
     boolean lockWithChanges() {
         view.encode(false);
-        if (view.state.hasNewKey() || !hasChanges()) {
+        if (view.state.hasNewKey() || !hasChanges() || logsOut()) {
             return false;
         }
         Reply reply = tryLock();
+        if (reply.isLocked()) {
+            reply.orThrow();
+        }
         if (lock == null) {
             return false;
         }
@@ -157,20 +173,24 @@ final class StoredSession {
             if (!view.isUpToDate(latest)) {
                 return false;
             }
-            view.exclusive = true;
+            view.lock();
         }
         credentials.update(reply);
         return true;
     }
 
-    /** Saves and ends this use, and returns the one in which the request goes on to {@link #lockAfter} it. */
-    StoredSession restart() {
+    /** Saves the changes from before a block, and releases the lock if {@link #lockWithChanges} has taken it. */
+    void saveBeforeBlock() {
         enteringBlock = true;
         if (lock == null) {
             save(false);
         } else {
             saveBlock(true);
         }
+    }
+
+    /** Ends this use, and returns the one in which the request goes on to {@link #lockAfter} it. */
+    StoredSession restart() {
         StoredSession next;
         synchronized (session.lock) {
             next = new StoredSession(session, view.exchange);
@@ -237,7 +257,8 @@ final class StoredSession {
         if (!hasChanges()) {
             return;
         }
-        if (isLockedHere() || settle(last, last) == Outcome.LOCKED) {
+        boolean mustWait = isLockedHere() && !logsOut();
+        if (mustWait || settle(last, last) == Outcome.LOCKED) {
             saveUnderLock(last);
         }
     }
@@ -256,33 +277,41 @@ final class StoredSession {
         }
     }
 
+    private boolean logsOut() {
+        synchronized (session.lock) {
+            return view.logsOut();
+        }
+    }
+
     /**
      * A save that waited in klatch would be out of date by its turn, and would hold up the lock's holder here. The
      * request keeps its snapshot, so this save can conflict like any other.
      */
     private void saveUnderLock(boolean last) {
-        long start = System.nanoTime();
-        while (trySaveUnderLock(last) != Outcome.SETTLED) {
+        long deadline = System.nanoTime() + MAX_RETRY_NANOS;
+        while (trySaveUnderLock(last, deadline) != Outcome.SETTLED) {
             // After a login, the old ID cannot get the lock, so its save needs a moment at which no request has it.
             // Waiting in klatch would block a holder on this server, which needs session.saving too.
-            if (System.nanoTime() - start > MAX_RETRY_NANOS) {
-                throw new KlatchException(503, "Another request has locked the session", null);
-            }
             LockSupport.parkNanos(RETRY_PAUSE_NANOS);
         }
+        wait = Wait.NONE;
         releaseLock();
     }
 
-    private Outcome trySaveUnderLock(boolean last) {
-        tryLock();
+    /** Sends the save even without the lock, because only klatch's reply to that says whether a page may be served. */
+    private Outcome trySaveUnderLock(boolean last, long deadline) {
+        Reply reply = tryLock();
+        boolean timedOut = reply.isLocked() || System.nanoTime() - deadline > 0;
+        wait = timedOut ? Wait.OVER : Wait.ONGOING;
         view.encode(last);
         return settle(last, true);
     }
 
-    /** Takes the lock without a reload, unless the ID has ended or been replaced. */
+    /** Takes the lock without a reload, unless the wait times out, or the ID has ended or been replaced. */
     private Reply tryLock() {
         Reply reply = send(ClusterLock.acquisition(view.state.storedKey));
-        if (!reply.isGone() && reply.status() != 409) { // a login or an early save may succeed even then
+        boolean denied = reply.isLocked() || reply.isGone() || reply.status() == 409;
+        if (!denied) {
             takeLock(reply.orThrow());
         }
         return reply;
@@ -318,6 +347,9 @@ final class StoredSession {
     }
 
     private boolean hasChanges() {
+        if (lostPage && view.state.storedKey == null && view.exchange.isCommitted()) {
+            return false; // the page was served without this session's cookie
+        }
         synchronized (session.lock) {
             if (view.exchange == null) {
                 view.forgetSuperseded();
@@ -330,6 +362,7 @@ final class StoredSession {
         Key oldKey = view.state.storedKey;
         List<Attribute> attributes = List.of();
         Change change;
+        Reply reply;
         session.saving.lock();
         State state = view.state;
         try {
@@ -338,20 +371,22 @@ final class StoredSession {
                 if (!hasChanges()) {
                     return Outcome.SETTLED;
                 }
-                if (state.storedKey != null && form == Form.VERSION && view.history.version(state) == 0) {
-                    return Outcome.OUTDATED;
-                }
                 attributes = view.beginSave();
                 change = new Change(manager, state, attributes);
-                checkAuthors(change);
-                snapshot = state.storedKey == null ? null : snapshot(change, form);
+                if (state.storedKey != null
+                        && form == Form.VERSION
+                        && !view.history.equalsStoredVersion(state, change)) {
+                    return Outcome.OUTDATED;
+                }
+                checkAuthors();
+                snapshot = state.storedKey == null ? creationSnapshot(change) : snapshot(change, form);
             }
             Map<String, Object> written = Revision.toWire(change.values);
-            Reply reply = send(newWrite(change, release).change(change.fields, written, snapshot));
+            reply = send(newWrite(change, release).change(change.fields, written, snapshot));
             if (reply.isOutdated() && form == Form.VERSION) {
                 return Outcome.OUTDATED;
             }
-            if (lock == null && oldKey != null && reply.isError("session-locked")) {
+            if (reply.isLocked() && lock == null && oldKey != null && wait != Wait.OVER) {
                 return Outcome.LOCKED;
             }
             if (reply.status() == 413) {
@@ -359,16 +394,23 @@ final class StoredSession {
                 throw new KlatchException(500, reply.describe() + largest, null);
             }
             logConflict(reply);
-            if (reply.isRefused()) {
-                refused(reply);
+            lostPage = reply.isLostPage();
+            if (lostPage || reply.isRefused()) {
+                lost(reply);
                 return Outcome.SETTLED;
             }
-            accepted(reply.orThrow(), attributes, written, release);
+            if (!reply.hasEndedSession()) {
+                accepted(reply.orThrow(), attributes, written, release);
+            }
         } finally {
             synchronized (session.lock) {
                 attributes.forEach(attribute -> attribute.sending = null);
             }
             session.saving.unlock();
+        }
+        if (reply.hasEndedSession()) {
+            ended(state);
+            return Outcome.SETTLED;
         }
         if (change.fields.containsKey("keepSecret") && state.key.equals(credentials.requestedKey)) {
             manager.warnings.sessionFixation();
@@ -381,9 +423,8 @@ final class StoredSession {
     }
 
     /** Refuses a change that a thread may have made for a detached request, whose reads this snapshot cannot show. */
-    private void checkAuthors(Change change) {
-        boolean logsOut = change.endsLogin() && change.user.isEmpty();
-        if (view.exclusive || logsOut || view.state != session.views.state) {
+    private void checkAuthors() {
+        if (view.exclusive || view.logsOut() || view.state != session.views.state) {
             return;
         }
         if (view.coauthors().anyMatch(session.views::isDetached)) {
@@ -392,17 +433,32 @@ final class StoredSession {
     }
 
     private Snapshot snapshot(Change change, Form form) {
-        Snapshot snapshot = view.history.snapshot(view.state);
-        if (view.exchange != null) {
-            snapshot.withRequest(manager.framework, view.exchange.method(), view.exchange.route());
+        Snapshot snapshot = describe(view.history.snapshot(view.state, change));
+        if (lock != null && (wait != Wait.NONE || enteringBlock)) {
+            snapshot.waited();
         }
         if (form == Form.VERSION) {
             return snapshot;
         }
-        snapshot.withContent(view.history.content(view.state), view.state.toWire(view.carriedReads()))
+        snapshot.withContent(view.history.content(view.state, change), view.state.toWire(view.carriedReads()))
                 .withStatus(enteringBlock ? 200 : view.exchange.status());
         boolean mayLose = !view.state.hasNewKey() && change.user.equals(change.previousUser);
         return form == Form.YIELDING && mayLose ? snapshot.yielding() : snapshot;
+    }
+
+    /** Returns the snapshot for a new session, or null if that cannot lose a race. */
+    private Snapshot creationSnapshot(Change change) {
+        if (!credentials.replacesDeadCookie(change.user)) {
+            return null;
+        }
+        return describe(Snapshot.empty()).withStatus(view.exchange.status());
+    }
+
+    private Snapshot describe(Snapshot snapshot) {
+        Exchange exchange = view.exchange;
+        return exchange == null
+                ? snapshot
+                : snapshot.withRequest(manager.framework, exchange.method(), exchange.route());
     }
 
     private Call newWrite(Change change, boolean release) {
@@ -425,29 +481,42 @@ final class StoredSession {
         return call.header("Klatch-Lock", lock == null ? null : lock.token).after(state.newest());
     }
 
-    /** Fails the request, unless that would cut a stream without need. */
-    private void refused(Reply reply) {
-        if (view.exchange == null || view.state.hasNewKey()) {
-            throw reply.refusal();
+    /** Gives up the changes, and fails the request, unless klatch has it served, or that would only cut a stream. */
+    private void lost(Reply reply) {
+        boolean mayGoOn = view.exchange != null && !view.state.hasNewKey();
+        if (mayGoOn) {
+            synchronized (session.lock) {
+                view.drop();
+            }
         }
-        synchronized (session.lock) {
-            view.drop();
-        }
-        if (enteringBlock || !view.exchange.isCommitted()) {
-            throw reply.refusal();
+        boolean streams = mayGoOn && !enteringBlock && view.exchange.isCommitted();
+        if (!reply.isLostPage() && !streams) {
+            reply.orThrow();
         }
     }
 
+    /** Goes on as after {@code invalidate()}, because klatch has completed a logout by ending the session. */
+    private void ended(State state) {
+        credentials.deletedKey = state.storedKey;
+        forgetLock();
+        session.endGone(state, true);
+    }
+
+    /** Reports whether the request has ended this session itself. */
+    boolean isEndedByRequest() {
+        return credentials.deletedKey != null && credentials.deletedKey.equals(view.state.storedKey);
+    }
+
     private void logConflict(Reply reply) {
-        if (reply.warning() == null) {
-            return;
+        if (reply.warning() != null) {
+            String warning;
+            synchronized (session.lock) {
+                warning = view.state.translate(reply.warning());
+            }
+            manager.conflicts.add(warning);
+        } else if (reply.isLostPage() && reply.isLocked()) { // klatch does not know that this save has waited
+            manager.conflicts.add("a page has waited too long for its session's lock, and its changes were dropped");
         }
-        String unmasked = reply.isRefused() ? reply.describe() : reply.conflictingAttribute();
-        String warning;
-        synchronized (session.lock) {
-            warning = view.state.translate(reply.warning(), unmasked);
-        }
-        manager.conflicts.add(warning);
     }
 
     private void accepted(Reply reply, List<Attribute> attributes, Map<String, Object> written, boolean released) {
@@ -460,16 +529,15 @@ final class StoredSession {
                 view.drop();
                 view.state.lastSaved = result.number("version"); // the next page must see a flash message
             } else {
+                view.saved(attributes);
                 view.state.saved(result, attributes, written);
                 session.views.runningIn(view.state).forEach(other -> other.history.afterSharedSave(result));
                 view.history.afterOwnSave(reply.savedVersion(), written);
-                view.saved();
             }
             view.exclusive &= !released;
         }
-        if (lock != null && released) {
-            lock.forget();
-            lock = null;
+        if (released) {
+            forgetLock();
         } else if (lock != null) {
             lock.key = view.state.key;
         }
@@ -543,6 +611,13 @@ final class StoredSession {
             view.unlock();
         }
         releaseLock();
+    }
+
+    private void forgetLock() {
+        if (lock != null) {
+            lock.forget();
+            lock = null;
+        }
     }
 
     private void releaseLock() {

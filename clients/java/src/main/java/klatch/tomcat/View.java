@@ -24,6 +24,11 @@ import klatch.common.Values;
  *
  * <p>Requests share their objects, so nobody can tell who has changed one in place. Each request therefore serializes
  * all that it has used. That may catch another request halfway through a change, but that one serializes it again.
+ *
+ * <p>Sharing must not undo a change under the lock. A slow page reads the cart, a locked checkout on the same server
+ * empties it, and the page then sets a repriced copy of the old cart. That assignment goes to a <em>private</em>
+ * attribute, which other requests do not see. klatch validates it against the cart that the page has read, as if the
+ * page ran on another server.
  */
 final class View {
     /** The request, or null for the manager's own work. */
@@ -46,6 +51,9 @@ final class View {
     private final Set<String> assigned = new HashSet<>();
     /** The encodings that have lost a conflict. They are sent again only with a further change. */
     private final Map<Attribute, Object> dropped = new HashMap<>();
+
+    /** The private attributes, including those that the request has yet to assign. */
+    private final Map<String, Attribute> privateAttributes = new HashMap<>();
 
     private boolean hasSaved;
     private long lastEncoding;
@@ -143,6 +151,28 @@ final class View {
         }
     }
 
+    /** Notes that a lock holder is about to change the stored value of an attribute, or may yet. */
+    void yieldToHolder(Attribute shared) {
+        // Like a blind assignment, a login or logout may replace a change under the lock.
+        if (history.hasRead(shared.name, false) && !manager.users.isIdentifiedBy(shared.name)) {
+            Attribute own = shared.reverted();
+            own.isPrivate = true;
+            privateAttributes.putIfAbsent(own.name, own);
+        }
+    }
+
+    /** Returns the attribute that an assignment of this request changes: a private one, or else the shared one. */
+    Attribute target(Attribute shared) {
+        if (!exclusive && isUsedByHolder(shared)) {
+            yieldToHolder(shared);
+        }
+        return privateAttributes.getOrDefault(shared.name, shared);
+    }
+
+    private boolean isUsedByHolder(Attribute attribute) {
+        return session.views.others(this).anyMatch(other -> other.exclusive && other.uses(attribute));
+    }
+
     void assign(Attribute attribute) {
         use(attribute);
         assigned.add(attribute.name);
@@ -225,6 +255,7 @@ final class View {
     void moveTo(State next) {
         used.replaceAll((name, attribute) -> attribute.copy());
         next.attributes.putAll(used);
+        privateAttributes.clear();
         state = next;
     }
 
@@ -267,7 +298,11 @@ final class View {
     }
 
     private boolean shares(Attribute attribute) {
-        return attribute.decoded && uses(attribute) && !exclusive && !setsUser(attribute);
+        return attribute.decoded && uses(attribute) && !exclusive && !setsUser(attribute) && !hasPrivateChanges();
+    }
+
+    private boolean hasPrivateChanges() {
+        return privateAttributes.values().stream().anyMatch(this::uses);
     }
 
     private void encodeOwn(boolean last) {
@@ -370,25 +405,54 @@ final class View {
     }
 
     /** Returns what has changed, and all that the request has set. */
+    private Stream<Attribute> writes() {
+        return own().filter(attribute -> attribute.isUnsaved() || assigned.contains(attribute.name));
+    }
+
+    /** Reports whether the next save removes the session's user. */
+    boolean logsOut() {
+        List<Attribute> accepted =
+                writes().filter(attribute -> !isRejected(attribute)).collect(Collectors.toList());
+        return !state.user.isEmpty()
+                && Change.userAfter(manager.users, state, accepted).isEmpty();
+    }
+
+    /** Returns the attributes of the next save. */
     List<Attribute> beginSave() {
-        List<Attribute> changes = own().filter(attribute -> attribute.isUnsaved() || assigned.contains(attribute.name))
-                .collect(Collectors.toList());
-        if (changes.stream().anyMatch(attribute -> attribute.rejected && !hasRemoved(attribute))) {
+        if (logsOut()) { // it goes ahead without them, or a thief could keep it out by making his own request fail
+            used.values().removeIf(this::isRejected);
+        }
+        List<Attribute> writes = writes().collect(Collectors.toList());
+        if (writes.stream().anyMatch(this::isRejected)) {
             throw new KlatchException(
                     409, "The session has changes of a request that has failed or lost its lock", null);
         }
-        changes.forEach(Attribute::beginSave);
-        return changes;
+        writes.forEach(Attribute::beginSave);
+        return writes;
     }
 
-    private boolean hasRemoved(Attribute attribute) {
-        return attribute.value == null && assigned.contains(attribute.name);
+    private boolean isRejected(Attribute attribute) {
+        boolean removed = attribute.value == null && assigned.contains(attribute.name);
+        return attribute.rejected && !removed;
     }
 
     /** Notes that its changes have lost a conflict. The request keeps its objects, but later ones do not get them. */
     void drop() {
         own().forEach(attribute -> dropped.put(attribute, attribute.encoded));
+        own().forEach(this::revertAfterChangeOfId);
         session.views.detach(List.of(this));
+    }
+
+    /** Hides a change in place from later requests, if another request's login has taken the object to a new ID. */
+    private void revertAfterChangeOfId(Attribute attribute) {
+        State latest = session.views.state;
+        if (latest.key.equals(state.key) || !attribute.isUnsaved() || Values.isPlain(attribute.value)) {
+            return;
+        }
+        Attribute moved = latest.attribute(attribute.name);
+        if (moved.value == attribute.value && !isUsedByHolder(moved)) {
+            latest.revert(moved);
+        }
     }
 
     /** Ends the request's authorship, except of unsaved changes that another request might still save. */
@@ -400,10 +464,33 @@ final class View {
         }
     }
 
-    void saved() {
+    /** Notes a successful save. The state has yet to apply it. */
+    void saved(List<Attribute> sent) {
+        sent.stream().filter(Attribute::sendsChange).forEach(this::publish);
         dropped.clear();
         assigned.clear();
         hasSaved = true;
+    }
+
+    /** Lets the other requests know of a saved change. */
+    private void publish(Attribute attribute) {
+        if (attribute.isPrivate) {
+            attribute.isPrivate = false;
+            privateAttributes.remove(attribute.name);
+            state.attributes.put(attribute.name, attribute);
+        }
+        if (exclusive) {
+            session.views
+                    .runningIn(state)
+                    .filter(other -> other != this)
+                    .forEach(other -> other.yieldToHolder(attribute));
+        }
+    }
+
+    /** Begins the exclusive use, in which the request's reads count as new. */
+    void lock() {
+        privateAttributes.clear();
+        exclusive = true;
     }
 
     /** Ends the exclusive use. Equal values that needed no save must not overwrite the next holder's changes later. */
@@ -416,9 +503,10 @@ final class View {
     void discard() {
         own().forEach(attribute -> {
             attribute.rejected |= exclusive || setsUser(attribute);
-            if (exclusive || session.views.others(this).noneMatch(other -> other.exclusive && other.uses(attribute))) {
+            if (exclusive || !isUsedByHolder(attribute)) {
                 state.revert(attribute);
             }
+            revertAfterChangeOfId(attribute);
         });
         exclusive = false;
     }

@@ -173,10 +173,11 @@ final class Views {
     /** Sets an attribute, or removes it if the value is null. */
     void set(String name, Object value, boolean excluded) {
         List<View> callers = callers();
-        Attribute attribute = visibleState().attribute(name);
         if (callers.stream().anyMatch(view -> view.holds(name, value))) {
             return; // frameworks set again what they have read, which must not undo another server's change
         }
+        Attribute shared = visibleState().attribute(name);
+        Attribute attribute = own() == null ? shared : own().target(shared);
         if (Values.isPlain(value)) { // an object may contain the previous one
             attribute.authors.clear();
         }

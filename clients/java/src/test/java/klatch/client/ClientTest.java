@@ -35,10 +35,15 @@ class ClientTest extends FakeCluster {
         return request.body().matches("(?s).*\"wait\":\"[1-9].*");
     }
 
-    @Test
-    void nodeWithoutSnapshotsMustBeUpgraded() throws Exception {
+    @ParameterizedTest
+    @ValueSource(
+            strings = {
+                "json: unknown field \"snapshot\"",
+                "Field \"snapshot\" belongs to a save or a rotation: a new session has none."
+            })
+    void olderNodeMustBeUpgraded(String detail) throws Exception {
         FakeNode node = node("a");
-        node.handler = request -> new FakeNode.Response(400, Map.of("detail", "json: unknown field \"snapshot\""));
+        node.handler = request -> new FakeNode.Response(400, Map.of("detail", detail));
         connect(node);
         var failure =
                 assertThrows(KlatchException.class, () -> client.send(save()).orThrow());
@@ -181,6 +186,21 @@ class ClientTest extends FakeCluster {
                 List.of("/v1/session/save?wait=0s", "/v1/session/save?wait=3600000ms", "/v1/session/save?wait=0s"),
                 node.calls.stream().map(FakeNode.Request::target).toList());
         assertEquals(TimeUnit.SECONDS.toNanos(13), Timing.DEFAULT.lockWait);
+    }
+
+    @Test
+    void waitEndsWithTheLastRefusal() throws Exception {
+        FakeNode node = node("a");
+        node.handler = request -> {
+            if (request.target().endsWith("wait=0s")) {
+                return LOCKED;
+            }
+            Thread.sleep(200);
+            return new FakeNode.Response(423, Map.of("outcome", "dropped"));
+        };
+        lockWait = TimeUnit.MILLISECONDS.toNanos(100);
+        connect(node);
+        assertTrue(client.send(save()).isLostPage());
     }
 
     @Test

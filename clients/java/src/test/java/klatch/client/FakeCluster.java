@@ -37,6 +37,7 @@ public abstract class FakeCluster {
     volatile Monitor.Resolver resolver = InetAddress::getAllByName;
     long interval = TimeUnit.MILLISECONDS.toNanos(20);
     long attempt = NEVER;
+    long lockWait = NEVER;
     SSLContext tls;
     Client client;
 
@@ -61,7 +62,7 @@ public abstract class FakeCluster {
             }
         };
         client = new Client(
-                settings, logger, host -> resolver.resolve(host), new Timing(interval, attempt, NEVER, NEVER));
+                settings, logger, host -> resolver.resolve(host), new Timing(interval, attempt, NEVER, lockWait));
     }
 
     /** Starts the client, and waits for its first probes. */

@@ -112,6 +112,7 @@ class LifecycleTest extends ClusterFixture {
 
     @Test
     void slowRequestDoesNotUndoLogout() throws Exception {
+        browser.heldMethod = "POST";
         browser.set(a, "user", "eve");
         var slow = browser.hold(a, session -> {}, session -> session.setAttribute("x", 1));
         browser.change(b, HttpSession::invalidate);
@@ -122,6 +123,7 @@ class LifecycleTest extends ClusterFixture {
     @ParameterizedTest
     @ValueSource(booleans = {true, false})
     void slowRequestDoesNotUndoLogoutThatKeepsTheSession(boolean sameServer) throws Exception {
+        browser.heldMethod = "POST";
         browser.set(a, "user", "gil");
         var slow = browser.hold(a, session -> {}, session -> {
             session.setAttribute("user", "gil");

@@ -267,7 +267,7 @@ class RequestsTest extends ClusterFixture {
     @Test
     void failedSaveKeepsItsStatusBehindAnErrorPage() throws Exception {
         browser.set(a, "x", 1);
-        var page = browser.visit(a, (request, response) -> {
+        var page = browser.send("POST", a.url, (request, response) -> {
             if (request.getDispatcherType() == DispatcherType.REQUEST) {
                 browser.change(b, HttpSession::invalidate);
                 request.getSession().setAttribute("x", 2);

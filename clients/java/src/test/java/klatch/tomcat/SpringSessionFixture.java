@@ -6,10 +6,12 @@ import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertNotNull;
 import static org.junit.jupiter.api.Assertions.assertNull;
 import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTimeout;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.io.IOException;
 import java.io.Serializable;
+import java.time.Duration;
 import java.time.Instant;
 import java.util.ArrayList;
 import java.util.Collection;
@@ -17,18 +19,23 @@ import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.UUID;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.Future;
 import java.util.concurrent.atomic.AtomicReference;
 import java.util.stream.Stream;
+import klatch.client.FakeCluster;
 import klatch.common.UserAttributes;
+import klatch.spring.HealthSource;
 import klatch.spring.session.KlatchSession;
 import org.junit.jupiter.api.AfterAll;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.ValueSource;
 import org.springframework.boot.builder.SpringApplicationBuilder;
 import org.springframework.context.ConfigurableApplicationContext;
 import org.springframework.context.event.EventListener;
@@ -251,6 +258,19 @@ abstract class SpringSessionFixture extends ClusterFixture {
     }
 
     @Test
+    void pageWithADeadCookieStartsNoSessionAfterALogin() throws Exception {
+        post(this::logIn);
+        Browser late = browser.copy();
+        post(session -> {
+            session.set(USER, "bob");
+            session.changeId();
+        });
+        Step stamp = session -> session.set("n", 1);
+        assertEquals(new Browser.Page(200, "ok", List.of()), send(late, "GET", "/", stamp));
+        assertEquals(409, send(late, "POST", "/", stamp).status());
+    }
+
+    @Test
     void logoutIsFinal() throws Exception {
         Step rotatingLogout = session -> {
             session.set(USER, null);
@@ -413,6 +433,47 @@ abstract class SpringSessionFixture extends ClusterFixture {
             }
             assertEquals(want, ownEvents());
         }
+    }
+
+    @ParameterizedTest
+    @ValueSource(strings = {"nothing", "new ID", "block"})
+    void logoutPassesTheLockAndItsWaiters(String then) throws Exception {
+        post(this::logIn);
+        Browser thief = browser.copy();
+        Step logout = session -> {
+            session.set(USER, null);
+            switch (then) {
+                case "new ID" -> session.changeId();
+                case "block" -> session.locked(() -> {});
+                default -> {}
+            }
+        };
+        var locked = new CompletableFuture<Void>();
+        var released = new CompletableFuture<Void>();
+        var holder = Browser.inBackground(() -> send(
+                thief,
+                "POST",
+                "/",
+                session -> session.locked(() -> {
+                    locked.complete(null);
+                    released.join();
+                })));
+        locked.get();
+        var health = application.getBean(HealthSource.class).getHealth();
+        long calls = health.getCalls();
+        var waiter = Browser.inBackground(() -> send(thief, "POST", "/", session -> session.set("n", 1)));
+        FakeCluster.await(() -> health.getCalls() >= calls + 3); // its load, and both steps of its save
+        try {
+            assertTimeout(Duration.ofSeconds(10), () -> post(logout)); // the waiter's turn would take 13
+        } finally {
+            released.complete(null);
+        }
+        holder.get();
+        assertEquals(Map.of(), browser.cookies);
+        assertEquals(409, waiter.get().status());
+        assertNull(read(thief, USER));
+        FakeCluster.await(() -> ownEvents().size() > 1);
+        assertEquals(List.of(SessionCreatedEvent.class, SessionDeletedEvent.class), ownEvents());
     }
 
     private List<?> ownEvents() {

@@ -29,7 +29,7 @@ public class ReactiveKlatchSessionRepository
 
     @Override
     public Mono<Void> save(KlatchSession session) {
-        return workers.runWaiting(session.stored, () -> sessions.save(session, Visit.NO_STATUS));
+        return workers.save(session.stored, () -> sessions.save(session, Visit.NO_STATUS));
     }
 
     @Override

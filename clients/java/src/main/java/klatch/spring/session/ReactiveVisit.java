@@ -52,17 +52,18 @@ final class ReactiveVisit extends Visit implements ReactiveSessionRepository<Kla
     /** Loads or creates the session. Spring's manager saves it before the response is committed. */
     Mono<WebSession> open(WebSessionIdResolver resolver) {
         var manager = new DefaultWebSessionManager();
-        manager.setSessionIdResolver(resolver);
+        var ids = new DeferredIds(resolver);
+        manager.setSessionIdResolver(ids);
         manager.setSessionStore(new SpringSessionWebSessionStore<>(this));
         return manager.getSession(with(new ServerHttpResponseDecorator(response) {
             @Override
             public void beforeCommit(Supplier<? extends Mono<Void>> save) {
-                super.beforeCommit(() -> Mono.defer(() -> commit(save, resolver)));
+                super.beforeCommit(() -> Mono.defer(() -> commit(save, ids)));
             }
         }));
     }
 
-    private Mono<Void> commit(Supplier<? extends Mono<Void>> save, WebSessionIdResolver resolver) {
+    private Mono<Void> commit(Supplier<? extends Mono<Void>> save, DeferredIds ids) {
         if (responding) {
             return Mono.empty();
         }
@@ -71,7 +72,8 @@ final class ReactiveVisit extends Visit implements ReactiveSessionRepository<Kla
                 ? 200
                 : response.getStatusCode().value();
         return save.get().doOnError(this::failIfCausedByKlatch).then(Mono.fromRunnable(() -> {
-            sendVersion(resolver);
+            ids.send();
+            sendVersion(ids.resolver);
             committed = true;
         }));
     }
@@ -135,9 +137,7 @@ final class ReactiveVisit extends Visit implements ReactiveSessionRepository<Kla
                 deferredKey = own.key;
                 return Mono.empty();
             }
-            return own.stored.needsSave()
-                    ? workers.runWaiting(own.stored, () -> sessions.save(own, status))
-                    : Mono.empty();
+            return own.stored.needsSave() ? workers.save(own.stored, () -> sessions.save(own, status)) : Mono.empty();
         });
     }
 
@@ -163,10 +163,17 @@ final class ReactiveVisit extends Visit implements ReactiveSessionRepository<Kla
     }
 
     private <T> Mono<T> runBlock(Supplier<? extends Mono<T>> block) {
-        return workers.callWaiting(session.stored, this::beforeBlock).flatMap(acquired -> Mono.defer(block)
+        Mono<Boolean> lock = saveLogout().then(workers.callWaiting(session.stored, this::beforeBlock));
+        return lock.flatMap(acquired -> Mono.defer(block)
                 .materialize()
                 .delayUntil(outcome -> workers.run(() -> afterBlock(acquired)))
                 .dematerialize());
+    }
+
+    /** Saves a logout that precedes a block at once, because the block has to queue for its turn. */
+    private Mono<Void> saveLogout() {
+        return Mono.defer(
+                () -> session.stored.logsOut() ? workers.run(() -> sessions.save(session, NO_STATUS)) : Mono.empty());
     }
 
     @Override
@@ -193,5 +200,42 @@ final class ReactiveVisit extends Visit implements ReactiveSessionRepository<Kla
                 .flatMap(List::stream)
                 .filter(cookie -> cookie.getName().endsWith(VersionCookie.SUFFIX))
                 .map(HttpCookie::getValue);
+    }
+
+    /** Holds back the session cookie. Spring's manager sets it before the save, on whose outcome it depends. */
+    private final class DeferredIds implements WebSessionIdResolver {
+        final WebSessionIdResolver resolver;
+        private volatile String newId;
+        private volatile boolean expired;
+
+        DeferredIds(WebSessionIdResolver resolver) {
+            this.resolver = resolver;
+        }
+
+        @Override
+        public List<String> resolveSessionIds(ServerWebExchange current) {
+            return resolver.resolveSessionIds(current);
+        }
+
+        @Override
+        public void setSessionId(ServerWebExchange current, String id) {
+            newId = id;
+        }
+
+        @Override
+        public void expireSession(ServerWebExchange current) {
+            expired = true;
+        }
+
+        void send() {
+            if (isLostPage()) {
+                return;
+            }
+            if (expired || hasEnded()) {
+                resolver.expireSession(exchange);
+            } else if (newId != null) {
+                resolver.setSessionId(exchange, newId);
+            }
+        }
     }
 }

@@ -10,6 +10,7 @@ import jakarta.servlet.http.HttpServletRequest;
 import jakarta.servlet.http.HttpServletResponse;
 import jakarta.servlet.http.HttpSession;
 import java.io.IOException;
+import java.util.List;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.locks.ReentrantLock;
 import java.util.stream.Stream;
@@ -21,9 +22,9 @@ import org.springframework.session.SessionRepository;
 import org.springframework.session.web.http.HttpSessionIdResolver;
 import org.springframework.util.Assert;
 
-/** A servlet request, and the repository that Spring's filter uses for it. */
+/** A servlet request, and the repository and resolver of IDs that Spring's filter uses for it. */
 final class ServletVisit extends Visit
-        implements SessionRepository<KlatchSession>, SessionLock.Provider, AsyncListener {
+        implements SessionRepository<KlatchSession>, HttpSessionIdResolver, SessionLock.Provider, AsyncListener {
     private static final String FAILURE_PAGE = "The session could not be loaded or saved.\r\n";
 
     private final HttpSessionIdResolver resolver;
@@ -100,6 +101,9 @@ final class ServletVisit extends Visit
     public void save(KlatchSession own) {
         finishing |= hasLock() && Requests.isStreamOrDownload(response);
         run(() -> own.stored.save(response.getStatus(), finishing && !turn.isLocked()));
+        if (hasEnded() && !isCommitted()) {
+            expireSession(request, response); // Spring does that only after invalidate()
+        }
         sendVersion();
     }
 
@@ -107,6 +111,24 @@ final class ServletVisit extends Visit
     public void deleteById(String id) {
         sessions.delete(id, this);
         sendVersion();
+    }
+
+    @Override
+    public List<String> resolveSessionIds(HttpServletRequest current) {
+        return resolver.resolveSessionIds(current);
+    }
+
+    /** Spring calls this after the save of a new ID, even if that has stored nothing. */
+    @Override
+    public void setSessionId(HttpServletRequest current, HttpServletResponse target, String id) {
+        if (!isLostPage() && !hasEnded()) {
+            resolver.setSessionId(current, target, id);
+        }
+    }
+
+    @Override
+    public void expireSession(HttpServletRequest current, HttpServletResponse target) {
+        resolver.expireSession(current, target);
     }
 
     /** Lets the resolver write a session cookie, to copy its attributes. A resolver for headers writes none. */

@@ -53,7 +53,7 @@ final class SessionFilter extends SessionRepositoryFilter<KlatchSession> {
         }
         ServletVisit visit = visitOf(request, response);
         var filter = new SessionRepositoryFilter<>(visit);
-        filter.setHttpSessionIdResolver(resolver);
+        filter.setHttpSessionIdResolver(visit);
         Visit outer = sessions.current.get();
         sessions.current.set(visit);
         try {

@@ -34,6 +34,8 @@ final class StoredSession {
     volatile boolean ended;
     /** Whether another request has changed the ID, so that the browser may have newer cookies. */
     volatile boolean replaced;
+    /** Whether the last save was that of a {@linkplain Reply#isLostPage lost page}. */
+    volatile boolean lostPage;
 
     /** The version that has this request's last write, or 0. */
     volatile long lastWrite;
@@ -45,7 +47,7 @@ final class StoredSession {
     /** The changes that have lost a conflict. They are sent again only with a further change. */
     private volatile Map<String, Object> dropped = Map.of();
 
-    private String user = "";
+    private volatile String user = "";
     private boolean hasListener;
     // The snapshot, as in docs/reference/clients.md, "Saving".
     private Map<String, Object> wire = Map.of();
@@ -140,7 +142,17 @@ final class StoredSession {
         return !ended && needsSave(session.attributes.changes());
     }
 
+    /** Reports whether the next save removes the session's user. Any thread may ask, at any time. */
+    boolean logsOut() {
+        return !user.isEmpty()
+                && currentUser().isEmpty() // which spares other saves the encoding
+                && userAfter(session.attributes.changes()).isEmpty();
+    }
+
     private boolean needsSave(Map<String, Object> changes) {
+        if (lostPage && key == null) { // only a login may replace the cookie of the login that the page has lost to
+            return !userAfter(changes).isEmpty();
+        }
         return !session.key.equals(key)
                 || !session.getMaxInactiveInterval().equals(timeout)
                 || !(changes.isEmpty() || changes.equals(dropped));
@@ -202,7 +214,8 @@ final class StoredSession {
             wire.forEach(written::putIfAbsent); // klatch starts an empty session, but Spring keeps the attributes
         }
 
-        Reply reply = send(newWrite(newUser, release).change(fields, written, key == null ? null : newSnapshot()));
+        Snapshot first = key == null ? creationSnapshot(newUser, status) : newSnapshot();
+        Reply reply = send(newWrite(newUser, release).change(fields, written, first));
         if (reply.isOutdated()) {
             Snapshot snapshot =
                     snapshotWithContent(changes, status, !hasNewKey && newUser.equals(user) && lock == null);
@@ -216,7 +229,9 @@ final class StoredSession {
             timeout = newTimeout;
         } else {
             dropped = changes;
-            session.setMaxInactiveInterval(timeout);
+            if (key != null) {
+                session.setMaxInactiveInterval(timeout);
+            }
         }
     }
 
@@ -235,11 +250,20 @@ final class StoredSession {
         return visit.describe(new Snapshot(version, saved, sessions.bookkeeping));
     }
 
-    private Snapshot snapshotWithContent(Map<String, Object> changes, int status, boolean mayLose) {
-        Snapshot snapshot = newSnapshot().withContent(wire, session.attributes.reads());
-        if (status != Visit.NO_STATUS) {
-            snapshot.withStatus(status);
+    /** Returns the snapshot for a new session, or null if that cannot lose a race. */
+    private Snapshot creationSnapshot(String newUser, int status) {
+        if (!visit.credentials.replacesDeadCookie(newUser)) {
+            return null;
         }
+        return withStatus(visit.describe(Snapshot.empty()), status);
+    }
+
+    private static Snapshot withStatus(Snapshot snapshot, int status) {
+        return status == Visit.NO_STATUS ? snapshot : snapshot.withStatus(status);
+    }
+
+    private Snapshot snapshotWithContent(Map<String, Object> changes, int status, boolean mayLose) {
+        Snapshot snapshot = withStatus(newSnapshot().withContent(wire, session.attributes.reads()), status);
         // A page that may only have shown a cart must not undo an addition.
         return mayLose && visit.isPage() && session.attributes.hasUnstable(changes) ? snapshot.yielding() : snapshot;
     }
@@ -272,11 +296,16 @@ final class StoredSession {
     /** Continues from the reply to a write, and reports whether the changes were saved. It throws for a failure. */
     private boolean accept(Reply reply, boolean released) {
         logConflict(reply);
-        if (reply.isRefused()) {
-            if (visit.isCommitted() && session.key.equals(key)) {
-                return false; // a conflict cuts no stream
-            }
-            throw reply.refusal();
+        lostPage = reply.isLostPage();
+        if (lostPage) {
+            return false;
+        }
+        if (reply.isRefused() && visit.isCommitted() && session.key.equals(key)) {
+            return false; // a conflict cuts no stream
+        }
+        if (reply.hasEndedSession()) { // klatch has queued it for the listeners, so Events publishes its end
+            forget();
+            return false;
         }
         if (reply.isGone() && !visit.isRequest()) { // as when a login expires a session whose owner has just logged out
             ended = true;
@@ -343,6 +372,13 @@ final class StoredSession {
                 reply.orThrow();
                 visit.afterCall(() -> sessions.events.deleted(session, reply.receipt()));
             }
+        }
+        forget();
+    }
+
+    /** Notes that the request has ended the session. */
+    private void forget() {
+        if (key != null && !ended) {
             visit.credentials.deletedKey = key;
         }
         ended = true;
@@ -354,8 +390,11 @@ final class StoredSession {
         if (key == null || ended || lock != null) {
             return false;
         }
-        if (!session.key.equals(key)) {
+        if (!session.key.equals(key) || logsOut()) {
             save(200, false);
+        }
+        if (ended) {
+            return false;
         }
         Reply reply = send(ClusterLock.acquisition(key).after(lastWrite)).orThrow();
         keepLock(reply);
@@ -384,9 +423,6 @@ final class StoredSession {
         Snapshot snapshot = snapshotWithContent(changes, 200, true).dryRun();
         Reply reply = send(newWrite(user, false).change(Map.of(), Revision.toWire(writes), snapshot));
         logConflict(reply);
-        if (reply.isRefused()) {
-            throw reply.refusal();
-        }
         var keep = (List<?>) reply.orThrow().json().getOrDefault("keep", List.of());
         writes.keySet().removeIf(name -> !keep.contains(Names.accepted(name)));
         var kept = new HashMap<String, Object>();

@@ -148,6 +148,16 @@ class Visit {
         return session != null && session.getId().equals(id);
     }
 
+    /** Reports whether the request is a {@linkplain klatch.client.Reply#isLostPage lost page}, and sets no cookie. */
+    final boolean isLostPage() {
+        return session != null && session.stored.lostPage;
+    }
+
+    /** Reports whether the request's session has ended, as it may in the save of a logout. */
+    final boolean hasEnded() {
+        return session != null && session.isExpired();
+    }
+
     final boolean hasLock() {
         return session != null && session.stored.hasLock();
     }
@@ -189,6 +199,9 @@ class Visit {
 
     /** Returns the new value of the version cookie, "" to delete it, or null to leave it. */
     final String newVersionCookie() {
+        if (isLostPage()) {
+            return null;
+        }
         if (session != null && !session.isExpired() && session.stored.key != null) {
             StoredSession stored = session.stored;
             return stored.lastWrite == 0 || stored.replaced ? null : VersionCookie.format(stored.lastWrite, stored.key);

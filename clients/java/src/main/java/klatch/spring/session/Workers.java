@@ -53,14 +53,15 @@ final class Workers implements AutoCloseable {
     <T> Mono<T> callWaiting(StoredSession session, Supplier<T> step) {
         return Mono.defer(() -> {
             Key key = session.key;
-            return key == null || session.hasLock()
+            return key == null || session.ended || session.hasLock()
                     ? call(step)
                     : turns.take(key.id(), session.visit, MAX_WAIT, on(waiting, step));
         });
     }
 
-    Mono<Void> runWaiting(StoredSession session, Runnable step) {
-        return callWaiting(session, withoutResult(step));
+    /** Runs a session's save. A logout waits for no lock, so it must not queue behind the steps that do. */
+    Mono<Void> save(StoredSession session, Runnable save) {
+        return Mono.defer(() -> session.logsOut() ? run(save) : callWaiting(session, withoutResult(save)));
     }
 
     private static Supplier<Void> withoutResult(Runnable step) {
