@@ -3,6 +3,7 @@
 package applications
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"net/http"
@@ -110,6 +111,9 @@ func (table *caseTable) parseLine(number int, line string) error {
 		if keyword == "|" {
 			return table.parseRow(s, number, line)
 		}
+		if s.columns != nil {
+			return fmt.Errorf("got %q, want a row or a story", line)
+		}
 		s.steps = append(s.steps, line)
 	case len(table.rules) > 0:
 		return table.rules[len(table.rules)-1].parseLine(keyword, words)
@@ -146,6 +150,11 @@ func (table *caseTable) parseRow(s *story, number int, line string) error {
 	}
 	if s.columns == nil {
 		s.columns = cells
+		for _, name := range columnName.FindAllString(strings.Join(s.steps, " "), -1) {
+			if !slices.Contains(s.columns, name) {
+				return fmt.Errorf("the grid lacks the column %s", name)
+			}
+		}
 		return nil
 	}
 	if len(cells) != len(s.columns) {
@@ -159,6 +168,9 @@ func (table *caseTable) parseRow(s *story, number int, line string) error {
 	}
 	name, isException := strings.CutPrefix(cells[0], "except ")
 	if !isException {
+		if len(r.cells) < len(s.columns) {
+			return errors.New("only an exception can have empty cells")
+		}
 		s.rows = append(s.rows, r)
 		return nil
 	}
@@ -212,6 +224,7 @@ func (table *caseTable) casesFor(in integration) (cases []*testCase) {
 				for _, rule := range table.rules {
 					if rule.covers(in) && slices.ContainsFunc(rule.lacks, c.uses) {
 						c.lacking = rule
+						c.exceptions = nil
 					}
 				}
 				cases = append(cases, c)
@@ -283,16 +296,13 @@ func (st step) failure() string {
 	return ""
 }
 
-// checkExceptionsAreNeeded fails if a rule or an exception could be deleted, or if a rule names too many integrations.
+// checkExceptionsAreNeeded fails if an exception, a rule or a part of a rule could be deleted.
 func (table *caseTable) checkExceptionsAreNeeded(t *testing.T) {
+	cases := map[string][]*testCase{} // by integration
 	used := map[*row]bool{}
-	all := map[string][]*testCase{} // by integration
 	for _, in := range caseIntegrations {
-		all[in.name()] = table.casesFor(in)
-		for _, c := range all[in.name()] {
-			if c.lacking != nil {
-				continue
-			}
+		cases[in.name()] = table.casesFor(in)
+		for _, c := range cases[in.name()] {
 			for _, exception := range c.exceptions {
 				used[exception] = true
 			}
@@ -311,29 +321,58 @@ func (table *caseTable) checkExceptionsAreNeeded(t *testing.T) {
 		}
 	}
 	for _, rule := range table.rules {
-		if rule.reason == "" || len(rule.members) == 0 {
-			t.Errorf(`%s: the rule %s needs "for" and "because"`, casesFile, rule.name)
-		}
-		for _, member := range rule.members {
-			needed := slices.ContainsFunc(caseIntegrations, func(in integration) bool {
-				return in.is(member) && rule.isNeededBy(all[in.name()])
-			})
-			if !needed {
-				t.Errorf("%s: no case needs the rule %s for %s", casesFile, rule.name, member)
+		rule.checkIsNeeded(t, cases)
+	}
+}
+
+func (r *frameworkRule) checkIsNeeded(t *testing.T, casesByIntegration map[string][]*testCase) {
+	if r.reason == "" || len(r.members) == 0 {
+		t.Errorf(`%s: the rule %s needs "for" and "because"`, casesFile, r.name)
+	}
+	needed := map[string]bool{}
+	for _, member := range r.members {
+		for _, in := range caseIntegrations {
+			if !in.is(member) {
+				continue
 			}
+			// The table does not say where a stock store fails, so the run checks may-fail.
+			needed[member] = needed[member] || len(r.mayFail) > 0
+			for _, c := range casesByIntegration[in.name()] {
+				for _, part := range r.partsNeededBy(c) {
+					needed[member] = true
+					needed[part] = true
+				}
+			}
+		}
+	}
+	for _, part := range slices.Concat(r.members, r.lacks, slices.Collect(maps.Keys(r.statuses))) {
+		if !needed[part] {
+			t.Errorf("%s: no case needs %q in the rule %s", casesFile, part, r.name)
 		}
 	}
 }
 
-// isNeededBy leaves may-fail to the run, since the table does not say where a stock store fails.
-func (r *frameworkRule) isNeededBy(cases []*testCase) bool {
-	return len(r.mayFail) > 0 || slices.ContainsFunc(cases, func(c *testCase) bool {
-		if c.lacking != nil {
-			return slices.ContainsFunc(r.lacks, c.uses)
+// partsNeededBy returns the rule's commands and results that apply to a case, and its name for each exception.
+func (r *frameworkRule) partsNeededBy(c *testCase) (parts []string) {
+	for _, command := range r.lacks {
+		if c.uses(command) {
+			parts = append(parts, command)
 		}
-		return slices.ContainsFunc(c.exceptions, func(exception *row) bool { return exception.rule == r }) ||
-			slices.ContainsFunc(c.steps, func(st step) bool { return r.statuses[st.failure()] != 0 })
-	})
+	}
+	if c.lacking != nil {
+		return parts
+	}
+	for _, st := range c.steps {
+		if r.statuses[st.failure()] != 0 {
+			parts = append(parts, st.failure())
+		}
+	}
+	for _, exception := range c.exceptions {
+		if exception.rule == r {
+			parts = append(parts, r.name)
+		}
+	}
+	return parts
 }
 
 // checkPagesAreServed fails if a row expects a GET to fail, without one of the reasons that the manual lists. The stock
