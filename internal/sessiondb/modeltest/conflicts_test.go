@@ -189,7 +189,9 @@ func (m *model) validate(r *request, c change, k kind) (change, outcome) {
 		x.stored = append(x.stored, s.state)
 	}
 	overwrites := anyName(func(name string) bool { return x.changed(name) && x.written(name) })
-	completesLogin := r.issued() && r.secret.parent != nil
+	completesLogin := r.completesLogin()
+	wins := r.secret.live() && x.wins()
+	predatesLock := r.revision < r.secret.locked
 	switch {
 	case x.merges():
 		return x.merged(), applied
@@ -197,13 +199,29 @@ func (m *model) validate(r *request, c change, k kind) (change, outcome) {
 		return c.exempt(), skipped
 	case m.strict:
 		return change{}, refused
-	case r.secret.live() && (x.wins() || (completesLogin && !x.undoesRemoval(x.latest()))):
+	case wins && !predatesLock, r.secret.live() && completesLogin && !x.undoesRemoval(x.latest()):
 		return x.restored(), applied
+	case wins && k == redirect:
+		return change{}, refused
 	case x.mayDrop(k) && !completesLogin:
 		return change{values: c.exempt().values}, dropped // the timeouts are dropped too
 	default:
 		return change{}, refused
 	}
+}
+
+// lose returns the status of a request whose change c has lost to a login or a logout. An action gets refusal.
+func (m *model) lose(r *request, c change, k kind, refusal status) status {
+	if k == action || r.unchecked || m.strict || r.completesLogin() || m.holdsLock(r) {
+		return refusal
+	}
+	after := r.view.rotatedWith(c)
+	removes := anyName(func(name string) bool { return r.view.has(name) && !after.has(name) })
+	goesOn := refusal == conflict || r.secret.live()
+	if k == redirect && removes && goesOn {
+		return refusal
+	}
+	return ok
 }
 
 // validateLogin decides on a login as user, or on a rotation if that is empty. It returns the change to apply to

@@ -295,7 +295,7 @@ func (h *remoteHandler) write(route string, body object) result {
 	if !named {
 		return h.callWithRetry(route, body)
 	}
-	snapshot := object{"version": h.view.Version}
+	snapshot := object{"version": h.view.Version, "method": h.first.kind.method()}
 	body["snapshot"] = snapshot
 	if got := h.callWithRetry(route, body); got.status != statusOf(http.StatusPreconditionFailed) {
 		return got
@@ -306,7 +306,6 @@ func (h *remoteHandler) write(route string, body object) result {
 		snapshot["listed"] = "names"
 	}
 	if h.responds {
-		snapshot["method"] = h.first.kind.method()
 		snapshot["status"] = h.first.kind.status()
 	}
 	return h.callWithRetry(route, body)
@@ -342,6 +341,7 @@ func (h *remoteHandler) receive(w *httptest.ResponseRecorder) result {
 		sessionBody
 		Session *sessionBody
 		Detail  string
+		Outcome string
 	}
 	if err := json.Unmarshal(w.Body.Bytes(), &body); err != nil && w.Code != http.StatusNoContent {
 		return result{status: "malformed", detail: err.Error()}
@@ -353,6 +353,9 @@ func (h *remoteHandler) receive(w *httptest.ResponseRecorder) result {
 	h.proof = cmp.Or(w.Header().Get("Klatch-Proof"), h.proof)
 	h.lease = cmp.Or(w.Header().Get("Klatch-Lock"), h.lease)
 	h.setCookie = cmp.Or(w.Header().Get("Klatch-Set-Cookie"), h.setCookie)
+	if body.Outcome == "dropped" { // even after an error, the page is served
+		return result{status: ok, detail: body.Detail, view: view}
+	}
 	return result{status: statusOf(w.Code), detail: body.Detail, view: view}
 }
 

@@ -75,6 +75,7 @@ type secret struct {
 	used     time.Time // start of the idle timeout
 	seen     time.Time // when a request was last in flight, which may have reset the idle timeout
 	holder   *request  // has the lock
+	locked   int       // the revision of the last change under the lock
 
 	ended    bool
 	revoked  bool
@@ -158,7 +159,14 @@ type request struct {
 	unchecked bool // its API calls name no snapshot
 	reads     reads
 	unsaved   change // left over from a dropped save, or made before taking the lock
+	revision  int    // the last one that the snapshot has in full
 	saved     int    // the revision after its last save, or zero if it has saved no writes
+}
+
+// see makes the state of s the request's snapshot.
+func (r *request) see(s *secret) {
+	r.view = s.state
+	r.revision = s.revision
 }
 
 // learn notes that r sees its session. It never forgets a user for another.
@@ -194,6 +202,9 @@ func (r *request) hide() {
 	r.view = state{}
 	r.reads.listed = true
 }
+
+// completesLogin reports whether the request has replaced its secret, which may be the first step of a login.
+func (r *request) completesLogin() bool { return r.issued() && r.secret.parent != nil }
 
 // issued reports whether the request's secret is one that it has made.
 func (r *request) issued() bool { return r.secret != nil && r.secret != r.cookie }
@@ -295,7 +306,7 @@ func (m *model) load(r *request) {
 	r.glance()
 	r.absent = !r.early && !r.overlapsLogin()
 	if r.mayRead() {
-		r.view = r.secret.state
+		r.see(r.secret)
 		if r.began.After(r.secret.used) {
 			r.secret.used = r.began
 		}
@@ -325,7 +336,7 @@ func (m *model) lock(r *request, c change) status {
 	r.reads = reads{}
 	r.saved = 0
 	r.secret.holder = r
-	r.view = r.secret.state
+	r.see(r.secret)
 	return ok
 }
 
@@ -349,18 +360,25 @@ func (m *model) save(r *request, made change, k kind) status {
 		r.saved = r.secret.revision
 		return ok
 	case !m.mayWrite(r):
-		return r.refusal()
+		return m.lose(r, made, k, r.refusal())
 	}
 	c, result := m.validate(r, made, k)
 	late := s.ended && (s.with(c).timeouts != s.timeouts || s.overwrites(c))
-	if result == refused || late {
+	switch {
+	case result == refused:
 		return conflict
+	case late:
+		return m.lose(r, made, k, conflict)
 	}
+	before := s.state
 	m.store(s, c)
+	if s.holder == r && anyName(func(name string) bool { return s.values[name] != before.values[name] }) {
+		s.locked = s.revision
+	}
 
 	switch result {
 	case applied:
-		r.view = s.state
+		r.see(s)
 		r.noteSave(made)
 	case dropped:
 		r.view = r.view.with(c)
@@ -508,10 +526,12 @@ func (m *model) bind(r *request, user string, keepSecret bool) status {
 	return ok
 }
 
-// unbind is a logout that keeps the secret and the values.
+// unbind is a logout that keeps the secret and the values. If it cannot do so at once, it ends the session.
 func (m *model) unbind(r *request) status {
-	if !r.secret.live() || !r.early {
-		return r.refusal()
+	if !r.secret.live() || !r.early || m.lockedOut(r) {
+		m.end(r)
+		r.loggedOut = true
+		return gone
 	}
 	m.store(r.secret, r.validateLogout(change{}))
 	m.setUser(r, "")
@@ -526,7 +546,7 @@ func (m *model) setUser(r *request, user string) {
 	}
 	s.user = user
 	m.revise(s)
-	r.view = s.state
+	r.see(s)
 	r.early = true
 	r.knows.changed = r.knows.changed && r.knows.secret != s
 	r.learn()
@@ -689,7 +709,7 @@ func (m *model) issue(r *request, content state) *secret {
 	r.secret = s
 	r.early = true
 	r.absent = false
-	r.view = content
+	r.see(s)
 	r.learn()
 	return s
 }

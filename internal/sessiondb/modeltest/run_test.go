@@ -353,7 +353,7 @@ func (w *world) possible(v *visit, s step) bool {
 // mayWait reports whether s needs a lock that another request holds.
 func (w *world) mayWait(v *visit, s step) bool {
 	switch {
-	case s.op == load, s.op == logout, s.op == revoke:
+	case s.op == load, s.op == logout, s.op == unbind, s.op == revoke:
 		return false
 	case s.op == begin && !w.exclusive, s.op == respond && s.change.isZero():
 		return false
