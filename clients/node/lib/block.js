@@ -120,7 +120,7 @@ class Block {
   async #commit() {
     const visit = this.#visit;
     while (visit.pending) await visit.pending;
-    visit.removeHolder(this);
+    if (visit.stored.hasLock) visit.removeHolder(this); // so that the save releases the lock
     if (!this.#hasEnded() && this.#hasChanges()) await this.#save();
   }
 

@@ -6,6 +6,7 @@ const { KlatchError, errorOf, problemOf } = require("./errors.js");
 const ATTEMPT_MS = 3_000;
 const FIRST_BACKOFF_MS = 50;
 const MAX_BACKOFF_MS = 1_000;
+const TIMER_ERROR_MS = 2; // how early a timer can fire, because it counts whole milliseconds
 
 /** The attempts of one call. */
 class Call {
@@ -19,7 +20,7 @@ class Call {
   #tried = new Set();
   #cause; // of the last attempt's failure
   #partial; // the error, once a node has missed a server of the store
-  #locked = false; // a node has responded with 423
+  #locked; // the error of the last response with 423
   #waitLeft;
 
   constructor(cluster, request, timeout, mayRetry) {
@@ -50,6 +51,7 @@ class Call {
     if (this.#partial && !address) throw this.#partial;
     this.timedOut = performance.now() >= this.#deadline;
     if (!this.timedOut && !this.#failsFast(address)) return address;
+    if (this.timedOut && this.#locked && !this.#cause) throw this.#locked; // the deadline has ended the wait
     const cause = this.#cause ?? (this.#cluster.problems().join("; ") || "no response in time");
     throw this.#partial ?? new KlatchError(503, "unavailable", `no node is available: ${cause}`);
   }
@@ -63,7 +65,7 @@ class Call {
   async #attempt(address) {
     const began = performance.now();
     // After a failure, an ordinary attempt comes first, because a hung node looks like one that waits.
-    const waiting = this.#locked && !this.#cause && address.canWait;
+    const waiting = Boolean(this.#locked) && !this.#cause && address.canWait;
     const wait = waiting ? Math.min(this.#waitLeft, this.#deadline - began) : 0;
     const request = encode(this.#request, wait);
     if (this.#cause) this.retries++;
@@ -73,6 +75,7 @@ class Call {
       response = await address.send(request, { timeout: ATTEMPT_MS + wait, deadline: this.#deadline, waiting });
     } catch (error) {
       if (this.#partial) throw this.#partial;
+      if (waiting && performance.now() >= this.#deadline - TIMER_ERROR_MS) throw this.#locked;
       this.#cause = `${address}: ${error.message}`;
       return;
     }
@@ -101,7 +104,7 @@ class Call {
     if (performance.now() - began >= this.#waitLeft) throw errorOf(problem);
     if (this.#locked) await this.#backOff();
     else this.#deadline += this.#waitLeft;
-    this.#locked = true;
+    this.#locked = errorOf(problem);
     this.#waitLeft = Math.max(0, this.#waitLeft - (performance.now() - began));
   }
 

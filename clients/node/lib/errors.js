@@ -1,12 +1,22 @@
 "use strict";
 
-/** A failed session operation. Express responds with its `status` and `headers`. */
+const LOST_RACE = new Set(["conflict", "session-gone", "session-replaced", "session-logged-out", "session-locked"]);
+
+// How nodes of 0.1.x refuse any snapshot, and how those of 0.2.0 refuse that of a new session.
+const SNAPSHOT_REFUSED = /unknown field "snapshot"|"snapshot" belongs to a save or a rotation/;
+
+/**
+ * A failed session operation. It has the properties of the package http-errors: Express responds with `status` and
+ * `headers`, and NestJS also requires `statusCode` and `expose`.
+ */
 class KlatchError extends Error {
   name = "KlatchError";
+  expose = false; // the message is for operators, and can name nodes and attributes
 
   constructor(status, code, message, problem) {
     super(`klatch: ${message}`);
     this.status = status;
+    this.statusCode = status;
     this.code = code;
     this.problem = problem; // the node's problem details, if any
     this.headers = status === 503 ? { "Retry-After": "1" } : {};
@@ -26,11 +36,11 @@ function errorOf(problem) {
   if (code === "session-gone" || code === "session-corrupt") {
     return new KlatchError(409, replaced ? "session-replaced" : "session-gone", detail, problem);
   }
-  if (status === 400 && detail.includes('unknown field "snapshot"')) {
+  if (status === 400 && SNAPSHOT_REFUSED.test(detail)) {
     return new KlatchError(
       500,
       "node-outdated",
-      "this client needs nodes of 0.2.0 or later; upgrade the nodes first",
+      "this client needs nodes of 0.3.0 or later; upgrade the nodes first",
       problem,
     );
   }
@@ -53,8 +63,28 @@ function isConflict(error) {
   return error?.code === "conflict";
 }
 
+/** Reports whether a node has refused a write because of another request, which a stock store never does. */
+function isLostRace(error) {
+  return LOST_RACE.has(error?.code) && error.problem !== undefined;
+}
+
+/** Reports whether a page's save has lost a race, and the node has decided that the page is served anyway. */
+function isDropped(error) {
+  return error?.problem?.outcome === "dropped";
+}
+
 function checkOption(valid, message) {
   if (!valid) throw new TypeError(`klatch: ${message}`);
 }
 
-module.exports = { KlatchError, checkOption, droppedError, errorOf, isConflict, isFailure, problemOf };
+module.exports = {
+  KlatchError,
+  checkOption,
+  droppedError,
+  errorOf,
+  isConflict,
+  isDropped,
+  isFailure,
+  isLostRace,
+  problemOf,
+};

@@ -4,7 +4,7 @@ const { Session } = require("express-session");
 const onHeaders = require("on-headers");
 const { changedNames, equal, isModified, toAttributes } = require("./attributes.js");
 const { isHttps, restoreCookie } = require("./cookies.js");
-const { KlatchError, droppedError, isConflict } = require("./errors.js");
+const { KlatchError, droppedError, isConflict, isDropped } = require("./errors.js");
 const { observe } = require("./observer.js");
 const { watchRequest } = require("./request-end.js");
 const { holdResponse, useDictionaryMode } = require("./response.js");
@@ -64,7 +64,10 @@ class Exchange {
     return observe(session, this.#visit.reads, stored.attributes);
   }
 
-  /** Makes the response save the session and set the cookies. The request must have its session by now. */
+  /**
+   * Makes the response save the session and set the cookies. The request must have its session by now. Returns the
+   * result of holdResponse.
+   */
   start() {
     const { session, sessionID } = this.#req;
     const { exists, attributes } = this.#visit.stored;
@@ -73,7 +76,7 @@ class Exchange {
     this.#visit.confirm = false;
     useDictionaryMode(this.#res);
     onHeaders(this.#res, () => this.#setCookies(onError));
-    holdResponse(this.#res, (output) => this.#prepareResponse(output), onError);
+    return holdResponse(this.#res, (output) => this.#prepareResponse(output), onError);
   }
 
   async #lock() {
@@ -99,7 +102,8 @@ class Exchange {
     try {
       visit.continueAsGuest(this.#req, visit.canSetCookie);
       if (visit.canSetCookie) this.#req.session?.touch();
-      if (!visit.pending && !visit.failure && !this.#nextOperation(last) && !this.#needsRenewal()) {
+      const isSettled = !visit.pending && !visit.failure && !visit.deferred;
+      if (isSettled && !this.#nextOperation(last) && !this.#needsRenewal()) {
         if (release) visit.unlock(this);
         return null;
       }
@@ -111,14 +115,17 @@ class Exchange {
 
   async #commit(status, last, release) {
     const visit = this.#visit;
+    let repeats = false; // an explicit save, which has reported success
     try {
       while (visit.pending) await visit.pending;
-      // An explicit save was refused without knowing the response, so klatch decides again.
-      if (isConflict(visit.failure) && (status < 400 || visit.logsOut(this.#req.session))) visit.failure = undefined;
-      if (visit.failure && !this.#destroys(last)) {
-        if (status < 400) throw visit.failure; // the application has ignored it
-        return;
+      if (!this.#destroys(last)) {
+        visit.checkDeferred(this.#req.session);
+        if (visit.hasFailed(this.#req.session)) {
+          if (status < 400 && !isDropped(visit.failure)) throw visit.failure; // the application has ignored it
+          return;
+        }
       }
+      repeats = Boolean(visit.deferred);
       const operation = this.#nextOperation(last);
       if (operation) await this.#perform(operation, status, last, release);
       if (this.#needsRenewal()) {
@@ -126,8 +133,11 @@ class Exchange {
       }
     } catch (error) {
       visit.failure = error;
-      if (visit.canSetCookie || !isConflict(error)) throw error;
-      this.#config.onError(error, this.#req); // the headers have been sent, and a conflict must not cut the stream
+      const started = !visit.canSetCookie;
+      // A conflict cuts no stream, unless the stream may have told the user that the session was saved.
+      const responseStands = isDropped(error) || (started && isConflict(error) && !repeats);
+      if (!responseStands) throw error;
+      if (started) this.#config.onError(error, this.#req);
     } finally {
       visit.status = undefined;
       if (release || visit.failure) visit.unlock(this);
@@ -139,9 +149,10 @@ class Exchange {
   #nextOperation(last) {
     const { session, sessionID } = this.#req;
     const { resave, saveUninitialized } = this.#config.options;
-    const { stored, saved } = this.#visit;
+    const { stored, saved, deferred } = this.#visit;
     if (this.#destroys(last)) return "destroy";
     if (!session || typeof sessionID !== "string" || (stored.ended && stored.id === session.id)) return null;
+    if (deferred) return "save";
 
     const attributes = toAttributes(session, stored.attributes);
     const regenerated = session.id !== this.#initial.id;
@@ -175,7 +186,7 @@ class Exchange {
       if (release) this.#visit.removeHolder(this);
       this.#visit.status = status;
       await call("set", session.id, session);
-      if (this.#visit.stored.conflicted && !this.#visit.canSetCookie) throw droppedError();
+      if (this.#visit.stored.conflicted && !this.#visit.canSetCookie) this.#config.onError(droppedError(), this.#req);
     } else {
       await call("touch", sessionID, session).catch((error) => {
         if (hasExpired(session.cookie)) throw error; // a logout
@@ -224,6 +235,7 @@ class Exchange {
     const cookies = this.#cookies;
     const { session, sessionID } = this.#req;
     const { stored, failure, written, rotated } = this.#visit;
+    if (isDropped(failure)) return [];
     const isNew = sessionID !== cookies.id;
     const valid = this.#isStored() && !stored.replaced && (isNew || !failure);
     const safe = hasExpired(session?.cookie) || (valid && (isNew || this.#renewsCookie));

@@ -20,13 +20,16 @@ export interface KlatchStoreOptions {
    * `POST /`. Needs the middleware.
    */
   lockPaths?: readonly string[];
-  /** Path prefixes that are exempt from `lockPaths`, such as that of a long poll. They still have their session. */
+  /** Path prefixes that are exempt from `lockPaths`, such as a logout or a long poll. They still have their session. */
   noLockPaths?: readonly string[];
   /** The idle timeout in seconds of sessions whose cookie has no expiry date. Default: 86,400. */
   ttl?: number;
   /** Returns the logged-in user. Default: what Passport has serialized, or its `id` or `_id`. */
   user?: (session: Partial<SessionData>) => string | number | null | undefined;
-  /** Receives the errors of responses that have started, such as a late conflict. Default: `console.error`. */
+  /**
+   * Receives the errors that no error handler can get, such as a conflict after the headers, or the exception of a
+   * callback in a socket. Its own exceptions go to `logger`. Default: `console.error`.
+   */
   onError?: (error: Error, req: Request) => void;
 }
 
@@ -68,7 +71,13 @@ export interface ImportResult {
   errors: Error[];
 }
 
-/** An express-session store that keeps sessions in klatch. */
+/**
+ * An express-session store that keeps sessions in klatch.
+ *
+ * What a callback throws goes to the request's error handlers. If `req.session.save` loses a race outside a lock, it
+ * calls back without an error, and the failure decides the response. Under a lock, in a socket, and after the response,
+ * it calls back with the error.
+ */
 export class KlatchStore extends Store {
   constructor(options?: KlatchStoreOptions);
   /**
@@ -124,10 +133,16 @@ export class MemoryStore extends ExpressMemoryStore {
   close: KlatchStore["close"];
 }
 
-/** A failed session operation. */
+/** A failed session operation. It follows the conventions of the package http-errors. */
 export class KlatchError extends Error {
-  /** The status for the visitor: 503 for an outage, 409 for a conflict with another request, and otherwise 500. */
+  /** The status for the visitor: 503 for an outage or a busy lock, 409 for another lost race, and otherwise 500. */
   readonly status: number;
+  /** The same as `status`. */
+  readonly statusCode: number;
+  /** Always false, because the message is for operators. */
+  readonly expose: boolean;
+  /** The headers for the response: `Retry-After` with 503. */
+  readonly headers: Record<string, string>;
   /** `unavailable`, `node-outdated`, or the name of the API's error, such as `conflict` or `session-gone`. */
   readonly code: string;
 }

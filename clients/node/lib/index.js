@@ -2,12 +2,14 @@
 
 const { AsyncLocalStorage } = require("node:async_hooks");
 const { randomUUID } = require("node:crypto");
+const { inspect } = require("node:util");
 const expressSession = require("express-session");
 const { isModified, toAttributes } = require("./attributes.js");
 const { Block } = require("./block.js");
+const { guard } = require("./callbacks.js");
 const { Client } = require("./client.js");
 const { Cookies, isInCookiePath } = require("./cookies.js");
-const { KlatchError, checkOption, droppedError, isConflict } = require("./errors.js");
+const { KlatchError, checkOption, droppedError, isConflict, isDropped, isLostRace } = require("./errors.js");
 const { Exchange } = require("./exchange.js");
 const { Ids } = require("./ids.js");
 const { importSessions } = require("./import.js");
@@ -39,7 +41,7 @@ class KlatchStore extends expressSession.Store {
   #generate;
   #connected = true; // an application can emit "disconnect" to serve its requests without sessions
   #origins = new WeakMap(); // for each session object: its ID, its Visit, and the read that it came from
-  #requests = new WeakMap(); // for each request, its entry: `{ req, res, visit }`, and what withLock and #saveEarly add
+  #requests = new WeakMap(); // for each request, its entry: `{ req, res, visit, newReporter, turns, earlySave }`
   #caller; // an entry, during a synchronous call on behalf of that request
   #context = new AsyncLocalStorage(); // an entry too, but callbacks can lose it, so it is only a fallback
 
@@ -59,7 +61,8 @@ class KlatchStore extends expressSession.Store {
     const userOf = userFinder(user, warn);
     this.#client = new Client(connection);
     this.#ids = new Ids(this.#client);
-    this.#config = { client: this.#client, locks, hasLocks: lockPaths.length > 0, ttl, userOf, warn, onError };
+    this.#config = { client: this.#client, locks, hasLocks: lockPaths.length > 0, ttl, userOf, warn };
+    this.#config.onError = guard(onError, this.#logException);
     this.on("connect", () => (this.#connected = true));
     this.on("disconnect", () => (this.#connected = false));
   }
@@ -101,9 +104,10 @@ class KlatchStore extends expressSession.Store {
         req.session = new expressSession.Session(req, req.session);
         visit.reads = new Reads();
         this.#track(req, origin);
-        hideReadsOfWriteHead(req, standIn);
+        // It also hashes them to decide on the handshake's cookie.
+        substituteInWriteHead(req, standIn, "session", unobserved);
       }
-      process.nextTick(next, error);
+      process.nextTick(guard(next, this.#newReporter(request)), error);
     };
     visit.canSetCookie = false;
     this.#requests.set(req, request);
@@ -129,7 +133,7 @@ class KlatchStore extends expressSession.Store {
         } else {
           this.createSession(req, session);
         }
-        exchange.start();
+        request.newReporter = exchange.start();
       } catch (failure) {
         visit.stored.unlock();
         return next(failure);
@@ -167,37 +171,37 @@ class KlatchStore extends expressSession.Store {
   }
 
   get(id, callback) {
-    return toCallback(this.#caller?.exchange?.load(id) ?? this.#get(id, this.#caller), callback);
+    return this.#toCallback(this.#caller?.exchange?.load(id) ?? this.#get(id, this.#caller), callback);
   }
 
   set(id, session, callback) {
     const origin = this.#origins.get(session);
     if (origin?.id !== id) {
-      if (isFastifySession(session)) return toCallback(Promise.reject(new TypeError(NO_FASTIFY)), callback);
+      if (isFastifySession(session)) return this.#toCallback(Promise.reject(new TypeError(NO_FASTIFY)), callback);
       if (!this.#generate && session instanceof expressSession.Session) this.#config.warn(WRAPPED);
       const { req, visit } = this.#currentRequest() ?? {};
       const proof = req?.sessionID === id ? visit?.stored.proof : undefined;
-      return toCallback(this.#sideVisit(id).overwrite(id, session, proof), callback);
+      return this.#toCallback(this.#sideVisit(id).overwrite(id, session, proof), callback);
     }
-    return toCallback(this.#save(origin, session), callback);
+    return this.#toCallback(this.#save(origin, session), callback);
   }
 
   touch(id, session, callback) {
     const { req, earlySave } = this.#caller ?? {};
-    if (earlySave && id === req.sessionID && !req.res.writableEnded) return toCallback(earlySave, callback);
+    if (earlySave && id === req.sessionID && !req.res.writableEnded) return this.#toCallback(earlySave, callback);
     const origin = this.#origins.get(session);
     const isStored = origin?.visit.stored.id === id;
-    return toCallback((isStored ? origin.visit : this.#sideVisit(id)).touch(session), callback);
+    return this.#toCallback((isStored ? origin.visit : this.#sideVisit(id)).touch(session), callback);
   }
 
   destroy(id, callback) {
-    return toCallback(this.#destroyOwn(id) ?? this.#destroy(id), callback);
+    return this.#toCallback(this.#destroyOwn(id) ?? this.#destroy(id), callback);
   }
 
   regenerate(req, callback) {
     const { res, visit } = this.#attach(req);
     const willSave = res?.headersSent === false;
-    toCallback(
+    this.#toCallback(
       visit.regenerate(req, () => this.generate(req), willSave),
       callback,
     );
@@ -279,11 +283,13 @@ class KlatchStore extends expressSession.Store {
   }
 
   async #get(id, request = {}) {
-    const { res, visit = this.#sideVisit(id) } = request;
+    const { req, res, visit = this.#sideVisit(id) } = request;
     const peek = () => visit.peek(id, res?.writableEnded === false);
     let stored = request.turns ? undefined : await peek();
     // A socket's next message must not reload the session under a block, not even one that began during that read.
     if (request.turns) stored = await this.#turnsOf(request).take(peek);
+    // A reload would discard the changes of a deferred save, and the response would report success without them.
+    if (visit.deferred && id === req.sessionID && !res.writableEnded) throw visit.deferred;
     if (!stored.exists) return null;
     const data = stored.toSession();
     const origin = { id, visit: new Visit(this.#config, stored), stored };
@@ -292,24 +298,61 @@ class KlatchStore extends expressSession.Store {
   }
 
   async #save({ id, visit, stored }, session) {
-    const { req, res, savingEarly } = this.#requests.get(session.req) ?? {};
+    const { req, res, newReporter, savingEarly } = this.#requests.get(session.req) ?? {};
     // Without the middleware, express-session sends the response while it saves. An error would reset the connection.
     const responding = visit.status && !visit.reads && !savingEarly && res?.writableEnded === false;
-    // It also saves again below the error page of a refused login.
-    const reported = visit.failure?.status === 409 && this.#caller?.res?.statusCode >= 400;
-    if (reported && !(isConflict(visit.failure) && visit.logsOut(session))) return;
+    // It also repeats a refused save below the error page.
+    const wasRefused = !visit.reads && (visit.failure?.status === 409 || isLostRace(visit.failure));
+    if (wasRefused && this.#caller?.res?.statusCode >= 400 && visit.hasFailed(session)) return;
     const detached = !res || res.writableEnded || visit.upgraded || Boolean(req.ws); // express-ws never ends its response
     const isCurrent = !detached && session === req.session;
     if (isCurrent && visit.continueAsGuest(req, !res.headersSent)) return visit.save(req.sessionID, req.session);
+    // Only a response that is held can repeat a save. A route that accepts a WebSocket itself never sends one.
+    const deferrable = isCurrent && !visit.status && Boolean(newReporter) && !asksForWebSocket(req);
     try {
-      await visit.save(id, session, stored, { detached });
-      if (responding && visit.stored.conflicted) throw droppedError();
+      await visit.save(id, session, stored, { detached, deferrable });
+      if (responding && visit.stored.conflicted) this.#config.onError(droppedError(), req);
     } catch (error) {
       if (detached && isConflict(error)) error.message += "; a socket should reload its session for each message";
-      if (!responding || !isConflict(error)) throw error;
+      if (!responding || !isLostRace(error)) throw error;
       this.#config.onError(error, req);
     }
   }
+
+  /**
+   * Passes the result of `promise` to one of the application's callbacks. Without a callback, it returns the promise,
+   * as connect-redis does.
+   */
+  #toCallback(promise, callback) {
+    if (!callback) {
+      promise.catch(() => {}); // the caller may ignore it
+      return promise;
+    }
+    const reporter = this.#newReporter(this.#callbackOwner());
+    const callBack = (error, ...values) => {
+      // Outside requests, an exception ends the process as usual, unless a visitor can have caused it.
+      const report = reporter ?? (isLostRace(error) && this.#logException);
+      process.nextTick(report ? guard(callback, report) : callback, error, ...values);
+    };
+    promise.then((value) => callBack(null, value), callBack);
+  }
+
+  /** Returns the entry of the request or socket that is calling, if any, even if its response has ended. */
+  #callbackOwner() {
+    // The sessions of `load` have a stand-in for their request, without headers.
+    const req = this.#caller?.req?.headers ? this.#caller.req : this.#context.getStore()?.req;
+    return this.#requests.get(req);
+  }
+
+  /** Returns the function that gets the exception of a request's callback. A socket has no error handlers. */
+  #newReporter(request) {
+    if (!request) return undefined;
+    const { req, visit, newReporter } = request;
+    if (newReporter && !visit.upgraded && !req.ws) return newReporter();
+    return (exception) => this.#config.onError(exception, req);
+  }
+
+  #logException = (exception) => this.#client.logger.warn(`klatch: a callback has thrown ${inspect(exception)}`);
 
   /** Ends the current request's session as that request's own logout. Returns nothing if `id` names another. */
   #destroyOwn(id) {
@@ -338,43 +381,48 @@ class KlatchStore extends expressSession.Store {
    * without waiting for `save`, which works on Redis, whose one connection keeps the commands in order. If a save fails,
    * express-session repeats it and reports that.
    *
-   * Changes to the browser's session are saved first too, or a refused logout would look like a success.
+   * Changes to the browser's session are saved first too, and so are those of a deferred save. Otherwise a logout that
+   * loses a race would look like a success.
    */
   #saveBeforeResponse(request) {
     const { req, res, visit } = request;
     const cookieId = req.sessionID;
-    const rotationRefused = () => visit.regenerated && isConflict(visit.failure);
-    function mayConflict() {
-      const { stored, failure, regenerated } = visit;
-      if (!stored.exists || regenerated || req.sessionID !== cookieId || req.session?.id !== cookieId) return false;
-      if (failure && !isConflict(failure)) return false;
+    function mustSave(startsSuccess) {
+      const { stored, regenerated, deferred } = visit;
+      if (!req.session || visit.hasFailed(req.session)) return false;
+      if (regenerated || deferred) return true;
+      if (!startsSuccess || !stored.exists || req.sessionID !== cookieId || req.session.id !== cookieId) return false;
       return isModified(stored.attributes, toAttributes(req.session, stored.attributes));
     }
-    const save = async (status, last, startsSuccess) => {
+    const save = async (status, last, started) => {
       await visit.pending;
-      if (startsSuccess && mayConflict()) await this.#saveEarly(request, status, last);
-      if (visit.regenerated && req.session && !isConflict(visit.failure)) {
-        await visit.save(req.sessionID, req.session).catch(() => {});
-      }
+      visit.checkDeferred(req.session);
+      if (mustSave(!started && status < 400)) await this.#saveEarly(request, status, last);
       if (visit.regenerated && !visit.failure) await visit.destroy(req.sessionID);
-      if (rotationRefused()) {
-        req.sessionID = visit.stored.id; // or the browser would get the cookie of a session that does not exist
-        if (status < 400) throw visit.failure;
-      }
+      const isRefused = isLostRace(visit.failure) && !isDropped(visit.failure);
+      if (isRefused && !started && status < 400) throw visit.failure; // the application has ignored it
     };
     function prepare({ status, last }) {
+      const started = res.headersSent;
       if (last) visit.status = status;
-      visit.continueAsGuest(req, !res.headersSent);
-      const startsSuccess = !res.headersSent && status < 400;
-      const waits = visit.failure ? rotationRefused() : visit.pending || visit.regenerated;
-      return (waits || (startsSuccess && mayConflict())) && save(status, last, startsSuccess);
+      visit.continueAsGuest(req, !started);
+      const isSettled = !visit.pending && !visit.failure && !visit.deferred && !visit.regenerated;
+      if (isSettled && !mustSave(!started && status < 400)) return null;
+      return save(status, last, started);
     }
-    holdResponse(res, prepare, (error) => this.#config.onError(error, req));
+    // After a lost race, the cookie could overwrite that of a concurrent login, or name a session that was never
+    // stored. express-session sets none for a request without an ID.
+    substituteInWriteHead(req, res, "sessionID", (id) => {
+      const { stored, deferred, failure } = visit;
+      const hasLost = deferred || isLostRace(failure) || stored.conflicted || stored.replaced;
+      return hasLost && stored.id === cookieId ? undefined : id;
+    });
+    request.newReporter = holdResponse(res, prepare, (error) => this.#config.onError(error, req));
   }
 
   /**
-   * Makes express-session's save ahead of it, and throws only a conflict. express-session then calls `touch` instead,
-   * which returns `earlySave`. That saves a call, and lets it report any other error as usual.
+   * Makes express-session's save ahead of it, and throws only a lost race that fails the request. express-session then
+   * calls `touch` instead, which returns `earlySave`. That saves a call, and lets it report any other error as usual.
    */
   async #saveEarly(request, status, last) {
     const { req, visit } = request;
@@ -386,8 +434,8 @@ class KlatchStore extends expressSession.Store {
       await result;
       if (last) request.earlySave = result; // a stream needs a real touch at its end
     } catch (error) {
-      if (isConflict(error)) throw error;
-      request.earlySave = result;
+      if (!isLostRace(error)) request.earlySave = result;
+      else if (!isDropped(error)) throw error;
     } finally {
       request.savingEarly = false;
       if (!last) visit.status = undefined;
@@ -466,35 +514,27 @@ class KlatchStore extends expressSession.Store {
   }
 }
 
-/** express-session hashes all values to decide on a handshake's cookie. That is no read by the application. */
-function hideReadsOfWriteHead(req, res) {
+/** Replaces a property of the request while express-session decides on its cookie, which it does in `writeHead`. */
+function substituteInWriteHead(req, res, name, substitute) {
   const { writeHead } = res;
   res.writeHead = (...args) => {
-    const { session } = req;
-    req.session = unobserved(session);
+    const value = req[name];
+    req[name] = substitute(value);
     try {
       return writeHead.apply(res, args);
     } finally {
-      req.session = session;
+      req[name] = value;
     }
   };
+}
+
+function asksForWebSocket(req) {
+  return req.method === "GET" && req.headers?.upgrade?.toLowerCase() === "websocket";
 }
 
 /** @fastify/session 11.1 accepts this store, but hides which read a save follows, so its saves would go unchecked. */
 function isFastifySession(session) {
   return typeof session?.isModified === "function" && "encryptedSessionId" in session;
-}
-
-/**
- * Calls back outside the promise chain, which would catch the callback's exceptions. Without a callback, it returns the
- * promise, as connect-redis does.
- */
-function toCallback(promise, callback) {
-  promise.then(
-    (value) => callback && process.nextTick(callback, null, value),
-    (error) => callback && process.nextTick(callback, error),
-  );
-  return callback ? undefined : promise;
 }
 
 function oncePerText(log) {

@@ -1,6 +1,8 @@
 "use strict";
 
 const { STATUS_CODES } = require("node:http");
+const { guard } = require("./callbacks.js");
+const { KlatchError } = require("./errors.js");
 
 // The compression middleware adds `flush`. If that overtook a held write, the write would stay in the compressor.
 const OUTPUT_METHODS = ["writeHead", "flushHeaders", "write", "flush", "end"];
@@ -32,10 +34,15 @@ const DISCARD_LENGTH = 16 * 1024 * 1024;
  * while the promise that it may return is pending. If that is rejected, the application's error handlers respond
  * instead, once the route has ended its output. A plain error replaces an endless stream, and one that has started is
  * aborted.
+ *
+ * Returns `newReporter`, to be called when the application passes the store a callback. Its result takes an exception
+ * of that callback to the error handlers, or to `onError` if it is too late for them.
  */
 function holdResponse(res, prepare, onError) {
   const original = {};
   let started = false;
+  let ended = false; // the application has called `end`, which may be held
+  let handovers = 0; // how often the error handlers have been given the response
   let held = null; // the calls that wait
   let heldLength = 0;
   let failure = null;
@@ -48,12 +55,30 @@ function holdResponse(res, prepare, onError) {
     original[method] = res[method];
     res[method] = (...args) => intercept(method, args);
   }
+  return newReporter;
+
+  function newReporter() {
+    const handoversAtCall = handovers;
+    return (exception) => {
+      // Error handlers that have taken over since the call may still be responding, and must not run twice.
+      if (ended || onEnd || res.writableEnded || handovers !== handoversAtCall) onError(exception);
+      else if (res.req?.next) handOver(exception);
+      else fail(exception, false);
+    };
+  }
+
+  function handOver(error) {
+    handovers++;
+    ended = false;
+    res.req.next(error);
+  }
 
   function intercept(method, args) {
+    if (method === "end") ended = true;
     // Node's flushHeaders begins with this call. Later middleware, such as compression, must see it before any write.
     if (method === "flushHeaders" && !started && !res.headersSent) res.writeHead(res.statusCode);
     if (failure) {
-      if (typeof args.at(-1) === "function") process.nextTick(args.at(-1), failure);
+      if (typeof args.at(-1) === "function") process.nextTick(guard(args.at(-1), onError), failure);
       if (method === "end") onEnd?.();
     } else if (held) {
       // Middleware that does not consult headersSent, such as compression 1.7, calls writeHead before each held write.
@@ -105,7 +130,7 @@ function holdResponse(res, prepare, onError) {
   /** Drops the route's output, and reports whether it has ended. Until then, it would mix with an error page. */
   async function discard(calls) {
     let timer;
-    const ended = new Promise((resolve) => {
+    const complete = new Promise((resolve) => {
       onEnd = () => resolve(true);
       timer = setTimeout(resolve, res.headersSent ? 0 : DISCARD_MS, false);
     });
@@ -113,7 +138,7 @@ function holdResponse(res, prepare, onError) {
     for (const call of calls) intercept(...call);
     res.emit("drain");
     source?.resume?.(); // compression has moved its listener
-    return ended.finally(() => {
+    return complete.finally(() => {
       clearTimeout(timer);
       onEnd = null;
       unseal();
@@ -121,18 +146,19 @@ function holdResponse(res, prepare, onError) {
   }
 
   function fail(error, complete) {
+    failure = error;
     if (res.headersSent) {
       res.destroy();
     } else {
-      const status = error.status ?? 500;
-      const headers = { "Cache-Control": "no-store", ...error.headers };
+      const { status, headers: errorHeaders } = error instanceof KlatchError ? error : { status: 500 };
+      const headers = { "Cache-Control": "no-store", ...errorHeaders };
       for (const name of res.getHeaderNames?.() ?? []) {
         if (CONTENT_HEADER.test(name)) res.removeHeader(name);
       }
       if (complete && res.req?.next) {
         Object.assign(res, original); // later middleware has already seen the response end
         res.status(status).set(headers);
-        return res.req.next(error);
+        return handOver(error);
       }
       const body = `${STATUS_CODES[status]}\n`;
       const content = { "Content-Type": "text/plain", "Content-Length": body.length };

@@ -39,6 +39,7 @@ class StoredSession {
   #lastAccess;
   #snapshot; // `{ version, saved, attributes }`; see docs/reference/clients.md#saving
   #lock = {}; // `{ token, renewal, limit, error }`
+  #lockedOut = false; // the last write has waited for another request's lock in vain, so the next one does not wait
 
   constructor(client, id, version) {
     this.#client = client;
@@ -138,9 +139,13 @@ class StoredSession {
     return Boolean(response) && !response.body.replaced;
   }
 
-  /** Inserts a session under `id`. It fails with `session-exists` if that ID is taken, or has recently ended. */
-  async create(id, attributes, fields, query) {
+  /**
+   * Inserts a session under `id`. It fails with `session-exists` if that ID is taken, or has recently ended. It also
+   * fails if a login has replaced this instance's earlier ID, and then the node needs the `report`, as in `save`.
+   */
+  async create(id, attributes, fields, { report, ...query } = {}) {
     const body = { ...fields, attributes, ...credential(id).field };
+    if (this.id) body.snapshot = emptySnapshot(report);
     this.#advance(await this.#write("/v1/sessions", id, attributes, body, query));
   }
 
@@ -150,6 +155,16 @@ class StoredSession {
    */
   async save(attributes, change, report, query) {
     this.#advance(await this.#writeChecked("/v1/session/save", this.id, attributes, change, report, query));
+  }
+
+  /** Saves a change that removes the user. If another request is in the way, the node ends the session instead. */
+  async unbind(attributes, change, report, query) {
+    try {
+      await this.save(attributes, { ...change, user: "" }, report, query);
+    } catch (error) {
+      if (error.problem?.outcome !== "ended") throw error;
+      this.markEnded();
+    }
   }
 
   /** Validates a change under the lock. It returns the session's `version`, and the names of the writes to `keep`. */
@@ -169,8 +184,8 @@ class StoredSession {
   }
 
   /** Saves a change of only the cookie or the timeout, which depends on nothing that the request has read. */
-  async saveBookkeeping(attributes, change, query) {
-    const snapshot = { version: "0", attributes: {}, bookkeeping: BOOKKEEPING };
+  async saveBookkeeping(attributes, change, report, query) {
+    const snapshot = { ...emptySnapshot(report), bookkeeping: BOOKKEEPING };
     await this.#write("/v1/session/save", this.id, attributes, { ...change, snapshot }, query);
   }
 
@@ -185,6 +200,7 @@ class StoredSession {
   /** Lets the next save count as the first of a new request, which has the same snapshot. */
   forgetSaves() {
     if (this.#snapshot) this.#snapshot.saved = undefined;
+    this.#lockedOut = false;
   }
 
   /** Ends the session and its lock. */
@@ -219,7 +235,7 @@ class StoredSession {
   async #writeChecked(path, id, attributes, body, { request, ...report }, query) {
     const write = (snapshot) => this.#write(path, id, attributes, { ...body, snapshot }, query);
     if (!this.exists) return write();
-    this.checkLock();
+    if (body.user !== "") this.checkLock(); // a logout needs no lock
     const { version, saved } = this.#snapshot;
     try {
       return await write({ version, saved, ...request, bookkeeping: BOOKKEEPING }).catch((error) => {
@@ -237,17 +253,21 @@ class StoredSession {
     if (error.code === "lock-lost") this.lockError = error;
   }
 
-  async #write(path, id, attributes, { idle, ...body }, { release, wait, firstVisit, ...query } = {}) {
+  async #write(path, id, attributes, { idle, ...body }, { release, firstVisit, ...query } = {}) {
     if (idle) body.idle = `${Math.min(idle, MAX_IDLE_SECONDS)}s`;
     query.release = release && this.hasLock;
     const search = new URLSearchParams(Object.entries(query).filter(([, value]) => value)).toString();
     const response = await this.#call("POST", search ? `${path}?${search}` : path, {
       headers: writeHeaders(firstVisit),
       body,
-      wait,
+      wait: this.#lockedOut ? 0 : undefined,
       affinity: this.exists ? this.id : id,
       logout: body.user === "" || body.logoutOthers,
+    }).catch((error) => {
+      this.#lockedOut ||= error.code === "session-locked";
+      throw error;
     });
+    this.#lockedOut = false;
     if (query.release) this.#forgetLock();
     if (response.body.outcome === "dropped") idle = undefined;
     // Like the attributes, the timeout stays as this request knows it, so that it does not undo another's change.
@@ -301,6 +321,11 @@ class StoredSession {
     this.#lock.error = undefined;
     this.#lock.token = undefined;
   }
+}
+
+/** Returns the snapshot of a write that depends on no read. It tells the node whether the request is a page. */
+function emptySnapshot({ request, status }) {
+  return { version: "0", attributes: {}, ...request, status };
 }
 
 function writeHeaders(firstVisit) {

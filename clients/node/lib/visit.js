@@ -1,12 +1,11 @@
 "use strict";
 
 const { changedNames, isEmpty, isModified, toAttributes, toWrites } = require("./attributes.js");
-const { KlatchError } = require("./errors.js");
+const { KlatchError, isLostRace } = require("./errors.js");
 const { observerOf } = require("./observer.js");
 const { describeRequest } = require("./paths.js");
 const { StoredSession, lifetimeOf } = require("./stored-session.js");
 
-const LOGOUT_WAIT_MS = 1_000; // for another request's lock
 const MAX_READ_NAMES = 1_000; // klatch limits the size of a snapshot
 
 const FIXATION =
@@ -28,6 +27,7 @@ class Visit {
   onDryRun; // set while a block begins a save that need only be validated; it gets the result
   pending = null; // settles when the operations in flight have ended
   failure; // of the last operation
+  deferred; // the error of a save that has lost a race, but has reported success; see `save`
   regenerated; // the session object that regenerate has replaced, until klatch has been told
   saved = false; // save was called
   written = false; // a call has changed the session
@@ -119,25 +119,38 @@ class Visit {
   /**
    * Saves a session, as it is now. `stored` is the read that it came from, if it is not new. A `detached` session has
    * outlived its request, as on a WebSocket, so each of its saves counts as a request of its own.
+   *
+   * Applications expect a save to fail only in an outage. So if a `deferrable` one loses a race outside a lock, it
+   * succeeds, and sets `deferred`. The response must then repeat it with its status, from which the node decides
+   * whether the request fails.
    */
-  async save(id, session, stored, { logoutOthers, detached } = {}) {
+  async save(id, session, stored, { logoutOthers, detached, deferrable } = {}) {
     const state = this.#capture(session, stored ?? this.stored, detached);
     state.onDryRun = this.onDryRun;
     state.firstVisit = !stored;
     if (state.firstVisit && !this.stored.exists) this.#firstResponse = session.req?.res;
     const written = observerOf(session)?.takeWrites() ?? [];
+    const isLocked = this.stored.hasLock || this.#holders?.size > 0;
     this.saved = true;
     await this.#enqueue(async () => {
       if (this.#formerIds.has(id)) throw new KlatchError(409, "session-gone", "the session has been regenerated");
       if (stored?.id !== id) stored = this.stored;
       if (detached) stored.forgetSaves();
       for (const name of written) stored.unsaved.add(name);
-      if (stored.id === id && (stored.exists || stored.ended)) {
-        await this.#update(stored, state);
-      } else {
-        await this.#issue(id, state, logoutOthers);
+      this.deferred = undefined; // this save has all unsaved changes
+      try {
+        if (stored.id === id && (stored.exists || stored.ended)) await this.#update(stored, state);
+        else await this.#issue(id, state, logoutOthers);
+      } catch (error) {
+        if (!deferrable || isLocked || !isLostRace(error)) throw error;
+        this.deferred = error;
       }
     });
+  }
+
+  /** Throws the error of a deferred save that cannot be repeated, because the request no longer has that session. */
+  checkDeferred(session) {
+    if (this.deferred && (!session || this.stored.ended)) throw this.deferred;
   }
 
   /** Stores an object that did not come from a read, in place of whatever `id` has. */
@@ -149,7 +162,8 @@ class Visit {
   /** Lets the session live until its cookie expires. A session that has ended stays so, without an error. */
   touch(session) {
     const lifetime = lifetimeOf(session, this.#config.ttl);
-    return this.#enqueue(() => this.#touch(this.stored, lifetime));
+    const report = { request: describeRequest(session.req), status: this.status };
+    return this.#enqueue(() => this.#touch(this.stored, { ...lifetime, report }));
   }
 
   /** Ends the request's session. Its `id` may be a new one that has not been saved. */
@@ -179,6 +193,7 @@ class Visit {
   /** Records that the request has ended its session through the store, so that `session` still has its values. */
   noteLogout(session) {
     this.stored.markEnded();
+    this.deferred = undefined;
     this.#atLogout = session && toAttributes(session);
   }
 
@@ -203,9 +218,11 @@ class Visit {
     return true;
   }
 
-  /** Reports whether saving a session would log its user out. */
-  logsOut(session) {
-    return Boolean(session && this.stored.user) && !this.#config.userOf(toAttributes(session));
+  /** Reports whether the last operation's failure keeps the response from saving. No refusal keeps a logout out. */
+  hasFailed(session) {
+    if (this.failure?.status !== 409) return Boolean(this.failure);
+    const logsOut = session && this.stored.user && !this.#config.userOf(toAttributes(session));
+    return !logsOut;
   }
 
   #loseOverdueLock() {
@@ -260,6 +277,7 @@ class Visit {
     const names = onlyBookkeeping ? changed : stored.unsaved;
     // What other requests have saved for one user must not reach the next.
     const change = clear || userChanged ? { clear: true, attributes } : toWrites(names, attributes);
+    if (stored.ended && !change.clear && isEmpty(change.attributes)) return; // what it deletes has gone with the session
     if (state.onDryRun && !change.clear && !binds && !stored.unsaved.has("cookie")) {
       const { version, keep } = await stored.dryRun(change, report);
       return state.onDryRun({ version, keep, attributes });
@@ -269,28 +287,14 @@ class Visit {
     if (binds && userChanged && !this.#issuedIds.has(stored.id)) this.#config.warn(FIXATION);
     const query = { passive, confirm: this.confirm, release: this.#holders?.size === 0 };
     if (userChanged && !user) {
-      await this.#unbind(stored, state, change, query);
+      this.#loggedOut = true;
+      await stored.unbind(attributes, change, report, query);
     } else if (onlyBookkeeping) {
-      await stored.saveBookkeeping(attributes, change, query);
+      await stored.saveBookkeeping(attributes, change, report, query);
     } else {
-      await stored.save(attributes, change, report, query).catch(async (error) => {
-        const onlyDeletes = !change.clear && isEmpty(change.attributes);
-        if (error.code !== "session-gone" || !onlyDeletes) throw error;
-        if (await stored.fork(stored.id).touch()) throw error; // otherwise the values are gone anyway, as in a second logout
-      });
+      await stored.save(attributes, change, report, query);
     }
     this.#didWrite(stored, expires);
-  }
-
-  /** Logs out in place. If a lock, a login or anything else prevents that, it ends the session instead. */
-  async #unbind(stored, { attributes, report }, change, query) {
-    this.#loggedOut = true;
-    try {
-      await stored.save(attributes, { ...change, user: "" }, report, { ...query, wait: LOGOUT_WAIT_MS });
-    } catch (error) {
-      await this.#delete(stored);
-      if (error.status === 500) throw error;
-    }
   }
 
   /** Saves a session under a new ID. */
@@ -338,7 +342,8 @@ class Visit {
   async #create(id, state, oldId) {
     let stored = new StoredSession(this.#config.client, oldId);
     stored.proof = this.stored.proof;
-    const options = { confirm: this.confirm, firstVisit: state.firstVisit && !this.regenerated }; // which may be a login
+    const firstVisit = state.firstVisit && !this.regenerated; // a regenerate may be a login
+    const options = { confirm: this.confirm, firstVisit, report: state.report };
     try {
       await stored.create(id, state.attributes, { user: state.user, idle: state.idle }, options);
     } catch (error) {
@@ -352,7 +357,7 @@ class Visit {
     this.adopt(stored);
   }
 
-  async #touch(stored, { expires, idle }) {
+  async #touch(stored, { expires, idle, report }) {
     if (expires === stored.expires || stored.ended) return;
     if (idle <= 0) return this.#delete(stored);
     try {
@@ -362,16 +367,17 @@ class Visit {
       }
       await (idle === stored.idle
         ? stored.touch()
-        : stored.saveBookkeeping(stored.attributes, { idle }, { confirm: true }));
+        : stored.saveBookkeeping(stored.attributes, { idle }, report, { confirm: true }));
       stored.expires = expires;
     } catch (error) {
-      if (error.status !== 409) throw error;
+      if (error.status !== 409 && !isLostRace(error)) throw error;
     }
   }
 
   async #delete(stored) {
     await stored.delete();
     this.regenerated = undefined;
+    this.deferred = undefined;
   }
 
   #didWrite(stored, expires) {

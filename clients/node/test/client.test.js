@@ -213,6 +213,18 @@ testBoth("a call waits for a lock only after 423, and survives the loss of its n
   assert.equal(rig.client.health().failures, 0);
 });
 
+testBoth("a wait that the call's deadline ends fails with the last 423", async (t, fakeNode) => {
+  const node = await fakeNode(t, "a");
+  const rig = await connect(t, [node]);
+  const untilDeadline = (res) => {
+    rig.now += 23_000;
+    reset(res);
+  };
+  node.script = [locked, problem(423, "session-locked", { outcome: "dropped" }), untilDeadline];
+  await assert.rejects(rig.save(), (error) => error.problem?.outcome === "dropped");
+  assert.equal(rig.client.health().failures, 0);
+});
+
 testBoth("a waiter leaves a node that a probe finds unreachable", async (t, fakeNode) => {
   const [a, b] = [await fakeNode(t, "a"), await fakeNode(t, "b", { script: [locked, hang] })];
   const { lock, round } = await connect(t, [a, b]);

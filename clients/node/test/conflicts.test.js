@@ -73,10 +73,10 @@ for (const [mode, start] of Object.entries(modes)) {
   test(`${mode}: no conflict keeps a logout out`, async (t) => {
     const inPlace = ({ session }) => delete session.passport;
     async function belowErrorPage(req, res) {
-      await inOrder(copyAToB, refusedSave, inPlace)(req);
+      await inOrder(copyAToB, save, inPlace)(req);
       res.status(403);
     }
-    const ends = [inPlace, regenerate, inOrder(copyAToB, refusedSave, inPlace), belowErrorPage, logout];
+    const ends = [inPlace, regenerate, inOrder(copyAToB, save, inPlace), belowErrorPage, logout];
     for (const site of [await start(t, node), await start(t, strict)]) {
       for (const [i, end] of ends.entries()) {
         const [status, { user }] = await overlap(site, { a: 1, passport: { user: mode } }, set({ a: null }), end);
@@ -148,7 +148,7 @@ test("a slow page that shows the cart does not undo an addition", async (t) => {
     session.cart = session.cart || {};
     session.lastPage = "/cart";
   }
-  for (const page of [show, inOrder(show, refusedSave)]) {
+  for (const page of [show, inOrder(show, save)]) {
     assert.deepEqual(await overlap(site, { cart: {} }, add, page, "GET"), [200, { cart: { tea: 1 } }]);
   }
 });
@@ -245,13 +245,13 @@ for (const plain of [false, true]) {
       const { body } = await send(`${node.url}/v1/session`, { headers: { "Klatch-Session": id } });
       const lifetimes = [cookie.originalMaxAge, JSON.parse(body).idleSeconds * 1000];
       assert.deepEqual([status, ...lifetimes.map((ms) => Math.round(ms / 1e5) * 1e5)], [200, want, want]);
-      if (!plain) assert.equal(/connect\.sid=/.test(headers["set-cookie"]), want === 2e6);
+      assert.equal(/connect\.sid=/.test(headers["set-cookie"]), want === 2e6);
     }
   });
 
   test(`a refused rotation leaves the browser its session (plain: ${plain})`, async (t) => {
     const site = await startSite(t, node, { plain });
-    for (const rotate of [copyToNewId, inOrder(copyToNewId, save), inOrder(copyToNewId, refusedSave)]) {
+    for (const rotate of [copyToNewId, inOrder(copyToNewId, save)]) {
       assert.deepEqual(await overlap(site, { a: 1 }, set({ a: null }), rotate), [409, { a: null }]);
     }
   });
@@ -337,15 +337,17 @@ test("a name that klatch cannot store can be read and deleted", async (t) => {
   }
 });
 
-test("a node of 0.1.0 gets no save without a snapshot", async (t) => {
-  const site = await startSite(t, node);
-  const problem = { status: 400, type: "urn:klatch:error:bad-request", detail: 'json: unknown field "snapshot"' };
-  site.fault = ({ body }) => body.includes("snapshot") && problem;
-  const browser = site.browser();
-  await browser.visit(set({ a: 1 }));
-  const { status, body } = await browser.visit(set({ a: 2 }));
-  assert.deepEqual([status, await browser.values()], [500, { a: 1 }]);
-  assert.match(body, /upgrade the nodes first/);
+test("an older node gets no save without a snapshot", async (t) => {
+  for (const detail of ['json: unknown field "snapshot"', 'Field "snapshot" belongs to a save or a rotation']) {
+    const site = await startSite(t, node);
+    site.fault = ({ body }) =>
+      body.includes("snapshot") && { status: 400, type: "urn:klatch:error:bad-request", detail };
+    const browser = site.browser();
+    await browser.visit(set({ a: 1 }));
+    const { status, body } = await browser.visit(set({ a: 2 }));
+    assert.deepEqual([status, await browser.values()], [500, { a: 1 }]);
+    assert.match(body, /upgrade the nodes first/);
+  }
 });
 
 test("a save names its framework, method and route", async (t) => {

@@ -2,6 +2,7 @@
 
 const assert = require("node:assert/strict");
 const { after, before, test } = require("node:test");
+const { captureTimers } = require("./locks.js");
 const { copyToNewId, inOrder, invoke, login, logout, set, startNode, startSite } = require("./site.js");
 
 let node;
@@ -96,6 +97,27 @@ test("a logout does not wait until a lock is released", async (t) => {
   assert.deepEqual([(await browser.visit(logout)).status, (await holder()).status], [200, 409]);
 });
 
+test("a request that has lost its lock can log out", async (t) => {
+  const site = await startSite(t, node, { lockPaths: ["/locked"] });
+  const browser = site.browser();
+  await browser.visit(login("slow"));
+  const limits = captureTimers(t, 300_000);
+  const { status } = await browser.visit(
+    inOrder(() => limits[0](), logout),
+    "/locked",
+  );
+  assert.deepEqual([status, await browser.values(), await site.store.sessionsOf("slow")], [200, {}, []]);
+});
+
+test("a thief who has filled the session cannot keep a logout out", async (t) => {
+  const small = await startNode("--session.max-bytes=4096");
+  t.after(small.stop);
+  const browser = (await startSite(t, small)).browser();
+  await browser.visit(inOrder(login("ann"), set({ rows: "x".repeat(3_000) })));
+  await browser.visit(inOrder(set({ passport: undefined, farewell: "x".repeat(2_000) })));
+  assert.equal((await browser.values()).user, undefined);
+});
+
 test("on a locked path, a replaced cookie has no session, but can log in", async (t) => {
   const site = await startSite(t, node, { lockPaths: ["/"] });
   const browser = site.browser();
@@ -175,7 +197,7 @@ for (const [name, end] of Object.entries({
     const browser = site.browser();
     await browser.visit(login(name));
     const thief = site.browser(browser.cookies);
-    const slow = [await browser.begin(set({ a: 1 })), await browser.begin(copyToNewId)];
+    const slow = [await browser.begin(set({ a: 1 }), "/", "POST"), await browser.begin(copyToNewId)];
     const again = await browser.begin(end);
     assert.equal((await browser.visit(end)).status, 200);
     for (const finish of slow) assert.equal((await finish()).status, 409);
@@ -254,6 +276,7 @@ for (const plain of [false, true]) {
     const flash = set({ flash: "Bye" });
     for (const [name, steps, want] of [
       ["no message", [everywhere], {}],
+      ["a deletion", [everywhere, set({ role: undefined }), (req) => invoke(req.session, "save")], {}],
       ["everywhere", [set({ before: 1 }), everywhere, flash], { flash: "Bye" }],
       ["this device", [thisDevice, flash], { flash: "Bye" }],
       ["explicit save", [everywhere, flash, (req) => invoke(req.session, "save")], { flash: "Bye" }],
@@ -319,7 +342,7 @@ test("a change of user ends the old session, and its cookie starts no new one", 
   await browser.visit(login("second"));
   const { body, headers } = await late.visit();
   assert.deepEqual([body, headers["set-cookie"]], ["{}", undefined]);
-  assert.equal((await late.visit(set({ a: 1 }))).status, 409);
+  assert.equal((await late.visit(set({ a: 1 }), "/", "POST")).status, 409);
   assert.deepEqual([await browser.values(), await site.store.sessionsOf("first")], [{ user: "second" }, []]);
 });
 

@@ -163,7 +163,7 @@ for (const plain of [false, true]) {
     ]) {
       const browser = site.browser();
       await browser.visit(set({ userId: "copied", admin: true }));
-      const slow = await browser.begin(step);
+      const slow = await browser.begin(step, "/", "POST");
       await browser.visit(set({ userId: undefined }));
       assert.deepEqual([(await slow()).status, await browser.values()], [409, { admin: true }]);
     }

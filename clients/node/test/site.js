@@ -78,7 +78,7 @@ async function startSite(t, node, settings = {}) {
   async function forward(req, res) {
     const { method, url, headers, socket } = req;
     if (url === "/readyz") return res.end("{}");
-    const call = { line: `${method} ${url.replace(/.wait=\w+$/, "")}`, headers, socket };
+    const call = { line: `${method} ${url.replace(/.wait=\w+$/, "")}`, wait: url.split("wait=")[1], headers, socket };
     try {
       call.body = await text(req);
       site.calls.push(call);
@@ -123,7 +123,7 @@ async function startSite(t, node, settings = {}) {
     }
   });
   // express-session reports a failed save after the headers, whereupon Express would reset the connection.
-  if (plain) app.use((error, req, res, next) => res.headersSent || next(error));
+  if (plain) app.use((error, req, res, next) => (res.headersSent && !site.errorHandler) || next(error));
   app.use((error, req, res, next) => (site.errorHandler ? site.errorHandler(error, res) : next(error)));
   site.url = await listen(t, app);
   site.browser = (cookies) => new Browser(site, cookies);

@@ -216,7 +216,7 @@ const frameworkOptions = { secret: "s".repeat(32), resave: false, saveUninitiali
 
 /** Starts an application that passes its requests to `handle`, and returns its URL. */
 async function startNest(t, store, handle) {
-  const { Controller, Get, Module, Req } = require("@nestjs/common");
+  const { All, Controller, Module, Req } = require("@nestjs/common");
   class Pages {
     page(req) {
       return handle(req);
@@ -224,7 +224,7 @@ async function startNest(t, store, handle) {
   }
   class App {}
   Req()(Pages.prototype, "page", 0);
-  Get()(Pages.prototype, "page", Object.getOwnPropertyDescriptor(Pages.prototype, "page"));
+  All()(Pages.prototype, "page", Object.getOwnPropertyDescriptor(Pages.prototype, "page"));
   Controller()(Pages);
   const sessions = require("nestjs-session").SessionModule.forRoot({ session: { ...frameworkOptions, store } });
   Module({ imports: [sessions], controllers: [Pages] })(App);
@@ -256,9 +256,9 @@ test("nestjs-session saves whole sessions, and binds users", async (t) => {
   await slow();
   assert.deepEqual(await browser.values(), { userId: name, cart: { tea: 1 }, seen: { tea: 1 }, role: "viewer" });
 
-  const late = await browser.begin((req) => assert.rejects(invoke(set({ a: 1 })(req), "save")));
+  const late = await browser.begin(set({ a: 1 }), "/", "POST");
   await store.logoutEverywhere(name);
-  await late();
+  assert.equal((await late()).status, 409);
   assert.deepEqual(await browser.values(), {});
 });
 
