@@ -36,6 +36,9 @@ func testGeneratedHistories(t *testing.T, s *site, in integration, lockForms boo
 			store.rotation = "login"
 			without = append(without, serialtest.Clear) // which would be a logout
 		}
+		if lockForms && in.onlyDict() {
+			without = append(without, serialtest.Clear) // which starts a new session, and so may replace anything
+		}
 		history := serialtest.Generate(seed, without...)
 		if lockForms {
 			history = history.WithLockedForms(seed)
