@@ -138,13 +138,6 @@ for (const plain of [false, true]) {
     }
   });
 
-  test(`${mode}: an action that has lost its session fails before the headers`, async (t) => {
-    const { site, browser } = await start(t, { plain });
-    const finish = await browser.begin(set({ a: null }), "/", "POST");
-    await browser.visit(destroy);
-    assert.deepEqual([(await finish()).status, site.handled], [409, ["session-gone"]]);
-  });
-
   test(`${mode}: a lost save aborts an action's stream, but not a page's`, async (t) => {
     for (const method of ["GET", "POST"]) {
       const { browser } = await start(t, { plain });

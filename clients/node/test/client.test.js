@@ -216,12 +216,18 @@ testBoth("a call waits for a lock only after 423, and survives the loss of its n
 testBoth("a wait that the call's deadline ends fails with the last 423", async (t, fakeNode) => {
   const node = await fakeNode(t, "a");
   const rig = await connect(t, [node]);
-  const untilDeadline = (res) => {
-    rig.now += 23_000;
-    reset(res);
+  const after = (ms, step) => (res) => {
+    rig.now += ms;
+    step(res);
   };
-  node.script = [locked, problem(423, "session-locked", { outcome: "dropped" }), untilDeadline];
-  await assert.rejects(rig.save(), (error) => error.problem?.outcome === "dropped");
+  const dropped = problem(423, "session-locked", { outcome: "dropped" });
+  for (const script of [
+    [locked, dropped, after(23_000, reset)],
+    [locked, after(16_000, reset), locked, after(7_000, dropped)],
+  ]) {
+    node.script = script;
+    await assert.rejects(rig.save(), (error) => error.problem?.outcome === "dropped");
+  }
   assert.equal(rig.client.health().failures, 0);
 });
 

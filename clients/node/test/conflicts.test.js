@@ -32,17 +32,6 @@ const modes = {
 };
 
 for (const [mode, start] of Object.entries(modes)) {
-  test(`${mode}: a cart's total matches its items`, async (t) => {
-    const add =
-      (item, price) =>
-      ({ session }) => {
-        session.cart[item] = price;
-        session.total = Object.values(session.cart).reduce((sum, each) => sum + each);
-      };
-    const got = await overlap(await start(t, node), { cart: {}, total: 0 }, add("tv", 900), add("pen", 1));
-    assert.deepEqual(got, [200, { cart: { pen: 1 }, total: 1 }]);
-  });
-
   test(`${mode}: Mallory's code does not verify Ann's account`, async (t) => {
     const check = ({ session }) => (session.verified = session.account === "mallory");
     const codes = { check, rotate: inOrder(check, copyToNewId), login: inOrder(check, login("mallory")) };

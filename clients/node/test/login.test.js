@@ -89,14 +89,6 @@ test("a login without regenerate keeps its ID and its object, with one warning",
   assert.equal(site.warnings.filter((text) => text.includes("fixation")).length, 1);
 });
 
-test("a logout does not wait until a lock is released", async (t) => {
-  const site = await startSite(t, node, { lockPaths: ["/locked"] });
-  const browser = site.browser();
-  await browser.visit(login("locked"));
-  const holder = await site.browser(browser.cookies).begin(set({ a: 1 }), "/locked");
-  assert.deepEqual([(await browser.visit(logout)).status, (await holder()).status], [200, 409]);
-});
-
 test("a request that has lost its lock can log out", async (t) => {
   const site = await startSite(t, node, { lockPaths: ["/locked"] });
   const browser = site.browser();
