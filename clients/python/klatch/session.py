@@ -95,7 +95,7 @@ class BaseSession(abc.ABC):
         """Save with _create, _update or _rotate. ending is as in RemoteSession.save."""
 
     @abc.abstractmethod
-    def _interrupted(self, reason: str, updating: bool = False, warning: str = "") -> Exception:
+    def _interrupted(self, reason: str, warning: str = "") -> Exception:
         """Return the exception for a session that another request has ended or replaced. warning is the node's."""
 
     def load(self) -> dict[str, Any]:
@@ -156,7 +156,7 @@ class BaseSession(abc.ABC):
         """Save under the same key."""
         user = self.user_name
         options = {} if user == self.remote.user else {"user": user}
-        with self._calling(updating=True), self._obeying_outcome(ending):
+        with self._calling(), self._obeying_outcome(ending):
             self._write(functools.partial(self.remote.save, ending=ending), options, status)
 
     def _rotate(self, options: Fields) -> None:
@@ -301,14 +301,14 @@ class BaseSession(abc.ABC):
         return bool(self.user_name) and self._has_written_user()
 
     @contextlib.contextmanager
-    def _calling(self, updating: bool = False) -> Iterator[None]:
+    def _calling(self) -> Iterator[None]:
         """Raise the framework's exception if the session has ended, and remember any other error for the response."""
         self.error = None
         try:
             yield
         except KlatchError as error:
             if isinstance(error, SessionGone) or error.code in ("session-replaced", "session-logged-out"):
-                raise self._interrupted(str(error), updating, error.warning) from error
+                raise self._interrupted(str(error), error.warning) from error
             self._record_error(error)
             raise
 

@@ -9,6 +9,7 @@ from unittest import mock
 from asgiref.sync import async_to_sync, sync_to_async
 from django.contrib.sessions import middleware
 from django.contrib.sessions.backends import db
+from django.contrib.sessions.backends.base import UpdateError
 from django.contrib.sessions.exceptions import SessionInterrupted
 from django.db import transaction
 from django.http import HttpRequest, HttpResponse, StreamingHttpResponse
@@ -111,6 +112,8 @@ class Site(contextlib.ExitStack):
         for operation in handler:
             try:
                 result = perform(request, *operation)
+            except UpdateError:  # klatch raises a subclass
+                result = "UpdateError"
             except Exception as error:
                 result = type(error).__name__
             state = (self._number(session.session_key), session.accessed, session.modified)

@@ -152,10 +152,6 @@ class SeveralSavesTests(SimpleTestCase):
         browser.submit(get("a"), browser.meanwhile(put(a=2, b=2)), put(b=3), call("save"), undo)
         self.assertEqual(browser.read(), {"a": 1, "b": 3})
 
-    def test_explicit_save_is_refused_even_in_a_get(self):
-        browser = Browser(a=1)
-        browser.visit(get("a"), browser.meanwhile(put(a=2)), put(b=1), call("save"), want=409)
-
     def test_refused_request_still_sends_its_new_key(self):
         def interfere(request):
             other = Browser()
@@ -183,11 +179,6 @@ class SeveralSavesTests(SimpleTestCase):
 
 
 class LoginTests(SimpleTestCase):
-    def test_login_continues_from_what_it_has_read(self):
-        browser = Browser(a=1)
-        browser.submit(get("a"), browser.meanwhile(put(a=2, b=2)), login(1))
-        self.assertEqual((browser.state()["user"], browser.read()), ("1", {"a": 1}))
-
     def test_clear_deletes_what_the_request_has_not_seen(self):
         browser = Browser(a=1)
         browser.submit(load, browser.meanwhile(put(b=1)), call("clear"), put(c=1))

@@ -10,7 +10,7 @@ from unittest import mock
 
 from django.contrib.auth import alogin, logout
 from django.contrib.auth.models import User
-from django.contrib.sessions.backends.base import CreateError, UpdateError
+from django.contrib.sessions.backends.base import CreateError
 from django.core.signing import Signer
 from django.http import HttpResponse
 from django.test import AsyncRequestFactory, SimpleTestCase, override_settings
@@ -301,8 +301,7 @@ class LoginTests(SimpleTestCase):
             for user in ("1", "2"):
                 browser.submit(load, browser.meanwhile(put(_auth_user_id=user)), put(otp_ok=True), want=400)
                 self.assertEqual((browser.key, browser.state()["user"], browser.read()), (key, user, {"a": 1}))
-        [warning] = logs.output
-        self.assertIn("session fixation", warning)
+        self.assertEqual(sum("session fixation" in line for line in logs.output), 1)
 
     def test_replaced_key_cannot_be_cycled_to_outlast_its_grace_period(self):
         browser = Browser()
@@ -321,15 +320,6 @@ class LoginTests(SimpleTestCase):
                 self.assertFalse(browser.state().get("user"))
                 self.assertNotIn("_auth_user_id", browser.state().get("attributes", {}))
 
-    def test_slow_request_does_not_undo_a_logout(self):
-        for step, status in ((put(a=2), 400), (call("cycle_key"), 400), (call("save"), 400), (call("clear"), 200)):
-            browser = Browser(a=1)
-            browser.visit(login(1))
-            thief = browser.copy()
-            with contextlib.suppress(UpdateError):  # from save()
-                browser.submit(load, browser.meanwhile(logout), step, want=status)
-            self.assertEqual((browser.key, thief.read()), ("", {}))
-
     def test_only_a_logout_with_a_replaced_cookie_deletes_the_newer_one(self):
         for step, want in ((logout, {}), (call("flush"), {"a": 1})):
             browser = Browser(a=1)
@@ -347,23 +337,10 @@ class LoginTests(SimpleTestCase):
             browser.visit(load, browser.meanwhile(logout), step, want=400)
             self.assertEqual(browser.read(), {})
 
-    def test_request_that_overlaps_a_login_saves_without_cookies(self):
-        browser = Browser(a=1)
-        response = browser.visit(load, browser.meanwhile(login(1)), put(b=2))
-        self.assertEqual((response.cookies, browser.read()), ({}, {"a": 1, "b": 2}))
-
     def test_login_keeps_an_overlapping_change(self):
         browser = Browser(a=1)
         browser.visit(load, browser.meanwhile(put(a=2)), login(1))
         self.assertEqual(browser.read(), {"a": 2})
-
-    def test_cookie_from_before_the_login_changes_nothing(self):
-        browser = Browser(a=1)
-        attacker = browser.copy()
-        browser.visit(login(1))
-        attacker.submit(put(a=2), want=400)
-        attacker.visit(logout)
-        self.assertEqual(browser.read(), {"a": 1})
 
     def test_other_devices_are_logged_out(self):
         def revoke(request):

@@ -50,6 +50,13 @@ def check_django() -> None:
             )
 
 
+class _Interrupted(SessionInterrupted, UpdateError):
+    """Another request has ended the session, or replaced its key.
+
+    Callers of save() expect an UpdateError. If none catches it, Django responds to a SessionInterrupted with 400.
+    """
+
+
 class _RefusedSave(KlatchError, UpdateError):
     """A conflict outside klatch's middleware. Django's own responds to it with 400, and to a KlatchError with 500."""
 
@@ -170,8 +177,8 @@ class SessionStore(BaseSession, SessionBase):
         request = current_request.get()
         return {"framework": "django"} | (origin_of(request) if request else self.origin)
 
-    def _interrupted(self, reason: str, updating: bool = False, warning: str = "") -> Exception:
-        return UpdateError(reason) if updating else SessionInterrupted(reason)
+    def _interrupted(self, reason: str, warning: str = "") -> Exception:
+        return _Interrupted(reason)
 
     def _record_error(self, error: KlatchError) -> None:
         if error.is_conflict and self._is_standalone:
@@ -347,12 +354,6 @@ class _LockedBlock(_SessionBlock, LockedBlock):
             await sync_to_async(self.session._check_site)()  # django-tenants keeps the site in the request's thread
         async with self.session._loading():
             await super().abegin()
-
-    def _save_changes(self, status: int | None, ending: object) -> None:
-        try:
-            super()._save_changes(status, ending)
-        except UpdateError as error:
-            raise SessionInterrupted(str(error)) from error
 
 
 def uses_klatch() -> bool:

@@ -268,16 +268,15 @@ class WebSession(BaseSession):
 
     def _delete(self) -> str:
         """End the session, and return the result of RemoteSession.delete."""
-        had_user = bool(self.remote.user)
+        has_user = bool(self.remote.user)
         earlier_error = self.error
         with self._calling():
             last_version = self.remote.delete()
         self.error = earlier_error
         self._record_deletion()
         self._has_deleted = True
-        if had_user:
-            self._has_logged_out = True
-            self.remote.replaced = False  # a user's logout deletes even a newer cookie
+        self._has_logged_out = has_user
+        self.remote.replaced = False  # a logout deletes even a newer cookie
         return last_version
 
     def _record_save(self) -> None:
@@ -343,7 +342,7 @@ class WebSession(BaseSession):
             self.remote = RemoteSession(self.config.get_client, None, self.remote.locks)
         return data
 
-    def _interrupted(self, reason: str, updating: bool = False, warning: str = "") -> KlatchError:
+    def _interrupted(self, reason: str, warning: str = "") -> KlatchError:
         self.error = KlatchError("session-interrupted", reason, HTTPStatus.CONFLICT, warning=warning)
         return self.error
 

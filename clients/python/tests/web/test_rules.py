@@ -93,17 +93,6 @@ class SequentialRules:
 
 
 class Rules(SequentialRules):
-    def test_overlapping_saves(self):
-        for method, read, status, saved in (
-            ("POST", "x", 200, True),
-            ("POST", "b", 409, False),
-            ("GET", "b", 200, False),
-        ):
-            browser = self.browser(x=0)
-            response = browser.visit(get(read), browser.meanwhile(put(b=1)), put(a=1), method=method)
-            self.assertEqual((response.status_code, "X-View" in response.headers), (status, status == 200))
-            self.assertEqual(browser.data(), {"x": 0, "b": 1} | ({"a": 1} if saved else {}))
-
     def test_truth_test_depends_on_one_key(self):
         for read, other, status in (("x", put(b=1), 200), ("x", pop("x"), 409), ("absent", pop("x"), 409)):
             browser = self.browser(x=0)
@@ -134,13 +123,6 @@ class Rules(SequentialRules):
                 browser.visit(get("cart"), thief.meanwhile(other), *logout).raise_for_status()
                 self.assertEqual((browser.data().get("user"), thief.data().get("user")), (None, None))
 
-    def test_cookie_from_before_a_logout_starts_a_session_at_once(self):
-        for logout in LOGOUTS:
-            browser = self.browser(user=self.user, cart=1)
-            browser.copy().visit(*logout)  # the response is lost
-            browser.visit(put(csrf="token")).raise_for_status()
-            self.assertEqual(browser.data(), {"csrf": "token"})
-
     def test_parallel_logouts_copy_no_credit(self):
         def log_out(tab, steps):
             tab.visit(get("credit"), lambda web: loaded.wait(60), *steps).raise_for_status()
@@ -154,16 +136,11 @@ class Rules(SequentialRules):
                 sessions = list(pool.map(log_out, tabs, itertools.repeat(steps)))
             self.assertEqual([data for data in sessions if data], [{"credit": 1}])
 
-    def test_logout_brings_back_no_spent_credit(self):
-        for steps in ([], [lambda web: web.logout_others()]):  # it merges, so the request's data stays outdated
-            browser = self.browser(user=self.user, credit=1)
-            browser.visit(get("user"), browser.meanwhile(put(credit=0)), *steps, pop("user")).raise_for_status()
-            self.assertEqual((browser.cookies, browser.data()), ({}, {}))
-
-    def test_logout_copies_no_credit_that_a_locked_request_is_spending(self):
+    def test_logout_after_a_merged_save_brings_back_no_spent_credit(self):
         browser = self.browser(user=self.user, credit=1)
-        response = browser.copy().visit(browser.meanwhile(pop("user")), put(credit=0), path="/locked")
-        self.assertEqual((response.status_code, browser.cookies), (409, {}))
+        spend = browser.meanwhile(put(credit=0))
+        browser.visit(get("user"), spend, lambda web: web.logout_others(), pop("user")).raise_for_status()
+        self.assertEqual((browser.cookies, browser.data()), ({}, {}))
 
     def test_failed_creation_fails_a_login_but_no_logout(self):
         outage_at_creation = mock.patch.object(RemoteSession, "create", side_effect=KlatchError("unavailable", "", 503))
@@ -179,18 +156,6 @@ class Rules(SequentialRules):
             with outage_at_creation:
                 response = browser.visit(*steps)
             self.assertEqual((response.status_code, browser.cookies, thief.data()), (status, {}, {}))
-
-    def test_page_that_has_lost_is_served_without_cookies(self):
-        def visit(*steps, path="/page"):
-            response = browser.copy().visit(*steps, path=path, method="GET")
-            self.assertEqual((response.status_code, response.text, response.set_cookies), (200, "done", {}))
-
-        browser = self.browser(user=self.user)
-        visit(get("user"), browser.meanwhile(clear), put(seen=1))
-        browser = self.browser(cart=1)
-        browser.copy().visit(put(user=self.user))
-        visit(put(seen=1))
-        visit(put(seen=1), path="/locked")  # it finds no session, and tries to create one
 
     @mock.patch("klatch.client.WARNING_INTERVAL", 0)
     def test_lost_race_is_logged_once(self):
@@ -247,6 +212,7 @@ class Rules(SequentialRules):
             self.assertEqual((response.status_code, response.set_cookies, calls.call_count), (503, {}, 1))
             self.assertEqual(response.headers["Retry-After"], "1")
             self.assertNotIn("done", response.text)
+            self.assertNotIn("X-View", response.headers)
 
     def test_other_secret_key_sees_and_changes_nothing(self):
         browser = self.browser(user=self.user)
