@@ -7,6 +7,8 @@ const { KlatchError } = require("./errors.js");
 // The compression middleware adds `flush`. If that overtook a held write, the write would stay in the compressor.
 const OUTPUT_METHODS = ["writeHead", "flushHeaders", "write", "flush", "end"];
 
+const HEADER_METHODS = ["writeHead", "setHeader", "appendHeader", "removeHeader"];
+
 // What differs in a response whose headers have been sent.
 const HEADERS_SENT = Object.getOwnPropertyDescriptors({
   headersSent: true,
@@ -70,6 +72,7 @@ function holdResponse(res, prepare, onError) {
   function handOver(error) {
     handovers++;
     ended = false;
+    ignoreSecondResponse(res, onError);
     res.req.next(error);
   }
 
@@ -167,6 +170,18 @@ function holdResponse(res, prepare, onError) {
     }
     onError(error);
   }
+}
+
+/**
+ * Keeps a route from throwing if it responds after the error handlers have. A route may call `save` with a callback that
+ * throws, and send its response from a database's callback, where the exception would end the process.
+ */
+function ignoreSecondResponse(res, onError) {
+  for (const name of HEADER_METHODS) {
+    const method = res[name];
+    res[name] = (...args) => (res.headersSent ? res : method.apply(res, args));
+  }
+  res.on("error", onError); // for a write after the end
 }
 
 /** Reports whether a response is an event stream or a download. `headers` is the argument of `writeHead`, if any. */

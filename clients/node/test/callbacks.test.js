@@ -104,6 +104,24 @@ for (const plain of [false, true]) {
     assert.match((await finish()).body, /a bug/);
   });
 
+  test(`${mode}: a route that does not wait for its callback can still respond after the error page`, async (t) => {
+    const { site, browser } = await start(t, { plain });
+    for (const respond of [
+      (res) => res.send("done"),
+      (res) => res.cookie("a", "b").redirect("/"),
+      (res) => res.writeHead(200).end("done"),
+    ]) {
+      let late;
+      const { status } = await browser.visit((req, res) => {
+        req.session.save(fail);
+        late = () => respond(res);
+      });
+      late();
+      await yieldTurn();
+      assert.deepEqual([status, site.handled.splice(0)], [500, ["a bug"]], `${respond}`);
+    }
+  });
+
   test(`${mode}: in an outage, a save calls back with the error`, async (t) => {
     const { site, browser } = await start(t, { plain });
     site.fault = ({ line }) =>
