@@ -68,6 +68,7 @@ public final class Snapshot {
      * the save, and counts that, as usual. This is not for a login, rotation or logout, which never loses.
      */
     public Snapshot yielding() {
+        fields.put("version", "0"); // the node would not look at the content of the current version
         values.put(NEVER_STORED, true);
         read.add(NEVER_STORED);
         return this;

@@ -28,8 +28,6 @@ import org.apache.coyote.ActionCode;
 /** One request and its response. It loads the session first, and saves it before the browser can see the response. */
 final class Exchange implements AsyncListener {
     private static final ThreadLocal<Exchange> CURRENT = new ThreadLocal<>();
-    /** A cookie can be this late on the network anyway. */
-    private static final long RECHECK_NANOS = TimeUnit.MILLISECONDS.toNanos(100);
 
     final KlatchManager manager;
     final Credentials credentials = new Credentials();
@@ -53,7 +51,6 @@ final class Exchange implements AsyncListener {
     /** Whether Tomcat may have recycled the request and the response. A locked block can outlast them. */
     private volatile boolean closed;
 
-    private long loadedAt;
     private volatile StoredSession stored;
     private volatile KlatchException failure;
     private volatile AsyncContext async;
@@ -129,7 +126,6 @@ final class Exchange implements AsyncListener {
             return false;
         }
         credentials.requestedKey = key;
-        loadedAt = System.nanoTime();
         stored.join();
         return true;
     }
@@ -388,14 +384,12 @@ final class Exchange implements AsyncListener {
         }
     }
 
-    /** Keeps a slow request's new route from replacing the cookie of a login that has overtaken it. */
+    /** Keeps a new route from replacing the cookie of a login or logout that has overtaken the request. */
     private boolean isStillCurrent(Key key) {
-        if (System.nanoTime() - loadedAt < RECHECK_NANOS) {
-            return true;
-        }
         try {
             Reply reply = manager.client.send(new Call("GET /v1/session?passive", key.secret()));
-            return !Revision.of(reply.orThrow()).isReplaced();
+            Revision latest = Revision.of(reply.orThrow());
+            return !latest.isReplaced() && latest.text("user").equals(stored.view.state.user);
         } catch (KlatchException e) {
             return false; // the next request changes the route
         }

@@ -37,7 +37,7 @@ final class State {
     /** The version up to which the state has all other servers' changes. */
     private volatile long lastRead;
 
-    String user = "";
+    volatile String user = "";
     volatile boolean hasListener;
 
     State(Key key, Key storedKey) {

@@ -23,7 +23,7 @@ final class StoredSession {
     private enum Form {
         VERSION,
         CONTENT,
-        /** The content, from a page that may only have shown a cart, and must not overwrite an addition. */
+        /** The content of a save that must lose, such as that of a page that may only have shown an older cart. */
         YIELDING
     }
 
@@ -67,7 +67,7 @@ final class StoredSession {
     /** Whether the request is saving in order to enter a locked block, so that it has no response yet. */
     private volatile boolean enteringBlock;
 
-    private volatile Wait wait = Wait.NONE;
+    private volatile Wait lockWait = Wait.NONE;
 
     private volatile long lastCall = System.nanoTime();
 
@@ -294,7 +294,7 @@ final class StoredSession {
             // Waiting in klatch would block a holder on this server, which needs session.saving too.
             LockSupport.parkNanos(RETRY_PAUSE_NANOS);
         }
-        wait = Wait.NONE;
+        lockWait = Wait.NONE;
         releaseLock();
     }
 
@@ -302,7 +302,7 @@ final class StoredSession {
     private Outcome trySaveUnderLock(boolean last, long deadline) {
         Reply reply = tryLock();
         boolean timedOut = reply.isLocked() || System.nanoTime() - deadline > 0;
-        wait = timedOut ? Wait.OVER : Wait.ONGOING;
+        lockWait = timedOut ? Wait.OVER : Wait.ONGOING;
         view.encode(last);
         return settle(last, true);
     }
@@ -373,20 +373,25 @@ final class StoredSession {
                 }
                 attributes = view.beginSave();
                 change = new Change(manager, state, attributes);
-                if (state.storedKey != null
-                        && form == Form.VERSION
-                        && !view.history.equalsStoredVersion(state, change)) {
-                    return Outcome.OUTDATED;
+                boolean mustLose = view.mustLose();
+                if (mustLose && !mayYield(change)) {
+                    throw new KlatchException(409, "The session has changes of a failed or outdated request", null);
                 }
-                checkAuthors();
-                snapshot = state.storedKey == null ? creationSnapshot(change) : snapshot(change, form);
+                boolean needsContent = mustLose || !view.history.equalsStoredVersion(state, change);
+                if (state.storedKey == null) {
+                    snapshot = creationSnapshot(change);
+                } else if (form == Form.VERSION && needsContent) {
+                    return Outcome.OUTDATED;
+                } else {
+                    snapshot = snapshot(change, mustLose ? Form.YIELDING : form);
+                }
             }
             Map<String, Object> written = Revision.toWire(change.values);
             reply = send(newWrite(change, release).change(change.fields, written, snapshot));
             if (reply.isOutdated() && form == Form.VERSION) {
                 return Outcome.OUTDATED;
             }
-            if (reply.isLocked() && lock == null && oldKey != null && wait != Wait.OVER) {
+            if (reply.isLocked() && lock == null && oldKey != null && lockWait != Wait.OVER) {
                 return Outcome.LOCKED;
             }
             if (reply.status() == 413) {
@@ -422,19 +427,19 @@ final class StoredSession {
         return Outcome.SETTLED;
     }
 
-    /** Refuses a change that a thread may have made for a detached request, whose reads this snapshot cannot show. */
-    private void checkAuthors() {
-        if (view.exclusive || view.logsOut() || view.state != session.views.state) {
-            return;
-        }
-        if (view.coauthors().anyMatch(session.views::isDetached)) {
-            throw new KlatchException(409, "A thread has changed the session beside an outdated request", null);
-        }
+    /** Reports whether klatch lets a save lose. It does not for a login, a rotation or a logout, or for what follows. */
+    private boolean mayYield(Change change) {
+        boolean holdsLock = lock != null && !hasOnlyWaited();
+        return !holdsLock && view.state.key.equals(credentials.requestedKey) && change.user.equals(change.previousUser);
+    }
+
+    private boolean hasOnlyWaited() {
+        return lock != null && (lockWait != Wait.NONE || enteringBlock);
     }
 
     private Snapshot snapshot(Change change, Form form) {
         Snapshot snapshot = describe(view.history.snapshot(view.state, change));
-        if (lock != null && (wait != Wait.NONE || enteringBlock)) {
+        if (hasOnlyWaited()) {
             snapshot.waited();
         }
         if (form == Form.VERSION) {
@@ -442,8 +447,7 @@ final class StoredSession {
         }
         snapshot.withContent(view.history.content(view.state, change), view.state.toWire(view.carriedReads()))
                 .withStatus(enteringBlock ? 200 : view.exchange.status());
-        boolean mayLose = !view.state.hasNewKey() && change.user.equals(change.previousUser);
-        return form == Form.YIELDING && mayLose ? snapshot.yielding() : snapshot;
+        return form == Form.YIELDING && mayYield(change) ? snapshot.yielding() : snapshot;
     }
 
     /** Returns the snapshot for a new session, or null if that cannot lose a race. */

@@ -419,16 +419,25 @@ final class View {
 
     /** Returns the attributes of the next save. */
     List<Attribute> beginSave() {
-        if (logsOut()) { // it goes ahead without them, or a thief could keep it out by making his own request fail
+        if (logsOut()) { // a thief must not keep a logout out by making a request fail that shares its objects
             used.values().removeIf(this::isRejected);
         }
         List<Attribute> writes = writes().collect(Collectors.toList());
-        if (writes.stream().anyMatch(this::isRejected)) {
-            throw new KlatchException(
-                    409, "The session has changes of a request that has failed or lost its lock", null);
-        }
         writes.forEach(Attribute::beginSave);
         return writes;
+    }
+
+    /**
+     * Reports whether the next save has changes that must not be stored. They are from a request that has failed or lost
+     * its lock, or a thread may have made them for a detached request, whose reads this snapshot cannot show.
+     */
+    boolean mustLose() {
+        if (logsOut()) {
+            return false;
+        }
+        boolean hasDetachedAuthor =
+                !exclusive && state == session.views.state && coauthors().anyMatch(session.views::isDetached);
+        return hasDetachedAuthor || writes().anyMatch(this::isRejected);
     }
 
     private boolean isRejected(Attribute attribute) {

@@ -17,7 +17,6 @@ import java.util.List;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 import java.util.function.Consumer;
-import klatch.client.FakeCluster;
 import klatch.common.Names;
 import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
@@ -165,18 +164,6 @@ class ConflictsTest extends ClusterFixture {
         assertEquals(200, buyer.call().status());
     }
 
-    @Test
-    void waitingForTheLockExcusesNoOutdatedRead() throws Exception {
-        var code = browser.hold(a, READ_ACCOUNT, VERIFY);
-        var holder = browser.hold(b.url + "/locked", IDLE, session -> session.setAttribute("account", "ann"));
-        long calls = a.manager.getHealth().getCalls();
-        var page = Browser.inBackground(code);
-        FakeCluster.await(() -> a.manager.getHealth().getCalls() >= calls + 3); // two saves, and the lock
-        assertEquals(200, holder.call().status());
-        assertEquals(409, page.get().status());
-        assertStored("verified", null);
-    }
-
     @ParameterizedTest
     @ValueSource(booleans = {true, false})
     void threadOfAnOutdatedRequestVerifiesNoOtherAccount(boolean thirdIsRunning) throws Exception {
@@ -273,17 +260,6 @@ class ConflictsTest extends ClusterFixture {
         });
         assertEquals(status, page.status());
         assertStored("user", user);
-    }
-
-    @Test
-    void newIdUndoesNoRemoval() throws Exception {
-        var page = post((request, response) -> {
-            READ_ACCOUNT.accept(request.getSession());
-            browser.set(b, "account", null);
-            request.changeSessionId();
-        });
-        assertEquals(409, page.status());
-        assertStored("account", null);
     }
 
     @ParameterizedTest

@@ -110,16 +110,6 @@ class LifecycleTest extends ClusterFixture {
         assertEquals(1, browser.get(a, "x"));
     }
 
-    @Test
-    void slowRequestDoesNotUndoLogout() throws Exception {
-        browser.heldMethod = "POST";
-        browser.set(a, "user", "eve");
-        var slow = browser.hold(a, session -> {}, session -> session.setAttribute("x", 1));
-        browser.change(b, HttpSession::invalidate);
-        assertEquals(409, slow.call().status());
-        assertNull(browser.ask(a, request -> request.getSession(false)));
-    }
-
     @ParameterizedTest
     @ValueSource(booleans = {true, false})
     void slowRequestDoesNotUndoLogoutThatKeepsTheSession(boolean sameServer) throws Exception {

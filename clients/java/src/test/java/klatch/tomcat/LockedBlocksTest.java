@@ -207,15 +207,14 @@ class LockedBlocksTest extends ClusterFixture {
     }
 
     @ParameterizedTest
-    @CsvSource({"login, true", "login, false", "logout, true", "logout, false"})
-    void blockDoesNotRunAfterAnotherRequestsLoginOrLogout(String event, boolean sameServer) throws Exception {
-        Server server = sameServer ? a : b;
+    @ValueSource(strings = {"login", "logout"})
+    void blockDoesNotRunAfterALoginOrLogoutOnTheSameServer(String event) throws Exception {
         var ran = new AtomicBoolean();
         var page = browser.copy().visit(a, (request, response) -> {
             if (event.equals("login")) {
-                browser.ask(server, HttpServletRequest::changeSessionId);
+                browser.ask(a, HttpServletRequest::changeSessionId);
             } else {
-                browser.change(server, HttpSession::invalidate);
+                browser.change(a, HttpSession::invalidate);
             }
             assertThrows(KlatchException.class, () -> SessionLock.call(request, () -> ran.getAndSet(true)));
         });

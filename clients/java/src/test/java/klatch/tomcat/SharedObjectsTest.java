@@ -24,6 +24,7 @@ import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.Arguments;
+import org.junit.jupiter.params.provider.CsvSource;
 import org.junit.jupiter.params.provider.MethodSource;
 import org.junit.jupiter.params.provider.ValueSource;
 
@@ -103,8 +104,9 @@ class SharedObjectsTest extends ClusterFixture {
     }
 
     @ParameterizedTest
-    @ValueSource(booleans = {true, false})
-    void unlockedRequestNeverSavesAHoldersChanges(boolean holderFails) throws Exception {
+    @CsvSource({"true, POST, 409", "true, GET, 200", "false, POST, 200"})
+    void unlockedRequestNeverSavesAHoldersChanges(boolean holderFails, String method, int status) throws Exception {
+        browser.heldMethod = method;
         var pair = new Pair();
         browser.set(a, "pair", pair);
         var earlier = browser.hold(a, SharedObjectsTest::pair, session -> {});
@@ -118,7 +120,7 @@ class SharedObjectsTest extends ClusterFixture {
         assertSame(pair, browser.get(a, "pair"));
         assertEquals("0=0", storedPair());
         assertEquals(holderFails ? 500 : 200, holder.call().status());
-        assertEquals(holderFails ? 409 : 200, later.call().status());
+        assertEquals(status, later.call().status());
         assertEquals(holderFails ? "0=0" : "1=1", storedPair());
         assertEquals(storedPair(), browser.get(a, "pair").toString());
     }

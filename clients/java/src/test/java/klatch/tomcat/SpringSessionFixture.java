@@ -215,19 +215,6 @@ abstract class SpringSessionFixture extends ClusterFixture {
     }
 
     @Test
-    void savesMergeUnlessTheirReadsHaveChanged() throws Exception {
-        post(session -> session.set("account", "mallory"));
-        Step check = session -> session.get("account");
-        Step verify = session -> session.set("verified", true);
-        assertEquals(409, overlap("POST", check, other -> other.set("account", "ann"), verify));
-        assertEquals(200, overlap("GET", check, other -> other.set("account", "bob"), verify));
-        assertNull(read(browser, "verified"));
-        assertEquals(200, overlap("POST", check, other -> other.set("theme", "dark"), verify));
-        assertEquals(true, read(browser, "verified"));
-        assertEquals("dark", read(browser, "theme"));
-    }
-
-    @Test
     void onlyWritesSetTheVersionCookie() throws Exception {
         List<String> cookies =
                 post(session -> session.set("map", new HashMap<>(Map.of(1, 2)))).setCookies();

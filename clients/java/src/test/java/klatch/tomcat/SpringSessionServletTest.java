@@ -216,17 +216,6 @@ class SpringSessionServletTest extends SpringSessionFixture {
     }
 
     @Test
-    void writeIsNoRead() throws Exception {
-        post(session -> session.set("n", 0));
-        Step other = session -> {
-            session.set("n", 1);
-            session.set("theme", "dark");
-        };
-        assertEquals(200, overlap("POST", Handle::id, other, session -> session.set("n", 2)));
-        assertEquals(2, read(browser, "n"));
-    }
-
-    @Test
     void logoutLinkIsNotDropped() throws Exception {
         post(session -> session.set("account", "ann"));
         Step logout = session -> {

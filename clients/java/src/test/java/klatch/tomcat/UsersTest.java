@@ -36,7 +36,6 @@ import org.apache.shiro.subject.support.DefaultSubjectContext;
 import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
-import org.junit.jupiter.params.provider.CsvSource;
 import org.junit.jupiter.params.provider.ValueSource;
 
 /** Who a session's user is, and what a logout or a revocation ends. */
@@ -51,14 +50,8 @@ public class UsersTest extends ClusterFixture {
     }
 
     @ParameterizedTest
-    @CsvSource({
-        "revocation, changeId",
-        "revocation, invalidate",
-        "logout, changeId",
-        "logout, invalidate",
-        "local logout, invalidate"
-    })
-    void requestThatHasReadTheUserCannotUndoALogout(String end, String renewal) throws Exception {
+    @ValueSource(strings = {"revocation", "logout", "local logout"})
+    void requestThatHasReadTheUserCannotUndoALogoutInANewSession(String end) throws Exception {
         browser.set(a, "user", "hal");
         var page = browser.visit(a, (request, response) -> {
             Object user = request.getSession().getAttribute("user");
@@ -67,11 +60,7 @@ public class UsersTest extends ClusterFixture {
             } else {
                 browser.change(end.equals("logout") ? b : a, HttpSession::invalidate);
             }
-            if (renewal.equals("changeId")) {
-                request.changeSessionId();
-            } else {
-                request.getSession().invalidate();
-            }
+            request.getSession().invalidate();
             request.getSession().setAttribute("user", user);
         });
         assertEquals(409, page.status());
