@@ -232,7 +232,9 @@ final class ReactiveVisit extends Visit implements ReactiveSessionRepository<Kla
                 return;
             }
             if (expired || hasEnded()) {
-                resolver.expireSession(exchange);
+                if (!resolveSessionIds(exchange).isEmpty()) { // like Spring, delete only a cookie that was sent
+                    resolver.expireSession(exchange);
+                }
             } else if (newId != null) {
                 resolver.setSessionId(exchange, newId);
             }
