@@ -33,7 +33,8 @@ func TestPageThatHasLostIsToldAfterItsWholeSnapshot(t *testing.T) {
 		r.do(call[0], call[1], call[2], cookie)
 
 		const path = save + "?wait=0s"
-		r.expectProblem(412, "snapshot-outdated", "POST", path, read.naming(stamp, `,"method":"GET"`), cookie, read.proof())
+		versionOnly := read.naming(stamp, `,"method":"GET"`)
+		r.expectProblem(412, "snapshot-outdated", "POST", path, versionOnly, cookie, read.proof())
 		for request, want := range map[string]any{
 			`"method":"GET","status":200`: "dropped", `"method":"GET"`: nil, `"method":"POST","status":200`: nil,
 		} {
@@ -52,7 +53,8 @@ func TestPageWithReplacedCookieCreatesNoSession(t *testing.T) {
 	cookie := r.start(`{}`)
 	r.expect(200, "POST", rotatePath, `{"user":"ann"}`, cookie)
 	for method, want := range map[string]any{"GET": "dropped", "POST": nil} {
-		body := `{"attributes":{"seen":1},"snapshot":{"version":"0","status":200,"route":"/","method":"` + method + `"}}`
+		snapshot := `{"version":"0","status":200,"route":"/","method":"` + method + `"}`
+		body := `{"attributes":{"seen":1},"snapshot":` + snapshot + `}`
 		got := r.expectProblem(409, "session-replaced", "POST", "/v1/sessions", body, cookie)
 		if got.body["outcome"] != want || !strings.Contains(got.text, method+" / over a login") {
 			t.Errorf("%s: got %s, want the outcome %v and a warning", method, got.text, want)
@@ -88,7 +90,8 @@ func TestLogoutThatCannotBeSavedEndsSession(t *testing.T) {
 		r.expect(412, "POST", path, `{"user":""}`, cookie, read.proof(), `If-Match: "5"`)
 		r.read(cookie)
 		for range 2 { // the second is a retry
-			got := r.expectProblem(404, "session-gone", "POST", path, read.naming(`"user":""`, ""), cookie, read.proof())
+			logout := read.naming(`"user":""`, "")
+			got := r.expectProblem(404, "session-gone", "POST", path, logout, cookie, read.proof())
 			if got.body["outcome"] != "ended" || !strings.Contains(got.header.Get(setCookieHeader), "Max-Age=0") {
 				t.Errorf("%s: got %s, %v, want the outcome ended and a deleted cookie", path, got.text, got.header)
 			}
@@ -98,15 +101,21 @@ func TestLogoutThatCannotBeSavedEndsSession(t *testing.T) {
 }
 
 func TestLogoutReportsVersionOnlyOfIntactSession(t *testing.T) {
+	call := func(method, path string) func(*rig, string) []string {
+		return func(r *rig, cookie string) []string {
+			r.do(method, path, "", cookie)
+			return nil
+		}
+	}
 	for name, c := range map[string]struct {
 		prepare func(r *rig, cookie string) (headers []string)
 		intact  bool
 	}{
 		"alone":    {func(*rig, string) []string { return nil }, true},
 		"own lock": {func(r *rig, cookie string) []string { return []string{r.lockCookie(cookie)} }, true},
-		"locked":   {func(r *rig, cookie string) []string { r.lockCookie(cookie); return nil }, false},
-		"deleted":  {func(r *rig, cookie string) []string { r.do("DELETE", "/v1/session", "", cookie); return nil }, false},
-		"rotated":  {func(r *rig, cookie string) []string { r.do("POST", rotatePath, "", cookie); return nil }, false},
+		"locked":   {call("POST", "/v1/session/lock"), false},
+		"deleted":  {call("DELETE", "/v1/session"), false},
+		"rotated":  {call("POST", rotatePath), false},
 	} {
 		r := newRig(t)
 		cookie := r.start(`{"credit":1}`)
@@ -116,7 +125,8 @@ func TestLogoutReportsVersionOnlyOfIntactSession(t *testing.T) {
 		if c.intact {
 			want = fmt.Sprint(read.body["version"])
 		}
-		if got := r.expect(204, "DELETE", "/v1/session", "", headers...).header.Get("Klatch-Last-Version"); got != want {
+		deleted := r.expect(204, "DELETE", "/v1/session", "", headers...)
+		if got := deleted.header.Get("Klatch-Last-Version"); got != want {
 			t.Errorf("%s: got the last version %q, want %q", name, got, want)
 		}
 	}

@@ -87,9 +87,9 @@ func (r rules) validateSave(req *request, made edit, records chain) (verdict, er
 	case mayWin && !predatesLock:
 		v.Outcome = Overwritten
 		v.edit = c.restored()
-	case mayWin && req.Response.safe() && req.Response.redirects():
-		// The link "Leave admin mode" sets role to "user". If it were dropped, a visitor could keep his privilege by
-		// sending a locked form at the same time.
+	case mayWin && (!req.Response.safe() || req.Response.redirects()):
+		// "Leave admin mode" sets account.role to "user". If that action or link were dropped, a visitor could keep his
+		// privilege by sending a locked form that changes another member of account.
 		return v, c.refusal(attribute)
 	case !req.completesLogin(own) && c.mayDrop(req.Response):
 		// The timeouts go too. Otherwise a page that has seen no administrator could give one a session of 30 days.

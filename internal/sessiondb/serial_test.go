@@ -34,7 +34,7 @@ func TestOverlappingRequestsStoreOnlySerialStates(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			total, violations := kind.run(t)
 			if (total.Locked > 0) != kind.locked {
-				t.Errorf("got %d locked changes beside other requests, want some if and only if forms lock", total.Locked)
+				t.Errorf("got %d contended locked changes, want some if and only if forms lock", total.Locked)
 			}
 			if len(violations) > 0 {
 				t.Errorf("got %d violations, the first: %v", len(violations), violations[0])

@@ -234,7 +234,7 @@ func TestFindKeepsSessionAliveDuringRequest(t *testing.T) {
 	})
 }
 
-// If the session ends during a request, an action's lost change is reported, but a page or a read-only request succeeds.
+// If the session ends during a request, an action's lost change is reported, but a page or a read succeeds.
 func TestErrorFuncFailsOnlyActionsWithChanges(t *testing.T) {
 	for request, want := range map[string]int{
 		"POST /put": http.StatusNotFound, "POST /get": http.StatusOK, "GET /put": http.StatusOK,

@@ -201,7 +201,7 @@ func (m *model) validate(r *request, c change, k kind) (change, outcome) {
 		return change{}, refused
 	case wins && !predatesLock, r.secret.live() && completesLogin && !x.undoesRemoval(x.latest()):
 		return x.restored(), applied
-	case wins && k == redirect:
+	case wins && k != page:
 		return change{}, refused
 	case x.mayDrop(k) && !completesLogin:
 		return change{values: c.exempt().values}, dropped // the timeouts are dropped too

@@ -152,7 +152,8 @@ func (r *run) end(request int) error {
 
 // checkLockedChange checks that the latest state follows from the last change under the lock.
 func (r *run) checkLockedChange() error {
-	later := slices.DeleteFunc(slices.Clone(r.begun), func(request int) bool { return slices.Contains(r.ended, request) })
+	hadEnded := func(request int) bool { return slices.Contains(r.ended, request) }
+	later := slices.DeleteFunc(slices.Clone(r.begun), hadEnded)
 	if r.locked == nil || r.rotated || r.reaches(r.locked, r.latest, later) {
 		return nil
 	}
