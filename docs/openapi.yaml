@@ -1793,6 +1793,7 @@ components:
         route: { type: string, description: "Its route's pattern, or else its path, for the list of conflicts." }
         framework: { type: string, description: "The client's framework, such as `express`." }
         status: { type: integer, description: That of its response. Absent for an explicit save. }
+        deferred: { type: boolean, description: "It repeats an explicit save, whose failure the handler has not seen." }
     ConflictCounts:
       type: object
       properties:

@@ -36,6 +36,7 @@ type snapshotBody struct {
 	Method    string `json:"method"`
 	Route     string `json:"route"`
 	Status    int    `json:"status"`
+	Deferred  bool   `json:"deferred"`
 }
 
 // readSnapshot sets ch.snapshot and ch.response from the field "snapshot", if there is one. trailer has the bytes of
@@ -60,8 +61,9 @@ func (c Call) readSnapshot(ch *change, trailer []byte) error {
 	c.tenant.WarnOfIgnoredSettings(body.Framework)
 	ch.Snapshot = nil // it may be large
 	ch.response = sessiondb.Response{
-		Route:  races.Route{Framework: body.Framework, Method: body.Method, Path: body.Route},
-		Status: body.Status,
+		Route:    races.Route{Framework: body.Framework, Method: body.Method, Path: body.Route},
+		Status:   body.Status,
+		Deferred: body.Deferred,
 	}
 	var err error
 	ch.snapshot, err = body.decode(trailer)

@@ -7,7 +7,7 @@ import (
 	"klatch/proto"
 )
 
-// This file decides what a request is told if it has lost a race, and nothing of its save can be stored.
+// This file decides what becomes of a request that has lost a race, if nothing of its save can be stored.
 //
 // A page polls for messages, and stamps the session. Meanwhile, Ann logs out in another tab. A stock store would serve
 // that page, and so does klatch: the stamp is dropped, and the response stands. An action is refused instead, because
@@ -40,7 +40,7 @@ func (r rules) lose(req *request, cause error) error {
 		return lost
 	case req.Response.redirects() && locked: // see validateSave
 		return lost
-	case req.Response.redirects() && !hasEnded(cause) && c.removesStored(): // see comparison.mayDrop
+	case req.Response.mayConfirmLogout() && !hasEnded(cause) && c.removesStored():
 		return lost
 	}
 	lost.Outcome = Dropped

@@ -330,8 +330,8 @@ func (c *comparison) mayDrop(response Response) bool {
 	switch {
 	case c.hasDelta():
 		return false
-	case response.safe(): // a page. But one that removes something and redirects may be a logout link
-		return !response.redirects() || !c.removesStored()
+	case response.safe():
+		return !response.mayConfirmLogout() || !c.removesStored()
 	}
 	// An action can only do without changes that the others have made too, such as a timestamp.
 	for name := range c.modified {

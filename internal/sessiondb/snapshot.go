@@ -63,6 +63,8 @@ func (r *Reads) add(name string) {
 type Response struct {
 	races.Route     // of the web request
 	Status      int // zero for an explicit save, which does not know it
+	// Deferred means that the save repeats an explicit one, whose failure has been kept from the handler.
+	Deferred bool
 }
 
 // hasSafeMethod reports whether the request should have no effects (RFC 9110, 9.2.1).
@@ -74,6 +76,10 @@ func (r Response) hasSafeMethod() bool {
 func (r Response) safe() bool { return r.Status != 0 && r.hasSafeMethod() }
 
 func (r Response) redirects() bool { return r.Status/100 == 3 && r.Status != http.StatusNotModified }
+
+// mayConfirmLogout reports whether a page that has removed something may be a hand-made logout, which must not be
+// served without its changes. A logout link usually redirects, or first saves explicitly.
+func (r Response) mayConfirmLogout() bool { return r.redirects() || r.Deferred }
 
 // Outcome is what has become of the changes in a save.
 type Outcome uint8

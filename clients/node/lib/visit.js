@@ -245,6 +245,7 @@ class Visit {
       ...reportReads(observerOf(session), stored, detached),
       request: describeRequest(session.req),
       status: detached ? undefined : this.status,
+      deferred: this.deferred ? true : undefined,
     };
     return { attributes, report, user: userOf(attributes), cookie: session.cookie, ...lifetimeOf(session, ttl) };
   }
