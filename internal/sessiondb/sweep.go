@@ -117,6 +117,10 @@ func (m *Manager) sweepIfNeeded(ctx context.Context) (swept proto.Version, err e
 	}
 	name := fmt.Sprintf("logout-%s-%d", m.tenant, current.Version)
 	return swept, claim.Run(ctx, m.records.Store, name, func(ctx context.Context) error {
+		// Another node may have finished the sweep, and released its claim, since this one has looked.
+		if swept, err := m.sweptEpoch(ctx); err != nil || swept == current.Version {
+			return err
+		}
 		return m.sweep(ctx, current.Version)
 	})
 }
