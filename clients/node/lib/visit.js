@@ -268,7 +268,9 @@ class Visit {
     const { attributes, report, user, idle, expires } = state;
     const passive = expires === stored.expires;
     if (idle <= 0 && !passive) return this.#delete(stored);
-    const userChanged = user !== this.#config.userOf(stored.attributes);
+    const previousUser = this.#config.userOf(stored.attributes);
+    const userChanged = user !== previousUser;
+    const endsLogin = userChanged && Boolean(previousUser);
     const binds = user && user !== stored.user;
     const changed = changedNames(stored.attributes, attributes);
     const onlyBookkeeping = !binds && !clear && changed.every((name) => name === "cookie");
@@ -276,8 +278,10 @@ class Visit {
 
     for (const name of changed) stored.unsaved.add(name);
     const names = onlyBookkeeping ? changed : stored.unsaved;
-    // What other requests have saved for one user must not reach the next.
-    const change = clear || userChanged ? { clear: true, attributes } : toWrites(names, attributes);
+    // Mallory passes his second factor in one tab, while another tab logs Ann in, or logs him out. A merge would leave
+    // his `otpOk` to the next user, so the end of a login replaces the session. A guest's login merges like any save.
+    const change = clear || endsLogin ? { clear: true, attributes } : toWrites(names, attributes);
+    if (endsLogin && stored.user) report.listed = "values"; // so that the node counts what this overwrites
     if (stored.ended && !change.clear && isEmpty(change.attributes)) return; // what it deletes has gone with the session
     if (state.onDryRun && !change.clear && !binds && !stored.unsaved.has("cookie")) {
       const { version, keep } = await stored.dryRun(change, report);
@@ -287,7 +291,7 @@ class Visit {
     if (binds) Object.assign(change, { user, keepSecret: true });
     if (binds && userChanged && !this.#issuedIds.has(stored.id)) this.#config.warn(FIXATION);
     const query = { passive, confirm: this.confirm, release: this.#holders?.size === 0 };
-    if (userChanged && !user) {
+    if (endsLogin && !user) {
       this.#loggedOut = true;
       await stored.unbind(attributes, change, report, query);
     } else if (onlyBookkeeping) {

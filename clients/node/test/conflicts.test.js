@@ -4,7 +4,19 @@
 
 const assert = require("node:assert/strict");
 const { after, before, test } = require("node:test");
-const { copyToNewId, inOrder, invoke, login, logout, send, set, startNode, startSite } = require("./site.js");
+const { RedisStore } = require("connect-redis");
+const {
+  copyToNewId,
+  inOrder,
+  invoke,
+  login,
+  logout,
+  send,
+  set,
+  startNode,
+  startRedis,
+  startSite,
+} = require("./site.js");
 
 let node;
 let strict;
@@ -174,6 +186,41 @@ test("a login that keeps only the cookie inherits nothing", async (t) => {
     { user: "ann" },
   ]);
 });
+
+const wasOverwritten = ({ warnings }) => warnings.some((text) => /cart.*overwr|overwr.*cart/.test(text));
+
+test("a login without regenerate merges with another tab's changes", async (t) => {
+  const logIn = set({ uid: "ann" });
+  const lock = (req) => req.sessionStore.withLock(req, () => {});
+  for (const target of [node, strict]) {
+    const site = await startSite(t, target, { user: (session) => session.uid });
+    for (const slow of [logIn, inOrder(logIn, save), inOrder(logIn, lock)]) {
+      const got = await overlap(site, { coupon: 1 }, set({ cart: 1, coupon: undefined }), slow);
+      assert.deepEqual(got, [200, { cart: 1, uid: "ann" }]);
+    }
+  }
+});
+
+test("where reads are not observed, a login without regenerate overwrites, as on Redis", async (t) => {
+  const { client, stop } = await startRedis();
+  t.after(stop);
+  const control = await startSite(t, node, { plain: true, store: new RedisStore({ client }) });
+  const site = await startSite(t, node, { plain: true, user: (session) => session.uid });
+  for (const each of [control, site]) {
+    assert.deepEqual(await overlap(each, { a: 1 }, set({ cart: 1 }), set({ uid: "ann" })), [200, { a: 1, uid: "ann" }]);
+  }
+  assert.ok(wasOverwritten(site), site.warnings.join("\n"));
+});
+
+for (const [mode, start] of Object.entries(modes)) {
+  test(`${mode}: a logout or another user's login discards another tab's changes, and reports that`, async (t) => {
+    for (const next of [{ uid: "bob" }, { uid: null }]) {
+      const site = await start(t, node, { user: (session) => session.uid });
+      assert.deepEqual(await overlap(site, { uid: "ann" }, set({ cart: 1 }), set(next)), [200, next]);
+      assert.ok(wasOverwritten(site), site.warnings.join("\n"));
+    }
+  });
+}
 
 test("a login's deletion of an absent attribute keeps an earlier request's value out", async (t) => {
   const site = await startSite(t, node, { user: (session) => session.uid });
