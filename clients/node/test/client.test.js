@@ -6,9 +6,9 @@ const assert = require("node:assert/strict");
 const dns = require("node:dns/promises");
 const { test } = require("node:test");
 const { inspect } = require("node:util");
-const { startTimer } = require("../lib/attempt.js");
-const { Client } = require("../lib/client.js");
-const { sortAddresses } = require("../lib/cluster.js");
+const { startTimer } = require("../lib/client/attempt.js");
+const { Client } = require("../lib/client/client.js");
+const { sortAddresses } = require("../lib/client/cluster.js");
 const {
   certificate,
   connect,

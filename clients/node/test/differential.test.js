@@ -10,7 +10,7 @@ const { createHash } = require("node:crypto");
 const { after, before, test } = require("node:test");
 const { setTimeout: sleep } = require("node:timers/promises");
 const { RedisStore } = require("connect-redis");
-const { credential } = require("../lib/stored-session.js");
+const { credential } = require("../lib/session/stored-session.js");
 const { Random, forEachSeed } = require("./random.js");
 const { copyToNewId, invoke, send, startNode, startRedis, startSite } = require("./site.js");
 

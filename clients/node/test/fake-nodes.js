@@ -12,7 +12,7 @@ const { text } = require("node:stream/consumers");
 const { test } = require("node:test");
 const timers = require("node:timers/promises");
 const { promisify } = require("node:util");
-const { Client } = require("../lib/client.js");
+const { Client } = require("../lib/client/client.js");
 const { acceptSocket } = require("./sockets.js");
 
 const sleep = timers.setTimeout;
@@ -102,7 +102,7 @@ function certificate(t, names) {
 
 /** Runs a script that has `Client` in a new process, after `setup`. Returns its output. */
 async function runScript(script, { setup = "", env }) {
-  const source = `${setup}; const { Client } = require("../lib/client.js"); (async () => { ${script} })();`;
+  const source = `${setup}; const { Client } = require("../lib/client/client.js"); (async () => { ${script} })();`;
   return (await promisify(execFile)(process.execPath, ["-e", source], { env, cwd: __dirname })).stdout;
 }
 

@@ -1,8 +1,8 @@
 "use strict";
 
 const { promisify } = require("node:util");
+const { KlatchError, checkOption } = require("../client/errors.js");
 const { toAttributes } = require("./attributes.js");
-const { KlatchError, checkOption } = require("./errors.js");
 const { StoredSession, lifetimeOf } = require("./stored-session.js");
 
 const CONCURRENCY = 16;

@@ -1,9 +1,10 @@
 "use strict";
 
+const { KlatchError } = require("../client/errors.js");
 const { changedNames, isEmpty, isModified, toAttributes, toWrites } = require("./attributes.js");
-const { KlatchError, isLostRace } = require("./errors.js");
 const { observerOf } = require("./observer.js");
 const { describeRequest } = require("./paths.js");
+const { isLostRace } = require("./races.js");
 const { StoredSession, lifetimeOf } = require("./stored-session.js");
 
 const MAX_READ_NAMES = 1_000; // klatch limits the size of a snapshot

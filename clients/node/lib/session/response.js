@@ -1,8 +1,8 @@
 "use strict";
 
 const { STATUS_CODES } = require("node:http");
+const { KlatchError } = require("../client/errors.js");
 const { guard } = require("./callbacks.js");
-const { KlatchError } = require("./errors.js");
 
 // The compression middleware adds `flush`. If that overtook a held write, the write would stay in the compressor.
 const OUTPUT_METHODS = ["writeHead", "flushHeaders", "write", "flush", "end"];

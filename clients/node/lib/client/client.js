@@ -169,4 +169,4 @@ function isNodeUrl(text) {
   return url && /^https?:$/.test(url.protocol) && url.href === url.origin + url.pathname;
 }
 
-module.exports = { Client, KlatchError, LOCK_WAIT_MS, checkOption };
+module.exports = { Client, LOCK_WAIT_MS };

@@ -1,9 +1,10 @@
 "use strict";
 
 const { createHash, randomUUID } = require("node:crypto");
+const { KlatchError } = require("../client/errors.js");
 const { changedNames } = require("./attributes.js");
-const { KlatchError, isConflict } = require("./errors.js");
 const { copyJson } = require("./observer.js");
+const { isConflict } = require("./races.js");
 
 // What express-session and crypto.randomUUID generate. Any other ID may rely on the cookie's signature to be secret.
 const RANDOM_ID = /^((?=.*[a-z])(?=.*[A-Z])[\w-]{32}|[\da-f]{8}-[\da-f]{4}-4[\da-f]{3}-[\da-f]{4}-[\da-f]{12})$/;

@@ -2,7 +2,7 @@
 
 const { METHODS } = require("node:http");
 const querystring = require("node:querystring");
-const { checkOption } = require("./errors.js");
+const { checkOption } = require("../client/errors.js");
 
 const LOCK_PATH = /^(?:(?<method>\S+) )?(?<prefix>\/.*)$/;
 const NOT_A_PREFIX = /[*:{<[(?\\]|[, ]\//; // a route pattern, a query or a list, which would match no request

@@ -1,7 +1,5 @@
 "use strict";
 
-const LOST_RACE = new Set(["conflict", "session-gone", "session-replaced", "session-logged-out", "session-locked"]);
-
 // How nodes of 0.1.x refuse any snapshot, and how those of 0.2.0 refuse that of a new session.
 const SNAPSHOT_REFUSED = /unknown field "snapshot"|"snapshot" belongs to a save or a rotation/;
 
@@ -53,38 +51,8 @@ function isFailure({ code, problem }) {
   return code === "unavailable" || [401, 403, 421, 429, 503, 507].includes(problem?.status);
 }
 
-/** Returns the error to log for a save that was dropped after the response's headers. */
-function droppedError() {
-  return new KlatchError(409, "conflict", "the changes were dropped, because another request has changed the session");
-}
-
-/** Reports whether a save was refused because of another request's changes. */
-function isConflict(error) {
-  return error?.code === "conflict";
-}
-
-/** Reports whether a node has refused a write because of another request, which a stock store never does. */
-function isLostRace(error) {
-  return LOST_RACE.has(error?.code) && error.problem !== undefined;
-}
-
-/** Reports whether a page's save has lost a race, and the node has decided that the page is served anyway. */
-function isDropped(error) {
-  return error?.problem?.outcome === "dropped";
-}
-
 function checkOption(valid, message) {
   if (!valid) throw new TypeError(`klatch: ${message}`);
 }
 
-module.exports = {
-  KlatchError,
-  checkOption,
-  droppedError,
-  errorOf,
-  isConflict,
-  isDropped,
-  isFailure,
-  isLostRace,
-  problemOf,
-};
+module.exports = { KlatchError, checkOption, errorOf, isFailure, problemOf };

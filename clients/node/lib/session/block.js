@@ -1,8 +1,8 @@
 "use strict";
 
+const { KlatchError } = require("../client/errors.js");
 const { equal, isModified, toAttributes, toWrites } = require("./attributes.js");
 const { restoreCookie } = require("./cookies.js");
-const { KlatchError } = require("./errors.js");
 const { observerOf } = require("./observer.js");
 
 const MAX_READS = 5;

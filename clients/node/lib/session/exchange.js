@@ -2,10 +2,11 @@
 
 const { Session } = require("express-session");
 const onHeaders = require("on-headers");
+const { KlatchError } = require("../client/errors.js");
 const { changedNames, equal, isModified, toAttributes } = require("./attributes.js");
 const { isHttps, restoreCookie } = require("./cookies.js");
-const { KlatchError, droppedError, isConflict, isDropped } = require("./errors.js");
 const { observe } = require("./observer.js");
+const { droppedError, isConflict, isDropped } = require("./races.js");
 const { watchRequest } = require("./request-end.js");
 const { holdResponse, useDictionaryMode } = require("./response.js");
 const { lifetimeOf } = require("./stored-session.js");

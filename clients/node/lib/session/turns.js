@@ -1,7 +1,7 @@
 "use strict";
 
-const { LOCK_WAIT_MS } = require("./client.js");
-const { KlatchError } = require("./errors.js");
+const { LOCK_WAIT_MS } = require("../client/client.js");
+const { KlatchError } = require("../client/errors.js");
 
 const TIMED_OUT =
   "another withLock block of this request is still running; if that block waits for this call, " +

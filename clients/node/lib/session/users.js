@@ -1,7 +1,7 @@
 "use strict";
 
 const { hash } = require("node:crypto");
-const { checkOption } = require("./errors.js");
+const { checkOption } = require("../client/errors.js");
 
 const MAX_NAME_BYTES = 256;
 

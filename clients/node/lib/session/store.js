@@ -1,0 +1,548 @@
+"use strict";
+
+const { AsyncLocalStorage } = require("node:async_hooks");
+const { randomUUID } = require("node:crypto");
+const { inspect } = require("node:util");
+const expressSession = require("express-session");
+const { Client } = require("../client/client.js");
+const { KlatchError, checkOption } = require("../client/errors.js");
+const { isModified, toAttributes } = require("./attributes.js");
+const { Block } = require("./block.js");
+const { guard } = require("./callbacks.js");
+const { Cookies, isInCookiePath } = require("./cookies.js");
+const { Exchange } = require("./exchange.js");
+const { Ids } = require("./ids.js");
+const { importSessions } = require("./import.js");
+const { Reads, observe, unobserved } = require("./observer.js");
+const { lockMatcher } = require("./paths.js");
+const { droppedError, isConflict, isDropped, isLostRace } = require("./races.js");
+const { holdResponse } = require("./response.js");
+const { StoredSession } = require("./stored-session.js");
+const { Turns } = require("./turns.js");
+const { userFinder, userName } = require("./users.js");
+const { Visit } = require("./visit.js");
+
+const PUBLIC_ID = /^[\w-]{27}$/;
+const NO_FASTIFY = "connect-klatch does not support @fastify/session; klatch's changelog lists the alternatives";
+const WRAPPED =
+  "another store passes sessions to this one, so saves are not checked, and a slow request can undo a logout; " +
+  "give express-session a KlatchStore, or a subclass of it";
+
+/**
+ * An express-session store that keeps sessions in klatch. ../index.d.ts documents its options and methods.
+ *
+ * A store is passed only IDs and objects, but klatch must know what a request has read. So this class finds the Visit
+ * behind each call, and leaves the rest to it.
+ */
+class KlatchStore extends expressSession.Store {
+  #client;
+  #config;
+  #ids;
+  #generate;
+  #connected = true; // an application can emit "disconnect" to serve its requests without sessions
+  #origins = new WeakMap(); // for each session object: its ID, its Visit, and the read that it came from
+  #requests = new WeakMap(); // for each request, its entry: `{ req, res, visit, newReporter, turns, earlySave }`
+  #caller; // an entry, during a synchronous call on behalf of that request
+  #context = new AsyncLocalStorage(); // an entry too, but callbacks can lose it, so it is only a fallback
+
+  constructor({
+    lockPaths = [],
+    noLockPaths = [],
+    user,
+    ttl = 86_400,
+    onError = (error) => console.error(error),
+    ...connection
+  } = {}) {
+    super();
+    checkOption(typeof onError === "function", "onError must be a function");
+    checkOption(Number.isInteger(ttl) && ttl > 0, "ttl must be a positive number of seconds");
+    const warn = oncePerText((text) => this.#client.logger.warn(`klatch: ${text}`));
+    const locks = lockMatcher(lockPaths, noLockPaths);
+    const userOf = userFinder(user, warn);
+    this.#client = new Client(connection);
+    this.#ids = new Ids(this.#client);
+    this.#config = { client: this.#client, locks, hasLocks: lockPaths.length > 0, ttl, userOf, warn };
+    this.#config.onError = guard(onError, this.#logException);
+    this.on("connect", () => (this.#connected = true));
+    this.on("disconnect", () => (this.#connected = false));
+  }
+
+  middleware({ store = this, ...given } = {}) {
+    const name = given.name || given.key || "connect.sid";
+    const genid = given.genid ?? (() => this.#ids.next());
+    const stock = expressSession({ ...given, genid, store }); // also checks the options, and assigns `generate`
+    if (store !== this) {
+      this.#config.warn("the sessions are not in klatch, because the middleware's option store names another store");
+      return stock;
+    }
+    const { resave = true, saveUninitialized = true } = given;
+    const options = { ...given, name, resave, saveUninitialized };
+    const config = { ...this.#config, options, currentRequest: () => this.#currentRequest() };
+    return (req, res, next) => {
+      if (req.session || !this.#connected || !isInCookiePath(req, options.cookie)) return next();
+      if (!options.secret && !req.secret) return next(new Error("secret option required for sessions"));
+      const cookies = new Cookies(req, options);
+      const visit = this.#newVisit(cookies.id, cookies.id && cookies.version);
+      // Node.js sets req.upgrade only if it has handed over the socket, so a header alone cannot avoid a lock.
+      visit.upgraded = Boolean(req.upgrade) && req.method === "GET";
+      const isRealResponse = "destroyed" in res || "stream" in res; // of HTTP/1 or HTTP/2
+      if (isRealResponse) return this.#serve(config, { req, res, visit }, cookies, next);
+      this.#serveHandshake(stock, { req, visit }, res, next);
+    };
+  }
+
+  /**
+   * Gives a WebSocket its session. Its server passes a stand-in for the response, made for express-session, which can
+   * neither be held back nor release a lock.
+   */
+  #serveHandshake(stock, request, standIn, next) {
+    const { req, visit } = request;
+    const proceed = (error) => {
+      if (req.session) {
+        // express-session makes its own object hash all values at each save, which would count as reading them.
+        const origin = this.#origins.get(req.session);
+        req.session = new expressSession.Session(req, req.session);
+        visit.reads = new Reads();
+        this.#track(req, origin);
+        // It also hashes them to decide on the handshake's cookie.
+        substituteInWriteHead(req, standIn, "session", unobserved);
+      }
+      process.nextTick(guard(next, this.#newReporter(request)), error);
+    };
+    visit.canSetCookie = false;
+    this.#requests.set(req, request);
+    this.#callAs(request, () => stock(req, standIn, proceed));
+  }
+
+  /** Gives a request its session, and calls the routes. */
+  #serve(config, request, cookies, next) {
+    const { req, visit } = request;
+    const exchange = new Exchange(config, request, cookies);
+    visit.reads = new Reads();
+    this.#requests.set(req, request);
+    req.sessionStore = this.#viewFor(request);
+    req.sessionID = cookies.id;
+    const proceed = (error, session) => {
+      try {
+        if (error && error.code !== "ENOENT") throw error; // in the Store interface, ENOENT means "no session"
+        if (!session) {
+          this.generate(req);
+        } else if (session.req === req) {
+          req.session = session; // from Exchange.load
+          this.#origins.set(session, { id: session.id, visit, stored: visit.stored });
+        } else {
+          this.createSession(req, session);
+        }
+        request.newReporter = exchange.start();
+      } catch (failure) {
+        visit.stored.unlock();
+        return next(failure);
+      }
+      this.#context.run(request, next);
+    };
+    // The read goes through `get`, which a subclass may override, for example to fall back on an older store.
+    if (cookies.id) this.#callAs({ exchange }, () => this.get(cookies.id, proceed));
+    else proceed();
+  }
+
+  get generate() {
+    return this.#generate;
+  }
+
+  /** express-session assigns the function that gives a request a new session. */
+  set generate(generate) {
+    this.#generate = (req) => {
+      const { visit } = this.#attach(req);
+      generate(req);
+      this.#track(req, { id: req.sessionID, visit });
+    };
+  }
+
+  createSession(req, data) {
+    const { visit } = this.#attach(req);
+    super.createSession(req, { ...data });
+    const origin = this.#origins.get(data);
+    if (origin?.stored && origin.id === req.sessionID) {
+      visit.adopt(origin.stored);
+      visit.reads &&= new Reads();
+    }
+    this.#track(req, { id: req.sessionID, visit, stored: visit.stored });
+    return req.session;
+  }
+
+  get(id, callback) {
+    return this.#toCallback(this.#caller?.exchange?.load(id) ?? this.#get(id, this.#caller), callback);
+  }
+
+  set(id, session, callback) {
+    const origin = this.#origins.get(session);
+    if (origin?.id !== id) {
+      if (isFastifySession(session)) return this.#toCallback(Promise.reject(new TypeError(NO_FASTIFY)), callback);
+      if (!this.#generate && session instanceof expressSession.Session) this.#config.warn(WRAPPED);
+      const { req, visit } = this.#currentRequest() ?? {};
+      const proof = req?.sessionID === id ? visit?.stored.proof : undefined;
+      return this.#toCallback(this.#sideVisit(id).overwrite(id, session, proof), callback);
+    }
+    return this.#toCallback(this.#save(origin, session), callback);
+  }
+
+  touch(id, session, callback) {
+    const { req, earlySave } = this.#caller ?? {};
+    if (earlySave && id === req.sessionID && !req.res.writableEnded) return this.#toCallback(earlySave, callback);
+    const origin = this.#origins.get(session);
+    const isStored = origin?.visit.stored.id === id;
+    return this.#toCallback((isStored ? origin.visit : this.#sideVisit(id)).touch(session), callback);
+  }
+
+  destroy(id, callback) {
+    return this.#toCallback(this.#destroyOwn(id) ?? this.#destroy(id), callback);
+  }
+
+  regenerate(req, callback) {
+    const { res, visit } = this.#attach(req);
+    const willSave = res?.headersSent === false;
+    this.#toCallback(
+      visit.regenerate(req, () => this.generate(req), willSave),
+      callback,
+    );
+  }
+
+  async withLock(req, fn) {
+    checkOption(typeof fn === "function", "withLock takes a request and a function");
+    const request = this.#requests.get(req);
+    checkOption(request?.visit.reads, "withLock needs a request that has got its session from store.middleware");
+    const { res, visit } = request;
+    const block = new Block(request, {
+      onReload: (session, stored) => this.#origins.set(session, { id: session.id, visit, stored }),
+      onError: (error) => this.#config.onError(error, req),
+    });
+    const call = async (nested) => {
+      try {
+        return await this.#context.run({ req, res, visit, turns: nested }, fn);
+      } finally {
+        await nested.close();
+      }
+    };
+    request.turns ??= new Turns();
+    return this.#turnsOf(request).take((nested) => block.run(() => call(nested)));
+  }
+
+  async sessionsOf(user, req) {
+    const { body } = await this.#callUser("GET", user);
+    const currentId = this.#visitOf(req)?.stored.publicId;
+    return body.sessions.map(({ id, bound, lastAccess }) => ({
+      id,
+      loginTime: bound,
+      lastAccess,
+      current: id === currentId,
+    }));
+  }
+
+  async logoutSession(user, id) {
+    const found = (await this.sessionsOf(user)).some((session) => session.id === id);
+    if (!found) return false;
+    const { req, visit } = this.#currentRequest() ?? {};
+    await (this.#destroyOwn(id) ?? this.#destroyByPublicId(id));
+    if (id === visit?.stored.publicId) visit.noteLogout(req.session);
+    return true;
+  }
+
+  async logoutEverywhere(user, req = this.#currentRequest()?.req) {
+    const visit = this.#visitOf(req);
+    await visit?.pending;
+    const stored = visit?.stored;
+    const headers = { "Idempotency-Key": randomUUID(), ...(stored?.proof && { "Klatch-Proof": stored.proof }) };
+    await this.#callUser("DELETE", user, { headers, logout: true });
+    if (stored?.user === userName(user)) visit.noteLogout(req.session);
+  }
+
+  async logoutOthers(req) {
+    const { res, visit } = this.#requests.get(req) ?? {};
+    checkOption(visit, "logoutOthers needs a request that express-session has handled");
+    const previous = req.session;
+    if (!previous || !this.#config.userOf(toAttributes(previous))) return;
+    if (res?.headersSent) {
+      throw new KlatchError(500, "headers-sent", "call logoutOthers before the response starts");
+    }
+    if (visit.stored.id !== previous.id) await visit.save(previous.id, previous);
+    await visit.regenerate(req, () => this.generate(req), true);
+    await visit.save(req.sessionID, Object.assign(req.session, previous), undefined, { logoutOthers: true });
+  }
+
+  importFrom(source, sessions) {
+    return importSessions(this.#config, source, sessions);
+  }
+
+  health() {
+    return this.#client.health();
+  }
+
+  close() {
+    this.#context.disable();
+    this.#client.close();
+  }
+
+  async #get(id, request = {}) {
+    const { req, res, visit = this.#sideVisit(id) } = request;
+    const peek = () => visit.peek(id, res?.writableEnded === false);
+    let stored = request.turns ? undefined : await peek();
+    // A socket's next message must not reload the session under a block, not even one that began during that read.
+    if (request.turns) stored = await this.#turnsOf(request).take(peek);
+    // A reload would discard the changes of a deferred save, and the response would report success without them.
+    if (visit.deferred && id === req.sessionID && !res.writableEnded) throw visit.deferred;
+    if (!stored.exists) return null;
+    const data = stored.toSession();
+    const origin = { id, visit: new Visit(this.#config, stored), stored };
+    this.#origins.set(data, origin);
+    return data;
+  }
+
+  async #save({ id, visit, stored }, session) {
+    const { req, res, newReporter, savingEarly } = this.#requests.get(session.req) ?? {};
+    // Without the middleware, express-session sends the response while it saves. An error would reset the connection.
+    const responding = visit.status && !visit.reads && !savingEarly && res?.writableEnded === false;
+    // It also repeats a refused save below the error page.
+    const wasRefused = !visit.reads && (visit.failure?.status === 409 || isLostRace(visit.failure));
+    if (wasRefused && this.#caller?.res?.statusCode >= 400 && visit.hasFailed(session)) return;
+    const detached = !res || res.writableEnded || visit.upgraded || Boolean(req.ws); // express-ws never ends its response
+    const isCurrent = !detached && session === req.session;
+    if (isCurrent && visit.continueAsGuest(req, !res.headersSent)) return visit.save(req.sessionID, req.session);
+    // Only a response that is held can repeat a save. A route that accepts a WebSocket itself never sends one.
+    const deferrable = isCurrent && !visit.status && Boolean(newReporter) && !asksForWebSocket(req);
+    try {
+      await visit.save(id, session, stored, { detached, deferrable });
+      if (responding && visit.stored.conflicted) this.#config.onError(droppedError(), req);
+    } catch (error) {
+      if (detached && isConflict(error)) error.message += "; a socket should reload its session for each message";
+      if (!responding || !isLostRace(error)) throw error;
+      this.#config.onError(error, req);
+    }
+  }
+
+  /**
+   * Passes the result of `promise` to one of the application's callbacks. Without a callback, it returns the promise,
+   * as connect-redis does.
+   */
+  #toCallback(promise, callback) {
+    if (!callback) {
+      promise.catch(() => {}); // the caller may ignore it
+      return promise;
+    }
+    const reporter = this.#newReporter(this.#callbackOwner());
+    const callBack = (error, ...values) => {
+      // Outside requests, an exception ends the process as usual, unless a visitor can have caused it.
+      const report = reporter ?? (isLostRace(error) && this.#logException);
+      process.nextTick(report ? guard(callback, report) : callback, error, ...values);
+    };
+    promise.then((value) => callBack(null, value), callBack);
+  }
+
+  /** Returns the entry of the request or socket that is calling, if any, even if its response has ended. */
+  #callbackOwner() {
+    // The sessions of `load` have a stand-in for their request, without headers.
+    const req = this.#caller?.req?.headers ? this.#caller.req : this.#context.getStore()?.req;
+    return this.#requests.get(req);
+  }
+
+  /** Returns the function that gets the exception of a request's callback. A socket has no error handlers. */
+  #newReporter(request) {
+    if (!request) return undefined;
+    const { req, visit, newReporter } = request;
+    if (newReporter && !visit.upgraded && !req.ws) return newReporter();
+    return (exception) => this.#config.onError(exception, req);
+  }
+
+  #logException = (exception) => this.#client.logger.warn(`klatch: a callback has thrown ${inspect(exception)}`);
+
+  /** Ends the current request's session as that request's own logout. Returns nothing if `id` names another. */
+  #destroyOwn(id) {
+    const { req, visit } = this.#currentRequest() ?? {};
+    if (!visit || !id) return undefined;
+    if (id === visit.stored.publicId) return visit.destroy(visit.stored.id);
+    return id === req.sessionID || id === visit.stored.id ? visit.destroy(id) : undefined;
+  }
+
+  async #destroy(id) {
+    await new StoredSession(this.#client, id).delete();
+    if (PUBLIC_ID.test(id)) await this.#destroyByPublicId(id);
+  }
+
+  #destroyByPublicId(id) {
+    return this.#client.call("DELETE", `/v1/sessions/${id}?confirm`, { affinity: id, logout: true });
+  }
+
+  #callUser(method, user, options) {
+    const name = userName(user);
+    return this.#client.call(method, `/v1/users/${encodeURIComponent(name)}/sessions`, { affinity: name, ...options });
+  }
+
+  /**
+   * Holds the response until the request's calls have ended, and a regenerated ID too. Applications often redirect
+   * without waiting for `save`, which works on Redis, whose one connection keeps the commands in order. If a save fails,
+   * express-session repeats it and reports that.
+   *
+   * Changes to the browser's session are saved first too, and so are those of a deferred save. Otherwise a logout that
+   * loses a race would look like a success.
+   */
+  #saveBeforeResponse(request) {
+    const { req, res, visit } = request;
+    const cookieId = req.sessionID;
+    function mustSave(startsSuccess) {
+      const { stored, regenerated, deferred } = visit;
+      if (!req.session || visit.hasFailed(req.session)) return false;
+      if (regenerated || deferred) return true;
+      if (!startsSuccess || !stored.exists || req.sessionID !== cookieId || req.session.id !== cookieId) return false;
+      return isModified(stored.attributes, toAttributes(req.session, stored.attributes));
+    }
+    const save = async (status, last, started) => {
+      await visit.pending;
+      visit.checkDeferred(req.session);
+      if (mustSave(!started && status < 400)) await this.#saveEarly(request, status, last);
+      if (visit.regenerated && !visit.failure) await visit.destroy(req.sessionID);
+      const isRefused = isLostRace(visit.failure) && !isDropped(visit.failure);
+      if (isRefused && !started && status < 400) throw visit.failure; // the application has ignored it
+    };
+    function prepare({ status, last }) {
+      const started = res.headersSent;
+      if (last) visit.status = status;
+      visit.continueAsGuest(req, !started);
+      const isSettled = !visit.pending && !visit.failure && !visit.deferred && !visit.regenerated;
+      if (isSettled && !mustSave(!started && status < 400)) return null;
+      return save(status, last, started);
+    }
+    // After a lost race, the cookie could overwrite that of a concurrent login, or name a session that was never
+    // stored. express-session sets none for a request without an ID.
+    substituteInWriteHead(req, res, "sessionID", (id) => {
+      const { stored, deferred, failure } = visit;
+      const hasLost = deferred || isLostRace(failure) || stored.conflicted || stored.replaced;
+      return hasLost && stored.id === cookieId ? undefined : id;
+    });
+    request.newReporter = holdResponse(res, prepare, (error) => this.#config.onError(error, req));
+  }
+
+  /**
+   * Makes express-session's save ahead of it, and throws only a lost race that fails the request. express-session then
+   * calls `touch` instead, which returns `earlySave`. That saves a call, and lets it report any other error as usual.
+   */
+  async #saveEarly(request, status, last) {
+    const { req, visit } = request;
+    visit.status = status;
+    request.savingEarly = true;
+    req.session.touch();
+    const result = new Promise((resolve, reject) => req.session.save((error) => (error ? reject(error) : resolve())));
+    try {
+      await result;
+      if (last) request.earlySave = result; // a stream needs a real touch at its end
+    } catch (error) {
+      if (!isLostRace(error)) request.earlySave = result;
+      else if (!isDropped(error)) throw error;
+    } finally {
+      request.savingEarly = false;
+      if (!last) visit.status = undefined;
+    }
+  }
+
+  /** Returns a request's entry, and makes the calls to `req.sessionStore` identify the request. */
+  #attach(req) {
+    let request = this.#requests.get(req);
+    if (!request) {
+      request = { req, res: req.res, visit: this.#newVisit(req.sessionID) };
+      this.#requests.set(req, request);
+      if (req.res?.headersSent === false) this.#saveBeforeResponse(request);
+      if (this.#config.hasLocks && req.res) this.#config.warn("lockPaths has no effect without store.middleware");
+    }
+    if (req.sessionStore === this) {
+      if (request.res) this.#context.enterWith(request); // express-session is about to call the routes
+      req.sessionStore = this.#viewFor(request);
+    }
+    return request;
+  }
+
+  /** Returns this store as a request's `sessionStore`, whose calls identify that request. */
+  #viewFor(request) {
+    return new Proxy(this, {
+      get: (store, name) => {
+        const value = store[name];
+        if (typeof value !== "function" || name === "constructor") return value;
+        return (...args) => this.#callAs(request, () => value.apply(store, args));
+      },
+      set: (store, name, value) => Reflect.set(store, name, value),
+    });
+  }
+
+  /** A connection pool can keep the context of a request long after its response. */
+  #currentRequest() {
+    const request = this.#context.getStore();
+    return this.#caller ?? (request?.res?.writableEnded === false ? request : undefined);
+  }
+
+  #callAs(caller, action) {
+    const outer = this.#caller;
+    this.#caller = caller;
+    try {
+      return action();
+    } finally {
+      this.#caller = outer;
+    }
+  }
+
+  /** Registers a request's new session object, and observes it if the middleware serves the request. */
+  #track(req, origin) {
+    const { reads } = origin.visit;
+    if (reads) req.session = observe(req.session, reads);
+    this.#origins.set(req.session, origin);
+  }
+
+  #visitOf(req) {
+    return (this.#requests.get(req) ?? this.#origins.get(req?.session))?.visit;
+  }
+
+  /** Returns the queue of the block that is calling, or else that of the request. */
+  #turnsOf(request) {
+    const current = this.#context.getStore();
+    return current?.req === request.req ? current.turns : request.turns;
+  }
+
+  /** Returns a Visit for a direct call of the store. It shares the caller's lock, for which it would otherwise wait. */
+  #sideVisit(id) {
+    const stored = this.#currentRequest()?.visit?.stored;
+    return stored?.hasLock ? new Visit(this.#config, stored.fork(id)) : this.#newVisit(id);
+  }
+
+  #newVisit(id, version) {
+    return new Visit(this.#config, new StoredSession(this.#client, id, version));
+  }
+}
+
+/** Replaces a property of the request while express-session decides on its cookie, which it does in `writeHead`. */
+function substituteInWriteHead(req, res, name, substitute) {
+  const { writeHead } = res;
+  res.writeHead = (...args) => {
+    const value = req[name];
+    req[name] = substitute(value);
+    try {
+      return writeHead.apply(res, args);
+    } finally {
+      req[name] = value;
+    }
+  };
+}
+
+function asksForWebSocket(req) {
+  return req.method === "GET" && req.headers?.upgrade?.toLowerCase() === "websocket";
+}
+
+/** @fastify/session 11.1 accepts this store, but hides which read a save follows, so its saves would go unchecked. */
+function isFastifySession(session) {
+  return typeof session?.isModified === "function" && "encryptedSessionId" in session;
+}
+
+function oncePerText(log) {
+  const logged = new Set();
+  return (text) => {
+    if (!logged.has(text)) log(text);
+    logged.add(text);
+  };
+}
+
+module.exports = { KlatchStore };
