@@ -24,9 +24,9 @@ public final class Reply {
             .getAdapter(Object.class);
     /** More than any session or batch of claims. A learned address may belong to something that never stops sending. */
     private static final int MAX_BYTES = 64 << 20;
-    /** How a node of 0.1.x refuses any snapshot, and one of 0.2.0 that of a creation. */
+    /** How an older node refuses a snapshot or one of its fields, and how one of 0.2.0 refuses that of a creation. */
     private static final List<String> OLD_NODE_ERRORS =
-            List.of("unknown field \"snapshot\"", "\"snapshot\" belongs to a save or a rotation");
+            List.of("unknown field", "\"snapshot\" belongs to a save or a rotation");
 
     private final int status;
     private final String node;
@@ -142,6 +142,16 @@ public final class Reply {
     /** Reports whether a save has lost a conflict, but the response to its web request stands. */
     public boolean isDropped() {
         return "dropped".equals(json.get("outcome"));
+    }
+
+    /** Reports whether a dropped save has lost all its writes, and not only those {@link #keeps} denies. */
+    public boolean isDroppedWhole() {
+        return isDropped() && !json.containsKey("keep");
+    }
+
+    /** Reports whether a dry run would write an attribute, or whether a dropped save has written it nevertheless. */
+    public boolean keeps(String name) {
+        return ((List<?>) json.getOrDefault("keep", List.of())).contains(name);
     }
 
     /**

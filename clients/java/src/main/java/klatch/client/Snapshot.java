@@ -74,6 +74,12 @@ public final class Snapshot {
         return this;
     }
 
+    /** Asks the node to merge a save with content attribute by attribute, whatever the request has read. */
+    public Snapshot byAttribute() {
+        fields.put("byAttribute", true);
+        return this;
+    }
+
     /** Says that the request has run without the lock, and has taken that only to have its turn for this save. */
     public Snapshot waited() {
         fields.put("waited", true);

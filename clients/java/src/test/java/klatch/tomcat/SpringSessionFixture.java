@@ -14,10 +14,15 @@ import java.io.Serializable;
 import java.time.Duration;
 import java.time.Instant;
 import java.util.ArrayList;
+import java.util.Arrays;
 import java.util.Collection;
 import java.util.HashMap;
+import java.util.HashSet;
 import java.util.List;
+import java.util.Locale;
 import java.util.Map;
+import java.util.Objects;
+import java.util.Set;
 import java.util.UUID;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
@@ -25,7 +30,11 @@ import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.Future;
 import java.util.concurrent.atomic.AtomicReference;
 import java.util.stream.Stream;
+import klatch.client.Client;
 import klatch.client.FakeCluster;
+import klatch.client.Reply;
+import klatch.common.Key;
+import klatch.common.Revision;
 import klatch.common.UserAttributes;
 import klatch.spring.HealthSource;
 import klatch.spring.session.KlatchSession;
@@ -35,11 +44,15 @@ import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.CsvSource;
 import org.junit.jupiter.params.provider.ValueSource;
 import org.springframework.boot.builder.SpringApplicationBuilder;
 import org.springframework.context.ConfigurableApplicationContext;
 import org.springframework.context.event.EventListener;
 import org.springframework.core.NestedExceptionUtils;
+import org.springframework.security.authentication.UsernamePasswordAuthenticationToken;
+import org.springframework.security.core.context.SecurityContext;
+import org.springframework.security.core.context.SecurityContextImpl;
 import org.springframework.session.FindByIndexNameSessionRepository;
 import org.springframework.session.MapSession;
 import org.springframework.session.Session;
@@ -74,6 +87,9 @@ abstract class SpringSessionFixture extends ClusterFixture {
         void setTimeout(int seconds);
 
         void locked(Runnable block);
+
+        /** Saves explicitly, as an application does through the repository or the WebSession. */
+        void save();
     }
 
     interface Step {
@@ -186,6 +202,20 @@ abstract class SpringSessionFixture extends ClusterFixture {
         return (List<String>) session.get("cart");
     }
 
+    static void addToCart(Handle session, String item) {
+        cart(session).add(item);
+        session.set("cart", cart(session));
+    }
+
+    static SecurityContext contextOf(String name) {
+        return new SecurityContextImpl(new UsernamePasswordAuthenticationToken(name, null, List.of()));
+    }
+
+    static void impersonate(Handle session) {
+        var context = (SecurityContext) session.get(UserAttributes.SPRING);
+        context.setAuthentication(contextOf("admin").getAuthentication());
+    }
+
     static void increment(Handle session) {
         session.set("n", (int) session.get("n") + 1);
     }
@@ -201,17 +231,149 @@ abstract class SpringSessionFixture extends ClusterFixture {
         assertEquals(requests, read(browser, "n"));
     }
 
-    @Test
-    void pageThatSetsWhatItHasReadKeepsAChangeInPlace() throws Exception {
+    @ParameterizedTest
+    @ValueSource(strings = {"GET", "POST"})
+    void puttingBackAnUnchangedObjectIsNoWrite(String method) throws Exception {
         post(session -> session.set("cart", new ArrayList<>()));
+        Step putBack = session -> {
+            session.set("cart", cart(session));
+            session.set("form", "sent");
+        };
+        assertEquals(200, overlap(method, session -> cart(session), other -> addToCart(other, "tea"), putBack));
+        assertEquals(List.of("tea"), read(browser, "cart"));
+        assertEquals("sent", read(browser, "form"));
+    }
+
+    @Test
+    void everyOtherAssignmentIsAWrite() throws Exception {
+        for (Object value : Arrays.asList("user", Locale.FRENCH, new ArrayList<>(), null)) {
+            post(session -> session.set("role", value));
+            Step reassign = session -> {
+                Object old = session.get("role");
+                session.set("role", old instanceof List ? new ArrayList<>() : old);
+            };
+            assertEquals(200, overlap("GET", reassign, other -> other.set("role", "admin"), session -> {}));
+            assertEquals(value, read(browser, "role"));
+        }
+    }
+
+    @Test
+    void secondSaveMergesWhateverItHasRead() throws Exception {
+        post(session -> {
+            session.set("demoted", true);
+            session.set("role", "admin");
+        });
+        Step unmark = session -> {
+            session.get("seen");
+            session.set("demoted", null);
+            session.save();
+        };
+        assertEquals(
+                200, overlap("GET", unmark, other -> other.set("seen", 1), session -> session.set("role", "user")));
+        assertEquals("user", read(browser, "role"));
+        assertEquals(1, read(browser, "seen"));
+        assertNull(read(browser, "demoted"));
+    }
+
+    @Test
+    void pageLosesOnlyWhatALockedSaveHasChanged() throws Exception {
+        post(session -> session.set("n", 0));
+        Step locked = other -> other.locked(() -> increment(other));
+        Step late = session -> {
+            session.set("n", -1);
+            session.set("theme", "dark");
+            session.setTimeout(77);
+        };
+        assertEquals(409, overlap("POST", session -> session.get("n"), locked, late));
+        assertNull(read(browser, "theme"));
+        assertEquals(200, overlap("GET", session -> session.get("n"), locked, late));
+        assertEquals(2, read(browser, "n"));
+        assertEquals("dark", read(browser, "theme"));
+        post(session ->
+                assertEquals(77, find(session.id()).getMaxInactiveInterval().toSeconds()));
+    }
+
+    @Test
+    void changeInPlaceIsSavedOnlyBetweenAnAssignmentAndItsSave() throws Exception {
+        post(session -> session.set("cart", new ArrayList<>()));
+        post(session -> cart(session).add("unassigned"));
+        post(session -> {
+            session.set("cart", cart(session));
+            session.save();
+            cart(session).add("after a save without a change");
+        });
+        post(session -> {
+            session.set("cart", cart(session));
+            CompletableFuture.runAsync(() -> cart(session).add("tea")).get();
+            session.save();
+            cart(session).add("after the save");
+        });
+        assertEquals(List.of("tea"), read(browser, "cart"));
+    }
+
+    @Test
+    void assignmentDuringASaveGoesWithTheNext() throws Exception {
+        post(session -> session.set("n", 0));
+        var holding = new CompletableFuture<Void>();
+        var assigned = new CompletableFuture<Void>();
+        var health = application.getBean(HealthSource.class).getHealth();
+        post(session -> {
+            session.set("theme", "light");
+            var holder = Browser.inBackground(() -> post(other -> other.locked(() -> {
+                holding.complete(null);
+                assigned.join();
+            })));
+            holding.get();
+            long calls = health.getCalls();
+            CompletableFuture.runAsync(() -> {
+                assertDoesNotThrow(() -> FakeCluster.await(() -> health.getCalls() > calls));
+                session.set("theme", "dark");
+                assigned.complete(null);
+            });
+            session.save();
+            holder.get();
+        });
+        assertEquals("dark", read(browser, "theme"));
+    }
+
+    @ParameterizedTest
+    @Tag("slow")
+    @CsvSource({"on-get-attribute, tea", "ALWAYS, tea pen"})
+    void otherSaveModesSaveChangesInPlace(String mode, String want) throws Exception {
+        application = launch(Listener.class, "klatch.save-mode=" + mode);
+        post(session -> session.set("cart", new ArrayList<>()));
+        post(session -> {
+            List<String> cart = cart(session);
+            cart.add("tea");
+            session.save();
+            cart.add("pen");
+        });
+        assertEquals(List.of(want.split(" ")), read(browser, "cart"));
         assertEquals(
                 200,
-                overlap(
-                        "GET",
-                        session -> cart(session),
-                        other -> cart(other).add("tea"),
-                        session -> session.set("cart", cart(session))));
+                overlap("GET", session -> cart(session), other -> cart(other).clear(), session -> {}));
+        assertEquals(List.of(), read(browser, "cart"));
+    }
+
+    @Test
+    void lockSavesChangesInPlaceExceptTheSecurityContexts() throws Exception {
+        post(session -> {
+            session.set(UserAttributes.SPRING, contextOf(user));
+            session.set("cart", new ArrayList<>());
+        });
+        post(SpringSessionFixture::impersonate);
+        post(session -> {
+            List<String> cart = cart(session);
+            session.locked(() -> {
+                cart.add("tea");
+                impersonate(session);
+                session.set(USER, null); // which makes klatch look for the user in the security context
+            });
+            cart.add("after the lock");
+        });
         assertEquals(List.of("tea"), read(browser, "cart"));
+        assertEquals(contextOf(user), read(browser, UserAttributes.SPRING));
+        assertEquals(1, list(user).size());
     }
 
     @Test
@@ -318,11 +480,86 @@ abstract class SpringSessionFixture extends ClusterFixture {
     }
 
     @Test
-    void filteredClassEndsItsSession() throws Exception {
+    void unreadableAttributeSurvivesUntilItIsUsed() throws Exception {
+        post(session -> session.set("pending", new Forbidden()));
+        Step logout = session -> session.set(USER, null);
+        Step rotatingLogout = session -> {
+            logout.run(session);
+            session.changeId();
+        };
+        Step block = session -> session.locked(() -> session.set("n", 1));
+        var forms = new HashSet<Object>();
+        for (Step step : List.of(this::logIn, block, logout, this::logIn, rotatingLogout, this::logIn)) {
+            post(step);
+            post(session -> forms.add(storedForm(session.id(), "pending")));
+        }
+        assertEquals(1, forms.size());
+        assertNull(list(user).get(onlyHash()).getAttribute("pending"));
+        assertEquals(user, read(browser, USER));
+    }
+
+    private static Object storedForm(String id, String name) {
+        String hash = Key.hash(Key.hash("shop\0" + id));
+        try (Client client = client(node, 10)) {
+            Reply reply = client.send(new Key(id, null, hash).inspection(""));
+            return Objects.requireNonNull(Revision.of(reply.orThrow()).wire().get(name));
+        }
+    }
+
+    @Test
+    void requestThatBeginsWithAnUnreadableAttributeStartsAfresh() throws Exception {
+        post(session -> session.set("role", "admin"));
+        post(session -> session.set("pending", new Forbidden()));
+        Browser old = browser.copy();
+        post(session -> {
+            assertNull(session.get("pending"));
+            assertNull(session.get("role"));
+            session.set("theme", "dark");
+        });
+        assertEquals("dark", read(browser, "theme"));
+        assertNull(read(old, "role"));
+    }
+
+    @Test
+    void requestThatHasSeenItsUserFailsAtAnUnreadableAttribute() throws Exception {
         post(this::logIn);
         post(session -> session.set("pending", new Forbidden()));
-        assertNull(read(browser, USER));
+        Step check = session -> {
+            session.get(USER);
+            session.get("pending");
+        };
+        Browser.Page page = send(browser, "GET", "/", check);
+        assertEquals(500, page.status());
+        assertTrue(page.body().contains("\"pending\" cannot be read"), page.body());
         assertEquals(Map.of(), list(user));
+        post(check);
+    }
+
+    @Test
+    void unreadableSecurityContextLogsOutWithoutAnError() throws Exception {
+        post(session -> {
+            session.set("theme", "dark");
+            session.set(UserAttributes.SPRING, new Forbidden());
+        });
+        post(session -> {
+            session.get("theme");
+            assertNull(session.get(UserAttributes.SPRING));
+        });
+        assertNull(read(browser, "theme"));
+    }
+
+    @Test
+    @Tag("slow")
+    void unreadableAttributeCanBeIgnored() throws Exception {
+        application = launch(Listener.class, "klatch.on-unreadable=ignore");
+        post(this::logIn);
+        post(session -> session.set("pending", new Forbidden()));
+        post(session -> {
+            assertNull(session.get("pending"));
+            assertEquals(Set.of(USER), find(session.id()).getAttributeNames());
+            session.set("n", 1);
+        });
+        post(session -> storedForm(session.id(), "pending"));
     }
 
     @Test
@@ -353,8 +590,8 @@ abstract class SpringSessionFixture extends ClusterFixture {
         assertEquals(200, overlap("POST", session -> session.set("stamp", 1), other -> increment(other), block));
         assertEquals(1, read(browser, "stamp"));
         assertEquals(2, read(browser, "n"));
-        Step copy = session -> session.set("copy", session.get("n"));
-        assertEquals(409, overlap("POST", copy, other -> increment(other), block));
+        Step reset = session -> session.set("n", 0);
+        assertEquals(409, overlap("POST", reset, other -> other.locked(() -> increment(other)), block));
         assertEquals(3, read(browser, "n"));
     }
 

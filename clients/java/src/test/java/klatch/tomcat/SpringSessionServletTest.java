@@ -8,10 +8,13 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 import jakarta.servlet.http.HttpServletRequest;
 import jakarta.servlet.http.HttpServletResponse;
 import jakarta.servlet.http.HttpSessionListener;
+import java.io.Serializable;
 import java.net.URI;
 import java.net.http.HttpClient;
 import java.net.http.WebSocket;
 import java.time.Duration;
+import java.util.ArrayList;
+import java.util.Arrays;
 import java.util.Base64;
 import java.util.Collection;
 import java.util.HashMap;
@@ -42,6 +45,7 @@ import org.springframework.security.core.userdetails.UserDetailsService;
 import org.springframework.security.web.SecurityFilterChain;
 import org.springframework.session.MapSessionRepository;
 import org.springframework.session.Session;
+import org.springframework.session.SessionRepository;
 import org.springframework.session.config.annotation.web.http.EnableSpringHttpSession;
 import org.springframework.session.events.SessionExpiredEvent;
 import org.springframework.session.security.SpringSessionBackedSessionRegistry;
@@ -51,6 +55,7 @@ import org.springframework.session.web.socket.config.annotation.AbstractSessionW
 import org.springframework.web.bind.annotation.ExceptionHandler;
 import org.springframework.web.bind.annotation.RequestMapping;
 import org.springframework.web.bind.annotation.RestController;
+import org.springframework.web.context.annotation.SessionScope;
 import org.springframework.web.socket.config.annotation.EnableWebSocketMessageBroker;
 import org.springframework.web.socket.config.annotation.StompEndpointRegistry;
 
@@ -82,11 +87,24 @@ class SpringSessionServletTest extends SpringSessionFixture {
             request.getSession().setMaxInactiveInterval(seconds);
         }
 
+        public void save() {
+            var repository = (KlatchSessionRepository) request.getAttribute(SessionRepository.class.getName());
+            repository.save(repository.findById(id()));
+        }
+
         public void locked(Runnable block) {
             SessionLock.call(request, () -> {
                 block.run();
                 return null;
             });
+        }
+    }
+
+    static class Basket implements Serializable {
+        private final List<String> items = new ArrayList<>();
+
+        List<String> items() {
+            return items;
         }
     }
 
@@ -113,6 +131,12 @@ class SpringSessionServletTest extends SpringSessionFixture {
         @ExceptionHandler(Exception.class)
         ResponseEntity<String> failure(Exception e) {
             return ResponseEntity.internalServerError().body(e.toString());
+        }
+
+        @Bean
+        @SessionScope
+        Basket basket() {
+            return new Basket();
         }
 
         @Bean
@@ -215,12 +239,44 @@ class SpringSessionServletTest extends SpringSessionFixture {
         countInParallel(10, "/locked/async", SpringSessionFixture::increment);
     }
 
+    private List<String> basket() {
+        return application.getBean(Basket.class).items();
+    }
+
+    @Test
+    void sessionScopedBeanIsSavedBeforeTheResponseAndOnlyIfChanged() throws Exception {
+        post(session -> basket().add("tea"));
+        assertEquals(200, overlap("POST", session -> basket(), other -> basket().add("pen"), session -> {}));
+        post(session -> assertEquals(List.of("tea", "pen"), basket()));
+        Step checkout = other -> other.locked(() -> basket().clear());
+        assertEquals(409, overlap("POST", session -> basket(), checkout, session -> basket().add("ink")));
+        post(session -> assertEquals(List.of(), basket()));
+    }
+
+    @Test
+    void lockedPathSavesChangesInPlace() throws Exception {
+        post(session -> session.set("cart", new ArrayList<>()));
+        send(browser, "POST", "/locked", session -> cart(session).add("tea"));
+        assertEquals(List.of("tea"), read(browser, "cart"));
+    }
+
+    @Test
+    void unreadableAttributeCanBeReplaced() throws Exception {
+        post(this::logIn);
+        for (Object value : Arrays.asList("readable", null)) {
+            post(session -> session.set("pending", new Forbidden()));
+            post(session -> session.set("pending", value));
+            assertEquals(value, read(browser, "pending"));
+            assertEquals(user, read(browser, USER));
+        }
+    }
+
     @Test
     void logoutLinkIsNotDropped() throws Exception {
         post(session -> session.set("account", "ann"));
         Step logout = session -> {
             session.get("n");
-            post(other -> other.set("n", 1));
+            post(other -> other.locked(() -> other.set("account", "bob")));
             session.set("account", null);
         };
         assertEquals(409, send(browser, "GET", "/redirect", logout).status());
@@ -319,6 +375,8 @@ class SpringSessionServletTest extends SpringSessionFixture {
         assertRefused("second session repository", SecondRepository.class);
         assertRefused("cannot expire", SpringsRegistry.class);
         assertRefused("spring.session.redis", Listener.class, "spring.session.redis.flush-mode=immediate");
+        assertRefused("with klatch.save-mode=always", Listener.class, "spring.session.jdbc.save-mode=always");
+        assertRefused("klatch.save-mode must be", Listener.class, "klatch.save-mode=sometimes");
         assertRefused("klatch.cache-size", Listener.class, "klatch.cache-size=1");
         assertRefused("klatch.application", Listener.class, "spring.application.name=");
     }

@@ -5,6 +5,7 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 
 import java.time.Duration;
+import java.util.ArrayList;
 import java.util.Collection;
 import java.util.HashMap;
 import java.util.List;
@@ -64,6 +65,10 @@ class SpringSessionWebFluxTest extends SpringSessionFixture {
 
         public void setTimeout(int seconds) {
             session.setMaxIdleTime(Duration.ofSeconds(seconds));
+        }
+
+        public void save() {
+            session.save().block();
         }
 
         public void locked(Runnable block) {
@@ -183,6 +188,16 @@ class SpringSessionWebFluxTest extends SpringSessionFixture {
                 Thread.sleep(20);
             }
         });
+    }
+
+    @Test
+    void changeOfIdCountsAsASave() throws Exception {
+        post(session -> {
+            session.set("cart", new ArrayList<>());
+            session.changeId();
+            cart(session).add("tea");
+        });
+        assertEquals(List.of(), read(browser, "cart"));
     }
 
     @Test

@@ -46,6 +46,14 @@ final class BootConfiguration {
 
     private static RepositorySettings bind(Environment environment, String serverTimeout) {
         var settings = new Settings(environment);
+        Duration timeout = Stream.of(RepositorySettings.TIMEOUT, serverTimeout)
+                .map(settings::text)
+                .filter(StringUtils::hasText)
+                .map(text -> DurationStyle.detectAndParse(text, ChronoUnit.SECONDS))
+                .findFirst()
+                .orElse(null);
+        var bound = new RepositorySettings(settings::text, timeout); // first, since its errors name a replacement
+
         Set<ConfigurationPropertyName> unknown = settings.integrationNames();
         Stream.concat(RepositorySettings.COMMON.stream(), RepositorySettings.SERVLETS_ONLY.stream())
                 .forEach(name -> unknown.remove(ConfigurationPropertyName.of("klatch." + name)));
@@ -55,13 +63,6 @@ final class BootConfiguration {
         Assert.state(
                 unknown.isEmpty(),
                 "klatch's session repository cannot honor the properties " + unknown + ". Remove them");
-
-        Duration timeout = Stream.of(RepositorySettings.TIMEOUT, serverTimeout)
-                .map(settings::text)
-                .filter(StringUtils::hasText)
-                .map(text -> DurationStyle.detectAndParse(text, ChronoUnit.SECONDS))
-                .findFirst()
-                .orElse(null);
-        return new RepositorySettings(settings::text, timeout);
+        return bound;
     }
 }

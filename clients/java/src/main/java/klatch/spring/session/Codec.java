@@ -5,23 +5,30 @@ import java.io.IOException;
 import java.nio.ByteBuffer;
 import java.util.List;
 import java.util.Objects;
+import klatch.client.Call;
 import klatch.client.KlatchException;
 import klatch.common.Deserializer;
 import klatch.common.Values;
-import klatch.common.Warnings;
 import org.springframework.core.ConfigurableObjectInputStream;
 import org.springframework.util.SerializationUtils;
 
 /** Converts between values and their stored form. As in Spring's repositories, each value is serialized alone. */
 final class Codec {
+    /** This version of the application cannot or may not read a stored value. The cause says why. */
+    static final class UnreadableException extends Exception {
+        private static final long serialVersionUID = 1;
+
+        UnreadableException(Throwable cause) {
+            super(cause);
+        }
+    }
+
     final boolean ignoresUnreadable;
     private final Deserializer deserializer;
     private final ClassLoader loader;
-    private final Warnings warnings;
 
-    Codec(RepositorySettings settings, ClassLoader loader, Warnings warnings) {
+    Codec(RepositorySettings settings, ClassLoader loader) {
         this.loader = loader;
-        this.warnings = warnings;
         ignoresUnreadable = Deserializer.ignoresUnreadable(settings.get("on-unreadable"));
         deserializer = new Deserializer(Objects.toString(settings.get("serial-filter"), ""));
     }
@@ -38,8 +45,11 @@ final class Codec {
         }
     }
 
-    /** Returns null if this version of the application cannot or may not read the value. */
-    Object decode(String name, Object stored) {
+    /** Reverses {@link #encode}. */
+    Object decode(String name, Object stored) throws UnreadableException {
+        if (stored == Call.REMOVED) {
+            return null;
+        }
         try {
             if (!(stored instanceof ByteBuffer)) {
                 return Values.decodePlain(stored);
@@ -49,8 +59,7 @@ final class Codec {
                     .read(new ConfigurableObjectInputStream(bytes, loader), List.of(name))
                     .get(name);
         } catch (IOException | ClassNotFoundException | RuntimeException | LinkageError | StackOverflowError e) {
-            warnings.unreadable(name, e, ignoresUnreadable);
-            return null;
+            throw new UnreadableException(e);
         }
     }
 }

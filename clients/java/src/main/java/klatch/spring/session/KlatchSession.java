@@ -12,7 +12,7 @@ import org.springframework.util.Assert;
 
 /** One request's copy of a session. Its methods are thread-safe, and make no calls to the cluster. */
 public final class KlatchSession implements Session {
-    final Attributes attributes = new Attributes();
+    final Attributes attributes;
     final StoredSession stored;
     volatile Key key;
     volatile boolean hasChangedId;
@@ -28,6 +28,7 @@ public final class KlatchSession implements Session {
         this.key = key;
         sessions = visit.sessions;
         timeout = sessions.settings.sessionTimeout;
+        attributes = new Attributes(sessions.codec, sessions.policy);
         stored = new StoredSession(this, visit);
     }
 
@@ -50,15 +51,59 @@ public final class KlatchSession implements Session {
         return getId();
     }
 
+    /**
+     * Returns an attribute, or null. If the request's own session has one that cannot be decoded, that session ends,
+     * and this object continues as a new, empty one.
+     *
+     * @throws IllegalStateException if the attribute cannot be decoded, and the caller may rely on other attributes
+     */
     @Override
     @SuppressWarnings("unchecked")
     public <T> T getAttribute(String name) {
-        return name == null ? null : (T) attributes.get(Names.escape(name));
+        try {
+            return name == null ? null : (T) attributes.get(Names.escape(name));
+        } catch (Codec.UnreadableException e) {
+            handleUnreadable(name, e.getCause());
+            return null;
+        }
+    }
+
+    private void handleUnreadable(String name, Throwable cause) {
+        sessions.warnings.unreadable(name, cause, sessions.codec.ignoresUnreadable);
+        if (ignoresUnreadable()) {
+            return;
+        }
+        if (stored.visit.isRequest()) {
+            // A request that has found its user would take a missing "second factor pending" for a complete login. But
+            // after an upgrade of Spring Security, a request that finds no user should just get the login page.
+            boolean mayContinue = !attributes.areUsed() || sessions.users.isIdentifiedBy(Names.escape(name));
+            startAfresh();
+            if (mayContinue) {
+                return;
+            }
+        }
+        throw new IllegalStateException("Session attribute \"" + name + "\" cannot be read", cause);
+    }
+
+    /** A session in a list or an event admits nobody, and the caller must still be able to end it. */
+    private boolean ignoresUnreadable() {
+        return sessions.codec.ignoresUnreadable || key.secret() == null || stored.ended;
+    }
+
+    private void startAfresh() {
+        stored.abandoned = true;
+        attributes.clear();
+        key = sessions.newKey();
+        created = Instant.now();
+        timeout = sessions.settings.sessionTimeout;
     }
 
     @Override
     public Set<String> getAttributeNames() {
-        return attributes.names().stream().map(Names::unescape).collect(Collectors.toSet());
+        return attributes.names().stream()
+                .filter(name -> !ignoresUnreadable() || attributes.isReadable(name))
+                .map(Names::unescape)
+                .collect(Collectors.toSet());
     }
 
     @Override

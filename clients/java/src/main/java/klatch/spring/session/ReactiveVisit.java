@@ -135,6 +135,7 @@ final class ReactiveVisit extends Visit implements ReactiveSessionRepository<Kla
         return Mono.defer(() -> {
             if (status == NO_STATUS && own.hasChangedId && !own.key.equals(deferredKey)) {
                 deferredKey = own.key;
+                own.stored.collectWrites(); // Spring's repositories discard a change in place after this point
                 return Mono.empty();
             }
             return own.stored.needsSave() ? workers.save(own.stored, () -> sessions.save(own, status)) : Mono.empty();

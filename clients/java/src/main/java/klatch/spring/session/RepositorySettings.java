@@ -8,6 +8,7 @@ import klatch.client.ClientSettings;
 import org.springframework.context.ApplicationContext;
 import org.springframework.core.env.Environment;
 import org.springframework.session.MapSession;
+import org.springframework.session.SaveMode;
 import org.springframework.util.Assert;
 import org.springframework.util.StringUtils;
 
@@ -21,12 +22,21 @@ final class RepositorySettings {
             "discovery",
             "application",
             "user-attribute",
+            "save-mode",
             "serial-filter",
             "on-unreadable");
     static final List<String> SERVLETS_ONLY = List.of("lock-paths", "no-lock-paths", "request-uri-ignore-pattern");
     static final String TIMEOUT = "spring.session.timeout";
 
+    /** The properties of Spring's own repositories, in Spring Boot 3 and 4. */
+    private static final List<String> STOCK_SAVE_MODES = List.of(
+            "spring.session.redis.save-mode",
+            "spring.session.data.redis.save-mode",
+            "spring.session.jdbc.save-mode",
+            "spring.session.hazelcast.save-mode");
+
     final Duration sessionTimeout;
+    final SaveMode saveMode;
     private final UnaryOperator<String> properties;
 
     /** Uses Spring Session's default if the timeout is null. */
@@ -34,6 +44,27 @@ final class RepositorySettings {
         this.properties = properties;
         sessionTimeout = Objects.requireNonNullElse(timeout, MapSession.DEFAULT_MAX_INACTIVE_INTERVAL);
         Assert.state(!sessionTimeout.isZero(), "klatch cannot honor a session timeout of zero. Use -1 for none");
+        saveMode = readSaveMode();
+    }
+
+    private SaveMode readSaveMode() {
+        String text = get("save-mode");
+        if (text == null) {
+            STOCK_SAVE_MODES.forEach(this::refuseStockSaveMode);
+            return SaveMode.ON_SET_ATTRIBUTE;
+        }
+        for (SaveMode mode : SaveMode.values()) {
+            if (mode.name().equalsIgnoreCase(text.replace('-', '_'))) {
+                return mode;
+            }
+        }
+        throw new IllegalStateException(
+                "klatch.save-mode must be on-set-attribute, on-get-attribute or always, not " + text);
+    }
+
+    /** An application that has set such a property, even in a variable, may rely on saving changes in place. */
+    private void refuseStockSaveMode(String name) {
+        Assert.state(text(name) == null, "Replace " + name + " with klatch.save-mode=" + text(name));
     }
 
     /** Returns Spring Boot's settings, or without it, those in the environment. */

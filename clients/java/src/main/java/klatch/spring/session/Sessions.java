@@ -53,6 +53,7 @@ final class Sessions implements HealthSource, SmartLifecycle, AutoCloseable {
     final Warnings warnings = new Warnings(Sessions::log);
     final ConflictLog conflicts = new ConflictLog(Sessions::log, System::nanoTime);
     final Codec codec;
+    final SavePolicy policy;
     final UserAttributes users;
     final Client client;
     final Events events;
@@ -68,7 +69,8 @@ final class Sessions implements HealthSource, SmartLifecycle, AutoCloseable {
     Sessions(ApplicationContext context) {
         settings = RepositorySettings.of(context);
         application = settings.application();
-        codec = new Codec(settings, context.getClassLoader(), warnings);
+        codec = new Codec(settings, context.getClassLoader());
+        policy = new SavePolicy(settings.saveMode, ((AbstractApplicationContext) context).getBeanFactory());
         var naming = new ArrayList<>(USER_INDEXES);
         naming.addAll(List.of(UserAttributes.SPRING, UserAttributes.SHIRO));
         users = new UserAttributes(settings.get("user-attribute"), naming, warnings);
@@ -129,8 +131,7 @@ final class Sessions implements HealthSource, SmartLifecycle, AutoCloseable {
         }
         Key key = keyOf(id);
         Revision revision = inspect(key);
-        var found = new KlatchSession(new Visit(this), key);
-        return revision != null && found.stored.show(revision) ? found : null;
+        return revision == null ? null : sessionOf(key, revision);
     }
 
     private KlatchSession findByHash(String hash, Visit caller) {
@@ -145,7 +146,11 @@ final class Sessions implements HealthSource, SmartLifecycle, AutoCloseable {
     /** Returns a session under its hash. It lacks any unreadable attributes, so that it can still be ended. */
     KlatchSession listed(Revision revision) {
         String hash = revision.text("id");
-        var session = new KlatchSession(new Visit(this), new Key(hash, null, hash));
+        return sessionOf(new Key(hash, null, hash), revision);
+    }
+
+    private KlatchSession sessionOf(Key key, Revision revision) {
+        var session = new KlatchSession(new Visit(this), key);
         session.stored.show(revision);
         return session;
     }
@@ -183,9 +188,6 @@ final class Sessions implements HealthSource, SmartLifecycle, AutoCloseable {
 
     void delete(String id, Visit caller) {
         KlatchSession session = findByIdOrHash(id, caller);
-        if (session == null) { // it may be unreadable here, but not on other servers
-            session = findByHash(keyOf(id).id(), caller);
-        }
         if (session != null) {
             session.stored.visit.run(session.stored::delete);
         }

@@ -4,8 +4,10 @@ import java.lang.System.Logger.Level;
 import java.time.Duration;
 import java.time.Instant;
 import java.util.HashMap;
+import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
+import java.util.Set;
 import klatch.client.Call;
 import klatch.client.KlatchException;
 import klatch.client.Reply;
@@ -32,6 +34,8 @@ final class StoredSession {
     volatile Key key;
 
     volatile boolean ended;
+    /** Whether the application has met an unreadable attribute, so that the next save replaces the whole session. */
+    volatile boolean abandoned;
     /** Whether another request has changed the ID, so that the browser may have newer cookies. */
     volatile boolean replaced;
     /** Whether the last save was that of a {@linkplain Reply#isLostPage lost page}. */
@@ -44,7 +48,7 @@ final class StoredSession {
     private final Sessions sessions;
     private volatile ClusterLock lock;
     private volatile Duration timeout;
-    /** The changes that have lost a conflict. They are sent again only with a further change. */
+    /** The writes that have lost a conflict. They are sent again only with a further write. */
     private volatile Map<String, Object> dropped = Map.of();
 
     private volatile String user = "";
@@ -74,21 +78,19 @@ final class StoredSession {
         if (exclusive) {
             keepLock(reply);
         }
-        if (!show(revision)) { // without "second factor pending", the rest would count as logged in
-            if (!replaced) {
-                delete();
-            }
-            visit.credentials.forgetSession();
-            return false;
-        }
+        show(revision);
         if (wire.containsKey(TIMEOUT) && !replaced) {
             restoreTimeout();
         }
         return true;
     }
 
-    /** Makes a revision the snapshot, and reports whether the application can use it. */
-    boolean show(Revision revision) {
+    /** Makes a revision the snapshot, and discards the unsaved changes. */
+    void show(Revision revision) {
+        show(revision, Set.of());
+    }
+
+    private void show(Revision revision, Set<String> keptWrites) {
         key = session.key;
         wire = revision.wire();
         version = revision.number("version");
@@ -105,7 +107,7 @@ final class StoredSession {
         if (!session.touched) {
             session.lastAccess = Instant.parse(revision.text("lastAccess"));
         }
-        return session.attributes.load(revision, sessions.codec) || sessions.codec.ignoresUnreadable;
+        session.attributes.load(revision, keptWrites);
     }
 
     /** Gives an imported session its full timeout. If that fails, the page still works, and the next one tries. */
@@ -122,11 +124,12 @@ final class StoredSession {
 
     /** Stores a session of another repository, and returns false if klatch has it already, or has just ended it. */
     boolean importWith(Duration remaining) {
-        Map<String, Object> written = Revision.toWire(session.attributes.changes());
+        Map<String, Object> writes = collectWrites();
+        Map<String, Object> written = Revision.toWire(writes);
         written.put(APPLICATION, sessions.application);
         written.put(TIMEOUT, session.getMaxInactiveInterval().toString());
         written.put(CREATED, session.created.toString());
-        String owner = currentUser();
+        String owner = userAfter(writes);
         Map<String, Object> fields = fields(session.key, owner);
         fields.put("idle", idle(remaining));
         Reply reply = send(newWrite(owner, false).change(fields, written));
@@ -137,25 +140,28 @@ final class StoredSession {
         return true;
     }
 
-    /** Reports whether a save would make a call. Any thread may ask, at any time. */
+    /** Begins a save: it serializes the attributes to write. Any thread may call it, and it makes no call itself. */
+    Map<String, Object> collectWrites() {
+        return session.attributes.collectWrites(hasLock());
+    }
+
+    /** Is like {@link #collectWrites}, but reports whether the save will make a call. */
     boolean needsSave() {
-        return !ended && needsSave(session.attributes.changes());
+        return !ended && needsSave(collectWrites());
     }
 
-    /** Reports whether the next save removes the session's user. Any thread may ask, at any time. */
+    /** Is like {@link #collectWrites}, but reports whether the save will remove the session's user. */
     boolean logsOut() {
-        return !user.isEmpty()
-                && currentUser().isEmpty() // which spares other saves the encoding
-                && userAfter(session.attributes.changes()).isEmpty();
+        return !ended && !user.isEmpty() && userAfter(collectWrites()).isEmpty();
     }
 
-    private boolean needsSave(Map<String, Object> changes) {
+    private boolean needsSave(Map<String, Object> writes) {
         if (lostPage && key == null) { // only a login may replace the cookie of the login that the page has lost to
-            return !userAfter(changes).isEmpty();
+            return !userAfter(writes).isEmpty();
         }
         return !session.key.equals(key)
                 || !session.getMaxInactiveInterval().equals(timeout)
-                || !(changes.isEmpty() || changes.equals(dropped));
+                || !(writes.isEmpty() || writes.equals(dropped));
     }
 
     /**
@@ -171,17 +177,34 @@ final class StoredSession {
         if (ended) {
             return;
         }
-        Map<String, Object> changes = session.attributes.changes();
-        if (needsSave(changes)) {
-            write(changes, status, release);
-        } else if (lock != null) {
-            session.attributes.saved(Map.of()); // equal values must not overwrite the next holder's changes later
+        if (abandoned) {
+            deleteAbandoned();
+        }
+        Map<String, Object> writes = collectWrites();
+        if (needsSave(writes)) {
+            write(writes, status, release);
         } else if (session.touched && !visit.isRequest()) {
             touch();
         }
         if (release) {
             unlock();
         }
+    }
+
+    /** Ends the stored session, and goes on like a request with a dead cookie. The queue has its event. */
+    private void deleteAbandoned() {
+        if (!replaced) {
+            Reply reply = send(new Call("DELETE /v1/session", key.secret()).logout());
+            if (!reply.isGone()) {
+                reply.orThrow();
+            }
+        }
+        forgetLock();
+        visit.credentials.forgetSession();
+        abandoned = false;
+        key = null;
+        user = "";
+        wire = Map.of();
     }
 
     private void touch() {
@@ -195,13 +218,13 @@ final class StoredSession {
         }
     }
 
-    private void write(Map<String, Object> changes, int status, boolean release) {
+    private void write(Map<String, Object> writes, int status, boolean release) {
         Key newKey = session.key;
         Duration newTimeout = session.getMaxInactiveInterval();
         boolean hasNewKey = !newKey.equals(key);
-        String newUser = userAfter(changes);
+        String newUser = userAfter(writes);
         Map<String, Object> fields = fields(newKey, newUser);
-        Map<String, Object> written = Revision.toWire(session.attributes.writes(changes));
+        Map<String, Object> written = Revision.toWire(writes);
         if (hasNewKey || !newTimeout.equals(timeout)) {
             fields.put("idle", idle(newTimeout));
             written.put(TIMEOUT, Call.REMOVED);
@@ -217,22 +240,33 @@ final class StoredSession {
         Snapshot first = key == null ? creationSnapshot(newUser, status) : newSnapshot();
         Reply reply = send(newWrite(newUser, release).change(fields, written, first));
         if (reply.isOutdated()) {
-            Snapshot snapshot =
-                    snapshotWithContent(changes, status, !hasNewKey && newUser.equals(user) && lock == null);
-            reply = send(newWrite(newUser, release).change(fields, written, snapshot));
+            reply = send(newWrite(newUser, release).change(fields, written, snapshotWithContent(status)));
         }
-        if (accept(reply, release)) {
-            session.attributes.saved(changes);
-            wire = Revision.apply(written, wire);
-            dropped = Map.of();
-            continueAs(newKey, newUser);
-            timeout = newTimeout;
-        } else {
-            dropped = changes;
+        if (!accept(reply, release)) {
+            dropped = writes;
             if (key != null) {
                 session.setMaxInactiveInterval(timeout);
             }
+            return;
         }
+
+        dropped = lostWrites(writes, reply);
+        writes.keySet().removeAll(dropped.keySet());
+        written.keySet().removeAll(Revision.toWire(dropped).keySet());
+        session.attributes.saved(writes);
+        wire = Revision.apply(written, wire);
+        continueAs(newKey, newUser);
+        timeout = newTimeout;
+    }
+
+    /** Returns the writes that an accepted save has left out, because a page must not undo a locked change. */
+    private static Map<String, Object> lostWrites(Map<String, Object> writes, Reply reply) {
+        if (!reply.isDropped()) {
+            return Map.of();
+        }
+        var lost = new HashMap<>(writes);
+        lost.keySet().removeIf(name -> reply.keeps(Names.accepted(name)));
+        return lost;
     }
 
     private Map<String, Object> fields(Key newKey, String newUser) {
@@ -262,10 +296,10 @@ final class StoredSession {
         return status == Visit.NO_STATUS ? snapshot : snapshot.withStatus(status);
     }
 
-    private Snapshot snapshotWithContent(Map<String, Object> changes, int status, boolean mayLose) {
-        Snapshot snapshot = withStatus(newSnapshot().withContent(wire, session.attributes.reads()), status);
-        // A page that may only have shown a cart must not undo an addition.
-        return mayLose && visit.isPage() && session.attributes.hasUnstable(changes) ? snapshot.yielding() : snapshot;
+    /** The node still validates the reads under the policy strict, and across a login or rotation. */
+    private Snapshot snapshotWithContent(int status) {
+        return withStatus(
+                newSnapshot().withContent(wire, session.attributes.reads()).byAttribute(), status);
     }
 
     private Call newWrite(String newUser, boolean release) {
@@ -293,7 +327,7 @@ final class StoredSession {
         return lock != null && release ? "?release" : "";
     }
 
-    /** Continues from the reply to a write, and reports whether the changes were saved. It throws for a failure. */
+    /** Continues from the reply to a write, and reports whether any of it was saved. It throws for a failure. */
     private boolean accept(Reply reply, boolean released) {
         logConflict(reply);
         lostPage = reply.isLostPage();
@@ -321,7 +355,7 @@ final class StoredSession {
         if (released) {
             forgetLock();
         }
-        return !reply.isDropped();
+        return !reply.isDroppedWhole();
     }
 
     private void continueAs(Key newKey, String newUser) {
@@ -346,16 +380,21 @@ final class StoredSession {
         }
     }
 
-    private String userAfter(Map<String, Object> changes) {
-        return changes.keySet().stream().anyMatch(sessions.users::isIdentifiedBy) ? currentUser() : user;
-    }
-
-    private String currentUser() {
-        return sessions.users.names().stream()
-                .map(name -> sessions.users.namedBy(name, session.attributes.peek(name)))
-                .filter(name -> !name.isEmpty())
-                .findFirst()
-                .orElse("");
+    private String userAfter(Map<String, Object> writes) {
+        if (writes.keySet().stream().noneMatch(sessions.users::isIdentifiedBy)) {
+            return user;
+        }
+        try {
+            for (String name : sessions.users.names()) {
+                String named = sessions.users.namedBy(name, session.attributes.peek(name));
+                if (!named.isEmpty()) {
+                    return named;
+                }
+            }
+            return "";
+        } catch (Codec.UnreadableException e) {
+            return user; // servers that can read the attribute still find their user in it
+        }
     }
 
     private static String idle(Duration timeout) {
@@ -399,47 +438,38 @@ final class StoredSession {
         Reply reply = send(ClusterLock.acquisition(key).after(lastWrite)).orThrow();
         keepLock(reply);
         Revision latest = Revision.of(reply);
-        Map<String, Object> changes = session.attributes.changes();
-        if (!needsSave(changes)) {
-            reload(latest);
+        Map<String, Object> writes = collectWrites();
+        if (!needsSave(writes)) {
+            show(latest);
         } else if (latest.wire().equals(wire)) {
             version = latest.number("version");
             saved = 0;
-        } else if (userAfter(changes).equals(user)) {
-            reloadKeeping(changes, latest);
+        } else if (userAfter(writes).equals(user)) {
+            reloadKeeping(writes, latest);
         } else { // a change of user has no dry run
             save(200, false);
-            reload(Revision.of(send(key.inspection("&consistency=latest")).orThrow()));
+            show(Revision.of(send(key.inspection("&consistency=latest")).orThrow()));
         }
         return true;
     }
 
     /**
-     * Validates the changes from before a block, and keeps those that pass for the block's save. If a timestamp were
+     * Validates the writes from before a block, and keeps those that pass for the block's save. If a timestamp were
      * saved ahead of a token refresh, a request that loaded it beside the old token would get a conflict.
      */
-    private void reloadKeeping(Map<String, Object> changes, Revision latest) {
-        Map<String, Object> writes = session.attributes.writes(changes);
-        Snapshot snapshot = snapshotWithContent(changes, 200, true).dryRun();
+    private void reloadKeeping(Map<String, Object> writes, Revision latest) {
+        Snapshot snapshot = snapshotWithContent(200).dryRun();
         Reply reply = send(newWrite(user, false).change(Map.of(), Revision.toWire(writes), snapshot));
         logConflict(reply);
-        var keep = (List<?>) reply.orThrow().json().getOrDefault("keep", List.of());
-        writes.keySet().removeIf(name -> !keep.contains(Names.accepted(name)));
-        var kept = new HashMap<String, Object>();
-        writes.keySet().forEach(name -> kept.put(name, session.attributes.peek(name)));
+        reply.orThrow();
+        var kept = new HashSet<>(writes.keySet());
+        kept.removeIf(name -> !reply.keeps(Names.accepted(name)));
         Duration ownTimeout = session.getMaxInactiveInterval();
-        boolean keepsTimeout = !ownTimeout.equals(timeout) && !reply.isDropped();
+        boolean keepsTimeout = !ownTimeout.equals(timeout);
 
-        reload(latest);
-        kept.forEach(session.attributes::set);
+        show(latest, kept);
         if (keepsTimeout) {
             session.setMaxInactiveInterval(ownTimeout);
-        }
-    }
-
-    private void reload(Revision latest) {
-        if (!show(latest)) {
-            throw new KlatchException(409, "Another request has saved an attribute that cannot be read", null);
         }
     }
 

@@ -1,0 +1,54 @@
+package klatch.spring.session;
+
+import klatch.common.UserAttributes;
+import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
+import org.springframework.security.core.context.SecurityContext;
+import org.springframework.session.SaveMode;
+import org.springframework.util.ClassUtils;
+import org.springframework.web.context.WebApplicationContext;
+
+/** Decides which objects a save examines for changes in place, although the application has not assigned them. */
+final class SavePolicy {
+    private static final boolean HAS_SECURITY = ClassUtils.isPresent(
+            "org.springframework.security.core.context.SecurityContext", SavePolicy.class.getClassLoader());
+
+    private final SaveMode mode;
+    private final ConfigurableListableBeanFactory beans;
+
+    SavePolicy(SaveMode mode, ConfigurableListableBeanFactory beans) {
+        this.mode = mode;
+        this.beans = beans;
+    }
+
+    /**
+     * Reports whether a change in place of an attribute is saved.
+     *
+     * @param fetched whether the application has asked for the attribute since the last save
+     * @param locked whether the request has the session's lock
+     */
+    boolean savesInPlace(String name, Object value, boolean fetched, boolean locked) {
+        if (mode == SaveMode.ALWAYS) {
+            return true;
+        }
+        if (fetched && (mode == SaveMode.ON_GET_ATTRIBUTE || isSessionBean(name))) {
+            return true;
+        }
+        // An assignment after the lock's release would be unprotected. But a handler that sets another Authentication
+        // for one call relies on that not being saved.
+        return locked && !isSecurityContext(name, value);
+    }
+
+    /**
+     * Spring assigns such a bean when the request ends, often after the response has been sent. Saving it earlier lets
+     * the visitor's next request see the change, and lets a failed save fail the response.
+     */
+    private boolean isSessionBean(String name) {
+        return beans.containsBeanDefinition(name)
+                && WebApplicationContext.SCOPE_SESSION.equals(
+                        beans.getBeanDefinition(name).getScope());
+    }
+
+    private static boolean isSecurityContext(String name, Object value) {
+        return name.equals(UserAttributes.SPRING) || (HAS_SECURITY && value instanceof SecurityContext);
+    }
+}
