@@ -86,6 +86,13 @@ class BaseCodec(abc.ABC):
                 attributes[name] = stored[name]  # the node compares bytes
         return {"attributes": attributes, "delete": deleted}
 
+    def is_stored(self, stored: dict[str, Any], key: Any, value: Any) -> bool:
+        """Report whether stored has this item."""
+        try:
+            return self._is_same(self._encode_item(key, value), stored[self.name(key)])
+        except Exception:  # the item is absent, or the serializer refuses it
+            return False
+
     def _is_same(self, value: Any, stored: Any) -> bool:
         if value != stored:
             return False

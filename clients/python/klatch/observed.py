@@ -3,6 +3,8 @@
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Self
 
+_IMMUTABLE = (str, int, float, bool, type(None))
+
 
 class Accesses:
     """The keys of a session that one request has used."""
@@ -26,6 +28,10 @@ class Accesses:
     def record_truth_test(self, present: Iterable[Any]) -> None:
         if not self.cleared:
             self.witnesses = set(present) if self.witnesses is None else self.witnesses.intersection(present)
+
+    def has_used(self, key: Any) -> bool:
+        """Report whether the application may have a reference to the value of key."""
+        return self.listed == "values" or key in self.read or key in self.written or key in self.saved
 
     def record_save(self) -> None:
         self.saved |= self.written
@@ -116,6 +122,12 @@ class ObservedDict(dict):
     def clear(self) -> None:
         self.accesses.cleared = True
         super().clear()
+
+
+def used_objects(data: dict[Any, Any], accesses: Accesses) -> dict[Any, Any]:
+    """Return the items whose values the application could change in place, such as a list that it has read."""
+    items = unobserved(data).items()
+    return {key: value for key, value in items if type(value) not in _IMMUTABLE and accesses.has_used(key)}
 
 
 def unobserved(data: dict[Any, Any]) -> dict[Any, Any]:

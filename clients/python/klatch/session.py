@@ -16,7 +16,7 @@ from .block import Block
 from .codec import SIGNATURE, BaseCodec
 from .errors import KlatchError, SessionGone
 from .locks import REQUEST
-from .observed import Accesses, ObservedDict, unobserved
+from .observed import Accesses, ObservedDict, unobserved, used_objects
 from .remote import RemoteSession, secret_of
 from .snapshot import MAX_READS, Fields, Snapshot
 
@@ -118,6 +118,16 @@ class BaseSession(abc.ABC):
         self._rotate({"logoutOthers": True} if self.user_name else {})
 
     @property
+    def _would_save(self) -> bool:
+        """Whether the framework would save if the request ended here."""
+        return self.modified or self._saves_always
+
+    @property
+    def _has_content(self) -> bool:
+        """Whether the data is worth a session. A middleware may set the lifetime even for a health check."""
+        return bool(dict.keys(self._get_data()) - self._bookkeeping)
+
+    @property
     def _is_observed(self) -> bool:
         """Whether the data's use is known. It is not in a new session, or if the data is not from the last load()."""
         return isinstance(self._get_data(), ObservedDict) and self._get_data().accesses is self._accesses
@@ -216,7 +226,7 @@ class BaseSession(abc.ABC):
 
     def _has_changes(self) -> bool:
         """Report whether the data has changed since it was loaded or saved, also in place."""
-        if not self._is_loaded or not (self.session_key or self._get_data()):
+        if not self._is_loaded or not (self.session_key or self._has_content):
             return False
         if not self._snapshot or not self.remote.state or not self._is_observed:
             return self.modified
@@ -314,11 +324,17 @@ class BaseSession(abc.ABC):
 
 
 class LockedBlock(Block):
-    """A block that holds the session's lock across all servers."""
+    """A block that holds the session's lock across all servers.
+
+    It saves changes in place even without the session's flag `modified`. A change that the framework would not save is
+    called unmarked here, as when a page halves the prices in the cart for display. If that page then enters a block
+    which only reads, nothing must be saved.
+    """
 
     def __init__(self, session: BaseSession) -> None:
         super().__init__(session.remote.locks)
         self.session = session
+        self._unmarked_at_entry: Fields | None = None
 
     def begin(self) -> None:
         session = self.session
@@ -327,8 +343,11 @@ class LockedBlock(Block):
             if session.remote.state != {}:  # a missing session needs no lock
                 self._lock()
         session._get_data()
+        self._unmarked_at_entry = self._unmarked_changes()
 
     def save(self) -> None:
+        if self._unmarked_at_entry is not None and self._unmarked_at_entry == self._unmarked_changes():
+            return
         try:
             self._save_changes(None, ending=self)
         except KlatchError:
@@ -347,13 +366,15 @@ class LockedBlock(Block):
         unlocked = copy.copy(remote)
         with session._calling():
             remote.lock(self)
+        may_keep = self._may_keep_changes(unlocked.user)
+        is_current = may_keep and session._snapshot.equals(remote.state["attributes"])
+        if is_current and (session._would_save or self._unmarked_changes() is not None):
+            # The data stays as it is, and earlier changes go with the block's save. If a timestamp were saved ahead of
+            # a token refresh, a POST that loaded it beside the old token would get a conflict.
+            session._snapshot = Snapshot(remote.version, remote.body)
+            return
         keep = None
         if self._has_earlier_changes():
-            may_keep = self._may_keep_changes(unlocked.user)
-            if may_keep and session._snapshot.equals(remote.state["attributes"]):
-                # They go with the block's save. A request that loaded them without the block's would get a conflict.
-                session._snapshot = Snapshot(remote.version, remote.body)
-                return
             try:
                 keep = self._dry_run() if may_keep else None
             finally:
@@ -367,7 +388,19 @@ class LockedBlock(Block):
 
     def _has_earlier_changes(self) -> bool:
         """Report whether the framework would save any change if the request ended here."""
-        return (self.session.modified or self.session._saves_always) and self.session._has_changes()
+        return self.session._would_save and self.session._has_changes()
+
+    def _unmarked_changes(self) -> Fields | None:
+        """Return the API's change for the unmarked changes, or None if the framework would save, or they cannot be."""
+        session = self.session
+        if session._would_save or not session._snapshot or not session._is_loaded or not session._is_observed:
+            return None
+        data = unobserved(session._get_data())
+        used = session._codec.names(filter(session._accesses.has_used, data))
+        try:
+            return session._codec.diff(session._snapshot.attributes, data, set(), used)
+        except Exception:  # a page may have put a model into the cart for display, and a serializer may raise anything
+            return None
 
     def _may_keep_changes(self, user: str) -> bool:
         """Report whether the request's changes are known, and the session has come with the lock and has that user."""
@@ -396,15 +429,30 @@ class LockedBlock(Block):
     def _reload(self, keep: set[str] | None) -> None:
         """Show the latest state, except for the attributes in keep, which go with the block's save."""
         session = self.session
+        own = unobserved(session._get_data()) if session._is_loaded else {}
+        objects = used_objects(own, session._accesses)
         latest = session.load()
+        if session.session_key:
+            self._attach(objects, latest)
         if keep and session.session_key:
             codec = session._codec
-            own = unobserved(session._get_data())
             for key in unobserved(latest).keys() - own.keys():
                 if codec.name(key) in keep:
                     del latest[key]
             latest.update({key: value for key, value in own.items() if codec.name(key) in keep})
         session._show(latest)
+
+    def _attach(self, objects: dict[str, Any], latest: dict[str, Any]) -> None:
+        """Put the application's objects into latest, in place of equal ones.
+
+        A view takes the cart, enters a block, and appends to the cart. If the session had a copy by then, the item
+        would be lost. An object that another request has changed is left out, because it would undo that change.
+        """
+        session = self.session
+        for key, value in objects.items():
+            if dict.__contains__(latest, key) and session._codec.is_stored(session._snapshot.attributes, key, value):
+                dict.__setitem__(latest, key, value)
+                session._accesses.record_read(key)  # a save looks for changes only in the values that were used
 
     def _save_earlier_changes(self) -> None:
         """Save and fetch the result. Repeat that if another task has made a change, which the reload would lose."""

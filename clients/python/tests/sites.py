@@ -178,6 +178,9 @@ class SessionStore(db.SessionStore):
 
     known_key = None
 
+    def is_empty(self):
+        return not self.session_key and getattr(self, "_session_cache", {}).keys() <= {"_session_expiry"}
+
     def load(self):
         self.known_key = self.session_key
         return super().load()

@@ -135,6 +135,32 @@ class BlockTests(SimpleTestCase):
         browser.submit(call("get", "n"), browser.meanwhile(increment), call("pop", "a"), self.block(crash), want=409)
         self.assertFalse(is_locked(browser.key))
 
+    def test_object_from_before_the_block_stays_attached_while_it_is_current(self):
+        def take(request):
+            request.cart = request.session["cart"]
+
+        add = self.block(lambda request: request.cart.append("tea"))
+        for before, (other, want) in itertools.product(
+            (load, put(a=1)), ((load, ["tea", "tea"]), (increment, ["tea", "tea"]), (put(cart=[0]), [0]))
+        ):
+            browser = Browser(cart=[])
+            browser.submit(before, take, add, browser.meanwhile(other), add)
+            self.assertEqual(browser.read()["cart"], want)
+
+    def test_change_for_display_is_saved_only_with_another(self):
+        def halve(request):
+            request.session["line"]["price"] /= 2
+
+        for path, (step, want) in itertools.product(("/", "/locked"), ((load, 100), (increment, 50), (halve, 25))):
+            browser = Browser(line={"price": 100})
+            browser.visit(halve, self.block(step), path=path)
+            self.assertEqual(browser.read()["line"], {"price": want})
+
+    def test_change_for_display_that_cannot_be_stored_fails_no_block(self):
+        browser = Browser(line={})
+        browser.visit(lambda request: request.session["line"].update(product=object()), self.block(increment))
+        self.assertEqual(browser.read(), {"line": {}, "n": 1})
+
     def test_exception_saves_and_releases(self):
         browser = Browser(n=0)
         self.assertRaises(ZeroDivisionError, browser.visit, self.block(increment, crash))

@@ -30,6 +30,13 @@ class OutageTests(SimpleTestCase):
                 self.assertEqual(browser.visit(step, want=503).cookies, {})
         self.assertEqual(browser.read(), {"a": 1})
 
+    def test_expiry_alone_starts_no_session(self):
+        with outage() as calls:
+            self.assertEqual(Browser().visit(call("set_expiry", 300)).cookies, {})
+        calls.assert_not_called()
+        for step in (put(a=1), call("save")):
+            self.assertEqual(Browser().visit(call("set_expiry", 300), step).cookies["sessionid"]["max-age"], 300)
+
     async def test_outage_in_another_middleware(self):
         csrf = {"append": "django.middleware.csrf.CsrfViewMiddleware"}
         self.client.cookies = self.async_client.cookies = Browser(a=1).cookies

@@ -97,6 +97,10 @@ class SessionStore(BaseSession, SessionBase):
         """
         return _LockedBlock(self)
 
+    def is_empty(self) -> bool:
+        """Report whether there is nothing to save. set_expiry() alone starts no session."""
+        return not self.session_key and not (self._is_loaded and self._has_content)
+
     def exists(self, session_key: str | None) -> bool:
         if not session_key:
             return False

@@ -1,6 +1,7 @@
 """What an application can do beyond flask.session. Each function that needs a node can raise KlatchError.
 
-A user is the ID that KLATCH_USER finds, which for Flask-Login is user.get_id().
+A user is one of Flask-Login's user objects, or the ID that KLATCH_USER finds. For Flask-Login, that ID is
+user.get_id(), which need not be user.id.
 """
 
 import logging
@@ -8,7 +9,7 @@ import reprlib
 import time
 from collections.abc import Callable, Iterator, Mapping
 from datetime import datetime
-from typing import Any
+from typing import Any, Protocol
 
 import flask
 from flask import current_app, sessions
@@ -22,9 +23,15 @@ from ..users import UserSession
 from ..web.config import User
 from ..web.session import WebBlock
 from .extension import codec_of, config_of
-from .session import RequestSession, Session
+from .session import USER_KEY, RequestSession, Session
 
 logger = logging.getLogger("klatch")
+
+
+class LoginUser(Protocol):
+    """A user of Flask-Login or Flask-Security."""
+
+    def get_id(self) -> str | None: ...
 
 
 def lock() -> Block:
@@ -40,19 +47,19 @@ def rotate() -> None:
     _state_of(flask.session).rotate()
 
 
-def sessions_of(user: User) -> list[UserSession]:
+def sessions_of(user: LoginUser | User) -> list[UserSession]:
     """Return a user's sessions, oldest first."""
-    return _caller().sessions_of(user)
+    return _caller().sessions_of(_id_of(user))
 
 
-def logout_session(user: User, session_id: str) -> bool:
+def logout_session(user: LoginUser | User, session_id: str) -> bool:
     """End a session from sessions_of. Return False if the user has no such session, so the ID may come from a form."""
-    return _caller().logout_session(user, session_id)
+    return _caller().logout_session(_id_of(user), session_id)
 
 
-def logout_everywhere(user: User) -> None:
+def logout_everywhere(user: LoginUser | User) -> None:
     """End all sessions of a user. If the request's own is among them, it goes on with an empty one."""
-    _caller().logout_everywhere(user)
+    _caller().logout_everywhere(_id_of(user))
 
 
 def logout_others() -> None:
@@ -123,6 +130,19 @@ def _read(source: sessions.SessionInterface, sid: str, cookie: str) -> dict[str,
     if old.sid != sid:
         raise LookupError("the old store does not have it; check the ID and the key prefix")
     return dict(old)
+
+
+def _id_of(user: LoginUser | User) -> User:
+    """Return the ID that KLATCH_USER would find after login_user(user). Any other value is an ID already."""
+    if not hasattr(user, "get_id"):
+        return user
+    name = config_of(current_app).user_of({USER_KEY: user.get_id()})
+    if not name:
+        raise ValueError(
+            "klatch has no name for this user, who is anonymous, or whose get_id() is not what KLATCH_USER looks for. "
+            "Pass the ID that KLATCH_USER finds in the session."
+        )
+    return name
 
 
 def _state_of(session: sessions.SessionMixin | None) -> RequestSession:

@@ -1,20 +1,27 @@
 """The object behind flask.session."""
 
+import contextlib
 from collections.abc import ItemsView, Iterator, ValuesView
 from typing import Any, Self
 
 from flask import Flask, Request
 from flask.sessions import SessionMixin
 
+from ..errors import KlatchError
+from ..observed import unobserved
 from ..session import valid_idle
 from ..snapshot import Fields
 from ..web.codec import Codec
 from ..web.config import Config
-from ..web.session import WebSession, origin
+from ..web.session import Step, WebSession, origin
 
 USER_KEY = "_user_id"  # Flask-Login's
 REMEMBER_KEY = "_remember"  # Flask-Login's note to itself, which it removes before the same request saves
+FRESH_KEY = "_fresh"  # Flask-Login sets it to False for a guest whose session has any other key
 PERMANENT_KEY = "_permanent"
+
+# An application with one of these has come from Flask-Session, and any other from Flask's signed cookies.
+_FLASK_SESSION_SETTINGS = ("SESSION_TYPE", "SESSION_PERMANENT")
 
 
 class RequestSession(WebSession):
@@ -25,12 +32,52 @@ class RequestSession(WebSession):
         super().__init__(config, codec, cookie_name, request.cookies)
         self._app = app
         self._request = request
-        self._saves_always = app.config["SESSION_REFRESH_EACH_REQUEST"]
-        self.remote.passive = not self._saves_always
+        self._refreshes = app.config["SESSION_REFRESH_EACH_REQUEST"]
+        self._follows_flask_session = any(name in app.config for name in _FLASK_SESSION_SETTINGS)
+        self._pending: dict[str, Any] = {}  # assigned before the session was loaded
+        self.remote.passive = not (self._refreshes and self._follows_flask_session)
 
     @property
     def cookie_expires(self) -> bool:
         return self.data.get(PERMANENT_KEY, self._app.config.get("SESSION_PERMANENT", False))
+
+    def set_permanent(self, value: bool) -> None:
+        """Load nothing, because many applications do this before every request, even one for a static file."""
+        if self._is_loaded:
+            self._data[PERMANENT_KEY] = value
+        else:
+            self._pending[PERMANENT_KEY] = value
+            self.modified = True
+
+    def clear(self) -> None:
+        """Empty the session. Like Flask-Session's own, one with its settings stays as permanent as it was."""
+        permanent = dict.get(self.data, PERMANENT_KEY)
+        self._data.clear()
+        if self._follows_flask_session and permanent is not None:
+            self._data[PERMANENT_KEY] = permanent
+
+    def last_step(self, status: int) -> Step | None:
+        if self.modified and not self._is_loaded and not self.error:
+            # The request has only set `permanent` or `modified`, to extend the session. It needs no session for its
+            # response, so an outage must not fail it.
+            with contextlib.suppress(KlatchError):
+                self._get_data()
+            self.error = None
+        return super().last_step(status)
+
+    @property
+    def _saves_always(self) -> bool:
+        """Flask refreshes only a permanent session, and Flask-Session any."""
+        return self._refreshes and (self._follows_flask_session or dict.get(self._data, PERMANENT_KEY, False))
+
+    @property
+    def _has_content(self) -> bool:
+        return bool(dict.keys(self.data) - {PERMANENT_KEY, FRESH_KEY, REMEMBER_KEY})
+
+    def _show(self, data: dict[str, Any]) -> None:
+        self._accesses.written.update(self._pending)
+        super()._show(unobserved(data) | self._pending)
+        self._pending = {}
 
     def _can_set_cookies(self) -> bool:
         """Flask-SocketIO saves after an event, but discards the response. Its manual names these attributes."""
@@ -59,7 +106,7 @@ class Session(SessionMixin):
 
     @modified.setter
     def modified(self, value: bool) -> None:
-        self.state.data.modified = value
+        self.state.modified = value
 
     @property
     def permanent(self) -> bool:
@@ -67,7 +114,7 @@ class Session(SessionMixin):
 
     @permanent.setter
     def permanent(self, value: bool) -> None:
-        self[PERMANENT_KEY] = bool(value)
+        self.state.set_permanent(bool(value))
 
     def __contains__(self, key: object) -> bool:
         if key == REMEMBER_KEY and not self.state.is_loaded:
@@ -124,7 +171,7 @@ class Session(SessionMixin):
         return self.state.data.popitem()
 
     def clear(self) -> None:
-        self.state.data.clear()
+        self.state.clear()
 
     def copy(self) -> dict[str, Any]:
         return self.state.data.copy()

@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 
 from ..errors import KlatchError
 from ..locks import REQUEST
-from ..observed import Accesses, ObservedDict, unobserved
+from ..observed import Accesses, ObservedDict, unobserved, used_objects
 from ..remote import RemoteSession, id_of
 from ..session import MAX_ROUTE_LENGTH, BaseSession, LockedBlock
 from ..snapshot import Fields
@@ -23,7 +23,6 @@ from .data import SessionDict
 RENEWAL_INTERVAL = 60  # seconds between renewals of an unchanged cookie, or a hundredth of the lifetime if that is less
 
 _VERSION_COOKIE = re.compile(r"([0-9]{1,18})\.([0-9]{1,12})")  # the version, and the Unix time at which it was set
-_IMMUTABLE = (str, int, float, bool, type(None))
 
 
 class Step(NamedTuple):
@@ -114,10 +113,9 @@ class WebSession(BaseSession):
             raise self.error
         if self.error or self.is_websocket or not self._is_loaded:
             return None
-        would_save = self.modified or self._saves_always
-        if self._rotation_wanted or (would_save and self._needs_save()):
+        if self._rotation_wanted or (self._would_save and self._needs_save()):
             return Step(self._save_last, may_wait=not self._must_delete())
-        if not would_save or not self.session_key or self.remote.replaced or self.remote.issued:
+        if not self._would_save or not self.session_key or self.remote.replaced or self.remote.issued:
             return None
         if self._is_outdated() or self._is_renewal_due():
             return Step(self._renew, may_wait=self._is_outdated())
@@ -192,13 +190,12 @@ class WebSession(BaseSession):
         data = unobserved(self._data)
         accesses = self._accesses
         if not self.session_key:
-            return bool(data)
+            return self._has_content
         if accesses.cleared:
             return True
         if accesses.written and self.remote.user and self._has_written_user():
             return True  # a renewed login must fail after a logout, or its response could set a remember cookie
-        seen = data if accesses.listed == "values" else accesses.read | accesses.saved
-        keys = accesses.written | {key for key in seen if type(data.get(key)) not in _IMMUTABLE}
+        keys = accesses.written | used_objects(data, accesses).keys()
         if not keys:
             return False
         used = {key: value for key, value in data.items() if key in keys}
@@ -208,7 +205,7 @@ class WebSession(BaseSession):
         """Report whether the request has logged out. Showing the last flash message is no logout."""
         if self.remote.user:
             return not self.user_name
-        return self._accesses.cleared and not unobserved(self._data)
+        return self._accesses.cleared and not self._has_content
 
     def _needs_new_key(self) -> bool:
         """Without a new key, whoever has planted the cookie would be logged in too. Many logins begin with clear()."""
@@ -243,7 +240,7 @@ class WebSession(BaseSession):
 
     def _start_session(self, ending: object) -> None:
         """Store the data, if any, under a new key. That is optional if the data only remains from a logout."""
-        if not unobserved(self._data):
+        if not self._has_content:
             return
         is_optional = self._has_logged_out and not self.user_name
         if is_optional and not self._can_set_cookies():
@@ -291,10 +288,12 @@ class WebSession(BaseSession):
         return not has_current_key or self._idle() != state["idleSeconds"]
 
     def _is_renewal_due(self) -> bool:
-        if self._has_saved or self.remote.passive:
+        if self._has_saved:
             return True
+        if not self.cookie_expires and not self.remote.passive:
+            return False  # the cookie lasts, and the read has extended the session
         interval = min(RENEWAL_INTERVAL, self._idle() // 100)
-        return self.cookie_expires and abs(time.time() - self._cookie_time) >= interval
+        return abs(time.time() - self._cookie_time) >= interval
 
     def _renew(self) -> None:
         """Extend the lifetime, and check the key, or a slow page's cookie would overwrite that of a login."""

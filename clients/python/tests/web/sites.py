@@ -11,9 +11,11 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import anyio.from_thread
+import cachelib
 import fastapi
 import flask
 import flask_login
+import flask_session
 import httpx
 
 import klatch.asgi
@@ -45,6 +47,18 @@ class FlaskSite:
     def send(self, method, path, headers):
         with httpx.Client(transport=httpx.WSGITransport(self.app)) as client:
             return client.request(method, f"http://site.test{path}", headers=headers)
+
+
+def flask_cookies(**config):
+    """Return a site on Flask's signed cookies, and one on klatch with the same settings."""
+    return FlaskSite(lambda app: None, config=config), FlaskSite(config=config)
+
+
+def flask_sessions(**config):
+    """Like flask_cookies, for Flask-Session."""
+    config |= {"SESSION_TYPE": "cachelib", "SESSION_CACHELIB": cachelib.SimpleCache()}
+    config.setdefault("SESSION_PERMANENT", True)  # Flask-Session's default
+    return FlaskSite(flask_session.Session, config=config), FlaskSite(config=config)
 
 
 class ASGISite:
@@ -136,6 +150,13 @@ def rotate(web):
 
 def increment(web):
     web.session["n"] = web.session.get("n", 0) + 1
+
+
+def halve(web):
+    """Change the cart in place, for display."""
+    [line] = web.session["cart"]
+    line["price"] /= 2
+    return line["price"]
 
 
 def locked(*steps):

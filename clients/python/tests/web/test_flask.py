@@ -18,16 +18,34 @@ import flask_session
 import redis
 from werkzeug.exceptions import HTTPException
 
-from klatch.flask import Klatch, import_sessions, logout_everywhere, sessions_of
+from klatch.flask import Klatch, import_sessions, logout_everywhere, logout_session, sessions_of
 
 from .. import NODE
 from ..browser import crash, is_locked, recorded_calls
 from ..test_outages import outage
-from .sites import Browser, FlaskSite, get, locked, put, recipe, run_recipe, unique
+from .sites import (
+    Browser,
+    FlaskSite,
+    clear,
+    flask_cookies,
+    flask_sessions,
+    get,
+    halve,
+    locked,
+    pop,
+    put,
+    recipe,
+    run_recipe,
+    unique,
+)
 
 
 def is_logged_in(web):
     return flask_login.current_user.is_authenticated
+
+
+def make_permanent(web):
+    web.session.permanent = True
 
 
 class ExtensionTests(TestCase):
@@ -78,18 +96,13 @@ class ExtensionTests(TestCase):
         with recorded_calls() as calls:
             headers = self.browser.headers | {"Connection": "upgrade", "Upgrade": "websocket"}
             self.site.send("GET", "/locked/socket", headers).raise_for_status()
-        self.assertEqual([route for route, *_ in calls], ["GET /v1/session"])
+        self.assertEqual([route for route, *_ in calls], ["GET /v1/session?passive"])
 
-    def test_read_moves_a_session_to_the_new_secret_key(self):
+    def test_read_moves_a_permanent_session_to_the_new_secret_key(self):
+        self.browser.visit(put(_permanent=True))
         for fallbacks in (["test"], None):
             self.browser.site = FlaskSite(secret_key="new", config={"SECRET_KEY_FALLBACKS": fallbacks})
-            self.assertEqual(self.browser.data(), {"a": 1})
-
-    def test_read_extends_nothing_without_refresh(self):
-        self.app.config["SESSION_REFRESH_EACH_REQUEST"] = False
-        with recorded_calls() as calls:
-            self.browser.data()
-        self.assertEqual([route for route, *_ in calls], ["GET /v1/session?passive"])
+            self.assertEqual(self.browser.data(), {"a": 1, "_permanent": True})
 
     def test_session_transaction(self):
         client = FlaskSite(in_memory=True).app.test_client()
@@ -145,6 +158,86 @@ class ExtensionTests(TestCase):
         self.assertEqual((response.results[-1], refresh.call_count), ("new", 1))
 
 
+class SavingTests(TestCase):
+    """What is saved, beside the stock store that has the same settings."""
+
+    def cases(self):
+        """Yield the two sites, whether their session is permanent, and whether a page that only reads saves it."""
+        for stores, permanent, refresh in itertools.product(
+            (flask_cookies, flask_sessions), (True, False), (True, False)
+        ):
+            saves = refresh and (permanent or stores is flask_sessions)
+            yield stores(SESSION_REFRESH_EACH_REQUEST=refresh), permanent, saves
+
+    def test_change_for_display_is_saved_only_by_a_refresh(self):
+        for sites, permanent, saves in self.cases():
+            for site, path in itertools.product(sites, ("/page", "/locked")):
+                browser = Browser(site)
+                browser.visit(put(cart=[{"price": 100}], _permanent=permanent))
+                prices = [browser.visit(halve, method="GET", path=path).results[0] for _ in range(3)]
+                self.assertEqual(prices, [50, 25, 12.5] if saves else [50, 50, 50])
+
+    def test_only_a_refresh_extends_the_lifetime(self):
+        for (_, site), permanent, saves in self.cases():
+            browser = Browser(site)
+            browser.visit(put(a=1, _permanent=permanent))
+            with recorded_calls() as calls, mock.patch("time.time", return_value=time.time() + 61):
+                browser.visit(get("a"))
+            self.assertEqual("GET /v1/session" in [route for route, *_ in calls], saves)
+
+    def test_clear_keeps_the_permanence_only_with_flask_session(self):
+        for stores, want in ((flask_cookies(), False), (flask_sessions(SESSION_PERMANENT=False), True)):
+            for site in stores:
+                browser = Browser(site)
+                browser.visit(make_permanent, clear, put(a=1))
+                self.assertEqual(browser.visit(lambda web: web.session.permanent).results, [want])
+
+
+class BookkeepingTests(TestCase):
+    """An application that makes the session permanent before each request."""
+
+    def setUp(self):
+        self.stock, self.site = flask_cookies()
+        for site in (self.stock, self.site):
+            site.app.before_request(lambda: make_permanent(flask))
+
+    def test_visitor_without_data_gets_no_session(self):
+        for steps in ([], [is_logged_in], [is_logged_in, clear, make_permanent]):
+            Browser(self.stock).visit(*steps).raise_for_status()
+            for ending in ([], [locked()]):
+                with outage() as calls:
+                    response = Browser(self.site).visit(*steps, *ending)
+                self.assertEqual((response.status_code, response.set_cookies, calls.call_count), (200, {}, 0))
+
+    def test_page_that_uses_no_data_survives_an_outage(self):
+        browser = Browser(self.site)
+        browser.visit(put(a=1))
+        for steps, status in (
+            ([], 200),
+            ([lambda web: setattr(web.session, "modified", True)], 200),
+            ([get("a")], 503),
+        ):
+            with outage():
+                response = browser.visit(*steps)
+            self.assertEqual((response.status_code, response.set_cookies), (status, {}))
+
+    def test_page_that_uses_no_data_makes_the_session_permanent(self):
+        for before, site in zip(flask_cookies(), (self.stock, self.site), strict=True):
+            browser = Browser(before)
+            browser.visit(put(a=1))
+            browser.site = site
+            self.assertTrue(browser.visit().set_cookies["session"]["expires"])
+            browser.site = before
+            self.assertEqual(browser.data(), {"a": 1, "_permanent": True})
+
+    def test_logout_leaves_no_session(self):
+        for steps in ([pop("user")], [clear, make_permanent, is_logged_in], [locked(pop("user"))]):
+            browser = Browser(self.site)
+            browser.visit(put(user=unique()))
+            browser.visit(*steps).raise_for_status()
+            self.assertEqual(browser.cookies, {})
+
+
 class FlaskLoginTests(TestCase):
     def setUp(self):
         def with_default_user(app):
@@ -168,6 +261,23 @@ class FlaskLoginTests(TestCase):
             with self.app.app_context():
                 revoke(self.user)
             self.assertEqual(self.browser.visit(is_logged_in).results, [survives])
+
+    def test_functions_accept_the_user(self):
+        """As in Flask-Security, this user's get_id() is not its id."""
+        other = self.browser.copy()
+        del other.cookies["session"]
+        other.visit(is_logged_in)  # by the remember cookie
+        with self.app.app_context():
+            first, second = sessions_of(self.user)
+            self.assertTrue(logout_session(self.user, first.id))
+            self.assertEqual(sessions_of(self.user.get_id()), [second])
+            logout_everywhere(self.user)
+            self.assertEqual(sessions_of(self.user.get_id()), [])
+
+    def test_user_without_a_name_is_refused(self):
+        for app, user in ((self.app, flask_login.AnonymousUserMixin()), (FlaskSite().app, self.user)):
+            with app.app_context():
+                self.assertRaisesRegex(ValueError, "KLATCH_USER", logout_everywhere, user)
 
     def test_logout_deletes_the_remember_cookie(self):
         self.browser.visit(lambda web: flask_login.logout_user(), lambda web: logout_everywhere(self.user.get_id()))

@@ -116,7 +116,7 @@ class DifferentialTests(TestCase):
         pairs += [(ASGISite(SessionMiddleware, **each), ASGISite(**each)) for each in ({}, options)]
         for pair, permanent in itertools.product(pairs, (True, False)):
             browsers = [Browser(site) for site in pair]
-            for step in (put(_permanent=permanent), step_for("clear", None, None)):
+            for step in (put(_permanent=permanent, a=1), step_for("clear", None, None)):
                 want, got = (attributes_of(browser.visit(step)) for browser in browsers)
                 [(name, attributes)] = want.items()
                 self.assertEqual(got, {name: attributes, f"{name}.v": attributes})

@@ -187,6 +187,33 @@ class Rules(SequentialRules):
         browser.visit(put(a=1), browser.meanwhile(increment), locked(locked(increment), increment, crash))
         self.assertEqual(browser.data(), {"a": 1, "n": 3})
 
+    def test_block_saves_changes_to_an_object_from_before_it(self):
+        def add(web, meanwhile):
+            cart = web.session["cart"]
+            for item in ("tea", "pen"):
+                for step in meanwhile:
+                    step(web)
+                with web.lock():
+                    cart.append(item)
+
+        login = [put(user=self.user)]
+        for before, has_race in (*itertools.product(([], [put(a=1)]), (False, True)), (login, False)):
+            browser = self.browser(cart=[])
+            meanwhile = [browser.meanwhile(increment)] if has_race else []
+            browser.visit(*before, lambda web, steps=meanwhile: add(web, steps)).raise_for_status()
+            self.assertEqual(browser.data()["cart"], ["tea", "pen"])
+
+    def test_outdated_object_undoes_no_change(self):
+        def add(web):
+            cart = web.session["cart"]
+            browser.visit(put(cart=["pen"]))
+            with web.lock():
+                cart.append("tea")
+
+        browser = self.browser(cart=[])
+        browser.visit(add).raise_for_status()
+        self.assertEqual(browser.data(), {"cart": ["pen"]})
+
     def test_lock_ends_with_the_request(self):
         for step in (get("n"), increment, crash, put(n=object()), locked(increment), put(user=self.user)):
             browser = self.browser(n=0)
@@ -235,7 +262,7 @@ class Rules(SequentialRules):
         self.assertEqual((headers["Prefer"], body["idle"]), ("return=minimal, first-visit", 86400))
 
     def test_equal_assignment_renews_without_a_save(self):
-        browser = self.browser(_permanent=True)
+        browser = self.browser(_permanent=True, a=1)
         with recorded_calls() as calls, mock.patch("time.time", return_value=time.time() + 61):
             response = browser.visit(put(_permanent=True))
         self.assertEqual([route for route, *_ in calls[1:]], ["GET /v1/session"])
