@@ -1715,7 +1715,10 @@ components:
         replaced: { type: boolean, description: The cookie has been rotated. Do not send or delete it. }
         seen: { type: string, description: Present with `session.conflict=strict`. For a save without `snapshot`. }
         outcome: { enum: [saved, overwritten, dropped], description: What has become of a change with `snapshot`. }
-        keep: { type: array, items: { type: string }, description: What a dry run would have set or deleted. }
+        keep:
+          type: array
+          items: { type: string }
+          description: What a dry run would have set or deleted, or what a save with `byAttribute` has not dropped.
         attribute: { type: string, description: "One that was in conflict, with its tokens masked." }
         warning: { type: string, description: Describes that conflict for the application's log. }
         snapshot:
@@ -1789,6 +1792,9 @@ components:
         read: { type: array, items: { type: string }, description: The attributes that were read before any write. }
         listed: { enum: [names, values], description: What the application has listed. }
         whole: { type: boolean, description: "The reads are unknown, so a change replaces the whole session." }
+        byAttribute:
+          type: boolean
+          description: Merges each attribute separately, whatever the request has read, as Spring Session's stores do.
         method: { type: string, description: That of the web request. }
         route: { type: string, description: "Its route's pattern, or else its path, for the list of conflicts." }
         framework: { type: string, description: "The client's framework, such as `express`." }

@@ -32,6 +32,8 @@ type snapshotBody struct {
 	Listed     string     `json:"listed"`
 	Whole      bool       `json:"whole"`
 
+	ByAttribute bool `json:"byAttribute"`
+
 	Framework string `json:"framework"`
 	Method    string `json:"method"`
 	Route     string `json:"route"`
@@ -95,6 +97,7 @@ func (b *snapshotBody) decode(trailer []byte) (*sessiondb.Snapshot, error) {
 		Position:    sessiondb.Position{Version: version, Saved: saved},
 		Bookkeeping: b.Bookkeeping,
 		VersionOnly: b.Attributes == nil,
+		ByAttribute: b.ByAttribute,
 		DryRun:      b.DryRun,
 		Waited:      b.Waited,
 	}

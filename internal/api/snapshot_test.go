@@ -8,6 +8,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"klatch/internal/sessiondb"
 )
 
 // naming returns a change with the given fields, whose snapshot has the version of a response and more fields.
@@ -54,6 +56,78 @@ func TestSaveNeedsWholeSnapshotOnlyIfOutdated(t *testing.T) {
 	}
 }
 
+func TestSaveByAttributeLosesOnlyToTheSameAttribute(t *testing.T) {
+	const (
+		page     = `,"method":"GET","status":200`
+		redirect = `,"method":"GET","status":302`
+		action   = `,"method":"POST","status":200`
+		explicit = `,"method":"GET"`
+
+		theme     = `"attributes":{"theme":1}`
+		both      = `"attributes":{"cart":2,"theme":1}`
+		untouched = `{"cart":1,"theme":0}`
+		merged    = `{"cart":1,"theme":1}`
+	)
+	r := newRig(t)
+	for _, c := range []struct {
+		locked                       bool // the other request, which sets the cart to 1
+		change, fields, result, want string
+	}{
+		{false, theme, action, "saved <nil>", merged},
+		{true, theme, action + `,"saved":"5"`, "saved <nil>", merged},
+		{false, both, page, "overwritten <nil>", `{"cart":2,"theme":1}`},
+		{false, `"attributes":{"cart":0}`, page, "overwritten <nil>", `{"cart":0,"theme":0}`},
+		{false, `"attributes":{"cart":1}`, action, "overwritten <nil>", untouched},
+		{false, `"delete":["cart"]`, action, "overwritten <nil>", `{"theme":0}`},
+		{true, both, page, "dropped [theme]", merged},
+		{true, `"delete":["cart"]`, page, "dropped []", untouched},
+		{true, `"attributes":{"cart":1}`, action, "", untouched},
+		{true, both, redirect, "", untouched},
+		{true, both, explicit, "", untouched},
+	} {
+		cookie := r.start(`{"cart":0,"theme":0}`)
+		read := r.read(cookie)
+		if c.locked {
+			r.expect(200, "POST", save+"?release", `{"attributes":{"cart":1}}`, cookie, r.lockCookie(cookie))
+		} else {
+			r.expect(200, "POST", save, `{"attributes":{"cart":1}}`, cookie)
+		}
+
+		body := read.naming(c.change, byAttribute+c.fields)
+		if c.result == "" {
+			r.expectProblem(409, "conflict", "POST", save, body, cookie)
+		} else if got := r.expect(200, "POST", save, body, cookie); c.result != outcomeAndKeep(got) {
+			t.Errorf("%+v: got %s", c, got.text)
+		}
+		r.expectAttributes(cookie, c.want)
+	}
+	if s := r.manager.Stats(); s.Overwritten != 4 || s.Dropped != 2 || s.Refused != 3 {
+		t.Errorf("counted %d overwritten, %d dropped and %d refused, want 4, 2 and 3",
+			s.Overwritten, s.Dropped, s.Refused)
+	}
+}
+
+func TestSaveByAttributeIsValidatedAcrossLoginAndUnderStrict(t *testing.T) {
+	const other, own = `{"attributes":{"cart":1}}`, `"attributes":{"theme":1}`
+	r := newRig(t)
+	cookie := r.start(`{"cart":0,"theme":0}`)
+	read := r.read(cookie)
+	r.expect(200, "POST", "/v1/session/rotate", other, cookie)
+	proof := "Klatch-Proof: " + read.header.Get("Klatch-Proof")
+	r.expectProblem(409, "conflict", "POST", save, read.naming(own, byAttribute), cookie, proof)
+
+	r.api.Service.Tenants.(only).Sessions = *r.manager.Tenant("strict", sessiondb.Settings{Conflict: sessiondb.Strict})
+	cookie = r.start(`{"cart":0,"theme":0}`)
+	read = r.read(cookie)
+	r.expect(200, "POST", save, read.naming(`"attributes":{"cart":1}`, ""), cookie)
+	r.expectProblem(409, "conflict", "POST", save, read.naming(own, byAttribute), cookie)
+}
+
+// byAttribute completes the snapshot of a request of Spring Session that has read everything.
+const byAttribute = `,"byAttribute":true,"attributes":{"cart":0,"theme":0},"listed":"values"`
+
+func outcomeAndKeep(a testResponse) string { return fmt.Sprint(a.body["outcome"], " ", a.body["keep"]) }
+
 func TestDryRunNamesChangesToKeepAndWritesNothing(t *testing.T) {
 	const stamp = `"attributes":{"stamp":2,"flash":0}`
 	r := newRig(t)
@@ -74,7 +148,7 @@ func TestDryRunNamesChangesToKeepAndWritesNothing(t *testing.T) {
 		{`"attributes":{"a":1}`, page, "dropped []"},
 	} {
 		got := r.expect(200, "POST", save, dryRun(c.change, c.reads), cookie, lock)
-		if fmt.Sprint(got.body["outcome"], " ", got.body["keep"]) != c.want {
+		if outcomeAndKeep(got) != c.want {
 			t.Errorf("with %s: got %s, want %s", c.change, got.text, c.want)
 		}
 	}

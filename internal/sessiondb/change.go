@@ -112,6 +112,13 @@ func (c changes) filter(keep func(name string) bool) changes {
 	return kept
 }
 
+// names returns the sorted names of the changed attributes. The result is never nil.
+func (c changes) names() []string {
+	names := slices.AppendSeq([]string{}, maps.Keys(c))
+	slices.Sort(names)
+	return names
+}
+
 // add merges later changes into c.
 func (c changes) add(later changes) {
 	for name, next := range later {

@@ -6,7 +6,6 @@ import (
 	"crypto/subtle"
 	"encoding/base64"
 	"encoding/binary"
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -75,8 +74,7 @@ func (r rules) save(read fetched, req *request) (plan, error) {
 		}
 	}
 	if req.Snapshot != nil && req.Snapshot.DryRun {
-		v.Keep = slices.AppendSeq([]string{}, maps.Keys(v.edit.changes))
-		slices.Sort(v.Keep)
+		v.Keep = v.edit.changes.names()
 		return plan{unchanged: own, verdict: v}, nil
 	}
 	if !changed && !req.lock.release {

@@ -22,7 +22,8 @@ import (
 //     But it never wins against a save under the lock.
 //  3. Otherwise it writes nothing. It is refused, or its changes are dropped; see comparison.mayDrop.
 //
-// Independent attributes and a client's bookkeeping are exempt. The traces in testdata/overlap-*.txt have examples.
+// Independent attributes and a client's bookkeeping are exempt. Spring Session has a rule of its own, which is in
+// rules_attribute.go. The traces in testdata/overlap-*.txt have examples.
 
 // verdict is the result of validating a request's changes.
 type verdict struct {
@@ -60,6 +61,9 @@ func (r rules) validateSave(req *request, made edit, records chain) (verdict, er
 	v, c, err := r.compare(req, made, own.Session, own.isLive())
 	if c == nil {
 		return v, err
+	}
+	if c.mergesByAttribute(req, own) {
+		return c.validateByAttribute(v, req.Response)
 	}
 	for _, successor := range records[1:] {
 		c.addSuccessor(successor.Value.Session)

@@ -18,6 +18,8 @@ type Snapshot struct {
 	VersionOnly bool
 	// Bookkeeping names the client's own attributes. They never conflict, and are written unless dropped.
 	Bookkeeping []string
+	// ByAttribute is set for a framework whose stock stores save each attribute separately; see rules_attribute.go.
+	ByAttribute bool
 	// DryRun makes a save under a lock write nothing, and set Result.Keep. It is a client's form of [Manager.Lock].
 	DryRun bool
 	// Waited means that the request has taken the lock only for this save, because it had found the session locked.
@@ -90,7 +92,7 @@ const (
 	// Overwritten means that the changes have replaced those of another request.
 	Overwritten
 	// Dropped means that the changes were not saved, but that the request's response stands. Unless the save has
-	// returned a RaceError, it has stored the independent attributes.
+	// returned a RaceError, it has stored the independent attributes, or those in Result.Keep.
 	Dropped
 	// Refused means that the changes were not saved, and that the request must fail. Only a RaceError has it.
 	Refused
@@ -109,7 +111,9 @@ type Result struct {
 	Attribute string   // one that was in conflict, if any; masked as in the list of conflicts
 	Warning   string   // describes that conflict for the application's log
 	Next      Position // of the request's snapshot after the save
-	Keep      []string // the attributes that a dry run would have set or deleted; nil after any other save
+	// Keep names the attributes that a save has set or deleted although it has dropped others, or that a dry run would
+	// have. It is nil after any other save.
+	Keep []string
 }
 
 // LastSave returns the result of the view's last successful save.

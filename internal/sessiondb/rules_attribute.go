@@ -1,0 +1,41 @@
+package sessiondb
+
+import "slices"
+
+// This file holds the rule for Spring Session, whose stock stores save each attribute separately. Its applications rely
+// on that: a write is lost only to another write of the same attribute.
+//
+// An operator demotes Ann, and marks her session. Her next page removes the mark with one save, and stores her new
+// roles with a second. If the second were dropped because of what the page has read, she would stay administrator.
+//
+// So a save merges whatever its request has read. That allows write skew, as those stores do. Only a locked change is
+// protected.
+
+// mergesByAttribute reports whether the rule applies to a save of own. Across a login or rotation, reads are validated
+// as for any framework, because one of the requests may be an attacker's.
+func (c *comparison) mergesByAttribute(req *request, own *revision) bool {
+	acrossLogin := !own.isLive() || req.completesLogin(own)
+	return c.ByAttribute && !c.strict && !c.made.cleared && !acrossLogin
+}
+
+// validateByAttribute completes v for a save that another request has overtaken.
+func (c *comparison) validateByAttribute(v verdict, response Response) (verdict, error) {
+	v.edit = c.made
+	// The values are not compared. Two requests that each spend the last credit write the same one.
+	contested := slices.DeleteFunc(c.made.changes.names(), func(name string) bool { return !c.changed[name] })
+	if len(contested) == 0 {
+		return v, nil
+	}
+	v.Attribute = contested[0]
+	switch {
+	case c.Version >= c.latest().LockedChange:
+		v.Outcome = Overwritten
+	case response.safe() && !response.redirects():
+		v.Outcome = Dropped
+		v.edit.changes = c.made.changes.filter(func(name string) bool { return !c.changed[name] })
+		v.Keep = v.edit.changes.names()
+	default:
+		return v, c.refusal(v.Attribute)
+	}
+	return v, nil
+}
