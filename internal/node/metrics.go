@@ -106,6 +106,9 @@ func writeSessionMetrics(s sessiondb.Stats, out metrics.Writer) {
 			"A restarted node rediscovers them as they are used.",
 		float64(s.Alive))
 	out.Counter("klatch_sessions_created_total", "Sessions created by this node.", s.Created)
+	out.Counter("klatch_sessions_evicted_total",
+		"Sessions that this node has ended because their user had more than session.per-user.",
+		s.Evicted)
 	out.Counter("klatch_sessions_corrupt_total",
 		"Reads of session or user records that could not be decoded.",
 		s.Corrupt)

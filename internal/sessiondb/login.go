@@ -288,7 +288,7 @@ func (m *Manager) cleanUp(ctx context.Context, t *transition, p plan, user strin
 	ctx = record.WithoutOperation(ctx)
 	// Evictions would otherwise use LogoutLane, where a flood of logins could crowd out real logouts.
 	ctx = monitor.WithLane(ctx, monitor.ReleaseLane)
-	m.evict(ctx, user, p.evicted, began)
+	m.evict(ctx, user, m.Users().choose(ctx, p.eviction), began)
 	// The request's lock has stayed with the session of a concurrent login. Release it only after the evictions, or a
 	// waiter could lock a session that is about to be deleted.
 	if t.Lease != 0 && p.lockedID != "" {
@@ -315,6 +315,9 @@ func (m *Manager) evict(ctx context.Context, user string, ids []string, began pr
 		}
 		deletes.Go(func() error {
 			_, err := m.delete(ctx, id, deletion{began: began})
+			if err == nil {
+				m.evicted.Add(1)
+			}
 			if errors.Is(err, ErrNotFound) {
 				m.sessions.unlistIDLater(userKey(m.tenant, user), id)
 				return nil

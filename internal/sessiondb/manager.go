@@ -55,6 +55,7 @@ type shared struct {
 	locks     *lockTable
 	inFlight  inFlight
 	created   atomic.Uint64
+	evicted   atomic.Uint64
 	conflicts *races.Log
 	unchecked sync.Map // the time of each tenant's last NoteUnchecked
 }

@@ -72,7 +72,7 @@ type plan struct {
 	receipt    string               // see Deleted.Receipt
 	intact     bool                 // see Deleted.Intact
 	startsOver bool                 // the new session has none of the old session's attributes
-	evicted    []string             // the IDs of the sessions to delete, because the user has too many
+	eviction   eviction             // the sessions to delete, because the user has too many
 	unlisted   []string             // the IDs of ended sessions that the commit removes from the user's list
 	others     []proto.UserSession  // the user's other sessions
 	lockedID   string               // the ID that a concurrent login has moved the lock to; see Manager.cleanUp

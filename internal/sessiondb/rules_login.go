@@ -386,7 +386,7 @@ func (r rules) list(p *plan, next *proto.Session, read fetched, t *transition) (
 		}
 		user.Sessions = append(without(slices.Clone(p.others), read.dead...), own)
 		p.unlisted = read.dead
-		if p.evicted, err = r.overLimit(user.Sessions); err != nil {
+		if p.eviction, err = r.overLimit(user.Sessions); err != nil {
 			return err
 		}
 	}

@@ -82,12 +82,25 @@ func (r rules) toCheck(read fetched, t *transition) []proto.UserSession {
 	return others
 }
 
-// overLimit returns the listed sessions that must be deleted to keep the limit. Sessions whose login has been repeated
-// go first, because their cookies have probably been lost or overwritten.
-func (r rules) overLimit(listed []proto.UserSession) (evicted []string, err error) {
+// eviction names the sessions that a login deletes, because its user has too many.
+//
+// A script that keeps no cookies logs in with each call, and would push its owner's browser off the list. So under a
+// large limit, there are more candidates than must go, and those that are in use are spared; see [UserIndex.choose].
+type eviction struct {
+	candidates []string // IDs, in the order in which they go
+	spare      int      // how many of them can stay
+}
+
+// overLimit returns the eviction that keeps the limit. Sessions whose login has been repeated go first, because their
+// cookies have probably been lost or overwritten. The last of listed is the new session.
+func (r rules) overLimit(listed []proto.UserSession) (eviction, error) {
 	over := len(listed) - r.settings.MaxSessions
 	if over <= 0 {
-		return nil, nil
+		return eviction{}, nil
+	}
+	var spare int
+	if r.settings.MaxSessions > maxExactLimit && r.settings.OverLimit == DropOldest {
+		spare = maxSpared
 	}
 	latest := map[uint64]string{}
 	for _, s := range listed {
@@ -97,15 +110,18 @@ func (r rules) overLimit(listed []proto.UserSession) (evicted []string, err erro
 	for _, s := range listed {
 		if s.Parent != 0 && latest[s.Parent] != s.ID {
 			repeated = append(repeated, s.ID)
-		} else if len(rest) < over {
+		} else if len(rest) < over+spare {
 			rest = append(rest, s.ID)
 		}
 	}
 	if len(repeated) < over && r.settings.OverLimit == Refuse {
-		return nil, fmt.Errorf("%w: %d are allowed", ErrTooMany, r.settings.MaxSessions)
+		return eviction{}, fmt.Errorf("%w: %d are allowed", ErrTooMany, r.settings.MaxSessions)
 	}
-	return slices.Concat(repeated, rest)[:over], nil
+	return eviction{candidates: slices.Concat(repeated, rest)[:over+spare], spare: spare}, nil
 }
+
+// usedSinceLogin reports whether the record shows a request after the login's own, which may save several times.
+func (r *revision) usedSinceLogin() bool { return r.LastAccess.Sub(r.LoggedIn()) > time.Second }
 
 // cover makes a user's record last as long as a session, whose entry is at index i, and notes that in the session. It
 // reports whether the user's record has changed.

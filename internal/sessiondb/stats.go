@@ -17,6 +17,7 @@ type Stats struct {
 	WaitedForLease metrics.Distribution // time spent waiting for a peer or a client
 
 	Created uint64 // sessions created
+	Evicted uint64 // sessions ended because their user had too many
 	Alive   int    // live sessions last written by this node, capped at record.Options.MaxTimers
 	Timers  int    // expiry timers: those of Alive, and those that stand by in case a peer fails
 
@@ -38,6 +39,7 @@ func (m *Manager) Stats() Stats {
 		WaitedForLease: m.locks.leaseWaits.Read(),
 		Counts:         m.conflicts.Total(),
 		Created:        m.created.Load(),
+		Evicted:        m.evicted.Load(),
 		Alive:          m.sessions.deadlines.Len(),
 		Timers:         m.sessions.deadlines.Armed(),
 	}

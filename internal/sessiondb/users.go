@@ -19,7 +19,7 @@ import (
 type OverLimit uint8
 
 const (
-	// DropOldest evicts the oldest session.
+	// DropOldest evicts the oldest session. Under a limit above 32, it spares up to 32 that are in use.
 	DropOldest OverLimit = iota
 	// Refuse fails the login with ErrTooMany.
 	Refuse
@@ -36,6 +36,9 @@ const (
 	checkedPerLogin = 4
 	// maxExactLimit is the highest Settings.MaxSessions under which every login checks all sessions of a full list.
 	maxExactLimit = 32
+	// maxSpared is how many of a user's oldest sessions an eviction can pass over. It is at most maxExactLimit, so that
+	// the new session is never a candidate.
+	maxSpared = 32
 	// maxChecking limits the concurrent operations with which a login checks or evicts sessions.
 	maxChecking = 64
 	// clearTimeout bounds the deletion of revoked sessions from the store.
@@ -161,6 +164,27 @@ func (u UserIndex) findDead(ctx context.Context, listed []proto.UserSession) []s
 	}
 	_ = reads.Wait() // always nil
 	return slices.DeleteFunc(dead, func(id string) bool { return id == "" })
+}
+
+// choose returns the IDs of the sessions that e deletes. Usually it reads only those, and the ones that it spares.
+func (u UserIndex) choose(ctx context.Context, e eviction) []string {
+	count := len(e.candidates) - e.spare
+	var chosen []string
+	for i, id := range e.candidates {
+		if len(chosen) == count {
+			break
+		}
+		if i >= e.spare || !u.isInUse(ctx, id) {
+			chosen = append(chosen, id)
+		}
+	}
+	return chosen
+}
+
+// isInUse reports whether a session is known to have been used since its login.
+func (u UserIndex) isInUse(ctx context.Context, id string) bool {
+	entry, err := u.read(ctx, proto.UserSession{ID: id})
+	return err == nil && entry.Value.usedSinceLogin()
 }
 
 // pruneLater checks a few of a user's sessions in the background, and unlists those that have ended.

@@ -370,6 +370,44 @@ func TestUserIndexDefaultLimit(t *testing.T) {
 	})
 }
 
+// A script that keeps no cookies logs in as Ann with each call, while she uses her browser.
+func TestEvictionSparesSessionInUse(t *testing.T) {
+	for limit, wantSpared := range map[int]bool{maxExactLimit: false, maxExactLimit + 1: true, 100: true} {
+		onVirtualTime(t, func(o *Options) { o.MaxSessions = limit }, func(t *testing.T, n *nodes) {
+			browser := n.login(0, "ann", "")
+			time.Sleep(time.Minute)
+			browser.Set("theme", Bytes([]byte("dark")))
+			n.succeed(nil, n.all[0].Commit(t.Context(), browser, Request{}))
+			for range 3 * limit {
+				n.login(1, "ann", "")
+				synctest.Wait()
+			}
+			devices := n.devices(2, "ann")
+			if spared := slices.Contains(devices, browser.ID()); spared != wantSpared || len(devices) != limit {
+				t.Errorf("limit %d: %d sessions, browser spared: %t, want %t", limit, len(devices), spared, wantSpared)
+			}
+			if got, want := n.all[1].Stats().Evicted, uint64(2*limit+1); got != want {
+				t.Errorf("limit %d: counted %d evictions, want %d", limit, got, want)
+			}
+		})
+	}
+}
+
+func TestEvictionKeepsLimitIfAllSessionsAreInUse(t *testing.T) {
+	const limit = maxExactLimit + 1
+	onVirtualTime(t, func(o *Options) { o.MaxSessions = limit }, func(t *testing.T, n *nodes) {
+		for range 2 * limit {
+			s := n.login(0, "ann", "")
+			time.Sleep(2 * time.Second)
+			s.Set("theme", Bytes([]byte("dark")))
+			n.succeed(nil, n.all[0].Commit(t.Context(), s, Request{}))
+		}
+		if got := len(n.devices(1, "ann")); got != limit {
+			t.Errorf("got %d sessions, want %d", got, limit)
+		}
+	})
+}
+
 func TestLogoutUserNotifiesSubscribers(t *testing.T) {
 	onVirtualTime(t, nil, func(t *testing.T, n *nodes) {
 		for range 3 {
