@@ -105,11 +105,13 @@ const (
 // Locking selects the requests that lock their session, and so run one at a time across all nodes. By default, none
 // does: requests run concurrently, and their changes are merged.
 //
-// Patterns have the syntax of [http.ServeMux], such as "/cart/" or "POST /order/{id}".
+// Patterns have the syntax of [http.ServeMux], such as "/cart/" or "POST /order/{id}". [Open] refuses one that would
+// match no request, such as "/cart/:id".
 type Locking struct {
 	// All makes every request lock its session, except for those that match ReadOnly.
 	All bool
-	// Exclusive lists the patterns of requests that lock their session even if All is false.
+	// Exclusive lists the patterns of requests that lock their session even if All is false. One without wildcards
+	// also covers the paths below it, so "/cart" locks /cart/7.
 	Exclusive []string
 	// ReadOnly lists the patterns of requests that neither write nor lock their session.
 	ReadOnly []string
@@ -186,7 +188,7 @@ func assignSessions(s *config.SessionConfig, c *Config) (problems []error) {
 		s.Locking = sessiondb.Exclusive
 	}
 	var err error
-	if s.Exclusive, err = sessionhttp.ParsePatterns(c.Locking.Exclusive...); err != nil {
+	if s.Exclusive, err = sessionhttp.ParseLockPatterns(c.Locking.Exclusive...); err != nil {
 		problems = append(problems, fmt.Errorf("Locking.Exclusive: %w", err))
 	}
 	if s.ReadOnly, err = sessionhttp.ParsePatterns(c.Locking.ReadOnly...); err != nil {

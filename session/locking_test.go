@@ -1,9 +1,13 @@
 package session
 
 import (
+	"cmp"
+	"encoding/json"
 	"errors"
 	"net/http"
 	"net/http/httptest"
+	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -39,6 +43,53 @@ func TestPatternsMatchRequests(t *testing.T) {
 		if err == nil || !strings.Contains(err.Error(), strconv.Quote(pattern)) {
 			t.Errorf("ParsePatterns(%q) = %v, want an error quoting the pattern", pattern, err)
 		}
+	}
+}
+
+// The clients for other languages have the same vectors.
+func TestLockPatternsFollowSharedVectors(t *testing.T) {
+	var vectors struct {
+		Refused  []string
+		Accepted []struct {
+			Entry, Exempt string
+			Locks, Skips  []string
+		}
+	}
+	data, err := os.ReadFile("../clients/testdata/lock-paths.json")
+	if err := cmp.Or(err, json.Unmarshal(data, &vectors)); err != nil {
+		t.Fatal(err)
+	}
+	for _, entry := range vectors.Refused {
+		if _, err := sessionhttp.ParseLockPatterns(entry); !errors.Is(err, sessiondb.ErrInvalid) {
+			t.Errorf("ParseLockPatterns(%q) = %v, want ErrInvalid", entry, err)
+		}
+	}
+	for _, vector := range vectors.Accepted {
+		if vector.Exempt == "" { // Go has no exempt paths
+			wantLocks(t, vector.Entry, vector.Locks, vector.Skips)
+		}
+	}
+}
+
+func TestLockPatternsKeepWildcardsAndHosts(t *testing.T) {
+	wantLocks(t, "/cart/{$}", []string{"GET /cart", "GET /cart/"}, []string{"GET /cart/7"})
+	wantLocks(t, "POST /order/{id}", []string{"POST /order/7"}, []string{"POST /order/7/pay"})
+	wantLocks(t, "/files/{path...}", []string{"GET /files/a/b"}, []string{"GET /"})
+	wantLocks(t, "GET shop.example/cart", []string{"GET http://shop.example/cart/7"}, []string{"GET /cart"})
+}
+
+func wantLocks(t *testing.T, pattern string, locks, skips []string) {
+	t.Helper()
+	patterns, err := sessionhttp.ParseLockPatterns(pattern)
+	if err != nil {
+		t.Fatal(err)
+	}
+	got := slices.DeleteFunc(slices.Concat(locks, skips), func(request string) bool {
+		method, target, _ := strings.Cut(request, " ")
+		return !patterns.MayMatch(httptest.NewRequest(method, target, nil))
+	})
+	if !slices.Equal(got, locks) {
+		t.Errorf("%q locks %q, want %q", pattern, got, locks)
 	}
 }
 

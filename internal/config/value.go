@@ -37,11 +37,9 @@ func advertised(field *string) setting.Value {
 func isText(text string) bool { return text != "" }
 
 // patterns accepts request patterns.
-func patterns(field *sessionhttp.Patterns) setting.Value {
+func patterns(field *sessionhttp.Patterns, parse func(...string) (sessionhttp.Patterns, error)) setting.Value {
 	return setting.List(field, "patterns of requests such as /cart/ or POST /order/{id}",
-		func(texts []string) (sessionhttp.Patterns, error) {
-			return sessionhttp.ParsePatterns(texts...)
-		})
+		func(texts []string) (sessionhttp.Patterns, error) { return parse(texts...) })
 }
 
 // requestRate accepts a number of requests per second.

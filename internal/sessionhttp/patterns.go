@@ -1,8 +1,11 @@
 package sessionhttp
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
 	"net/http"
+	"regexp"
 	"strings"
 
 	"klatch/internal/sessiondb"
@@ -20,16 +23,59 @@ type pattern struct {
 	mux  *http.ServeMux
 }
 
-// ParsePatterns parses patterns. It returns ErrInvalid if one is malformed.
+var (
+	// knownMethod matches the methods of RFC 9110 that an application handles, and those of PATCH, QUERY and WebDAV.
+	knownMethod = regexp.MustCompile(
+		`^(GET|HEAD|POST|PUT|PATCH|DELETE|OPTIONS|QUERY|PROPFIND|PROPPATCH|MKCOL|COPY|MOVE|LOCK|UNLOCK|REPORT)?$`)
+	// plausibleHost tells a host from the start of a path, as in "cart/add", and from a method, as in "POST/cart".
+	plausibleHost = regexp.MustCompile(`^(|localhost|[\w-]+(\.[\w-]+)+)$`)
+	// foreignSyntax finds what ServeMux would take literally: another router's pattern, a query, a list, or a path that
+	// it would have cleaned.
+	foreignSyntax = regexp.MustCompile(`[*<\[(|\\]|/:|[$\s]$|[?#]|[,; ]/|//|/\.\.?(/|$)`)
+)
+
+// ParsePatterns parses patterns. It returns ErrInvalid if one is malformed or would match no request, as Gin's
+// "/cart/:id" would.
 func ParsePatterns(texts ...string) (Patterns, error) {
 	patterns := make(Patterns, len(texts))
 	for i, text := range texts {
 		patterns[i] = pattern{text, http.NewServeMux()}
-		if err := handle(patterns[i].mux, text); err != nil {
-			return nil, err
+		if err := cmp.Or(handle(patterns[i].mux, text), checkCanMatch(text)); err != nil {
+			return nil, fmt.Errorf("%w: request pattern %.100q (examples: /cart/, POST /order/{id}): %w",
+				sessiondb.ErrInvalid, text, err)
 		}
 	}
 	return patterns, nil
+}
+
+// ParseLockPatterns is like ParsePatterns, but a pattern without wildcards also matches the paths below it. "/cart"
+// thus locks /cart/7, as it does in the clients for other languages. "/cart/{$}" locks only /cart and /cart/.
+func ParseLockPatterns(texts ...string) (Patterns, error) {
+	patterns, err := ParsePatterns(texts...)
+	for _, p := range patterns {
+		if !strings.HasSuffix(p.text, "/") && !strings.Contains(p.text, "{") {
+			p.mux.Handle(p.text+"/", http.NotFoundHandler())
+		}
+	}
+	return patterns, err
+}
+
+// checkCanMatch returns an error for a pattern of the form "[METHOD ][HOST]/[PATH]" that no real request matches.
+func checkCanMatch(text string) error {
+	front, path, _ := strings.Cut(text, "/")
+	method, host := "", front
+	if i := strings.LastIndexAny(front, " \t"); i >= 0 {
+		method, host = strings.TrimSpace(front[:i]), front[i+1:]
+	}
+	switch {
+	case !knownMethod.MatchString(method):
+		return fmt.Errorf("unknown method %q", method)
+	case !plausibleHost.MatchString(host):
+		return fmt.Errorf("%q would be taken for a host name; begin the path with a slash", host)
+	case foreignSyntax.MatchString("/" + path):
+		return errors.New("http.ServeMux would take its special characters literally")
+	}
+	return nil
 }
 
 // String returns the patterns as the value of a setting.
@@ -72,8 +118,7 @@ func decoded(r *http.Request) *http.Request {
 func handle(mux *http.ServeMux, pattern string) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
-			err = fmt.Errorf("%w: request pattern %.100q (examples: /cart/, GET /): %v", sessiondb.ErrInvalid,
-				pattern, p)
+			err = fmt.Errorf("%v", p)
 		}
 	}()
 	mux.Handle(pattern, http.NotFoundHandler())

@@ -2,9 +2,12 @@
 
 import re
 from collections.abc import Iterable
+from urllib.parse import unquote
 
-_ENTRY = re.compile(r"(?:([A-Z]+) )?(/.*)")
-_NOT_A_PREFIX = re.compile(r"[*{<\[(?\\]|/:|[, ]/")  # a route pattern, a query or a list, which would match no request
+_METHOD = "GET|HEAD|POST|PUT|PATCH|DELETE|OPTIONS|QUERY|PROPFIND|PROPPATCH|MKCOL|COPY|MOVE|LOCK|UNLOCK|REPORT"
+_ENTRY = re.compile(rf"(?:({_METHOD}) )?(/.*)")
+# These would match no request: a route pattern, a query, a list, and a path that browsers or servers would normalize.
+_NOT_A_PREFIX = re.compile(r"[*{<\[(|\\]|/:|[$\s]$|[?#]|[,; ]/|//|/\.\.?(/|$)")
 
 
 class Paths:
@@ -17,10 +20,11 @@ class Paths:
             match = isinstance(entry, str) and _ENTRY.fullmatch(entry)
             if not match or _NOT_A_PREFIX.search(match[2]):
                 raise ValueError(f"malformed entry {entry!r}")
-            prefix = match[2].rstrip("/") + "/"
+            prefix = unquote(match[2]).rstrip("/") + "/"
             self._prefixes.append((match[1], prefix))
             if match[1] == "GET":
                 self._prefixes.append(("HEAD", prefix))
 
     def match(self, method: str, path: str) -> bool:
+        """Report whether an entry covers a request, whose path must be decoded."""
         return any(wanted in (None, method) and f"{path}/".startswith(prefix) for wanted, prefix in self._prefixes)

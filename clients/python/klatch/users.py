@@ -1,13 +1,18 @@
-"""The calls that list and end a user's sessions. A name is one that valid_user has returned."""
+"""Users' names, and the calls that list and end a user's sessions. Those take a name that valid_user has returned."""
 
+import functools
 import hashlib
 import json
+import logging
 from dataclasses import dataclass
 from datetime import datetime
 from urllib.parse import quote
+from uuid import UUID
 
 from .client import Client
 from .remote import RemoteSession
+
+logger = logging.getLogger("klatch")
 
 
 @dataclass(frozen=True)
@@ -20,12 +25,38 @@ class UserSession:
     last_saved: datetime | None = None
 
 
+def is_user_id(value: object) -> bool:
+    """Report whether a value can name a user. Any other object's str() may change, or be the same for all users."""
+    return isinstance(value, str | int | UUID) and not isinstance(value, bool) and value != ""
+
+
+def user_named_by(value: object, setting: str, site: str = "") -> str:
+    """Return the API's name for the value that a setting has found in a session, or "" if it names no user."""
+    if is_user_id(value):
+        return valid_user(str(value), site)
+    if value:
+        _warn_of_unnamed_user(type(value).__name__, setting)
+    return ""
+
+
+@functools.cache
+def _warn_of_unnamed_user(type_name: str, setting: str) -> None:
+    logger.warning(
+        "A session's user is a %s, not a str, an int or a UUID, so such sessions cannot be listed or logged out by "
+        "user. The setting %s can be a function that finds the user's ID in the session.",
+        type_name,
+        setting,
+    )
+
+
 def valid_user(name: str, site: str = "") -> str:
     """Return the API's name for a site's user. One that the API would refuse is hashed, so that logouts still work."""
     if site:
         name = f"{site}/{name}"
-    if len(name.encode()) > 256 or name in (".", "..", "/"):
-        return "sha256:" + hashlib.sha256(name.encode()).hexdigest()
+    well_formed = name.encode("utf-16", "surrogatepass").decode("utf-16", "replace")
+    encoded = well_formed.encode()
+    if well_formed != name or len(encoded) > 256 or name in (".", "..", "/"):
+        return "sha256:" + hashlib.sha256(encoded).hexdigest()
     return name
 
 

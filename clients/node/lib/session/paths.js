@@ -5,19 +5,20 @@ const querystring = require("node:querystring");
 const { checkOption } = require("../client/errors.js");
 
 const LOCK_PATH = /^(?:(?<method>\S+) )?(?<prefix>\/.*)$/;
-const NOT_A_PREFIX = /[*:{<[(?\\]|[, ]\//; // a route pattern, a query or a list, which would match no request
+// These would match no request: a route pattern, a query, a list, and a path that browsers or servers would normalize.
+const NOT_A_PREFIX = /[*:{<[(|\\]|[$\s]$|[?#]|[,; ]\/|\/\/|\/\.\.?(\/|$)/;
 const FIXED_LENGTH_PATTERN = /^[\w/:.~-]+$/; // without wildcards and optional parts
 const MAX_ROUTE_LENGTH = 200;
 
 /**
  * Returns a test for the requests that lock their session. So that no visitor can avoid a lock, `lockPaths` match every
- * spelling that Express may route to the same handler, and `noLockPaths` match only as they are written. Likewise,
+ * spelling that Express may route to the same handler, and `noLockPaths` match only as a browser spells them. Likewise,
  * after method-override either method can lock a request, but both must be exempt.
  */
 function lockMatcher(lockPaths, noLockPaths) {
   const normalize = (path) => `${querystring.unescape(path)}/`.toLowerCase().replace(/\/+/g, "/");
   const locked = parsePaths("lockPaths", lockPaths, normalize);
-  const exempt = parsePaths("noLockPaths", noLockPaths, (path) => (path.endsWith("/") ? path : `${path}/`));
+  const exempt = parsePaths("noLockPaths", noLockPaths, asBrowserSendsIt);
   return (req) => {
     if (locked.length === 0) return false;
     const path = pathOf(req);
@@ -26,6 +27,12 @@ function lockMatcher(lockPaths, noLockPaths) {
     if (methods.every((method) => matches(exempt, method, `${path}/`))) return false;
     return methods.some((method) => matches(locked, method, normalize(path)));
   };
+}
+
+/** Returns a prefix with its special characters percent-encoded, and with a final slash. */
+function asBrowserSendsIt(prefix) {
+  const { pathname } = new URL(prefix, "http://localhost");
+  return pathname.endsWith("/") ? pathname : `${pathname}/`;
 }
 
 function parsePaths(option, entries, normalize) {

@@ -14,7 +14,7 @@ from django.views.decorators.debug import sensitive_variables
 from ..client import Client, Response
 from ..options import new_client, parse_options, settings_of
 from ..process import ProcessClients
-from ..users import valid_user
+from ..users import user_named_by
 from .schemas import MISSING_SITE, uses_django_tenants
 
 
@@ -52,8 +52,7 @@ def current_site() -> str:
 
 def user_of(data: dict[str, Any], site: str) -> str:
     """Return the API's name for the user who is logged in to a session, or an empty string."""
-    name = get_options()["USER"](data)
-    return "" if name in (None, "") else valid_user(str(name), site)
+    return user_named_by(get_options()["USER"](data), "KLATCH['USER']", site)
 
 
 class RedactedClient(Client):

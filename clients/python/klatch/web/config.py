@@ -9,7 +9,7 @@ from ..client import Client
 from ..cluster import Settings
 from ..options import Options, new_client, parse_options, settings_of
 from ..process import ProcessClients
-from ..users import valid_user
+from ..users import is_user_id, user_named_by, valid_user
 from .memory import MemoryClient
 
 User = str | int | UUID
@@ -47,11 +47,11 @@ class Config:
         if self._user is None:
             return ""
         user = data.get(self._user) if isinstance(self._user, str) else self._user(data)
-        return "" if user is None or user is False or user == "" else self.name_of(user)
+        return user_named_by(user, self.user_setting)
 
     def name_of(self, user: User) -> str:
         """Return the API's name for a user. Any other object's str() may change, or be the same for all users."""
-        if not isinstance(user, User) or isinstance(user, bool) or user == "":
+        if not is_user_id(user):
             raise TypeError(
                 f"klatch needs a user's ID as a non-empty str, an int or a UUID, but has got {type(user).__name__}. "
                 f"The setting {self.user_setting} can be a function that finds the ID in the session."

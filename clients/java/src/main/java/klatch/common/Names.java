@@ -50,7 +50,8 @@ public final class Names {
         if (fits(user) && !UNROUTABLE.contains(user)) {
             return user;
         }
-        return String.format("sha256:%064x", new BigInteger(1, Key.sha256(user)));
+        String wellFormed = user.replaceAll("\\p{Cs}", "\ufffd"); // Java would encode an unpaired surrogate as "?"
+        return String.format("sha256:%064x", new BigInteger(1, Key.sha256(wellFormed)));
     }
 
     private static boolean fits(String name) {

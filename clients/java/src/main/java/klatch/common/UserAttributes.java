@@ -62,10 +62,12 @@ public final class UserAttributes {
         if (user instanceof Principal) {
             user = ((Principal) user).getName();
         }
-        if (user == null || user instanceof CharSequence || user instanceof Number || user instanceof UUID) {
-            return Names.ofUser(Objects.toString(user, ""));
+        if (user instanceof CharSequence || user instanceof Number || user instanceof UUID) {
+            return Names.ofUser(user.toString());
         }
-        warnings.unknownUser(name, user.getClass());
+        if (user != null && !user.equals(false)) {
+            warnings.unknownUser(name, user.getClass());
+        }
         return "";
     }
 

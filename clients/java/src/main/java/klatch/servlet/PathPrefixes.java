@@ -1,5 +1,8 @@
 package klatch.servlet;
 
+import static java.nio.charset.StandardCharsets.UTF_8;
+
+import java.net.URLDecoder;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.function.BiPredicate;
@@ -8,9 +11,11 @@ import java.util.regex.Pattern;
 
 /** The requests that a setting such as lockPaths selects. It is not for applications, and may change in any release. */
 public final class PathPrefixes {
-    private static final Pattern ENTRY = Pattern.compile("(?:([A-Z][A-Z-]*) )?(/.*)");
-    /** A route pattern, a query or a list without commas, which would match no request. */
-    private static final Pattern NOT_A_PREFIX = Pattern.compile("[*{<\\[(?\\\\]|/:| /");
+    private static final String METHOD =
+            "GET|HEAD|POST|PUT|PATCH|DELETE|OPTIONS|QUERY|PROPFIND|PROPPATCH|MKCOL|COPY|MOVE|LOCK|UNLOCK|REPORT";
+    private static final Pattern ENTRY = Pattern.compile("(?:(" + METHOD + ") )?(/.*)");
+    /** These would match no request: a route pattern, a query, a list, and a path that the container would normalize. */
+    private static final Pattern NOT_A_PREFIX = Pattern.compile("[*{<\\[(|\\\\]|/:|\\$$|[?#]|;| /|//|/\\.\\.?(/|$)");
 
     private static final Pattern DOT_SEGMENT = Pattern.compile("/(\\.|%2[eE]){1,2}([/;]|$)");
 
@@ -38,10 +43,15 @@ public final class PathPrefixes {
                         setting + " must be plain prefixes such as \"/cart\" or \"POST /\", not \"" + text + "\"");
             }
             String listedMethod = entry.group(1);
-            String prefix = entry.group(2).replaceFirst("/?$", "/");
+            String prefix = decode(entry.group(2)).replaceFirst("/?$", "/");
             methods.add(listedMethod);
             entries.add((method, path) -> covers(listedMethod, method) && (path + "/").startsWith(prefix));
         }
+    }
+
+    /** URLDecoder is meant for forms, in which a plus sign stands for a space. */
+    private static String decode(String path) {
+        return URLDecoder.decode(path.replace("+", "%2B"), UTF_8);
     }
 
     /**
