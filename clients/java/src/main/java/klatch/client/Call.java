@@ -29,10 +29,14 @@ public final class Call {
     private static final Gson GSON =
             new GsonBuilder().serializeNulls().disableHtmlEscaping().create();
 
-    private final String method;
-    private final String path;
-    private final Map<String, Object> headers = new LinkedHashMap<>();
-    private Map<String, Object> json;
+    final String method;
+    final String path;
+    final Map<String, Object> headers = new LinkedHashMap<>();
+    /** The fields of the body. */
+    Map<String, Object> json;
+    /** The values of a {@link #change}. */
+    Map<String, Object> writes;
+
     private byte[] body = {};
     private String affinity;
     private boolean write;
@@ -133,6 +137,8 @@ public final class Call {
         } else if (snapshot != null) {
             all.put("snapshot", snapshot.fields);
         }
+        json = all;
+        writes = values;
         byte[] line = line(all);
         body = ByteBuffer.allocate(line.length + trailer.size())
                 .put(line)

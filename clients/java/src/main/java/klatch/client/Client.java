@@ -8,7 +8,7 @@ import java.util.concurrent.atomic.LongAdder;
 import java.util.stream.Collectors;
 
 /** Sends calls to a cluster, as docs/reference/clients.md specifies. It is thread-safe. */
-public final class Client implements ClientHealth, AutoCloseable {
+public class Client implements ClientHealth, AutoCloseable {
     /** Receives the client's log entries, from any thread. */
     public interface Log {
         /** Writes an entry at the level DEBUG, INFO, WARNING or ERROR. The cause may be null. */
@@ -38,13 +38,18 @@ public final class Client implements ClientHealth, AutoCloseable {
     }
 
     Client(ClientSettings settings, Log logger, Monitor.Resolver resolver, Timing timing) {
+        this(settings, logger, timing);
+        background.every(timing.interval, new Monitor(this, resolver, settings.discovers())::refresh);
+    }
+
+    /** Creates a client that does not look for nodes. */
+    Client(ClientSettings settings, Log logger, Timing timing) {
         this.timing = timing;
         authorization = settings.authorization();
         timeoutNanos = settings.timeoutNanos();
         addresses = new Addresses(settings.endpoints(), background, timing);
         outage = new Outage(timeoutNanos, System::nanoTime);
         log = new ClientLog(logger, addresses);
-        background.every(timing.interval, new Monitor(this, resolver, settings.discovers())::refresh);
     }
 
     /** Returns the first definite reply, which may be an error. It throws KlatchException if none comes in time. */

@@ -58,6 +58,18 @@ public final class Reply {
         trailer = ByteBuffer.wrap(body).position(end).slice();
     }
 
+    /** Creates a reply without headers, for {@link MemoryClient}. */
+    Reply(int status, Map<String, Object> json) {
+        this.status = status;
+        this.json = json;
+        node = null;
+        proof = null;
+        receipt = null;
+        etag = null;
+        lacksJson = false;
+        trailer = ByteBuffer.allocate(0);
+    }
+
     private static String header(ClassicHttpResponse response, String name) {
         Header header = response.getFirstHeader(name);
         return header == null ? null : header.getValue();
@@ -144,7 +156,7 @@ public final class Reply {
         return "dropped".equals(json.get("outcome"));
     }
 
-    /** Reports whether a dropped save has lost all its writes, and not only those {@link #keeps} denies. */
+    /** Reports whether a save was dropped as a whole, and not attribute by attribute. */
     public boolean isDroppedWhole() {
         return isDropped() && !json.containsKey("keep");
     }

@@ -30,7 +30,7 @@ public final class Settings {
             return false;
         }
         String nodes = text("klatch.nodes");
-        if (nodes != null && !nodes.isBlank()) {
+        if (isInMemory() || (nodes != null && !nodes.isBlank())) {
             return true;
         }
         Assert.state(
@@ -43,7 +43,12 @@ public final class Settings {
     boolean usesSpringSession(boolean available) {
         boolean wanted = binder.bind("klatch.spring-session", Boolean.class).orElse(available);
         Assert.state(available || !wanted, "klatch.spring-session needs Spring Session 3 or later");
+        Assert.state(wanted || !isInMemory(), "klatch.in-memory is only for Spring Session. Set klatch.enabled=false");
         return wanted;
+    }
+
+    private boolean isInMemory() {
+        return binder.bind("klatch.in-memory", Boolean.class).orElse(false);
     }
 
     /** Returns the names under "klatch" that the manager or the repository must know. */

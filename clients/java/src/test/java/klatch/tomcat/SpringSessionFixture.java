@@ -719,6 +719,22 @@ abstract class SpringSessionFixture extends ClusterFixture {
         }
     }
 
+    @ParameterizedTest
+    @Tag("slow")
+    @ValueSource(strings = {"", DEAD_NODE})
+    void worksInMemory(String nodes) throws Exception {
+        application = launch(Listener.class, "klatch.in-memory=true", "klatch.nodes=" + nodes);
+        changeInPlaceIsSavedOnlyBetweenAnAssignmentAndItsSave();
+        lockedBlocksTakeTurns();
+        failedBlockIsSaved();
+        Step block = session -> session.locked(() -> increment(session));
+        assertEquals(200, overlap("POST", session -> session.set("stamp", 1), other -> increment(other), block));
+        assertEquals(1, read(browser, "stamp"));
+        listedHashEndsASessionButIsNoCookie();
+        assertTrue(ownEvents().contains(SessionDeletedEvent.class));
+        maximumSessionsEndsTheOlderLogin();
+    }
+
     void assertRefused(String reason, Class<?> more, String... properties) {
         Exception e =
                 assertThrows(Exception.class, () -> launch(more, properties).close());

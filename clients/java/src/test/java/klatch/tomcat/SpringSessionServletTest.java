@@ -377,6 +377,7 @@ class SpringSessionServletTest extends SpringSessionFixture {
         assertRefused("spring.session.redis", Listener.class, "spring.session.redis.flush-mode=immediate");
         assertRefused("with klatch.save-mode=always", Listener.class, "spring.session.jdbc.save-mode=always");
         assertRefused("klatch.save-mode must be", Listener.class, "klatch.save-mode=sometimes");
+        assertRefused("klatch.enabled=false", Listener.class, "klatch.in-memory=true", "klatch.spring-session=false");
         assertRefused("klatch.cache-size", Listener.class, "klatch.cache-size=1");
         assertRefused("klatch.application", Listener.class, "spring.application.name=");
     }

@@ -22,7 +22,7 @@ public class KlatchSessionRepository implements FindByIndexNameSessionRepository
         return new Visit(sessions).create();
     }
 
-    /** Saves what has changed, under the rule for concurrent requests. It never brings back an ended session. */
+    /** Saves what has been assigned, attribute by attribute. It never brings back an ended session. */
     @Override
     public void save(KlatchSession session) {
         sessions.save(session, Visit.NO_STATUS);

@@ -6,6 +6,7 @@ import java.util.Objects;
 import java.util.function.UnaryOperator;
 import klatch.client.ClientSettings;
 import org.springframework.context.ApplicationContext;
+import org.springframework.core.convert.support.DefaultConversionService;
 import org.springframework.core.env.Environment;
 import org.springframework.session.MapSession;
 import org.springframework.session.SaveMode;
@@ -16,6 +17,7 @@ import org.springframework.util.StringUtils;
 final class RepositorySettings {
     static final List<String> COMMON = List.of(
             "nodes",
+            "in-memory",
             "token",
             "ca",
             "timeout",
@@ -89,13 +91,18 @@ final class RepositorySettings {
         return text("klatch." + name);
     }
 
+    boolean isInMemory() {
+        return Boolean.TRUE.equals(
+                DefaultConversionService.getSharedInstance().convert(get("in-memory"), Boolean.class));
+    }
+
     String application() {
         String name = get("application") == null ? text("spring.application.name") : get("application");
         Assert.state(
-                name != null,
+                name != null || isInMemory(),
                 "klatch needs spring.application.name or klatch.application, or this application would accept the "
                         + "logins of others. Use the same name on all its servers");
-        return name;
+        return Objects.requireNonNullElse(name, "test");
     }
 
     ClientSettings client() {

@@ -17,6 +17,7 @@ import klatch.client.Client;
 import klatch.client.ClientHealth;
 import klatch.client.ConflictLog;
 import klatch.client.KlatchException;
+import klatch.client.MemoryClient;
 import klatch.client.Reply;
 import klatch.common.Key;
 import klatch.common.Names;
@@ -76,7 +77,9 @@ final class Sessions implements HealthSource, SmartLifecycle, AutoCloseable {
         users = new UserAttributes(settings.get("user-attribute"), naming, warnings);
         ids = idsOf(context);
         timers.setRemoveOnCancelPolicy(true);
-        client = new Client(settings.client(), Sessions::log);
+        client = settings.isInMemory()
+                ? new MemoryClient(Key::hash, Sessions::log)
+                : new Client(settings.client(), Sessions::log);
         events = new Events(this, (AbstractApplicationContext) context);
     }
 
