@@ -8,7 +8,7 @@ set -uo pipefail
 cd "$(dirname "$0")/.." || exit
 pattern=${1-}
 runtimes=$PWD/bin/runtimes
-export KLATCH_BINARY=$PWD/bin/klatch
+export KLATCH_BINARY=$PWD/bin/klatch NODE24_BINARY=$PWD/bin/node24/bin/node
 
 # The client runs in a copy, beside the node_modules of that set of versions.
 express() ( # VERSIONS

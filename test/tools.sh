@@ -155,6 +155,17 @@ npm_install() { # DIRECTORY [ARGUMENT…]
 	npm install --loglevel=error --no-audit --no-fund --no-package-lock --ignore-scripts --prefix "$@"
 }
 
+# install_node24 installs the Node.js whose garbage collector clients/node/test/promotion.test.js measures.
+install_node24() {
+	[ ! -x "${NODE24_BINARY:-bin/node24/bin/node}" ] || return 0
+	if command -v micromamba >/dev/null; then
+		micromamba create -qy -p "$PWD/bin/node24" -c conda-forge nodejs=24.16.0
+	else
+		echo "There is no micromamba. Install Node.js 24 yourself, and set NODE24_BINARY to its path." >&2
+		status=1
+	fi
+}
+
 # install_python installs the frameworks and tools of clients/python. Debian 12's Python is too old for current Django.
 install_python() {
 	local requirements=clients/python/requirements-dev.txt pip=(bin/python/bin/python -m pip -q --disable-pip-version-check)
@@ -296,6 +307,7 @@ if [ "$tier" = emulators ]; then
 	exit $status
 fi
 npm_install clients/node
+install_node24
 install_java_servers
 install_python
 install_linter

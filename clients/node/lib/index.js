@@ -5,6 +5,22 @@
 // - client/ is the connection to the cluster, as specified in docs/reference/clients.md. It finds the nodes, and sends
 //   and retries calls. It imports nothing from session/ or from Express. Start with client/client.js.
 // - session/ is the store for express-session, which makes its calls through that client. Start with session/store.js.
+//
+// Garbage collection
+//
+// V8 frees young objects almost for free, but not those that an old object refers to, even a dead one. A single such
+// reference to a request promotes all that belongs to it, about 13 KB, which then waits for a full collection. On
+// Node.js 24, each of the following is enough for that, so code that runs for every request avoids all four.
+// test/promotion.test.js fails if one of them returns.
+//
+// 1. A WeakMap whose value leads back to its key. The young generation's collector takes all values for live.
+//    Keep the value on the key, with a HiddenProperty.
+// 2. A long-lived Map or Set of things in flight. It often moves to a new table, and the old one stays full.
+//    Count the things, or store an entry that you empty when you delete it.
+// 3. A function literal that is assigned to a property, as in `res.end = () => {}`. V8 takes it for a long-lived
+//    method, and allocates it among the old objects. Declare the function first, and then assign it.
+// 4. An object literal that lives as long as the request. Passport retains all requests until V8 has optimized it, and
+//    V8 concludes for good that the objects of such a literal belong among the old ones. Use a class, or fields.
 
 const { KlatchError } = require("./client/errors.js");
 const { MemoryStore } = require("./session/memory-store.js");

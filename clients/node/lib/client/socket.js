@@ -93,8 +93,10 @@ class Socket {
     const headLength = message.indexOf(NEWLINE);
     const { id, status, headers } = parseJson(message.toString("utf8", 0, headLength)) ?? {};
     if (!this.#inFlight.has(id) || !Number.isInteger(status)) return this.#abort(new Error("malformed response"));
-    const { attempt, position } = this.#inFlight.get(id);
+    const entry = this.#inFlight.get(id);
+    const { attempt, position } = entry;
     this.#inFlight.delete(id);
+    entry.attempt = undefined; // see "Garbage collection" in ../index.js
     this.silent = false;
     if (id > this.#read.id) this.#read = position;
     if (this.#window < MAX_WINDOW && performance.now() - position.time < PROMPT_MS) this.#window++;

@@ -18,8 +18,9 @@ class Transport {
   #connections;
   #onRefusal;
   #socket;
-  #attempts = new Set(); // all that have not ended
-  #waiters = 0; // how many of them may wait for a lock
+  #inFlight = 0; // how many attempts have not ended; not a Set, see "Garbage collection" in ../index.js
+  #waiting = new Set(); // those of them that may wait for a lock
+  #background = new Set(); // those of them that are probes or discovery
   #heldCalls = []; // `{ attempt, send }` for those that have found no room; the last one goes first
   #heldBackground = [];
   #upgrades = 0; // in flight
@@ -44,14 +45,15 @@ class Transport {
 
   /** Whether another attempt may wait for a lock. The limit leaves room for the calls of the lock's holder. */
   get canWait() {
-    return this.#waiters < MAX_WAITERS;
+    return this.#waiting.size < MAX_WAITERS;
   }
 
   /** Returns the response, whatever its status. The options are those of an Attempt. */
   async send(request, options) {
     const attempt = new Attempt(request, options);
-    this.#attempts.add(attempt);
-    if (attempt.waiting) this.#waiters++;
+    this.#inFlight++;
+    if (attempt.waiting) this.#waiting.add(attempt);
+    if (attempt.background) this.#background.add(attempt);
     try {
       const channel = this.#channelFor(attempt);
       const mayGoFirst = attempt.background || this.#heldCalls.length === 0;
@@ -59,8 +61,9 @@ class Transport {
       else this.#hold(attempt);
       return await attempt.response;
     } finally {
-      this.#attempts.delete(attempt);
-      if (attempt.waiting) this.#waiters--;
+      this.#inFlight--;
+      this.#waiting.delete(attempt);
+      this.#background.delete(attempt);
       if (this.#closed) this.close();
     }
   }
@@ -94,7 +97,7 @@ class Transport {
   }
 
   cancelWaiters(error) {
-    for (const attempt of this.#attempts) if (attempt.waiting) attempt.cancel(error);
+    for (const attempt of this.#waiting) attempt.cancel(error);
   }
 
   /** Stops keeping connections. Calls finish, but attempts in the background do not. */
@@ -102,11 +105,11 @@ class Transport {
     if (!this.#closed) {
       this.#closed = true;
       this.#fallback = true;
-      for (const attempt of this.#attempts) if (attempt.background) attempt.cancel(new Error("the client is closed"));
+      for (const attempt of this.#background) attempt.cancel(new Error("the client is closed"));
       this.#socket?.close();
       this.#sendHeld();
     }
-    if (this.#attempts.size === 0) this.#connections.destroy();
+    if (this.#inFlight === 0) this.#connections.destroy();
   }
 
   /** Returns nothing if the attempt has to wait for a socket. */

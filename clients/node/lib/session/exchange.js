@@ -32,7 +32,9 @@ class Exchange {
   #visit;
   #cookies;
   #began = performance.now();
-  #initial; // the ID, the cookie and the attributes of the session with which the request began
+  #initialId; // of the session with which the request began
+  #initialCookie;
+  #initialAttributes;
   #unlockedMethod; // with which the request has matched no lock path
   #savedEarly = false; // before the end of a streamed response
   #renewsCookie = false;
@@ -73,7 +75,9 @@ class Exchange {
     const { session, sessionID } = this.#req;
     const { exists, attributes } = this.#visit.stored;
     const onError = (error) => this.#config.onError(error, this.#req);
-    this.#initial = { id: sessionID, cookie: session.cookie.toJSON(), attributes: exists ? attributes : {} };
+    this.#initialId = sessionID;
+    this.#initialCookie = session.cookie.toJSON();
+    this.#initialAttributes = exists ? attributes : {};
     this.#visit.confirm = false;
     useDictionaryMode(this.#res);
     onHeaders(this.#res, () => this.#setCookies(onError));
@@ -156,7 +160,7 @@ class Exchange {
     if (deferred) return "save";
 
     const attributes = toAttributes(session, stored.attributes);
-    const regenerated = session.id !== this.#initial.id;
+    const regenerated = session.id !== this.#initialId;
     if (!this.#isStored()) {
       return regenerated || isModified({}, attributes) || (saveUninitialized && !stored.replaced) ? "save" : null;
     }
@@ -209,7 +213,7 @@ class Exchange {
     if (!this.#visit.canSetCookie || !this.#isStored() || sessionID !== this.#cookies.id) return false;
     if (this.#visit.stored.conflicted) return false; // the cookie's options have not been saved
     if (!this.#config.options.rolling && !(this.#visit.written && session.cookie.expires != null)) return false;
-    const initial = this.#initial.attributes;
+    const initial = this.#initialAttributes;
     const { cookie } = toAttributes({ cookie: session.cookie }, initial);
     const interval = (cookie.originalMaxAge || this.#config.ttl * 1000) * COOKIE_RENEWAL;
     return !equal(cookie, initial.cookie) || Math.abs(Date.now() - this.#cookies.issuedAt) > interval;
@@ -246,10 +250,10 @@ class Exchange {
     if (valid && (setsId || (written && !isNew))) {
       lines.push(cookies.setVersion(session.cookie, stored.version, setsId ? Date.now() : cookies.issuedAt));
     } else if (cookies.hasVersion && !stored.exists && !stored.replaced) {
-      lines.push(cookies.deleteVersion(this.#initial.cookie));
+      lines.push(cookies.deleteVersion(this.#initialCookie));
     }
     // A replaced cookie could not start a new session.
-    if (rotated && !setsId) lines.push(cookies.deleteId(this.#initial.cookie));
+    if (rotated && !setsId) lines.push(cookies.deleteId(this.#initialCookie));
     return lines;
   }
 
@@ -260,9 +264,9 @@ class Exchange {
     if (typeof sessionID !== "string" || (session.cookie.secure && !isHttps(this.#req, proxy))) return false;
     if (isNew ? saveUninitialized : rolling) return true;
     if (!isNew && session.cookie.expires == null) return false;
-    if (session.id !== this.#initial.id) return true;
+    if (session.id !== this.#initialId) return true;
     const attributes = this.#isStored() ? this.#visit.stored.attributes : toAttributes(session);
-    return isModified(this.#initial.attributes, attributes);
+    return isModified(this.#initialAttributes, attributes);
   }
 }
 

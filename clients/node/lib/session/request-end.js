@@ -39,10 +39,11 @@ function watchRequest(req, res, { isCaller, onEnd, onOverdue }) {
   }
 
   const { destroy } = res;
-  res.destroy = (...args) => {
+  function endAndDestroy(...args) {
     end();
     return destroy.apply(res, args);
-  };
+  }
+  res.destroy = endAndDestroy;
   res.on("finish", () => res.writableEnded && end()); // HTTP/2 also emits it when the browser cancels
   res.on("pipe", (stream) => {
     source = stream;

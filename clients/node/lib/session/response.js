@@ -55,7 +55,8 @@ function holdResponse(res, prepare, onError) {
   for (const method of OUTPUT_METHODS) {
     if (!res[method]) continue;
     original[method] = res[method];
-    res[method] = (...args) => intercept(method, args);
+    const wrapper = (...args) => intercept(method, args); // see "Garbage collection" in ../index.js
+    res[method] = wrapper;
   }
   return newReporter;
 

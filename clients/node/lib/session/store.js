@@ -11,6 +11,7 @@ const { Block } = require("./block.js");
 const { guard } = require("./callbacks.js");
 const { Cookies, isInCookiePath } = require("./cookies.js");
 const { Exchange } = require("./exchange.js");
+const { HiddenProperty } = require("./hidden-property.js");
 const { Ids } = require("./ids.js");
 const { importSessions } = require("./import.js");
 const { Reads, observe, unobserved } = require("./observer.js");
@@ -28,6 +29,52 @@ const WRAPPED =
   "another store passes sessions to this one, so saves are not checked, and a slow request can undo a logout; " +
   "give express-session a KlatchStore, or a subclass of it";
 
+/** What the store knows about one `req`. */
+class WebRequest {
+  req;
+  res;
+  visit;
+  newReporter;
+  turns;
+  earlySave;
+  savingEarly = false;
+
+  constructor(req, res, visit, turns) {
+    this.req = req;
+    this.res = res;
+    this.visit = visit;
+    this.turns = turns;
+  }
+}
+
+/** The handler of a Proxy that passes each method call to `around`. */
+class MethodWrapper {
+  #around;
+
+  constructor(around) {
+    this.#around = around;
+  }
+
+  get(target, name) {
+    const value = target[name];
+    if (typeof value !== "function" || name === "constructor") return value;
+    return (...args) => this.#around(() => value.apply(target, args));
+  }
+
+  set(target, name, value) {
+    return Reflect.set(target, name, value);
+  }
+}
+
+/** Where a session object came from: its ID, its Visit, and the read, if any, that has loaded it. */
+class Origin {
+  constructor(id, visit, stored) {
+    this.id = id;
+    this.visit = visit;
+    this.stored = stored;
+  }
+}
+
 /**
  * An express-session store that keeps sessions in klatch. ../index.d.ts documents its options and methods.
  *
@@ -40,8 +87,8 @@ class KlatchStore extends expressSession.Store {
   #ids;
   #generate;
   #connected = true; // an application can emit "disconnect" to serve its requests without sessions
-  #origins = new WeakMap(); // for each session object: its ID, its Visit, and the read that it came from
-  #requests = new WeakMap(); // for each request, its entry: `{ req, res, visit, newReporter, turns, earlySave }`
+  #origins = new HiddenProperty(); // the Origin of each session object
+  #requests = new HiddenProperty(); // the WebRequest of each `req`
   #caller; // an entry, during a synchronous call on behalf of that request
   #context = new AsyncLocalStorage(); // an entry too, but callbacks can lose it, so it is only a fallback
 
@@ -86,8 +133,8 @@ class KlatchStore extends expressSession.Store {
       // Node.js sets req.upgrade only if it has handed over the socket, so a header alone cannot avoid a lock.
       visit.upgraded = Boolean(req.upgrade) && req.method === "GET";
       const isRealResponse = "destroyed" in res || "stream" in res; // of HTTP/1 or HTTP/2
-      if (isRealResponse) return this.#serve(config, { req, res, visit }, cookies, next);
-      this.#serveHandshake(stock, { req, visit }, res, next);
+      if (isRealResponse) return this.#serve(config, new WebRequest(req, res, visit), cookies, next);
+      this.#serveHandshake(stock, new WebRequest(req, undefined, visit), res, next);
     };
   }
 
@@ -129,7 +176,7 @@ class KlatchStore extends expressSession.Store {
           this.generate(req);
         } else if (session.req === req) {
           req.session = session; // from Exchange.load
-          this.#origins.set(session, { id: session.id, visit, stored: visit.stored });
+          this.#origins.set(session, new Origin(session.id, visit, visit.stored));
         } else {
           this.createSession(req, session);
         }
@@ -154,7 +201,7 @@ class KlatchStore extends expressSession.Store {
     this.#generate = (req) => {
       const { visit } = this.#attach(req);
       generate(req);
-      this.#track(req, { id: req.sessionID, visit });
+      this.#track(req, new Origin(req.sessionID, visit));
     };
   }
 
@@ -166,7 +213,7 @@ class KlatchStore extends expressSession.Store {
       visit.adopt(origin.stored);
       visit.reads &&= new Reads();
     }
-    this.#track(req, { id: req.sessionID, visit, stored: visit.stored });
+    this.#track(req, new Origin(req.sessionID, visit, visit.stored));
     return req.session;
   }
 
@@ -213,12 +260,12 @@ class KlatchStore extends expressSession.Store {
     checkOption(request?.visit.reads, "withLock needs a request that has got its session from store.middleware");
     const { res, visit } = request;
     const block = new Block(request, {
-      onReload: (session, stored) => this.#origins.set(session, { id: session.id, visit, stored }),
+      onReload: (session, stored) => this.#origins.set(session, new Origin(session.id, visit, stored)),
       onError: (error) => this.#config.onError(error, req),
     });
     const call = async (nested) => {
       try {
-        return await this.#context.run({ req, res, visit, turns: nested }, fn);
+        return await this.#context.run(new WebRequest(req, res, visit, nested), fn);
       } finally {
         await nested.close();
       }
@@ -292,7 +339,7 @@ class KlatchStore extends expressSession.Store {
     if (visit.deferred && id === req.sessionID && !res.writableEnded) throw visit.deferred;
     if (!stored.exists) return null;
     const data = stored.toSession();
-    const origin = { id, visit: new Visit(this.#config, stored), stored };
+    const origin = new Origin(id, new Visit(this.#config, stored), stored);
     this.#origins.set(data, origin);
     return data;
   }
@@ -446,7 +493,7 @@ class KlatchStore extends expressSession.Store {
   #attach(req) {
     let request = this.#requests.get(req);
     if (!request) {
-      request = { req, res: req.res, visit: this.#newVisit(req.sessionID) };
+      request = new WebRequest(req, req.res, this.#newVisit(req.sessionID));
       this.#requests.set(req, request);
       if (req.res?.headersSent === false) this.#saveBeforeResponse(request);
       if (this.#config.hasLocks && req.res) this.#config.warn("lockPaths has no effect without store.middleware");
@@ -460,14 +507,7 @@ class KlatchStore extends expressSession.Store {
 
   /** Returns this store as a request's `sessionStore`, whose calls identify that request. */
   #viewFor(request) {
-    return new Proxy(this, {
-      get: (store, name) => {
-        const value = store[name];
-        if (typeof value !== "function" || name === "constructor") return value;
-        return (...args) => this.#callAs(request, () => value.apply(store, args));
-      },
-      set: (store, name, value) => Reflect.set(store, name, value),
-    });
+    return new Proxy(this, new MethodWrapper((call) => this.#callAs(request, call)));
   }
 
   /** A connection pool can keep the context of a request long after its response. */
@@ -517,7 +557,7 @@ class KlatchStore extends expressSession.Store {
 /** Replaces a property of the request while express-session decides on its cookie, which it does in `writeHead`. */
 function substituteInWriteHead(req, res, name, substitute) {
   const { writeHead } = res;
-  res.writeHead = (...args) => {
+  function writeHeadWithSubstitute(...args) {
     const value = req[name];
     req[name] = substitute(value);
     try {
@@ -525,7 +565,8 @@ function substituteInWriteHead(req, res, name, substitute) {
     } finally {
       req[name] = value;
     }
-  };
+  }
+  res.writeHead = writeHeadWithSubstitute;
 }
 
 function asksForWebSocket(req) {

@@ -20,6 +20,18 @@ const HELD_TOO_LONG =
 
 const MAX_IDLE_SECONDS = 100 * 365 * 86_400;
 
+/**
+ * The attributes that a request has loaded, plus its own saved writes. The node compares them with the stored session
+ * to see what other requests have changed. The fields are those of docs/reference/clients.md#saving.
+ */
+class Snapshot {
+  constructor(version, saved, attributes) {
+    this.version = version;
+    this.saved = saved;
+    this.attributes = attributes;
+  }
+}
+
 /** A session in klatch, as one request last read or wrote it. Its methods are the calls of the HTTP API. */
 class StoredSession {
   id; // express-session's; it stays when the session ends, because klatch may know what has replaced it
@@ -38,7 +50,7 @@ class StoredSession {
   replaced = false; // a concurrent login has given the browser a newer cookie
   #client;
   #lastAccess;
-  #snapshot; // `{ version, saved, attributes }`; see docs/reference/clients.md#saving
+  #snapshot;
   #lock = {}; // `{ token, renewal, limit, error }`
   #lockedOut = false; // the last write has waited for another request's lock in vain, so the next one does not wait
 
@@ -281,7 +293,7 @@ class StoredSession {
   #advance({ outcome, version, snapshot = { version, saved: version } }) {
     this.conflicted = outcome === "dropped";
     const attributes = this.conflicted ? this.#snapshot.attributes : this.attributes;
-    this.#snapshot = { version: snapshot.version, saved: snapshot.saved, attributes };
+    this.#snapshot = new Snapshot(snapshot.version, snapshot.saved, attributes);
     if (!this.conflicted) this.unsaved.clear();
   }
 
@@ -295,7 +307,7 @@ class StoredSession {
 
   #load(proof, session) {
     this.#remember(proof, session);
-    this.#snapshot = { version: session.version, saved: undefined, attributes: session.attributes };
+    this.#snapshot = new Snapshot(session.version, undefined, session.attributes);
   }
 
   #remember(proof, session) {
