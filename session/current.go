@@ -7,7 +7,6 @@ import (
 	"log/slog"
 	"net/http"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"klatch/internal/sessiondb"
@@ -26,59 +25,6 @@ import (
 // that return an error return [ErrLate]. To change a session while streaming a response, use [Manager.Update].
 type Current struct {
 	state any // a *requestState, or nil without the middleware; see "Keeping klatch cheap to import" in CONTRIBUTING.md
-}
-
-// stateOf returns the state behind cur.
-func stateOf(cur *Current) *requestState {
-	if cur.state == nil {
-		return &requestState{tenant: new(sessionhttp.Binding)}
-	}
-	return cur.state.(*requestState)
-}
-
-// requestState is the state of one request's session.
-type requestState struct {
-	Current // what the handler gets; it points back to this state
-
-	db       *sessiondb.Manager // nil without the middleware
-	readOnly bool               // the request must not modify the session
-	request  *http.Request
-	routed   *http.Request        // the handler's copy of request, in which a router sets the pattern
-	cookies  []string             // the Cookie header on arrival; the handler may modify the request's
-	began    proto.Version        // when the request arrived
-	tenant   *sessionhttp.Binding // if it has a TenantErr, db is not the request's
-	writer   *responseWriter
-	late     atomic.Bool // the handler tried to modify the session after the response started
-
-	outerOnce sync.Once
-	outerTurn chan struct{} // the semaphore of the outermost calls of WithLock
-
-	// mu guards the fields below. It is held during a load or save, so concurrent changes are ordered around it.
-	mu         sync.Mutex
-	session    *sessiondb.Session // nil if the visitor has none
-	visited    *sessiondb.Session // the session identified by the request's cookie
-	ended      *sessiondb.Session // the logged-out session, to be deleted by the next save
-	endedProof string             // its proof, which the request's next session takes over
-	lease      *sessiondb.Lease   // the session lock, if held
-	lockErr    error              // why the lock was lost; returned by the next save
-	login      *sessiondb.Login   // if set, the next save rotates the secret
-	persist    bool               // the handler has called Remember(true)
-	wrote      bool               // the response needs a new cookie
-	used       bool               // the handler accessed the session, so the response may be personalized
-	over       bool               // the response has started
-	active     bool               // the request resets the idle timeout: it has used or locked the session
-	lastUse    time.Time          // arrival time, advanced while the request is in flight
-
-	spare        *sessiondb.Session // memory for the session of the first cookie; nil once it has been loaded
-	ticked       bool               // Tick has run, so the request is slow if it runs again
-	pinning      bool               // see pin
-	loadErr      error
-	loadReported bool // loadErr has been returned to the handler
-
-	blocks      int       // calls of WithLock in progress
-	lockedSince time.Time // when Tick first saw the lease
-
-	tracking sessiondb.Tracking
 }
 
 type contextKey struct{}
@@ -157,8 +103,10 @@ func (cur *Current) Remember(persistent bool) error {
 	return c.edit(func(s *sessiondb.Session) {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		c.persist = persistent
-		c.wrote = s.Remember(persistent) && s.Saved() || c.wrote
+		c.next.remember = persistent
+		if s.Remember(persistent) && s.Saved() {
+			c.setCookie = true
+		}
 	})
 }
 
@@ -203,9 +151,10 @@ func (cur *Current) Logout(ctx context.Context) error {
 		gone = c.visited == nil
 		c.end()
 	})
-	if err == nil && gone { // possibly a retry of a logout with an unknown outcome
+	if err == nil && gone {
+		// The cookie has no session. An earlier logout may have failed halfway, so delete the session again.
 		if err = c.deleteCookies(ctx, ""); err == nil && c.cookieID() != "" {
-			err = c.beforeResponse(func() { c.wrote = true })
+			err = c.beforeResponse(func() { c.setCookie = true })
 		}
 	}
 	if err != nil {
@@ -224,12 +173,12 @@ func (cur *Current) LogoutEverywhere(ctx context.Context) error {
 		if err := c.edit(func(*sessiondb.Session) {}); err != nil {
 			return err
 		}
-		// Unconfirmed nodes can be ignored: within three seconds they validate every read against the store.
+		// A node that does not confirm the logout is no danger: within three seconds, it stops trusting its cache.
 		if _, err := c.db.Users().LogoutUserFor(ctx, user, c.proof()); err != nil {
 			return err
 		}
 	}
-	return c.Logout(ctx) // last, because a retry after a LogoutUser error needs the user
+	return c.Logout(ctx) // last, or the visitor could not try again after an error above
 }
 
 // LogoutOthers atomically ends the user's sessions on all other devices, for example after a password change. It also
@@ -261,24 +210,23 @@ func (cur *Current) Save(ctx context.Context) error {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.saveNow(ctx, c.blocks == 0)
+	return c.saveNow(ctx, c.lock.blocks == 0)
 }
 
 // saveNow performs an explicit save, and releases the lock if release is set. The caller must hold c.mu.
 func (c *requestState) saveNow(ctx context.Context, release bool) error {
 	if c.loadErr != nil {
-		c.loadReported = true
-		return c.loadErr
+		return c.reportLoad()
 	}
-	if c.over && (c.unsaved() || c.late.Load()) {
+	if c.responded && (c.unsaved() || c.late.Load()) {
 		return ErrLate
 	}
 	err := c.save(ctx, sessiondb.Request{Response: c.response(0), Release: release})
 	if release {
 		c.unlock()
 	}
-	if !c.over {
-		c.db.Track(c, &c.tracking) // the save may have created a session
+	if !c.responded {
+		c.db.Track(c, &c.keeper.tracking) // the save may have created a session
 	}
 	return err
 }
@@ -317,10 +265,10 @@ func (c *requestState) edit(change func(*sessiondb.Session)) error {
 	c.mu.Lock()
 	c.access(c.context())
 	err := c.loadErr // a new session would replace the visitor's cookie
-	if c.session == nil && !c.over && err == nil {
-		c.session, err = c.db.StartVisit(sessiondb.Draft{Replaces: c.cookieID(), Proof: c.endedProof})
+	if c.session == nil && !c.responded && err == nil {
+		c.session, err = c.db.StartVisit(sessiondb.Draft{Replaces: c.cookieID(), Proof: c.next.endedProof})
 	}
-	s, over := c.session, c.over
+	s, responded := c.session, c.responded
 	c.mu.Unlock()
 	if err != nil {
 		return err
@@ -328,7 +276,7 @@ func (c *requestState) edit(change func(*sessiondb.Session)) error {
 	if s != nil {
 		change(s)
 	}
-	if over {
+	if responded {
 		c.reportLate()
 		return ErrLate
 	}
@@ -339,7 +287,7 @@ func (c *requestState) edit(change func(*sessiondb.Session)) error {
 func (c *requestState) rotate(login sessiondb.Login) error {
 	return c.beforeResponse(func() {
 		if c.session != nil {
-			c.login = &login
+			c.next.login = &login
 		}
 	})
 }
@@ -347,10 +295,11 @@ func (c *requestState) rotate(login sessiondb.Login) error {
 // end schedules the session for deletion by the next save. The caller must hold c.mu.
 func (c *requestState) end() {
 	if c.session != nil && c.session.Saved() {
-		c.ended = c.session
-		c.endedProof = c.session.Proof()
+		c.next.ended = c.session
+		c.next.endedProof = c.session.Proof()
 	}
-	c.session, c.login = nil, nil
+	c.session = nil
+	c.next.login = nil
 }
 
 // proof returns the proof of what the request has read so far. It does not load the session.
@@ -358,7 +307,7 @@ func (c *requestState) proof() string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.session == nil {
-		return c.endedProof
+		return c.next.endedProof
 	}
 	return c.session.Proof()
 }
@@ -367,12 +316,12 @@ func (c *requestState) proof() string {
 func (c *requestState) beforeResponse(do func()) error {
 	c.mu.Lock()
 	c.access(c.context())
-	over := c.over
-	if !over {
+	responded := c.responded
+	if !responded {
 		do()
 	}
 	c.mu.Unlock()
-	if over {
+	if responded {
 		c.reportLate()
 		return ErrLate
 	}

@@ -39,5 +39,5 @@ const bypassed = "klatch: session changes were lost, because Gin sent the respon
 func (c *requestState) changed() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.wrote || c.unsaved()
+	return c.setCookie || c.unsaved()
 }

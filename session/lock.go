@@ -31,16 +31,16 @@ func (cur *Current) Lock(ctx context.Context) (err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	switch {
-	case c.over:
+	case c.responded:
 		return ErrLate
 	case c.readOnly:
 		return ErrReadOnly
-	case c.lockErr != nil:
-		return c.lockErr
-	case c.lease != nil, c.session == nil, !c.session.Saved():
+	case c.lock.lost != nil:
+		return c.lock.lost
+	case c.lock.lease != nil, c.session == nil, !c.session.Saved():
 		return nil
 	}
-	if c.lease, err = c.db.Lock(ctx, c.session, c.response(http.StatusOK)); err != nil {
+	if c.lock.lease, err = c.db.Lock(ctx, c.session, c.response(http.StatusOK)); err != nil {
 		return fmt.Errorf("locking the session: %w", err)
 	}
 	return nil
@@ -78,27 +78,27 @@ func (cur *Current) WithLock(ctx context.Context, block func(context.Context) er
 	return errors.Join(err, c.saveNow(ctx, release))
 }
 
-// blockTurn returns the semaphore for a block that begins in ctx.
+// blockTurn returns the semaphore that a block must acquire: that of the enclosing block in ctx, or else the request's.
 func (c *requestState) blockTurn(ctx context.Context) chan struct{} {
 	if turn, nested := ctx.Value(blockKey{c}).(chan struct{}); nested {
 		return turn
 	}
-	c.outerOnce.Do(func() { c.outerTurn = make(chan struct{}, 1) })
-	return c.outerTurn
+	c.lock.outerOnce.Do(func() { c.lock.outerTurn = make(chan struct{}, 1) })
+	return c.lock.outerTurn
 }
 
 // enterBlock begins a locked block, and reports whether the lock is that block's to release.
 func (c *requestState) enterBlock() (release bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.blocks++
-	return c.lease == nil
+	c.lock.blocks++
+	return c.lock.lease == nil
 }
 
 func (c *requestState) leaveBlock(release bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.blocks--
+	c.lock.blocks--
 	if release {
 		c.unlock()
 	}
@@ -107,12 +107,12 @@ func (c *requestState) leaveBlock(release bool) {
 // limitHold gives up a lock that the request has held for too long. The caller must hold c.mu.
 func (c *requestState) limitHold(now time.Time) {
 	switch {
-	case c.lease == nil:
-	case c.lockedSince.IsZero():
-		c.lockedSince = now
-	case now.Sub(c.lockedSince) >= maxHold:
-		c.lockErr = fmt.Errorf("%w: the request has held it for %s", ErrLockLost, maxHold)
-		lease := c.lease
+	case c.lock.lease == nil:
+	case c.lock.since.IsZero():
+		c.lock.since = now
+	case now.Sub(c.lock.since) >= maxHold:
+		c.lock.lost = fmt.Errorf("%w: the request has held it for %s", ErrLockLost, maxHold)
+		lease := c.lock.lease
 		c.db.Background(sessiondb.SaveTimeout, func(ctx context.Context) {
 			_ = lease.Release(ctx) // on failure the lease expires
 		})

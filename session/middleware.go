@@ -16,7 +16,6 @@ type exchange struct {
 	request http.Request // with the exchange as its context
 	writer  responseWriter
 	current requestState
-	session sessiondb.Session // see requestState.spare
 }
 
 // Value implements context.Context.
@@ -51,9 +50,9 @@ func (m *Manager) Serve(w http.ResponseWriter, r *http.Request, next http.Handle
 		return
 	}
 	e := &exchange{Context: r.Context()}
-	e.current = requestState{
+	e.current.arrival = arrival{
 		db: bound.DB, readOnly: bound.Policy.ReadOnly(r), request: r, cookies: r.Header["Cookie"], tenant: bound,
-		routed: &e.request, writer: &e.writer, spare: &e.session,
+		routed: &e.request, writer: &e.writer,
 	}
 	e.current.state = &e.current
 	if err := e.current.arrive(); err != nil {
@@ -81,7 +80,7 @@ func enclosing(m *sessiondb.Manager, r *http.Request) *requestState {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.over {
+	if c.responded {
 		return nil
 	}
 	return c

@@ -24,18 +24,18 @@ import (
 type responseWriter struct {
 	to      http.ResponseWriter
 	current *requestState
-	room    [2]string   // for limitCaches
-	outer   http.Header // if shared: the headers on arrival, which an error page keeps
+	room    [2]string   // memory for the header values of limitCaches
+	outer   http.Header // the headers that outer middleware has set, which an error page keeps; only if shared is set
 
 	sending sync.Mutex // guards the next three fields, and serializes writes to the client
-	settled bool       // the session has been saved or abandoned
+	settled bool       // the final save has run, or will never run
 	begun   bool       // the header has been sent
 	err     error      // the save error; if set, the handler's output is discarded
 
 	mu       sync.Mutex  // guards the fields below; writing closed also requires sending
 	header   http.Header // the handler's headers, sent when the response starts; allocated lazily
 	shared   bool        // header is the underlying writer's own map
-	personal bool        // the session is settled, and the response may depend on it
+	personal bool        // after the final save: the handler has used the session
 	closed   bool
 }
 
@@ -75,8 +75,8 @@ func (w *responseWriter) sendStatus(status int, do func() error) error {
 	return err
 }
 
-// prepare saves the session, unless it is settled, and brings the unsent header up to date. The caller must hold
-// w.sending.
+// prepare runs the final save, unless that has happened, and brings the unsent header up to date. The caller must
+// hold w.sending.
 func (w *responseWriter) prepare(status int) {
 	if w.begun {
 		return
@@ -89,7 +89,7 @@ func (w *responseWriter) prepare(status int) {
 		}
 		w.settle(o)
 	}
-	personal := w.current.wasUsed() // a framework's error handler may read a session that is already settled
+	personal := w.current.wasUsed() // a framework's error handler may read the session after the final save
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.personal = personal

@@ -12,7 +12,7 @@ import (
 
 // This file ends a request: it saves the session, releases the lock and decides on the cookie.
 
-// outcome determines the response's cookie.
+// outcome says whether the response sets the session cookie, and for which session.
 type outcome struct {
 	setCookie bool
 	session   *sessiondb.Session // nil clears the cookie
@@ -26,9 +26,9 @@ func (c *requestState) saveLast(ctx context.Context, status int) (outcome, error
 		err = nil
 	}
 	if c.session != nil && c.session.LastSave().Outcome == sessiondb.Dropped {
-		c.session.Discard() // or finish would take the changes for late ones
+		c.session.Discard() // or finish would report the dropped changes as made after the response
 	}
-	if c.loadErr != nil && !c.loadReported { // the handler took the visitor for one without a session
+	if c.stage == failed {
 		err = c.loadErr
 	}
 	missed := c.finish() && err == nil
@@ -42,17 +42,18 @@ func (c *requestState) saveLast(ctx context.Context, status int) (outcome, error
 // abandon ends the request without a final save.
 func (c *requestState) abandon() outcome {
 	c.mu.Lock()
-	if !c.over {
+	if !c.responded {
 		c.finish()
 	}
 	c.mu.Unlock()
 	return c.outcome(c.request.Context())
 }
 
-// outcome is valid once the request is over.
+// outcome decides on the cookie, after the final save. If another tab has logged in meanwhile, it sends none, because
+// this request's cookie would overwrite that of the login.
 func (c *requestState) outcome(ctx context.Context) outcome {
 	c.mu.Lock()
-	o := outcome{setCookie: c.wrote}
+	o := outcome{setCookie: c.setCookie}
 	if c.session != nil && c.session.Saved() {
 		o.session = c.session
 	}
@@ -64,11 +65,11 @@ func (c *requestState) outcome(ctx context.Context) outcome {
 // finish disables further saves and releases the lock, since the response may stream indefinitely. It reports whether
 // another goroutine has modified the session since the last save.
 func (c *requestState) finish() (missed bool) {
-	c.over = true
-	c.tracking.Stop()
+	c.responded = true
+	c.keeper.tracking.Stop()
 	c.unlock()
-	if c.active && c.session != nil && c.session == c.visited { // after the save, which may have recorded the access
-		c.db.Touch(c.session, c.lastUse)
+	if c.session != nil && c.session == c.visited { // resets the idle timeout, unless the save has done so
+		c.db.Touch(c.session, c.keeper.lastUse)
 	}
 	return c.session != nil && c.session.Seal(c)
 }
@@ -86,8 +87,8 @@ func (c *requestState) save(ctx context.Context, req sessiondb.Request) error {
 		c.discard(ErrReadOnly)
 		return ErrReadOnly
 	}
-	if err := c.lockErr; err != nil {
-		c.lockErr = nil
+	if err := c.lock.lost; err != nil {
+		c.lock.lost = nil
 		c.discard(err)
 		return err
 	}
@@ -99,15 +100,15 @@ func (c *requestState) save(ctx context.Context, req sessiondb.Request) error {
 			c.discard(err)
 			return err
 		}
-		c.wrote = c.wrote || s.Version() != before
+		c.setCookie = c.setCookie || s.Version() != before
 	}
-	if ended := c.ended; ended != nil {
+	if ended := c.next.ended; ended != nil {
 		if err := c.deleteAll(ctx, ended); err != nil {
 			c.discard(err)
 			return err
 		}
-		c.ended = nil
-		c.wrote = true
+		c.next.ended = nil
+		c.setCookie = true
 	}
 	return nil
 }
@@ -138,29 +139,33 @@ func (c *requestState) deleteCookies(ctx context.Context, except string) error {
 
 // discard drops the changes that could not be saved. The visitor keeps the stored session, unless err is ErrGone.
 func (c *requestState) discard(err error) {
-	if c.ended != nil {
-		c.session, c.ended = c.ended, nil
+	if c.next.ended != nil {
+		c.session = c.next.ended
+		c.next.ended = nil
 	}
-	c.login = nil
+	c.next.login = nil
 	switch {
 	case c.session == nil:
 	case !c.session.Discard():
 		c.session = nil
-	case errors.Is(err, ErrLoggedOut) && !c.db.Rotated(c.context(), c.session): // that was an earlier session
+	case errors.Is(err, ErrLoggedOut) && !c.db.Rotated(c.context(), c.session):
+		// The logout ended a session that this request had loaded earlier. Its present one is still live.
 	case errors.Is(err, ErrGone):
 		c.session.Hide()
 	}
 }
 
 func (c *requestState) commit(ctx context.Context, s *sessiondb.Session, req sessiondb.Request) error {
-	if login := c.login; login != nil {
-		c.login = nil
-		login.Remember = c.persist
+	if login := c.next.login; login != nil {
+		c.next.login = nil
+		login.Remember = c.next.remember
 		login.Response = req.Response
 		_, err := c.db.Rotate(ctx, s, *login)
 		return err
 	}
-	if !s.Saved() && c.visited == nil && !c.wrote { // the cookie had no session, and the handler has not logged out
+	if !s.Saved() && c.visited == nil && !c.setCookie {
+		// The cookie had no session, and the handler has not logged out. If another tab's login has just replaced that
+		// cookie, a new session would overwrite the login's cookie in the browser.
 		if err := c.db.CheckNotReplaced(ctx, s, c.began, req.Response); err != nil {
 			return err
 		}
@@ -171,21 +176,25 @@ func (c *requestState) commit(ctx context.Context, s *sessiondb.Session, req ses
 
 // unlock releases the lock unless the save already did.
 func (c *requestState) unlock() {
-	if c.lease == nil {
+	if c.lock.lease == nil {
 		return
 	}
-	_ = c.lease.Release(context.Background()) // on failure the lease expires
+	_ = c.lock.lease.Release(context.Background()) // on failure the lease expires
 	if c.session != nil {
 		c.session.DropLease()
 	}
-	c.lease = nil
-	c.lockedSince = time.Time{}
+	c.lock.lease = nil
+	c.lock.since = time.Time{}
 }
 
 // unsaved reports whether there is anything to save.
-func (c *requestState) unsaved() bool { return c.ended != nil || c.sessionUnsaved() }
+func (c *requestState) unsaved() bool { return c.next.ended != nil || c.sessionUnsaved() }
 
 func (c *requestState) sessionUnsaved() bool {
-	s := c.session
-	return s != nil && (s.Pending() || c.login != nil && (c.login.User != "" || s.Saved()))
+	s, login := c.session, c.next.login
+	if s == nil {
+		return false
+	}
+	rotates := login != nil && (login.User != "" || s.Saved()) // a session that was never saved has no ID to replace
+	return rotates || s.Pending()
 }

@@ -85,7 +85,7 @@ func (u *lockedUpload) setReading(reading bool) {
 	defer c.mu.Unlock()
 	u.reading = reading
 	if !reading && u.yielded != 0 {
-		c.lockErr = u.lockAgain()
+		c.lock.lost = u.lockAgain()
 		u.yielded = 0
 	}
 }
@@ -96,10 +96,10 @@ func (u *lockedUpload) yield() {
 	c := u.current
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if !u.reading || c.lease == nil || c.session == nil {
+	if !u.reading || c.lock.lease == nil || c.session == nil {
 		return
 	}
-	if c.blocks == 0 && !c.session.HasReadAttributes() {
+	if c.lock.blocks == 0 && !c.session.HasReadAttributes() {
 		u.yielded = c.session.Version()
 		c.unlock()
 	}
@@ -108,11 +108,11 @@ func (u *lockedUpload) yield() {
 // lockAgain reacquires the lock when the upload resumes.
 func (u *lockedUpload) lockAgain() (err error) {
 	c := u.current
-	if c.over || c.session == nil || c.lease != nil {
+	if c.responded || c.session == nil || c.lock.lease != nil {
 		return nil
 	}
 	readUnlocked := c.session.HasReadAttributes() // by another goroutine of the handler
-	c.lease, err = c.db.Lock(u.ctx, c.session, c.response(0))
+	c.lock.lease, err = c.db.Lock(u.ctx, c.session, c.response(0))
 	outdated := err == nil && readUnlocked && c.session.Version() != u.yielded
 	if outdated || errors.Is(err, ErrConflict) {
 		err = fmt.Errorf("%w: another request modified the session", ErrLockLost)
@@ -122,8 +122,6 @@ func (u *lockedUpload) lockAgain() (err error) {
 	}
 	// The handler goes on, but cannot save. As after a failed load, it must see nothing that it could spend.
 	c.session.Hide()
-	c.used = true
-	c.loadErr = fmt.Errorf("relocking the session after the upload stalled for %s: %w", maxStall, err)
-	c.loadReported = false
+	c.failLoad(fmt.Errorf("relocking the session after the upload stalled for %s: %w", maxStall, err))
 	return c.loadErr
 }

@@ -185,14 +185,14 @@ func (cur *Current) pop(key string, accept func(sessiondb.Value) error) (found b
 		case s == nil: // another goroutine has logged out
 		case c.readOnly:
 			err = ErrReadOnly
-		case c.lockErr != nil:
-			err = c.lockErr
+		case c.lock.lost != nil:
+			err = c.lock.lost
 		default:
 			ctx, cancel := context.WithTimeout(context.WithoutCancel(c.request.Context()), c.db.SaveTimeoutWithLock())
 			defer cancel()
 			before := s.Version()
 			found, err = c.db.Pop(ctx, s, key, c.response(0), accept)
-			c.wrote = c.wrote || s.Version() != before
+			c.setCookie = c.setCookie || s.Version() != before
 		}
 	})
 	return found, cmp.Or(late, err)

@@ -35,23 +35,23 @@ func (cur *Current) Load(ctx context.Context) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.access(ctx)
-	c.loadReported = true
-	return c.loadErr
+	return c.reportLoad()
 }
 
-// loadForLogout is like Load, but no other traffic can shed its reads. It repeats an earlier load that was shed,
-// or that could not tell whether the session had expired.
+// loadForLogout is like Load, but its reads have priority, so that a user can log out of an overloaded node. If an
+// earlier load of this request has failed because of overload or a wrong clock, it tries again.
 func (c *requestState) loadForLogout(ctx context.Context) error {
 	c.mu.Lock()
-	if (errors.Is(c.loadErr, store.ErrOverloaded) || errors.Is(c.loadErr, record.ErrClockSkew)) && !c.over {
-		c.used = false
-		c.spare = new(sessiondb.Session)
+	repeatable := errors.Is(c.loadErr, store.ErrOverloaded) || errors.Is(c.loadErr, record.ErrClockSkew)
+	if repeatable && c.tenant.TenantErr == nil && !c.responded {
+		c.stage = unloaded
+		c.loadErr = nil
 	}
 	c.mu.Unlock()
 	return c.Load(sessiondb.ForLogout(ctx))
 }
 
-// arrive is called before the handler runs. It loads and locks the session of an exclusive request, whose handler must
+// arrive is called before the handler runs. On a locked path, it locks and loads the session, because the handler must
 // not run without the lock.
 func (c *requestState) arrive() error {
 	c.mu.Lock()
@@ -60,25 +60,25 @@ func (c *requestState) arrive() error {
 		return c.tenant.TenantErr
 	}
 	if c.tenant.TenantErr != nil || len(c.cookies) == 0 {
-		c.spare = nil
+		c.stage = ready
 		return nil
 	}
-	c.lastUse = c.db.Now()
-	c.began = c.db.Begin(c.lastUse)
+	c.keeper.lastUse = c.db.Now()
+	c.began = c.db.Begin(c.keeper.lastUse)
 	if c.exclusive(c.request, c.readOnly) {
-		s, outdated, err := c.load(c.request.Context(), c.spare, true)
+		s, outdated, err := c.load(c.request.Context(), &c.storage, true)
 		if err != nil {
 			return err
 		}
 		c.attach(s, outdated)
-		c.active = true
+		c.stage = ready
 	}
-	c.keepAlive(c.lastUse)
-	c.db.Track(c, &c.tracking)
+	c.keepAlive(c.keeper.lastUse)
+	c.db.Track(c, &c.keeper.tracking)
 	return nil
 }
 
-// exclusive reports whether r locks its session.
+// exclusive reports whether r locks its session before its handler runs, as on a locked path.
 func (c *requestState) exclusive(r *http.Request, readOnly bool) bool {
 	if readOnly || c.tenant.Policy.Exclusive == nil {
 		return !readOnly && c.db.Locking() == sessiondb.Exclusive
@@ -86,62 +86,75 @@ func (c *requestState) exclusive(r *http.Request, readOnly bool) bool {
 	return c.tenant.Policy.Exclusive(r)
 }
 
-// access marks the response as personalized, and loads the session on first use. A failed load is final, so that the
-// request sees one state throughout. The caller must hold c.mu.
+// access is called whenever the handler uses the session. The first call loads it, and from then on shared caches must
+// not store the response. A failed load is not repeated, or the handler could see a guest first and a user later. The
+// caller must hold c.mu.
 func (c *requestState) access(ctx context.Context) {
-	if c.used {
+	if c.stage.used() {
 		return
 	}
-	c.used = true
-	c.active = true
-	c.loadErr = c.tenant.TenantErr
-	if c.spare != nil {
-		s, outdated, err := c.load(ctx, c.spare, false)
-		if err != nil && ctx.Err() != nil { // a client that disconnects loses no change, and no logout
-			detached, cancel := context.WithTimeout(context.WithoutCancel(ctx), sessiondb.SaveTimeout)
-			defer cancel()
-			s, outdated, err = c.load(detached, c.spare, false)
-		}
-		if s == nil && err == nil && c.visited != nil { // the request has outlasted the tombstone; see pin
-			s = c.visited
-			s.Hide()
-		}
-		c.attach(s, outdated)
-		if err != nil {
-			c.loadErr = fmt.Errorf("loading the session: %w", err)
-		}
+	err := c.tenant.TenantErr
+	if c.stage.needsLoad() {
+		err = c.loadOnFirstUse(ctx)
+	}
+	c.stage = inUse
+	if err != nil {
+		c.failLoad(err)
 	}
 	switch {
 	case c.visited == nil:
-	case c.over:
+	case c.responded:
 		c.db.Touch(c.visited, c.db.Now())
 		c.visited.Seal(c)
 	default:
-		c.keepAlive(c.lastUse)
+		c.keepAlive(c.keeper.lastUse)
 	}
 }
 
+// loadOnFirstUse loads and attaches the session of the request's cookies. The caller must hold c.mu.
+func (c *requestState) loadOnFirstUse(ctx context.Context) error {
+	s, outdated, err := c.load(ctx, &c.storage, false)
+	if err != nil && ctx.Err() != nil { // a client that disconnects loses no change, and no logout
+		detached, cancel := context.WithTimeout(context.WithoutCancel(ctx), sessiondb.SaveTimeout)
+		defer cancel()
+		s, outdated, err = c.load(detached, &c.storage, false)
+	}
+	if s == nil && err == nil && c.visited != nil {
+		// pin found this slow request's session, which has since ended and been removed. The handler gets an empty
+		// session that cannot be saved. Otherwise it would start a new one, as if the visitor had never had any.
+		s = c.visited
+		s.Hide()
+	}
+	c.attach(s, outdated)
+	if err != nil {
+		return fmt.Errorf("loading the session: %w", err)
+	}
+	return nil
+}
+
 // pin finds the session of a slow request that has not used it yet, so that Tick can keep it alive. The handler never
-// sees this view: its first use loads the session like any other. The caller must hold c.mu.
+// sees these values, which may be old by then: its first use loads the session again. The caller must hold c.mu.
 func (c *requestState) pin() {
-	c.pinning = c.db.Background(sessiondb.SaveTimeout, func(ctx context.Context) {
-		s, _, _ := c.load(ctx, new(sessiondb.Session), false) // the first use reports a lasting error
+	started := c.db.Background(sessiondb.SaveTimeout, func(ctx context.Context) {
+		s, _, _ := c.load(ctx, new(sessiondb.Session), false) // if it fails again, the handler learns of it
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		if c.spare != nil {
+		if c.stage.needsLoad() {
 			c.visited = s
 		}
 	})
+	if started {
+		c.stage = pinned
+	}
 }
 
 // attach makes s, which may be nil, the session of the request. The caller must hold c.mu.
 func (c *requestState) attach(s *sessiondb.Session, outdated bool) {
-	c.spare = nil
 	c.session = s
 	c.visited = s
-	c.wrote = outdated
+	c.setCookie = outdated
 	if s != nil && s.Held() != nil {
-		c.lease = s.Held()
+		c.lock.lease = s.Held()
 		c.watchUpload(c.request)
 	}
 }
@@ -153,7 +166,7 @@ func (cur *Current) Tenant() string {
 		return ""
 	}
 	if c.tenant.TenantErr != nil {
-		c.use() // fails the request, whose response depends on the tenant
+		c.use() // counts as a failed load, so an error page replaces a response that lacks its tenant
 		return ""
 	}
 	return c.db.TenantName()
@@ -171,7 +184,7 @@ func (c *requestState) context() context.Context {
 func (c *requestState) wasUsed() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.used
+	return c.stage.used()
 }
 
 // tokens appends up to maxCookies of the request's session cookies to found. Unlike Request.CookiesNamed, it does not
@@ -217,15 +230,15 @@ func (c *requestState) load(
 			spare = new(sessiondb.Session)
 		default:
 			c.db.Adopt(ctx, s)
-			// The new cookie may carry a lower version than the client has seen. At worst the client gets one stale
-			// read per change of owner.
+			// If a sticky session has moved to this node, the browser gets a new cookie. Its version may be lower than
+			// the last that the browser has seen, which allows at most one stale read per move.
 			return s, c.db.Outdated(s, token, c.tenant.Policy.Level), nil
 		}
 	}
 	return replaced, false, nil
 }
 
-// visit loads the session of one cookie, and locks it if the request is exclusive.
+// visit loads the session of one cookie. If exclusive is set, it locks the session first.
 func (c *requestState) visit(
 	ctx context.Context, spare *sessiondb.Session, token sessiondb.Token, exclusive bool,
 ) (*sessiondb.Session, error) {
@@ -249,7 +262,7 @@ func (c *requestState) visit(
 // keepAlive touches the request's session if it is about to expire. The caller must hold c.mu.
 func (c *requestState) keepAlive(now time.Time) {
 	if s := cmp.Or(c.session, c.visited); s != nil && s.Saved() {
-		c.lastUse = now
+		c.keeper.lastUse = now
 		c.db.KeepAlive(s, now)
 	}
 }
@@ -261,15 +274,15 @@ func (c *requestState) Tick() {
 	}
 	defer c.mu.Unlock()
 	now := c.db.Now()
-	if c.spare != nil && !c.pinning && now.Sub(c.lastUse) >= sessiondb.TickEvery {
+	if c.stage == unloaded && now.Sub(c.keeper.lastUse) >= sessiondb.TickEvery {
 		c.pin()
 	}
 	c.keepAlive(now)
 	c.limitHold(now)
-	if s := cmp.Or(c.session, c.visited); c.ticked && s != nil && s.Saved() {
+	if s := cmp.Or(c.session, c.visited); c.keeper.ticked && s != nil && s.Saved() {
 		c.db.KeepLatestAlive(s, now)
 	}
-	c.ticked = true
+	c.keeper.ticked = true
 }
 
 // LateChange reports a change that will not be saved.

@@ -57,12 +57,12 @@ func (cur *Current) Watch(ctx context.Context) (context.Context, context.CancelF
 func (c *requestState) awaitSession(ctx context.Context) (s *sessiondb.Session, id string) {
 	for {
 		c.mu.Lock()
-		s, over := c.session, c.over
+		s, responded := c.session, c.responded
 		c.mu.Unlock()
 		if s != nil && s.Saved() {
 			return s, s.ID()
 		}
-		if over || clock.Sleep(ctx, sessiondb.TickEvery) != nil {
+		if responded || clock.Sleep(ctx, sessiondb.TickEvery) != nil {
 			return nil, ""
 		}
 	}

@@ -22,7 +22,8 @@ func (s *Store) noteUser(loaded *view, values map[any]any) {
 	if s.User == nil {
 		return
 	}
-	// The values lack a bound user if they are undecodable. Saving them is then a logout.
+	// If the stored values cannot be decoded, they name no user, although the node knows one. Saving the empty session
+	// is then a logout of that user.
 	loaded.user = cmp.Or(s.User(values), loaded.session.User())
 	if loaded.user != loaded.session.User() {
 		loaded.unbound = loaded.user
@@ -52,7 +53,8 @@ func (v *view) save(ctx context.Context, db *sessiondb.Manager, req sessiondb.Re
 	case v.logsOut(user):
 		login.Unbind = true
 	case renew && (user == "" || user == v.unbound):
-		// To klatch, an unbound user would be new, and so could log in despite another request's logout.
+		// The session may name a user whom the node never knew. If this renewal passed that name, the node would take
+		// it for a first login, and allow it even after another request's logout.
 		login.Unnamed = true
 	default:
 		login.User = user

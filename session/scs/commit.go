@@ -31,7 +31,8 @@ func (c *commit) create(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	// An import commits outside a request, and a renewal may be a login.
+	// Only a visitor's first session counts as a first visit: not an import, which runs outside any request, and not
+	// a renewed token, which may be a login.
 	draft.FirstVisit = ctx.Value(http.ServerContextKey) != nil && !renews
 	made, err := c.db.Start(draft)
 	if err != nil {
@@ -60,8 +61,9 @@ func (c *commit) remember(ctx context.Context, saved *sessiondb.Session) {
 
 // draft describes the session for a new token, and reports whether it has values of the request's previous session.
 //
-// RenewToken reaches the store as a delete and a create with the old values, any of which may stand for the user. If
-// another request has deleted the old session too, that may have been a logout, so the proof makes the create fail.
+// scs's RenewToken deletes the old session, and then creates one with the same values. Suppose that Ann logs out in
+// another tab meanwhile: the new session would log her in again. So the draft carries the old session's proof, which
+// tells the node what this request has read. The node then refuses the creation.
 func (c *commit) draft(ctx context.Context) (draft sessiondb.Draft, renews bool, err error) {
 	draft = sessiondb.Draft{Secret: sessiondb.Secret(c.known.token), User: c.own.user}
 	previous, found := c.store.requests.lastDeleted(ctx)
@@ -77,7 +79,9 @@ func (c *commit) draft(ctx context.Context) (draft sessiondb.Draft, renews bool,
 	}
 	draft.Proof = previous.proof
 	if c.own.user == previous.user && !previous.bound {
-		draft.User = "" // to klatch, that user would be new, and so could log in despite another request's logout
+		// The values name a user, but the node never knew that user. It would take this renewal for a first login, and
+		// allow it even after another request's logout.
+		draft.User = ""
 	}
 	// Unless this request may be a logout, the old token leads to the new one, so that others can renew or destroy it.
 	keepsUser := c.own.user != "" && c.own.user == previous.user
@@ -127,8 +131,9 @@ func (c *commit) validateTransition(known loadedSession, last *sessiondb.Session
 	return result, err
 }
 
-// refusedError is a lost race that has refused a commit. A page's changes are to be dropped instead, but scs passes the
-// HTTP request only to ErrorFunc. So ErrorFunc repeats the commit, and says what the response is.
+// refusedError is the error of a commit that has lost a race. If the request is a GET or HEAD, it should be served
+// without its changes instead of failing. But scs shows the HTTP request only to ErrorFunc, not to its store. So
+// ErrorFunc calls repeat, which tries the commit again with the request's method and status.
 type refusedError struct {
 	error
 	repeat func(sessiondb.Response) error
@@ -143,7 +148,7 @@ func (c *commit) save(ctx context.Context) error {
 		c.db.NoteConflict(unknownRoute, &result, err)
 		return err
 	}
-	// The refusal is final if the request ends without a call of ErrorFunc.
+	// The conflict is counted when ErrorFunc repeats the commit, or else when the request ends.
 	cancelCount := context.AfterFunc(ctx, func() { c.db.NoteConflict(unknownRoute, &result, err) })
 	return &refusedError{err, func(response sessiondb.Response) error {
 		result, err := c.trySave(ctx, response)
