@@ -1,9 +1,7 @@
 """Users' names, and the calls that list and end a user's sessions. Those take a name that valid_user has returned."""
 
-import functools
 import hashlib
 import json
-import logging
 from dataclasses import dataclass
 from datetime import datetime
 from urllib.parse import quote
@@ -11,8 +9,6 @@ from uuid import UUID
 
 from .client import Client
 from .remote import RemoteSession
-
-logger = logging.getLogger("klatch")
 
 
 @dataclass(frozen=True)
@@ -28,25 +24,6 @@ class UserSession:
 def is_user_id(value: object) -> bool:
     """Report whether a value can name a user. Any other object's str() may change, or be the same for all users."""
     return isinstance(value, str | int | UUID) and not isinstance(value, bool) and value != ""
-
-
-def user_named_by(value: object, setting: str, site: str = "") -> str:
-    """Return the API's name for the value that a setting has found in a session, or "" if it names no user."""
-    if is_user_id(value):
-        return valid_user(str(value), site)
-    if value:
-        _warn_of_unnamed_user(type(value).__name__, setting)
-    return ""
-
-
-@functools.cache
-def _warn_of_unnamed_user(type_name: str, setting: str) -> None:
-    logger.warning(
-        "A session's user is a %s, not a str, an int or a UUID, so such sessions cannot be listed or logged out by "
-        "user. The setting %s can be a function that finds the user's ID in the session.",
-        type_name,
-        setting,
-    )
 
 
 def valid_user(name: str, site: str = "") -> str:

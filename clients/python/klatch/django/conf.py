@@ -1,6 +1,7 @@
 """The KLATCH setting, and the client of this process."""
 
 import functools
+import logging
 from typing import Any
 from uuid import UUID
 
@@ -14,7 +15,7 @@ from django.views.decorators.debug import sensitive_variables
 from ..client import Client, Response
 from ..options import new_client, parse_options, settings_of
 from ..process import ProcessClients
-from ..users import user_named_by
+from ..users import is_user_id, valid_user
 from .schemas import MISSING_SITE, uses_django_tenants
 
 
@@ -52,7 +53,21 @@ def current_site() -> str:
 
 def user_of(data: dict[str, Any], site: str) -> str:
     """Return the API's name for the user who is logged in to a session, or an empty string."""
-    return user_named_by(get_options()["USER"](data), "KLATCH['USER']", site)
+    user = get_options()["USER"](data)
+    if is_user_id(user):
+        return valid_user(str(user), site)
+    if user:
+        _warn_of_unnamed_user(type(user).__name__)
+    return ""
+
+
+@functools.cache
+def _warn_of_unnamed_user(type_name: str) -> None:
+    logging.getLogger("klatch").warning(
+        "A session's user is a %s, not a str, an int or a UUID, so such sessions cannot be listed or logged out by "
+        "user. The setting KLATCH['USER'] can be a function that finds the user's ID in the session.",
+        type_name,
+    )
 
 
 class RedactedClient(Client):

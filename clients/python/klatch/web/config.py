@@ -9,7 +9,7 @@ from ..client import Client
 from ..cluster import Settings
 from ..options import Options, new_client, parse_options, settings_of
 from ..process import ProcessClients
-from ..users import is_user_id, user_named_by, valid_user
+from ..users import is_user_id, valid_user
 from .memory import MemoryClient
 
 User = str | int | UUID
@@ -43,11 +43,15 @@ class Config:
         return self._lock_paths.match(method, path) and not self._no_lock_paths.match(method, path)
 
     def user_of(self, data: dict[str, Any]) -> str:
-        """Return the API's name for the user who is logged in to a session, or an empty string."""
+        """Return the API's name for the user who is logged in to a session, or an empty string.
+
+        Raise TypeError for a value that is no ID, such as Authlib's userinfo. If that counted as a guest, the login
+        would keep the session's key, and whoever had planted the cookie would be logged in too.
+        """
         if self._user is None:
             return ""
         user = data.get(self._user) if isinstance(self._user, str) else self._user(data)
-        return user_named_by(user, self.user_setting)
+        return self.name_of(user) if user or is_user_id(user) else ""
 
     def name_of(self, user: User) -> str:
         """Return the API's name for a user. Any other object's str() may change, or be the same for all users."""
