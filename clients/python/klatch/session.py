@@ -284,6 +284,9 @@ class BaseSession(abc.ABC):
         self._known_key = None
         self._snapshot = None
 
+    def _discard_data(self) -> None:
+        self._get_data().clear()
+
     def _record_error(self, error: KlatchError) -> None:
         self.error = error
 
@@ -297,7 +300,7 @@ class BaseSession(abc.ABC):
                 self.remote.record_deletion()
                 self.remote.replaced = False  # a user's logout deletes even a newer cookie
                 self._record_deletion()
-                self._get_data().clear()
+                self._discard_data()
             elif error.outcome == "dropped" and ending is REQUEST and not self._logs_in():
                 self.lost_race = True
             else:

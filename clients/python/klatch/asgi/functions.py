@@ -23,7 +23,7 @@ def lock(request: HTTPConnection) -> Block:
 
 
 def rotate(request: HTTPConnection) -> None:
-    """Give the session a new ID at its next save. A change of user and session.clear() do that by themselves."""
+    """Give the session a new ID at its next save. A login and session.clear() do that by themselves."""
     _session_of(request).rotate()
 
 

@@ -43,7 +43,7 @@ def lock() -> Block:
 
 
 def rotate() -> None:
-    """Give the session a new ID at its next save. A change of user and session.clear() do that by themselves."""
+    """Give the session a new ID at its next save. A login and session.clear() do that by themselves."""
     _state_of(flask.session).rotate()
 
 

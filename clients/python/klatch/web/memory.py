@@ -75,12 +75,13 @@ class MemoryClient(Client):
             self._keep(lambda session: session["user"] != change["user"])
         now = datetime.now(UTC).isoformat()
         session = {"attributes": {}, "created": now, "idleSeconds": 60} | old
-        session |= {"id": id_of(change["secret"]), "user": change.get("user", ""), "bound": now}
+        session |= {"id": id_of(change["secret"]), "user": "", "bound": now}
         self._sessions[session["id"]] = session
         return self._save(session, change)
 
     def _save(self, session: Fields, change: Fields) -> Fields:
         session["attributes"] = apply_change(session["attributes"], change)
+        session["user"] = change.get("user", session["user"])
         session["idleSeconds"] = change.get("idle", session["idleSeconds"])
         session["version"] = str(next(self._versions))
         _touch(session)

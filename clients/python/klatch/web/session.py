@@ -114,7 +114,7 @@ class WebSession(BaseSession):
         if self.error or self.is_websocket or not self._is_loaded:
             return None
         if self._rotation_wanted or (self._would_save and self._needs_save()):
-            return Step(self._save_last, may_wait=not self._must_delete())
+            return Step(self._save_last, may_wait=not (self._logs_out() or self._must_delete()))
         if not self._would_save or not self.session_key or self.remote.replaced or self.remote.issued:
             return None
         if self._is_outdated() or self._is_renewal_due():
@@ -201,15 +201,19 @@ class WebSession(BaseSession):
         used = {key: value for key, value in data.items() if key in keys}
         return any(self._codec.diff(self._snapshot.attributes, used, set(), self._codec.names(keys)).values())
 
+    def _logs_out(self) -> bool:
+        """Report whether the request has removed the session's user."""
+        return bool(self.remote.user) and not self.user_name
+
     def _must_delete(self) -> bool:
-        """Report whether the request has logged out. Showing the last flash message is no logout."""
-        if self.remote.user:
-            return not self.user_name
+        """Report whether the request has ended the session. Showing the last flash message does not."""
+        if self._logs_out():
+            return self._needs_new_key() or not self._has_content
         return self._accesses.cleared and not self._has_content
 
     def _needs_new_key(self) -> bool:
         """Without a new key, whoever has planted the cookie would be logged in too. Many logins begin with clear()."""
-        return self._rotation_wanted or self._accesses.cleared or self.user_name != self.remote.user
+        return self._rotation_wanted or self._accesses.cleared or self.user_name not in ("", self.remote.user)
 
     def _save_last(self) -> None:
         self._save(self.status, REQUEST)
@@ -217,17 +221,21 @@ class WebSession(BaseSession):
 
     def _save(self, status: int | None, ending: object) -> None:
         self._check_writable()
+        if self._logs_out():
+            self._has_logged_out = True
         if self.session_key and self._must_delete():
-            self._save_logout()
+            self._end_session()
         if not self.session_key:
             self._start_session(ending)
         elif self._needs_new_key():
             self._check_rotatable()
             self._rotate({})
         else:
+            # A logout that only removes the user keeps the key too. After a double click, the browser ignores the
+            # first response, and the second request must still find its CSRF token with the old cookie.
             self._update(status, ending)
 
-    def _save_logout(self) -> None:
+    def _end_session(self) -> None:
         """Delete the session, and keep the remaining data for a new one if no other request has interfered.
 
         Otherwise parallel logouts would each copy a credit, or bring back one that a locked request is spending.
@@ -255,6 +263,7 @@ class WebSession(BaseSession):
 
     def _log_out(self) -> None:
         self._get_data()
+        self._has_logged_out = True
         self._delete()
         self._discard_data()
 
@@ -265,16 +274,17 @@ class WebSession(BaseSession):
 
     def _delete(self) -> str:
         """End the session, and return the result of RemoteSession.delete."""
-        has_user = bool(self.remote.user)
         earlier_error = self.error
         with self._calling():
             last_version = self.remote.delete()
         self.error = earlier_error
         self._record_deletion()
-        self._has_deleted = True
-        self._has_logged_out = has_user
         self.remote.replaced = False  # a logout deletes even a newer cookie
         return last_version
+
+    def _record_deletion(self) -> None:
+        super()._record_deletion()
+        self._has_deleted = True
 
     def _record_save(self) -> None:
         super()._record_save()
@@ -352,8 +362,8 @@ class WebBlock(LockedBlock):
     def begin(self) -> None:
         session = self.session
         session._check_writable()
-        if session.is_loaded and session.session_key and session._needs_new_key():
-            session._save(HTTPStatus.OK, ending=None)  # the new key is the one to lock
+        if session.is_loaded and session.session_key and (session._needs_new_key() or session._logs_out()):
+            session._save(HTTPStatus.OK, ending=None)  # a new key is the one to lock, and a logout must not wait
         super().begin()
 
 

@@ -10,10 +10,11 @@ from unittest import TestCase, mock
 import anyio.to_thread
 from fastapi import BackgroundTasks, FastAPI, Request, WebSocket
 from fastapi.responses import JSONResponse
+from fastapi.testclient import TestClient
 from starlette.exceptions import HTTPException
 from starlette.middleware import sessions as stock
 
-from klatch.asgi import SessionMiddleware, health, lock
+from klatch.asgi import SessionMiddleware, health, lock, sessions_of
 from klatch.client import Client
 
 from .. import NODE
@@ -161,7 +162,7 @@ class MiddlewareTests(TestCase):
         value = None
         self.call(self.app, "POST", "/later/user_id")
         self.browser.visit(increment).raise_for_status()
-        self.assertEqual(self.browser.data(), {"n": 1})
+        self.assertEqual(self.browser.data(), {"n": 1, "note": "bob", "user_id": None})
 
     def test_no_call_runs_on_the_event_loop(self):
         original = Client.call
@@ -288,6 +289,17 @@ class MiddlewareTests(TestCase):
         [device] = self.browser.visit(path="/devices", method="GET").json()
         self.browser.copy().visit(path=f"/devices/{device['id']}", method="DELETE")
         self.assertEqual(self.browser.data(), {})
+
+    def test_recipe_fills_a_session_without_a_node(self):
+        app = FastAPI()
+        app.add_middleware(SessionMiddleware, secret_key="test", user="user_id", https_only=True, in_memory=True)
+
+        @app.get("/")
+        async def show(request: Request):
+            return [dict(request.session), len(await sessions_of(request, "ann"))]
+
+        client = run_recipe("fastapi", "Tests without a node", app=app, Request=Request, TestClient=TestClient).client
+        self.assertEqual(client.get("/").json(), [{"user_id": "ann", "cart": ["tea"]}, 1])
 
     def test_recipe_refreshes_once(self):
         refresh = mock.AsyncMock(return_value={"expires_at": time.time() + 3600, "access_token": "new"})

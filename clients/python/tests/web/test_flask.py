@@ -35,6 +35,7 @@ from .sites import (
     pop,
     put,
     recipe,
+    rotate,
     run_recipe,
     unique,
 )
@@ -288,8 +289,24 @@ class FlaskLoginTests(TestCase):
             flask_login.logout_user()
 
         for ending in ([], [locked()]):
-            browser = self.browser.copy()
-            browser.visit(is_logged_in, browser.meanwhile(put(a=unique())), logout, *ending).raise_for_status()
+            browser = Browser(self.browser.site)
+            browser.visit(put(a=1), lambda web: flask_login.login_user(self.user, remember=True))
+            thief = browser.copy()
+            browser.visit(is_logged_in, thief.meanwhile(rotate), logout, *ending).raise_for_status()
+            self.assertEqual(browser.cookies, {})
+
+    def test_double_click_on_logout_passes_the_csrf_check(self):
+        def logout(web):
+            if web.session.get("csrf_token") != "token":  # as in Flask-WTF
+                flask.abort(400)
+            flask_login.logout_user()
+
+        for site in (FlaskSite(lambda app: None), self.browser.site):
+            site.app.login_manager.user_loader(self.recipe.load_user)
+            browser = Browser(site)
+            browser.visit(put(csrf_token="token"), lambda web: flask_login.login_user(self.user, remember=True))
+            browser.copy().visit(logout)  # the browser ignores the response to the first click
+            browser.visit(logout).raise_for_status()
             self.assertEqual(browser.visit(is_logged_in).results, [False])
 
     def test_refused_login_sets_no_remember_cookie(self):

@@ -16,7 +16,16 @@ from ..browser import crash, is_locked, recorded_calls
 from ..test_outages import outage
 from .sites import ASGISite, Browser, FlaskSite, clear, get, increment, locked, pop, put, rotate, unique
 
-LOGOUTS = ([clear], [pop("user")], [put(user=None)], [clear, put(note="bye")], [locked(clear)], [pop("user"), locked()])
+# The steps of a logout from a session with a cart, and what its old cookie finds afterwards.
+LOGOUTS = (
+    ([clear], {}),
+    ([pop("user")], {"cart": 1}),
+    ([put(user=None)], {"cart": 1, "user": None}),
+    ([clear, put(note="bye")], {}),
+    ([pop("user"), rotate], {}),
+    ([pop("user"), locked()], {"cart": 1}),
+    ([locked(clear)], {}),
+)
 
 
 class SequentialRules:
@@ -52,17 +61,19 @@ class SequentialRules:
             self.assertNotEqual(browser.cookies["session"], key)
             self.assertEqual(browser.data(), {"a": 1})
 
-    def test_logout_ends_stolen_cookie(self):
-        for steps, path in itertools.product(LOGOUTS, ("/page", "/locked")):
-            with self.subTest(logout=LOGOUTS.index(steps), path=path):
+    def test_logout_reaches_stolen_cookie(self):
+        for (steps, left), path in itertools.product(LOGOUTS, ("/page", "/locked")):
+            with self.subTest(logout=LOGOUTS.index((steps, left)), path=path):
                 browser = self.browser(user=self.user, cart=1)
                 thief = browser.copy()
                 browser.visit(*steps, path=path).raise_for_status()
                 self.assertIsNone(browser.data().get("user"))
-                self.assertEqual(thief.data(), {})
+                self.assertEqual(thief.data(), left)
+                self.assertEqual(browser.visit(lambda web: web.sessions_of(self.user)).results, [[]])
 
     def test_logout_keeps_the_remaining_keys(self):
-        for steps, path in itertools.product(([pop("user")], [locked(pop("user"))]), ("/page", "/locked")):
+        logouts = ([pop("user")], [locked(pop("user"))], [pop("user"), rotate], [locked(pop("user"), rotate)])
+        for steps, path in itertools.product(logouts, ("/page", "/locked")):
             browser = self.browser(user=self.user, n=0)
             browser.visit(locked(increment), *steps, put(note="bye"), path=path).raise_for_status()
             self.assertEqual(browser.data(), {"n": 1, "note": "bye"})
@@ -106,29 +117,43 @@ class Rules(SequentialRules):
 
     def test_slow_request_cannot_undo_logout(self):
         login = put(user=self.user)
-        endings = ([], [login], [put(a=1)], [rotate], [clear, login], [locked(increment)], [clear, locked(), login])
-        for logout, ending in itertools.product(LOGOUTS, endings):
-            with self.subTest(logout=LOGOUTS.index(logout), ending=endings.index(ending)):
+        deletion = [clear, locked(), login]  # a request from before a logout can still delete the session
+        endings = ([], [login], [put(a=1)], [rotate], [clear, login], [locked(increment)], deletion)
+        for (logout, left), ending in itertools.product(LOGOUTS, endings):
+            with self.subTest(logout=LOGOUTS.index((logout, left)), ending=endings.index(ending)):
                 browser = self.browser(user=self.user, cart=1)
                 thief = browser.copy()
                 response = thief.visit(get("user"), browser.meanwhile(*logout), *ending)
                 self.assertEqual(response.status_code, 409 if ending else 200)
-                self.assertEqual(thief.data(), {})
+                self.assertEqual(thief.data(), {} if ending is deletion else left)
 
     def test_nothing_keeps_a_logout_out(self):
-        for logout, other in itertools.product(LOGOUTS[:4], (put(cart=2), rotate, clear, pop("user"))):
-            with self.subTest(logout=LOGOUTS.index(logout), other=other):
+        for (logout, left), other in itertools.product(LOGOUTS[:-1], (put(cart=2), rotate, clear, pop("user"))):
+            with self.subTest(logout=LOGOUTS.index((logout, left)), other=other):
                 browser = self.browser(user=self.user, cart=1)
                 thief = browser.copy()
                 browser.visit(get("cart"), thief.meanwhile(other), *logout).raise_for_status()
                 self.assertEqual((browser.data().get("user"), thief.data().get("user")), (None, None))
+
+    def test_logout_waits_for_no_lock(self):
+        for logout, _ in LOGOUTS[:5]:
+            browser = self.browser(user=self.user, cart=1)
+            thief = browser.copy()
+            self.assertFalse(is_locked(thief.cookies["session"]))  # which takes the lock
+            browser.visit(*logout).raise_for_status()
+            self.assertEqual((browser.cookies, thief.data()), ({}, {}))
+
+    def test_logout_beside_a_timestamp_keeps_the_cart(self):
+        browser = self.browser(user=self.user, cart=1, last_activity=0)
+        browser.visit(put(last_activity=2), browser.meanwhile(put(last_activity=1)), pop("user")).raise_for_status()
+        self.assertEqual(browser.data(), {"cart": 1, "last_activity": 2})
 
     def test_parallel_logouts_copy_no_credit(self):
         def log_out(tab, steps):
             tab.visit(get("credit"), lambda web: loaded.wait(60), *steps).raise_for_status()
             return tab.data()
 
-        for steps in ([pop("user")], [clear, put(credit=1)], [pop("user"), locked()]):
+        for steps in ([pop("user"), rotate], [clear, put(credit=1)], [pop("user"), rotate, locked()]):
             browser = self.browser(user=self.user, credit=1)
             tabs = [browser.copy() for _ in range(4)]
             loaded = threading.Barrier(len(tabs))
@@ -139,15 +164,15 @@ class Rules(SequentialRules):
     def test_logout_after_a_merged_save_brings_back_no_spent_credit(self):
         browser = self.browser(user=self.user, credit=1)
         spend = browser.meanwhile(put(credit=0))
-        browser.visit(get("user"), spend, lambda web: web.logout_others(), pop("user")).raise_for_status()
+        browser.visit(get("user"), spend, lambda web: web.logout_others(), pop("user"), rotate).raise_for_status()
         self.assertEqual((browser.cookies, browser.data()), ({}, {}))
 
     def test_failed_creation_fails_a_login_but_no_logout(self):
         outage_at_creation = mock.patch.object(RemoteSession, "create", side_effect=KlatchError("unavailable", "", 503))
         for steps, status in (
-            ([pop("user")], 200),
+            ([pop("user"), rotate], 200),
             ([clear, put(note="bye")], 200),
-            ([locked(pop("user")), put(note="bye")], 200),
+            ([locked(pop("user"), rotate), put(note="bye")], 200),
             ([lambda web: web.logout_everywhere(self.user), put(note="bye")], 200),
             ([locked(clear), put(user=self.user)], 503),
         ):
