@@ -31,8 +31,8 @@ func (c *commit) create(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	// Only a visitor's first session counts as a first visit: not an import, which runs outside any request, and not
-	// a renewed token, which may be a login.
+	// A first visit may be a crawler's, so its session ends early while space is scarce. That must not happen to an
+	// import, which runs outside any request, or to a renewed token, which may be a login.
 	draft.FirstVisit = ctx.Value(http.ServerContextKey) != nil && !renews
 	made, err := c.db.Start(draft)
 	if err != nil {
