@@ -27,6 +27,7 @@ import java.util.UUID;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.concurrent.CyclicBarrier;
 import java.util.concurrent.Future;
 import java.util.concurrent.atomic.AtomicReference;
 import java.util.stream.Stream;
@@ -273,6 +274,38 @@ abstract class SpringSessionFixture extends ClusterFixture {
         assertEquals("user", read(browser, "role"));
         assertEquals(1, read(browser, "seen"));
         assertNull(read(browser, "demoted"));
+    }
+
+    @Test
+    void actionsWithAnAttributeEachAllSucceed() throws Exception {
+        post(this::logIn);
+        List<String> names = List.of("a", "b", "c", "d");
+        var loaded = new CyclicBarrier(names.size());
+        var pages = new ArrayList<Future<Browser.Page>>();
+        for (String name : names) {
+            Step step = session -> {
+                session.id();
+                loaded.await();
+                session.set(name, 1);
+            };
+            pages.add(Browser.inBackground(() -> send(browser.copy(), "POST", "/", step)));
+        }
+        for (Future<Browser.Page> page : pages) {
+            assertEquals(200, page.get().status());
+        }
+        post(session -> assertTrue(find(session.id()).getAttributeNames().containsAll(names)));
+    }
+
+    @Test
+    void readsAreValidatedAcrossAChangeOfId() throws Exception {
+        post(session -> session.set("account", "mallory"));
+        Step replaceAccount = other -> {
+            other.set("account", "ann");
+            other.changeId();
+        };
+        Step verify = session -> session.set("verified", true);
+        assertEquals(409, overlap("POST", session -> session.get("account"), replaceAccount, verify));
+        assertNull(read(browser, "verified"));
     }
 
     @Test
