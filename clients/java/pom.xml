@@ -393,8 +393,8 @@
                 <configuration>
                   <target>
                     <sync todir="${sources}">
-                      <!-- Spring Security 5 has no OpenID Connect logout. The repositories need Spring Session 3. -->
-                      <fileset dir="src" includes="**/*.java" excludes="**/*Oidc*,**/spring/session/*,**/SpringSession*"/>
+                      <!-- Spring Security 5 has no OpenID Connect logout. The repositories need Spring Session 3, and AOT Spring 6. -->
+                      <fileset dir="src" includes="**/*.java" excludes="**/*Oidc*,**/spring/session/*,**/SpringSession*,**/SpringAot*"/>
                     </sync>
                     <replace dir="${sources}" token="jakarta." value="javax." encoding="UTF-8"/>
                   </target>

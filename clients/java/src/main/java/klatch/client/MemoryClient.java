@@ -28,10 +28,14 @@ public final class MemoryClient extends Client {
     private static final Pattern SESSION_PATH =
             Pattern.compile("/v1/session(s/(?<id>[\\w-]+))?(/(?<action>\\w+))?(\\?.*)?");
     private static final Pattern USER_PATH = Pattern.compile("/v1/users/([^/]+)/sessions");
+    private static final Pattern DOCUMENT_PATH = Pattern.compile("/v1/documents/([^/?]+)(\\?.*)?");
 
     private final UnaryOperator<String> idOfSecret;
     /** By ID, oldest first. */
     private final Map<String, Session> sessions = new LinkedHashMap<>();
+
+    /** By name. They never expire. */
+    private final Map<String, Map<String, Object>> documents = new HashMap<>();
 
     private long lastVersion;
 
@@ -91,6 +95,10 @@ public final class MemoryClient extends Client {
         Matcher user = USER_PATH.matcher(call.path);
         if (user.matches() && call.method.equals("GET")) {
             return list(URLDecoder.decode(user.group(1), StandardCharsets.UTF_8));
+        }
+        Matcher document = DOCUMENT_PATH.matcher(call.path);
+        if (document.matches()) {
+            return serveDocument(call, document.group(1));
         }
         if (call.path.startsWith("/v1/listeners/")) {
             return success(Map.of("claims", List.of(), "gone", List.of(), "more", false));
@@ -194,6 +202,14 @@ public final class MemoryClient extends Client {
                 .map(Session::toJson)
                 .collect(Collectors.toList());
         return success(Map.of("sessions", found));
+    }
+
+    /** An OpenID Connect login stores documents, which lead from a logout token to the user. */
+    private Reply serveDocument(Call call, String name) {
+        if (call.method.equals("PUT")) {
+            documents.put(name, call.json);
+        }
+        return documents.containsKey(name) ? success(documents.get(name)) : failure(404, "document-gone");
     }
 
     private static Reply success(Map<String, Object> json) {

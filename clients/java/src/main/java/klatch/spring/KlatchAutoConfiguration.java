@@ -21,5 +21,5 @@ import org.springframework.context.annotation.Import;
 @ConditionalOnWebApplication
 @ConditionalOnExpression(
         "T(klatch.spring.JarLocation).seesSpring(environment['klatch.nodes'] ?: environment['klatch.nodes[0]'])")
-@Import(KlatchConfiguration.class)
+@Import({AotCheck.class, KlatchConfiguration.class})
 public class KlatchAutoConfiguration {}

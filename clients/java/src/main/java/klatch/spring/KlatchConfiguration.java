@@ -35,11 +35,15 @@ class KlatchConfiguration {
             servlets = ((ConfigurableBeanFactory) beans).getRegisteredScope("session") != null; // WebFlux has none
         }
 
+        static boolean usesSpringSession(Settings settings) {
+            boolean available = isPresent("org.springframework.session.Session") && isPresent(SPRING_SESSION);
+            return settings.usesSpringSession(available);
+        }
+
         @Override
         public String[] selectImports(AnnotationMetadata metadata) {
             var imports = new ArrayList<String>();
-            boolean available = isPresent("org.springframework.session.Session") && isPresent(SPRING_SESSION);
-            if (settings.usesSpringSession(available)) {
+            if (usesSpringSession(settings)) {
                 Assert.state(
                         servlets || isPresent("org.springframework.session.ReactiveFindByIndexNameSessionRepository"),
                         "klatch needs Spring Session 3.3 or later on WebFlux");

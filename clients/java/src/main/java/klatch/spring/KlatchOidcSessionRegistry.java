@@ -2,15 +2,12 @@ package klatch.spring;
 
 import jakarta.servlet.ServletRequestEvent;
 import jakarta.servlet.ServletRequestListener;
-import java.time.Duration;
 import java.time.Instant;
 import java.util.ArrayList;
-import java.util.Collections;
-import java.util.HashSet;
 import java.util.List;
 import klatch.client.KlatchException;
+import klatch.common.UserAliases;
 import klatch.tomcat.SessionNotes;
-import klatch.tomcat.UserAliases;
 import klatch.tomcat.UserSession;
 import klatch.tomcat.UserSessions;
 import org.apache.catalina.Session;
@@ -18,13 +15,10 @@ import org.springframework.boot.autoconfigure.condition.ConditionalOnMissingBean
 import org.springframework.security.oauth2.client.oidc.authentication.logout.OidcLogoutToken;
 import org.springframework.security.oauth2.client.oidc.session.OidcSessionInformation;
 import org.springframework.security.oauth2.client.oidc.session.OidcSessionRegistry;
-import org.springframework.security.oauth2.core.ClaimAccessor;
 
 /**
- * Lets any server handle an OpenID Connect back-channel logout.
- *
- * <p>A logout token names the provider's session ("sid") or else its user ("sub"). A login makes both into aliases of
- * the user, and notes them in the session. So a token leads to the user, and then to the matching sessions.
+ * Lets any server with the Tomcat manager handle an OpenID Connect back-channel logout. A login notes its
+ * {@linkplain OidcAliases aliases} in the session.
  *
  * <p>Spring logs a session out by calling itself with the cookie, which klatch never stores. Only the server of the
  * login can do that; the others end the session directly.
@@ -37,19 +31,14 @@ final class KlatchOidcSessionRegistry implements OidcSessionRegistry, ServletReq
     private static final String LOGIN = "oidc.login";
     private static final String RENEWED_UNTIL = "oidc.until.";
 
-    /** Covers clock skew, and outages during which aliases cannot be renewed. */
-    private static final Duration MARGIN = Duration.ofHours(12);
-
-    private static final Duration FOREVER = Duration.ofDays(3650);
-
     private final UserSessions users;
     private final UserAliases aliases;
     private final SessionNotes notes;
 
     KlatchOidcSessionRegistry(Installer installer) {
         users = new UserSessions(installer.manager);
-        aliases = new UserAliases(installer.manager);
         notes = new SessionNotes(installer.manager);
+        aliases = notes.aliases();
     }
 
     @Override
@@ -58,9 +47,7 @@ final class KlatchOidcSessionRegistry implements OidcSessionRegistry, ServletReq
         if (session == null || !session.getId().equals(login.getSessionId())) {
             return; // Spring hands back a session that it could not log out, and that is still registered
         }
-        List<String> names = aliasesOf(login.getPrincipal(), "sid");
-        names.addAll(aliasesOf(login.getPrincipal(), "sub"));
-        notes.set(session, ALIASES, String.join(" ", names));
+        notes.set(session, ALIASES, String.join(" ", OidcAliases.ofLogin(login)));
         session.setNote(LOGIN, login);
         renew(session, login.getPrincipal().getName());
     }
@@ -73,11 +60,9 @@ final class KlatchOidcSessionRegistry implements OidcSessionRegistry, ServletReq
 
     @Override
     public Iterable<OidcSessionInformation> removeSessionInformation(OidcLogoutToken token) {
-        List<String> names = aliasesOf(token, token.getSessionId() == null ? "sub" : "sid");
-        var candidates = new HashSet<String>();
-        names.forEach(name -> candidates.addAll(aliases.find(name)));
+        List<String> names = OidcAliases.ofLogout(token);
         var forSpring = new ArrayList<OidcSessionInformation>();
-        for (String user : candidates) {
+        for (String user : aliases.find(names)) {
             for (UserSession listed : users.list(user)) {
                 String noted = notes.load(listed.getId()).getOrDefault(ALIASES, "");
                 if (names.stream().noneMatch(noted::contains)) {
@@ -126,28 +111,11 @@ final class KlatchOidcSessionRegistry implements OidcSessionRegistry, ServletReq
     }
 
     private void renew(Session session, String user) {
-        var expiries = new ArrayList<Instant>();
-        for (String name : notes.get(session, ALIASES).split(" ")) {
-            expiries.add(aliases.add(name, user, neededUntil(session)));
-        }
-        session.setNote(RENEWED_UNTIL + user, Collections.min(expiries));
+        List<String> names = List.of(notes.get(session, ALIASES).split(" "));
+        session.setNote(RENEWED_UNTIL + user, aliases.add(names, user, neededUntil(session)));
     }
 
-    /** klatch expires a session at most a tenth late. */
     private static Instant neededUntil(Session session) {
-        long idle = session.getMaxInactiveInterval();
-        return Instant.now().plus(MARGIN).plus(idle > 0 ? Duration.ofSeconds(idle + idle / 10) : FOREVER);
-    }
-
-    /** Returns one alias for each audience, or none if the token lacks the claim. */
-    private static List<String> aliasesOf(ClaimAccessor token, String claim) {
-        var names = new ArrayList<String>();
-        if (token.hasClaim(claim) && token.hasClaim("aud")) {
-            for (String audience : token.getClaimAsStringList("aud")) {
-                names.add(
-                        UserAliases.of(token.getClaimAsString("iss"), audience, claim, token.getClaimAsString(claim)));
-            }
-        }
-        return names;
+        return UserAliases.neededUntil(session.getMaxInactiveInterval());
     }
 }

@@ -2,16 +2,19 @@ package klatch.spring;
 
 import klatch.tomcat.UserSessions;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnClass;
-import org.springframework.boot.autoconfigure.condition.ConditionalOnExpression;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnMissingBean;
 import org.springframework.context.ApplicationContext;
 import org.springframework.context.annotation.Bean;
+import org.springframework.context.annotation.Conditional;
 import org.springframework.context.annotation.Configuration;
+import org.springframework.context.annotation.Import;
+import org.springframework.context.annotation.Lazy;
 import org.springframework.security.core.session.SessionRegistry;
 import org.springframework.util.Assert;
 
 /** The beans of an application that uses the Tomcat manager. */
 @Configuration(proxyBeanMethods = false)
+@Import(RegistryCheck.class)
 class ManagerConfiguration {
     @Bean
     Installer klatchInstaller(ApplicationContext application) {
@@ -29,9 +32,10 @@ class ManagerConfiguration {
     /** With another user attribute, klatch does not list sessions under Spring Security's names. */
     @Configuration(proxyBeanMethods = false)
     @ConditionalOnClass(name = "org.springframework.security.core.session.SessionRegistry")
-    @ConditionalOnExpression("'${klatch.user-attribute:}' matches '|SPRING_SECURITY_CONTEXT'")
+    @Conditional(RegistryCheck.HasSpringsUsers.class)
     static class Security {
         @Bean
+        @Lazy // see RegistryCheck
         @ConditionalOnMissingBean
         SessionRegistry klatchSessionRegistry(Installer installer) {
             return new KlatchSessionRegistry(installer.manager);

@@ -7,6 +7,7 @@ import klatch.client.Call;
 import klatch.client.Reply;
 import klatch.common.Key;
 import klatch.common.Names;
+import klatch.common.UserAliases;
 import org.apache.catalina.Session;
 
 /**
@@ -22,6 +23,11 @@ public final class SessionNotes {
     /** Uses the given manager's sessions. */
     public SessionNotes(KlatchManager manager) {
         this.manager = manager;
+    }
+
+    /** Returns the aliases in the manager's cluster. */
+    public UserAliases aliases() {
+        return new UserAliases(() -> manager.client);
     }
 
     /** Returns the session of the calling thread's request, or null. */

@@ -3,6 +3,7 @@ package klatch.spring.session;
 import jakarta.servlet.ServletContext;
 import jakarta.servlet.SessionCookieConfig;
 import java.util.Optional;
+import klatch.spring.RegistryCheck;
 import org.springframework.beans.factory.ObjectProvider;
 import org.springframework.context.ApplicationListener;
 import org.springframework.context.annotation.Bean;
@@ -25,7 +26,14 @@ import org.springframework.util.ClassUtils;
  * properties from the environment.
  */
 @Configuration(proxyBeanMethods = false)
-@Import({Compatibility.class, Sessions.class, ServletListeners.class, Registries.Servlets.class})
+@Import({
+    Compatibility.class,
+    Sessions.class,
+    ServletListeners.class,
+    Registries.Servlets.class,
+    Registries.OidcServlets.class,
+    RegistryCheck.class
+})
 public class KlatchHttpSessionConfiguration {
     @Bean
     KlatchSessionRepository klatchSessionRepository(Sessions sessions) {

@@ -1,5 +1,6 @@
 package klatch.spring.session;
 
+import klatch.spring.RegistryCheck;
 import org.springframework.beans.factory.ObjectProvider;
 import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Conditional;
@@ -14,7 +15,15 @@ import org.springframework.web.server.session.WebSessionIdResolver;
  * properties from the environment.
  */
 @Configuration(proxyBeanMethods = false)
-@Import({Compatibility.class, Sessions.class, Workers.class, FailureFilter.class, Registries.WebFlux.class})
+@Import({
+    Compatibility.class,
+    Sessions.class,
+    Workers.class,
+    FailureFilter.class,
+    Registries.WebFlux.class,
+    Registries.OidcWebFlux.class,
+    RegistryCheck.class
+})
 public class KlatchWebSessionConfiguration {
     @Bean
     ReactiveKlatchSessionRepository klatchSessionRepository(Sessions sessions, Workers workers) {

@@ -61,7 +61,8 @@ public class ReactiveKlatchSessionRepository
         return workers.call(() -> new Importer(sessions, source::findById, ids).run());
     }
 
-    private <T> Mono<T> forCaller(Function<Visit, T> step) {
+    /** Runs a step on a worker, with the calling request or null. */
+    <T> Mono<T> forCaller(Function<Visit, T> step) {
         return Mono.deferContextual(context -> workers.call(() -> step.apply(context.getOrDefault(Visit.class, null))));
     }
 }

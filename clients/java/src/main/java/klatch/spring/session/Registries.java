@@ -1,13 +1,17 @@
 package klatch.spring.session;
 
-import klatch.common.UserAttributes;
+import java.lang.annotation.Retention;
+import java.lang.annotation.RetentionPolicy;
+import klatch.spring.RegistryCheck;
 import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Condition;
 import org.springframework.context.annotation.ConditionContext;
 import org.springframework.context.annotation.Conditional;
+import org.springframework.context.annotation.Lazy;
 import org.springframework.core.type.AnnotatedTypeMetadata;
-import org.springframework.core.type.AnnotationMetadata;
 import org.springframework.security.core.session.ReactiveSessionRegistry;
+import org.springframework.security.oauth2.client.oidc.server.session.ReactiveOidcSessionRegistry;
+import org.springframework.security.oauth2.client.oidc.session.OidcSessionRegistry;
 import org.springframework.session.security.SpringSessionBackedReactiveSessionRegistry;
 import org.springframework.session.security.SpringSessionBackedSessionRegistry;
 import org.springframework.util.ClassUtils;
@@ -16,15 +20,18 @@ import org.springframework.util.ClassUtils;
 final class Registries {
     private Registries() {}
 
-    @Conditional(IsWanted.class)
+    @Conditional({IsMissing.class, RegistryCheck.HasSpringsUsers.class})
+    @Provides("org.springframework.security.core.session.SessionRegistry")
     static class Servlets {
         @Bean
+        @Lazy // see RegistryCheck
         SpringSessionBackedSessionRegistry<KlatchSession> klatchSessionRegistry(Sessions sessions) {
             return new ServletRegistry(sessions);
         }
     }
 
-    @Conditional(IsWanted.class)
+    @Conditional({IsMissing.class, RegistryCheck.HasSpringsUsers.class})
+    @Provides("org.springframework.security.core.session.ReactiveSessionRegistry")
     static class WebFlux {
         /** Spring's registry suffices here: it ends a session with deleteById, which accepts a hash. */
         @Bean
@@ -33,16 +40,36 @@ final class Registries {
         }
     }
 
-    /** Matches if klatch lists sessions under Spring Security's names, and the application has no such registry. */
-    static final class IsWanted implements Condition {
+    @Conditional(IsMissing.class)
+    @Provides("org.springframework.security.oauth2.client.oidc.session.OidcSessionRegistry")
+    static class OidcServlets {
+        @Bean
+        OidcSessionRegistry klatchOidcSessionRegistry(Sessions sessions) {
+            return new ServletOidcRegistry(sessions);
+        }
+    }
 
+    @Conditional(IsMissing.class)
+    @Provides("org.springframework.security.oauth2.client.oidc.server.session.ReactiveOidcSessionRegistry")
+    static class OidcWebFlux {
+        @Bean
+        ReactiveOidcSessionRegistry klatchOidcSessionRegistry(ReactiveKlatchSessionRepository repository) {
+            return new ReactiveOidcRegistry(repository);
+        }
+    }
+
+    /** Names the interface of a class's registry. Spring Boot's conditions would do, but it may be absent. */
+    @Retention(RetentionPolicy.RUNTIME)
+    @interface Provides {
+        String value();
+    }
+
+    /** Matches if the application has the registry's interface, but no such bean. */
+    static final class IsMissing implements Condition {
         @Override
         public boolean matches(ConditionContext context, AnnotatedTypeMetadata metadata) {
-            boolean reactive = ((AnnotationMetadata) metadata).getClassName().equals(WebFlux.class.getName());
-            String name = "org.springframework.security.core.session."
-                    + (reactive ? "ReactiveSessionRegistry" : "SessionRegistry");
-            String user = context.getEnvironment().getProperty("klatch.user-attribute", "");
-            if (!user.matches("|" + UserAttributes.SPRING) || !ClassUtils.isPresent(name, context.getClassLoader())) {
+            String name = metadata.getAnnotations().get(Provides.class).getString("value");
+            if (!ClassUtils.isPresent(name, context.getClassLoader())) {
                 return false;
             }
             Class<?> type = ClassUtils.resolveClassName(name, context.getClassLoader());

@@ -58,6 +58,7 @@ final class Sessions implements HealthSource, SmartLifecycle, AutoCloseable {
     final UserAttributes users;
     final Client client;
     final Events events;
+    final OidcLogins oidcLogins;
     final ScheduledThreadPoolExecutor timers = new ScheduledThreadPoolExecutor(TIMER_THREADS, threads("klatch-timer-"));
     /** The attributes that never conflict, and that no other request's save restores. */
     final Set<String> bookkeeping = new CopyOnWriteArraySet<>(StoredSession.BOOKKEEPING);
@@ -81,6 +82,7 @@ final class Sessions implements HealthSource, SmartLifecycle, AutoCloseable {
                 ? new MemoryClient(Key::hash, Sessions::log)
                 : new Client(settings.client(), Sessions::log);
         events = new Events(this, (AbstractApplicationContext) context);
+        oidcLogins = new OidcLogins(this);
     }
 
     /** Spring Session has had generators since 3.2. */

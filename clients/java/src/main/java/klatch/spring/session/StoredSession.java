@@ -82,6 +82,7 @@ final class StoredSession {
         if (wire.containsKey(TIMEOUT) && !replaced) {
             restoreTimeout();
         }
+        sessions.oidcLogins.renewIfDue(session, user);
         return true;
     }
 
@@ -257,6 +258,7 @@ final class StoredSession {
         wire = Revision.apply(written, wire);
         continueAs(newKey, newUser);
         timeout = newTimeout;
+        sessions.oidcLogins.renewIfDue(session, user); // for a longer timeout, or another user
     }
 
     /** Returns the writes that an accepted save has left out, because a page must not undo a locked change. */

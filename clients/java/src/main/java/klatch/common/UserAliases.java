@@ -1,32 +1,35 @@
-package klatch.tomcat;
+package klatch.common;
 
 import java.time.Duration;
 import java.time.Instant;
+import java.util.ArrayList;
 import java.util.Collections;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
 import java.util.TreeSet;
+import java.util.function.Supplier;
 import klatch.client.Call;
+import klatch.client.Client;
 import klatch.client.Reply;
-import klatch.common.Key;
 
-/**
- * Finds users by other names, such as an identity provider's. Each alias is one document. This class serves
- * {@code klatch.spring}, and is no stable API.
- */
+/** Finds users by other names, such as an identity provider's. Each alias is one document. */
 public final class UserAliases {
     private static final String PATH = "/v1/documents/tomcat-alias-";
     /** How much longer than asked a document lives, so that few renewals need a write. */
     private static final Duration SLACK = Duration.ofHours(12);
 
+    /** Covers clock skew, and outages during which aliases cannot be renewed. */
+    private static final Duration MARGIN = Duration.ofHours(12);
+
+    private static final Duration FOREVER = Duration.ofDays(3650);
     private static final int MAX_CONFLICTS = 10;
 
-    private final KlatchManager manager;
+    private final Supplier<Client> client;
 
-    /** Uses the given manager's cluster. */
-    public UserAliases(KlatchManager manager) {
-        this.manager = manager;
+    /** Asks for the client before each call, because a Tomcat manager gets a new one whenever it starts. */
+    public UserAliases(Supplier<Client> client) {
+        this.client = client;
     }
 
     /** Returns the alias for a name with several parts. It is a hash without spaces. */
@@ -34,13 +37,29 @@ public final class UserAliases {
         return Key.hash(String.join("\0", parts));
     }
 
-    /** Returns the users who have the alias. */
-    public Set<String> find(String alias) {
-        return users(read(alias));
+    /** Returns the users who have any of the aliases. */
+    public Set<String> find(List<String> aliases) {
+        var found = new TreeSet<String>();
+        aliases.forEach(alias -> found.addAll(users(read(alias))));
+        return found;
     }
 
-    /** Gives a user the alias until at least the given time, and returns the actual one. */
-    public Instant add(String alias, String user, Instant until) {
+    /** Returns how long aliases must last to outlive a session that has just been used. Zero or less is no timeout. */
+    public static Instant neededUntil(long idleSeconds) {
+        long lifetime = idleSeconds + idleSeconds / 10; // klatch expires a session at most a tenth late
+        return Instant.now().plus(MARGIN).plus(idleSeconds > 0 ? Duration.ofSeconds(lifetime) : FOREVER);
+    }
+
+    /** Gives a user the aliases until at least the given time, and returns when the first of them expires. */
+    public Instant add(List<String> aliases, String user, Instant until) {
+        var expiries = new ArrayList<Instant>();
+        for (String alias : aliases) {
+            expiries.add(add(alias, user, until));
+        }
+        return Collections.min(expiries);
+    }
+
+    private Instant add(String alias, String user, Instant until) {
         for (int conflicts = 0; ; conflicts++) {
             Reply stored = read(alias);
             Set<String> users = users(stored);
@@ -55,8 +74,8 @@ public final class UserAliases {
             var call = new Call("PUT " + PATH + alias + "?ttl=" + ttl + "s", null)
                     .header("If-Match", exists ? stored.etag() : null)
                     .header("If-None-Match", exists ? null : "*")
-                    .json(Map.of("users", users, "expires", expires.toString()));
-            Reply reply = manager.client.send(call.affinity(alias));
+                    .json(Map.of("users", List.copyOf(users), "expires", expires.toString()));
+            Reply reply = client.get().send(call.affinity(alias));
             if (reply.status() != 412 || conflicts == MAX_CONFLICTS) {
                 reply.orThrow();
                 return expires;
@@ -65,8 +84,7 @@ public final class UserAliases {
     }
 
     private Reply read(String alias) {
-        Reply reply =
-                manager.client.send(new Call("GET " + PATH + alias + "?consistency=latest", null).affinity(alias));
+        Reply reply = client.get().send(new Call("GET " + PATH + alias + "?consistency=latest", null).affinity(alias));
         return reply.isError("document-gone") ? reply : reply.orThrow();
     }
 

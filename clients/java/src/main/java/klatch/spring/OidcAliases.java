@@ -1,0 +1,42 @@
+package klatch.spring;
+
+import java.util.ArrayList;
+import java.util.List;
+import klatch.common.UserAliases;
+import org.springframework.security.oauth2.client.oidc.authentication.logout.OidcLogoutToken;
+import org.springframework.security.oauth2.client.oidc.session.OidcSessionInformation;
+import org.springframework.security.oauth2.core.ClaimAccessor;
+
+/**
+ * The names that lead from an OpenID Connect logout token to its sessions. It is not for applications, and may change
+ * in any release.
+ *
+ * <p>A logout token names the provider's session ("sid") or else its user ("sub"). A login makes both into
+ * {@linkplain UserAliases aliases} of the user, and notes them in the session. So a token leads to the user, and then
+ * to the matching sessions.
+ */
+public final class OidcAliases {
+    private OidcAliases() {}
+
+    public static List<String> ofLogin(OidcSessionInformation login) {
+        List<String> names = of(login.getPrincipal(), "sid");
+        names.addAll(of(login.getPrincipal(), "sub"));
+        return names;
+    }
+
+    public static List<String> ofLogout(OidcLogoutToken token) {
+        return of(token, token.getSessionId() == null ? "sub" : "sid");
+    }
+
+    /** Returns one alias for each audience, or none if the token lacks the claim. */
+    private static List<String> of(ClaimAccessor token, String claim) {
+        var names = new ArrayList<String>();
+        if (token.hasClaim(claim) && token.hasClaim("aud")) {
+            for (String audience : token.getClaimAsStringList("aud")) {
+                names.add(
+                        UserAliases.of(token.getClaimAsString("iss"), audience, claim, token.getClaimAsString(claim)));
+            }
+        }
+        return names;
+    }
+}

@@ -1,0 +1,88 @@
+package klatch.spring;
+
+import java.util.Set;
+import java.util.stream.Stream;
+import klatch.common.UserAttributes;
+import org.springframework.beans.factory.config.BeanPostProcessor;
+import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
+import org.springframework.context.ConfigurableApplicationContext;
+import org.springframework.context.annotation.Condition;
+import org.springframework.context.annotation.ConditionContext;
+import org.springframework.core.env.Environment;
+import org.springframework.core.type.AnnotatedTypeMetadata;
+import org.springframework.util.Assert;
+import org.springframework.util.ClassUtils;
+
+/**
+ * Stops the start if Spring Security would keep a session registry in one server's memory. It is not for applications,
+ * and may change in any release. It refers to Spring Security's classes by name, because an application may lack them.
+ *
+ * <p>Such a registry misses the logins on other servers, so neither a limit nor a back-channel logout reaches them. It
+ * also misses the end of some sessions, which then count against their user's limit forever.
+ */
+public final class RegistryCheck implements BeanPostProcessor {
+    private static final Set<String> IN_MEMORY = Set.of(
+            "org.springframework.security.core.session.SessionRegistryImpl",
+            "org.springframework.security.core.session.InMemoryReactiveSessionRegistry",
+            "org.springframework.security.oauth2.client.oidc.session.InMemoryOidcSessionRegistry",
+            "org.springframework.security.oauth2.client.oidc.server.session.InMemoryReactiveOidcSessionRegistry");
+    private static final String REGISTRY = "org.springframework.security.core.session.SessionRegistry";
+    /** The filter that maximumSessions adds on servlets. */
+    private static final String LIMIT_FILTER = "org.springframework.security.web.session.ConcurrentSessionFilter";
+
+    private final ConfigurableApplicationContext application;
+
+    RegistryCheck(ConfigurableApplicationContext application) {
+        this.application = application;
+    }
+
+    /** Looks at instances, because a registry is usually declared as its interface, and the filter is not declared. */
+    @Override
+    public Object postProcessBeforeInitialization(Object bean, String name) {
+        for (Class<?> type = bean.getClass(); type != null; type = type.getSuperclass()) {
+            if (IN_MEMORY.contains(type.getName())) {
+                throw new IllegalStateException("The bean " + name + " is Spring's " + type.getSimpleName()
+                        + ", which misses the logins and logouts on other servers. Remove it. klatch then provides "
+                        + "a registry bean for all servers");
+            }
+            if (type.getName().equals(LIMIT_FILTER)) {
+                checkLimitUsesBean();
+            }
+        }
+        return bean;
+    }
+
+    /**
+     * The filter does not reveal its registry. But klatch's bean is lazy, so if no registry bean has been created yet,
+     * the filter has one that the application or Spring Security has made with "new".
+     */
+    private void checkLimitUsesBean() {
+        ConfigurableListableBeanFactory beans = application.getBeanFactory();
+        Class<?> registry = ClassUtils.resolveClassName(REGISTRY, application.getClassLoader());
+        if (Stream.of(beans.getBeanNamesForType(registry, true, false)).anyMatch(beans::containsSingleton)) {
+            return;
+        }
+        Assert.state(
+                hasSpringsUsers(application.getEnvironment()),
+                "With klatch.user-attribute, klatch provides no SessionRegistry, so maximumSessions would miss the "
+                        + "logins and logouts on other servers. Remove that property, or replace maximumSessions with "
+                        + "the cluster's session.per-user");
+        throw new IllegalStateException("The SessionRegistry of maximumSessions is not a bean. Spring's own registries "
+                + "do not work with klatch, so remove the call of sessionRegistry(). If your registry is shared by "
+                + "all servers, declare it as a bean, and inject it without @Lazy");
+    }
+
+    /** Reports whether klatch lists sessions under Spring Security's names, as its session registries require. */
+    static boolean hasSpringsUsers(Environment environment) {
+        String attribute = environment.getProperty("klatch.user-attribute", "");
+        return attribute.isEmpty() || attribute.equals(UserAttributes.SPRING);
+    }
+
+    /** The condition for {@link #hasSpringsUsers}. */
+    public static final class HasSpringsUsers implements Condition {
+        @Override
+        public boolean matches(ConditionContext context, AnnotatedTypeMetadata metadata) {
+            return hasSpringsUsers(context.getEnvironment());
+        }
+    }
+}
