@@ -9,6 +9,7 @@ import jakarta.servlet.http.HttpServletRequest;
 import jakarta.servlet.http.HttpServletResponse;
 import jakarta.servlet.http.HttpSessionListener;
 import java.io.Serializable;
+import java.net.Socket;
 import java.net.URI;
 import java.net.http.HttpClient;
 import java.net.http.WebSocket;
@@ -25,11 +26,14 @@ import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionStage;
 import klatch.servlet.SessionLock;
+import klatch.spring.HealthSource;
 import klatch.spring.session.KlatchHttpSessionConfiguration;
 import klatch.spring.session.KlatchSession;
 import klatch.spring.session.KlatchSessionRepository;
 import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.ValueSource;
 import org.springframework.boot.autoconfigure.EnableAutoConfiguration;
 import org.springframework.boot.builder.SpringApplicationBuilder;
 import org.springframework.context.ApplicationListener;
@@ -237,6 +241,64 @@ class SpringSessionServletTest extends SpringSessionFixture {
     void lockedPathsTakeTurns() throws Exception {
         countInParallel(10, "/locked", SpringSessionFixture::increment);
         countInParallel(10, "/locked/async", SpringSessionFixture::increment);
+    }
+
+    /** A form without its body takes one of the server's threads, also without a lock. Locks must add no harm. */
+    @ParameterizedTest
+    @Tag("slow")
+    @ValueSource(strings = {"/", "/locked"})
+    void stalledFormsHarmNoOtherUser(String path) throws Exception {
+        int sessions = 300;
+        int formsPerSession = 5;
+        int forms = sessions * formsPerSession;
+        application = launch(Listener.class, "server.tomcat.threads.max=2000", "server.tomcat.accept-count=2000");
+        int port = application.getEnvironment().getRequiredProperty("local.server.port", int.class);
+        var health = application.getBean(HealthSource.class).getHealth();
+        post(session -> session.set("n", 0));
+        var cookies = new ArrayList<String>();
+        for (int i = 0; i < sessions; i++) {
+            var guest = new Browser();
+            send(guest, "POST", "/", session -> session.set("n", 0));
+            cookies.add(guest.cookies.get("SESSION"));
+        }
+
+        long threadsBefore = countThreads("klatch-");
+        var sockets = new ArrayList<Socket>();
+        try {
+            for (int i = 0; i < forms; i++) {
+                var socket = new Socket("127.0.0.1", port);
+                sockets.add(socket);
+                String head = "POST " + path + " HTTP/1.1\r\nHost: shop\r\nCookie: SESSION=" + cookies.get(i % sessions)
+                        + "\r\nContent-Type: application/x-www-form-urlencoded\r\nContent-Length: 100\r\n\r\n";
+                socket.getOutputStream().write(head.getBytes(UTF_8));
+            }
+            while (countThreads("http-nio-") < forms) {
+                Thread.sleep(50);
+            }
+            // The rounds outlast a lock's TTL, so that they also meet the renewals and the waiters' retries.
+            int rounds = 30;
+            for (int i = 0; i < rounds; i++) {
+                post(SpringSessionFixture::increment);
+                Browser.Page page = send(browser, "POST", "/locked", SpringSessionFixture::increment);
+                assertEquals(200, page.status(), page.body());
+                long added = countThreads("klatch-") - threadsBefore;
+                assertTrue(added < sessions / 3, added + " more threads"); // a thread per lock would add 300
+                Thread.sleep(200);
+            }
+            assertEquals(2 * rounds, read(browser, "n"));
+            assertEquals(0, health.getFailures());
+        } finally {
+            for (Socket socket : sockets) {
+                socket.close();
+            }
+        }
+    }
+
+    private static long countThreads(String prefix) {
+        var threads = new Thread[2 * Thread.activeCount()];
+        return Arrays.stream(threads, 0, Thread.enumerate(threads))
+                .filter(thread -> thread.getName().startsWith(prefix))
+                .count();
     }
 
     private List<String> basket() {
