@@ -37,7 +37,10 @@ final class Address {
     final InetSocketAddress socketAddress;
     final ConnectionPool pool;
     final Lane ordinary;
-    /** For attempts that wait for a lock, so that they cannot starve its holder. */
+    /**
+     * The lane for attempts that wait for a lock. If they shared the ordinary one, they could fill it, and the lock's
+     * holder could not save and release the lock.
+     */
     final Lane waiting;
 
     final Lane probes;
@@ -71,21 +74,29 @@ final class Address {
         try {
             return ip.isLoopbackAddress() || NetworkInterface.getByInetAddress(ip) != null;
         } catch (SocketException e) {
-            return false; // it only loses its preference
+            // The address still works. It is just not preferred as a sidecar would be.
+            return false;
         }
     }
 
-    /** Returns the address that a call with the given key prefers, or null if there is none. */
+    /**
+     * Returns the best address for a call with the given {@linkplain Call#affinity key}, or null if there is none.
+     * docs/reference/clients.md explains the order, under "Choosing an address".
+     */
     static Address best(List<Address> addresses, String key) {
         Comparator<Address> order = Comparator.<Address, Readiness>comparing(address -> address.readiness)
                 .thenComparing(address -> address.suspect)
                 .thenComparing(address -> !address.local)
                 .thenComparing(address -> address.weight(key), (a, b) -> Arrays.compareUnsigned(b, a))
                 .thenComparing(address -> !address.endpoint.isLearned());
-        return addresses.stream().min(order).orElse(null); // unlike sorting, this tolerates concurrent probes
+        // A probe may change an address's state meanwhile. Sorting could throw for that, but min does not.
+        return addresses.stream().min(order).orElse(null);
     }
 
-    /** Returns the weight for rendezvous hashing. */
+    /**
+     * Returns this node's weight for a key. All servers prefer the node with the highest weight, and so use the node
+     * that has the session cached (rendezvous hashing).
+     */
     private byte[] weight(String key) {
         try {
             return MessageDigest.getInstance("SHA-256").digest((id + key).getBytes(UTF_8));
@@ -100,7 +111,7 @@ final class Address {
         name = Objects.toString(probe.json().get("node"), name);
     }
 
-    /** Returns the part of the ID that all nodes of a cluster share, or "" if it is unknown. */
+    /** Returns the part of the node's ID that all nodes of its cluster share, or "" if it is unknown. */
     String cluster() {
         String[] parts = id.split("-", 2);
         return parts.length == 2 ? parts[0] : "";
@@ -110,7 +121,10 @@ final class Address {
         return id.equals(other.id);
     }
 
-    /** Reports whether the address may get calls, and with them the token. */
+    /**
+     * Reports whether the address may get calls. Calls carry the API token and users' secrets, so an address from
+     * discovery must first be {@link #verified}.
+     */
     boolean isTrusted() {
         return verified || !endpoint.isLearned();
     }
@@ -123,7 +137,10 @@ final class Address {
         return readiness == Readiness.UNREACHABLE;
     }
 
-    /** Reports whether the response to an attempt makes the address suspect. */
+    /**
+     * Reports whether a response means that the call should try another address. A learned address that refuses the
+     * token may belong to another service by now, so that counts too.
+     */
     boolean isBlamedBy(Reply reply) {
         return reply.blamesNode() || (reply.isDenied() && endpoint.isLearned());
     }

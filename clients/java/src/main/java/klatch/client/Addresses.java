@@ -7,11 +7,16 @@ import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 
-/** The current endpoints, and one {@link Address} for each place that they resolve to. It is thread-safe. */
+/**
+ * The current endpoints, and one {@link Address} for each IP address and port that they resolve to. It is thread-safe.
+ */
 final class Addresses {
     private final Background background;
     private final Timing timing;
-    /** The last successful lookups. Configured endpoints come first, so an address that is also listed is theirs. */
+    /**
+     * The IP addresses from each endpoint's last successful DNS lookup. Configured endpoints come first, so an address
+     * that is both configured and learned counts as configured.
+     */
     private final Map<Endpoint, List<InetAddress>> lookups = new LinkedHashMap<>();
 
     private volatile Map<InetSocketAddress, Address> current = Map.of();
@@ -27,7 +32,10 @@ final class Addresses {
         return new ArrayList<>(current.values());
     }
 
-    /** Returns a new list of the addresses that may get calls, without the unreachable ones unless all are. */
+    /**
+     * Returns the addresses that may get calls, in a list that the caller may change. It leaves out the unreachable
+     * ones, unless all are unreachable.
+     */
     List<Address> usable() {
         List<Address> trusted = all();
         trusted.removeIf(address -> !address.isTrusted());
@@ -58,7 +66,7 @@ final class Addresses {
         }
     }
 
-    /** Replaces the learned endpoints, and returns the new ones. */
+    /** Replaces the learned endpoints by the members that a node has listed, and returns those that are new. */
     synchronized List<Endpoint> learn(List<Endpoint> members) {
         var added = new ArrayList<Endpoint>();
         for (Endpoint member : members) {

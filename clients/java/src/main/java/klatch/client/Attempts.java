@@ -70,7 +70,10 @@ final class Attempts {
         return client.isClosed() || Thread.currentThread().isInterrupted();
     }
 
-    /** Another node may reach the store's server that the first one cannot. */
+    /**
+     * Tries one other node after the error "store-partial". The first node may be the only one that cannot reach that
+     * server of the store.
+     */
     private Reply tryAnotherNode(Address first, Reply refusal) {
         List<Address> others = client.addresses.usable();
         others.removeIf(first::isSameNode);
@@ -129,7 +132,11 @@ final class Attempts {
         return address.ordinary.send(request, client.timing.attempt, deadline);
     }
 
-    /** Repeats a request that has found the session locked. The wait does not count against the timeout. */
+    /**
+     * Repeats a request that has got 423, and this time lets the node wait for the lock. The wait does not count
+     * against the call's timeout. If too many calls are waiting at this address, it only sleeps briefly, and the caller
+     * makes an ordinary attempt again.
+     */
     private Reply waitForLock(Address address, Reply locked) throws IOException {
         if (!foundLocked) {
             foundLocked = true;
@@ -142,9 +149,11 @@ final class Attempts {
         if (reply != null && reply.status() != 423) {
             return reply;
         }
-        sleep(start + wait - System.nanoTime()); // time is left if the lane was full, or the node is stopping
+        // Time is left only if the lane was full, or if the node is shutting down and has ended the wait early.
+        sleep(start + wait - System.nanoTime());
         lockWaitLeft = start + wait - System.nanoTime();
-        return reply == null ? locked : reply; // the last 423 says whether a page may be served without its save
+        // Return the node's own 423, because it says whether a page may be served without its save.
+        return reply == null ? locked : reply;
     }
 
     private void backOff() {

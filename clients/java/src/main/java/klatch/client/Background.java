@@ -27,7 +27,10 @@ final class Background {
         timer.setRemoveOnCancelPolicy(true);
     }
 
-    /** Returns a thread that inherits neither the application's class loader nor its thread locals. */
+    /**
+     * Returns a thread that inherits neither the application's class loader nor its thread locals, which would keep a
+     * stopped application in memory.
+     */
     private static Thread newThread(Runnable task) {
         var thread = new Thread(null, task, "klatch-client", 0, false);
         thread.setContextClassLoader(Background.class.getClassLoader());
@@ -35,7 +38,10 @@ final class Background {
         return thread;
     }
 
-    /** Starts a task that may block, unless one with an equal key is running. The keys thus bound the threads. */
+    /**
+     * Starts a task that may block, unless one with an equal key is still running. So a hung node or DNS lookup
+     * occupies one thread, however often its task is started.
+     */
     void run(Object key, Runnable task) {
         if (running.add(key)) {
             workers.execute(() -> {
@@ -58,7 +64,7 @@ final class Background {
         timer.scheduleWithFixedDelay(task, 0, nanos, TimeUnit.NANOSECONDS);
     }
 
-    /** Waits for the threads, but not for long, because a DNS lookup cannot be interrupted. */
+    /** Stops the threads. It waits for them only briefly, because a DNS lookup cannot be interrupted. */
     void close() {
         timer.shutdown(); // the deadlines of attempts in flight still apply
         workers.shutdownNow();

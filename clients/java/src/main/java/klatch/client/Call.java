@@ -19,7 +19,10 @@ import org.apache.hc.core5.http.ClassicHttpRequest;
 import org.apache.hc.core5.http.io.entity.ByteArrayEntity;
 import org.apache.hc.core5.http.message.BasicClassicHttpRequest;
 
-/** One operation of the API. Its attempts differ only in their address, and in how long they wait for a lock. */
+/**
+ * One operation of the HTTP API, such as saving a session. A retry sends the same request again, except for its
+ * address, and for how long it lets the node wait for a lock.
+ */
 public final class Call {
     /** The value of an attribute that a {@link #change} deletes. */
     public static final Object REMOVED = new Object();
@@ -32,9 +35,9 @@ public final class Call {
     final String method;
     final String path;
     final Map<String, Object> headers = new LinkedHashMap<>();
-    /** The fields of the body. */
+    /** The fields of the JSON body, or null if the call has none. */
     Map<String, Object> json;
-    /** The values of a {@link #change}. */
+    /** The attributes that were passed to {@link #change}. {@link MemoryClient} reads them here. */
     Map<String, Object> writes;
 
     private byte[] body = {};
@@ -68,11 +71,15 @@ public final class Call {
         return this;
     }
 
+    /** Asks the node for at least this version of the session, so that a browser sees its own writes. 0 means any. */
     public Call after(long version) {
         return header("Klatch-After", version == 0 ? null : version);
     }
 
-    /** Sets the key that selects the node, so that all servers use the same cache. The default is the secret. */
+    /**
+     * Sets the key from which the preferred node is derived. Calls with the same key go to the same node from all
+     * servers, and so find their record in its cache. The default key is the session's secret.
+     */
     public Call affinity(String key) {
         affinity = key;
         return this;
@@ -82,7 +89,10 @@ public final class Call {
         return affinity;
     }
 
-    /** Marks a logout or a revocation, which is attempted even in an outage. */
+    /**
+     * Marks a logout or a revocation. It is attempted even in an outage in which other calls fail at once, because the
+     * user would otherwise stay logged in.
+     */
     public Call logout() {
         logout = true;
         return this;
@@ -92,7 +102,10 @@ public final class Call {
         return logout;
     }
 
-    /** Marks a POST that may succeed without a write, and so does not show whether writes work. */
+    /**
+     * Marks a POST that often writes nothing, such as a poll. Its success must not make {@link Outage} conclude that
+     * writes work again.
+     */
     public Call readOnly() {
         write = false;
         return this;
@@ -112,7 +125,7 @@ public final class Call {
         return waits && mayWait();
     }
 
-    /** Reports whether the node would wait for another request's lock. */
+    /** Reports whether this kind of call can be held up by another request's lock: a save, a rotation or a lock. */
     boolean mayWait() {
         return method.equals("POST") && WAITING_PATHS.matcher(path).matches();
     }
@@ -149,7 +162,10 @@ public final class Call {
         return header("Content-Type", MEDIA_TYPE);
     }
 
-    /** Returns the fields, plus those that hold the values. It appends the binary values to the trailer. */
+    /**
+     * Returns the fields, together with the attributes in the API's form. JSON values go into "attributes". Binary
+     * values are appended to the trailer, which follows the JSON in the body, and "binary" has their positions.
+     */
     private static Map<String, Object> withValues(
             Map<String, Object> fields, Map<String, Object> values, ByteArrayOutputStream trailer) {
         var removed = new ArrayList<String>();
@@ -209,7 +225,8 @@ public final class Call {
         var line = new StringBuilder(text.length() + 1);
         int copied = 0;
         for (int i = 0; i < text.length(); i++) {
-            if (Character.isSurrogate(text.charAt(i))) { // Gson leaves them, but UTF-8 cannot encode an unpaired one
+            if (Character.isSurrogate(text.charAt(i))) {
+                // Escape surrogates, which Gson does not. UTF-8 cannot encode an unpaired one, so it would become "?".
                 line.append(text, copied, i).append("\\u").append(Integer.toHexString(text.charAt(i)));
                 copied = i + 1;
             }

@@ -15,7 +15,7 @@ public class Client implements ClientHealth, AutoCloseable {
         void write(Level level, String message, Throwable cause);
     }
 
-    /** How long a partial outage of the store is assumed to last. */
+    /** For how long after the error "store-partial" {@link #canStore} checks new session IDs. */
     private static final long PARTIAL_NANOS = TimeUnit.MINUTES.toNanos(1);
 
     final Background background = new Background();
@@ -52,7 +52,10 @@ public class Client implements ClientHealth, AutoCloseable {
         log = new ClientLog(logger, addresses);
     }
 
-    /** Returns the first definite reply, which may be an error. It throws KlatchException if none comes in time. */
+    /**
+     * Sends a call, and retries it on other nodes if necessary. It returns the first reply that a retry would not
+     * change, which may be an error. It throws KlatchException if no such reply comes in time.
+     */
     public Reply send(Call call) {
         if (closed) {
             throw new KlatchException(503, "The application has stopped", null);
@@ -88,14 +91,18 @@ public class Client implements ClientHealth, AutoCloseable {
         log.callFailed(cause);
     }
 
-    /** Returns false if the secret maps to a store server that is down. It makes a call only in such an outage. */
+    /**
+     * Reports whether a new session with this secret could be stored. While one server of a Couchbase store is down,
+     * the caller can thus draw an ID that belongs to another server. It makes a call only during such an outage.
+     */
     public boolean canStore(String secret) {
         if (System.nanoTime() - partialUntil >= 0) {
             return true;
         }
         try {
             return !send(new Call("GET /v1/session?passive", secret)).isPartialOutage();
-        } catch (KlatchException e) { // the save reports it
+        } catch (KlatchException e) {
+            // The whole cluster is unavailable, so another ID would not help. The save will report the outage.
             partialUntil = System.nanoTime();
             return true;
         }

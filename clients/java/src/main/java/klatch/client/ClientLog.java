@@ -10,7 +10,10 @@ import java.util.Map;
 import java.util.concurrent.TimeUnit;
 import klatch.client.Address.Readiness;
 
-/** Logs changes instead of requests. It is thread-safe. */
+/**
+ * Logs when a node or the cluster becomes unavailable, and when it recovers. It does not log each failed call, which
+ * would flood the log in an outage. It is thread-safe.
+ */
 final class ClientLog {
     private static final long RECOVERY_NANOS = TimeUnit.SECONDS.toNanos(10);
     private static final int MAX_NODES = 10_000;
@@ -19,7 +22,10 @@ final class ClientLog {
     private final Addresses addresses;
     private final List<Endpoint> configured;
     private final Map<Endpoint, String> lookupFailures = new HashMap<>();
-    /** By member ID or configured address, because a failed member leaves the list, and may return elsewhere. */
+    /**
+     * Whether each node was ready at its last probe. A learned node is known here by its member ID: after a failure, it
+     * leaves the list of members, and may return at another address. A configured node is known by its address.
+     */
     private final Map<Object, Boolean> wasReady = new LinkedHashMap<>(16, 0.75f, true);
 
     private boolean started;
@@ -41,7 +47,8 @@ final class ClientLog {
     }
 
     synchronized void probed(Address address) {
-        // A member's name may have several addresses, of which it listens on one.
+        // A member's host name may resolve to several addresses, while the member listens on only one. So it counts as
+        // ready if any of them is.
         boolean ready = address.endpoint.isLearned()
                 ? addresses.of(address.endpoint).stream().anyMatch(Address::isReady)
                 : address.isReady();
@@ -82,7 +89,10 @@ final class ClientLog {
         }
     }
 
-    /** Logs the first line, if every configured URL has a result by now. */
+    /**
+     * Logs the line that names the ready nodes at startup, once every configured URL has been probed or has failed to
+     * resolve.
+     */
     private void logStart() {
         var problems = new ArrayList<String>();
         for (Endpoint endpoint : configured) {

@@ -6,7 +6,10 @@ import java.util.Set;
 import java.util.concurrent.TimeUnit;
 import java.util.function.LongSupplier;
 
-/** Logs the nodes' warnings about conflicts: in each minute, each text once, and at most ten. It is thread-safe. */
+/**
+ * Logs the warnings about conflicts that nodes send with their replies. In each minute, it logs each text only once,
+ * and at most ten texts. It is thread-safe.
+ */
 public final class ConflictLog {
     private static final long PERIOD_NANOS = TimeUnit.MINUTES.toNanos(1);
     private static final int MAX_TEXTS = 10;

@@ -20,8 +20,8 @@ import org.apache.hc.core5.io.Closer;
 /**
  * An HTTP/1.1 connection. One thread at a time uses it, but any thread may close it.
  *
- * <p>HttpCore speaks the protocol, but this class owns the socket: only closing it ends a write to a frozen node, so
- * a socket's own timeouts cannot enforce a deadline.
+ * <p>HttpCore speaks the protocol, but this class owns the socket. A socket's timeout covers only reads, so a write to
+ * a frozen node would block forever. Deadlines are therefore enforced by closing the socket from another thread.
  */
 final class Connection {
     private static final Http1Config LIMITS =
@@ -47,7 +47,10 @@ final class Connection {
         }
     }
 
-    /** The socket factory keeps a TLS session for each name and port, and resumes it. */
+    /**
+     * Runs the TLS handshake. The socket factory remembers the last TLS session for each name and port, and resumes it,
+     * which costs the node less than a full handshake.
+     */
     private Socket handshake(Endpoint endpoint) throws IOException {
         var secure = (SSLSocket) endpoint.tls.createSocket(socket, endpoint.serverName, endpoint.port, true);
         SSLParameters parameters = secure.getSSLParameters();
@@ -87,7 +90,10 @@ final class Connection {
         }
     }
 
-    /** Reports whether all was sent. If not, there may still be a response, such as 413. */
+    /**
+     * Sends the request, and reports whether all of it was sent. If not, the node may still have responded, as it does
+     * with 413 before it has read a large body.
+     */
     private boolean write(ClassicHttpRequest request) throws HttpException {
         try {
             http.sendRequestHeader(request);
@@ -123,7 +129,7 @@ final class Connection {
         close();
     }
 
-    /** Closes the socket beneath TLS, which cannot block. */
+    /** Closes the TCP socket directly. Closing the TLS socket would send a message, which can block. */
     void close() {
         Closer.closeQuietly(socket);
     }

@@ -17,20 +17,24 @@ import java.util.function.Consumer;
 import java.util.function.Predicate;
 
 /**
- * The dials and the idle connections of one address. "Connections" in docs/reference/clients.md has the rules and their
- * reasons. It is thread-safe.
+ * The idle connections to one address, and the dials that open new ones. A TLS handshake costs a node far more than a
+ * call, so the pool limits its dials, or retries would keep an overloaded node overloaded. docs/reference/clients.md
+ * has the rules and their reasons, under "Connections". It is thread-safe.
  */
 final class ConnectionPool {
     private static final int MAX_DIALS = 2;
     private static final long IDLE_NANOS = TimeUnit.SECONDS.toNanos(30);
     /** A dial that takes this much longer than the fastest one shows that the node is short of CPU time. */
     private static final long SLOW_DIAL_NANOS = TimeUnit.MILLISECONDS.toNanos(100);
-    /** How long a slow dial keeps its place. */
+    /** For how long a slow dial still counts against {@link #MAX_DIALS}, so that the node gets fewer handshakes. */
     private static final long PAUSE_NANOS = TimeUnit.SECONDS.toNanos(10);
-    /** With fewer ordinary attempts in flight, no pause delays a dial. */
+    /**
+     * With fewer ordinary attempts in flight than this, the client needs more connections in any case, so earlier slow
+     * dials do not delay a new one.
+     */
     private static final int MIN_IN_FLIGHT = 4;
 
-    /** What a connection is needed for, in the order of service. */
+    /** What an attempt needs a connection for. Attempts that wait for one are served in this order. */
     enum Purpose {
         PROBE,
         ORDINARY,
@@ -61,21 +65,30 @@ final class ConnectionPool {
     private final Timing timing;
 
     private final List<Waiter> waiters = new ArrayList<>();
-    /** The most recently used one is first. */
+    /** The idle connections, with the most recently used one first. */
     private final Deque<Connection> idle = new ArrayDeque<>();
-    /** Idle connections to a node that has failed a request, and has not responded since. */
+    /**
+     * Idle connections to a node that has failed a request. They get no requests until that node responds again.
+     * Closing them instead would cost a node that was only slow many new handshakes.
+     */
     private final Deque<Connection> setAside = new ArrayDeque<>();
-    /** The connection of the last probe, if any. */
+    /** The connection of the last probe, if any. It is kept for the next probe, which thus never waits behind calls. */
     private final Deque<Connection> forProbes = new ArrayDeque<>();
 
     private final Set<Connection> dials = new HashSet<>();
-    /** The last dial that got the long time limit. */
+    /**
+     * The last dial that got the long timeout. Only one at a time gets it, which lets a slow node finish a handshake.
+     * The other dial gets the short one, so that two stuck dials do not block the pool for long.
+     */
     private Connection longDial;
 
     private long fastestDial = Long.MAX_VALUE;
-    /** The System.nanoTime() until which each recent slow dial keeps its place. */
+    /** For each recent slow dial, the System.nanoTime() until which it still counts against {@link #MAX_DIALS}. */
     private final List<Long> pauses = new ArrayList<>();
-    /** The connections that ordinary attempts have taken, and not released. Those that have failed are closed. */
+    /**
+     * The connections that ordinary attempts are using. A failed attempt closes its connection without releasing it, so
+     * {@link #mayDial} removes the closed ones.
+     */
     private final Set<Connection> inFlight = new HashSet<>();
 
     private boolean retired;
@@ -95,7 +108,8 @@ final class ConnectionPool {
                 return forProbes.pop();
             }
             waiters.add(waiter);
-            waiters.sort(Waiter.ORDER); // stable, so equals are served in turn
+            // The sort is stable, so waiters of the same rank are served in the order of their arrival.
+            waiters.sort(Waiter.ORDER);
             serveWaiters();
         }
         await(waiter, deadline);
@@ -108,7 +122,10 @@ final class ConnectionPool {
         }
     }
 
-    /** An earlier interrupt does not end the wait: a servlet that leaves the flag set must still save its session. */
+    /**
+     * Waits until the waiter has a connection or an error. It ignores an interrupt from before the wait: a servlet may
+     * leave its thread's interrupt flag set, and its session must still be saved.
+     */
     private static void await(Waiter waiter, long deadline) {
         boolean interrupted = Thread.interrupted();
         try {
@@ -121,7 +138,10 @@ final class ConnectionPool {
         }
     }
 
-    /** Takes back a connection whose response has shown that its node works. */
+    /**
+     * Takes back a connection after a good response. Its node evidently works, so the connections to that node that
+     * were set aside return to use.
+     */
     synchronized void release(Connection connection, Purpose purpose) {
         inFlight.remove(connection);
         if (connection.node != null) {
@@ -134,7 +154,10 @@ final class ConnectionPool {
         serveWaiters();
     }
 
-    /** Closes a connection whose node is slow, hung or faulty, and sets aside the others that may lead there. */
+    /**
+     * Closes a connection whose node is slow, hung or faulty, and sets aside the idle ones that may lead to the same
+     * node. Behind a load balancer, the others lead to other nodes, and stay in use.
+     */
     synchronized void giveUp(Connection connection) {
         connection.close();
         move(idle, connection::mayLeadToSameNode, setAside::add);
@@ -190,8 +213,10 @@ final class ConnectionPool {
         try {
             connection.open(endpoint, address);
         } catch (SocketTimeoutException e) {
-            // The starter's own deadline has passed, and the other connections may be fine.
-        } catch (IOException | RuntimeException e) { // the latter comes from an empty trust store, for example
+            // Nothing to do: the attempt that started this dial times out by itself, and the other connections may be
+            // fine.
+        } catch (IOException | RuntimeException e) {
+            // TLS throws a RuntimeException for some mistakes, such as an empty trust store.
             connection.close();
             closeIdle();
             fail(starter, new IOException(e.getMessage(), e));
@@ -205,7 +230,8 @@ final class ConnectionPool {
         dials.remove(connection);
         starter.dialing = false;
         if (!connection.isClosed()) {
-            connection.expiry = System.nanoTime() + timing.attempt; // a server does not wait long for a first request
+            // Servers and proxies soon close a connection that has never carried a request, so this one expires early.
+            connection.expiry = System.nanoTime() + timing.attempt;
             idle.push(connection);
             fastestDial = Math.min(fastestDial, took);
             if (took > fastestDial + SLOW_DIAL_NANOS) {
@@ -246,7 +272,7 @@ final class ConnectionPool {
         }
     }
 
-    /** Closes each connection as soon as no attempt needs it. */
+    /** Closes the idle connections now, and the others when their attempts end. The address is no longer in use. */
     synchronized void retire() {
         retired = true;
         closeIdle();

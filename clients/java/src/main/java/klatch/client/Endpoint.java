@@ -9,7 +9,10 @@ import java.util.regex.Pattern;
 import javax.net.ssl.SSLSocketFactory;
 import org.apache.hc.core5.net.URIAuthority;
 
-/** A configured URL or a listed member: a name to resolve, and how to talk to its addresses. It is immutable. */
+/**
+ * A URL from the setting "nodes", or a member that discovery has found. It has the host name to resolve, and what is
+ * needed to call the resulting addresses. It is immutable.
+ */
 final class Endpoint {
     private static final Pattern URL = Pattern.compile("http(s?)://(?!:)([^/@?#]+)((?:/[\\w.~%-]+)*)/?");
 
@@ -19,11 +22,11 @@ final class Endpoint {
     final String authority;
 
     final String pathPrefix;
-    /** Null without TLS. */
+    /** The factory for TLS connections, or null for plain HTTP. */
     final SSLSocketFactory tls;
     /** The name that the certificate must have. */
     final String serverName;
-    /** The ID that a probe must return, or null for a configured URL. */
+    /** The member's ID, which a probe of its address must return. It is null for a configured URL. */
     final String memberId;
 
     private final String text;
@@ -61,7 +64,7 @@ final class Endpoint {
         memberId = Objects.requireNonNull((String) member.get("id"));
     }
 
-    /** Unlike java.net.URI, this accepts the underscores in Docker's host names. */
+    /** Parses a host and a port. Unlike java.net.URI, it accepts the underscores in Docker's host names. */
     private static URIAuthority parse(String address) {
         try {
             return URIAuthority.create(address);
@@ -79,7 +82,10 @@ final class Endpoint {
         return memberId != null;
     }
 
-    /** Ignores who has listed a member, so that its connections survive when another node is asked. */
+    /**
+     * Ignores which node has listed a member. Otherwise the client would close its connections to all members whenever
+     * it asks another node for the list.
+     */
     @Override
     public boolean equals(Object other) {
         if (!(other instanceof Endpoint)) {

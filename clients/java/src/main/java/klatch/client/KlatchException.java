@@ -16,7 +16,10 @@ public final class KlatchException extends RuntimeException {
         this.status = status;
     }
 
-    /** Returns an exception for an outage or a conflict, which the client does not log for each request. */
+    /**
+     * Returns an exception for an outage or a conflict. The client logs those itself, without an entry for each
+     * request, so the code that catches the exception need not.
+     */
     static KlatchException logged(int status, String message) {
         var e = new KlatchException(status, message, null);
         e.logged = true;

@@ -13,18 +13,25 @@ import klatch.client.ConnectionPool.Purpose;
 import org.apache.hc.core5.http.ClassicHttpRequest;
 
 /**
- * Sends the requests of one purpose to one address, and limits their number and duration. A timeout is an
- * InterruptedIOException. It is thread-safe.
+ * Sends one kind of request to one address: probes, ordinary attempts, or attempts that wait for a lock. Each kind has
+ * its own limit on requests in flight, so that one cannot crowd out another. A timeout throws InterruptedIOException.
+ * It is thread-safe.
  */
 final class Lane {
     private final ConnectionPool pool;
     private final Purpose purpose;
-    /** Whether a response calls for another node, and so for another connection through a load balancer. */
+    /**
+     * Whether a response means that its node is faulty. The connection is then closed, because behind a load balancer,
+     * only a new connection can reach another node.
+     */
     private final Predicate<Reply> isFailure;
 
     private final Background background;
     private final Semaphore permits = new Semaphore(Address.MAX_CONNECTIONS, true);
-    /** Calls that are not urgent pass it one at a time to wait for a permit, so that urgent ones overtake them. */
+    /**
+     * Lets {@linkplain #isUrgent urgent} calls overtake the others. A call that is not urgent must hold the turnstile
+     * while it waits for a permit, so at most one such call is ahead of an urgent one.
+     */
     private final Semaphore turnstile = new Semaphore(1, true);
 
     private final Set<Connection> busy = ConcurrentHashMap.newKeySet();
@@ -37,8 +44,9 @@ final class Lane {
     }
 
     /**
-     * Waits for a connection, and sends the request. Each step has stepNanos, within the deadline: a request that
-     * began with little time left would only waste its connection.
+     * Waits for a connection, and sends the request. Each of the two steps may take stepNanos, but neither goes past
+     * the deadline. With one limit for both, a request that had waited long for its connection would time out at once,
+     * which closes that connection.
      */
     Reply send(ClassicHttpRequest request, long stepNanos, long deadline) throws IOException {
         long connectDeadline = stepDeadline(stepNanos, deadline);
@@ -53,7 +61,9 @@ final class Lane {
         }
     }
 
-    /** Sends a request that the node may hold for waitNanos, or returns null if the lane is full. */
+    /**
+     * Sends a request that lets the node wait up to waitNanos for a lock. It returns null at once if the lane is full.
+     */
     Reply trySend(ClassicHttpRequest request, long stepNanos, long waitNanos) throws IOException {
         if (!tryAcquire()) {
             return null;
@@ -66,7 +76,10 @@ final class Lane {
         }
     }
 
-    /** Reports whether the call continues a web request that has read its session, or is a logout. */
+    /**
+     * Reports whether a call goes ahead of a backlog: a logout, or a call of a web request that has already read its
+     * session. The longer the time between a read and its save, the more likely another request interferes.
+     */
     private static boolean isUrgent(ClassicHttpRequest request) {
         return request.containsHeader("Klatch-Proof") || request.getMethod().equals("DELETE");
     }
@@ -93,7 +106,10 @@ final class Lane {
         }
     }
 
-    /** As in {@link ConnectionPool#take}, an earlier interrupt does not end the wait. */
+    /**
+     * Waits for a permit. It ignores an interrupt from before the wait: a servlet may leave its thread's interrupt flag
+     * set, and its session must still be saved.
+     */
     private static void acquire(Semaphore semaphore, long deadline) throws InterruptedIOException {
         boolean interrupted = Thread.interrupted();
         try {
@@ -120,12 +136,15 @@ final class Lane {
             pool.giveUp(connection);
             throw e;
         } catch (IOException e) {
-            pool.closeIdle(); // if the node has restarted, each of them would fail an attempt
+            // The node may have restarted. Its idle connections are then dead too, and each would fail an attempt.
+            pool.closeIdle();
             throw e;
         } finally {
             timeout.cancel(false);
             if (!busy.remove(connection) || System.nanoTime() - deadline >= 0) {
-                connection.close(); // an abort may be running, and must not hit the next request
+                // Another thread may be about to time this connection out. If it were reused, that would fail the next
+                // request.
+                connection.close();
             }
         }
         if (isFailure.test(reply)) {

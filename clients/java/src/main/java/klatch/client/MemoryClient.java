@@ -31,10 +31,10 @@ public final class MemoryClient extends Client {
     private static final Pattern DOCUMENT_PATH = Pattern.compile("/v1/documents/([^/?]+)(\\?.*)?");
 
     private final UnaryOperator<String> idOfSecret;
-    /** By ID, oldest first. */
+    /** The sessions by their ID, oldest first. */
     private final Map<String, Session> sessions = new LinkedHashMap<>();
 
-    /** By name. They never expire. */
+    /** The documents by their name. They never expire. */
     private final Map<String, Map<String, Object>> documents = new HashMap<>();
 
     private long lastVersion;
@@ -67,7 +67,9 @@ public final class MemoryClient extends Client {
         }
     }
 
-    /** Takes the hash function with which a node derives a session's ID. */
+    /**
+     * Creates an empty store. idOfSecret is the hash function with which a node derives a session's ID from its secret.
+     */
     public MemoryClient(UnaryOperator<String> idOfSecret, Log logger) {
         super(new ClientSettings(), logger, Timing.DEFAULT);
         this.idOfSecret = idOfSecret;
@@ -109,7 +111,8 @@ public final class MemoryClient extends Client {
     private Reply serveSession(Call call, String action, String id) {
         Session session = sessions.get(id);
         if (action.equals("rotate") && Boolean.TRUE.equals(call.json.get("clear"))) {
-            sessions.remove(id); // a login without a session names the browser's dead cookie
+            // A login that starts a new session is sent as a rotation of the browser's previous one, which may be gone.
+            sessions.remove(id);
             return save(new Session(), call);
         }
         if (session == null) {

@@ -27,9 +27,10 @@ final class Monitor {
         this.discovery = discovery;
     }
 
-    /** Starts one round, without blocking. */
+    /** Starts one round of lookups, probes and discovery, without blocking. */
     void refresh() {
-        client.outage.probed(System.nanoTime(), client.addresses::anyReady); // a lookup may never return
+        // Tell Outage that time has passed. If a DNS lookup hangs, there is no address, and so no probe that would.
+        client.outage.probed(System.nanoTime(), client.addresses::anyReady);
         for (Address address : client.addresses.all()) {
             address.pool.closeExpired();
             startProbe(address);
@@ -67,7 +68,9 @@ final class Monitor {
             address.cause = e.getMessage();
             address.verified = false;
             address.readiness = Readiness.UNREACHABLE;
-            address.waiting.abort(); // to a waiter, a frozen node looks like a lock that is still held
+            // A call that waits for a lock cannot tell a frozen node from a lock that is still held. End its wait, so
+            // that it tries another node.
+            address.waiting.abort();
         }
         address.suspect = false;
         client.outage.probed(began, client.addresses::anyReady);
@@ -77,7 +80,10 @@ final class Monitor {
         }
     }
 
-    /** Probes an address, and verifies it if that is due. It throws IOException if the address is unreachable. */
+    /**
+     * Probes an address. For a learned address, it also checks that the listed member responds there, and accepts the
+     * token. It throws IOException if the address is unreachable, or fails that check.
+     */
     private Readiness askReadiness(Address address) throws IOException {
         Reply reply = sendProbe(address);
         if (reply.status() != 200 && reply.status() != 503) {
@@ -100,7 +106,10 @@ final class Monitor {
         return reply.status() == 200 ? Readiness.READY : Readiness.NOT_READY;
     }
 
-    /** Repeats a probe whose kept connection turns out to be closed, as after a load balancer's reload. */
+    /**
+     * Sends a probe, and repeats it once if its connection turns out to be closed. A load balancer closes idle
+     * connections when it reloads, and that must not make a healthy node count as unreachable.
+     */
     private Reply sendProbe(Address address) throws IOException {
         try {
             return get("/readyz", address, address.probes, null);
@@ -130,7 +139,8 @@ final class Monitor {
             for (Object member : (List<?>) reply.orThrow().json().get("members")) {
                 try {
                     members.add(new Endpoint(Reply.object(member), source.endpoint));
-                } catch (RuntimeException e) { // one node's wrong setting must not hide the others
+                } catch (RuntimeException e) {
+                    // One member with a malformed address must not hide the others.
                     client.log.discoveryFailed(source, e);
                 }
             }

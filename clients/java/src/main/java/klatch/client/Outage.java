@@ -4,9 +4,13 @@ import java.util.concurrent.TimeUnit;
 import java.util.function.BooleanSupplier;
 import java.util.function.LongSupplier;
 
-/** Decides when retries would only occupy the application's threads. It is thread-safe. Times are in nanoseconds. */
+/**
+ * Detects an outage in which calls should fail at once. Retries hide a restart, but in a longer outage they would
+ * occupy the application's threads, until even pages without a session fail. docs/reference/clients.md has the rules,
+ * under "Failing fast". It is thread-safe. Times are in nanoseconds.
+ */
 final class Outage {
-    /** Results this old say nothing, because the process was probably suspended. */
+    /** If no probe has ended for this long, the process was probably suspended, and its results are out of date. */
     private static final long STALE_NANOS = TimeUnit.SECONDS.toNanos(10);
 
     private final long timeout;
@@ -27,7 +31,7 @@ final class Outage {
         lastWriteSuccess = lastResult;
     }
 
-    /** Notes the end of a probe, or the start of a round. */
+    /** Records whether any address is ready. It is called when a probe ends, and when a round of probes starts. */
     synchronized void probed(long began, BooleanSupplier anyReady) {
         long now = clock.getAsLong();
         if (now - lastResult >= STALE_NANOS) {
@@ -39,13 +43,13 @@ final class Outage {
         lastResult = now;
     }
 
-    /** Reports whether no address has been ready for the timeout. */
+    /** Reports whether no address has been ready for as long as a call's timeout. */
     synchronized boolean isTotal() {
         long now = clock.getAsLong();
         return unready && now - unreadySince >= timeout && now - lastResult < STALE_NANOS;
     }
 
-    /** Notes a successful call, which may show a node's return before the next probe does. */
+    /** Records a successful call. That ends an outage at once, without waiting for the next probe. */
     synchronized void succeeded(boolean write) {
         long now = clock.getAsLong();
         unreadySince = now;

@@ -4,12 +4,15 @@ import java.util.Collections;
 import java.util.HashSet;
 import java.util.Set;
 
-/** What a web request has looked at before writing it. It is not thread-safe. */
+/**
+ * The attributes that a web request has read, which its save reports to the node. Getting an attribute that the request
+ * has already written is no read. It is not thread-safe.
+ */
 public final class Reads {
     private final Set<String> names = new HashSet<>();
     private boolean listed;
 
-    /** Adds an attribute, which may be absent. */
+    /** Records a read of an attribute. Finding that an attribute is absent is a read too. */
     public void add(String name) {
         names.add(name);
     }

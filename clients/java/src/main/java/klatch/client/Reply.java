@@ -22,9 +22,15 @@ public final class Reply {
             .setObjectToNumberStrategy(ToNumberPolicy.BIG_DECIMAL)
             .create()
             .getAdapter(Object.class);
-    /** More than any session or batch of claims. A learned address may belong to something that never stops sending. */
+    /**
+     * The most that is read of a response, which is more than any node sends. A learned address may belong to another
+     * service, which never stops sending.
+     */
     private static final int MAX_BYTES = 64 << 20;
-    /** How an older node refuses a snapshot or one of its fields, and how one of 0.2.0 refuses that of a creation. */
+    /**
+     * The errors by which an older node is recognized. The first is for a snapshot or one of its newer fields. The
+     * second is how 0.2.0 refuses a snapshot in a call that creates a session.
+     */
     private static final List<String> OLD_NODE_ERRORS =
             List.of("unknown field", "\"snapshot\" belongs to a save or a rotation");
 
@@ -141,7 +147,10 @@ public final class Reply {
         return isError("session-gone") || isError("session-corrupt");
     }
 
-    /** Reports whether a save must be repeated with the content of its {@link Snapshot}. */
+    /**
+     * Reports whether another request has saved first. The save must then be repeated with the content of its
+     * {@link Snapshot}, so that the node can look for conflicts.
+     */
     public boolean isOutdated() {
         return isError("snapshot-outdated");
     }
@@ -151,17 +160,23 @@ public final class Reply {
         return isError("conflict");
     }
 
-    /** Reports whether a save has lost a conflict, but the response to its web request stands. */
+    /** Reports whether a save has lost a conflict, but its web request is still served, as a page is. */
     public boolean isDropped() {
         return "dropped".equals(json.get("outcome"));
     }
 
-    /** Reports whether a save was dropped as a whole, and not attribute by attribute. */
+    /**
+     * Reports whether a save was dropped entirely. A save by attribute, as for Spring Session, can also be dropped in
+     * part, and {@link #keeps} then says which attributes were saved.
+     */
     public boolean isDroppedWhole() {
         return isDropped() && !json.containsKey("keep");
     }
 
-    /** Reports whether a dry run would write an attribute, or whether a dropped save has written it nevertheless. */
+    /**
+     * Reports whether the node lists an attribute under "keep". After a dry run, those are the attributes that it would
+     * write. After a save that was dropped in part, they are the ones that it has written.
+     */
     public boolean keeps(String name) {
         return ((List<?>) json.getOrDefault("keep", List.of())).contains(name);
     }
@@ -184,19 +199,22 @@ public final class Reply {
         return isError("session-locked");
     }
 
-    /** Returns the text that the caller must add to the {@link ConflictLog} if a save was in a race, or else null. */
+    /**
+     * Returns the node's description of a conflict, or null if the save had none. It belongs in the
+     * {@link ConflictLog}.
+     */
     public String warning() {
         return (String) json.get("warning");
     }
 
-    /** Returns the version of the web request's next {@link Snapshot}, or 0. */
+    /** Returns the "version" for the {@link Snapshot} of the web request's next save, or 0. */
     public long snapshotVersion() {
         return Long.parseLong(object(json.getOrDefault("snapshot", json))
                 .getOrDefault("version", 0)
                 .toString());
     }
 
-    /** Returns the version that the web request's next {@link Snapshot} must name as saved, or 0. */
+    /** Returns the "saved" for the {@link Snapshot} of the web request's next save, or 0. */
     public long savedVersion() {
         Object saved =
                 json.containsKey("snapshot") ? object(json.get("snapshot")).get("saved") : json.get("version");

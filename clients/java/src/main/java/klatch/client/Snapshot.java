@@ -12,24 +12,30 @@ import java.util.Set;
  * is in docs/reference/clients.md, under "Saving".
  */
 public final class Snapshot {
-    /** An attribute that no session has. It sorts last, so that a node names the real conflict. */
+    /**
+     * An attribute that no session has, for {@link #yielding}. The node reports the first attribute that is in
+     * conflict, so this name sorts last, and any real conflict is reported instead.
+     */
     private static final String NEVER_STORED = "~klatch:yield";
-    /** More names count as a read of everything, because the nodes limit the size of a snapshot. */
+    /**
+     * A request that has read more attributes than this reports that it has read all of them, because the nodes limit
+     * the size of a snapshot.
+     */
     private static final int MAX_READS = 1000;
 
     private static final int MAX_ROUTE_LENGTH = 200;
 
     final Map<String, Object> fields = new HashMap<>();
-    /** The stored values, or null if only the version is named. */
+    /** The attributes that the request has loaded, or null if the snapshot only names their version. */
     Map<String, Object> values;
 
     private final Set<String> read = new HashSet<>();
 
     /**
-     * Names a snapshot by its version.
+     * Creates a snapshot that only names its version. That is enough unless another request has saved meanwhile.
      *
-     * @param version the last one that the request has seen in full, or 0. The snapshot overwrites no change that a
-     *     lock holder has saved after it.
+     * @param version the last version of the session that the request has seen in full, or 0. The save will not
+     *     overwrite a change that was made under the lock after that version.
      * @param saved the {@link Reply#savedVersion} of the request's previous save, or 0
      * @param bookkeeping the client's own attributes, which never conflict
      */
@@ -43,7 +49,10 @@ public final class Snapshot {
         }
     }
 
-    /** Returns the snapshot of a request that has found no session. It only tells the node whether that is a page. */
+    /**
+     * Returns the snapshot of a request that has found no session, and creates one. The caller adds the method and the
+     * status, from which the node tells a page from an action if the creation loses to a login.
+     */
     public static Snapshot empty() {
         return new Snapshot(0, 0, Set.of()).withContent(Map.of(), new Reads());
     }
@@ -64,11 +73,14 @@ public final class Snapshot {
     }
 
     /**
-     * Makes a save with content lose its conflict, by claiming a read that cannot hold. The node then drops or refuses
-     * the save, and counts that, as usual. This is not for a login, rotation or logout, which never loses.
+     * Makes the save lose on purpose, when the Tomcat manager has found a conflict that the node cannot see. The
+     * snapshot claims to have read an attribute that does not exist. The node then drops or refuses the save, and
+     * counts the conflict, like any other. Call it after {@link #withContent}, and not for a login, a rotation or a
+     * logout.
      */
     public Snapshot yielding() {
-        fields.put("version", "0"); // the node would not look at the content of the current version
+        // If the version were current, the node would accept the save without looking at the content.
+        fields.put("version", "0");
         values.put(NEVER_STORED, true);
         read.add(NEVER_STORED);
         return this;
@@ -80,7 +92,10 @@ public final class Snapshot {
         return this;
     }
 
-    /** Says that the request has run without the lock, and has taken that only to have its turn for this save. */
+    /**
+     * Says that the request has run without the lock, and has taken it only for this save, after finding the session
+     * locked. The node then treats the save as an unlocked one, whose changes others may overwrite.
+     */
     public Snapshot waited() {
         fields.put("waited", true);
         return this;
@@ -92,7 +107,7 @@ public final class Snapshot {
         return this;
     }
 
-    /** Adds what names the web request in the list of conflicts. */
+    /** Adds the web request's framework, method and route, by which the node names it in the list of conflicts. */
     public Snapshot withRequest(String framework, String method, String route) {
         int length = Math.min(route.codePointCount(0, route.length()), MAX_ROUTE_LENGTH);
         fields.put("framework", framework);
@@ -101,7 +116,10 @@ public final class Snapshot {
         return this;
     }
 
-    /** Adds the response's status. With the method, it decides between dropping and refusing a save. */
+    /**
+     * Adds the response's status. If the save loses, the node decides from that and the method whether the request is
+     * still served, or gets 409.
+     */
     public Snapshot withStatus(int status) {
         fields.put("status", status);
         return this;

@@ -7,13 +7,17 @@ final class Timing {
     static final Timing DEFAULT =
             new Timing(SECONDS.toNanos(2), SECONDS.toNanos(3), SECONDS.toNanos(10), SECONDS.toNanos(13));
 
-    /** Between two rounds of probes. */
+    /** The time between two rounds of probes. */
     final long interval;
-    /** For each step of an attempt or a probe: getting a connection, and getting the response. */
+    /**
+     * The timeout for each of the two steps of an attempt or a probe: getting a connection, and getting the response.
+     */
     final long attempt;
-    /** For one dial at a time. A node gives up on a handshake after the same time. */
+    /** The longer timeout that one dial at a time gets. A node gives up on a TLS handshake after the same time. */
     final long longDial;
-    /** Longer than a lock's TTL, so that a failed holder causes only a delay. */
+    /**
+     * How long a call waits for a lock. That is longer than a lock's TTL, so a holder that has crashed only delays it.
+     */
     final long lockWait;
 
     Timing(long interval, long attempt, long longDial, long lockWait) {

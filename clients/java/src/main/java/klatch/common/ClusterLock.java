@@ -10,7 +10,10 @@ import klatch.client.Call;
 import klatch.client.Client;
 import klatch.client.KlatchException;
 
-/** A request's cluster-wide lock on a session. It renews itself until it is released, or has been held too long. */
+/**
+ * A request's lock on its session, which excludes the requests on all servers. The lock has a short TTL, so that it
+ * ends soon after a crash. This class renews it until the request releases it, or has held it too long.
+ */
 public final class ClusterLock {
     /** How long a request may hold a lock. */
     public static final Duration MAX_TIME = Duration.ofMinutes(5);
@@ -19,7 +22,7 @@ public final class ClusterLock {
     private static final int RENEW_MILLIS = 1500;
 
     public final String token;
-    /** The session's key. The lock outlasts a change of ID. */
+    /** The session's key. If the request changes the session's ID, it keeps the lock, and sets the new key here. */
     public volatile Key key;
 
     private final Client client;
@@ -56,7 +59,7 @@ public final class ClusterLock {
         send(new Call("PUT /v1/session/lock", key.secret()).json(Map.of("ttl", TTL)));
     }
 
-    /** Stops the renewals of a lock that klatch has released. */
+    /** Stops the renewals without a call, because the node has already released the lock with a save or a logout. */
     public void forget() {
         renewal.cancel(false);
     }
@@ -66,7 +69,10 @@ public final class ClusterLock {
         send(new Call("DELETE /v1/session/lock", key.secret()));
     }
 
-    /** Ignores failures: the lock then expires, and klatch refuses the saves that depend on it. */
+    /**
+     * Sends a renewal or a release. A failure is only logged: the lock then expires by itself, and the node refuses any
+     * save that still sends its token.
+     */
     private void send(Call call) {
         try {
             client.send(call.header("Klatch-Lock", token).header("Klatch-Proof", credentials.proof));

@@ -15,13 +15,16 @@ import java.util.zip.Inflater;
  */
 public final class Compression {
     /**
-     * How far a value may expand, so that klatch's size limit also bounds this JVM's memory. A value that compresses
-     * better is padded: whatever is saved can then be read.
+     * The most that a stored value may grow when it is expanded. The cluster's limit on a session's size thus also
+     * limits its memory in this JVM. A value that compresses better than this is padded, so that it can still be read.
      */
     public static final int MAX_RATIO = 16;
 
     private static final int MIN_BYTES = 4096;
-    /** "KLZ1". A serialized value begins with 0xACED. */
+    /**
+     * The first four bytes of a compressed value: "KLZ1". No plain value has them, since Java's serialization begins
+     * with 0xACED.
+     */
     private static final int MAGIC = 0x4B4C5A31;
 
     private static final int HEADER_BYTES = 2 * Integer.BYTES;
@@ -49,7 +52,10 @@ public final class Compression {
         }
     }
 
-    /** Reverses {@link #compress}. It returns anything else as it is, and {@link Deserializer} reports what is corrupt. */
+    /**
+     * Reverses {@link #compress}. A value that is not compressed is returned unchanged. So is a corrupt one, which then
+     * fails to deserialize, like any other unreadable attribute.
+     */
     public static ByteBuffer expand(ByteBuffer stored) {
         ByteBuffer in = stored.duplicate();
         if (in.remaining() < HEADER_BYTES || in.getInt() != MAGIC) {

@@ -4,15 +4,19 @@ import klatch.client.Call;
 import klatch.client.Reply;
 
 /**
- * What a request has read and ended. It outlasts {@code invalidate()}, so that klatch can refuse a login that would
- * undo another request's logout.
+ * What a request tells the node about its past: which session it came with, what it has read, and which session it has
+ * deleted.
+ *
+ * <p>Suppose that a slow request reads Ann's session, Ann logs out in another tab, and the request then calls
+ * {@code invalidate()} and logs her in again. This object outlasts {@code invalidate()}, so the node can refuse that
+ * login.
  */
 public final class Credentials {
     /** The key in the request's cookie, or null. */
     public volatile Key requestedKey;
     /** The key of the stored session that the request has ended, or null. */
     public volatile Key deletedKey;
-    /** The latest Klatch-Proof, or null. */
+    /** The last Klatch-Proof header that the request has received, or null. It says what the request has read. */
     public volatile String proof;
 
     public void update(Reply reply) {
@@ -21,17 +25,27 @@ public final class Credentials {
         }
     }
 
-    /** Makes the request count as one with a dead cookie, because the application has not seen its session. */
+    /**
+     * Makes the request continue as if its cookie had named no session, after an unreadable session has been deleted.
+     * The application has not relied on that session, so a login by this request undoes no logout.
+     */
     public void forgetSession() {
         proof = null;
         deletedKey = null;
     }
 
-    /** Returns the call that stores a new session, without its body. The user is "" for a guest. */
+    /**
+     * Returns the call that stores a new session, without its body.
+     *
+     * @param user the session's user, or "" for a guest
+     * @param forVisitor whether a web request creates the session, which then counts as a first visit. An import does
+     *     not, because its visitors may be away for days.
+     */
     public Call creation(Key key, String user, boolean forVisitor) {
         Key previous = previousKey();
         if (previous != null && !user.isEmpty()) {
-            // Even a dead cookie tells klatch that two logins, or a login and a logout, come from one browser.
+            // A login names the browser's previous cookie, even if that session has ended. The node can then see that
+            // two overlapping logins, or a login and a logout, come from one browser.
             return new Call("POST /v1/session/rotate", previous.secret());
         }
         String deadSecret = replacesDeadCookie(user) ? previous.secret() : null;
@@ -40,8 +54,11 @@ public final class Credentials {
     }
 
     /**
-     * Reports whether a {@link #creation} is that of a guest whose cookie has led to no session. It loses if a login has
-     * just replaced that cookie, so it needs a snapshot, by which klatch tells a page from an action.
+     * Reports whether a {@link #creation} starts a guest's session for a request whose cookie has named no session.
+     *
+     * <p>Ann may just have logged in on another tab, and a new cookie would overwrite her login. The node then refuses
+     * the creation. It needs a snapshot with the request's method, because a page is still served, while an action gets
+     * 409.
      */
     public boolean replacesDeadCookie(String user) {
         return user.isEmpty() && previousKey() != null && proof == null;

@@ -9,7 +9,10 @@ import java.util.List;
 import java.util.Map;
 import java.util.concurrent.atomic.AtomicReference;
 
-/** Reads serialized values through klatch's filter, the application's and the JVM's. It is thread-safe. */
+/**
+ * Deserializes values. Each class must pass klatch's built-in filter, the setting serialFilter, and the JVM's own
+ * filter. It is thread-safe.
+ */
 public final class Deserializer {
     private static final String LIMITS = "maxarray=20000000";
     /** Classes that well-known attacks use. Only a list of the allowed classes is a complete defense. */
@@ -32,7 +35,7 @@ public final class Deserializer {
         return "ignore".equals(action);
     }
 
-    /** Reads one value for each name from a new stream, and closes that. */
+    /** Reads one value for each name from a stream that has not been used yet, and closes the stream. */
     public Map<String, Object> read(ObjectInputStream in, List<String> names)
             throws IOException, ClassNotFoundException {
         var rejected = new AtomicReference<Class<?>>();

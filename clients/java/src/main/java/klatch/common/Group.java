@@ -4,16 +4,20 @@ import java.nio.ByteBuffer;
 import java.util.List;
 
 /**
- * The encoded form that linked attributes share: one stream with all their values.
+ * The encoded form of attributes that refer to each other. If the attribute "order" contains the object in "cart", the
+ * Tomcat manager serializes both into one stream, so that other servers also get a single cart object.
  *
- * <p>klatch stores the stream as an attribute of its own, and <code>{"Linked":["cart","order"]}</code> for each member.
- * The stream is written with any such reference, and deleted only by a save that replaces all of them. A reference
- * lacks its stream only if klatch has kept an independent attribute of a dropped save. That attribute reads as absent.
+ * <p>The stream is stored as an attribute of its own. Each member is stored as a reference to it:
+ * <code>{"Linked":["cart","order"]}</code>. A save that writes a reference also writes the stream, and only a save that
+ * replaces all references deletes it.
+ *
+ * <p>A reference can still lack its stream: if a save is dropped, the node keeps its independent attributes, but not
+ * the stream. Such an attribute reads as absent.
  */
 public final class Group {
     public static final String TAG = "Linked";
 
-    /** The members, in alphabetical order, which is also that of the stream. */
+    /** The names of the attributes, in alphabetical order. The stream has their values in the same order. */
     public final List<String> names;
 
     public final ByteBuffer bytes;
@@ -28,7 +32,7 @@ public final class Group {
         return Names.GROUP + Key.hash(String.join("\0", names));
     }
 
-    /** Returns the members if an encoded value is a group, and otherwise nothing. */
+    /** Returns the names of a group's attributes, or an empty list if the encoded value is not a group. */
     public static List<String> membersOf(Object encoded) {
         return encoded instanceof Group ? ((Group) encoded).names : List.of();
     }

@@ -8,7 +8,10 @@ import java.util.Arrays;
 import java.util.Base64;
 import klatch.client.Call;
 
-/** The names of a session. */
+/**
+ * The three names of one session: the cookie that the browser has, the secret that the client derives from it for its
+ * calls, and the secret's hash, which is the session's ID in the cluster. A session from a user's list has no secret.
+ */
 public final class Key {
     private final String cookie;
     private final String secret;
@@ -32,12 +35,15 @@ public final class Key {
         }
     }
 
-    /** Returns the value of the session cookie, with this server's route. */
+    /** Returns the value of the session cookie. Under the Tomcat manager, it ends with this server's jvmRoute. */
     public String cookie() {
         return cookie;
     }
 
-    /** Returns the credential for klatch, which depends on the application's name. */
+    /**
+     * Returns the secret that opens the session in the cluster. It is derived from the cookie and the application's
+     * name, so one application's cookie does not work in another.
+     */
     public String secret() {
         return secret;
     }
@@ -67,7 +73,11 @@ public final class Key {
         return text.matches("[\\w-]{27}");
     }
 
-    /** Returns a read that keeps no session alive. With the cookie, it would count as a new visitor's return. */
+    /**
+     * Returns a call that reads the session without restarting its idle timeout. It names the session by its ID. A read
+     * with the secret would tell the node that a first-time visitor has returned, which gives his session its full
+     * lifetime.
+     */
     public Call inspection(String moreParameters) {
         return new Call("GET /v1/sessions/" + id + "?passive" + moreParameters, null)
                 .affinity(secret == null ? id : secret);

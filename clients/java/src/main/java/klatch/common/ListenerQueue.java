@@ -9,7 +9,11 @@ import klatch.client.Call;
 import klatch.client.KlatchException;
 import klatch.client.Reply;
 
-/** An application's queue of ended sessions. It is thread-safe. */
+/**
+ * The cluster's queue of an application's ended sessions, for which the application's listeners must run. A server
+ * claims sessions from it, runs the listeners, and acknowledges each claim. docs/reference/http-api.md describes that
+ * under "Listeners". It is thread-safe.
+ */
 public final class ListenerQueue {
     /** The most IDs that klatch accepts in a claim. */
     public static final int MAX_IDS = 1000;
@@ -36,7 +40,10 @@ public final class ListenerQueue {
         }
     }
 
-    /** Completes a claim. After a failure, the session has still ended, but its listeners may run again. */
+    /**
+     * Confirms that the listeners have run for a claimed session. If that call fails, the node delivers the session
+     * again later, so the listeners may run twice.
+     */
     public void acknowledge(String receipt) {
         try {
             send.apply(new Call("DELETE " + path + "/" + receipt, null).affinity(name))
@@ -46,7 +53,7 @@ public final class ListenerQueue {
         }
     }
 
-    /** Polls the queue, and returns the batch. */
+    /** Claims the ended sessions that are waiting, and returns the node's reply. {@link #claimsOf} lists its claims. */
     public Map<String, Object> claim(Map<String, Object> body) {
         var call = new Call("POST " + path, null).json(body).affinity(name).readOnly();
         return send.apply(call).orThrow().json();

@@ -7,19 +7,28 @@ import java.net.URLEncoder;
 import java.util.Arrays;
 import java.util.Set;
 
-/** The names of stored attributes. Tomcat's own state is stored beside the application's, under a prefix. */
+/**
+ * The names under which attributes and users are stored. The Tomcat manager keeps some state of its own in attributes,
+ * such as a container login. Their names have the prefix {@link #INTERNAL}.
+ */
 public final class Names {
     public static final String INTERNAL = "tomcat:";
     public static final String PRINCIPAL = INTERNAL + "principal";
     public static final String AUTH_TYPE = INTERNAL + "authType";
-    /** The maximum inactive interval. It is sent as the idle timeout, and stored only if it is negative. */
+    /**
+     * The maximum inactive interval. The client treats it as an attribute, but the node has a field for it, the idle
+     * timeout. So it is stored as an attribute only if it is negative, which that field cannot hold.
+     */
     public static final String TIMEOUT = INTERNAL + "timeout";
     /** The prefix of each {@link Group}. */
     public static final String GROUP = INTERNAL + "linked:";
-    /** The prefix of an attribute whose value is a name that klatch would refuse. That name's hash follows. */
+    /**
+     * If the node would refuse an attribute's name, as for its length, the attribute is stored under a hash. A second
+     * attribute then has the original name as its value. Its own name is this prefix and the hash.
+     */
     public static final String ORIGINAL = INTERNAL + "name:";
 
-    /** The prefix of the stored notes of a Tomcat session. */
+    /** The prefix of the session notes that are stored in the cluster. Tomcat's other notes stay in their JVM. */
     public static final String NOTE_PREFIX = "klatch.";
 
     private static final String NOTE = INTERNAL + NOTE_PREFIX;
@@ -30,7 +39,10 @@ public final class Names {
 
     private Names() {}
 
-    /** Returns the stored name of an application's attribute. */
+    /**
+     * Returns the stored name of an application's attribute. A name that is empty, or that looks like one of the
+     * client's own, gets a prefix.
+     */
     public static String escape(String name) {
         return name.isEmpty() || name.startsWith(INTERNAL) ? ESCAPED + name : name;
     }
@@ -59,7 +71,7 @@ public final class Names {
         return bytes.length <= MAX_BYTES && name.equals(new String(bytes, UTF_8)); // no unpaired surrogate
     }
 
-    /** Reports whether an attribute is this client's own, and so takes no part in conflicts. */
+    /** Reports whether an attribute is the timeout or a stored note. Changes of those never count as conflicts. */
     public static boolean isBookkeeping(String stored) {
         return stored.equals(TIMEOUT) || stored.startsWith(NOTE);
     }

@@ -30,12 +30,18 @@ public final class Revision {
         return new Revision(Reply.object(body.getOrDefault("session", body)), reply.trailer());
     }
 
-    /** Reports whether another request has changed the ID, so that the browser may have newer cookies. */
+    /**
+     * Reports whether another request, such as a login, has changed the session's ID. The browser may have that
+     * request's cookies by now, so this request must not overwrite them.
+     */
     public boolean isReplaced() {
         return json.containsKey("replaced");
     }
 
-    /** Reports whether this result of a save has nothing but the save's snapshot and its writes. */
+    /**
+     * For the reply to a save, reports whether the stored session is exactly the request's snapshot plus its writes.
+     * That is false if the node has merged the save with another request's changes.
+     */
     public boolean continuesSnapshot() {
         return json.get("version").equals(Reply.object(json.get("snapshot")).get("version"));
     }
@@ -53,8 +59,8 @@ public final class Revision {
     }
 
     /**
-     * Returns a lower bound of the time since the last request. klatch records a read only once per tenth of the idle
-     * timeout, and never for a session without a timeout.
+     * Returns how long the session has at least been idle. The node does not record every request: only one per tenth
+     * of the idle timeout, and none if the session has no timeout.
      */
     public long minIdleMillis() {
         long timeout = TimeUnit.SECONDS.toMillis(number("idleSeconds"));
@@ -64,7 +70,9 @@ public final class Revision {
         return Math.max(0, System.currentTimeMillis() - time("lastAccess") - timeout / 10);
     }
 
-    /** Returns the attributes as klatch stores them. */
+    /**
+     * Returns the attributes exactly as they are stored: each value is JSON, or a ByteBuffer that may be compressed.
+     */
     public Map<String, Object> wire() {
         if (wire == null) {
             wire = new HashMap<>(Reply.object(json.get("attributes")));
@@ -74,12 +82,18 @@ public final class Revision {
         return wire;
     }
 
-    /** Takes the values that are equal from an earlier {@link #wire()}, so that each is in memory only once. */
+    /**
+     * Replaces each value that an earlier {@link #wire()} also has by the earlier object, so that a large value that
+     * has not changed is in memory only once.
+     */
     public void deduplicate(Map<String, Object> known) {
         known.forEach((name, value) -> wire().replace(name, value, value));
     }
 
-    /** Returns the attributes in their encoded form, with the timeout. It reverses {@link #toWire}. */
+    /**
+     * Returns the attributes ready to be deserialized: expanded, under their original names, and with each
+     * {@link Group} resolved. The timeout is included as {@link Names#TIMEOUT}. It reverses {@link #toWire}.
+     */
     public Map<String, Object> attributes() {
         var attributes = new HashMap<>(wire());
         attributes.values().removeIf(Objects::isNull);
@@ -132,12 +146,18 @@ public final class Revision {
         return stream instanceof ByteBuffer ? new Group(names, (ByteBuffer) stream) : Call.REMOVED;
     }
 
-    /** Returns the member of a JSON object that has only this one, and otherwise null. */
+    /**
+     * Returns "7" for the JSON object <code>{"Long":"7"}</code> and the tag "Long". It returns null unless the value is
+     * an object whose only member has that name.
+     */
     public static Object tagged(Object value, String tag) {
         return value instanceof Map && ((Map<?, ?>) value).size() == 1 ? ((Map<?, ?>) value).get(tag) : null;
     }
 
-    /** Returns the values as they are sent. That takes a while, so the caller does not hold the session's lock. */
+    /**
+     * Returns encoded values as they are sent to the node: compressed, and under names that it accepts. Compression
+     * takes a while, so the caller must not be synchronized on a session that other requests share.
+     */
     public static Map<String, Object> toWire(Map<String, Object> values) {
         var wire = new HashMap<String, Object>();
         values.forEach((name, value) -> {

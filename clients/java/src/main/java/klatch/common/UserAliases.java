@@ -13,13 +13,18 @@ import klatch.client.Call;
 import klatch.client.Client;
 import klatch.client.Reply;
 
-/** Finds users by other names, such as an identity provider's. Each alias is one document. */
+/**
+ * Finds users by other names, such as the IDs in an OpenID Connect logout token. Each alias is a document in the
+ * cluster, which lists the users who have it, and expires after their sessions.
+ */
 public final class UserAliases {
     private static final String PATH = "/v1/documents/tomcat-alias-";
-    /** How much longer than asked a document lives, so that few renewals need a write. */
+    /** How much longer than requested an alias lives, so that it needs a write only about twice a day. */
     private static final Duration SLACK = Duration.ofHours(12);
 
-    /** Covers clock skew, and outages during which aliases cannot be renewed. */
+    /**
+     * How long an alias must outlive its session. That allows for clock skew, and for an outage that delays a renewal.
+     */
     private static final Duration MARGIN = Duration.ofHours(12);
 
     private static final Duration FOREVER = Duration.ofDays(3650);
@@ -44,7 +49,11 @@ public final class UserAliases {
         return found;
     }
 
-    /** Returns how long aliases must last to outlive a session that has just been used. Zero or less is no timeout. */
+    /**
+     * Returns until when the aliases of a session must last, if the session is not used again after now.
+     *
+     * @param idleSeconds the session's idle timeout. Zero or less means that it has none.
+     */
     public static Instant neededUntil(long idleSeconds) {
         long lifetime = idleSeconds + idleSeconds / 10; // klatch expires a session at most a tenth late
         return Instant.now().plus(MARGIN).plus(idleSeconds > 0 ? Duration.ofSeconds(lifetime) : FOREVER);

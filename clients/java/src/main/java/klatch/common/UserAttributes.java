@@ -14,10 +14,13 @@ import klatch.client.KlatchException;
 public final class UserAttributes {
     public static final String SPRING = "SPRING_SECURITY_CONTEXT";
     public static final String SHIRO = "org.apache.shiro.subject.support.DefaultSubjectContext_PRINCIPALS_SESSION_KEY";
-    /** Those of Spring's SecurityContext and Shiro's PrincipalCollection, which only the application can load. */
+    /**
+     * The methods that return the user of Spring's SecurityContext and of Shiro's PrincipalCollection. They are called
+     * by reflection, because the jar may be in Tomcat's lib, from where it cannot load those classes.
+     */
     private static final List<String> GETTERS = List.of("getAuthentication", "getPrimaryPrincipal");
 
-    /** In the order of precedence. */
+    /** The attributes that may name the user. The first one that does so counts. */
     private final List<String> names = new ArrayList<>();
     /** The setting userAttribute, or null. */
     private final String configured;
@@ -33,7 +36,10 @@ public final class UserAttributes {
         names.add(Names.PRINCIPAL);
     }
 
-    /** Returns the attributes that "a.b.c" may start with: "a.b.c", "a.b" and "a". Their names often contain dots. */
+    /**
+     * Returns the attributes that the setting userAttribute may refer to. Attribute names often contain dots, so
+     * "a.b.c" may mean the attribute "a.b.c", the property c of "a.b", or the property b.c of "a".
+     */
     public static List<String> candidates(String path) {
         var candidates = new ArrayList<String>();
         for (int end = path.length(); end > 0; end = path.lastIndexOf('.', end - 1)) {
@@ -50,7 +56,7 @@ public final class UserAttributes {
         return names.contains(name);
     }
 
-    /** Returns the user that an attribute names, or "". It runs application code. */
+    /** Returns the user that an attribute's value names, or "". It may call the application's getters. */
     public String namedBy(String name, Object value) {
         if (value == null || !isIdentifiedBy(name)) {
             return "";
@@ -71,7 +77,10 @@ public final class UserAttributes {
         return "";
     }
 
-    /** Applies the part of userAttribute that follows the attribute's name. It returns null if that finds nothing. */
+    /**
+     * Follows the properties in userAttribute. For "login.account.id" and the attribute "login", it returns
+     * {@code getAccount().getId()}. It returns null if a property is null or cannot be read.
+     */
     private Object followProperties(String name, Object value) {
         String prefix = Names.unescape(name) + ".";
         if (configured == null || !configured.startsWith(prefix)) {

@@ -13,7 +13,7 @@ import java.util.Map;
 import java.util.function.Function;
 import klatch.client.Call;
 
-/** What the class of a value says about it. */
+/** Classifies the values of attributes, and encodes the simple ones as JSON. */
 public final class Values {
     /** The numbers that are stored with the name of their class, as in <code>{"Long":"7"}</code>. */
     private static final Map<Class<?>, Function<String, Object>> NUMBERS = Map.of(
@@ -30,7 +30,10 @@ public final class Values {
 
     private Values() {}
 
-    /** Reports whether a value is null, or is stored as JSON. Any other is serialized to find changes made in place. */
+    /**
+     * Reports whether a value is null, or an immutable string, boolean or number, which is stored as JSON. Any other
+     * value is serialized, and may have been changed in place.
+     */
     public static boolean isPlain(Object value) {
         return value == null
                 || value instanceof String
@@ -39,7 +42,10 @@ public final class Values {
                 || NUMBERS.containsKey(value.getClass());
     }
 
-    /** Reports whether sharing a value differs from copying it. That is not so for an enum or a Locale. */
+    /**
+     * Reports whether it can matter that two references lead to the same object, because one holder could change it for
+     * the other. That is so for a list or an application's class, but not for a string, an enum or a Locale.
+     */
     public static boolean hasIdentity(Object value) {
         if (isPlain(value) || value instanceof Enum) {
             return false;
@@ -52,7 +58,10 @@ public final class Values {
                 && MUTABLE_JDK_TYPES.stream().anyMatch(mutable -> mutable.isInstance(value));
     }
 
-    /** Reports whether a value that has an identity has serialized fields that can be assigned, or is a collection. */
+    /**
+     * Guesses whether an object can change: it is a collection, or has a serialized field that is not final. That
+     * decides whether the manager warns about an object that two attributes share.
+     */
     public static boolean looksMutable(Object value) {
         int fixed = Modifier.FINAL | Modifier.STATIC | Modifier.TRANSIENT;
         for (Class<?> type = value.getClass(); type != null; type = type.getSuperclass()) {

@@ -8,7 +8,7 @@ import klatch.client.Client;
 
 /** Logs each warning about an application once. It is thread-safe. */
 public final class Warnings {
-    /** Applications may generate the names of attributes. */
+    /** Limits the log and the memory, because an application that generates attribute names has endless topics. */
     private static final int MAX_WARNINGS = 1000;
 
     private final Set<String> logged = ConcurrentHashMap.newKeySet();
@@ -52,7 +52,10 @@ public final class Warnings {
                 ignored ? "Such attributes are ignored." : "Such sessions end, and their users start afresh.");
     }
 
-    /** Identifies the class that could not be read. If the exception does not name it, its origin stands for it. */
+    /**
+     * Identifies the class that could not be deserialized, so that each class gets one warning. If the exception does
+     * not name the class, the class that has thrown it is used instead.
+     */
     private static String classBehind(Throwable cause) {
         if (cause instanceof InvalidClassException && ((InvalidClassException) cause).classname != null) {
             return ((InvalidClassException) cause).classname;

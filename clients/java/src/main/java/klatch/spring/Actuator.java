@@ -17,8 +17,9 @@ final class Actuator {
     private Actuator() {}
 
     /**
-     * An outage is not DOWN, which would fail /actuator/health: many liveness checks use that, and a restart would not
-     * help. Spring Boot leaves a status that it does not know out of the overall one.
+     * Returns the health status, which in an outage is UNAVAILABLE and not DOWN. DOWN would fail /actuator/health,
+     * which many liveness checks use, and restarting the application would not help. Spring Boot leaves a status that
+     * it does not know out of the overall one.
      */
     private static String status(ClientHealth health) {
         if (health == null) {

@@ -2,7 +2,10 @@ package klatch.spring;
 
 import klatch.client.ClientHealth;
 
-/** The bean that owns the client. It is not for applications, and may change in any release. */
+/**
+ * The bean from which {@link Actuator} gets the state of the connection to the cluster. It is not for applications, and
+ * may change in any release.
+ */
 public interface HealthSource {
     /** Returns the state of the connection to the cluster, or null before the start. */
     ClientHealth getHealth();

@@ -22,7 +22,10 @@ import org.springframework.boot.web.servlet.ServletContextInitializer;
 import org.springframework.util.Assert;
 import org.springframework.util.ReflectionUtils;
 
-/** Replaces Tomcat's standard manager before that starts. This works alike in an embedded Tomcat and in a WAR. */
+/**
+ * Replaces Tomcat's standard session manager with klatch's, before the standard one starts. This works alike in an
+ * embedded Tomcat and in a WAR.
+ */
 final class Installer implements ServletContextInitializer, LifecycleListener, HealthSource {
     static final String NOT_TOMCAT = "klatch.nodes is set, but this is not a servlet application on Tomcat. "
             + "On Jetty, Undertow and WebFlux, add Spring Session 3 or later";
@@ -55,7 +58,10 @@ final class Installer implements ServletContextInitializer, LifecycleListener, H
         context.addLifecycleListener(this);
     }
 
-    /** Lets go of a WAR's class loader. After a reload, the application installs a new manager. */
+    /**
+     * Removes the manager when the application stops. Tomcat would otherwise keep it, and with it all classes of the
+     * stopped WAR. After a reload, the application installs a new manager.
+     */
     @Override
     public void lifecycleEvent(LifecycleEvent event) {
         var context = (Context) event.getLifecycle();
@@ -70,7 +76,7 @@ final class Installer implements ServletContextInitializer, LifecycleListener, H
         return manager.getHealth();
     }
 
-    /** Calls the manager's setters. It fails if a property has none. */
+    /** Passes each klatch property to the manager's setter of that name. An unknown property stops the start. */
     private void apply(Settings settings) {
         manager.setApplication(settings.text("spring.application.name"));
         Set<ConfigurationPropertyName> unknown = settings.integrationNames();

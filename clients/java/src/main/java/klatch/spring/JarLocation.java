@@ -1,8 +1,9 @@
 package klatch.spring;
 
 /**
- * Spring Boot finds the auto-configuration even if the jar is in Tomcat's {@code lib}, where no class that uses Spring
- * can be loaded. So this condition uses none. It is public only for Spring.
+ * Checks that klatch's jar is inside the application. Spring Boot finds the auto-configuration even if the jar is in
+ * Tomcat's {@code lib}. From there, no class that refers to Spring can be loaded, so this class refers to none. It is
+ * public only so that Spring can call it.
  */
 public final class JarLocation {
     private JarLocation() {}
@@ -12,7 +13,8 @@ public final class JarLocation {
         if (JarLocation.class.getResource("/org/springframework/boot/SpringApplication.class") != null) {
             return true;
         }
-        if (nodes != null && !nodes.equals(System.getenv("KLATCH_NODES"))) { // the variable is also for <Manager>
+        if (nodes != null && !nodes.equals(System.getenv("KLATCH_NODES"))) {
+            // The environment variable does not count, because it may be meant for a <Manager> in context.xml.
             throw new IllegalStateException("klatch.nodes is set, but klatch's jar is outside the application. "
                     + "Add it to WEB-INF/lib, or replace the klatch properties with a <Manager> in context.xml");
         }

@@ -17,17 +17,18 @@ import org.springframework.security.oauth2.client.oidc.session.OidcSessionInform
 import org.springframework.security.oauth2.client.oidc.session.OidcSessionRegistry;
 
 /**
- * Lets any server with the Tomcat manager handle an OpenID Connect back-channel logout. A login notes its
- * {@linkplain OidcAliases aliases} in the session.
+ * Lets any server with the Tomcat manager handle an OpenID Connect back-channel logout. A login stores its
+ * {@linkplain OidcAliases aliases} in the cluster and in its session, so that a logout token leads to that session.
  *
- * <p>Spring logs a session out by calling itself with the cookie, which klatch never stores. Only the server of the
- * login can do that; the others end the session directly.
+ * <p>Spring logs a session out by sending itself a request with the session's cookie, which klatch never stores. Only
+ * the server that has handled the login knows the cookie. Any other server ends the session directly.
  */
 @ConditionalOnMissingBean(OidcSessionRegistry.class)
 final class KlatchOidcSessionRegistry implements OidcSessionRegistry, ServletRequestListener {
-    /** The stored note with the aliases, separated by spaces. */
+    /** The name of the {@linkplain SessionNotes note} that has the session's aliases, separated by spaces. */
     private static final String ALIASES = "oidc";
-    // These notes stay in this JVM.
+    // The names of two notes that are not stored in the cluster: Spring's record of the login, and when the aliases
+    // expire.
     private static final String LOGIN = "oidc.login";
     private static final String RENEWED_UNTIL = "oidc.until.";
 
@@ -45,14 +46,19 @@ final class KlatchOidcSessionRegistry implements OidcSessionRegistry, ServletReq
     public void saveSessionInformation(OidcSessionInformation login) {
         Session session = notes.current();
         if (session == null || !session.getId().equals(login.getSessionId())) {
-            return; // Spring hands back a session that it could not log out, and that is still registered
+            // This is no login. Spring registers a session again if it has failed to log it out, and that session is
+            // still registered here.
+            return;
         }
         notes.set(session, ALIASES, String.join(" ", OidcAliases.ofLogin(login)));
         session.setNote(LOGIN, login);
         renew(session, login.getPrincipal().getName());
     }
 
-    /** Does nothing, because a registration follows its session's ID, and ends with it. */
+    /**
+     * Does nothing. The registration is stored in the session, so it survives a change of ID, and ends with the
+     * session.
+     */
     @Override
     public OidcSessionInformation removeSessionInformation(String sessionId) {
         return null;
@@ -80,19 +86,25 @@ final class KlatchOidcSessionRegistry implements OidcSessionRegistry, ServletReq
         return forSpring;
     }
 
-    /** Covers asynchronous requests, which end on other threads. */
+    /**
+     * Renews the aliases when a request begins. An asynchronous request ends on another thread, where
+     * {@link #requestDestroyed} does not find its session.
+     */
     @Override
     public void requestInitialized(ServletRequestEvent event) {
         renewIfDue();
     }
 
-    /** Covers a timeout that the request has raised. */
+    /** Renews the aliases when a request ends, in case it has raised the session's timeout. */
     @Override
     public void requestDestroyed(ServletRequestEvent event) {
         renewIfDue();
     }
 
-    /** Keeps the aliases for as long as their session. That takes calls only twice a day, or on a new server. */
+    /**
+     * Extends the aliases if the session could otherwise outlive them, so that a logout token still finds a session
+     * that has been in use for days. That takes calls about twice a day, and when a server first sees the session.
+     */
     private void renewIfDue() {
         Session session = notes.current();
         if (session == null || notes.get(session, ALIASES) == null) {
@@ -105,7 +117,8 @@ final class KlatchOidcSessionRegistry implements OidcSessionRegistry, ServletReq
         }
         try {
             renew(session, user);
-        } catch (KlatchException e) { // reads go on in an outage, and the next request tries again
+        } catch (KlatchException e) {
+            // A page that only reads must still be served while writes fail. The next request tries again.
             session.getManager().getContext().getLogger().debug("klatch: cannot renew an OIDC registration", e);
         }
     }

@@ -16,11 +16,14 @@ import org.springframework.security.core.session.SessionInformation;
 import org.springframework.security.core.session.SessionRegistry;
 
 /**
- * Makes {@code maximumSessions} hold across servers. A registration is a note in the session, so it ends with that, and
- * a request needs no call to check its own. The caller's session has its {@code getId()}; the others have their hash.
+ * Makes {@code maximumSessions} hold across servers that use the Tomcat manager. A session is registered by a
+ * {@linkplain SessionNotes note} that is stored in it. So the registration ends with the session, and a request can
+ * check its own without a call.
+ *
+ * <p>The calling request's session is listed by its {@code getId()}, and all others by their hash.
  */
 final class KlatchSessionRegistry implements SessionRegistry, HashingRegistry {
-    /** The principal's name. It is missing or empty if the session is not registered. */
+    /** The note with the user's name. That is missing or empty if the session is not registered. */
     private static final String PRINCIPAL = "principal";
 
     private static final String EXPIRED = "expired";
@@ -96,7 +99,7 @@ final class KlatchSessionRegistry implements SessionRegistry, HashingRegistry {
         }
     }
 
-    /** Does nothing: klatch has already noted the request. */
+    /** Does nothing, because the cluster records the time of the last request when the session is loaded. */
     @Override
     public void refreshLastRequest(String sessionId) {}
 
@@ -150,7 +153,10 @@ final class KlatchSessionRegistry implements SessionRegistry, HashingRegistry {
             }
         }
 
-        /** Only marks the session, so that its next request runs the logout handlers, which cancel remember-me. */
+        /**
+         * Marks the session as expired, and does not delete it. Its next request then runs Spring's logout handlers.
+         * Without those, a remember-me cookie would log the user in again.
+         */
         @Override
         public void expireNow() {
             write(getSessionId(), EXPIRED, "true");

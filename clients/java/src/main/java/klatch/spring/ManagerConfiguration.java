@@ -29,7 +29,10 @@ class ManagerConfiguration {
         return new UserSessions(installer.manager);
     }
 
-    /** With another user attribute, klatch does not list sessions under Spring Security's names. */
+    /**
+     * Provides the SessionRegistry, unless klatch.user-attribute is set. klatch then lists sessions under other user
+     * names than Spring Security's, so the registry would not find them.
+     */
     @Configuration(proxyBeanMethods = false)
     @ConditionalOnClass(name = "org.springframework.security.core.session.SessionRegistry")
     @Conditional(RegistryCheck.HasSpringsUsers.class)

@@ -8,12 +8,12 @@ import org.springframework.security.oauth2.client.oidc.session.OidcSessionInform
 import org.springframework.security.oauth2.core.ClaimAccessor;
 
 /**
- * The names that lead from an OpenID Connect logout token to its sessions. It is not for applications, and may change
- * in any release.
+ * Derives the {@linkplain UserAliases aliases} that lead from an OpenID Connect logout token to its sessions. It is not
+ * for applications, and may change in any release.
  *
- * <p>A logout token names the provider's session ("sid") or else its user ("sub"). A login makes both into
- * {@linkplain UserAliases aliases} of the user, and notes them in the session. So a token leads to the user, and then
- * to the matching sessions.
+ * <p>A logout token names the provider's session ("sid"), or else the provider's ID of the user ("sub"). klatch can
+ * list sessions only by the user's name. So Ann's login stores both claims as aliases of her name, and also in her
+ * session. A token then leads to Ann, and to those of her sessions that have its alias.
  */
 public final class OidcAliases {
     private OidcAliases() {}
@@ -28,7 +28,7 @@ public final class OidcAliases {
         return of(token, token.getSessionId() == null ? "sub" : "sid");
     }
 
-    /** Returns one alias for each audience, or none if the token lacks the claim. */
+    /** Returns an alias of the claim for each client ID in the token's "aud", or none if the token lacks the claim. */
     private static List<String> of(ClaimAccessor token, String claim) {
         var names = new ArrayList<String>();
         if (token.hasClaim(claim) && token.hasClaim("aud")) {

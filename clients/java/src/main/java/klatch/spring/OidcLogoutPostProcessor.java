@@ -23,8 +23,9 @@ final class OidcLogoutPostProcessor implements BeanPostProcessor {
     }
 
     /**
-     * Wraps the logout's provider when Spring Security adds it to a filter chain. If the application also declares it
-     * as a bean, that bean must keep its type.
+     * Wraps the logout endpoint's AuthenticationProvider when Spring Security adds it to a filter chain. A provider
+     * that the application declares as a bean is not wrapped at that point, because other beans may inject it by its
+     * class.
      */
     @Override
     public Object postProcessAfterInitialization(Object bean, String name) {

@@ -36,7 +36,10 @@ public final class RegistryCheck implements BeanPostProcessor {
         this.application = application;
     }
 
-    /** Looks at instances, because a registry is usually declared as its interface, and the filter is not declared. */
+    /**
+     * Checks each object that Spring initializes. Bean definitions would not do: a registry is usually declared as its
+     * interface, and the filter of maximumSessions has no definition at all.
+     */
     @Override
     public Object postProcessBeforeInitialization(Object bean, String name) {
         for (Class<?> type = bean.getClass(); type != null; type = type.getSuperclass()) {
@@ -53,8 +56,9 @@ public final class RegistryCheck implements BeanPostProcessor {
     }
 
     /**
-     * The filter does not reveal its registry. But klatch's bean is lazy, so if no registry bean has been created yet,
-     * the filter has one that the application or Spring Security has made with "new".
+     * Stops the start if maximumSessions uses a registry that is not a bean, as with {@code sessionRegistry(new
+     * SessionRegistryImpl())}. The filter does not reveal its registry. But klatch's bean is lazy: it exists only once
+     * something has asked for it. If no registry bean exists by now, the filter cannot be using one.
      */
     private void checkLimitUsesBean() {
         ConfigurableListableBeanFactory beans = application.getBeanFactory();
@@ -72,7 +76,10 @@ public final class RegistryCheck implements BeanPostProcessor {
                 + "all servers, declare it as a bean, and inject it without @Lazy");
     }
 
-    /** Reports whether klatch lists sessions under Spring Security's names, as its session registries require. */
+    /**
+     * Reports whether klatch takes a session's user from Spring Security, as it does without klatch.user-attribute.
+     * Otherwise klatch's registries would not find a user's sessions by Spring's name for the user.
+     */
     static boolean hasSpringsUsers(Environment environment) {
         String attribute = environment.getProperty("klatch.user-attribute", "");
         return attribute.isEmpty() || attribute.equals(UserAttributes.SPRING);

@@ -51,7 +51,10 @@ public final class Settings {
         return binder.bind("klatch.in-memory", Boolean.class).orElse(false);
     }
 
-    /** Returns the names under "klatch" that the manager or the repository must know. */
+    /**
+     * Returns the names of the klatch properties that are set, except the two that choose between the manager, the
+     * repository and neither. The caller refuses those that it does not know.
+     */
     public Set<ConfigurationPropertyName> integrationNames() {
         Set<ConfigurationPropertyName> names = names(ROOT);
         names.remove(ROOT.append("enabled"));
@@ -64,7 +67,7 @@ public final class Settings {
         return binder.bind(name, type).orElse(null);
     }
 
-    /** Returns a string, or null. Lists may be written either way, and are joined by commas. */
+    /** Returns a property as text, or null. A list is joined by commas, even if it was written as a YAML list. */
     public String text(String name) {
         if (LISTS.contains(name)) {
             return binder.bind(name, String[].class)
@@ -74,7 +77,10 @@ public final class Settings {
         return binder.bind(name, String.class).orElse(null);
     }
 
-    /** Returns the names that are set, but not by environment variables, which may be a node's or Kubernetes's. */
+    /**
+     * Returns the names of the properties that are set under a prefix. It leaves out environment variables: one such as
+     * KLATCH_PORT may come from Kubernetes, or be meant for a node, and must not stop the start.
+     */
     public Set<ConfigurationPropertyName> names(ConfigurationPropertyName root) {
         var names = new HashSet<ConfigurationPropertyName>();
         for (ConfigurationPropertySource source : ConfigurationPropertySources.get(environment)) {

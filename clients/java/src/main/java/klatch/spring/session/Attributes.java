@@ -13,11 +13,12 @@ import klatch.common.Values;
 import org.springframework.util.Assert;
 
 /**
- * One request's attributes, and what it has read and written. Names are {@linkplain Names#escape escaped}. It is
- * thread-safe, and makes no calls, so an event loop may use it.
+ * One request's copy of the attributes, with a record of what it has read and written. All names are
+ * {@linkplain Names#escape escaped}. It is thread-safe, and never calls the cluster, so WebFlux's event loop may use
+ * it.
  *
- * <p>As in Spring's repositories, an assignment only marks its attribute, and the next save serializes the value. So a
- * change in place between the two is saved, and one after that save is not.
+ * <p>As in Spring's repositories, setAttribute only marks an attribute, and the next save serializes its value. So if a
+ * handler assigns the cart and then adds an item, the item is saved. An item that it adds after that save is not.
  */
 final class Attributes {
     /** The prefix of the repository's own attributes, which the application does not see. */
@@ -27,11 +28,11 @@ final class Attributes {
     private static final class Entry {
         /** Null if the attribute is absent. */
         Object value;
-        /** The value that was decoded, or last collected for a save. */
+        /** The object that the attribute had when it was deserialized, or when a save last serialized it. */
         Object original;
         /**
-         * How the original encoded at that time. That differs from the stored form, because decoding changes details
-         * such as a HashMap's capacity.
+         * The encoding of {@link #original} at that moment, with which a save detects a change in place. The stored
+         * bytes would not do: a HashMap may have another capacity after deserialization, and would look changed.
          */
         Object baseline;
     }
@@ -43,9 +44,9 @@ final class Attributes {
     private final Set<String> assigned = new HashSet<>();
     /** The names that the application has asked for since the last save. */
     private final Set<String> fetched = new HashSet<>();
-    /** The encodings of the writes that have been collected, but that klatch does not have yet. */
+    /** The encoded values that {@link #collectWrites} has found, and that the cluster has not saved yet. */
     private final Map<String, Object> unsaved = new HashMap<>();
-    /** The encodings in the request's snapshot. */
+    /** The encoded values that the request has loaded, plus its own saved writes. */
     private Map<String, Object> stored = Map.of();
 
     private Reads reads = new Reads();
@@ -57,8 +58,10 @@ final class Attributes {
     }
 
     /**
-     * Starts from a new snapshot, and discards the unsaved writes, except those of the given attributes. An object that
-     * is still current stays, and counts as read, because the application may have kept it.
+     * Loads a version of the session, and discards the unsaved writes, except those named in keptWrites.
+     *
+     * <p>A handler may get the cart, enter a locked block, which reloads the session, and then add to that same object.
+     * So an object stays in the session if no other request has changed its attribute, and it counts as read.
      */
     synchronized void load(Revision revision, Set<String> keptWrites) {
         var kept = new HashMap<String, Object>();
@@ -91,7 +94,8 @@ final class Attributes {
     /** Returns a value, or null. It decodes the value on first use. */
     synchronized Object get(String name) throws Codec.UnreadableException {
         if (assigned.contains(name)) {
-            // Spring looks at the old value in each write. Replacing one that is unreadable must not end the session.
+            // Spring's setAttribute gets the old value first. That is no read by the application, so replacing a value
+            // that cannot be deserialized must not end the session.
             return isReadable(name) ? entries.get(name).value : null;
         }
         if (!unsaved.containsKey(name)) {
@@ -124,7 +128,10 @@ final class Attributes {
         return entry;
     }
 
-    /** Returns what klatch will have after the collected writes, without any unsaved change in place. It is no read. */
+    /**
+     * Returns the value that the cluster will have once the collected writes are saved. It ignores a change in place
+     * that no save will write, such as a temporary Authentication. It does not count as a read by the application.
+     */
     synchronized Object peek(String name) throws Codec.UnreadableException {
         return unsaved.containsKey(name) ? entries.get(name).original : codec.decode(name, storedForm(name));
     }
@@ -143,12 +150,15 @@ final class Attributes {
         return names;
     }
 
-    /** Reports whether the application has seen or assigned anything, other than finding an attribute absent. */
+    /**
+     * Reports whether the application has got a value, listed the names, or assigned an attribute. Asking for an absent
+     * attribute does not count.
+     */
     synchronized boolean areUsed() {
         return used;
     }
 
-    /** Notes a write that is about to happen. From then on, looking at the attribute is no read. */
+    /** Marks an attribute as written. Until the next save, getting its value does not count as a read. */
     synchronized void assign(String name) {
         Assert.isTrue(!name.startsWith(BOOKKEEPING), "A session attribute's name must not begin with " + BOOKKEEPING);
         assigned.add(name);
@@ -161,7 +171,10 @@ final class Attributes {
         entries.computeIfAbsent(name, absent -> new Entry()).value = value;
     }
 
-    /** Serializes what a save at this moment writes, and returns all writes that klatch does not have yet. */
+    /**
+     * Serializes the attributes that a save must write now. The result also has the writes from earlier calls that the
+     * cluster has not saved yet. "locked" says whether the request has the session's lock.
+     */
     synchronized Map<String, Object> collectWrites(boolean locked) {
         entries.forEach((name, entry) -> {
             if (assigned.contains(name) || policy.savesInPlace(name, entry.value, fetched.contains(name), locked)) {
@@ -181,17 +194,20 @@ final class Attributes {
         if (!encoded.equals(entry.baseline)) {
             unsaved.put(name, encoded);
         } else if (assigned.contains(name) && !isPutBack) {
-            unsaved.putIfAbsent(name, storedForm(name)); // other bytes would look like a change to other requests
+            // An equal value was assigned, which still is a write. Send the stored bytes: a new encoding might differ
+            // from them, and look like a change to other requests.
+            unsaved.putIfAbsent(name, storedForm(name));
         }
         entry.original = entry.value;
         entry.baseline = encoded;
     }
 
-    /** Makes writes that klatch has saved part of the snapshot. */
+    /** Records that the cluster has saved these writes, which become part of the request's snapshot. */
     synchronized void saved(Map<String, Object> writes) {
         stored = Revision.apply(writes, stored);
         writes.forEach(unsaved::remove);
-        // The application still has these objects, so a later change in place depends on them.
+        // A handler that has saved a cart still holds that object, and may add to it without getting it again. A later
+        // save then depends on the saved value, so it counts as read.
         entries.forEach((name, entry) -> {
             if (writes.containsKey(name) && !Values.isPlain(entry.value)) {
                 noteRead(name);

@@ -15,7 +15,10 @@ import org.springframework.util.Assert;
 import org.springframework.util.ClassUtils;
 import org.springframework.util.StringUtils;
 
-/** Adds Spring Boot's way of binding properties to the two configurations, and refuses those without effect. */
+/**
+ * Configures the repository for servlets or WebFlux from Spring Boot's properties. It stops the start if a property
+ * under "klatch" or "spring.session" would have no effect.
+ */
 final class BootConfiguration {
     private static final ConfigurationPropertyName SPRING_SESSION = ConfigurationPropertyName.of("spring.session");
 
@@ -52,7 +55,9 @@ final class BootConfiguration {
                 .map(text -> DurationStyle.detectAndParse(text, ChronoUnit.SECONDS))
                 .findFirst()
                 .orElse(null);
-        var bound = new RepositorySettings(settings::text, timeout); // first, since its errors name a replacement
+        // Do this before the check for unknown properties: for one such as spring.session.redis.save-mode, this error
+        // says what to use instead.
+        var bound = new RepositorySettings(settings::text, timeout);
 
         Set<ConfigurationPropertyName> unknown = settings.integrationNames();
         Stream.concat(RepositorySettings.COMMON.stream(), RepositorySettings.SERVLETS_ONLY.stream())

@@ -33,7 +33,7 @@ final class Codec {
         deserializer = new Deserializer(Objects.toString(settings.get("serial-filter"), ""));
     }
 
-    /** Returns JSON, a ByteBuffer, or for null, {@link Call#REMOVED}. */
+    /** Returns JSON for a plain value, a ByteBuffer for a serialized one, and {@link Call#REMOVED} for null. */
     static Object encode(String name, Object value) {
         if (Values.isPlain(value)) {
             return Values.encodePlain(value);

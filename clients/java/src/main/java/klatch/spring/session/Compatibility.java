@@ -47,7 +47,10 @@ final class Compatibility implements BeanFactoryPostProcessor, BeanPostProcessor
                 "klatch cannot honor the beans " + ignored + ". It uses Java serialization, and indexes only users");
     }
 
-    /** Looks at instances, because such a bean is often declared as a SessionRegistry. */
+    /**
+     * Refuses a SpringSessionBackedSessionRegistry. It checks each bean's object, because the bean's declared type is
+     * often just SessionRegistry.
+     */
     @Override
     public Object postProcessBeforeInitialization(Object bean, String name) {
         Assert.state(
@@ -69,7 +72,10 @@ final class Compatibility implements BeanFactoryPostProcessor, BeanPostProcessor
                 .collect(Collectors.toCollection(ArrayList::new));
     }
 
-    /** Skips a bean whose name is taken. Spring Boot would fail before the check above, and advise overriding it. */
+    /**
+     * Skips one of klatch's beans if another session repository has already declared that name. Spring Boot would
+     * otherwise fail first, and advise allowing beans to be overridden, instead of removing that repository.
+     */
     static final class NameIsFree implements Condition {
         @Override
         public boolean matches(ConditionContext context, AnnotatedTypeMetadata bean) {

@@ -22,7 +22,11 @@ import org.springframework.session.events.SessionDeletedEvent;
 import org.springframework.session.events.SessionDestroyedEvent;
 import org.springframework.session.events.SessionExpiredEvent;
 
-/** Publishes Spring Session's events. Each is published on one server. */
+/**
+ * Publishes Spring Session's events, each on one server. The server that creates or deletes a session publishes that
+ * itself. A session that expires or is revoked goes into a {@link ListenerQueue} in the cluster, which all servers
+ * poll.
+ */
 final class Events {
     private static final int POLL_SECONDS = 2;
 
@@ -37,12 +41,18 @@ final class Events {
         queue = new ListenerQueue(sessions.client::send, "spring-" + Key.hash(sessions.application), sessions::report);
     }
 
-    /** Reports whether the application listens for ended sessions. Queueing one costs several writes. */
+    /**
+     * Reports whether the application has a listener for ended sessions. If not, its sessions are not queued when they
+     * end, which saves several writes each.
+     */
     boolean areWanted() {
         return wanted;
     }
 
-    /** Looks for listeners, which all exist by now, and returns the task that polls for them. */
+    /**
+     * Finds out whether the application has listeners for ended sessions, and starts polling the queue. Spring has
+     * created all listeners by now. It returns the polling task.
+     */
     Future<?> start() {
         Stream<ApplicationListener<?>> beans = context.getBeansOfType(ApplicationListener.class).values().stream()
                 .map(bean -> (ApplicationListener<?>) bean);
@@ -52,7 +62,10 @@ final class Events {
         return sessions.timers.scheduleWithFixedDelay(this::poll, POLL_SECONDS, POLL_SECONDS, TimeUnit.SECONDS);
     }
 
-    /** A listener for all events does not count, because Spring has such listeners in every application. */
+    /**
+     * Reports whether a listener is for deleted or expired sessions. A listener for all events does not count, because
+     * Spring has such listeners in every application.
+     */
     private static boolean awaitsEnds(ApplicationListener<?> listener) {
         var adapter = new GenericApplicationListenerAdapter(listener);
         return !adapter.supportsEventType(ApplicationEvent.class)
@@ -60,7 +73,10 @@ final class Events {
                         || adapter.supportsEventType(SessionExpiredEvent.class));
     }
 
-    /** Finds lambdas, whose type of event only their bean's declaration has. */
+    /**
+     * Reports whether a bean is declared as a listener for ended sessions. That finds lambdas, whose objects do not
+     * reveal their type of event.
+     */
     private boolean hasTypedBean() {
         return Stream.of(
                         AbstractSessionEvent.class,
@@ -79,12 +95,13 @@ final class Events {
             }
         } catch (KlatchException e) {
             sessions.report(e);
-        } catch (RuntimeException | Error e) { // which would silently cancel the timer
+        } catch (RuntimeException | Error e) {
+            // An exception that escaped would end the polling for good, without a log entry.
             Sessions.log(Level.ERROR, "klatch: cannot publish the events of ended sessions", e);
         }
     }
 
-    /** Polls the queue, publishes the events for what it has claimed, and returns the batch. */
+    /** Claims ended sessions from the queue, publishes an event for each, and returns the node's reply. */
     Map<String, Object> claim(Map<String, Object> body) {
         Map<String, Object> batch = queue.claim(body);
         ListenerQueue.claimsOf(batch).forEach(claim -> {
@@ -100,7 +117,7 @@ final class Events {
         return batch;
     }
 
-    /** The queue does not say why a session has ended. */
+    /** Tells an expiry from a deletion by the time of the last access, since the queue does not give the reason. */
     private static boolean hasTimedOut(Revision last) {
         long timeout = TimeUnit.SECONDS.toMillis(last.number("idleSeconds"));
         return timeout > 0 && System.currentTimeMillis() - last.time("lastAccess") >= timeout;
@@ -110,7 +127,10 @@ final class Events {
         publish(new SessionCreatedEvent(sessions, session));
     }
 
-    /** Publishes a deletion by this server. The receipt is null unless the session was queued. */
+    /**
+     * Publishes that this server has deleted a session. If the node has also queued the session, the receipt takes it
+     * off the queue, so that no other server publishes it again. Otherwise the receipt is null.
+     */
     void deleted(KlatchSession session, String receipt) {
         publish(new SessionDeletedEvent(sessions, session));
         if (receipt != null) {

@@ -13,7 +13,10 @@ import org.springframework.web.server.WebFilter;
 import org.springframework.web.server.WebFilterChain;
 import reactor.core.publisher.Mono;
 
-/** Responds with 409, 500 or 503 if a WebFlux request's session fails, and tells the repository who calls it. */
+/**
+ * Responds with 409, 500 or 503 if a WebFlux request's session cannot be loaded or saved. It also puts the request's
+ * {@link Visit} into the Reactor context, from which the repository learns which request is calling it.
+ */
 final class FailureFilter implements WebFilter, Ordered {
     private final SessionManager manager;
 
@@ -31,7 +34,9 @@ final class FailureFilter implements WebFilter, Ordered {
         ReactiveVisit visit = manager.visitOf(exchange);
         var response = new Response(exchange.getResponse(), visit);
         return chain.filter(exchange.mutate().response(response).build())
-                .then(Mono.defer(response::setComplete)) // or a response without a body would save after this filter
+                // Commit a response without a body here. Its save would otherwise run after this filter, which could
+                // not handle a failure.
+                .then(Mono.defer(response::setComplete))
                 .onErrorResume(error -> respond(exchange.getResponse(), visit, error))
                 .doOnCancel(visit::canceled)
                 .contextWrite(context -> context.put(Visit.class, visit));
@@ -50,17 +55,24 @@ final class FailureFilter implements WebFilter, Ordered {
         if (visit.failure.getStatus() == 503) {
             response.getHeaders().set("Retry-After", "1");
         }
-        return response.setComplete(); // except on Netty, WebFlux accepts no second body after a failed commit
+        // Send no body: on servers other than Netty, WebFlux cannot write one after a commit has failed.
+        return response.setComplete();
     }
 
-    /** HttpHeaders.clear fails with Spring 6 on Tomcat 11, and remove has another signature since Spring 7. */
+    /**
+     * Empties all headers. HttpHeaders.clear fails with Spring 6 on Tomcat 11, and HttpHeaders.remove has another
+     * signature since Spring 7.
+     */
     private static void clear(HttpHeaders headers) {
         var names = new ArrayList<String>();
         headers.forEach((name, values) -> names.add(name));
         names.forEach(name -> headers.put(name, List.of()));
     }
 
-    /** The application's response. After a failure, no exception handler can send it in place of klatch's. */
+    /**
+     * The response that the application gets. Once the session has failed, it refuses to be sent, so that an exception
+     * handler cannot turn klatch's 409 or 503 into another status.
+     */
     private static final class Response extends ServerHttpResponseDecorator {
         private final Visit visit;
 

@@ -60,7 +60,10 @@ public class KlatchHttpSessionConfiguration {
         return new WebSockets(sessions);
     }
 
-    /** Takes from web.xml what Spring Session takes, so that the browsers' cookies stay valid. */
+    /**
+     * Configures the session cookie from web.xml, exactly as Spring Session does. An application that moves to klatch
+     * thus keeps its cookie's name, domain and path.
+     */
     private static CookieSerializer defaultSerializer(ServletContext container) {
         var serializer = new DefaultCookieSerializer();
         if (isPresent("org.springframework.security.web.authentication.RememberMeServices")) {
@@ -69,7 +72,8 @@ public class KlatchHttpSessionConfiguration {
         SessionCookieConfig cookie;
         try {
             cookie = container == null ? null : container.getSessionCookieConfig();
-        } catch (UnsupportedOperationException e) { // the container hides it from a listener that was added in code
+        } catch (UnsupportedOperationException e) {
+            // A container refuses that call if Spring was started by a listener that was added in code.
             return serializer;
         }
         if (cookie != null) {

@@ -18,7 +18,7 @@ public final class KlatchSession implements Session {
     volatile boolean hasChangedId;
     volatile Instant created = Instant.now();
     volatile Instant lastAccess = created;
-    /** Whether the last access has been set, which asks the next save to restart the idle timeout. */
+    /** Whether setLastAccessedTime has been called, so that the next save must restart the idle timeout. */
     volatile boolean touched;
 
     private final Sessions sessions;
@@ -52,10 +52,11 @@ public final class KlatchSession implements Session {
     }
 
     /**
-     * Returns an attribute, or null. If the request's own session has one that cannot be decoded, that session ends,
-     * and this object continues as a new, empty one.
+     * Returns an attribute, or null. If the attribute cannot be deserialized, the request's session ends, and this
+     * object continues as a new, empty session.
      *
-     * @throws IllegalStateException if the attribute cannot be decoded, and the caller may rely on other attributes
+     * @throws IllegalStateException if the attribute cannot be deserialized, and the request has already used others,
+     *     or the caller is not the session's own request
      */
     @Override
     @SuppressWarnings("unchecked")
@@ -74,8 +75,10 @@ public final class KlatchSession implements Session {
             return;
         }
         if (stored.visit.isRequest()) {
-            // A request that has found its user would take a missing "second factor pending" for a complete login. But
-            // after an upgrade of Spring Security, a request that finds no user should just get the login page.
+            // Returning null could be dangerous: a request that has already read its user would take an unreadable
+            // "second factor pending" for a complete login. It is safe if the request has used nothing yet, or if the
+            // user is what cannot be read, as after an upgrade of Spring Security. The visitor then just gets the login
+            // page.
             boolean mayContinue = !attributes.areUsed() || sessions.users.isIdentifiedBy(Names.escape(name));
             startAfresh();
             if (mayContinue) {
@@ -85,7 +88,10 @@ public final class KlatchSession implements Session {
         throw new IllegalStateException("Session attribute \"" + name + "\" cannot be read", cause);
     }
 
-    /** A session in a list or an event admits nobody, and the caller must still be able to end it. */
+    /**
+     * Reports whether unreadable attributes appear to be absent. That is always so for a session in a list or an event:
+     * it lets no visitor in, and the application must still be able to end it.
+     */
     private boolean ignoresUnreadable() {
         return sessions.codec.ignoresUnreadable || key.secret() == null || stored.ended;
     }
@@ -145,7 +151,10 @@ public final class KlatchSession implements Session {
         return timeout;
     }
 
-    /** Reports whether the session is known to have ended. Only klatch knows whether it is idle on all servers. */
+    /**
+     * Reports whether the session is known to have ended. It does not compare times, because another server may have
+     * used the session meanwhile. The cluster decides when a session expires.
+     */
     @Override
     public boolean isExpired() {
         return stored.ended;

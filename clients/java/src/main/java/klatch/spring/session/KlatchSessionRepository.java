@@ -28,7 +28,10 @@ public class KlatchSessionRepository implements FindByIndexNameSessionRepository
         sessions.save(session, Visit.NO_STATUS);
     }
 
-    /** Returns a session without keeping it alive, or null. A listed hash is no credential, and finds nothing. */
+    /**
+     * Returns a session without restarting its idle timeout, or null. The hash under which a session is listed finds
+     * nothing here, so that it cannot serve as a cookie.
+     */
     @Override
     public KlatchSession findById(String id) {
         return sessions.findById(id, sessions.current.get());

@@ -11,16 +11,17 @@ import klatch.common.UserAliases;
 import org.springframework.util.Assert;
 
 /**
- * Lets any server handle an OpenID Connect back-channel logout. A login notes its {@linkplain klatch.spring.OidcAliases
- * aliases} in the session. The methods may block.
+ * Lets any server handle an OpenID Connect back-channel logout. A login stores its
+ * {@linkplain klatch.spring.OidcAliases aliases} in the cluster and in its session, so that a logout token leads to
+ * that session. The methods may block.
  *
- * <p>Spring would log a session out by calling itself with the cookie. klatch stores no cookies, so this class ends the
- * sessions directly, and the registries leave none to Spring.
+ * <p>Spring would log a session out by sending itself a request with the session's cookie. klatch stores no cookies, so
+ * this class ends the sessions itself, and the registries return none to Spring.
  */
 final class OidcLogins {
     /** The attribute with the aliases, separated by spaces. */
     private static final String ALIASES = "klatch.oidc";
-    /** The attribute that says until when the aliases last, and after a space, to which user they lead. */
+    /** The attribute with the time at which the aliases expire, a space, and the user to whom they lead. */
     private static final String RENEWAL = "klatch.oidc.renewal";
 
     private final Sessions sessions;
@@ -32,7 +33,10 @@ final class OidcLogins {
         sessions.bookkeeping.add(RENEWAL);
     }
 
-    /** Stores a login's aliases, or throws. The attributes are saved with the login. */
+    /**
+     * Stores a login's aliases in the cluster, and sets the two attributes, which are saved with the login. If the
+     * aliases cannot be stored, it throws, and the login fails.
+     */
     void register(Visit caller, String sessionId, String user, List<String> names) {
         Assert.state(caller != null && caller.owns(sessionId), "Only a session's own request can register its login");
         KlatchSession session = caller.session;
@@ -53,7 +57,10 @@ final class OidcLogins {
         }
     }
 
-    /** Keeps the aliases for as long as their session. That takes calls only twice a day. */
+    /**
+     * Extends the aliases if the session could otherwise outlive them, so that a logout token still finds a session
+     * that has been in use for days. That takes calls only about twice a day.
+     */
     void renewIfDue(KlatchSession session, String user) {
         String names = note(session, ALIASES);
         if (names.isEmpty() || user.isEmpty() || session.stored.replaced || !isDue(session, user)) {
@@ -61,13 +68,15 @@ final class OidcLogins {
         }
         try {
             String renewal = renew(session, user, List.of(names.split(" ")));
-            // This is a call of its own, or a request that only reads could lose a race. If the node refuses it because
-            // the session is locked, the next request repeats the renewal.
+            // Record the renewal with a separate call. As a write of the request, it could make a request that only
+            // reads lose a race. If the node refuses the call because the session is locked, the next request repeats
+            // the renewal.
             String id = session.stored.key.id();
             Call save = new Call("POST /v1/sessions/" + id + "/save?passive", null)
                     .change(Map.of(), Map.of(RENEWAL, renewal));
             sessions.client.send(save.affinity(id).withoutWaiting());
-        } catch (KlatchException e) { // reads go on in an outage, and the next request tries again
+        } catch (KlatchException e) {
+            // A page that only reads must still be served while writes fail. The next request tries again.
             sessions.report(e);
         }
     }

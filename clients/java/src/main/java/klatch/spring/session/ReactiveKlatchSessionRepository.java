@@ -56,12 +56,15 @@ public class ReactiveKlatchSessionRepository
                 () -> new Importer(sessions, id -> source.findById(id).block(), ids).run());
     }
 
-    /** Imports from a blocking repository. Spring's two kinds for Redis read the same keys. */
+    /**
+     * Imports from a blocking repository. Spring's blocking and reactive repositories for Redis use the same keys, so
+     * either can read a WebFlux application's sessions.
+     */
     public Mono<Integer> importFrom(SessionRepository<?> source, Collection<String> ids) {
         return workers.call(() -> new Importer(sessions, source::findById, ids).run());
     }
 
-    /** Runs a step on a worker, with the calling request or null. */
+    /** Runs a step on a worker thread. The step gets the request that has subscribed, or null outside requests. */
     <T> Mono<T> forCaller(Function<Visit, T> step) {
         return Mono.deferContextual(context -> workers.call(() -> step.apply(context.getOrDefault(Visit.class, null))));
     }

@@ -24,7 +24,10 @@ final class ReactiveOidcRegistry implements ReactiveOidcSessionRegistry {
         return run(caller -> logins.register(caller, login.getSessionId(), user, OidcAliases.ofLogin(login)));
     }
 
-    /** Does nothing, because a registration follows its session's ID, and ends with it. */
+    /**
+     * Does nothing. The registration is in the session's attributes, so it survives a change of ID, and ends with the
+     * session.
+     */
     @Override
     public Mono<OidcSessionInformation> removeSessionInformation(String sessionId) {
         return Mono.empty();

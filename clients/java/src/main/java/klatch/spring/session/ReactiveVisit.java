@@ -25,11 +25,14 @@ import reactor.core.publisher.Mono;
 import reactor.util.context.Context;
 import reactor.util.context.ContextView;
 
-/** A WebFlux request, and the repository that Spring's session manager uses for it. */
+/**
+ * One WebFlux request's use of its session. Spring's session manager does not tell a repository which request it is
+ * serving. So each request gets its own manager, with this object as its repository.
+ */
 final class ReactiveVisit extends Visit implements ReactiveSessionRepository<KlatchSession> {
     static final String ATTRIBUTE = ReactiveVisit.class.getName();
 
-    /** Whether the response is the page for a failure, whose commit must neither save nor set a cookie. */
+    /** Whether {@link FailureFilter} is sending its error response, which must neither save nor set a cookie. */
     volatile boolean responding;
 
     private final Workers workers;
@@ -39,7 +42,7 @@ final class ReactiveVisit extends Visit implements ReactiveSessionRepository<Kla
     private volatile int status = NO_STATUS;
 
     private volatile boolean committed;
-    /** The last new key whose save was left to the commit, or null. */
+    /** The key from the last changeSessionId, which {@link #save} has postponed until the response, or null. */
     private volatile Key deferredKey;
 
     ReactiveVisit(Sessions sessions, Workers workers, ServerWebExchange exchange) {
@@ -78,7 +81,11 @@ final class ReactiveVisit extends Visit implements ReactiveSessionRepository<Kla
         }));
     }
 
-    /** Lets the resolver write a session cookie, to copy its attributes. A resolver for headers writes none. */
+    /**
+     * Sets or deletes the version cookie, which needs the same path, domain and flags as the session cookie. Only the
+     * resolver knows those. So this method lets it write a session cookie into a scratch response, and renames that
+     * cookie. If the application keeps its IDs in a header, no cookie is set.
+     */
     private void sendVersion(WebSessionIdResolver resolver) {
         String value = newVersionCookie();
         if (value == null) {
@@ -115,7 +122,7 @@ final class ReactiveVisit extends Visit implements ReactiveSessionRepository<Kla
         return exchange.mutate().response(decorated).build();
     }
 
-    /** Uses a worker, because a random ID may have to wait for the system's entropy. */
+    /** Creates the session on a worker thread, because drawing a random ID can block until the system has entropy. */
     @Override
     public Mono<KlatchSession> createSession() {
         return workers.call(this::create);
@@ -127,22 +134,28 @@ final class ReactiveVisit extends Visit implements ReactiveSessionRepository<Kla
     }
 
     /**
-     * Leaves the save inside changeSessionId to the commit, as on servlets. Spring Security may go on to refuse the
-     * login, or to invalidate the session, and klatch must not take either for a completed login.
+     * Saves the session. WebFlux also calls this inside changeSessionId, and that save is postponed until the response
+     * is committed, as on servlets. Spring Security changes the ID before it checks maximumSessions. It may still
+     * refuse the login or invalidate the session, and the node must not have recorded a login by then.
      */
     @Override
     public Mono<Void> save(KlatchSession own) {
         return Mono.defer(() -> {
             if (status == NO_STATUS && own.hasChangedId && !own.key.equals(deferredKey)) {
                 deferredKey = own.key;
-                own.stored.collectWrites(); // Spring's repositories discard a change in place after this point
+                // Serialize the assigned values now. Spring's own repositories save here, so they would not save a
+                // later change in place either.
+                own.stored.collectWrites();
                 return Mono.empty();
             }
             return own.stored.needsSave() ? workers.save(own.stored, () -> sessions.save(own, status)) : Mono.empty();
         });
     }
 
-    /** Saves a change of ID that will have no commit, because the browser has disconnected. It may be a logout. */
+    /**
+     * Saves a postponed change of ID if the browser has disconnected, so that no response will be committed. The
+     * request may be a logout, which must not be lost.
+     */
     void canceled() {
         if (deferredKey != null && status == NO_STATUS) {
             save(session).subscribe(null, this::failIfCausedByKlatch);
@@ -154,7 +167,10 @@ final class ReactiveVisit extends Visit implements ReactiveSessionRepository<Kla
         return workers.run(() -> sessions.delete(id, this));
     }
 
-    /** Runs a block after the request's earlier ones. A nested block, which has this visit as a key, runs at once. */
+    /**
+     * Runs a locked block after the request's earlier blocks have finished. A block inside another one runs at once, or
+     * it would wait forever. It is recognized by this visit being a key in its Reactor context.
+     */
     <T> Mono<T> locked(Supplier<? extends Mono<T>> block, ContextView context) {
         if (context.hasKey(this)) {
             return runBlock(block);
@@ -171,7 +187,10 @@ final class ReactiveVisit extends Visit implements ReactiveSessionRepository<Kla
                 .dematerialize());
     }
 
-    /** Saves a logout that precedes a block at once, because the block has to queue for its turn. */
+    /**
+     * Saves a logout that the request has made before its locked block. The block may have to wait for the lock, and a
+     * logout must never wait.
+     */
     private Mono<Void> saveLogout() {
         return Mono.defer(
                 () -> session.stored.logsOut() ? workers.run(() -> sessions.save(session, NO_STATUS)) : Mono.empty());
@@ -182,7 +201,10 @@ final class ReactiveVisit extends Visit implements ReactiveSessionRepository<Kla
         return exchange.getRequest().getMethod().name();
     }
 
-    /** The response itself counts as committed while Spring saves, although it can still be replaced. */
+    /**
+     * Reports whether it is too late to respond with an error. The response's own isCommitted() is already true during
+     * the save, when its status can still be replaced.
+     */
     @Override
     boolean isCommitted() {
         return committed;
@@ -203,7 +225,10 @@ final class ReactiveVisit extends Visit implements ReactiveSessionRepository<Kla
                 .map(HttpCookie::getValue);
     }
 
-    /** Holds back the session cookie. Spring's manager sets it before the save, on whose outcome it depends. */
+    /**
+     * Delays the session cookie until after the save. Spring's manager sets the cookie first, but a page whose save
+     * then loses to a login must not overwrite that login's cookie.
+     */
     private final class DeferredIds implements WebSessionIdResolver {
         final WebSessionIdResolver resolver;
         private volatile String newId;

@@ -16,7 +16,10 @@ import org.springframework.session.security.SpringSessionBackedReactiveSessionRe
 import org.springframework.session.security.SpringSessionBackedSessionRegistry;
 import org.springframework.util.ClassUtils;
 
-/** Spring Security's session registries. They are in classes of their own, because an application may lack it. */
+/**
+ * Declares the beans for Spring Security's session registries. Each is in a class of its own, which Spring loads only
+ * if the application has that part of Spring Security.
+ */
 final class Registries {
     private Registries() {}
 
@@ -33,7 +36,7 @@ final class Registries {
     @Conditional({IsMissing.class, RegistryCheck.HasSpringsUsers.class})
     @Provides("org.springframework.security.core.session.ReactiveSessionRegistry")
     static class WebFlux {
-        /** Spring's registry suffices here: it ends a session with deleteById, which accepts a hash. */
+        /** Uses Spring's own registry, which ends a session with deleteById. That method accepts a listed hash. */
         @Bean
         ReactiveSessionRegistry klatchSessionRegistry(ReactiveKlatchSessionRepository repository) {
             return new SpringSessionBackedReactiveSessionRegistry<>(repository, repository);
@@ -58,7 +61,10 @@ final class Registries {
         }
     }
 
-    /** Names the interface of a class's registry. Spring Boot's conditions would do, but it may be absent. */
+    /**
+     * Names the registry interface for {@link IsMissing}. Spring Boot's ConditionalOnMissingBean does the same, but
+     * these classes must also work without Spring Boot.
+     */
     @Retention(RetentionPolicy.RUNTIME)
     @interface Provides {
         String value();

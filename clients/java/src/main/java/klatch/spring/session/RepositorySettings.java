@@ -30,7 +30,7 @@ final class RepositorySettings {
     static final List<String> SERVLETS_ONLY = List.of("lock-paths", "no-lock-paths", "request-uri-ignore-pattern");
     static final String TIMEOUT = "spring.session.timeout";
 
-    /** The properties of Spring's own repositories, in Spring Boot 3 and 4. */
+    /** The properties that set the save mode of Spring's own repositories, in Spring Boot 3 and 4. */
     private static final List<String> STOCK_SAVE_MODES = List.of(
             "spring.session.redis.save-mode",
             "spring.session.data.redis.save-mode",
@@ -64,12 +64,15 @@ final class RepositorySettings {
                 "klatch.save-mode must be on-set-attribute, on-get-attribute or always, not " + text);
     }
 
-    /** An application that has set such a property, even in a variable, may rely on saving changes in place. */
+    /**
+     * Stops the start if the old store's save mode is still set, even in an environment variable. The application may
+     * rely on its changes in place being saved, and klatch's default would silently lose them.
+     */
     private void refuseStockSaveMode(String name) {
         Assert.state(text(name) == null, "Replace " + name + " with klatch.save-mode=" + text(name));
     }
 
-    /** Returns Spring Boot's settings, or without it, those in the environment. */
+    /** Returns the settings that {@link BootConfiguration} has bound. Without Spring Boot, it reads the environment. */
     static RepositorySettings of(ApplicationContext application) {
         Environment environment = application.getEnvironment();
         return application

@@ -33,14 +33,16 @@ final class SavePolicy {
         if (fetched && (mode == SaveMode.ON_GET_ATTRIBUTE || isSessionBean(name))) {
             return true;
         }
-        // An assignment after the lock's release would be unprotected. But a handler that sets another Authentication
-        // for one call relies on that not being saved.
+        // Under the lock, save changes in place: if the application assigned the object only later, the lock would be
+        // gone. The security context is exempt, because a handler may set another Authentication for one call, and
+        // relies on that not being saved.
         return locked && !isSecurityContext(name, value);
     }
 
     /**
-     * Spring assigns such a bean when the request ends, often after the response has been sent. Saving it earlier lets
-     * the visitor's next request see the change, and lets a failed save fail the response.
+     * Reports whether an attribute is a {@code @SessionScope} bean. Spring assigns such a bean when the request ends,
+     * often after the response has been sent. Saving it earlier lets the visitor's next request see the change, and
+     * lets a failed save fail the response.
      */
     private boolean isSessionBean(String name) {
         return beans.containsBeanDefinition(name)

@@ -9,7 +9,10 @@ import org.springframework.session.events.AbstractSessionEvent;
 import org.springframework.session.web.http.SessionEventHttpSessionListenerAdapter;
 import org.springframework.web.context.ServletContextAware;
 
-/** Passes the events on to the HttpSessionListener beans. Without any, it does not count as a listener. */
+/**
+ * Passes Spring Session's events on to the application's HttpSessionListener beans. If there are none, it accepts no
+ * type of event, so that {@link Events} does not have ended sessions queued for nothing.
+ */
 final class ServletListeners implements SmartApplicationListener, ServletContextAware {
     private final SessionEventHttpSessionListenerAdapter adapter;
     private final boolean hasListeners;

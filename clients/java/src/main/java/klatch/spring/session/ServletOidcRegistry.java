@@ -20,7 +20,10 @@ final class ServletOidcRegistry implements OidcSessionRegistry {
         sessions.oidcLogins.register(sessions.current.get(), login.getSessionId(), user, OidcAliases.ofLogin(login));
     }
 
-    /** Does nothing, because a registration follows its session's ID, and ends with it. */
+    /**
+     * Does nothing. The registration is in the session's attributes, so it survives a change of ID, and ends with the
+     * session.
+     */
     @Override
     public OidcSessionInformation removeSessionInformation(String sessionId) {
         return null;

@@ -6,8 +6,9 @@ import klatch.spring.HashingRegistry;
 import org.springframework.session.security.SpringSessionBackedSessionRegistry;
 
 /**
- * Makes {@code maximumSessions} hold across servers. Spring's registry expires a session by passing its listed ID to
- * findById, so this one has a private repository that accepts hashes. No cookie or header reaches that.
+ * Makes {@code maximumSessions} hold across servers. Spring's registry lists a user's sessions, and passes each listed
+ * ID to findById. klatch lists hashes, which its repository refuses there. So this registry has a private repository
+ * that accepts them. That is safe because no cookie or header reaches it.
  */
 final class ServletRegistry extends SpringSessionBackedSessionRegistry<KlatchSession> implements HashingRegistry {
     private final Sessions sessions;
@@ -24,8 +25,11 @@ final class ServletRegistry extends SpringSessionBackedSessionRegistry<KlatchSes
     }
 
     /**
-     * Returns the attributes with which Spring marks an expired session, whose names are not public. A slow request
-     * that changes the ID would otherwise continue from its snapshot, without the mark.
+     * Returns the attributes with which Spring marks a session as expired. Their names are not public, so this method
+     * lets Spring expire a sample session.
+     *
+     * <p>They must count as {@linkplain Sessions#bookkeeping bookkeeping}. Otherwise a slow request that changes the
+     * session's ID would continue from its older snapshot, and so remove the mark.
      */
     private Set<String> expiryMarks() {
         var sample = new KlatchSession(new Visit(sessions), sessions.keyOf("sample"));

@@ -22,7 +22,10 @@ import org.springframework.session.SessionRepository;
 import org.springframework.session.web.http.HttpSessionIdResolver;
 import org.springframework.util.Assert;
 
-/** A servlet request, and the repository and resolver of IDs that Spring's filter uses for it. */
+/**
+ * One servlet request's use of its session. Spring's filter does not tell a repository which request it is serving. So
+ * each request gets its own filter, with this object as both its repository and its resolver of session IDs.
+ */
 final class ServletVisit extends Visit
         implements SessionRepository<KlatchSession>, HttpSessionIdResolver, SessionLock.Provider, AsyncListener {
     private static final String FAILURE_PAGE = "The session could not be loaded or saved.\r\n";
@@ -33,11 +36,17 @@ final class ServletVisit extends Visit
     private final String method;
     private final String path;
     private final boolean locksPath;
-    /** Held during a locked block. */
+    /** Held during a locked block, so that the blocks on several threads of this request run one at a time. */
     private final ReentrantLock turn = new ReentrantLock();
-    /** Whether the request has no more use for its path's lock. A running block keeps that until it ends. */
+    /**
+     * Whether the lock of a locked path can be released: the handler has finished, or has begun a stream or a download.
+     * If a locked block is still running, the lock is released when that block ends.
+     */
     private volatile boolean finishing;
-    /** Whether the container may have recycled the request and the response. A block can outlast them. */
+    /**
+     * Whether the request has ended. The container may then reuse its request and response objects, so a locked block
+     * that is still running on another thread must not touch them.
+     */
     private volatile boolean closed;
 
     private volatile boolean listening;
@@ -74,7 +83,10 @@ final class ServletVisit extends Visit
         finishing |= !listening && !request.isAsyncStarted();
     }
 
-    /** Returns the same wrapper for the same session, because applications synchronize on it. */
+    /**
+     * Wraps Spring's session for the application. Each getSession() of a request must return the same object, because
+     * applications synchronize on it.
+     */
     synchronized HttpSession wrap(HttpSession springSession) {
         if (wrapper == null || wrapper.delegate != springSession) {
             wrapper = new ServletWrappers.WriteAware(springSession, session.attributes);
@@ -102,7 +114,8 @@ final class ServletVisit extends Visit
         finishing |= hasLock() && Requests.isStreamOrDownload(response);
         run(() -> own.stored.save(response.getStatus(), finishing && !turn.isLocked()));
         if (hasEnded() && !isCommitted()) {
-            expireSession(request, response); // Spring does that only after invalidate()
+            // The save has ended the session. Delete the cookie, which Spring does only after invalidate().
+            expireSession(request, response);
         }
         sendVersion();
     }
@@ -118,7 +131,10 @@ final class ServletVisit extends Visit
         return resolver.resolveSessionIds(current);
     }
 
-    /** Spring calls this after the save of a new ID, even if that has stored nothing. */
+    /**
+     * Sets the session cookie, unless the save of the new ID has lost a race or has ended the session. Spring does not
+     * know of those outcomes, and calls this method anyway.
+     */
     @Override
     public void setSessionId(HttpServletRequest current, HttpServletResponse target, String id) {
         if (!isLostPage() && !hasEnded()) {
@@ -131,7 +147,11 @@ final class ServletVisit extends Visit
         resolver.expireSession(current, target);
     }
 
-    /** Lets the resolver write a session cookie, to copy its attributes. A resolver for headers writes none. */
+    /**
+     * Sets or deletes the version cookie, which needs the same path, domain and flags as the session cookie. Only the
+     * resolver knows those. So this method lets it write a session cookie into a wrapper, which renames the cookie. If
+     * the application keeps its IDs in a header, no cookie is set.
+     */
     private void sendVersion() {
         String value = isCommitted() ? null : newVersionCookie();
         if (value == null || value.equals(sentVersion)) {
@@ -169,7 +189,10 @@ final class ServletVisit extends Visit
         }
     }
 
-    /** The wait has a bound because the running block may be waiting for this very thread. */
+    /**
+     * Waits for the locked block that another thread of this request is running. The wait has a timeout, because that
+     * block may in turn be waiting for this thread.
+     */
     private void awaitTurn() {
         try {
             if (turn.tryLock() || turn.tryLock(sessions.settings.client().timeoutSeconds, TimeUnit.SECONDS)) {
@@ -191,7 +214,7 @@ final class ServletVisit extends Visit
         }
     }
 
-    /** Keeps the lock until the asynchronous request completes. */
+    /** Listens for the end of an asynchronous request, which keeps its path's lock until then. */
     AsyncContext follow(AsyncContext async) {
         listening = true;
         async.addListener(this);
@@ -210,7 +233,10 @@ final class ServletVisit extends Visit
         unlockIfFinished();
     }
 
-    /** Replaces the response of a request that has failed. If that is too late, the exception aborts it. */
+    /**
+     * Sends klatch's error page if the request's session could not be loaded or saved. If the response has already
+     * started, it throws instead, so that the container closes the connection.
+     */
     void respondIfFailed() throws IOException {
         if (failure == null || responded) {
             return;
@@ -253,7 +279,7 @@ final class ServletVisit extends Visit
                 .map(Cookie::getValue);
     }
 
-    /** Saves what a thread has changed since the last dispatch. */
+    /** Saves what an asynchronous request has changed since it last passed through Spring's filter. */
     @Override
     public void onComplete(AsyncEvent event) {
         finishing = true;

@@ -16,11 +16,14 @@ import java.io.PrintWriter;
 import java.util.Enumeration;
 import klatch.common.Names;
 
-/** Wrappers that tell a {@link ServletVisit} what Spring Session does not pass to a repository. */
+/**
+ * Wrappers for a servlet request, its response and its session. They tell {@link ServletVisit} what Spring Session does
+ * not tell a repository, such as that the request has become asynchronous.
+ */
 final class ServletWrappers {
     private ServletWrappers() {}
 
-    /** The application's request. */
+    /** The request that the application gets. It wraps the session, and reports startAsync to the visit. */
     static final class Request extends HttpServletRequestWrapper {
         private final ServletVisit visit;
 
@@ -51,7 +54,10 @@ final class ServletWrappers {
         }
     }
 
-    /** The application's response. After a failure, no exception handler can send it in place of klatch's. */
+    /**
+     * The response that the application gets. Once the session has failed, it refuses to be sent, so that an exception
+     * handler cannot turn klatch's 409 or 503 into another status.
+     */
     static final class Response extends HttpServletResponseWrapper {
         private final Visit visit;
 
@@ -63,7 +69,9 @@ final class ServletWrappers {
         @Override
         public void sendRedirect(String location) throws IOException {
             visit.throwIfFailed();
-            setStatus(SC_FOUND); // Spring saves first, and a logout link must not be dropped like a page
+            // Spring saves before it sets the redirect's status. The node needs that status: if a logout link loses a
+            // race, it must get 409, while an ordinary page would be served without its changes.
+            setStatus(SC_FOUND);
             super.sendRedirect(location);
         }
 
@@ -98,7 +106,10 @@ final class ServletWrappers {
         }
     }
 
-    /** The application's session. Spring looks at the old value in each write, which must not count as a read. */
+    /**
+     * The session that the application gets. Spring's setAttribute and removeAttribute get the old value first. This
+     * wrapper announces each write, so that Spring's look does not count as a read by the application.
+     */
     static final class WriteAware implements HttpSession {
         final HttpSession delegate;
         private final Attributes attributes;
@@ -171,7 +182,10 @@ final class ServletWrappers {
         }
     }
 
-    /** Keeps a resolver from noting the version as the ID that it has sent. */
+    /**
+     * The request that the resolver gets while it writes the version cookie. Spring's resolver notes the ID that it has
+     * sent in a request attribute, and must not note the version there.
+     */
     static final class ReadOnlyRequest extends HttpServletRequestWrapper {
         ReadOnlyRequest(HttpServletRequest request) {
             super(request);

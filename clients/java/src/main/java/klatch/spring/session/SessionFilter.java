@@ -16,7 +16,10 @@ import org.springframework.session.MapSessionRepository;
 import org.springframework.session.web.http.HttpSessionIdResolver;
 import org.springframework.session.web.http.SessionRepositoryFilter;
 
-/** Runs Spring Session's filter with a {@link ServletVisit} as its repository. Spring Boot finds it by its type. */
+/**
+ * Runs a filter of Spring Session for each request, with that request's {@link ServletVisit} as the repository. It
+ * extends SessionRepositoryFilter because Spring Boot registers the bean of that type with the container.
+ */
 final class SessionFilter extends SessionRepositoryFilter<KlatchSession> {
     private static final String VISIT = ServletVisit.class.getName();
     private static final String IGNORED = VISIT + ".ignored";
@@ -73,7 +76,10 @@ final class SessionFilter extends SessionRepositoryFilter<KlatchSession> {
         visit.respondIfFailed();
     }
 
-    /** An error page or an asynchronous dispatch continues the request's visit. */
+    /**
+     * Returns the request's visit. A request passes this filter again for an error page or an asynchronous dispatch,
+     * and then keeps its visit, with the same session and lock.
+     */
     private ServletVisit visitOf(HttpServletRequest request, HttpServletResponse response) {
         var visit = (ServletVisit) request.getAttribute(VISIT);
         if (visit == null) {
@@ -86,7 +92,10 @@ final class SessionFilter extends SessionRepositoryFilter<KlatchSession> {
         return visit;
     }
 
-    /** Reports whether the request runs without the browser's session. Its first dispatch decides. */
+    /**
+     * Reports whether the request matches klatch.request-uri-ignore-pattern, and so runs without the browser's session.
+     * The path with which it has arrived decides, also for its error page.
+     */
     private boolean isIgnored(HttpServletRequest request) {
         if (request.getAttribute(IGNORED) == null) {
             request.setAttribute(
@@ -100,7 +109,10 @@ final class SessionFilter extends SessionRepositoryFilter<KlatchSession> {
         return request.getServletPath() + Objects.toString(request.getPathInfo(), "");
     }
 
-    /** Hides the browser's session from an ignored request, and any session that it starts from the browser. */
+    /**
+     * The resolver of session IDs for an ignored path. It reads and sets no cookie, so a session that such a request
+     * starts cannot replace the browser's real one.
+     */
     private static final class NoIds implements HttpSessionIdResolver {
         @Override
         public List<String> resolveSessionIds(HttpServletRequest request) {

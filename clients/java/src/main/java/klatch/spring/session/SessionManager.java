@@ -6,7 +6,10 @@ import org.springframework.web.server.WebSession;
 import org.springframework.web.server.session.DefaultWebSessionManager;
 import reactor.core.publisher.Mono;
 
-/** Runs WebFlux's session manager with a {@link ReactiveVisit} as its repository. Spring Security needs this type. */
+/**
+ * Runs a session manager of WebFlux for each request, with that request's {@link ReactiveVisit} as the repository. It
+ * extends DefaultWebSessionManager because Spring Security looks for a bean of that type.
+ */
 final class SessionManager extends DefaultWebSessionManager {
     private final ReactiveKlatchSessionRepository repository;
 

@@ -38,8 +38,11 @@ import org.springframework.util.ClassUtils;
 import org.springframework.util.StringUtils;
 
 /**
- * An application's sessions, for both repositories. Its methods may block. They take the caller's request, or null, so
- * that a request has only one copy of its own session.
+ * Finds, saves and deletes an application's sessions. The repositories for servlets and for WebFlux both delegate to
+ * it. Its methods may block.
+ *
+ * <p>The parameter "caller" is the request on whose behalf a method runs, or null outside requests. If a request asks
+ * for its own session, it gets the copy that it already has, with its unsaved changes.
  */
 final class Sessions implements HealthSource, SmartLifecycle, AutoCloseable {
     private static final Log LOG = LogFactory.getLog(Sessions.class);
@@ -60,7 +63,10 @@ final class Sessions implements HealthSource, SmartLifecycle, AutoCloseable {
     final Events events;
     final OidcLogins oidcLogins;
     final ScheduledThreadPoolExecutor timers = new ScheduledThreadPoolExecutor(TIMER_THREADS, threads("klatch-timer-"));
-    /** The attributes that never conflict, and that no other request's save restores. */
+    /**
+     * The attributes that belong to the repository or to Spring's registry, and not to the application. Each save names
+     * them, so that the node neither counts them as conflicts nor resets them from an older snapshot.
+     */
     final Set<String> bookkeeping = new CopyOnWriteArraySet<>(StoredSession.BOOKKEEPING);
     /** The servlet request that the calling thread works for. */
     final ThreadLocal<Visit> current = new ThreadLocal<>();
@@ -85,7 +91,7 @@ final class Sessions implements HealthSource, SmartLifecycle, AutoCloseable {
         oidcLogins = new OidcLogins(this);
     }
 
-    /** Spring Session has had generators since 3.2. */
+    /** Uses the application's SessionIdGenerator, or else UUIDs. That class exists only since Spring Session 3.2. */
     private static Supplier<String> idsOf(ApplicationContext context) {
         if (ClassUtils.isPresent("org.springframework.session.SessionIdGenerator", context.getClassLoader())) {
             SessionIdGenerator generator =
@@ -97,13 +103,19 @@ final class Sessions implements HealthSource, SmartLifecycle, AutoCloseable {
         return () -> UUID.randomUUID().toString();
     }
 
-    /** Returns the key for an ID. Every text is hashed, so a listed hash names no session here. */
+    /**
+     * Returns the key for the session ID in a cookie or header. The ID is always hashed, so someone who sends the hash
+     * from a list of sessions as his cookie finds no session.
+     */
     Key keyOf(String id) {
         String secret = Key.hash(application + "\0" + id);
         return new Key(id, secret, Key.hash(secret));
     }
 
-    /** Returns a random key. For a servlet request, which may block, it avoids a server of the store that is down. */
+    /**
+     * Returns the key for a new, random ID. If one server of the store is down, a servlet request draws again until the
+     * session would be stored on another. That takes calls, which WebFlux's event loop must not make.
+     */
     Key newKey() {
         for (int draws = 1; ; draws++) {
             Key key = keyOf(ids.get());
@@ -124,7 +136,10 @@ final class Sessions implements HealthSource, SmartLifecycle, AutoCloseable {
         return found;
     }
 
-    /** Accepts a listed hash too, so the ID must never come from a cookie or header. */
+    /**
+     * Finds a session by its ID, or by the hash under which it is listed. Hashes are not secret, so the argument must
+     * never come from a cookie or header.
+     */
     KlatchSession findByIdOrHash(String id, Visit caller) {
         KlatchSession found = find(id, caller);
         return found == null && Key.isHash(id) ? findByHash(id, caller) : found;
@@ -148,7 +163,10 @@ final class Sessions implements HealthSource, SmartLifecycle, AutoCloseable {
         return revision == null ? null : listed(revision);
     }
 
-    /** Returns a session under its hash. It lacks any unreadable attributes, so that it can still be ended. */
+    /**
+     * Returns a session for a list or an event, with its hash as its ID. Attributes that cannot be deserialized appear
+     * to be absent, so that the application can still end such a session.
+     */
     KlatchSession listed(Revision revision) {
         String hash = revision.text("id");
         return sessionOf(new Key(hash, null, hash), revision);
@@ -218,7 +236,10 @@ final class Sessions implements HealthSource, SmartLifecycle, AutoCloseable {
         return polling != null && !polling.isDone();
     }
 
-    /** Starts before the web server, so that the first session already has its listener. */
+    /**
+     * Starts this bean before the web server. {@link #start} finds out whether the application has listeners, and the
+     * first request must know that when it creates a session.
+     */
     @Override
     public int getPhase() {
         return 0;
@@ -230,7 +251,10 @@ final class Sessions implements HealthSource, SmartLifecycle, AutoCloseable {
         client.close();
     }
 
-    /** Logs a failure. Outages and conflicts have their own, limited entries. */
+    /**
+     * Logs a failed call. An outage or a conflict is logged at the level DEBUG only, because the client reports those
+     * itself, without an entry for each request.
+     */
     void report(KlatchException e) {
         log(e.isLogged() ? Level.DEBUG : Level.WARNING, e.getMessage(), e.getCause());
     }

@@ -18,42 +18,72 @@ import klatch.common.Key;
 import klatch.common.Names;
 import klatch.common.Revision;
 
-/** What klatch has of a {@link KlatchSession}, and the calls that change it. They run in {@link Visit#call}. */
+/**
+ * What the cluster has stored of a {@link KlatchSession}, and the calls that load, save, lock and end that session. A
+ * method that calls the cluster must run inside {@link Visit#call}, so that two threads of one request never do so at
+ * once.
+ */
 final class StoredSession {
-    /** The application's name. A user's sessions are listed for the whole tenant. */
+    /**
+     * The attribute with the application's name. A node lists a user's sessions for the whole tenant, so this tells
+     * them from those of other applications.
+     */
     static final String APPLICATION = Attributes.BOOKKEEPING + "application";
-    /** An imported session's timeout. Until its first request, its idle timeout is its remaining lifetime. */
+    /**
+     * The attribute with an imported session's full timeout. If a session had 5 of its 30 minutes left, the import
+     * stores it with an idle timeout of 5. Its first request restores the 30, and removes this attribute.
+     */
     private static final String TIMEOUT = Attributes.BOOKKEEPING + "timeout";
-    /** Spring's time of creation, which outlasts an import and a change of user. */
+    /**
+     * The attribute with the creation time that the application sees. The node's own creation time would change at an
+     * import, or when the session gets another user.
+     */
     private static final String CREATED = Attributes.BOOKKEEPING + "created";
 
     static final List<String> BOOKKEEPING = List.of(APPLICATION, TIMEOUT, CREATED);
 
     final Visit visit;
-    /** The key that klatch knows: null before the first save, and the old one until a change of ID is saved. */
+    /**
+     * The key under which the session is stored, or null before the first save. After changeSessionId, this remains the
+     * old key until a save has succeeded.
+     */
     volatile Key key;
 
+    /** Whether the session is known to have ended, so that there is nothing left to save or to lock. */
     volatile boolean ended;
-    /** Whether the application has met an unreadable attribute, so that the next save replaces the whole session. */
+    /**
+     * Whether the application has asked for an attribute that cannot be deserialized. The next save then deletes the
+     * stored session, and creates a new one.
+     */
     volatile boolean abandoned;
-    /** Whether another request has changed the ID, so that the browser may have newer cookies. */
+    /**
+     * Whether another request, such as a login, has changed the session's ID. The browser may have that request's
+     * cookies by now, so this request must not overwrite them.
+     */
     volatile boolean replaced;
-    /** Whether the last save was that of a {@linkplain Reply#isLostPage lost page}. */
+    /**
+     * Whether the request is a page whose last save has {@linkplain Reply#isLostPage lost} to a login, a logout or a
+     * lock. The page is still served, but sets no cookie.
+     */
     volatile boolean lostPage;
 
-    /** The version that has this request's last write, or 0. */
+    /** The session's version after this request's last save, or 0 if it has saved nothing. */
     volatile long lastWrite;
 
     private final KlatchSession session;
     private final Sessions sessions;
     private volatile ClusterLock lock;
     private volatile Duration timeout;
-    /** The writes that have lost a conflict. They are sent again only with a further write. */
+    /**
+     * The writes that have lost a conflict. Spring saves several times in one request, and these would only lose again.
+     * So they are sent again only if the request has written something else since.
+     */
     private volatile Map<String, Object> dropped = Map.of();
 
     private volatile String user = "";
     private boolean hasListener;
-    // The snapshot, as in docs/reference/clients.md, "Saving".
+    // The request's snapshot: the attributes that it has loaded, plus its own saved writes. The fields "version" and
+    // "saved" are explained in docs/reference/clients.md, under "Saving".
     private Map<String, Object> wire = Map.of();
     private long version;
     private long saved;
@@ -64,7 +94,12 @@ final class StoredSession {
         sessions = visit.sessions;
     }
 
-    /** Reads a visitor's session, and reports whether it exists. */
+    /**
+     * Reads the session that a request's cookie names, and reports whether it exists.
+     *
+     * @param after the version of the browser's last write, which the node must at least return, or 0
+     * @param exclusive whether to take the session's lock too, as on a locked path
+     */
     boolean load(long after, boolean exclusive) {
         Call call =
                 exclusive ? ClusterLock.acquisition(session.key) : new Call("GET /v1/session", session.key.secret());
@@ -86,7 +121,7 @@ final class StoredSession {
         return true;
     }
 
-    /** Makes a revision the snapshot, and discards the unsaved changes. */
+    /** Shows the application a version that was read from the cluster, and discards the unsaved changes. */
     void show(Revision revision) {
         show(revision, Set.of());
     }
@@ -111,7 +146,10 @@ final class StoredSession {
         session.attributes.load(revision, keptWrites);
     }
 
-    /** Gives an imported session its full timeout. If that fails, the page still works, and the next one tries. */
+    /**
+     * Gives an imported session its full {@link #TIMEOUT}. If that call fails, this request is still served, and the
+     * next request tries again.
+     */
     private void restoreTimeout() {
         Call call = newWrite(user, false)
                 .withoutWaiting()
@@ -123,7 +161,10 @@ final class StoredSession {
         }
     }
 
-    /** Stores a session of another repository, and returns false if klatch has it already, or has just ended it. */
+    /**
+     * Stores an imported session with its remaining lifetime. It returns false if the cluster already has that session,
+     * or has just ended it, as when the import runs twice.
+     */
     boolean importWith(Duration remaining) {
         Map<String, Object> writes = collectWrites();
         Map<String, Object> written = Revision.toWire(writes);
@@ -141,23 +182,28 @@ final class StoredSession {
         return true;
     }
 
-    /** Begins a save: it serializes the attributes to write. Any thread may call it, and it makes no call itself. */
+    /**
+     * Serializes the attributes that a save would write now, and returns them. It does not call the cluster, so
+     * WebFlux's event loop may use it.
+     */
     Map<String, Object> collectWrites() {
         return session.attributes.collectWrites(hasLock());
     }
 
-    /** Is like {@link #collectWrites}, but reports whether the save will make a call. */
+    /** Collects the writes, and reports whether there is anything to save. */
     boolean needsSave() {
         return !ended && needsSave(collectWrites());
     }
 
-    /** Is like {@link #collectWrites}, but reports whether the save will remove the session's user. */
+    /** Collects the writes, and reports whether they remove the session's user, which makes the save a logout. */
     boolean logsOut() {
         return !ended && !user.isEmpty() && userAfter(collectWrites()).isEmpty();
     }
 
     private boolean needsSave(Map<String, Object> writes) {
-        if (lostPage && key == null) { // only a login may replace the cookie of the login that the page has lost to
+        if (lostPage && key == null) {
+            // A page has tried to start a session while the visitor was logging in on another tab, and has lost. A
+            // second try could overwrite his login's cookie, so only a login of its own is still saved.
             return !userAfter(writes).isEmpty();
         }
         return !session.key.equals(key)
@@ -166,10 +212,10 @@ final class StoredSession {
     }
 
     /**
-     * Saves the changes, if there are any.
+     * Saves the request's changes, if there are any.
      *
-     * @param status that of the response, or {@link Visit#NO_STATUS}
-     * @param release whether to release the lock too
+     * @param status the response's status, or {@link Visit#NO_STATUS} for an explicit save
+     * @param release whether to release the session's lock too
      */
     void save(int status, boolean release) {
         if (session.getMaxInactiveInterval().isZero()) {
@@ -192,7 +238,10 @@ final class StoredSession {
         }
     }
 
-    /** Ends the stored session, and goes on like a request with a dead cookie. The queue has its event. */
+    /**
+     * Deletes a session with an unreadable attribute. The request then continues as if its cookie had named no session.
+     * {@link Events} publishes the deletion later, when it polls the cluster.
+     */
     private void deleteAbandoned() {
         if (!replaced) {
             Reply reply = send(new Call("DELETE /v1/session", key.secret()).logout());
@@ -208,6 +257,10 @@ final class StoredSession {
         wire = Map.of();
     }
 
+    /**
+     * Restarts the idle timeout without a write. Code outside a request, such as a WebSocket's handler, asks for that
+     * with setLastAccessedTime.
+     */
     private void touch() {
         if (wire.containsKey(TIMEOUT)) {
             restoreTimeout();
@@ -235,7 +288,9 @@ final class StoredSession {
             written.put(APPLICATION, sessions.application);
         }
         if (hasNewKey && Identity.endsLogin(user, newUser)) {
-            wire.forEach(written::putIfAbsent); // klatch starts an empty session, but Spring keeps the attributes
+            // When a user is logged out or replaced, the node starts an empty session. Spring's applications expect to
+            // keep the other attributes, so write them all again.
+            wire.forEach(written::putIfAbsent);
         }
 
         Snapshot first = key == null ? creationSnapshot(newUser, status) : newSnapshot();
@@ -258,10 +313,14 @@ final class StoredSession {
         wire = Revision.apply(written, wire);
         continueAs(newKey, newUser);
         timeout = newTimeout;
-        sessions.oidcLogins.renewIfDue(session, user); // for a longer timeout, or another user
+        // The save may have raised the timeout or changed the user, and the OIDC aliases must follow.
+        sessions.oidcLogins.renewIfDue(session, user);
     }
 
-    /** Returns the writes that an accepted save has left out, because a page must not undo a locked change. */
+    /**
+     * Returns the writes that the node has left out of a save. If a page writes "cart" and "theme" after a locked
+     * checkout has changed "cart", the node saves only "theme".
+     */
     private static Map<String, Object> lostWrites(Map<String, Object> writes, Reply reply) {
         if (!reply.isDropped()) {
             return Map.of();
@@ -286,7 +345,10 @@ final class StoredSession {
         return visit.describe(new Snapshot(version, saved, sessions.bookkeeping));
     }
 
-    /** Returns the snapshot for a new session, or null if that cannot lose a race. */
+    /**
+     * Returns the snapshot to send with the creation of a session, or null if none is needed.
+     * {@link Credentials#replacesDeadCookie} says when a creation can lose a race.
+     */
     private Snapshot creationSnapshot(String newUser, int status) {
         if (!visit.credentials.replacesDeadCookie(newUser)) {
             return null;
@@ -298,7 +360,10 @@ final class StoredSession {
         return status == Visit.NO_STATUS ? snapshot : snapshot.withStatus(status);
     }
 
-    /** The node still validates the reads under the policy strict, and across a login or rotation. */
+    /**
+     * Returns the whole snapshot, for a save that another request has overtaken. The node normally merges such a save
+     * by attribute. It still needs the reads under session.conflict=strict, and across a login or rotation.
+     */
     private Snapshot snapshotWithContent(int status) {
         return withStatus(
                 newSnapshot().withContent(wire, session.attributes.reads()).byAttribute(), status);
@@ -323,13 +388,18 @@ final class StoredSession {
     }
 
     private String query(boolean release) {
-        if (!visit.isRequest() && session.key.equals(key)) { // no cookie tells the owner's next request of this write
+        if (!visit.isRequest() && session.key.equals(key)) {
+            // An administrator or a job is changing someone else's session, whose browser gets no version cookie.
+            // "confirm" waits until all nodes know of the write, so that the browser's next request sees it.
             return session.touched ? "?confirm" : "?confirm&passive";
         }
         return lock != null && release ? "?release" : "";
     }
 
-    /** Continues from the reply to a write, and reports whether any of it was saved. It throws for a failure. */
+    /**
+     * Takes the new version from the reply to a save, and reports whether anything was saved. It throws KlatchException
+     * if the request must fail.
+     */
     private boolean accept(Reply reply, boolean released) {
         logConflict(reply);
         lostPage = reply.isLostPage();
@@ -337,13 +407,17 @@ final class StoredSession {
             return false;
         }
         if (reply.isRefused() && visit.isCommitted() && session.key.equals(key)) {
-            return false; // a conflict cuts no stream
+            // The response has started, so it is too late for 409. The conflict is logged, and the response goes on.
+            return false;
         }
-        if (reply.hasEndedSession()) { // klatch has queued it for the listeners, so Events publishes its end
+        if (reply.hasEndedSession()) {
+            // A logout could not be saved, so the node has ended the session. Events publishes that later.
             forget();
             return false;
         }
-        if (reply.isGone() && !visit.isRequest()) { // as when a login expires a session whose owner has just logged out
+        if (reply.isGone() && !visit.isRequest()) {
+            // For example, maximumSessions marks Ann's other session as expired just after she has logged out of it.
+            // That must not fail her login.
             ended = true;
             return false;
         }
@@ -363,7 +437,8 @@ final class StoredSession {
     private void continueAs(Key newKey, String newUser) {
         Key oldKey = key;
         if (oldKey != null && !oldKey.equals(newKey) && !user.isEmpty() && hasListener) {
-            // After a change of user, klatch has ended a session that goes on for the application.
+            // If the new ID came with another user, the node has ended the old session, and queued it for the
+            // listeners. For the application, the session goes on, so no listener must be told that it has ended.
             sessions.events.queue.dismiss(oldKey);
         }
         key = newKey;
@@ -395,7 +470,8 @@ final class StoredSession {
             }
             return "";
         } catch (Codec.UnreadableException e) {
-            return user; // servers that can read the attribute still find their user in it
+            // This server cannot deserialize the attribute, but a newer one may. So keep the session's user.
+            return user;
         }
     }
 
@@ -403,7 +479,7 @@ final class StoredSession {
         return timeout.isNegative() ? "never" : timeout.plusNanos(999_999_999).toSeconds() + "s";
     }
 
-    /** Ends the session. If another request was faster, that one publishes the event. */
+    /** Ends the session, and publishes the event. If another request has ended it first, only that one publishes. */
     void delete() {
         if (key != null && !ended) {
             String path = key.secret() == null ? "/v1/sessions/" + key.id() : "/v1/session";
@@ -426,7 +502,10 @@ final class StoredSession {
         forgetLock();
     }
 
-    /** Locks and reloads the session in mid-request. It returns false if the request has the lock, or needs none. */
+    /**
+     * Takes the lock for a locked block, and shows the application the latest session. It returns false if the request
+     * already has the lock, or has no stored session to lock. docs/reference/clients.md has the steps, under "Locking".
+     */
     boolean lock() {
         if (key == null || ended || lock != null) {
             return false;
@@ -448,7 +527,8 @@ final class StoredSession {
             saved = 0;
         } else if (userAfter(writes).equals(user)) {
             reloadKeeping(writes, latest);
-        } else { // a change of user has no dry run
+        } else {
+            // The node cannot validate a change of user without saving it. So save now, and read the result.
             save(200, false);
             show(Revision.of(send(key.inspection("&consistency=latest")).orThrow()));
         }
@@ -456,8 +536,11 @@ final class StoredSession {
     }
 
     /**
-     * Validates the writes from before a block, and keeps those that pass for the block's save. If a timestamp were
-     * saved ahead of a token refresh, a request that loaded it beside the old token would get a conflict.
+     * Reloads the session for a locked block, but keeps the request's earlier writes that the node would accept. They
+     * are saved together with the block's writes.
+     *
+     * <p>Suppose that a request sets a timestamp, and then refreshes a token in a block. If the timestamp were saved
+     * first, another request could load it together with the old token, and then get a conflict.
      */
     private void reloadKeeping(Map<String, Object> writes, Revision latest) {
         Snapshot snapshot = snapshotWithContent(200).dryRun();
@@ -475,7 +558,10 @@ final class StoredSession {
         }
     }
 
-    /** An overdue request keeps the lock's token, so that klatch refuses its later saves. */
+    /**
+     * Starts renewing a lock that the request has just taken. After five minutes the lock is released, but the request
+     * still sends its token. The node then refuses its saves, which the lock no longer protects.
+     */
     private void keepLock(Reply reply) {
         String token = (String) reply.json().get("token");
         lock = new ClusterLock(sessions.client, Sessions::log, visit.credentials, session.key, token);

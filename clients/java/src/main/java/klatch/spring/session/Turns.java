@@ -11,10 +11,13 @@ import reactor.core.scheduler.Schedulers;
 
 /** Runs the steps with the same key one after another. A step that waits for its turn takes no thread. */
 final class Turns {
-    /** Completes when all of a key's steps so far have ended. */
+    /** For each key, a future that completes when its running and waiting steps have all ended. */
     private final Map<Object, CompletableFuture<Void>> last = new ConcurrentHashMap<>();
 
-    /** Runs a step, even after a cancellation, or fails its visit with 503 if the turn does not come in time. */
+    /**
+     * Runs a step after the earlier steps with the same key. If those take longer than maxWait, the request fails with
+     * 503. The step also runs if its subscriber cancels, as when the browser disconnects.
+     */
     <T> Mono<T> take(Object key, Visit visit, Duration maxWait, Mono<T> step) {
         Mono<Void> overdue = Mono.error(
                 () -> visit.fail(new KlatchException(503, "The session has been locked for too long", null)));
@@ -29,7 +32,8 @@ final class Turns {
             CompletableFuture<T> result = Mono.fromFuture(earlier, true)
                     .timeout(maxWait, overdue)
                     .then(step)
-                    // Passing the turn on this thread would recurse through all steps that have timed out.
+                    // Start the next step on another thread. If many waiters have timed out, each would otherwise pass
+                    // the turn to the next in a nested call, and overflow the stack.
                     .doOnTerminate(() -> earlier.thenRunAsync(pass, Schedulers.parallel()::schedule))
                     .contextWrite(context)
                     .toFuture();

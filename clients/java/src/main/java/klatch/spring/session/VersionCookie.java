@@ -5,8 +5,11 @@ import java.util.stream.Stream;
 import klatch.common.Key;
 
 /**
- * The cookie with the version of a browser's last write, with which any node returns that write. Spring does not reveal
- * the session cookie's name before it sets one, so the value says which session it belongs to.
+ * The cookie, such as SESSION.v, with the version of a browser's last write. The next request sends that version to its
+ * node, which then returns nothing older.
+ *
+ * <p>A browser may send the version cookies of several applications, and Spring does not reveal the name of its session
+ * cookie. So the value ends with the first characters of the session's hash.
  */
 final class VersionCookie {
     /** What follows the name of the session cookie. */
@@ -20,7 +23,7 @@ final class VersionCookie {
         return version + "." + tag(key);
     }
 
-    /** Returns the version that the values have for a session, or 0. */
+    /** Returns the highest version among those cookie values that belong to the given session, or 0. */
     static long parse(Stream<String> values, Key key) {
         return values.map(VALUE::matcher)
                 .filter(value -> value.matches() && value.group(2).equals(tag(key)))

@@ -13,25 +13,37 @@ import klatch.client.Snapshot;
 import klatch.common.Credentials;
 import klatch.common.Key;
 
-/** One request's use of its session. This base class alone stands for work outside requests. It is thread-safe. */
+/**
+ * One HTTP request's use of its session. {@link ServletVisit} and {@link ReactiveVisit} extend it. An instance of this
+ * class itself stands for work outside a request, such as a job that changes a listed session. It is thread-safe.
+ */
 class Visit {
-    /** The status for an explicit save, which does not know the response. */
+    /** Stands for the response's status when that is not known yet, as when a handler saves explicitly. */
     static final int NO_STATUS = 0;
 
-    /** A browser also sends the cookies of the applications at shorter paths. */
+    /**
+     * How many session IDs one request may look up. A request for /shop also has the session cookie of an application
+     * at /, so one is not enough. The limit keeps a request with forged cookies from causing many calls.
+     */
     private static final int MAX_IDS = 5;
 
     final Sessions sessions;
     final Credentials credentials = new Credentials();
     /** The last session that the request has loaded or created, or null. */
     volatile KlatchSession session;
-    /** What has failed the request, or null. It stands even if the application catches it. */
+    /**
+     * The error that has failed the request, or null. The browser gets its status even if the application catches the
+     * exception, or it would take an unsaved change for a success.
+     */
     volatile KlatchException failure;
 
     private final ReentrantLock calling = new ReentrantLock();
     private final Queue<Runnable> events = new ConcurrentLinkedQueue<>();
     private final Set<String> tried = new HashSet<>();
-    /** Whether a session was missing because of a login, to which the browser's cookies may belong by now. */
+    /**
+     * Whether the request's cookie was outdated by a login in another tab. The browser's version cookie may belong to
+     * that login by now, so the response must not delete it.
+     */
     private volatile boolean overtaken;
 
     Visit(Sessions sessions) {
@@ -47,7 +59,7 @@ class Visit {
         return false;
     }
 
-    /** Adds what names the request in the list of conflicts. */
+    /** Adds the request's method and route to a snapshot, so that the node can name them if it reports a conflict. */
     Snapshot describe(Snapshot snapshot) {
         return snapshot;
     }
@@ -65,7 +77,10 @@ class Visit {
         return "GET".equals(method()) || "HEAD".equals(method());
     }
 
-    /** Runs a step that may call the cluster. Steps take turns, and after one has failed, a request runs no others. */
+    /**
+     * Runs a step that may call the cluster, such as a load or a save. A request's steps run one at a time. Once one
+     * has failed, all later steps of that request throw the same exception.
+     */
     final <T> T call(Supplier<T> step) {
         calling.lock();
         try {
@@ -86,7 +101,7 @@ class Visit {
         });
     }
 
-    /** Defers an event until the step is complete, because its listeners may use the session. */
+    /** Publishes an event after the current {@link #call} has finished, because a listener may use the session. */
     final void afterCall(Runnable event) {
         events.add(event);
     }
@@ -99,7 +114,7 @@ class Visit {
         return cause;
     }
 
-    /** Gives the request the status of a repository's exception that the application has not handled. */
+    /** Fails the request with klatch's status, such as 503, if the application has let a KlatchException escape. */
     final void failIfCausedByKlatch(Throwable error) {
         Throwable cause = error instanceof KlatchException ? error : error.getCause();
         if (cause instanceof KlatchException) {
@@ -113,7 +128,10 @@ class Visit {
         }
     }
 
-    /** Returns the session for the ID in a cookie or header, or null. Spring asks several times in one request. */
+    /**
+     * Returns the session for the ID in a cookie or header, or null. Spring asks several times in one request, but each
+     * ID is looked up only once. With "exclusive", it also takes the session's lock.
+     */
     final KlatchSession load(String id, boolean exclusive) {
         return call(() -> {
             if (session == null && tried.size() < MAX_IDS && tried.add(id)) {
@@ -148,12 +166,18 @@ class Visit {
         return session != null && session.getId().equals(id);
     }
 
-    /** Reports whether the request is a {@linkplain klatch.client.Reply#isLostPage lost page}, and sets no cookie. */
+    /**
+     * Reports whether the request is a page whose save has {@linkplain klatch.client.Reply#isLostPage lost} to a login,
+     * a logout or a lock. Its response must set no cookie.
+     */
     final boolean isLostPage() {
         return session != null && session.stored.lostPage;
     }
 
-    /** Reports whether the request's session has ended, as it may in the save of a logout. */
+    /**
+     * Reports whether the request's session has ended. Besides invalidate(), a save can do that: the node ends a
+     * session if it cannot save a logout.
+     */
     final boolean hasEnded() {
         return session != null && session.isExpired();
     }
@@ -162,7 +186,10 @@ class Visit {
         return session != null && session.stored.hasLock();
     }
 
-    /** Begins a locked block, and reports whether that has acquired the lock. */
+    /**
+     * Prepares a locked block. It returns true if it has taken the lock for the block, and false if the request already
+     * has the lock, or needs none.
+     */
     final boolean beforeBlock() {
         try {
             return call(() -> session != null && session.stored.lock());

@@ -17,8 +17,9 @@ import org.springframework.web.socket.CloseStatus;
 import org.springframework.web.socket.WebSocketSession;
 
 /**
- * Closes the authenticated WebSockets of ended sessions, if the application uses Spring Session's support for them.
- * Spring would need an event with the session's ID on every server, but klatch has only the hash.
+ * Closes a user's WebSockets when their session ends, if the application uses Spring Session's support for WebSockets.
+ * Spring would do that upon an event with the session's ID. But klatch publishes an event on only one server, and often
+ * knows only the hash. So each server regularly asks which of its sockets' sessions are gone.
  */
 final class WebSockets implements ApplicationListener<SessionConnectEvent> {
     private static final int CHECK_SECONDS = 5;
@@ -45,7 +46,9 @@ final class WebSockets implements ApplicationListener<SessionConnectEvent> {
         try {
             sockets.keySet().removeIf(socket -> !socket.isOpen());
             List<String> hashes = List.copyOf(Set.copyOf(sockets.values()));
-            var gone = new HashSet<Object>(); // a session that this check claims is gone at the next one
+            // A session that is still in the listeners' queue is not reported as gone. This check claims it and
+            // publishes its event, and the next check closes its sockets.
+            var gone = new HashSet<Object>();
             for (int i = 0; i < hashes.size(); i += ListenerQueue.MAX_IDS) {
                 List<String> batch = hashes.subList(i, Math.min(i + ListenerQueue.MAX_IDS, hashes.size()));
                 gone.addAll((List<?>)
@@ -56,7 +59,8 @@ final class WebSockets implements ApplicationListener<SessionConnectEvent> {
                     .forEach(WebSockets::close);
         } catch (KlatchException e) {
             sessions.report(e);
-        } catch (RuntimeException e) { // which would silently cancel the timer
+        } catch (RuntimeException e) {
+            // An exception that escaped would end these checks for good, without a log entry.
             Sessions.log(Level.ERROR, "klatch: cannot check the sessions of WebSockets", e);
         }
     }

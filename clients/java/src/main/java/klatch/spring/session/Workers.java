@@ -14,13 +14,14 @@ import klatch.common.Key;
 import reactor.core.publisher.Mono;
 
 /**
- * The threads on which WebFlux's calls block. Those that may wait for a session's lock have their own pool. Otherwise
- * they could take all threads, and the lock's holder could not save and release it.
+ * The threads that call the cluster for WebFlux, whose event loop must not block. Calls that may wait for a session's
+ * lock have a pool of their own. Otherwise they could take all threads, and the lock's holder could not save and
+ * release it.
  */
 final class Workers implements AutoCloseable {
     private static final int MAX_THREADS = 200;
     private static final int MAX_QUEUED = 10_000;
-    /** As long as a call waits for a lock. */
+    /** How long a step may queue behind others of its session. It equals a call's longest wait for a lock. */
     private static final Duration MAX_WAIT = Duration.ofSeconds(13);
 
     final Turns turns = new Turns();
@@ -40,7 +41,7 @@ final class Workers implements AutoCloseable {
         return pool;
     }
 
-    /** Runs a step that waits for no other request. A result of null is empty. */
+    /** Runs a step that waits for no session's lock. If the step returns null, the Mono is empty. */
     <T> Mono<T> call(Supplier<T> step) {
         return on(prompt, step);
     }
@@ -49,7 +50,10 @@ final class Workers implements AutoCloseable {
         return call(withoutResult(step));
     }
 
-    /** Runs a step that may wait for a session's lock. Each session gets one thread, so that others can still save. */
+    /**
+     * Runs a step that may wait for a session's lock. The steps of one session queue for a single thread, so a thousand
+     * requests for one locked session leave the other threads to other users.
+     */
     <T> Mono<T> callWaiting(StoredSession session, Supplier<T> step) {
         return Mono.defer(() -> {
             Key key = session.key;
@@ -71,7 +75,10 @@ final class Workers implements AutoCloseable {
         };
     }
 
-    /** A cancellation does not stop the step, or a visitor could keep a save out by disconnecting. */
+    /**
+     * Runs a step in a pool, even if the subscriber cancels. Otherwise a visitor could disconnect to keep a change from
+     * being saved, such as a failed attempt or a spent credit.
+     */
     private static <T> Mono<T> on(Executor pool, Supplier<T> step) {
         return Mono.defer(() -> Mono.fromFuture(CompletableFuture.supplyAsync(step, pool), true))
                 .onErrorMap(
