@@ -59,7 +59,7 @@ final class Background {
         return timer.schedule(task, deadline - System.nanoTime(), TimeUnit.NANOSECONDS);
     }
 
-    /** Runs a task, which must not block, now and then periodically. */
+    /** Runs a task at once, and again after each interval. The task must not block. */
     void every(long nanos, Runnable task) {
         timer.scheduleWithFixedDelay(task, 0, nanos, TimeUnit.NANOSECONDS);
     }

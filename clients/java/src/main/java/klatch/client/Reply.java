@@ -142,7 +142,10 @@ public final class Reply {
         return status >= 400 && ("urn:klatch:error:" + name).equals(json.get("type"));
     }
 
-    /** Reports whether klatch has no such session. A 404 alone may come from a wrong address. */
+    /**
+     * Reports whether the cluster has no such session. The status 404 is not enough for that: a proxy with a wrong path
+     * would send it too, and would then log every user out.
+     */
     public boolean isGone() {
         return isError("session-gone") || isError("session-corrupt");
     }

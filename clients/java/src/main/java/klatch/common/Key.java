@@ -35,7 +35,7 @@ public final class Key {
         }
     }
 
-    /** Returns the value of the session cookie. Under the Tomcat manager, it ends with this server's jvmRoute. */
+    /** Returns the value of the session cookie. Under the Tomcat manager, it includes this server's route, if any. */
     public String cookie() {
         return cookie;
     }

@@ -53,8 +53,8 @@ final class Installer implements ServletContextInitializer, LifecycleListener, H
                         && standard.getSessionAttributeValueClassNameFilter() == null,
                 "klatch replaces Tomcat's manager, whose limit or filters would be lost. Use klatch's properties");
         context.setManager(manager);
-        manager.setSessionIdGenerator(
-                new StandardSessionIdGenerator()); // Spring Boot has just replaced the standard one
+        // setManager has made Spring Boot install an ID generator of its own. klatch's manager needs Tomcat's.
+        manager.setSessionIdGenerator(new StandardSessionIdGenerator());
         context.addLifecycleListener(this);
     }
 

@@ -62,7 +62,7 @@ public final class Settings {
         return names;
     }
 
-    /** Returns a converted value, or null. */
+    /** Returns a property converted to the given type, or null if it is not set. */
     public <T> T value(String name, Class<T> type) {
         return binder.bind(name, type).orElse(null);
     }
