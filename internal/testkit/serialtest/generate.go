@@ -47,13 +47,44 @@ func Generate(seed uint64, without ...Op) History {
 // WithLockedForms returns the history on a site that locks every POST. Those requests save only when they end, because
 // some frameworks release the lock at an explicit save or a rotation.
 func (h History) WithLockedForms(seed uint64) History {
-	h.Requests = slices.Clone(h.Requests)
-	for i, r := range h.Requests {
+	return h.rewrite(seed, func(_ int, r *Request) {
 		if r.Method == http.MethodPost {
 			r.Locked = true
-			r.Steps = slices.DeleteFunc(slices.Clone(r.Steps), func(s Step) bool { return s.Op.saves() })
-			h.Requests[i] = r
+			r.Steps = slices.DeleteFunc(r.Steps, Step.saves)
 		}
+	})
+}
+
+// WithRotations returns a history in which all requests but the first rotate the ID, and save only when they end.
+// So any two requests that overlap do so across a rotation.
+func (h History) WithRotations(seed uint64) History {
+	return h.rewrite(seed, func(index int, r *Request) {
+		if index > 0 {
+			r.Steps = append(slices.DeleteFunc(r.Steps, Step.saves), Step{Op: Rotate})
+		}
+	})
+}
+
+// WithOneSave returns the history for servlets, which save explicitly by sending the response's headers. After that, a
+// request can neither do so again, nor get a new ID.
+func (h History) WithOneSave(seed uint64) History {
+	return h.rewrite(seed, func(_ int, r *Request) {
+		saved := false
+		r.Steps = slices.DeleteFunc(r.Steps, func(s Step) bool {
+			tooLate := saved && s.saves()
+			saved = saved || s.Op == Save
+			return tooLate
+		})
+	})
+}
+
+// rewrite returns a copy of the history with changed requests, which take new turns.
+func (h History) rewrite(seed uint64, change func(index int, r *Request)) History {
+	h.Requests = slices.Clone(h.Requests)
+	for i := range h.Requests {
+		r := &h.Requests[i]
+		r.Steps = slices.Clone(r.Steps)
+		change(i, r)
 	}
 	h.Turns = randomTurns(rand.New(rand.NewPCG(seed, 1)), h.Requests)
 	return h

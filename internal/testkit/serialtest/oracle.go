@@ -25,7 +25,7 @@ func (h History) runAlone(request int, from State) (saved []State) {
 	alone := handler{session: model(state), index: request}
 	for _, step := range h.Requests[request].Steps {
 		alone.do(step)
-		if step.Op.saves() {
+		if step.saves() {
 			saved = append(saved, maps.Clone(state))
 		}
 	}

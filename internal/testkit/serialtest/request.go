@@ -1,7 +1,8 @@
 // Package serialtest checks that overlapping requests store only sessions that some of them, run one at a time, could
 // have produced. A request may count only up to one of its saves.
 //
-// [Generate] returns random handlers in a random overlap, and [History.Run] runs them on a [Store]. The package uses
+// [Generate] returns random handlers in a random overlap, and [History.Run] runs them on a [Store]. A store that saves
+// each attribute separately also reaches other sessions, and [History.RunByAttribute] checks those. The package uses
 // none of the product's code, so it can judge other session stores too.
 package serialtest
 
@@ -37,8 +38,10 @@ type Session interface {
 
 // Editor is a [Session] whose objects can change in place. Other sessions get a call of Set instead.
 type Editor interface {
-	// Edit gives an attribute, which is an object, the members of another object.
+	// Edit gives the object that Get has returned the members of another object.
 	Edit(name, object string)
+	// PutBack assigns the object that Get has returned, whose value is object.
+	PutBack(name, object string)
 }
 
 // Op is a kind of [Step].
@@ -61,13 +64,14 @@ const (
 )
 
 func (op Op) reads() bool { return op == Get || op == ListNames || op == ListValues }
-func (op Op) saves() bool { return op == Save || op == Rotate }
 
 // Step is one statement of a handler.
 type Step struct {
 	Op          Op
 	Name, Value string
 }
+
+func (s Step) saves() bool { return s.Op == Save || s.Op == Rotate }
 
 func (s Step) String() string { return strings.TrimSpace(fmt.Sprint(s.Op, " ", s.Name, " ", s.Value)) }
 
@@ -105,7 +109,7 @@ func (h *handler) do(step Step) bool {
 	case Derive:
 		h.session.Set(step.Name, `"`+h.hash()+`"`)
 	case Default:
-		h.session.Set(step.Name, cmp.Or(h.get(step.Name), step.Value))
+		h.assignDefault(step)
 	case DeriveMember, DeleteMember:
 		h.changeMember(step)
 	case Delete:
@@ -128,6 +132,15 @@ func (h *handler) get(name string) string {
 
 func (h *handler) hash() string {
 	return fmt.Sprintf("r%d-%08x", h.index, crc32.ChecksumIEEE(fmt.Appendf(nil, "%q", h.read)))
+}
+
+func (h *handler) assignDefault(step Step) {
+	old := h.get(step.Name)
+	if editor, ok := h.session.(Editor); ok && strings.HasPrefix(old, "{") {
+		editor.PutBack(step.Name, old)
+	} else {
+		h.session.Set(step.Name, cmp.Or(old, step.Value))
+	}
 }
 
 func (h *handler) changeMember(step Step) {

@@ -30,14 +30,38 @@ type Result struct {
 	Lone   int // requests that ended before the first overlap, and were saved in full
 	Locked int // requests that changed the session under the lock, while another was in flight
 	Merged int // stored states that combine overlapping requests; a store that saves whole sessions has none
+
+	// Only RunByAttribute counts these.
+	Skewed    int // stored states that no requests produce one at a time
+	Skipped   int // saves that differ from those on Redis, because they have left out an unchanged object
+	Protected int // saves that have lost to a change under the lock
+}
+
+// Add adds the counts of another run.
+func (r *Result) Add(other Result) {
+	r.Lone += other.Lone
+	r.Locked += other.Locked
+	r.Merged += other.Merged
+	r.Skewed += other.Skewed
+	r.Skipped += other.Skipped
+	r.Protected += other.Protected
 }
 
 // Run runs the history on a store, one step at a time, and checks what is stored after each save. An error has a trace.
 func (h History) Run(store Store) (Result, error) {
-	r := run{History: h, store: store, running: map[int]*handler{}, stored: []State{h.Initial}, serial: h.Initial}
-	r.latest = h.Initial
-	turns := make([]int, len(h.Requests))
-	for pending := slices.Clone(h.Turns); len(pending) > 0; {
+	return h.newRun(store).takeTurns()
+}
+
+func (h History) newRun(store Store) *run {
+	return &run{
+		History: h, store: store, running: map[int]*handler{}, recorders: map[int]*recorder{},
+		stored: []State{h.Initial}, serial: h.Initial, latest: h.Initial,
+	}
+}
+
+func (r *run) takeTurns() (Result, error) {
+	turns := make([]int, len(r.Requests))
+	for pending := slices.Clone(r.Turns); len(pending) > 0; {
 		next := slices.IndexFunc(pending, func(request int) bool { return !r.waitsForLock(request, turns[request]) })
 		request := pending[next]
 		pending = slices.Delete(pending, next, next+1)
@@ -45,7 +69,7 @@ func (h History) Run(store Store) (Result, error) {
 			for _, other := range r.running {
 				other.session.End()
 			}
-			return r.result, fmt.Errorf("%w\ninitial %v\n%s", err, h.Initial, strings.Join(r.trace, "\n"))
+			return r.result, fmt.Errorf("%w\ninitial %v\n%s", err, r.Initial, strings.Join(r.trace, "\n"))
 		}
 		turns[request]++
 	}
@@ -58,6 +82,9 @@ type run struct {
 	store   Store
 	begun   []int
 	running map[int]*handler
+
+	byAttribute *ByAttribute      // nil if all states must be serial
+	recorders   map[int]*recorder // of the requests that have begun; only with byAttribute
 
 	stored   []State // all states so far
 	unmerged []State // what each request makes of the states that it may have loaded
@@ -79,7 +106,7 @@ func (r *run) waitsForLock(request, turn int) bool {
 	steps := r.Requests[request].Steps
 	needsLock := r.Requests[request].Locked
 	if turn > 0 {
-		needsLock = turn > len(steps) || steps[turn-1].Op.saves()
+		needsLock = turn > len(steps) || steps[turn-1].saves()
 	}
 	for other := range r.running {
 		if other != request && r.Requests[other].Locked {
@@ -107,8 +134,8 @@ func (r *run) takeTurn(request, turn int) error {
 		r.logf("r%d is refused", request)
 		return r.end(request)
 	}
-	if step.Op.saves() {
-		return r.check(r.store.Stored())
+	if step.saves() {
+		return r.check(request, r.store.Stored())
 	}
 	return nil
 }
@@ -123,6 +150,10 @@ func (r *run) begin(request int) {
 		r.serial = nil
 	}
 	r.begun = append(r.begun, request)
+	if r.byAttribute != nil {
+		r.recorders[request] = newRecorder(session, r.latest)
+		session = r.recorders[request]
+	}
 	r.running[request] = &handler{session: session, index: request}
 	for _, state := range r.stored {
 		r.unmerged = append(r.unmerged, r.runAlone(request, state)...)
@@ -147,27 +178,36 @@ func (r *run) end(request int) error {
 		r.ended = slices.DeleteFunc(slices.Clone(r.begun), func(other int) bool { return r.running[other] != nil })
 		r.result.Locked += min(len(r.running), 1)
 	}
-	return r.check(states)
+	return r.check(request, states)
 }
 
 // checkLockedChange checks that the latest state follows from the last change under the lock.
 func (r *run) checkLockedChange() error {
 	hadEnded := func(request int) bool { return slices.Contains(r.ended, request) }
 	later := slices.DeleteFunc(slices.Clone(r.begun), hadEnded)
-	if r.locked == nil || r.rotated || r.reaches(r.locked, r.latest, later) {
+	if r.locked == nil || r.rotated || r.byAttribute != nil || r.reaches(r.locked, r.latest, later) {
 		return nil
 	}
 	return fmt.Errorf("%w: %v does not follow from %v", ErrUndone, r.latest, r.locked)
 }
 
-func (r *run) check(states []State) error {
+// check checks the states after a save by a request.
+func (r *run) check(request int, states []State) error {
 	r.logf("   stored %v", states)
+	if r.byAttribute != nil {
+		if err := r.checkMerge(request, states); err != nil {
+			return err
+		}
+	}
 	for _, state := range states {
 		if contains(r.stored, state) {
 			continue
 		}
 		if !r.reaches(r.Initial, state, r.begun) {
-			return fmt.Errorf("%w: %v", ErrUnreachable, state)
+			if r.byAttribute == nil {
+				return fmt.Errorf("%w: %v", ErrUnreachable, state)
+			}
+			r.result.Skewed++
 		}
 		r.stored = append(r.stored, state)
 		if !contains(r.unmerged, state) {

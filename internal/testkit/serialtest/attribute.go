@@ -1,0 +1,157 @@
+package serialtest
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+)
+
+// ByAttribute describes a store that saves each attribute separately, like those of Spring Session. A save applies the
+// request's assignments and deletions to the stored session, whatever the request has read.
+//
+// The zero value is Spring Session on Redis, and each stored state must be exactly the one that Redis would have.
+// klatch differs in three ways: it may leave out an unchanged object, it protects a change under the lock, and it
+// validates the saves that overlap a rotation.
+type ByAttribute struct {
+	// SkipsUnchanged means that putting back an object that the request has read, and left unchanged, is no write.
+	SkipsUnchanged bool
+}
+
+// ErrNotMerged is the violation that only [History.RunByAttribute] reports.
+var ErrNotMerged = errors.New("a store that saves each attribute would have another session")
+
+// RunByAttribute is like [History.Run] for such a store. Its sessions must be [Editor]s.
+func (h History) RunByAttribute(store Store, rule ByAttribute) (Result, error) {
+	r := h.newRun(store)
+	r.byAttribute = &rule
+	return r.takeTurns()
+}
+
+// recorder is a [Session] that notes what its request writes.
+type recorder struct {
+	Session
+	snapshot State           // what the request has loaded, with the writes that it has saved
+	writes   State           // since its last save; "" is a deletion
+	replaced map[string]bool // the writes that are more than putting back an object
+
+	overlapsLock bool // another request has changed the session under the lock, since this one began
+	rotated      bool
+	refused      bool // an explicit save has failed
+}
+
+func newRecorder(session Session, loaded State) *recorder {
+	return &recorder{Session: session, snapshot: loaded, writes: State{}, replaced: map[string]bool{}}
+}
+
+func (s *recorder) Set(name, value string) {
+	s.writes[name] = value
+	s.replaced[name] = true
+	s.Session.Set(name, value)
+}
+
+func (s *recorder) Delete(name string) {
+	s.writes[name] = ""
+	s.replaced[name] = true
+	s.Session.Delete(name)
+}
+
+// Clear deletes only what the request sees, since these stores have no call that deletes everything.
+func (s *recorder) Clear() {
+	for _, name := range s.Names() {
+		s.Delete(name)
+	}
+}
+
+func (s *recorder) Edit(name, object string) {
+	s.writes[name] = object
+	s.Session.(Editor).Edit(name, object)
+}
+
+func (s *recorder) PutBack(name, object string) {
+	s.writes[name] = object
+	s.Session.(Editor).PutBack(name, object)
+}
+
+func (s *recorder) Save() bool {
+	s.refused = !s.Session.Save()
+	return !s.refused
+}
+
+func (s *recorder) Rotate() bool {
+	s.rotated = true
+	return s.Session.Rotate()
+}
+
+// takeWrites returns the writes that a save has to apply, and begins to collect those of the next save.
+func (s *recorder) takeWrites(rule *ByAttribute) State {
+	writes := maps.Clone(s.writes)
+	if rule.SkipsUnchanged {
+		maps.DeleteFunc(writes, func(name, value string) bool { return !s.replaced[name] && value == s.snapshot[name] })
+	}
+	clear(s.writes)
+	clear(s.replaced)
+	return writes
+}
+
+// with returns a state after some writes, in which "" is a deletion.
+func (s State) with(writes State) State {
+	next := maps.Clone(s)
+	maps.Copy(next, writes)
+	maps.DeleteFunc(next, func(_, value string) bool { return value == "" })
+	return next
+}
+
+// checkMerge checks the states after a save by a request.
+func (r *run) checkMerge(request int, states []State) error {
+	session := r.recorders[request]
+	onRedis := r.latest.with(session.writes)
+	writes := session.takeWrites(r.byAttribute)
+	if r.rotated {
+		return r.checkAfterRotation(session, writes, states)
+	}
+
+	uncontested := maps.Clone(writes)
+	maps.DeleteFunc(uncontested, func(name, _ string) bool { return r.latest[name] != session.snapshot[name] })
+	kept := writes
+	if session.overlapsLock && len(uncontested) < len(writes) {
+		// Only a page keeps its other writes. An explicit save that does not know the response counts as an action.
+		kept = uncontested
+		isPage := r.Requests[request].Method == http.MethodGet && r.Requests[request].Status == http.StatusOK
+		if !isPage || session.refused {
+			kept = nil
+		}
+		r.result.Protected++
+	} else if !maps.Equal(r.latest.with(writes), onRedis) {
+		r.result.Skipped++
+	}
+
+	want := r.latest.with(kept)
+	if len(states) == 0 || !maps.Equal(states[0], want) {
+		return fmt.Errorf("%w: got %v, want %v", ErrNotMerged, states, want)
+	}
+	session.snapshot = session.snapshot.with(kept)
+	if r.Requests[request].Locked && !maps.Equal(want, r.latest) {
+		for _, other := range r.recorders {
+			other.overlapsLock = true
+		}
+	}
+	return nil
+}
+
+// checkAfterRotation is less exact, since only the store knows which ID a save has gone to. A new state must be a merge
+// into an earlier state, or follow from an earlier state by requests that run one at a time. A request that has rotated
+// the ID itself can only do the latter.
+func (r *run) checkAfterRotation(session *recorder, writes State, states []State) error {
+	for _, state := range states {
+		leadsToState := func(earlier State) bool {
+			merges := !session.rotated && maps.Equal(earlier.with(writes), state)
+			return merges || r.reaches(earlier, state, r.begun)
+		}
+		if !slices.ContainsFunc(r.stored, leadsToState) {
+			return fmt.Errorf("%w: %v", ErrUnreachable, state)
+		}
+	}
+	return nil
+}
