@@ -270,7 +270,7 @@ frameworks: build jar bin/applications/java ## run applications on Mojarra, Vaad
 .PHONY: clients
 clients: jar bin/cbserver bin/applications/go bin/applications/java bin/applications/reactive ## run one suite of scenarios on an application of each framework (RUN=django/sticky: only those)
 	$(call need,apache2 caddy haproxy node redis-server clients/node/node_modules bin/oauth/node_modules bin/python/installed)
-	$(E2E) -timeout 60m -run 'Test(Scenarios|Cases|Overlaps|PartialOutage|Refresh|Crawlers|SpringSession|LockWaiters)/$(value RUN)' ./applications $(ARGS)
+	$(E2E) -timeout 60m -run 'Test(Scenarios|Cases|Overlaps|SameAsStock|PartialOutage|Refresh|Crawlers|SpringSession|LockWaiters)/$(value RUN)' ./applications $(ARGS)
 
 .PHONY: shops
 shops: build jar ## test the example shops for Tomcat, Express and Django (RUN=express: only that)

@@ -274,7 +274,7 @@ func (p *casePlayer) runCommand(r *caseRequest, words []string) {
 		if !p.in.stock() {
 			r.do(words...)
 		}
-	case "login", "rotate":
+	case "login", "rotate", "bind":
 		r.changesLogin = true
 		r.do(words[0], p.ann)
 	case "logout", "destroy":

@@ -13,8 +13,8 @@
 //	PUT    /app[?name=&value=]            sets an attribute; a missing name or value is chosen at random
 //	PUT    /app?name=&add=N               reads, increments and sets a number
 //	DELETE /app                           destroys the session
-//	PUT    /list?value=                   appends to the attribute "list", in place
-//	PUT    /object?name=&value=           sets a key of the attribute "object", in place
+//	PUT    /list?value=                   appends to the attribute "list", like the command edit
+//	PUT    /object?name=&value=           sets a key of the attribute "object", likewise
 //	PUT    /locked/…                      does the same as without the prefix, and is configured to lock the session
 //	PUT    /block/…                       does the same in a locked block; only in Flask and FastAPI
 //	POST   /login                         takes a form with a username from 1 to 999, and the password "secret"
@@ -41,7 +41,8 @@
 //
 // The Spring Boot application also runs on Spring Session, and its handlers also run on WebFlux; see [SpringSession].
 // TestSpringSession, part of make clients, compares klatch with Redis on each server. For that, the servlets have
-// GET /cart and PUT /cart?value=, which use a bean in the session. WebFlux serves /locked in a locked block.
+// GET /cart and PUT /cart?value=, which use a bean in the session, and the routes in spring/Idioms.java. WebFlux serves
+// /locked in a locked block.
 //
 // # OAuth tokens
 //
@@ -55,8 +56,8 @@
 //
 // # Remote handlers
 //
-// TestCases and TestOverlaps, also part of make clients, write their handlers once for all frameworks, and decide the
-// order of their statements. TestCases runs the table in testdata/cases.txt, which describes its own format.
+// TestCases, TestOverlaps and TestSameAsStock, also part of make clients, write their handlers once for all frameworks,
+// and decide the order of their statements. TestCases runs the table in testdata/cases.txt, which describes its format.
 //
 // The handler of /remote loads its session, and posts to GATE/remote/ID whether there is one: true or false. The
 // response is a command, whose result the handler posts in turn, until it gets an empty one. A result is JSON, or empty
@@ -65,16 +66,20 @@
 //	get NAME, pop NAME   returns an attribute, which pop also deletes
 //	names, values        returns an array of all names, or an object of all attributes
 //	set NAME JSON        assigns an attribute
-//	edit NAME JSON       replaces the members of an object, in place
+//	alter NAME JSON      replaces the members of the object that get has returned, in place, and tells nobody
+//	edit NAME JSON       does the same, and then what the framework requires to save it, such as setting modified
+//	reassign NAME        assigns the value that get has returned
 //	delete NAME, clear   deletes one attribute, or all
 //	save                 saves before the handler ends; in Flask and FastAPI, with an empty locked block
 //	lock, unlock         enters a locked block, or leaves it
 //	user                 returns the user
 //	rotate USER          gives the session a new ID, and keeps its attributes; only Go's middleware needs the user
 //	login USER           does the same, and names the user
+//	bind USER            names the user, and asks for no new ID; not in Go's middleware, or in plain Tomcat
 //	logout               deletes only the attribute that names the user; Go's middleware has none
 //	destroy              ends the session
 //	throw                ends the block or the handler with the error of the previous command
+//	elsewhere COMMAND    runs the command on another thread, or in Node.js outside the request's asynchronous context
 //
 // Only the Java applications have these:
 //

@@ -3,7 +3,6 @@
 package applications
 
 import (
-	"errors"
 	"flag"
 	"fmt"
 	"net/http"
@@ -19,92 +18,131 @@ var (
 	seeds     = flag.Uint64("overlaps.runs", 100, "how many histories each integration runs")
 )
 
-// Random handlers in random overlaps store only sessions that they could have produced one at a time. With
-// lockForms, the forms go to a locked path, and no request undoes their changes.
-func testGeneratedHistories(t *testing.T, s *site, in integration, lockForms bool) {
-	var failed, lone, merged, locked int
-	statuses := map[int]int{}
-	for seed := *firstSeed; seed < *firstSeed+*seeds; seed++ {
-		store := &historyStore{sharesObjects: in.sharesObjects(), statuses: statuses, rotation: "rotate"}
-		store.user = fmt.Sprint(1 + seed%999)
-		store.emptyIsNone = in.onlyDict()
-		var without []serialtest.Op
-		if in.onlyDict() {
-			without = append(without, serialtest.Save)
-		}
-		if seed%3 == 0 {
-			store.rotation = "login"
-			without = append(without, serialtest.Clear) // which would be a logout
-		}
-		if lockForms && in.onlyDict() {
-			without = append(without, serialtest.Clear) // which starts a new session, and so may replace anything
-		}
-		history := serialtest.Generate(seed, without...)
-		if lockForms {
-			history = history.WithLockedForms(seed)
-		}
-		store.browser = s.visitWith(t, history.Initial)
-		result, err := history.Run(store)
-		if err != nil {
-			t.Errorf("seed %d: %v\nservers, in the order in which the requests began: %v", seed, err, store.servers)
-			failed++
-		}
-		lone += result.Lone
-		merged += result.Merged
-		locked += result.Locked
-	}
-	t.Logf("%d of %d histories failed; %d lone requests, %d merges, %d locked changes, responses %v",
-		failed, *seeds, lone, merged, locked, statuses)
+// histories selects a kind of generated histories, and the rule by which they are judged.
+type histories struct {
+	without     []serialtest.Op
+	lockedForms bool // the forms go to a locked path, and no request undoes their changes
+	rotations   bool // any two requests overlap only across a rotation
+	noLogins    bool // for the strict tenant, which refuses a user's second session
 
-	if *seeds < 100 {
-		return // too few to be sure of each case
-	}
-	if lone == 0 {
-		t.Error("no request ran alone, want some")
-	}
-	if lockForms && locked == 0 {
-		t.Error("no locked change overlapped another request, want some")
-	}
-	if got, want := merged > 0, in.merges(); got != want {
-		t.Errorf("got %d merges, want any: %t", merged, want)
-	}
+	byAttribute *serialtest.ByAttribute // nil if all states must be serial
 }
 
-// TestOverlapsSpringSessionOnRedis is a control. Spring Session on Redis merges the attributes that a request has
-// written, whatever it has read, so the histories must find sessions that no order of requests produces.
+// Random handlers in random overlaps store only sessions that they could have produced one at a time.
+func testGeneratedHistories(t *testing.T, s *site, in integration, kind histories) {
+	got, _ := kind.run(t, s, in)
+	wantSome(t, "requests that ran alone", got.Lone, true)
+	wantSome(t, "locked changes that overlapped another request", got.Locked, kind.lockedForms)
+	wantSome(t, "merges", got.Merged, in.merges())
+}
+
+// Spring Session stores exactly the sessions that it would on Redis, except for the unchanged object that is put back,
+// and for the lock. Under strict and across a rotation, it stores only serial ones, like all other integrations.
+func testSpringSessionHistories(t *testing.T, s *site, in integration) {
+	rule := &serialtest.ByAttribute{SkipsUnchanged: true}
+	t.Run("Generated", func(t *testing.T) {
+		got, statuses := histories{byAttribute: rule, without: []serialtest.Op{serialtest.Rotate}}.run(t, s, in)
+		wantSome(t, "states with write skew", got.Skewed, true)
+		wantSome(t, "refusals", statuses[http.StatusConflict], false)
+	})
+	t.Run("GeneratedWithLocks", func(t *testing.T) {
+		kind := histories{byAttribute: rule, without: []serialtest.Op{serialtest.Rotate}, lockedForms: true}
+		got, _ := kind.run(t, s, in)
+		wantSome(t, "saves that lost to a locked change", got.Protected, true)
+	})
+	t.Run("GeneratedWithSomeRotations", func(t *testing.T) { histories{byAttribute: rule}.run(t, s, in) })
+	t.Run("GeneratedAcrossRotations", func(t *testing.T) {
+		testGeneratedHistories(t, s, in, histories{rotations: true})
+	})
+	t.Run("GeneratedStrict", func(t *testing.T) {
+		s.useStrictTenant(t)
+		testGeneratedHistories(t, s, in, histories{noLogins: true})
+	})
+}
+
+// TestOverlapsSpringSessionOnRedis is a control. It shows that the zero [serialtest.ByAttribute] describes the real
+// repository, and that the histories find its write skew.
 func TestOverlapsSpringSessionOnRedis(t *testing.T) {
 	for _, stack := range []string{Jetty.Name, WebFlux.Name} {
 		t.Run(stack, func(t *testing.T) {
-			s := startAlone(t, SpringSessionOnRedis(stack), "REDIS_URL=redis://"+testcluster.StartRedis(t).Address)
+			in := integration{SpringSessionOnRedis(stack), "non-sticky", "redis"}
+			s := startAlone(t, in.application, "REDIS_URL=redis://"+testcluster.StartRedis(t).Address)
 			s.servers = slices.Repeat(s.servers, observer+1)
-			const histories = 100
-			unreachable := 0
-			for seed := range uint64(histories) {
-				history := serialtest.Generate(seed, serialtest.Rotate) // beside which requests fail with 500
-				store := &historyStore{browser: s.visitWith(t, history.Initial), statuses: map[int]int{}}
-				_, err := history.Run(withoutEdits{store})
-				if errors.Is(err, serialtest.ErrUnreachable) {
-					unreachable++
-				} else if err != nil {
-					t.Errorf("seed %d: %v", seed, err)
-				}
+			kind := histories{
+				byAttribute: &serialtest.ByAttribute{},
+				without:     []serialtest.Op{serialtest.Rotate}, // beside which requests fail with 500
 			}
-			t.Logf("%d of %d histories stored an unreachable session", unreachable, histories)
-			if unreachable == 0 {
-				t.Error("want some")
-			}
+			got, _ := kind.run(t, s, in)
+			wantSome(t, "states with write skew", got.Skewed, true)
 		})
 	}
 }
 
-// withoutEdits makes handlers assign an object instead of changing it in place.
-type withoutEdits struct{ serialtest.Store }
-
-func (s withoutEdits) Begin(request serialtest.Request) serialtest.Session {
-	if session := s.Store.Begin(request); session != nil {
-		return struct{ serialtest.Session }{session}
+// wantSome checks whether a count over all histories is above zero.
+func wantSome(t *testing.T, what string, count int, want bool) {
+	t.Helper()
+	if want && *seeds < 100 {
+		return // too few to be sure of each case
 	}
-	return nil
+	if (count > 0) != want {
+		t.Errorf("got %d %s, want any: %t", count, what, want)
+	}
+}
+
+// run runs the histories of all seeds. It returns their sums, and how many responses had each status.
+func (kind histories) run(t *testing.T, s *site, in integration) (total serialtest.Result, statuses map[int]int) {
+	statuses = map[int]int{}
+	failed := 0
+	for seed := *firstSeed; seed < *firstSeed+*seeds; seed++ {
+		store := &historyStore{sharesObjects: in.sharesObjects(), statuses: statuses, rotation: "rotate"}
+		store.user = fmt.Sprint(1 + seed%999)
+		store.emptyIsNone = in.onlyDict()
+		logsIn := seed%3 == 0 && !kind.noLogins
+		if logsIn {
+			store.rotation = "login"
+		}
+		history := kind.generate(seed, in, logsIn)
+		store.browser = s.visitWith(t, history.Initial)
+		result, err := kind.judge(history, store)
+		if err != nil {
+			t.Errorf("seed %d: %v\nservers, in the order in which the requests began: %v", seed, err, store.servers)
+			failed++
+		}
+		total.Add(result)
+	}
+	t.Logf("%d of %d histories failed; %+v, responses %v", failed, *seeds, total, statuses)
+	return total, statuses
+}
+
+func (kind histories) generate(seed uint64, in integration, logsIn bool) serialtest.History {
+	without := slices.Clone(kind.without)
+	if in.onlyDict() {
+		without = append(without, serialtest.Save)
+	}
+	if logsIn {
+		without = append(without, serialtest.Clear) // which would be a logout
+	}
+	if kind.lockedForms && in.onlyDict() {
+		without = append(without, serialtest.Clear) // which starts a new session, and so may replace anything
+	}
+	history := serialtest.Generate(seed, without...)
+	if in.application.Name == Jetty.Name && kind.byAttribute != nil { // which has to know each save that takes place
+		history = history.WithOneSave(seed)
+	}
+	if kind.lockedForms {
+		history = history.WithLockedForms(seed)
+	}
+	if kind.rotations {
+		history = history.WithRotations(seed)
+	}
+	return history
+}
+
+func (kind histories) judge(history serialtest.History, store serialtest.Store) (serialtest.Result, error) {
+	if kind.byAttribute != nil {
+		return history.RunByAttribute(store, *kind.byAttribute)
+	}
+	return history.Run(store)
 }
 
 // historyStore is a [serialtest.Store] that sends one browser's requests to two servers.

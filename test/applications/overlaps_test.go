@@ -44,6 +44,7 @@ var integrations = []integration{
 	// The stock stores show that the tests ask only for what applications have without klatch.
 	{Django, "sticky", "redis"},
 	{Flask, "non-sticky", "no-refresh-redis"},
+	{Flask, "non-sticky", "cookie"},
 	{FastAPI, "non-sticky", "cookie"},
 	{Express, "non-sticky", "redis"},
 	{Go, "non-sticky", "scs-redis"},
@@ -105,10 +106,14 @@ func TestOverlaps(t *testing.T) {
 			}
 
 			run("CartTotal", testCartTotal)
-			run("PasswordReset", testPasswordReset)
+			if !in.application.onSpringSession() { // which allows write skew, as on Redis; see TestSpringSession
+				run("PasswordReset", testPasswordReset)
+			}
+			run("PasswordResetAcrossLogin", testPasswordResetAcrossLogin)
 			run("SlowCartPage", testSlowCartPage)
 			if !in.stock() {
 				runStrict("PasswordReset", testPasswordReset)
+				runStrict("PasswordResetAcrossLogin", testPasswordResetAcrossLogin)
 			}
 			if in.merges() {
 				run("DifferentAttributes", testDifferentAttributes)
@@ -118,9 +123,15 @@ func TestOverlaps(t *testing.T) {
 				run("CartInOneJVM", testCartInOneJVM)
 				runStrict("CartInOneJVM", testCartInOneJVM)
 			}
-			t.Run("Generated", func(t *testing.T) { testGeneratedHistories(t, s, in, false) })
-			if in.merges() && !in.application.onWebFlux() {
-				t.Run("GeneratedWithLocks", func(t *testing.T) { testGeneratedHistories(t, s, in, true) })
+			if in.application.onSpringSession() {
+				testSpringSessionHistories(t, s, in)
+				return
+			}
+			t.Run("Generated", func(t *testing.T) { testGeneratedHistories(t, s, in, histories{}) })
+			if in.merges() {
+				t.Run("GeneratedWithLocks", func(t *testing.T) {
+					testGeneratedHistories(t, s, in, histories{lockedForms: true})
+				})
 			}
 		})
 	}
@@ -172,7 +183,7 @@ func testSlowCartPage(t *testing.T, s *site) { showCartDuringAddition(t, s, func
 // A stock store would save the page's old cart along with its other attribute.
 func testSlowCartPageThatWrites(t *testing.T, s *site) {
 	showCartDuringAddition(t, s, func(slow *remote) {
-		slow.Set("cart", slow.Get("cart")) // as in cart = cart || {}
+		slow.PutBack("cart", slow.Get("cart")) // as in cart = cart || {}
 		slow.Set("lastPage", `"/cart"`)
 	})
 }
@@ -213,13 +224,23 @@ func testDifferentAttributes(t *testing.T, s *site) {
 // /forgot sets the account and its code, and resets "verified". /code checks the code, and sets "verified". Mallory
 // sends the code for his own account together with /forgot for Ann's.
 func testPasswordReset(t *testing.T, s *site) {
+	resetDuringVerifications(t, s, map[string][]string{
+		"get": {"get account", "get code", "set verified true"},
+		"pop": {"get account", "pop code", "set verified true"},
+	})
+}
+
+func testPasswordResetAcrossLogin(t *testing.T, s *site) {
+	resetDuringVerifications(t, s, map[string][]string{
+		"rotate": {"get account", "get code", "rotate USER", "set verified true"},
+		"login":  {"get account", "get code", "set verified true", "login USER"},
+	})
+}
+
+// resetDuringVerifications tries each kind of reset at each position of each handler for /code.
+func resetDuringVerifications(t *testing.T, s *site, handlers map[string][]string) {
 	for _, reset := range []string{"set verified false", "delete verified", "clear"} {
-		for name, verify := range map[string][]string{
-			"get":    {"get account", "get code", "set verified true"},
-			"pop":    {"get account", "pop code", "set verified true"},
-			"rotate": {"get account", "get code", "rotate USER", "set verified true"},
-			"login":  {"get account", "get code", "set verified true", "login USER"},
-		} {
+		for name, verify := range handlers {
 			t.Run(reset+","+name, func(t *testing.T) {
 				for position := range len(verify) + 2 {
 					resetDuringVerification(t, s, reset, verify, position)

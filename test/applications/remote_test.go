@@ -139,6 +139,7 @@ func (r *remote) Set(name, value string) {
 }
 
 func (r *remote) Edit(name, object string) { r.run("edit", name, object) }
+func (r *remote) PutBack(name, _ string)   { r.run("reassign", name) }
 func (r *remote) Delete(name string)       { r.run("delete", name) }
 func (r *remote) Clear()                   { r.run("clear") }
 

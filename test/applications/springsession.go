@@ -66,7 +66,8 @@ func stackCommand(t testing.TB, s *Server, stack string, jars []string) *exec.Cm
 		}
 	}
 	classPath := testcluster.Binary(t, classes) + ":" + strings.Join(jars, ":")
-	cmd := exec.Command("java", append([]string{"-Djava.io.tmpdir=" + t.TempDir()}, args...)...)
+	properties := []string{"-Djava.io.tmpdir=" + t.TempDir(), "-DonSpringSession=true"}
+	cmd := exec.Command("java", append(properties, args...)...)
 	cmd.Dir = find(t, "test/applications/spring-session")
 	cmd.Env = append(cmd.Environ(), "CLASSPATH="+classPath,
 		"SERVER_ADDRESS="+s.host(), "SERVER_PORT="+testcluster.Port(s.Address))

@@ -37,7 +37,10 @@ func TestSpringSession(t *testing.T) {
 				redis, klatch string
 			}{
 				{"ReadCartDuringAddition", readCartDuringAddition, "lost", "kept"},
-				{"ChangeInPlace", changeInPlace, "lost", "kept"},
+				{"ChangeInPlace", changeInPlace, "lost", "lost"},
+				{"SecondSaveBesideOthers", secondSaveBesideOthers, "kept", "kept"},
+				{"ActionsWithAnAttributeEach", actionsWithAnAttributeEach, allKept, allKept},
+				{"WriteSkew", writeSkew, "kept", "kept"},
 				{"PollDuringLogin", pollDuringLogin, "500", "200"},
 				{"PollDuringLogout", pollDuringLogout, "500", "200"},
 				{"PollAcrossTimeout", pollAcrossTimeout, acrossTimeout, "200"},
@@ -68,7 +71,7 @@ func TestSpringSession(t *testing.T) {
 					t.Errorf("got %d writes on klatch and %d on Redis, want them only on Redis", got, stock)
 				}
 			})
-			t.Run("Differential", func(t *testing.T) { testSameAsRedis(t, onKlatch, onRedis) })
+			t.Run("Differential", func(t *testing.T) { testSameAsStock(t, onKlatch, onRedis, springSessionDialect) })
 		})
 	}
 }
@@ -94,12 +97,12 @@ func keptOrLost(kept bool) string {
 
 func readCartDuringAddition(b browser) string {
 	if b.site.application.onWebFlux() { // which has no @SessionScope, so the handler assigns the cart back
-		b.do("PUT /app?name=cart&value=book")
+		b.do("PUT /list?value=book")
 		slow := b.remote(http.MethodGet, http.StatusOK)
-		slow.Set("cart", slow.Get("cart"))
-		b.do("PUT /app?name=cart&value=book,pen")
+		slow.PutBack("list", slow.Get("list"))
+		b.do("PUT /list?value=pen")
 		slow.finish().want(b.t, http.StatusOK)
-		return keptOrLost(b.do("GET /app?name=cart").Value == "book,pen")
+		return keptOrLost(slices.Contains(b.do("GET /app").List, "pen"))
 	}
 	b.do("PUT /cart?value=book")
 	slow := b.begin("GET /cart?")
@@ -108,10 +111,64 @@ func readCartDuringAddition(b browser) string {
 	return keptOrLost(slices.Contains(b.do("GET /cart").List, "pen"))
 }
 
+// changeInPlace changes an object without assigning it.
 func changeInPlace(b browser) string {
-	b.do("PUT /list?value=book")
-	b.do("PUT /list?value=pen")
-	return keptOrLost(slices.Contains(b.do("GET /app").List, "pen"))
+	b.do("PUT /object?name=price&value=100")
+	r := b.remotePost()
+	r.Get("object")
+	r.run("alter object", `{"price":"50"}`)
+	r.finish().want(b.t, http.StatusOK)
+	return keptOrLost(b.do("GET /app").Object["price"] == "50")
+}
+
+// secondSaveBesideOthers is the story "demotion" of the table of cases, which servlets cannot run there.
+func secondSaveBesideOthers(b browser) string {
+	b.do("PUT /app?name=role&value=admin")
+	b.do("PUT /app?name=demoted&value=yes")
+	slow := b.remote(http.MethodGet, http.StatusOK)
+	slow.run("pop demoted")
+	slow.Save()
+	b.wantValue("demoted", "")
+	for i := range 5 {
+		b.do(fmt.Sprintf("PUT /app?name=a%d", i))
+	}
+	slow.Set("role", `"user"`)
+	slow.finish().want(b.t, http.StatusOK)
+	return keptOrLost(b.do("GET /app?name=role").Value == "user")
+}
+
+const allKept = "[200 200 200 200] [kept kept kept kept]"
+
+// actionsWithAnAttributeEach overlaps four POSTs. The handlers read nothing, but Spring Security's filters do.
+func actionsWithAnAttributeEach(b browser) string {
+	names := []string{"w", "x", "y", "z"}
+	var actions []*remote
+	for _, name := range names {
+		r := b.remotePost()
+		r.Set(name, "1")
+		actions = append(actions, r)
+	}
+	var statuses []int
+	var attributes []string
+	for _, r := range actions {
+		statuses = append(statuses, r.finish().status)
+	}
+	for _, name := range names {
+		attributes = append(attributes, keptOrLost(b.do("GET /app?name="+name).Value == "1"))
+	}
+	return fmt.Sprint(statuses, attributes)
+}
+
+// writeSkew verifies an account that another request has replaced meanwhile. Only strict or a lock prevents that.
+func writeSkew(b browser) string {
+	b.do("PUT /app?name=account&value=mallory")
+	slow := b.remotePost()
+	slow.Get("account")
+	b.do("PUT /app?name=account&value=ann")
+	slow.Set("verified", "true")
+	slow.finish().want(b.t, http.StatusOK)
+	b.wantValue("account", "ann")
+	return keptOrLost(b.do("GET /app?name=verified").Value == "true")
 }
 
 func pollDuringLogin(b browser) string {

@@ -130,8 +130,7 @@ async def astream(gate, report):
 def remote(request):
     session = request.session
 
-    def login(user):
-        session.cycle_key()
+    def bind(user):
         session[auth.SESSION_KEY] = user
 
     session.get("unused")  # loads the session
@@ -140,7 +139,7 @@ def remote(request):
         "lock": lambda: session.lock(),  # which the stock engines lack
         "user": lambda: session.get(auth.SESSION_KEY),
         "rotate": session.cycle_key,
-        "login": login,
+        "bind": bind,
         "logout": lambda: session.pop(auth.SESSION_KEY, None),
         "destroy": session.flush,
     }

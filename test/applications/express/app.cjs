@@ -10,7 +10,7 @@ const { Strategy } = require("passport-local");
 const { callApi, expireTokens, stamp } = require("./oauth.cjs");
 const { runCommands } = require("./remote.cjs");
 
-const { ADDRESS, GATE, NAME, REDIS_URL, SENTINELS, SESSIONS } = process.env;
+const { ADDRESS, DATABASE_URL, GATE, NAME, REDIS_URL, SENTINELS, SESSIONS } = process.env;
 
 function redisClient() {
   const redis = require("redis");
@@ -29,7 +29,13 @@ function sessions() {
     const { RedisStore } = require("connect-redis");
     const client = redisClient();
     client.on("error", console.error).connect();
-    return require("express-session")({ ...options, store: new RedisStore({ client }) });
+    const store = new RedisStore({ client, disableTouch: SESSIONS === "no-touch-redis" });
+    return require("express-session")({ ...options, store });
+  }
+  if (SESSIONS === "database") {
+    const PostgresStore = require("connect-pg-simple")(require("express-session"));
+    const store = new PostgresStore({ conString: DATABASE_URL, createTableIfMissing: true });
+    return require("express-session")({ ...options, store });
   }
   const { KlatchStore } = require("../../../clients/node");
   if (SESSIONS === "plain") return require("express-session")({ ...options, store: new KlatchStore() });

@@ -1,12 +1,20 @@
 // The handler of /remote. See ../doc.go for the commands.
 "use strict";
 
+const { AsyncResource } = require("node:async_hooks");
 const { promisify } = require("node:util");
 
 const names = (session) => Object.keys(session).filter((name) => name !== "cookie");
 
+// The asynchronous context of no request, as in a callback from a connection pool.
+const outsideRequests = new AsyncResource("outside");
+
 const commands = {
-  get: ({ session }, name) => session[name],
+  elsewhere: (req, op, ...args) => outsideRequests.runInAsyncScope(commands[op], null, req, ...args),
+  get({ session, held }, name) {
+    held.set(name, session[name]);
+    return held.get(name);
+  },
   names: ({ session }) => names(session),
   values: ({ session }) => Object.fromEntries(Object.entries(session).filter(([name]) => name !== "cookie")),
   pop({ session }, name) {
@@ -17,10 +25,14 @@ const commands = {
   set({ session }, name, value) {
     session[name] = JSON.parse(value);
   },
-  edit({ session }, name, value) {
-    const object = session[name];
+  edit: (req, name, value) => commands.alter(req, name, value),
+  alter({ held }, name, value) {
+    const object = held.get(name);
     for (const member of Object.keys(object)) delete object[member];
     Object.assign(object, JSON.parse(value));
+  },
+  reassign({ session, held }, name) {
+    session[name] = held.get(name);
   },
   delete({ session }, name) {
     delete session[name];
@@ -33,6 +45,9 @@ const commands = {
   },
   lock: (req) => req.sessionStore.withLock(req, () => runUntilEnd(req, "")),
   user: ({ session }) => session.passport?.user,
+  bind({ session }, user) {
+    session.passport = { user };
+  },
   logout({ session }) {
     delete session.passport?.user;
   },
@@ -52,6 +67,7 @@ async function regenerate(req, added) {
 }
 
 function runCommands(req) {
+  req.held = new Map(); // what get has returned
   return runUntilEnd(req, String(decodeURIComponent(req.headers.cookie ?? "").includes(req.sessionID)));
 }
 

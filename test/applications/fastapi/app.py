@@ -32,7 +32,8 @@ elif routes.SESSIONS == "cookie":
     app.add_middleware(SessionMiddleware, secret_key=routes.SECRET_KEY)
 
     def rotate(request):
-        """A signed cookie has no ID."""
+        """A signed cookie has no ID, so only set it again."""
+        request.session.modified = True
 else:
     from redis.asyncio import Redis
     from starsessions import InMemoryStore, SessionAutoloadMiddleware, SessionMiddleware
@@ -86,8 +87,7 @@ def remote(request: Request, id: str, status: int):
         with lock(request):
             pass
 
-    def login(user):
-        rotate(request)
+    def bind(user):
         request.session["_user_id"] = user
 
     commands = {
@@ -95,7 +95,7 @@ def remote(request: Request, id: str, status: int):
         "lock": lambda: lock(request),
         "user": lambda: request.session.get("_user_id"),
         "rotate": lambda: rotate(request),
-        "login": login,
+        "bind": bind,
         "logout": lambda: request.session.pop("_user_id", None),
         "destroy": request.session.clear,
     }

@@ -1,7 +1,7 @@
 """The Flask application of the scenario suite and the benchmarks. Serve app:wsgi.
 
-SESSIONS selects the session store: klatch (the default), or Flask-Session with memory, redis or no-refresh-redis. The
-last two need REDIS_URL.
+SESSIONS selects the session store: klatch (the default), cookie for Flask's own, or Flask-Session with memory, redis or
+no-refresh-redis. The last two need REDIS_URL.
 """
 
 import os
@@ -20,6 +20,11 @@ if routes.SESSIONS == "klatch":
 
     app.config["KLATCH_LOCK_PATHS"] = ["/locked"]
     Klatch(app)
+elif routes.SESSIONS == "cookie":
+
+    def rotate():
+        """A signed cookie has no ID, so only set it again."""
+        session.modified = True
 else:
     from cachelib import SimpleCache
     from flask_session import Session
@@ -104,24 +109,25 @@ def user_name():
 @app.route("/remote", methods=["GET", "POST"])
 @app.route("/locked/remote", methods=["GET", "POST"])
 def remote():
+    own_session = session._get_current_object()  # the proxy works only on the request's thread
+
     def save():
         with lock():
             pass
 
-    def login(user):
-        rotate()
-        session["_user_id"] = user
+    def bind(user):
+        own_session["_user_id"] = user
 
     commands = {
         "save": save,
         "lock": lambda: lock(),  # which Flask-Session lacks
-        "user": lambda: session.get("_user_id"),
+        "user": lambda: own_session.get("_user_id"),
         "rotate": rotate,
-        "login": login,
+        "bind": bind,
         "logout": logout_user,
-        "destroy": session.clear,
+        "destroy": own_session.clear,
     }
-    routes.remote(session, request.args["id"], bool(session), commands)
+    routes.remote(own_session, request.args["id"], bool(own_session), commands)
     return "done", int(request.args["status"]), {"Location": "/app"}
 
 

@@ -122,7 +122,7 @@ func withGorilla(store sessions.Store) http.HandlerFunc {
 		loaded, err := store.Get(r, "gorilla")
 		s := &gorillaSession{Session: loaded, w: w, r: r}
 		if err == nil {
-			err = runCommands(r, s, fmt.Sprint(s.exists()))
+			err = runHandler(r, s)
 		}
 		if err == nil && s.unsaved {
 			err = s.save()

@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"os"
 	"strings"
+	"sync"
 
 	"klatch/session"
 )
@@ -35,12 +36,25 @@ const userKey = "_user_id"
 
 // serveRemote handles /remote for a library that saves by itself.
 func serveRemote(w http.ResponseWriter, r *http.Request, s remoteSession) {
-	respondToRemote(w, r, runCommands(r, s, fmt.Sprint(s.exists())))
+	respondToRemote(w, r, runHandler(r, s))
 }
 
-// runCommands runs the test's commands, and returns the error that it was told to throw, if any. result is the first
-// one to post. See ../doc.go for the protocol.
-func runCommands(r *http.Request, s remoteSession, result string) error {
+// handler runs the commands of one request. See ../doc.go for the protocol.
+type handler struct {
+	request *http.Request
+	session remoteSession
+	held    map[string]any // what get has returned
+}
+
+// runHandler runs the test's commands, and returns the error that it was told to throw, if any.
+func runHandler(r *http.Request, s remoteSession) error {
+	h := handler{request: r, session: s, held: map[string]any{}}
+	return h.runUntilEnd(fmt.Sprint(s.exists()))
+}
+
+// runUntilEnd posts result, and runs commands until the end of the handler or of its locked block.
+func (h handler) runUntilEnd(result string) error {
+	r := h.request
 	var err error
 	for {
 		var encoded []byte
@@ -50,9 +64,9 @@ func runCommands(r *http.Request, s remoteSession, result string) error {
 		case "throw":
 			return err
 		case "lock":
-			err = session.From(r).WithLock(r.Context(), func(context.Context) error { return runCommands(r, s, "") })
+			err = session.From(r).WithLock(r.Context(), func(context.Context) error { return h.runUntilEnd("") })
 		default:
-			encoded, err = runCommand(s, command)
+			encoded, err = h.run(strings.Fields(command))
 		}
 		switch {
 		case err == nil:
@@ -83,10 +97,17 @@ func nextCommand(id, result string) string {
 	return string(command)
 }
 
-func runCommand(s remoteSession, command string) (result []byte, err error) {
-	switch words := strings.Fields(command); words[0] {
+func (h handler) run(words []string) (result []byte, err error) {
+	s := h.session
+	switch words[0] {
+	case "elsewhere":
+		var other sync.WaitGroup
+		other.Go(func() { result, err = h.run(words[1:]) })
+		other.Wait()
+		return result, err
 	case "get":
 		if value, found := s.get(words[1]); found {
+			h.held[words[1]] = value
 			return json.Marshal(value)
 		}
 	case "pop":
@@ -107,6 +128,12 @@ func runCommand(s remoteSession, command string) (result []byte, err error) {
 		if err = json.Unmarshal([]byte(words[2]), &value); err == nil {
 			err = s.set(words[1], value)
 		}
+	case "alter":
+		object, _ := h.held[words[1]].(map[string]any)
+		clear(object)
+		err = json.Unmarshal([]byte(words[2]), &object)
+	case "reassign":
+		err = s.set(words[1], h.held[words[1]])
 	case "delete":
 		s.delete(words[1])
 	case "clear":
@@ -121,12 +148,14 @@ func runCommand(s remoteSession, command string) (result []byte, err error) {
 		err = s.rotate(words[1])
 	case "login":
 		err = s.login(words[1])
+	case "bind":
+		err = s.set(userKey, words[1])
 	case "logout":
 		s.delete(userKey)
 	case "destroy":
 		err = s.destroy()
 	default:
-		err = fmt.Errorf("unknown command %q", command)
+		err = fmt.Errorf("unknown command %q", words)
 	}
 	return nil, err
 }

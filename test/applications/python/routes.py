@@ -5,6 +5,7 @@ import logging
 import os
 import random
 import time
+from concurrent.futures import ThreadPoolExecutor
 from urllib.request import ProxyHandler, build_opener
 
 SESSIONS = os.environ.get("SESSIONS") or "klatch"
@@ -60,6 +61,7 @@ def change(session, method, resource, query):
 
 def remote(session, remote_id, found, commands, refusals=()):
     """Run the test's commands. The framework supplies those that a dictionary lacks, and its errors for a refusal."""
+    held = {}  # what get has returned
 
     def run_until_end(result):
         """Post result, and run commands until the end of the handler or of its locked block."""
@@ -68,7 +70,7 @@ def remote(session, remote_id, found, commands, refusals=()):
             if words == ["throw"]:
                 raise last_error
             try:
-                result = run_block() if words == ["lock"] else run_command(session, commands, *words)
+                result = run_block() if words == ["lock"] else run_command(session, commands, held, *words)
             except Exception as error:
                 last_error = error
                 refused = isinstance(error, refusals) or getattr(error, "status", None) in (409, 503)
@@ -87,32 +89,42 @@ def next_command(remote_id, result):
         return response.read().decode().split()
 
 
-def run_command(session, commands, op, name=None, value=None):
-    match op:
-        case "get" if name in session:
-            return json.dumps(session[name])
-        case "pop" if name in session:
+def run_command(session, commands, held, op, *arguments):
+    match op, *arguments:
+        case "elsewhere", *_:
+            with ThreadPoolExecutor() as thread:
+                return thread.submit(run_command, session, commands, held, *arguments).result()
+        case "get", name if name in session:
+            held[name] = session[name]
+            return json.dumps(held[name])
+        case "pop", name if name in session:
             return json.dumps(session.pop(name))
-        case "names":
+        case ["names"]:
             return json.dumps(list(session.keys()))
-        case "values":
+        case ["values"]:
             return json.dumps(dict(session.items()))
-        case "set":
+        case "set", name, value:
             session[name] = json.loads(value)
-        case "edit":
-            session[name].clear()
-            session[name].update(json.loads(value))
-            session.modified = True
-        case "delete":
+        case "alter" | "edit", name, value:
+            held[name].clear()
+            held[name].update(json.loads(value))
+            if op == "edit":
+                session.modified = True
+        case "reassign", name:
+            session[name] = held[name]
+        case "delete", name:
             session.pop(name, None)
-        case "clear":
+        case ["clear"]:
             session.clear()
-        case "user" if user := commands[op]():
+        case ["user"] if user := commands[op]():
             return json.dumps(user)
-        case "save" | "rotate" | "logout" | "destroy":
+        case "save" | "rotate" | "logout" | "destroy", *_:
             commands[op]()
-        case "login":
-            commands[op](name)
+        case "bind", user:
+            commands[op](user)
+        case "login", user:
+            commands["rotate"]()
+            commands["bind"](user)
     return ""
 
 

@@ -5,6 +5,7 @@ import jakarta.servlet.http.HttpServletResponse;
 import org.springframework.boot.SpringApplication;
 import org.springframework.boot.autoconfigure.SpringBootApplication;
 import org.springframework.context.annotation.Bean;
+import org.springframework.security.authentication.UsernamePasswordAuthenticationToken;
 import org.springframework.security.config.annotation.web.builders.HttpSecurity;
 import org.springframework.security.core.context.SecurityContextHolder;
 import org.springframework.security.core.context.SecurityContextImpl;
@@ -41,15 +42,20 @@ public class BootApplication {
 
   @RequestMapping("/renew")
   void renew(HttpServletRequest request, HttpServletResponse response) throws Exception {
-    String name = "SPRING_SECURITY_CONTEXT";
     // A copy, because a logout on this server empties the session's own context.
     var context = new SecurityContextImpl(SecurityContextHolder.getContext().getAuthentication());
-    new Exchange(request, response).renewSession().setAttribute(name, context);
+    new Exchange(request, response).renewSession().setAttribute(Remote.CONTEXT, context);
   }
 
   @RequestMapping({"/remote", "/locked/remote"})
   void remote(HttpServletRequest request, HttpServletResponse response) throws Exception {
-    new Remote(request, response).serve();
+    new Remote(request, response) {
+      @Override
+      void bind(String user) {
+        var login = UsernamePasswordAuthenticationToken.authenticated(user, null, null);
+        request.getSession().setAttribute(CONTEXT, new SecurityContextImpl(login));
+      }
+    }.serve();
   }
 
   @RequestMapping({"/app", "/list", "/object", "/locked/*"})

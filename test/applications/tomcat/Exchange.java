@@ -73,10 +73,24 @@ record Exchange(HttpServletRequest request, HttpServletResponse response) {
         }
       }
       case "PUT /app" -> set(session, name, value);
-      case "PUT /list" -> attribute(session, "list", new ArrayList<String>()).add(value);
-      case "PUT /object" ->
-          attribute(session, "object", new HashMap<String, String>()).put(name, value);
+      case "PUT /list" -> {
+        List<String> list = attribute(session, "list", new ArrayList<>());
+        list.add(value);
+        markChanged(session, "list", list);
+      }
+      case "PUT /object" -> {
+        Map<String, String> object = attribute(session, "object", new HashMap<>());
+        object.put(name, value);
+        markChanged(session, "object", object);
+      }
       default -> {}
+    }
+  }
+
+  /** Has a change in place saved. Spring Session needs an assignment for that, but Tomcat does not. */
+  static void markChanged(HttpSession session, String name, Object object) {
+    if (Boolean.getBoolean("onSpringSession")) {
+      session.setAttribute(name, object);
     }
   }
 

@@ -10,17 +10,20 @@ import java.io.IOException;
 import java.io.InputStream;
 import java.net.URI;
 import java.net.URLConnection;
+import java.util.Arrays;
 import java.util.Collections;
+import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.TreeMap;
 import java.util.concurrent.Callable;
+import java.util.concurrent.FutureTask;
 import java.util.regex.Pattern;
 import klatch.servlet.SessionLock;
 
 /** A request to /remote, in Tomcat or Spring Boot. See ../doc.go for the commands. */
 class Remote {
-  private static final String CONTEXT = "SPRING_SECURITY_CONTEXT";
+  static final String CONTEXT = "SPRING_SECURITY_CONTEXT";
   private static final Pattern MEMBER = Pattern.compile("\"(\\w+)\":([^,}]+)");
 
   /** Stands for JSON's null, since setAttribute would take Java's for a deletion. */
@@ -35,6 +38,7 @@ class Remote {
 
   private final HttpServletRequest request;
   private final HttpServletResponse response;
+  private final Map<String, Object> held = new HashMap<>(); // what get has returned
   private HttpSession session;
 
   Remote(HttpServletRequest request, HttpServletResponse response) {
@@ -58,6 +62,11 @@ class Remote {
   /** Runs a locked block. */
   Object locked(Callable<Object> block) throws Exception {
     return SessionLock.call(request, block::call);
+  }
+
+  /** Names the user without a new ID. Only Spring Security allows that. */
+  void bind(String user) throws ServletException {
+    throw new ServletException("a login to the container changes the ID");
   }
 
   /** Posts a result, and runs commands until the end of the handler or of its locked block. */
@@ -104,7 +113,11 @@ class Remote {
     }
     Object result = null;
     switch (words[0]) {
-      case "get" -> result = session.getAttribute(words[1]);
+      case "elsewhere" -> result = runOnNewThread(Arrays.copyOfRange(words, 1, words.length));
+      case "get" -> {
+        result = session.getAttribute(words[1]);
+        held.put(words[1], result);
+      }
       case "pop" -> {
         result = session.getAttribute(words[1]);
         session.removeAttribute(words[1]);
@@ -112,12 +125,15 @@ class Remote {
       case "names" -> result = names(session);
       case "values" -> result = values(session);
       case "set" -> session.setAttribute(words[1], parse(words[2]));
-      case "edit" -> fill(session.getAttribute(words[1]), words[2]);
+      case "alter" -> fill(held.get(words[1]), words[2]);
+      case "edit" -> Exchange.markChanged(session, words[1], fill(held.get(words[1]), words[2]));
+      case "reassign" -> session.setAttribute(words[1], held.get(words[1]));
       case "delete" -> session.removeAttribute(words[1]);
       case "clear" -> names(session).forEach(session::removeAttribute);
       case "save" -> response.flushBuffer(); // a servlet has no other way, and this works only once
       case "lock" -> locked(() -> runUntilEnd(""));
       case "user" -> result = request.getRemoteUser();
+      case "bind" -> bind(words[1]);
       case "logout" -> logout();
       case "destroy" -> session.invalidate();
       case "rotate", "login" -> rotate(words[0].equals("login"), words[1]);
@@ -126,6 +142,12 @@ class Remote {
       default -> throw new IllegalArgumentException(words[0]);
     }
     return result;
+  }
+
+  private Object runOnNewThread(String[] words) throws Exception {
+    var task = new FutureTask<>(() -> run(words));
+    new Thread(task).start();
+    return task.get();
   }
 
   private void rotate(boolean login, String user) throws ServletException {

@@ -63,11 +63,16 @@ public class WebFluxApplication {
           }
         };
     switch (request.getRequestURI()) {
-      case "/remote" ->
+      case "/remote", "/locked/remote" ->
           new Remote(request, response) {
             @Override
             Object locked(Callable<Object> block) {
               return ReactiveSessionLock.call(exchange, () -> offload(block)).block();
+            }
+
+            @Override
+            void bind(String user) {
+              request.login(user, "secret");
             }
           }.serve();
       case "/renew" -> {
