@@ -12,6 +12,7 @@ from .address import Address
 from .cluster import Cluster
 from .connection import Request, Response
 from .errors import KlatchError, Problem
+from .waiting import current_waiter
 
 ATTEMPT_TIMEOUT = 3.0
 FIRST_BACKOFF = 0.05
@@ -157,4 +158,14 @@ class Call:
     def _back_off(self) -> None:
         pause = min(self._backoff * _random.uniform(0.5, 1), self._deadline - time.monotonic())
         self._backoff = min(2 * self._backoff, MAX_BACKOFF)
-        time.sleep(max(0, pause))
+        _sleep(max(0, pause))
+
+
+def _sleep(seconds: float) -> None:
+    waiter = current_waiter()
+    if not waiter:
+        time.sleep(seconds)
+        return
+    end = time.monotonic() + seconds
+    while time.monotonic() < end:
+        waiter.wait(end - time.monotonic())

@@ -10,6 +10,7 @@ from .call import Call, Operation, to_json
 from .cluster import Cluster, Settings, logger
 from .connection import Response
 from .errors import KlatchError, SessionGone
+from .renewals import Renewals
 
 __all__ = ["Client", "KlatchError", "Response", "SessionGone", "to_json"]
 
@@ -27,6 +28,7 @@ class Client:
 
     def __init__(self, settings: Settings) -> None:
         self.cluster = Cluster(settings)
+        self.renewals = Renewals()
         self._timeout = settings.timeout
         self._lock = threading.Lock()
         self._counters = {"calls": 0, "retries": 0, "failures": 0}

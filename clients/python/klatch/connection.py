@@ -7,6 +7,7 @@ call than all the rest of this package.
 import contextlib
 import json
 import os
+import selectors
 import socket
 import ssl
 import time
@@ -16,7 +17,9 @@ from typing import Any, NamedTuple
 
 import httptools
 
-_READ_BYTES = 64 << 10
+from .waiting import current_waiter
+
+_READ_BYTES = 64 << 10  # more than a TLS record, so that OpenSSL keeps no bytes that the event loop would not see
 _WOULD_BLOCK = (BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError)
 
 _sockets: weakref.WeakSet[socket.socket] = weakref.WeakSet()  # of this process
@@ -154,18 +157,29 @@ class Connection:
             except _WOULD_BLOCK:
                 pass
             if rest:
-                self._socket.settimeout(time_until(deadline))
+                self._wait(selectors.EVENT_WRITE, deadline)
 
     def _receive(self, deadline: float, max_bytes: float) -> Response:
         received = 0
         while True:
-            self._socket.settimeout(time_until(deadline))  # a fixed timeout would never end a dripping response
-            data = self._socket.recv(_READ_BYTES)
+            self._wait(selectors.EVENT_READ, deadline)
+            try:
+                data = self._socket.recv(_READ_BYTES)
+            except _WOULD_BLOCK:  # the wait has ended early, or only a part of a TLS record has arrived
+                continue
             received += len(data)
             if received > max_bytes:
                 raise ConnectionError("the response is too large")
             if response := self._reader.feed(data):
                 return response
+
+    def _wait(self, event: int, deadline: float) -> None:
+        """Wait for the socket on the event loop, or else let its next operation block. Raise TimeoutError."""
+        timeout = time_until(deadline)  # a fixed timeout would never end a response that arrives byte by byte
+        if waiter := current_waiter():
+            waiter.wait_for_socket(self._socket, event, timeout)
+        else:
+            self._socket.settimeout(timeout)
 
 
 class _Reader:

@@ -11,7 +11,6 @@ from .client import Client, KlatchError
 from .turns import Turns
 
 LOCK_TTL = "5s"
-LOCK_RENEWAL = 1.5
 MAX_LOCK_TIME = 300.0
 
 REQUEST = "request"  # the holder on a locked path; any other holder is a block
@@ -31,7 +30,8 @@ class Lock:
         self.lost = False  # saves still carry the token, so that the nodes refuse them
         self._client = client
         self._pid = os.getpid()
-        self._stopped = threading.Event()
+        self._deadline = time.monotonic() + MAX_LOCK_TIME
+        self._stopped = False
 
     @property
     def is_inherited(self) -> bool:
@@ -43,32 +43,33 @@ class Lock:
         return self.holders == {holder} and not self.is_inherited
 
     def start_renewing(self) -> None:
-        threading.Thread(target=self._renew, name="klatch-lock", daemon=True).start()
+        self._client.renewals.schedule(self._renew)
 
     def stop_renewing(self) -> None:
-        self._stopped.set()
+        self._stopped = True
+        self._client.renewals.cancel(self._renew)
 
     def release(self) -> None:
         with contextlib.suppress(KlatchError):  # the lock expires by itself
             self._call("DELETE /v1/session/lock")
 
     def _renew(self) -> None:
-        deadline = time.monotonic() + MAX_LOCK_TIME
-        while not self.lost and not self._stopped.wait(LOCK_RENEWAL):
-            if self.is_inherited:  # gevent's threads survive a fork
-                return
-            if time.monotonic() >= deadline:
-                self.lost = True
-                logger.error(
-                    "klatch: releasing a session's lock that a request has held for five minutes. "
-                    "That request can no longer save. Keep slow work out of locked paths and blocks."
-                )
-                self.release()
-                return
-            try:
-                self._call("PUT /v1/session/lock?passive", {"ttl": LOCK_TTL})
-            except KlatchError as error:
-                self.lost = error.code == "lock-lost"
+        if self._stopped or self.is_inherited:  # under gevent, the parent's renewals go on in a forked child
+            return
+        if time.monotonic() >= self._deadline:
+            self.lost = True
+            logger.error(
+                "klatch: releasing a session's lock that a request has held for five minutes. "
+                "That request can no longer save. Keep slow work out of locked paths and blocks."
+            )
+            self.release()
+            return
+        try:
+            self._call("PUT /v1/session/lock?passive", {"ttl": LOCK_TTL})
+        except KlatchError as error:
+            self.lost = error.code == "lock-lost"
+        if not self.lost:
+            self._client.renewals.schedule(self._renew)
 
     def _call(self, route: str, body: object = None) -> None:
         headers = {
@@ -110,7 +111,7 @@ class Locks:
         """Keep a new lock until all its holders have released it."""
         lock.holders.add(holder)
         self._held[lock.secret] = lock
-        lock.start_renewing()  # last, because gevent may raise its Timeout here
+        lock.start_renewing()  # last, so that the request still releases the lock if this raises
 
     def join(self, secret: str, holder: object) -> bool:
         """Add a holder, or return False if the request does not have that lock."""

@@ -9,6 +9,7 @@ import time
 from collections.abc import Callable
 
 from .connection import Connection, Dialer, Request, Response, time_until
+from .waiting import current_waiter
 
 MAX_IN_FLIGHT = 64  # of each kind
 MAX_DIALS = 2
@@ -37,22 +38,30 @@ class _Claim:
 
     def __init__(self, kind: Kind, request: Request) -> None:
         self.kind = kind
-        urgent = "Klatch-Proof" in request.headers or request.method == "DELETE"  # it follows a read, or is a logout
-        self.rank = (kind, not urgent)
+        # Saves and logouts go first. The longer a save queues after its read, the likelier is a conflict.
+        self.is_urgent = "Klatch-Proof" in request.headers or request.method == "DELETE"
         self.connection: Connection | None = None
         self.reusable = True  # whether the connection can serve another request
         self.error: Exception | None = None  # of its own dial
         self.dialing = False
         self._asleep = threading.Lock()  # not an Event, whose own lock stays held if a signal handler raises in it
         self._asleep.acquire()
+        self._waiter = current_waiter()
 
-    def wait(self, timeout: float) -> None:
-        self._asleep.acquire(timeout=timeout)
+    def wait(self, deadline: float) -> None:
+        """Wait for wake, until the deadline."""
+        if not self._waiter:
+            self._asleep.acquire(timeout=time_until(deadline))
+            return
+        while self._asleep.locked() and time.monotonic() < deadline:
+            self._waiter.wait(deadline - time.monotonic())
 
     def wake(self) -> None:
         """End the wait. The caller must hold the pool's lock."""
         if self._asleep.locked():
             self._asleep.release()
+        if self._waiter:
+            self._waiter.wake()
 
 
 class Pool:
@@ -72,7 +81,7 @@ class Pool:
         self._idle: dict[Connection, float] = {}  # the most recently used last
         self._for_probes: dict[Connection, float] = {}  # at most one
         self._set_aside: dict[Connection, float] = {}  # until their node responds again
-        self._queue: list[_Claim] = []
+        self._queues: dict[Kind, list[_Claim]] = {kind: [] for kind in Kind}
         self._dials: dict[_Claim, float] = {}  # the timeouts of those in flight
         self._fastest_dial = math.inf
         self._pauses: list[float] = []  # when those of the last slow dials end
@@ -81,7 +90,7 @@ class Pool:
 
     def is_full(self, kind: Kind) -> bool:
         with self._lock:
-            return len(self._busy[kind]) + sum(waiter.kind is kind for waiter in self._queue) >= MAX_IN_FLIGHT
+            return len(self._busy[kind]) + len(self._queues[kind]) >= MAX_IN_FLIGHT
 
     def send(
         self, request: Request, kind: Kind, timeout: float, limit: float, is_healthy: Callable[[Response], bool]
@@ -136,11 +145,11 @@ class Pool:
         """Get a connection, and report whether it is still open."""
         with self._lock:
             if not self._take(claim):
-                bisect.insort(self._queue, claim, key=lambda other: other.rank)
+                bisect.insort(self._queues[claim.kind], claim, key=lambda other: not other.is_urgent)
                 self._dispatch()
             must_wait = not claim.connection
         if must_wait:
-            claim.wait(time_until(deadline))
+            claim.wait(deadline)
         if not claim.connection:
             raise claim.error or TimeoutError("no connection in time")
         claim.reusable = False  # until the response is complete, or a late one would reach another request
@@ -173,8 +182,9 @@ class Pool:
     def _release(self, claim: _Claim) -> None:
         """Give up whatever the claim has. Repeating this does no harm."""
         with self._lock:
-            if claim in self._queue:
-                self._queue.remove(claim)
+            queue = self._queues[claim.kind]
+            if claim in queue:
+                queue.remove(claim)
             self._busy[claim.kind].discard(claim)
             connection = claim.connection
             claim.connection = None
@@ -185,23 +195,23 @@ class Pool:
                 connection.close()
             self._dispatch()
 
-    def _dial(self, waiter: _Claim, timeout: float) -> None:
+    def _dial(self, claim: _Claim, timeout: float) -> None:
         connection = None
         began = time.monotonic()
         try:
             connection = self._dialer.dial(timeout)
         except (OSError, ValueError) as error:  # ssl raises ValueError for a malformed server name
-            waiter.error = error if isinstance(error, OSError) else OSError(str(error))
+            claim.error = error if isinstance(error, OSError) else OSError(str(error))
             self._close_idle_after(error)
         finally:
             with self._lock:
-                self._dials.pop(waiter, None)
+                self._dials.pop(claim, None)
                 if connection:
                     self._idle[connection] = time.monotonic() + MAX_UNUSED_TIME
                     self._pause_if_slow(time.monotonic() - began)
-                    waiter.dialing = False  # another waiter may be first
+                    claim.dialing = False  # another claim may be first
                 else:
-                    waiter.wake()
+                    claim.wake()
                 self._dial_ended.notify_all()
                 self._dispatch()
 
@@ -227,13 +237,16 @@ class Pool:
         return False
 
     def _dispatch(self) -> None:
-        """Give the idle connections to the first waiters, and start dials for the next."""
-        for waiter in self._queue.copy():
-            if waiter.connection or self._take(waiter):
-                waiter.wake()
-                self._queue.remove(waiter)
-            elif not waiter.dialing and self._may_dial(waiter.kind):
-                self._start_dial(waiter)
+        """Give the idle connections to the first claims in the queues, and start dials for the next."""
+        for queue in self._queues.values():
+            for claim in queue.copy():
+                if claim.connection or self._take(claim):
+                    claim.wake()
+                    queue.remove(claim)
+                elif not self._may_dial(claim.kind):
+                    break  # the same goes for the rest of this queue, which may hold thousands
+                elif not claim.dialing:
+                    self._start_dial(claim)
         while self._closed and self._idle:
             self._idle.popitem()[0].close()
 
@@ -248,16 +261,16 @@ class Pool:
         if took > self._fastest_dial + SLOW_DIAL:
             self._pauses = [*self._pauses, time.monotonic() + DIAL_PAUSE][-MAX_DIALS:]
 
-    def _start_dial(self, waiter: _Claim) -> None:
+    def _start_dial(self, claim: _Claim) -> None:
         timeout = SHORT_DIAL_TIMEOUT if LONG_DIAL_TIMEOUT in self._dials.values() else LONG_DIAL_TIMEOUT
         try:
-            _thread.start_new_thread(self._dial, (waiter, timeout))  # Thread.start would wait, with the lock held
+            _thread.start_new_thread(self._dial, (claim, timeout))  # Thread.start would wait, with the lock held
         except RuntimeError as error:  # the process is exiting, or is out of threads
-            waiter.error = OSError(str(error))
-            waiter.wake()
+            claim.error = OSError(str(error))
+            claim.wake()
         else:
-            self._dials[waiter] = timeout
-        waiter.dialing = True
+            self._dials[claim] = timeout
+        claim.dialing = True
 
     def _suspend_node(self, node: str) -> None:
         """Set aside the idle connections that may lead to a node, so that a load balancer picks a node again."""

@@ -10,7 +10,7 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-from .client import LOCK_WAIT, Client, KlatchError, Response, SessionGone
+from .client import Client, KlatchError, Response, SessionGone
 from .locks import LOCK_TTL, REQUEST, Lock, Locks
 
 LOGOUT_MEMORY = 55  # a little less than the minute for which the nodes remember who has ended a session
@@ -37,7 +37,6 @@ class RemoteSession:
 
     site = ""  # sites of one application share no sessions
     passive = True  # whether reads and locks leave the lifetime to count from the last save
-    wait = LOCK_WAIT  # seconds for which a call may wait for another request's lock
 
     def __init__(self, get_client: Callable[[], Client], key: str | None, locks: Locks | None = None) -> None:
         self.get_client = get_client  # a session may outlive a fork
@@ -227,10 +226,10 @@ class RemoteSession:
         headers |= {"Idempotency-Key": secrets.token_hex(16), "Prefer": prefer}
         logout = change.get("user") == "" or "logoutOthers" in change
         secret = headers.get("Klatch-Session") or change["secret"]
-        return self.get_client().call(route, secret, headers, change, wait=self.wait, logout=logout)
+        return self.get_client().call(route, secret, headers, change, logout=logout)
 
     def _call(self, route: str, body: object = None, logout: bool = False) -> Response:
-        return self.get_client().call(route, self.secret, self._headers(), body, wait=self.wait, logout=logout)
+        return self.get_client().call(route, self.secret, self._headers(), body, logout=logout)
 
     def _headers(self) -> dict[str, str | None]:
         lock = self.locks.get(self.secret)

@@ -34,7 +34,7 @@ print(len(pool._busy[Kind.ORDINARY]))
 SITE = """
 import gevent.monkey
 gevent.monkey.patch_all()
-import sys, threading, django.conf, django.http, django.test
+import sys, django.conf, django.http, django.test
 from klatch.django import SessionMiddleware, SessionStore
 
 django.conf.settings.configure(
@@ -53,6 +53,7 @@ def create(**data):
 # Raises gevent.Timeout at each point at which a request waits, and prints how many locks are still being renewed.
 TIMEOUTS = """
 import greenlet, itertools
+from klatch.django.conf import get_client
 
 def view(request):
     with request.session.lock():
@@ -73,9 +74,7 @@ for path, point in itertools.product(("/", "/locked"), range(10)):
     handler = gevent.spawn(SessionMiddleware(view), request)
     handler.join()
     assert isinstance(handler.exception, gevent.Timeout) or (point > 0 and handler.successful())
-renewals = [thread for thread in threading.enumerate() if thread.name == "klatch-lock"]
-gevent.joinall([gevent.spawn(thread.join) for thread in renewals], timeout=30)
-print(sum(thread.is_alive() for thread in renewals))
+print(len(get_client().renewals._due))
 """
 
 # Twenty greenlets read their sessions while the process forks. Each process prints what goes wrong in it.

@@ -146,6 +146,23 @@ class PoolTests(TestCase):
         self.assertEqual(order, [3, 4, 1, 2, 0])
         self.assertEqual(self.send(limit=0), "a")
 
+    def test_work_for_a_request_does_not_grow_with_the_queue(self):
+        def enqueue():
+            for _ in range(length):
+                threads.submit(self.send)
+                self.waiting.acquire(timeout=60)
+
+        length = 100
+        self.open("a")
+        self.waiting.acquire()
+        with (
+            mock.patch.object(self.pool, "_take", wraps=self.pool._take) as take,
+            ThreadPoolExecutor(length) as threads,
+        ):
+            self.send(meanwhile=enqueue)
+        self.end_dials(TimeoutError(), TimeoutError())
+        self.assertLess(take.call_count, 20 * length)
+
     def test_failed_dial_ends_only_its_own_request(self):
         with ThreadPoolExecutor(5) as threads:
             requests = [threads.submit(self.send) for _ in range(5)]

@@ -15,6 +15,7 @@ from django.urls import path
 from django.utils.decorators import decorator_from_middleware
 
 from klatch.django import KlatchError, SessionMiddleware, SessionStore
+from klatch.locks import Lock
 
 from .browser import Browser, call, crash, is_locked, load, put, run_steps
 from .test_blocks import block, increment, locked
@@ -170,15 +171,20 @@ class RequestEndTests(SimpleTestCase):
 
     def test_request_that_hangs_loses_its_lock_and_cannot_save(self):
         def hang(request):
-            for thread in set(threading.enumerate()) - threads:
-                if thread.name == "klatch-lock":
-                    thread.join(60)
+            self.assertTrue(released.wait(60))
 
-        threads = set(threading.enumerate())
-        self.enterContext(mock.patch.multiple("klatch.locks", MAX_LOCK_TIME=0, LOCK_RENEWAL=0.01))
+        def release(lock, original=Lock.release):
+            original(lock)
+            released.set()
+
+        released = threading.Event()
+        self.enterContext(mock.patch.object(Lock, "release", release))
+        self.enterContext(mock.patch("klatch.locks.MAX_LOCK_TIME", 0))
+        self.enterContext(mock.patch("klatch.renewals.RENEWAL_INTERVAL", 0.01))
         views = [("/locked", [hang, increment]), ("/locked", [hang, block(crash)]), ("/", [block(hang, increment)])]
         for url, steps in views:
             browser = Browser(n=0)
+            released.clear()
             with self.assertLogs("klatch", "ERROR") as logs:
                 browser.visit(*steps, path=url, want=409)
             self.assertIn("five minutes", logs.output[0])

@@ -407,17 +407,20 @@ class LockTests(SimpleTestCase):
             self.assertFalse(is_locked(browser.key))
 
     def test_lock_is_renewed(self):
-        renewed = threading.Event()
+        renewed = threading.Semaphore(0)
         original = Lock._call
 
         def observe(lock, route, *args, **options):
             response = original(lock, route, *args, **options)
             if route.startswith("PUT"):
-                renewed.set()
+                renewed.release()
             return response
 
-        with mock.patch("klatch.locks.LOCK_RENEWAL", 0.01), mock.patch.object(Lock, "_call", observe):
-            Browser(a=1).visit(lambda request: self.assertTrue(renewed.wait(60)), put(a=2), path="/locked")
+        def await_renewal(request):
+            self.assertTrue(renewed.acquire(timeout=60))
+
+        with mock.patch("klatch.renewals.RENEWAL_INTERVAL", 0.01), mock.patch.object(Lock, "_call", observe):
+            Browser(a=1).visit(await_renewal, await_renewal, put(a=2), path="/locked")
 
 
 class AsyncTests(SimpleTestCase):

@@ -11,6 +11,7 @@ from starlette.websockets import WebSocket
 from ..block import Block
 from ..users import UserSession
 from ..web.config import User
+from .greenlets import run_cancelable, run_to_end
 from .session import SCOPE_KEY, RequestBlock, RequestSession
 
 
@@ -33,25 +34,25 @@ async def reload(websocket: WebSocket) -> None:
     if not session.is_websocket:
         raise RuntimeError("reload is for WebSockets. In an HTTP request, lock(request) shows the latest session.")
     session.error = None  # a socket outlasts an outage
-    await session.threads.read(session.open)
+    await run_cancelable(session.open)
 
 
 async def sessions_of(request: HTTPConnection, user: User) -> list[UserSession]:
     """Return a user's sessions, oldest first."""
     caller = _caller(request)
-    return await caller.threads.read(lambda: caller.sessions_of(user))
+    return await run_cancelable(lambda: caller.sessions_of(user))
 
 
 async def logout_session(request: HTTPConnection, user: User, session_id: str) -> bool:
     """End a session from sessions_of. Return False if the user has no such session, so the ID may come from a form."""
     caller = _caller(request)
-    return await caller.threads.run(lambda: caller.logout_session(user, session_id))
+    return await run_to_end(lambda: caller.logout_session(user, session_id))
 
 
 async def logout_everywhere(request: HTTPConnection, user: User) -> None:
     """End all sessions of a user. If the request's own is among them, it goes on with an empty one."""
     caller = _caller(request)
-    await caller.threads.run(lambda: caller.logout_everywhere(user))
+    await run_to_end(lambda: caller.logout_everywhere(user))
 
 
 async def logout_others(request: HTTPConnection) -> None:

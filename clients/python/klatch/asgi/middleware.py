@@ -20,8 +20,8 @@ from ..options import parse_paths
 from ..web.codec import Codec
 from ..web.config import Config, UserSetting
 from ..web.session import error_headers
-from .session import DEFAULT_MAX_AGE, SCOPE_KEY, RequestSession, Shared
-from .threads import Threads
+from .greenlets import run_cancelable
+from .session import DEFAULT_MAX_AGE, SCOPE_KEY, RequestSession, Shared, Workers
 
 _REPLACED = (
     "Other code sets scope['session'] too, so logins and logouts would bypass klatch. Remove the other middleware for "
@@ -96,7 +96,7 @@ class SessionMiddleware:
         }
         config = Config({key: value for key, value in options.items() if value is not None}, str.lower)
         self.app = app
-        self._shared = Shared(config, Codec([str(secret_key)]), session_cookie, max_age, Threads())
+        self._shared = Shared(config, Codec([str(secret_key)]), session_cookie, max_age, Workers())
         self._exempt_paths = parse_paths(exempt_paths, "exempt_paths")
         self._on_error = on_error
         self._lifetime = f"; Max-Age={max_age}" if max_age else ""
@@ -176,7 +176,7 @@ async def _open(session: RequestSession, method: str, path: str) -> None:
         if not session.is_websocket and session.config.is_locked(method, path):
             await session.run(functools.partial(session.open, locked=True))
         else:
-            await session.threads.read(session.open)
+            await run_cancelable(session.open)
 
 
 async def _save(session: RequestSession, scope: Scope, status: int) -> None:
@@ -185,7 +185,7 @@ async def _save(session: RequestSession, scope: Scope, status: int) -> None:
         raise RuntimeError(_REPLACED)
     if step := session.last_step(status):
         session.route = _pattern_of(session.route, scope)
-        await session.run(step.run, step.may_wait)
+        await session.run(step)
     await session.aunlock()
 
 

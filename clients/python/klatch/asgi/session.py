@@ -1,9 +1,11 @@
 """The session of one ASGI connection."""
 
 import asyncio
-from collections.abc import Callable, Mapping
+import contextlib
+from collections.abc import Callable, Iterator, Mapping
 from typing import NamedTuple
 
+import anyio.to_thread
 import starlette
 from starlette.types import Scope
 
@@ -14,10 +16,36 @@ from ..web.codec import Codec
 from ..web.config import Config
 from ..web.data import SessionDict
 from ..web.session import WebBlock, WebSession, origin
-from .threads import Threads
+from .greenlets import run_to_end
 
 SCOPE_KEY = "klatch.session"
 DEFAULT_MAX_AGE = 14 * 24 * 60 * 60
+MAX_WAITING_WORKERS = 1024
+
+
+class Workers:
+    """The threads in which Starlette runs `def` handlers.
+
+    There are 40 by default. If they all waited in `with lock(request)`, one visitor would stop all such handlers, even
+    that of the request that holds the lock.
+    """
+
+    def __init__(self) -> None:
+        self._waiting = 0
+
+    @contextlib.contextmanager
+    def replacing_one(self) -> Iterator[None]:
+        """Allow one more thread, while a handler waits for a lock. Use this on the event loop."""
+        if self._waiting >= MAX_WAITING_WORKERS:
+            raise KlatchError("session-locked", "too many requests are waiting for a session's lock", 503)
+        limiter = anyio.to_thread.current_default_thread_limiter()
+        self._waiting += 1
+        limiter.total_tokens += 1
+        try:
+            yield
+        finally:
+            limiter.total_tokens -= 1
+            self._waiting -= 1
 
 
 class Shared(NamedTuple):
@@ -27,7 +55,7 @@ class Shared(NamedTuple):
     codec: Codec
     cookie_name: str
     max_age: int | None
-    threads: Threads
+    workers: Workers
 
 
 class Session(SessionDict):
@@ -52,7 +80,7 @@ class RequestSession(WebSession):
 
     def __init__(self, shared: Shared, scope: Scope, path: str, cookies: Mapping[str, str]) -> None:
         super().__init__(shared.config, shared.codec, shared.cookie_name, cookies)
-        self.threads = shared.threads
+        self.workers = shared.workers
         self.loop = asyncio.get_running_loop()
         self.is_websocket = scope["type"] == "websocket"
         self.cookie_expires = shared.max_age is not None
@@ -61,25 +89,17 @@ class RequestSession(WebSession):
         self._method = scope.get("method", "GET")
         self._max_age = shared.max_age or DEFAULT_MAX_AGE
 
-    async def run(self, step: Callable[[], None], may_wait: bool = True) -> None:
-        """Run a step in a thread. The lock's holder never queues behind those that wait for it."""
-
-        def run_step(wait: float) -> None:
-            self.remote.wait = wait
-            step()
-
+    async def run(self, step: Callable[[], None]) -> None:
+        """Run a step that may lock or save. If it fails, so does the request, even if the handler catches the error."""
         try:
-            if may_wait and self.session_key and not self.remote.locks.are_held:
-                await self.threads.run_waiting(self.session_key, run_step)
-            else:
-                await self.threads.run(step)
+            await run_to_end(step)
         except KlatchError as error:
             self.error = error
             raise
 
     async def aunlock(self) -> None:
         if self.remote.locks.are_held:
-            await self.threads.run(self.unlock)
+            await run_to_end(self.unlock)
 
     def _idle(self) -> int:
         return valid_idle(self._max_age)
@@ -101,14 +121,15 @@ class RequestBlock(WebBlock):
         super().__enter__()
 
     def begin(self) -> None:
+        """Take the lock for a `def` handler, whose thread waits here."""
         asyncio.run_coroutine_threadsafe(self._begin_for_worker(), self.session.loop).result()
 
     async def abegin(self) -> None:
         await self.session.run(super().begin)
 
     async def run(self, step: Callable[[], None]) -> None:
-        await self.session.run(step, may_wait=False)
+        await self.session.run(step)
 
     async def _begin_for_worker(self) -> None:
-        with self.session.threads.replacing_worker():
+        with self.session.workers.replacing_one():
             await self.abegin()

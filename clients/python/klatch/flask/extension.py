@@ -157,7 +157,7 @@ def _record_exception(app: Flask, exception: Exception, **_: Any) -> None:
 def _save(state: RequestSession, response: Response) -> None:
     try:
         if step := state.last_step(response.status_code):
-            step.run()
+            step()
     except KlatchError as error:
         page = _error_page(error)
         if hasattr(response.response, "close"):  # a file or a stream

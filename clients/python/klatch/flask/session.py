@@ -1,7 +1,7 @@
 """The object behind flask.session."""
 
 import contextlib
-from collections.abc import ItemsView, Iterator, ValuesView
+from collections.abc import Callable, ItemsView, Iterator, ValuesView
 from typing import Any, Self
 
 from flask import Flask, Request
@@ -13,7 +13,7 @@ from ..session import valid_idle
 from ..snapshot import Fields
 from ..web.codec import Codec
 from ..web.config import Config
-from ..web.session import Step, WebSession, origin
+from ..web.session import WebSession, origin
 
 USER_KEY = "_user_id"  # Flask-Login's
 REMEMBER_KEY = "_remember"  # Flask-Login's note to itself, which it removes before the same request saves
@@ -56,7 +56,7 @@ class RequestSession(WebSession):
         if self._follows_flask_session and permanent is not None:
             self._data[PERMANENT_KEY] = permanent
 
-    def last_step(self, status: int) -> Step | None:
+    def last_step(self, status: int) -> Callable[[], None] | None:
         if self.modified and not self._is_loaded and not self.error:
             # The request has only set `permanent` or `modified`, to extend the session. It needs no session for its
             # response, so an outage must not fail it.

@@ -7,7 +7,7 @@ import threading
 import time
 from collections.abc import Callable, Mapping
 from http import HTTPStatus
-from typing import Any, NamedTuple
+from typing import Any
 
 from ..errors import KlatchError
 from ..locks import REQUEST
@@ -23,13 +23,6 @@ from .data import SessionDict
 RENEWAL_INTERVAL = 60  # seconds between renewals of an unchanged cookie, or a hundredth of the lifetime if that is less
 
 _VERSION_COOKIE = re.compile(r"([0-9]{1,18})\.([0-9]{1,12})")  # the version, and the Unix time at which it was set
-
-
-class Step(NamedTuple):
-    """Calls to make before the response. ASGI needs a thread for them."""
-
-    run: Callable[[], None]
-    may_wait: bool  # for another request's lock
 
 
 class WebSession(BaseSession):
@@ -103,7 +96,7 @@ class WebSession(BaseSession):
         self.error = error
         self._is_loaded = True
 
-    def last_step(self, status: int) -> Step | None:
+    def last_step(self, status: int) -> Callable[[], None] | None:
         """Return what must be done before a response with that status, if anything.
 
         Raise an earlier error unless the status reports it. A page that has swallowed it may show a false success.
@@ -114,11 +107,11 @@ class WebSession(BaseSession):
         if self.error or self.is_websocket or not self._is_loaded:
             return None
         if self._rotation_wanted or (self._would_save and self._needs_save()):
-            return Step(self._save_last, may_wait=not (self._logs_out() or self._must_delete()))
+            return self._save_last
         if not self._would_save or not self.session_key or self.remote.replaced or self.remote.issued:
             return None
         if self._is_outdated() or self._is_renewal_due():
-            return Step(self._renew, may_wait=self._is_outdated())
+            return self._renew
         return None
 
     def cookies(self) -> dict[str, str]:

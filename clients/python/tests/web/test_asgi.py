@@ -1,8 +1,13 @@
 """What is particular to ASGI, and the recipes of its guide."""
 
 import asyncio
+import contextlib
+import functools
+import itertools
 import os
 import signal
+import sys
+import threading
 import time
 import warnings
 from unittest import TestCase, mock
@@ -15,7 +20,11 @@ from starlette.exceptions import HTTPException
 from starlette.middleware import sessions as stock
 
 from klatch.asgi import SessionMiddleware, health, lock, sessions_of
+from klatch.asgi.greenlets import _Runner
 from klatch.client import Client
+from klatch.locks import Lock
+from klatch.renewals import MAX_RENEWALS
+from klatch.waiting import current_waiter
 
 from .. import NODE
 from ..browser import is_locked, recorded_calls
@@ -97,8 +106,8 @@ class MiddlewareTests(TestCase):
                 response = browser.visit(get("n"), browser.meanwhile(increment), put(a=1), *ending)
                 self.assertEqual((response.status_code, response.json()), (409, want))
 
-    @mock.patch.multiple("klatch.asgi.threads", MAX_THREADS_PER_SESSION=0, LOCK_WAIT=0.01)
-    def test_page_that_gets_no_thread_to_wait_for_the_lock_is_served(self):
+    @mock.patch.object(Client, "call", functools.partialmethod(Client.call, wait=0.01))
+    def test_page_that_waits_too_long_for_the_lock_is_served(self):
         key = self.browser.cookies["session"]
         self.assertFalse(is_locked(key))  # which takes the lock
         for method, status in (("GET", 200), ("POST", 503)):
@@ -133,7 +142,7 @@ class MiddlewareTests(TestCase):
 
         self.call(SessionMiddleware(app, "test", user=None, nodes=[NODE], lock_paths=["POST /"]), "post", "/")
 
-    def test_forked_child_has_its_own_threads(self):
+    def test_forked_child_serves_requests(self):
         self.browser.visit(increment)
         with warnings.catch_warnings(action="ignore", category=DeprecationWarning):  # of a fork beside threads
             child = os.fork()
@@ -164,11 +173,12 @@ class MiddlewareTests(TestCase):
         self.browser.visit(increment).raise_for_status()
         self.assertEqual(self.browser.data(), {"n": 1, "note": "bob", "user_id": None})
 
-    def test_no_call_runs_on_the_event_loop(self):
+    def test_calls_take_no_thread_and_do_not_block_the_event_loop(self):
         original = Client.call
 
         def call(*args, **kwargs):
-            self.assertRaises(RuntimeError, asyncio.get_running_loop)
+            self.assertIs(threading.current_thread(), threading.main_thread())
+            self.assertIsNotNone(current_waiter())
             return original(*args, **kwargs)
 
         @self.app.post("/block")
@@ -181,7 +191,6 @@ class MiddlewareTests(TestCase):
             for path, steps in (("/block", []), ("/locked", []), ("/page", [increment]), ("/page", [clear])):
                 self.browser.visit(*steps, path=path).raise_for_status()
 
-    @mock.patch("klatch.asgi.threads.MAX_THREADS", 8)
     def test_waiters_starve_neither_the_holder_nor_strangers(self):
         holding = asyncio.Event()
         release = asyncio.Event()
@@ -238,6 +247,72 @@ class MiddlewareTests(TestCase):
 
         self.assertRaises(asyncio.CancelledError, self.browser.visit, path="/locked/cancel")
         self.assertFalse(is_locked(self.browser.cookies["session"]))
+
+    def test_cancellation_at_any_step_leaves_no_lock(self):
+        @self.app.post("/locked/count")
+        async def on_path(request: Request):
+            increment(request)
+
+        @self.app.post("/count")
+        async def in_block(request: Request):
+            async with lock(request):
+                increment(request)
+
+        def run(runner, original=_Runner.advance):
+            if next(steps) >= point:
+                asyncio.current_task().cancel()
+            return original(runner)
+
+        for path in ("/locked/count", "/count"):
+            for point in itertools.count():
+                browser = Browser(self.site)
+                browser.visit(increment)
+                steps = itertools.count()
+                with mock.patch.object(_Runner, "advance", run), contextlib.suppress(asyncio.CancelledError):
+                    browser.visit(path=path)
+                self.assertFalse(is_locked(browser.cookies["session"]), (path, point))
+                if next(steps) <= point:  # the request has ended before that step
+                    break
+            self.assertGreaterEqual(point, 4)
+
+    def test_forms_without_bodies_take_no_threads_and_harm_no_other_user(self):
+        sessions = 3 * MAX_RENEWALS
+        holding = []
+        send_bodies = asyncio.Event()
+
+        @self.app.post("/locked/form")
+        async def form(request: Request):
+            holding.append(request)
+            await send_bodies.wait()
+            increment(request)
+
+        async def scenario():
+            threads = len(sys._current_frames())
+            forms = asyncio.gather(*(self.site.asend("POST", "/locked/form", tab.headers) for tab in tabs * 2))
+            while len(holding) < sessions:
+                await asyncio.sleep(0.01)
+            for path, method in (("/page", "GET"), ("/locked", "POST")):
+                response = await asyncio.to_thread(self.browser.visit, increment, path=path, method=method)
+                response.raise_for_status()
+            self.assertLess(len(sys._current_frames()) - threads, 2 * MAX_RENEWALS)
+            send_bodies.set()
+            self.assertEqual({response.status_code for response in await forms}, {200})
+
+        tabs = [Browser(self.site) for _ in range(sessions)]
+        for tab in tabs:
+            tab.visit(increment)
+        self.run_async(scenario)
+        self.assertEqual(self.browser.data()["n"], 2)
+
+    def test_lock_is_renewed_while_a_handler_blocks_the_event_loop(self):
+        renewed = threading.Event()
+
+        @self.app.post("/locked/blocking")
+        async def view():
+            return renewed.wait(MAX_WAIT)
+
+        with mock.patch.object(Lock, "_renew", lambda lock: renewed.set()):
+            self.assertTrue(self.browser.visit(path="/locked/blocking").json())
 
     def test_save_names_the_route(self):
         @self.app.post("/items/{item}")

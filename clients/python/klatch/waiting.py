@@ -1,0 +1,39 @@
+"""How a call waits without blocking an event loop.
+
+The client is synchronous, and a call waits in three places: for its socket, for a connection from the pool, and before
+a retry. Normally it blocks its thread there. But klatch.asgi runs calls on the event loop's own thread, so each of
+those places first asks for current_waiter(), and lets that do the waiting if there is one.
+"""
+
+import socket
+import threading
+from typing import Protocol
+
+
+class Waiter(Protocol):
+    """Suspends one call, while the event loop serves other requests. Timeouts are in seconds."""
+
+    def wait(self, timeout: float) -> None:
+        """Return after the timeout, or after wake. It may return earlier, so the caller must check again."""
+
+    def wait_for_socket(self, sock: socket.socket, event: int, timeout: float) -> None:
+        """Like wait, but also return once the socket is ready for event, which is one of the module selectors."""
+
+    def wake(self) -> None:
+        """End the wait. Any thread may call this."""
+
+
+class _Running(threading.local):
+    waiter: Waiter | None = None
+
+
+_running = _Running()
+
+
+def current_waiter() -> Waiter | None:
+    """Return the waiter of the call that this thread is running, or None if the call may block the thread."""
+    return _running.waiter
+
+
+def set_current_waiter(waiter: Waiter | None) -> None:
+    _running.waiter = waiter
