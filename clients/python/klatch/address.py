@@ -1,4 +1,4 @@
-"""Where a node may be, what is known about it, and the connections to it."""
+"""The addresses of nodes: parsing them, probing their health, and sending them requests."""
 
 import dataclasses
 import ipaddress
@@ -17,13 +17,13 @@ from .pool import Kind, Pool
 PROBE_TIMEOUT = 3.0
 
 _STATES = ("ready", "unknown", "not-ready", "unreachable")  # the best first
-_REJECTIONS = (401, 403, 421)  # of the token or the host
+_REJECTIONS = (401, 403, 421)  # statuses with which a node rejects the token or the Host header
 _URL = re.compile(r"https?://[\w.:%\[\]-]+(/[\w.~%/-]*)?", re.ASCII | re.IGNORECASE)
 
 
 @dataclasses.dataclass(eq=False)
 class Target:
-    """A URL or a member: a host to resolve, and how to talk to its addresses."""
+    """A configured URL, or a learned member of the cluster. Its host resolves to one or more addresses."""
 
     key: str
     scheme: str
@@ -36,7 +36,7 @@ class Target:
     learned: bool = False
     id: str = ""
     name: str = ""
-    cause: str = "no result yet"  # why it has no address
+    cause: str = "no result yet"  # why ips is empty, if it is
 
     @classmethod
     def of_url(cls, url: str) -> Self:
@@ -49,7 +49,7 @@ class Target:
         return cls(url, parts.scheme, parts.hostname, port, parts.netloc, parts.path.rstrip("/"), parts.hostname, ips)
 
     def member(self, fields: Any) -> Self:
-        """Parse a member that this target has listed, or raise ValueError."""
+        """Parse an entry of the member list that this target's node has sent, or raise ValueError."""
         if not isinstance(fields, dict) or not _text(fields, "id"):
             raise ValueError("a member needs an id")
         if not all(is_printable_ascii(_text(fields, name)) for name in ("id", "host", "serverName")):
@@ -69,7 +69,7 @@ class Target:
 
 
 class Address:
-    """An IP address with a port. Any number of threads may send, while one probes."""
+    """An IP address and port at which a node may run. Many threads may call send at once, but only one probe."""
 
     def __init__(self, target: Target, ip: str, token: str, tls: ssl.SSLContext | None) -> None:
         self.target = target
@@ -80,10 +80,10 @@ class Address:
         self.endpoint = f"[{ip}]:{target.port}" if ":" in ip else f"{ip}:{target.port}"
         self.local = _is_local(ip, target.port)
         self.state = "unknown"
-        self.cause = "no result yet"  # why it is not ready
+        self.cause = "no result yet"  # why the state is not "ready"
         self.suspect = False
         self._verified = False
-        self._silent_since = time.monotonic()  # infinite after any result but a timeout
+        self._silent_since = time.monotonic()  # becomes infinite at the first response or refused connection
         self._headers = {"Host": target.host} | ({"Authorization": f"Bearer {token}"} if token else {})
         if target.learned:
             self._headers["Klatch-Member"] = target.id
@@ -94,7 +94,7 @@ class Address:
 
     @property
     def usable(self) -> bool:
-        """Whether the address may get calls, and so the token."""
+        """Whether the address may get calls. They carry the token, so a probe must first verify a learned address."""
         return not self.learned or self._verified
 
     @property
@@ -103,7 +103,7 @@ class Address:
 
     @property
     def cluster(self) -> str:
-        """The part of the ID that all nodes of a cluster share, if it is known."""
+        """The part of the node's ID that all nodes of its cluster share, or an empty string if it is unknown."""
         return self.id.rpartition("-")[0]
 
     @property
@@ -113,12 +113,12 @@ class Address:
 
     @property
     def can_wait(self) -> bool:
-        """Whether a connection is free to wait for a lock."""
+        """Whether another call may wait for a lock at this address. Their number is limited."""
         return not self.pool.is_full(Kind.LOCK_WAIT)
 
     @property
     def silent(self) -> bool:
-        """Whether the address has had the time for a probe, and has never responded or refused a connection."""
+        """Whether the address has been known for PROBE_TIMEOUT, and has neither responded nor refused a connection."""
         return time.monotonic() - self._silent_since >= PROBE_TIMEOUT
 
     def health(self) -> dict[str, Any]:
@@ -148,7 +148,7 @@ class Address:
         return response
 
     def probe(self) -> None:
-        """Update the state, and verify a learned address."""
+        """Ask the node whether it is ready. For a learned address, also check that it is the node that was listed."""
         try:
             response = self._get("/readyz", {"Host": self.target.host})
             fields = response.fields()
@@ -164,7 +164,8 @@ class Address:
             self._fail(distrust=True)
             self.cause = str(error)
             self.state = "unreachable"
-            self.pool.abort(Kind.LOCK_WAIT)  # to them, a hung node looks like a lock that is still held
+            # Calls that wait for a lock here cannot tell that the node hangs. End their attempts, so that they retry.
+            self.pool.abort(Kind.LOCK_WAIT)
         else:
             self.id = _text(fields, "id")
             self.name = _text(fields, "node")
@@ -223,7 +224,7 @@ def _is_local(ip: str, port: int) -> bool:
     try:
         with socket.socket(socket.AF_INET6 if ":" in ip else socket.AF_INET, socket.SOCK_DGRAM) as sock:
             sock.bind((ip, 0))
-            sock.connect((ip, port))  # with ip_nonlocal_bind, any bind succeeds
+            sock.connect((ip, port))  # binding alone proves nothing: Linux's ip_nonlocal_bind allows any address
     except OSError:
         return False
     return True

@@ -20,7 +20,10 @@ _entered: contextvars.ContextVar[tuple["Block", ...]] = contextvars.ContextVar("
 
 
 class Block(abc.ABC):
-    """One use of `with` or `async with`. A nested block runs at once, and other blocks of the request take turns."""
+    """A locked block: one use of `with` or `async with`.
+
+    A block inside another one runs at once. Blocks in concurrent tasks or threads of one request run one at a time.
+    """
 
     def __init__(self, locks: Locks) -> None:
         self.locks = locks
@@ -37,7 +40,10 @@ class Block(abc.ABC):
         await self.run(self.begin)
 
     async def run(self, step: Callable[[], None]) -> None:
-        """Run a step in a new thread. In a shared pool, waiters could take the thread that the holder needs."""
+        """Run a step in a new thread, off the event loop.
+
+        A shared pool could fill up with requests that wait for a lock, and leave its holder no thread to save in.
+        """
         executor = ThreadPoolExecutor(1, "klatch-block")
         result = executor.submit(contextvars.copy_context().run, step)
         executor.shutdown(wait=False)
@@ -82,7 +88,11 @@ class Block(abc.ABC):
 
     @contextlib.contextmanager
     def _leaving(self, pending: BaseException | None) -> Iterator[None]:
-        """End the turn afterwards. No error replaces a pending exception, which may be a cancellation."""
+        """Wrap a block's last step, and then let the request's next block run.
+
+        pending is the exception with which the block has ended, if any. An error of the last step is then only logged,
+        because it must not hide that exception, which may be a cancellation.
+        """
         try:
             yield
         except Exception as error:
@@ -91,18 +101,20 @@ class Block(abc.ABC):
             logger.warning("klatch: cannot save the session after an exception in a locked block: %s", error)
         finally:
             self.locks.turns.end(self)
-            _entered.set(enclosing_blocks())  # not reset: a generator may be closed in another context
+            # ContextVar.reset would fail if the block is in a generator that another task closes.
+            _entered.set(enclosing_blocks())
 
 
 def enclosing_blocks() -> tuple[Block, ...]:
-    """Return the blocks around the caller. A task may outlive the block that has started it."""
+    """Return the blocks around the caller. A task that was started in a block is no longer in it once it has ended."""
     return tuple(block for block in _entered.get() if block in block.locks.turns)
 
 
 async def uninterrupted(work: Awaitable[T], grace: float | None = None) -> T:
-    """Delay any cancellation until work is done. Its thread cannot be stopped, and may yet be granted a lock.
+    """Await work, and delay any cancellation until it is done.
 
-    With grace, work itself is canceled after that many more seconds.
+    The work runs in a thread, which cannot be stopped. If the request went away, and that thread was then granted a
+    lock, nobody would release it. With grace, the work is canceled after all, that many seconds after the request.
     """
     future = asyncio.ensure_future(work)
     cancellation = None

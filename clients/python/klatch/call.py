@@ -1,4 +1,4 @@
-"""The attempts of one call."""
+"""Retrying a call on one node after another, as in "Attempts" of docs/reference/clients.md."""
 
 import json
 import math
@@ -20,9 +20,10 @@ MAX_BACKOFF = 1.0
 
 to_json = json.JSONEncoder(separators=(",", ":"), allow_nan=False).encode
 
-_WAITING_ROUTE = re.compile(r"POST /v1/sessions?/(?:[^/]+/)?(lock|save|rotate)(?:$|\?)")  # these wait for the lock
+# The routes that have to wait if another request holds the session's lock.
+_WAITING_ROUTE = re.compile(r"POST /v1/sessions?/(?:[^/]+/)?(lock|save|rotate)(?:$|\?)")
 
-_random = random.SystemRandom()  # leaves the application's seeded generator alone
+_random = random.SystemRandom()  # the shared generator would disturb an application that has seeded it
 
 
 class Operation(NamedTuple):
@@ -52,22 +53,22 @@ class Operation(NamedTuple):
 
 
 class Call:
-    """The attempts of one operation."""
+    """One call, which makes attempts until a node decides it, or until its time is over."""
 
     def __init__(self, cluster: Cluster, operation: Operation, timeout: float, may_retry: Callable[[], bool]) -> None:
         self.began = time.monotonic()
         self.retries = 0
         self.timed_out = False
-        self.status = 0  # of the last error response
+        self.status = 0  # the HTTP status of the last error response
         self._cluster = cluster
         self._operation = operation
         self._may_retry = may_retry
         self._deadline = self.began + timeout
         self._backoff = FIRST_BACKOFF
         self._tried: set[Address] = set()
-        self._cause = ""  # of the last attempt's failure
-        self._partial: KlatchError | None = None  # once a node has missed a server of the store
-        self._locked: Problem | None = None  # of the last response with 423
+        self._cause = ""  # why the last attempt has failed; empty if it has only found the session locked
+        self._partial: KlatchError | None = None  # set once a node cannot reach the store's server for this session
+        self._locked: Problem | None = None  # the last response that said that the session is locked (423)
         self._wait_left = operation.wait if _WAITING_ROUTE.match(operation.route) else 0
 
     def run(self) -> Response:
@@ -91,12 +92,14 @@ class Call:
         self.timed_out = time.monotonic() >= self._deadline
         if not self.timed_out and not self._fails_fast(address):
             return address
-        if self.timed_out and self._locked and not self._cause:  # the lock has used up the time, and not an outage
+        # The time has run out while another request held the lock. Report that, and not an outage.
+        if self.timed_out and self._locked and not self._cause:
             raise self._locked.error()
         cause = self._cause or "; ".join(self._cluster.problems()) or "no response in time"
         raise self._partial or KlatchError("unavailable", cause, 503)
 
     def _fails_fast(self, address: Address | None) -> bool:
+        """Report whether the call should give up early, because an outage is already known."""
         if self._cause:
             return self._cluster.down or not self._may_retry()
         return self._cluster.down and (not address or (address.state == "unreachable" and not self._operation.logout))
@@ -105,7 +108,8 @@ class Call:
         """Return the successful response, or None if the call goes on."""
         began = time.monotonic()
         left = self._deadline - began
-        # After a failure, an ordinary attempt comes first, because a hung node looks like one that waits.
+        # Let the node wait for the lock only right after a 423. After a failure, first make an attempt without waiting,
+        # because a hung node would look like one that waits.
         waiting = self._locked is not None and not self._cause and address.can_wait
         wait = min(self._wait_left, left) if waiting else 0
         if self._cause:
@@ -129,7 +133,8 @@ class Call:
         if problem.cluster_wide:
             raise problem.error()
         if problem.code == "store-partial" and not self._partial:
-            self._partial = problem.error()  # another node may reach that server
+            # One of the store's servers is unreachable from this node. Try one other node, which may reach it.
+            self._partial = problem.error()
             self._tried.update(other for other in self._cluster.addresses if other.id and other.id == address.id)
         elif problem.status == 423:
             self._tried.remove(address)
@@ -144,7 +149,11 @@ class Call:
         return None
 
     def _prepare_wait(self, problem: Problem, began: float) -> None:
-        """Handle 423. Only such attempts use up the waiting time, so that a waiter survives the loss of its node."""
+        """Handle a response that says that the session is locked (423). Raise its error if the waiting time is over.
+
+        Only attempts that end with 423 use up that time. If a node dies while a call waits there, the call can still
+        wait on another node.
+        """
         self._cause = ""
         if time.monotonic() - began >= self._wait_left:
             raise problem.error()

@@ -14,13 +14,15 @@ from .renewals import Renewals
 
 __all__ = ["Client", "KlatchError", "Response", "SessionGone", "to_json"]
 
-LOCK_WAIT = 13.0  # outlasts the lock of a holder that has died, which then costs a delay but no error
-PARTIAL_MEMORY = 60.0  # a partial outage of the store is assumed to last this long
-RECOVERY_TIME = 10.0  # without a failure, after which a success is logged
+# Seconds for which a call waits for a session's lock. If the holder has died, its lock expires well before that.
+LOCK_WAIT = 13.0
+PARTIAL_MEMORY = 60.0  # seconds for which can_store assumes that a failed server of the store is still down
+RECOVERY_TIME = 10.0  # seconds without a failed call, after which the log says that calls succeed again
 WARNING_INTERVAL = 60.0
-MAX_WARNINGS = 10  # in each interval
+MAX_WARNINGS = 10  # about conflicts, in each WARNING_INTERVAL
 
-_FAILURES = (401, 403, 421, 429, 503, 507)  # about the cluster or the settings, and not about one session
+# Statuses that count as failures in health(). They concern the cluster or the settings, and not just one session.
+_FAILURES = (401, 403, 421, 429, 503, 507)
 
 
 class Client:
@@ -33,18 +35,21 @@ class Client:
         self._lock = threading.Lock()
         self._counters = {"calls": 0, "retries": 0, "failures": 0}
         self._partial_until = 0.0
-        self._last_failure = math.inf  # finite while the log says that calls fail
-        self._last_write = -math.inf  # that succeeded
+        self._last_failure = math.inf  # when a call last failed; infinite unless the log says that calls fail
+        self._last_write = -math.inf  # when a write last succeeded
         self._writes_fail_until = 0.0
         self._warnings: set[str] = set()  # logged in this interval
         self._warnings_until = -math.inf
 
     def start(self) -> None:
-        """Begin to follow the cluster, ahead of the first call."""
+        """Begin to discover and probe the nodes in the background, so that the first call finds a ready one."""
         self.cluster.start()
 
     def can_store(self, secret: str) -> bool:
-        """Return False if the secret maps to a store server that is down. It makes a call only in such an outage."""
+        """Return False if a session with this secret would be kept on a server of the store that is down.
+
+        Finding that out takes a call, which is made only if such a server has failed recently.
+        """
         if time.monotonic() < self._partial_until:
             try:
                 self.call("GET /v1/session?passive", secret, {"Klatch-Session": secret})
@@ -126,7 +131,8 @@ class Client:
             if error.code == "store-partial":
                 self._partial_until = now + PARTIAL_MEMORY
             elif error.code == "unavailable":
-                self._partial_until = 0  # or can_store would double the time that a request takes to fail
+                # Now no node responds. A call by can_store would only make each request wait for two timeouts.
+                self._partial_until = 0
             first = self._last_failure == math.inf
             self._last_failure = now
         if first:

@@ -18,7 +18,8 @@ from .address import Address, Target, is_ip
 from .pool import Kind
 
 ROUND_INTERVAL = 2.0
-STALE_AFTER = 10.0  # without any result for this long, an outage is no longer assumed
+# Seconds after which the last probe's result no longer proves an outage. The process may have been suspended.
+STALE_AFTER = 10.0
 
 logger = logging.getLogger("klatch")
 
@@ -33,7 +34,7 @@ class Settings:
 
 
 class Cluster:
-    """The addresses of a cluster. It is thread-safe, and reads take no lock, because its lists are only replaced."""
+    """The addresses of a cluster. It is thread-safe. Its lists are replaced, never changed, so readers need no lock."""
 
     def __init__(self, settings: Settings) -> None:
         self.addresses: list[Address] = []
@@ -43,9 +44,11 @@ class Cluster:
         secure = settings.ca or any(target.scheme == "https" for target in self._configured)
         self._tls = ssl.create_default_context(cafile=settings.ca or None) if secure else None
         self._lock = threading.Lock()
-        self._in_flight: set[Target | Address] = set()  # whose lookup or probe is running
+        # The targets with a running lookup, and the addresses with a running probe.
+        self._in_flight: set[Target | Address] = set()
         self._finished = threading.Condition(self._lock)
-        self._checked: weakref.WeakSet[Target | Address] = weakref.WeakSet()  # those that have had one
+        # The targets and addresses whose first lookup or probe has finished.
+        self._checked: weakref.WeakSet[Target | Address] = weakref.WeakSet()
         self._discovery_due = settings.discovery
         self._announced = False
         self._mismatch_logged = False
@@ -57,7 +60,7 @@ class Cluster:
 
     @property
     def inherited(self) -> bool:
-        """Whether this is the parent's object in a forked child, where gevent's threads and calls go on."""
+        """Whether the process has forked since making this object. Under gevent, its calls then go on in the child."""
         return os.getpid() != self._pid
 
     @property
@@ -66,17 +69,18 @@ class Cluster:
 
     @property
     def down(self) -> bool:
-        """Whether no address has been ready for the timeout, or several nodes have hung since the process began."""
+        """Whether calls should fail fast: no address has been ready for the timeout, or all have always hung."""
         now = time.monotonic()
         if self._down_since == math.inf or now - self._last_result >= STALE_AFTER:
             return False
         return now - self._down_since >= self._settings.timeout or self._several_nodes_hang()
 
     def _several_nodes_hang(self) -> bool:
-        """Gunicorn may replace a worker every few requests, and each new one would wait for the whole timeout.
+        """Report whether there are several nodes, and none has ever responded or refused a connection.
 
-        One silent address proves nothing: a restarting node opens its port before it responds. That node may have both
-        an IPv4 and an IPv6 address.
+        Gunicorn may replace a worker every few requests. Without this check, each new worker would wait for the whole
+        timeout to learn of the outage. One silent node proves nothing, because a restarting node opens its port before
+        it responds. An IPv4 and an IPv6 address may belong to the same node.
         """
         addresses = self.addresses
         if not all(address.silent for address in addresses) or not all(target.ips for target in self._configured):
@@ -90,7 +94,7 @@ class Cluster:
         return sort_addresses(reachable or usable, key)
 
     def call_succeeded(self) -> None:
-        """Restart the time until down, because a node may have returned before its next probe."""
+        """Count an outage only from now on. A call has succeeded, so a node is back, although no probe has seen it."""
         if self._down_since < math.inf:
             with self._lock:
                 self._down_since = max(self._down_since, time.monotonic())
@@ -105,7 +109,7 @@ class Cluster:
         return problems
 
     def start(self) -> None:
-        """Begin the rounds, unless they have begun. Their threads are daemons, which let the process exit."""
+        """Begin the periodic lookups and probes, unless they have begun. Their threads do not delay the exit."""
         if self._started:
             return
         with self._lock:
@@ -119,7 +123,8 @@ class Cluster:
         """Start a round of lookups and probes."""
         with self._lock:
             self._discovery_due = self._settings.discovery
-            self._track_outage(time.monotonic())  # a lookup may hang for longer than the timeout
+            # Do this here too, because no probe reports an outage while a DNS lookup hangs.
+            self._track_outage(time.monotonic())
             self._update_addresses()
             for target in self._configured + self._learned:
                 self._start_lookup(target)
@@ -129,7 +134,7 @@ class Cluster:
             address.pool.close_idle(expired_only=True)
 
     def drop_connections(self) -> None:
-        """Replace all connections for calls. The attempts in flight are repeated."""
+        """Close all connections that calls use. The calls in flight retry on new ones."""
         for address in self.addresses:
             address.pool.abort(Kind.ORDINARY)
             address.pool.abort(Kind.LOCK_WAIT)
@@ -144,7 +149,7 @@ class Cluster:
             address.pool.settle(deadline - time.monotonic())
 
     def close(self) -> None:
-        """End the rounds, and stop keeping connections."""
+        """End the periodic lookups and probes, and close each connection once it is idle."""
         with self._lock:
             self._closed.set()
         for address in self.addresses:
@@ -182,7 +187,8 @@ class Cluster:
             if self._closed.is_set() or self.inherited or address not in self.addresses:
                 return
             self._track_outage(began)
-            # The first of the best addresses to respond lists the members, so that a slow one delays nothing.
+            # Once in each round, fetch the member list from one of the healthiest addresses. Use the first whose probe
+            # returns, so that a slow node does not delay discovery.
             discover = self._discovery_due and self._is_best_source(address)
             if discover:
                 self._discovery_due = False
@@ -200,7 +206,8 @@ class Cluster:
         try:
             members = source.members()
         except OSError:
-            self._discovery_due = True  # the last list stays, and calls report a rejected token
+            # Keep the known members, and try again. If the token is wrong, the application's calls will report that.
+            self._discovery_due = True
             return
         listed = []
         for fields in members:
@@ -215,6 +222,7 @@ class Cluster:
                     self._start_lookup(target)
 
     def _announce(self) -> None:
+        """Log which nodes are ready, once, when all have had their first probe."""
         with self._lock:
             checked = all(subject in self._checked for subject in [*self._configured, *self.addresses])
             if self._announced or self._closed.is_set() or not checked:
@@ -232,6 +240,7 @@ class Cluster:
             logger.info("klatch: node %s is ready", str(address))
 
     def _check_cluster(self) -> None:
+        """Log an error, once, if two configured nodes belong to different clusters."""
         ready = [address for address in self.addresses if address.ready and not address.learned and address.cluster]
         other = next((address for address in ready if address.cluster != ready[0].cluster), None)
         with self._lock:
@@ -259,7 +268,7 @@ class Cluster:
         try:
             threading.Thread(target=self._run_step, args=[subject, step], name="klatch-probe", daemon=True).start()
         except RuntimeError:
-            return  # the process is exiting, or is out of threads until a later round
+            return  # the process is exiting, or is out of threads; the next round tries again
         self._in_flight.add(subject)
 
     def _update_addresses(self) -> None:
@@ -280,6 +289,7 @@ class Cluster:
                 self._start(address, self._probe)
 
     def _track_outage(self, began: float) -> None:
+        """Update the time since which no address has been ready, after a probe that started at began."""
         now = time.monotonic()
         if self.available:
             self._down_since = math.inf
@@ -291,7 +301,7 @@ class Cluster:
 
 
 def sort_addresses(addresses: list[Address], key: str) -> list[Address]:
-    """Sort by health, then this host first, then by rendezvous hash, then learned first."""
+    """Sort addresses for a call, the best first, as in "Choosing an address" of docs/reference/clients.md."""
 
     def order(address: Address) -> tuple[object, ...]:
         score = hashlib.sha256(((address.id or address.endpoint) + key).encode()).digest()

@@ -10,21 +10,21 @@ from typing import Any
 
 from .client import to_json
 
-# This attribute ties a session to the application's secret key. As in the frameworks' own stores, a new key ends all
-# sessions, and an application cannot use those of another.
+# This attribute ties a session to the application's secret key, such as SECRET_KEY. As in the frameworks' own stores,
+# changing that key ends all sessions, and one application cannot use the sessions of another.
 SIGNATURE = "$signature"
 
 _MAX_NAME_BYTES = 256
 
 
 class BaseCodec(abc.ABC):
-    """The names of attributes, and the differences between sessions. A subclass encodes the values."""
+    """Maps a session's keys to attribute names, and finds what has changed. A subclass encodes the values."""
 
-    signature: str  # for the current secret key
+    signature: str  # the value of SIGNATURE for the application's current secret key
 
     @abc.abstractmethod
     def has_current_key(self, attributes: dict[str, Any]) -> bool:
-        """Report whether a session is tied to the secret key itself, and not to an earlier one."""
+        """Report whether a session was saved with the application's current secret key, and not with a fallback."""
 
     @abc.abstractmethod
     def _stored_key(self, key: Any) -> Any:
@@ -32,7 +32,7 @@ class BaseCodec(abc.ABC):
 
     @abc.abstractmethod
     def _encode_item(self, key: Any, value: Any) -> Any:
-        """Return the attribute's value, which shares no mutable object with the item."""
+        """Return the attribute's value. It must be a copy, because the application may change its own in place."""
 
     def has_signed_items(self, attributes: dict[str, Any]) -> bool:
         """Report whether any attribute but SIGNATURE depends on the secret key."""
@@ -45,7 +45,7 @@ class BaseCodec(abc.ABC):
         return key if is_valid_name(key) else "$" + hashlib.sha256(ascii(key).encode()).hexdigest()
 
     def names(self, keys: Iterable[Any]) -> set[str]:
-        """Return the names for keys, except those that the serializer refuses, which no session can have."""
+        """Return the attribute names for keys. Skip a key that the serializer refuses, since no session can have it."""
         names = set()
         for key in keys:
             try:
@@ -63,9 +63,10 @@ class BaseCodec(abc.ABC):
     def diff(
         self, stored: dict[str, Any], data: dict[Any, Any], written: set[str], used: set[str] | None
     ) -> dict[str, Any]:
-        """Return the API's change that writes the names in written, and those in used that differ from stored.
+        """Return the body of a save that turns the attributes in stored into data.
 
-        used is None for all names. An unused item is never compared, because a serializer may encode it differently
+        The names in written are always saved. Those in used are saved if their values differ, which finds changes in
+        place. None stands for all names. Any other item is not even compared: a serializer may encode it differently
         each time, and writing it back would undo another request's change.
         """
         keys = {self.name(key): key for key in data}
@@ -83,11 +84,12 @@ class BaseCodec(abc.ABC):
             if name not in stored or not self._is_same(value, stored[name]):
                 attributes[name] = value
             elif name in written:
-                attributes[name] = stored[name]  # the node compares bytes
+                # The value is unchanged. Send its stored form, because the node compares values byte for byte.
+                attributes[name] = stored[name]
         return {"attributes": attributes, "delete": deleted}
 
     def is_stored(self, stored: dict[str, Any], key: Any, value: Any) -> bool:
-        """Report whether stored has this item."""
+        """Report whether the attributes in stored have this key with an equal value."""
         try:
             return self._is_same(self._encode_item(key, value), stored[self.name(key)])
         except Exception:  # the item is absent, or the serializer refuses it

@@ -19,14 +19,16 @@ import httptools
 
 from .waiting import current_waiter
 
-_READ_BYTES = 64 << 10  # more than a TLS record, so that OpenSSL keeps no bytes that the event loop would not see
+# More than a TLS record holds. Otherwise OpenSSL would buffer the rest, and the event loop would wait for bytes that
+# have already arrived.
+_READ_BYTES = 64 << 10
 _WOULD_BLOCK = (BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError)
 
-_sockets: weakref.WeakSet[socket.socket] = weakref.WeakSet()  # of this process
+_sockets: weakref.WeakSet[socket.socket] = weakref.WeakSet()  # the connections that a forked child must give up
 
 
 class Request(NamedTuple):
-    """The method and the names of the headers must be constants. Everything else is validated."""
+    """An HTTP request. encode validates the path and the headers' values, so the rest must be constants."""
 
     method: str
     path: str
@@ -51,7 +53,7 @@ class Response(NamedTuple):
     proof: str
     node: str
     body: bytes
-    last_version: str = ""  # of the session that a DELETE has ended
+    last_version: str = ""  # after a DELETE, the version that the session had when it ended
 
     def fields(self) -> dict[str, Any]:
         """Return the body's JSON object, or an empty one for any other body, such as that of a load balancer."""
@@ -95,15 +97,15 @@ class Dialer:
 
 
 class Connection:
-    """An open connection. One thread uses it at a time, but any may call abort.
+    """An open connection. One call uses it at a time, but any thread may abort that call.
 
-    Between exchanges, the socket does not block. A request that fits into its buffer then takes one system call instead
-    of three, each of which may switch threads.
+    Between exchanges, the socket is non-blocking, so Python sends a small request with one system call. With a timeout,
+    it would take three, and another thread could take the GIL during each.
     """
 
     def __init__(self, sock: socket.socket, dialer: Dialer) -> None:
-        self.used = False  # it has received a response
-        self.node = ""  # the last one that responded, if known
+        self.used = False  # whether a response has ever arrived on this connection
+        self.node = ""  # the name of the node that last responded; behind a load balancer, connections differ
         self._socket = sock
         self._socket.setblocking(False)
         self._dialer = dialer
@@ -133,7 +135,9 @@ class Connection:
                 raise TimeoutError("no response in time") from None
             raise
         self._socket.setblocking(False)
-        if not self.used:  # TLS 1.3 sends its ticket after the handshake (RFC 8446, section 4.6.1)
+        # Keep the TLS session, so that the next dial can resume it. TLS 1.3 sends its ticket only after the handshake
+        # (RFC 8446, section 4.6.1).
+        if not self.used:
             self._dialer.session = getattr(self._socket, "session", None)
         self.used = True
         return response
@@ -142,7 +146,9 @@ class Connection:
         """Make the exchange in flight time out now."""
         self._aborted = True
         with contextlib.suppress(OSError):  # it is closed already
-            socket.socket.shutdown(self._socket, socket.SHUT_RDWR)  # SSLSocket's own would first turn encryption off
+            # SSLSocket.shutdown would turn encryption off first, and the other thread could then send the token in
+            # clear.
+            socket.socket.shutdown(self._socket, socket.SHUT_RDWR)
 
     def close(self) -> None:
         self._socket.close()
@@ -153,7 +159,7 @@ class Connection:
             try:
                 rest = rest[self._socket.send(rest) :]
             except (ConnectionError, ssl.SSLEOFError):
-                return  # there may still be a response, such as 413
+                return  # the node may have responded early and closed, as with 413
             except _WOULD_BLOCK:
                 pass
             if rest:
@@ -174,7 +180,11 @@ class Connection:
                 return response
 
     def _wait(self, event: int, deadline: float) -> None:
-        """Wait for the socket on the event loop, or else let its next operation block. Raise TimeoutError."""
+        """Prepare the socket's next send or recv, or raise TimeoutError if the deadline has passed.
+
+        On an event loop, wait until the socket is ready. In a thread, set a timeout, so that send or recv does the
+        waiting.
+        """
         timeout = time_until(deadline)  # a fixed timeout would never end a response that arrives byte by byte
         if waiter := current_waiter():
             waiter.wait_for_socket(self._socket, event, timeout)
@@ -210,21 +220,26 @@ class _Reader:
         try:
             self._parser.feed_data(data)
         except httptools.HttpParserCallbackError as error:
-            raise (error.__context__ or error) from None  # a signal handler's, such as SystemExit
+            # A signal handler has raised an exception in one of the callbacks below, such as SystemExit. Pass it on.
+            raise (error.__context__ or error) from None
         except (httptools.HttpParserError, httptools.HttpParserUpgrade):
             raise ConnectionError("malformed response") from None
-        if self._has_surplus:  # the next request would get it, and with it another user's session
+        # The next call on this connection would take the second response for its own, and see another user's session.
+        if self._has_surplus:
             raise ConnectionError("two responses to one request")
 
     def on_message_begin(self) -> None:
-        if self._response:  # httptools loses a callback's exception if the caller is in an except clause
+        # Only set a flag, which _parse checks. httptools loses an exception from a callback if its caller is in an
+        # except clause.
+        if self._response:
             self._has_surplus = True
 
     def on_header(self, name: bytes, value: bytes) -> None:
         self._headers[name.lower()] = value
 
     def on_headers_complete(self) -> None:
-        # RFC 9112, section 6.3. httptools has no method that tells the parser of the end of the stream.
+        # Without these headers, the body ends when the connection closes (RFC 9112, section 6.3). httptools cannot be
+        # told of that, so feed completes such a response itself.
         self._ends_at_close = b"content-length" not in self._headers and b"transfer-encoding" not in self._headers
 
     def on_body(self, data: bytes) -> None:
@@ -232,7 +247,7 @@ class _Reader:
 
     def on_message_complete(self) -> None:
         status = self._parser.get_status_code()
-        if status >= 200:  # otherwise the final response follows
+        if status >= 200:  # a 1xx response only precedes the real one
             proof = self._headers.get(b"klatch-proof", b"").decode("latin-1")
             node = self._headers.get(b"klatch-node", b"").decode("latin-1")
             last_version = self._headers.get(b"klatch-last-version", b"").decode("latin-1")
@@ -244,11 +259,11 @@ class _Reader:
 
 
 def disown_sockets() -> None:
-    """Cut a forked child off from its parent's connections, which stay open in the parent.
+    """Keep a forked child from using its parent's connections, which stay open in the parent.
 
-    Greenlets survive a fork. One that waits for a response would take it from the parent, and one that sends would
-    leave the parent another user's session to read. Their descriptors now lead to an unconnected socket. Closing them
-    instead would free their numbers while the event loop still watches them.
+    Under gevent, calls in flight go on in the child. One could read the parent's response, or send a request whose
+    response the parent would take for another user's session. So each descriptor is pointed at an unconnected socket.
+    Closing it instead would free its number for reuse while gevent still watches it.
     """
     descriptors = [sock.fileno() for sock in _sockets if sock.fileno() >= 0]
     _sockets.clear()

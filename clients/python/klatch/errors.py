@@ -7,7 +7,7 @@ from .connection import Response
 
 _PREFIX = "urn:klatch:error:"
 
-# How nodes of 0.1.x refuse a save, and those of 0.2.x a creation.
+# The error texts of nodes that are too old for this client: 0.1.x refuses a save's snapshot, and 0.2.x a creation's.
 _OLD_NODE_DETAILS = ('unknown field "snapshot"', '"snapshot" belongs to a save or a rotation')
 
 
@@ -21,9 +21,10 @@ class KlatchError(Exception):
         self.code = code
         self.detail = detail
         self.status = status
-        self.replaced = replaced  # a login has just replaced the session
+        self.replaced = replaced  # whether another request's login has just replaced the session key
         self.warning = warning  # the node's description of a conflict, which the client logs
-        self.outcome = outcome  # "dropped" or "ended" if the node lets the application's response stand
+        # "dropped" if a page may be served without its changes, or "ended" if a logout has deleted the whole session.
+        self.outcome = outcome
 
     @property
     def is_conflict(self) -> bool:
@@ -31,7 +32,7 @@ class KlatchError(Exception):
         return self.code == "conflict"
 
     def log(self) -> None:
-        """Log why a request has failed. The client has already logged an outage or a conflict, with a rate limit."""
+        """Log why a request has failed. Skip outages and conflicts, which Client has logged with a rate limit."""
         is_outage = self.status == 503 and self.code != "session-locked"
         if not is_outage and not self.warning:
             logging.getLogger("klatch").warning("Cannot use the session: %s", self)
@@ -73,7 +74,10 @@ class Problem(NamedTuple):
         )
 
     def error(self) -> KlatchError:
-        """Return the exception. The status is not passed on, because a rejected token is not the visitor's fault."""
+        """Return the exception, whose status is the one for the visitor.
+
+        That may differ from the node's status. For example, a 401 for the application's token becomes a 500.
+        """
         if self.code in ("session-gone", "session-corrupt"):
             return SessionGone(self.code, self.detail, 409, self.replaced, self.warning, self.outcome)
         if self.status == 400 and any(detail in self.detail for detail in _OLD_NODE_DETAILS):

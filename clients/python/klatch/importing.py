@@ -22,7 +22,7 @@ logger = logging.getLogger("klatch")
 
 
 class ImportResult(NamedTuple):
-    """Numbers of sessions."""
+    """How many sessions an import has copied, skipped, and failed to copy."""
 
     imported: int = 0
     existing: int = 0  # klatch already has the key, as after an interrupted import
@@ -37,7 +37,7 @@ def import_all(
     user_setting: str,
     site: str = "",
 ) -> ImportResult:
-    """Create sessions from their keys and the API's changes, which are None for unreadable ones."""
+    """Create sessions in klatch. Each comes as its key and the body that creates it, or None if it is unreadable."""
     progress(f"Importing {total} sessions of the site {site}." if site else f"Importing {total} sessions.")
     if not total:
         logger.warning("There are no sessions to import: check the old store, and which site or database is selected")
@@ -60,7 +60,7 @@ def import_all(
 
 
 def _create(get_client: Callable[[], Client], site: str, key: str, change: Fields) -> str:
-    """Return the field of ImportResult that counts the outcome."""
+    """Create one session, and return the name of the field of ImportResult that counts it."""
     remote = RemoteSession(get_client, None)
     remote.site = site
     try:

@@ -13,7 +13,8 @@ from .turns import Turns
 LOCK_TTL = "5s"
 MAX_LOCK_TIME = 300.0
 
-REQUEST = "request"  # the holder on a locked path; any other holder is a block
+# Stands for the whole request, as the holder of a locked path's lock. Any other holder is a locked block.
+REQUEST = "request"
 
 logger = logging.getLogger("klatch")
 
@@ -24,10 +25,11 @@ class Lock:
     def __init__(self, client: Client, secret: str, token: str) -> None:
         self.secret = secret
         self.token = token
-        self.version: str | None = None  # the session's latest
+        self.version: str | None = None  # the session's latest version, which only this request can change
         self.proof: str | None = None
         self.holders: set[object] = set()
-        self.lost = False  # saves still carry the token, so that the nodes refuse them
+        # Whether the lock has expired. Later saves still send its token, so that the node refuses them.
+        self.lost = False
         self._client = client
         self._pid = os.getpid()
         self._deadline = time.monotonic() + MAX_LOCK_TIME
@@ -35,11 +37,11 @@ class Lock:
 
     @property
     def is_inherited(self) -> bool:
-        """Whether this is the parent's lock in a forked child."""
+        """Whether the process has forked since taking the lock, which then belongs to the parent."""
         return os.getpid() != self._pid
 
     def is_held_only_by(self, holder: object) -> bool:
-        """Report whether holder may release the lock. After a fork, only the parent may."""
+        """Report whether the lock can be released when holder ends. After a fork, only the parent releases it."""
         return self.holders == {holder} and not self.is_inherited
 
     def start_renewing(self) -> None:
@@ -82,10 +84,14 @@ class Lock:
 
 
 class Locks:
-    """The locks of one request. All its session objects share them, or the request could wait for itself."""
+    """The locks that one request holds.
+
+    A Django view may open a second SessionStore for its own session. Both share this object, or the second would wait
+    for the lock that the first holds.
+    """
 
     def __init__(self) -> None:
-        self.turns = Turns()  # of the request's blocks
+        self.turns = Turns()  # lets the request's locked blocks run one at a time
         self._held: dict[str, Lock] = {}  # by secret
         self._mutex = threading.Lock()
 
@@ -114,7 +120,7 @@ class Locks:
         lock.start_renewing()  # last, so that the request still releases the lock if this raises
 
     def join(self, secret: str, holder: object) -> bool:
-        """Add a holder, or return False if the request does not have that lock."""
+        """Let another holder, such as a nested block, share the request's lock. Return False if there is no lock."""
         with self._mutex:
             lock = self.get(secret)
             if not lock:

@@ -10,12 +10,14 @@ class Accesses:
     """The keys of a session that one request has used."""
 
     def __init__(self) -> None:
-        self.read: set[Any] = set()  # before writing them, and including absent ones
-        self.listed = ""  # "names" or "values", if the request has read all of them
-        self.written: set[Any] = set()  # assigned or deleted since the last save
-        self.cleared = False  # since the last save
-        self.saved: set[Any] = set()  # written by earlier saves
-        self.witnesses: set[Any] | None = None  # present whenever the request has asked whether there is any key
+        self.read: set[Any] = set()  # keys that were looked up before any write to them, even absent ones
+        # "names" after a call such as keys(), or "values" after one such as items()
+        self.listed = ""
+        self.written: set[Any] = set()  # keys that were assigned or deleted since the last save
+        self.cleared = False  # whether clear() was called since the last save
+        self.saved: set[Any] = set()  # keys that earlier saves of this request have written
+        # The keys that were present at each `if session:`, or None if the application has made no such test.
+        self.present_at_tests: set[Any] | None = None
 
     def record_read(self, key: Any) -> None:
         if key not in self.written and not self.cleared:
@@ -26,8 +28,13 @@ class Accesses:
             self.listed = listed
 
     def record_truth_test(self, present: Iterable[Any]) -> None:
-        if not self.cleared:
-            self.witnesses = set(present) if self.witnesses is None else self.witnesses.intersection(present)
+        """Record an `if session:`, and the keys that the session has at that moment."""
+        if self.cleared:
+            return
+        if self.present_at_tests is None:
+            self.present_at_tests = set(present)
+        else:
+            self.present_at_tests.intersection_update(present)
 
     def has_used(self, key: Any) -> bool:
         """Report whether the application may have a reference to the value of key."""
@@ -69,7 +76,8 @@ class ObservedDict(dict):
     __getitem__ = _reading(dict.__getitem__)
     get = _reading(dict.get)
 
-    __iter__ = _listing("names", dict.__iter__)  # this also makes dict(d) and {**d} use keys and __getitem__
+    # Overriding __iter__ also makes dict(d) and {**d} call keys and __getitem__, so that those reads are recorded.
+    __iter__ = _listing("names", dict.__iter__)
     __len__ = _listing("names", dict.__len__)
     __reversed__ = _listing("names", dict.__reversed__)
     keys = _listing("names", dict.keys)

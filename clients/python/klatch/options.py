@@ -1,4 +1,4 @@
-"""The settings that all adapters share. Each function raises ValueError for a wrong one."""
+"""The settings that Django, Flask and ASGI share. Each function raises ValueError for a wrong setting."""
 
 import os
 import re
@@ -14,7 +14,10 @@ Options = dict[str, Any]
 
 
 def parse_options(given: Options, own_defaults: Options, label: Callable[[str], str]) -> Options:
-    """Return the settings with their defaults. label turns a key, such as NODES, into the adapter's spelling."""
+    """Validate the given settings, and add the defaults.
+
+    label spells a setting as the framework's users do, for error messages. In Flask, it turns NODES into KLATCH_NODES.
+    """
     defaults = {
         "NODES": (os.environ.get("KLATCH_NODES") or "http://127.0.0.1:7070").split(","),
         "TOKEN": os.environ.get("KLATCH_TOKEN"),

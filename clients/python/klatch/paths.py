@@ -6,12 +6,13 @@ from urllib.parse import unquote
 
 _METHOD = "GET|HEAD|POST|PUT|PATCH|DELETE|OPTIONS|QUERY|PROPFIND|PROPPATCH|MKCOL|COPY|MOVE|LOCK|UNLOCK|REPORT"
 _ENTRY = re.compile(rf"(?:({_METHOD}) )?(/.*)")
-# These would match no request: a route pattern, a query, a list, and a path that browsers or servers would normalize.
+# Entries that look plausible, but would lock nothing: a route pattern (/cart/<id>), a query (/cart?a), a list (/a,/b),
+# or a path that browsers and servers would normalize (/a//b).
 _NOT_A_PREFIX = re.compile(r"[*{<\[(|\\]|/:|[$\s]$|[?#]|[,; ]/|//|/\.\.?(/|$)")
 
 
 class Paths:
-    """Prefixes of whole segments, each with an optional method."""
+    """Path prefixes, each with an optional method. /cart matches /cart and /cart/7, but not /carts."""
 
     def __init__(self, entries: Iterable[str]) -> None:
         """Parse entries such as "/cart" and "POST /", or raise ValueError."""

@@ -11,16 +11,16 @@ from collections.abc import Callable
 from .connection import Connection, Dialer, Request, Response, time_until
 from .waiting import current_waiter
 
-MAX_IN_FLIGHT = 64  # of each kind
+MAX_IN_FLIGHT = 64  # requests of each Kind
 MAX_DIALS = 2
-MIN_IN_FLIGHT = 4  # ordinary requests, below which no pause delays a dial
+MIN_IN_FLIGHT = 4  # with fewer ordinary requests in flight, a slow dial does not delay the next one
 MAX_PROBE_BYTES = 1 << 20
 
 QUEUE_TIMEOUT = 3.0
 LONG_DIAL_TIMEOUT = 10.0  # lets a slow node finish a handshake
-SHORT_DIAL_TIMEOUT = 3.0  # frees a place if a load balancer has passed both dials to a hung node
+SHORT_DIAL_TIMEOUT = 3.0  # for a second dial, so that two dials to a hung node do not block all others for long
 SLOW_DIAL = 0.1  # a dial that takes this much longer than the fastest one shows that the node is short of CPU time
-DIAL_PAUSE = 10.0  # for which a slow dial keeps its place
+DIAL_PAUSE = 10.0  # seconds for which a slow dial still counts against MAX_DIALS after it has ended
 MAX_IDLE_TIME = 30.0
 MAX_UNUSED_TIME = 3.0  # servers soon close a connection that has never carried a request
 
@@ -34,7 +34,7 @@ class Kind(enum.IntEnum):
 
 
 class _Claim:
-    """A request's place in the pool, first in the queue and then with a connection."""
+    """One request's claim to a connection. It waits in a queue until it gets one, and lasts until the response."""
 
     def __init__(self, kind: Kind, request: Request) -> None:
         self.kind = kind
@@ -42,9 +42,11 @@ class _Claim:
         self.is_urgent = "Klatch-Proof" in request.headers or request.method == "DELETE"
         self.connection: Connection | None = None
         self.reusable = True  # whether the connection can serve another request
-        self.error: Exception | None = None  # of its own dial
+        self.error: Exception | None = None  # set if the dial that was started for this claim has failed
         self.dialing = False
-        self._asleep = threading.Lock()  # not an Event, whose own lock stays held if a signal handler raises in it
+        # wake releases this lock. An Event would not do: if a signal handler raises an exception inside one of its
+        # methods, the Event's internal lock can stay held forever.
+        self._asleep = threading.Lock()
         self._asleep.acquire()
         self._waiter = current_waiter()
 
@@ -67,24 +69,26 @@ class _Claim:
 class Pool:
     """Connections to one address. It is thread-safe. Each dial has a thread, so that it can outlive its request.
 
-    A signal handler, such as that of Celery's soft time limit, can raise between any two steps. So each place belongs
-    to a claim or a dial that already exists, and that gives it up whatever state it is in.
+    A signal handler, such as that of Celery's soft time limit, can raise an exception between any two lines. A counter
+    of busy connections could then stay too high forever. So the pool keeps the claims and dials themselves, and each
+    removes itself when it ends, however far it has got.
     """
 
     def __init__(self, dialer: Dialer) -> None:
         self._dialer = dialer
-        # Under gevent, nothing may yield while it holds this lock. A request that had to wait for the lock could get
-        # its Timeout there, and would never release its connection. A Condition on a plain Lock yields in notify_all.
+        # Under gevent, no code may switch greenlets while it holds this lock. Another request would then wait for the
+        # lock, could get its gevent.Timeout there, and would never return its connection. That is why this is an RLock:
+        # with a plain Lock, Condition.notify_all switches greenlets.
         self._lock = threading.RLock()
         self._busy: dict[Kind, set[_Claim]] = {kind: set() for kind in Kind}
-        # Any other connection is in one of these three, with the time at which it expires.
+        # A connection that is not busy is in one of the next three dictionaries, with the time at which it expires.
         self._idle: dict[Connection, float] = {}  # the most recently used last
-        self._for_probes: dict[Connection, float] = {}  # at most one
-        self._set_aside: dict[Connection, float] = {}  # until their node responds again
+        self._for_probes: dict[Connection, float] = {}  # one idle connection, which is reserved for probes
+        self._set_aside: dict[Connection, float] = {}  # idle, but not used until their failed node responds again
         self._queues: dict[Kind, list[_Claim]] = {kind: [] for kind in Kind}
-        self._dials: dict[_Claim, float] = {}  # the timeouts of those in flight
+        self._dials: dict[_Claim, float] = {}  # the dials in flight, each with its timeout
         self._fastest_dial = math.inf
-        self._pauses: list[float] = []  # when those of the last slow dials end
+        self._pauses: list[float] = []  # for each recent slow dial, when its DIAL_PAUSE ends
         self._dial_ended = threading.Condition(self._lock)
         self._closed = False
 
@@ -110,7 +114,8 @@ class Pool:
                         return self._exchange(claim, data, min(time.monotonic() + timeout, began + limit), is_healthy)
                 finally:
                     self._release(claim)
-            except BaseException:  # it may have interrupted the release itself
+            except BaseException:
+                # A signal handler may have raised this in the middle of _release, so release again.
                 self._release(claim)
                 raise
 
@@ -142,7 +147,7 @@ class Pool:
         self.close_idle()
 
     def _acquire(self, claim: _Claim, deadline: float) -> bool:
-        """Get a connection, and report whether it is still open."""
+        """Wait for a connection, or raise OSError. Return False if the server has closed it while it was idle."""
         with self._lock:
             if not self._take(claim):
                 bisect.insort(self._queues[claim.kind], claim, key=lambda other: not other.is_urgent)
@@ -152,8 +157,11 @@ class Pool:
             claim.wait(deadline)
         if not claim.connection:
             raise claim.error or TimeoutError("no connection in time")
-        claim.reusable = False  # until the response is complete, or a late one would reach another request
-        # A new connection is not checked: if a load balancer closes each one at once, the request would keep dialing.
+        # If the request ends before its response is complete, the connection must be closed. Otherwise the next request
+        # would read that response.
+        claim.reusable = False
+        # Check only a connection that has been used before. If a load balancer closes each new connection at once, the
+        # request should fail, and not dial again and again.
         return not claim.connection.used or not claim.connection.is_stale()
 
     def _exchange(
@@ -180,7 +188,7 @@ class Pool:
                     self._suspend_node(connection.node)
 
     def _release(self, claim: _Claim) -> None:
-        """Give up whatever the claim has. Repeating this does no harm."""
+        """Take a claim out of its queue, or take its connection back. Calling this twice does no harm."""
         with self._lock:
             queue = self._queues[claim.kind]
             if claim in queue:
@@ -209,14 +217,14 @@ class Pool:
                 if connection:
                     self._idle[connection] = time.monotonic() + MAX_UNUSED_TIME
                     self._pause_if_slow(time.monotonic() - began)
-                    claim.dialing = False  # another claim may be first
+                    claim.dialing = False  # if the connection goes to an earlier claim, this one may dial again
                 else:
                     claim.wake()
                 self._dial_ended.notify_all()
                 self._dispatch()
 
     def _close_idle_after(self, error: Exception) -> None:
-        """A node that times out may only be slow. After any other error, its process has probably gone."""
+        """Close the idle connections if the node's process seems to have gone. After a timeout, it may only be slow."""
         if not isinstance(error, TimeoutError):
             self.close_idle()
 
@@ -264,7 +272,8 @@ class Pool:
     def _start_dial(self, claim: _Claim) -> None:
         timeout = SHORT_DIAL_TIMEOUT if LONG_DIAL_TIMEOUT in self._dials.values() else LONG_DIAL_TIMEOUT
         try:
-            _thread.start_new_thread(self._dial, (claim, timeout))  # Thread.start would wait, with the lock held
+            # Thread.start would wait for the new thread, and under gevent switch greenlets while the lock is held.
+            _thread.start_new_thread(self._dial, (claim, timeout))
         except RuntimeError as error:  # the process is exiting, or is out of threads
             claim.error = OSError(str(error))
             claim.wake()
@@ -273,7 +282,10 @@ class Pool:
         claim.dialing = True
 
     def _suspend_node(self, node: str) -> None:
-        """Set aside the idle connections that may lead to a node, so that a load balancer picks a node again."""
+        """Stop using the idle connections that may lead to a node that has just failed.
+
+        The retry then dials, which lets a load balancer pick another node.
+        """
         for connection in list(self._idle):
             if not node or connection.node in ("", node):
                 self._set_aside[connection] = self._idle.pop(connection)

@@ -1,4 +1,4 @@
-"""A client's life across forks and exits."""
+"""Gives each process its own client, also after a fork, and closes it at the exit."""
 
 import atexit
 import os
@@ -28,7 +28,8 @@ class ProcessClients:
     def get(self) -> Client:
         pid = os.getpid()
         if pid not in self._by_pid:
-            self._by_pid.setdefault(pid, self._new_client())  # atomic, where a lock could be held during a fork
+            # setdefault is atomic. A lock would not do: if another thread held it during a fork, the child would hang.
+            self._by_pid.setdefault(pid, self._new_client())
         return self._by_pid[pid]
 
     def reset(self) -> None:
@@ -37,7 +38,10 @@ class ProcessClients:
             client.cluster.close()
 
     def _settle(self) -> None:
-        """Give lookups, probes and dials a moment to leave libc and OpenSSL, before the process forks or exits."""
+        """Wait briefly for the background threads' lookups, probes and dials, before the process forks or exits.
+
+        They may hold a lock of libc or OpenSSL, which would stay locked forever in a forked child.
+        """
         if client := self._by_pid.get(os.getpid()):
             client.cluster.settle(SETTLE_TIMEOUT)
 

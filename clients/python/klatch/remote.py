@@ -13,7 +13,7 @@ from typing import Any
 from .client import Client, KlatchError, Response, SessionGone
 from .locks import LOCK_TTL, REQUEST, Lock, Locks
 
-LOGOUT_MEMORY = 55  # a little less than the minute for which the nodes remember who has ended a session
+LOGOUT_MEMORY = 55  # seconds; a little less than the minute for which the nodes remember who has ended a session
 
 _SECRET = re.compile(r"[A-Za-z0-9_-]{22,128}")
 
@@ -21,7 +21,7 @@ logger = logging.getLogger("klatch")
 
 
 def secret_of(key: str, site: str = "") -> str:
-    """Return the API's secret for a session key. A cookie or an import may have a key that the API refuses."""
+    """Return the API's secret for a session key. A key that the API would refuse, as from an import, is hashed."""
     if site:
         return hashlib.sha256(json.dumps([site, key]).encode()).hexdigest()
     return key if _SECRET.fullmatch(key) else hashlib.sha256(ascii(key).encode()).hexdigest()
@@ -35,26 +35,30 @@ def id_of(secret: str) -> str:
 class RemoteSession:
     """A session in the cluster, as one request has last seen it. save, create and rotate return the new state."""
 
-    site = ""  # sites of one application share no sessions
-    passive = True  # whether reads and locks leave the lifetime to count from the last save
+    # Django's KLATCH["SITE"]; it is hashed into the secret, so that sites share no sessions
+    site = ""
+    passive = True  # if True, only a save resets the session's idle timeout, and a read or a lock does not
 
     def __init__(self, get_client: Callable[[], Client], key: str | None, locks: Locks | None = None) -> None:
-        self.get_client = get_client  # a session may outlive a fork
-        self.proof: str | None = None  # tells the nodes what the request has read, even after its session has ended
+        self.get_client = get_client  # a function, because a forked child needs a client of its own
+        # The latest Klatch-Proof. It shows the nodes which session and user this request has read, so that they can
+        # refuse a login that would undo another request's logout. It is kept when the session key changes.
+        self.proof: str | None = None
         self.locks = locks or Locks()
         self._reset(key)
 
     def _reset(self, key: str | None) -> None:
         self.key = key
         self.version: str | None = None
-        self.state: dict[str, Any] | None = None  # the API's session object; empty if it is missing, None if unknown
-        self.body = b""  # of the response that state is from
-        self.replaced = False  # another request has cycled the key
-        self.issued = False  # this request has made the key
+        # The session as a node has last sent it. It is empty if there is no session, and None before the first read.
+        self.state: dict[str, Any] | None = None
+        self.body = b""  # the response that state was parsed from
+        self.replaced = False  # another request has rotated the session key, which is now in its grace period
+        self.issued = False  # this request has created the session, or has rotated its key
         self.revoked = False  # this request has ended all sessions of the user
         self._secret: str | None = None
         self._hidden = False
-        self._prefetched = False  # state has come with the lock, and has not been used
+        self._prefetched = False  # state was fetched under the lock, so the next read needs no call
         self._deleted_at: float | None = None
 
     @property
@@ -75,12 +79,12 @@ class RemoteSession:
 
     @property
     def is_latest(self) -> bool:
-        """Whether the request holds the lock, and has seen the session's latest version through this object."""
+        """Whether state is certainly current: the request holds the lock, and has not saved through another object."""
         lock = self.locks.get(self.secret)
         return bool(lock and self.state) and lock.version == self.version
 
     def read(self) -> None:
-        """Fetch the state, unless it is hidden, or has just come with the lock."""
+        """Fetch the state, unless lock has just done so, or has found that the request must see no session."""
         if self._hidden or (self._prefetched and self.is_latest):
             self._prefetched = False
             return
@@ -95,9 +99,10 @@ class RemoteSession:
             self._accept(state, response)
 
     def lock(self, holder: object) -> None:
-        """Hold the session's lock until holder releases it. The next read gives the latest state.
+        """Take the session's lock, until holder releases it. The next read gives the latest state.
 
-        If the session has ended or been replaced, raise KlatchError if the request has read it, and otherwise hide it.
+        The session may have ended, or its key may have been rotated. If the request has already read it, raise
+        KlatchError. Otherwise the request goes on without a session.
         """
         if self.locks.join(self.secret, holder):
             return
@@ -107,7 +112,9 @@ class RemoteSession:
             has_ended = isinstance(error, SessionGone) or error.code == "session-replaced"
             if self.state or not has_ended:
                 raise
-            self._hidden = True  # or a visitor could cycle the key, and spend the old key's balance again and again
+            # In its grace period, an old key can still read, but cannot lock. Hide its session, or a visitor could
+            # rotate his key, and then spend the old key's credit again and again on a locked path.
+            self._hidden = True
             self.state = {}
             self.replaced = error.code == "session-replaced" or error.replaced
             return
@@ -123,17 +130,24 @@ class RemoteSession:
         self._prefetched = True
 
     def rewind(self, earlier: "RemoteSession") -> None:
-        """Return to a copy from before the lock, or a save would undo another request's change of user or timeout."""
+        """Go back to the state that this object had before it took the lock.
+
+        The request's earlier changes are based on that state. If they were compared with the latest one, a user or
+        timeout that another request has changed would look like this request's change, and the save would undo it.
+        """
         self.state = earlier.state
         self.version = earlier.version
         self.proof = earlier.proof
         self._prefetched = False
 
     def save(self, change: dict[str, Any], ending: object) -> dict[str, Any]:
-        """Apply a change, and keep the key. ending is REQUEST or a block if this is its last save, and otherwise None.
+        """Save a change, and keep the session key.
 
-        Only the version of the request's last save is certain to reach the next reader, so any other save waits until
-        all nodes have it.
+        ending is REQUEST if this is the request's last save, a block if it is that block's last save, and otherwise
+        None. A last save also releases the lock, if nothing else holds it.
+
+        After the request's last save, the response gives the browser the new version in a cookie, so no node serves it
+        an older state. Any other save cannot count on that, and waits until all nodes have confirmed the change.
         """
         flags = [] if ending is REQUEST else ["confirm"]
         lock = self.locks.get(self.secret)
@@ -159,12 +173,13 @@ class RemoteSession:
     def create(
         self, key: str, change: dict[str, Any], first_visit: bool = False, request: dict[str, Any] | None = None
     ) -> dict[str, Any]:
-        """Continue with a new session, and leave the present one as it is.
+        """Create a session under key, and use it from now on. Any earlier session stays as it is.
 
-        With first_visit, the nodes end the session early if space is scarce and its guest does not return.
-        request has the fields of the API's snapshot that describe the web request.
+        With first_visit, the nodes end the session early if space is scarce and its guest does not return. request has
+        the framework, method, route and status of the web request.
         """
-        # A dead key lets the node refuse a session whose cookie would overwrite that of a concurrent login.
+        # The browser's cookie may name no session because a login in another tab has just replaced it. Send that dead
+        # key along, so that the node can refuse a new session whose cookie would overwrite the login's.
         has_dead_key = self.state == {} and key != self.key
         if has_dead_key and change.get("user"):
             return self.rotate(key, change)
@@ -175,15 +190,21 @@ class RemoteSession:
         return self.state
 
     def rotate(self, key: str, change: dict[str, Any]) -> dict[str, Any]:
-        """Move the session to a new key. Even a dead key lets the per-user limit recognize a repeated login."""
+        """Move the session to a new key.
+
+        The old key is sent even if its session has ended. If a login form is submitted twice, the node can then evict
+        the first login's session, and not that of another device.
+        """
         if not self.key or (self.is_deleted and not change.get("user")):
             self._issue("POST /v1/sessions", key, change, with_key=False)
             return self.state
         if "user" not in change:
-            change = change | {"login": True}  # the application may name the user later, or never
+            # Tell the node that this may be a login. Django's login() rotates first, and assigns the user afterwards.
+            change = change | {"login": True}
         lock = self.locks.get(self.secret)
         self._issue("POST /v1/session/rotate", key, change, with_key=True)
-        if lock:  # it has moved to the new key, which no other request knows
+        # The lock has moved to the new key. No other request knows that key yet, so the lock can be released.
+        if lock:
             self.locks.forget(lock.secret)
             lock.secret = self.secret
             self._share_with(lock)
@@ -193,7 +214,8 @@ class RemoteSession:
     def delete(self) -> str:
         """End the session and its lock.
 
-        Return its last version, or an empty string if it had ended, or another request had replaced or locked it.
+        Return the session's last version. That is an empty string if the session had already ended, or if another
+        request had rotated or locked it.
         """
         response = self._call("DELETE /v1/session", logout=True)
         self.record_deletion()
@@ -206,7 +228,11 @@ class RemoteSession:
         self.locks.forget(self.secret)
 
     def forget_old_logout(self) -> None:
-        """Let a WebSocket log in again long after its logout, which the nodes would take for that of someone else."""
+        """Drop the proof if this object's own logout was about a minute ago.
+
+        A WebSocket may log out, and log in again an hour later. By then the nodes have forgotten who logged out. With
+        the old proof, they would refuse the login for undoing someone else's logout.
+        """
         if self.is_deleted and time.monotonic() - self._deleted_at > LOGOUT_MEMORY:
             self.proof = None
 
@@ -241,10 +267,14 @@ class RemoteSession:
         }
 
     def _verify(self, state: dict[str, Any]) -> None:
-        """Refuse the response to someone else's call. A replaced key has its own ID throughout its grace period."""
+        """Raise KlatchError if a response has another session than the one that was asked for.
+
+        That also holds in a grace period, in which the old key's session keeps the old ID.
+        """
         if state.get("id") == id_of(self.secret):
             return
-        self.get_client().cluster.drop_connections()  # each later response on that connection would be wrong too
+        # If responses are out of step with requests, each later response on that connection would be wrong too.
+        self.get_client().cluster.drop_connections()
         detail = "a response has another session than the one requested; a proxy or another process may have mixed them"
         logger.error("klatch: %s", detail)
         raise KlatchError("wrong-session", detail, 503)

@@ -1,6 +1,8 @@
 """The rules for a request's session in any framework: what it has read, how it saves and logs in, and locked blocks.
 
-They implement "Saving" and "Locking" of docs/reference/clients.md.
+They implement "Saving" and "Locking" of docs/reference/clients.md. As in Django, this package calls the random value in
+the cookie the session key. The guides for Flask and FastAPI call it the ID, and the API the secret. The "data" is the
+dictionary that the application sees, and "attributes" are its items in the form that the nodes store.
 """
 
 import abc
@@ -21,8 +23,9 @@ from .remote import RemoteSession, secret_of
 from .snapshot import MAX_READS, Fields, Snapshot
 
 MAX_IDLE = 10**9  # seconds; the API's limit
-MAX_DRAWS = 16  # of a key, while a server of the store is down
-MAX_EARLY_SAVES = 5  # before a block, while other tasks of the request keep changing the session
+MAX_DRAWS = 16  # random session keys to try, while one of the store's servers is down
+# How often a locked block saves the request's earlier changes before it begins, if other tasks keep making new ones.
+MAX_EARLY_SAVES = 5
 MAX_ROUTE_LENGTH = 200
 
 
@@ -34,25 +37,26 @@ class BaseSession(abc.ABC):
 
     session_key: str | None
     modified: bool  # whether the framework would save
-    _saves_always: bool  # whether it would do so even without that flag
+    _saves_always: bool  # whether the framework saves even if modified is False
     _is_loaded: bool
     _codec: BaseCodec
-    _bookkeeping: frozenset[str]  # the keys in which the framework keeps the lifetime; they never conflict
+    _bookkeeping: frozenset[str]  # keys in which the framework keeps the session's lifetime; they never conflict
 
     def __init__(self, remote: RemoteSession) -> None:
         self.remote = remote
-        self.error: KlatchError | None = None  # of the last operation
+        self.error: KlatchError | None = None  # why the last read, lock or save has failed, if it has
         self.in_request = False
-        self.status: int | None = None  # of the response, during the request's last save
-        self.lost_race = False  # the last save has lost, but the response stands, without the session's cookies
-        self._known_key: str | None = None  # the last one that was read or written
+        self.status: int | None = None  # the response's HTTP status, which is known only for the request's last save
+        # True if a page has lost to a login, a logout or a lock. It is served, but must not set the session's cookies.
+        self.lost_race = False
+        self._known_key: str | None = None  # the session key under which the data was last loaded or saved
         self._snapshot: Snapshot | None = None
         self._accesses = Accesses()
 
     @property
     @abc.abstractmethod
     def user_name(self) -> str:
-        """The user that the data names, or an empty string. The lookup does not count as a read."""
+        """The user who is logged in according to the data, or an empty string. Looking does not count as a read."""
 
     @abc.abstractmethod
     def _has_written_user(self) -> bool:
@@ -76,11 +80,11 @@ class BaseSession(abc.ABC):
 
     @abc.abstractmethod
     def _new_key(self) -> str:
-        """Return a key for a new session, usually from _draw_key."""
+        """Return a new session key, usually from _draw_key."""
 
     @abc.abstractmethod
     def _decode(self, state: Fields, accesses: Accesses) -> dict[str, Any] | None:
-        """Return the data of the API's session object, or None if there is no session."""
+        """Return the data in a session that a node has sent, or None if the request should see no session."""
 
     @abc.abstractmethod
     def _idle(self) -> int:
@@ -92,14 +96,21 @@ class BaseSession(abc.ABC):
 
     @abc.abstractmethod
     def _save(self, status: int | None, ending: object) -> None:
-        """Save with _create, _update or _rotate. ending is as in RemoteSession.save."""
+        """Save the session, by calling _create, _update or _rotate.
+
+        status is that of the response, or None for an explicit save. ending is REQUEST if this is the request's last
+        save, a block if it is that block's last save, and otherwise None.
+        """
 
     @abc.abstractmethod
     def _interrupted(self, reason: str, warning: str = "") -> Exception:
-        """Return the exception for a session that another request has ended or replaced. warning is the node's."""
+        """Return the framework's exception for a session that another request has ended or rotated.
+
+        warning is the node's description of the conflict, if it has sent one.
+        """
 
     def load(self) -> dict[str, Any]:
-        """Return the stored data, which becomes the snapshot. Drop a key that names no session."""
+        """Return the stored data, which becomes the snapshot. If the cookie names no session, forget its key."""
         if not self.session_key:
             return {}
         self._read()
@@ -114,7 +125,7 @@ class BaseSession(abc.ABC):
         return ObservedDict(data, self._accesses)
 
     def logout_others(self) -> None:
-        """Replace the key, and end the user's other sessions."""
+        """Rotate the session key, and end the user's other sessions."""
         self._rotate({"logoutOthers": True} if self.user_name else {})
 
     @property
@@ -124,23 +135,32 @@ class BaseSession(abc.ABC):
 
     @property
     def _has_content(self) -> bool:
-        """Whether the data is worth a session. A middleware may set the lifetime even for a health check."""
+        """Whether the data has more than a lifetime.
+
+        A middleware may set the lifetime in every request. That must not store a session for each health check.
+        """
         return bool(dict.keys(self._get_data()) - self._bookkeeping)
 
     @property
     def _is_observed(self) -> bool:
-        """Whether the data's use is known. It is not in a new session, or if the data is not from the last load()."""
+        """Whether self._accesses knows which items the application has read and written.
+
+        It does not in a new session, or if other code has replaced the dictionary that load() returned.
+        """
         return isinstance(self._get_data(), ObservedDict) and self._get_data().accesses is self._accesses
 
     def _ensure_loaded(self) -> None:
         self._get_data()
         if self.session_key != self._known_key:
-            self.load()  # Django's clear() skips it, and a key from a cookie must never name a new session
+            # Django's clear() empties the data without loading it. Check that the session exists, or a save would
+            # create one under a key that the visitor has chosen.
+            self.load()
             self._accesses.cleared = True
 
     def _prepare_read(self) -> None:
         if self.error and self.in_request and not self.error.is_conflict:
-            raise self.error  # a page must not wait once for each use of its session
+            # In an outage, a page may use its session ten times. Only the first use should wait for the timeout.
+            raise self.error
 
     def _read(self) -> None:
         self._prepare_read()
@@ -148,7 +168,7 @@ class BaseSession(abc.ABC):
             self.remote.read()
 
     def _draw_key(self, draw: Callable[[], str]) -> str:
-        """Return a random key that avoids the store's failed servers."""
+        """Return a random session key. If one of the store's servers is down, prefer a key that another one holds."""
         for _ in range(MAX_DRAWS):
             key = draw()
             if self.remote.get_client().can_store(secret_of(key, self.remote.site)):
@@ -163,7 +183,7 @@ class BaseSession(abc.ABC):
             self._write_new(send, {"user": user} if user else {})
 
     def _update(self, status: int | None = None, ending: object = None) -> None:
-        """Save under the same key."""
+        """Save the request's changes, and keep the session key."""
         user = self.user_name
         options = {} if user == self.remote.user else {"user": user}
         with self._calling(), self._obeying_outcome(ending):
@@ -182,25 +202,29 @@ class BaseSession(abc.ABC):
             send = functools.partial(self.remote.rotate, self._new_key())
             self._write(send, options, self.status, sign=True)
         if keeps_values and before["created"] != self.remote.state["created"]:
-            self._accesses.cleared = True  # the session had expired meanwhile, so the node has started an empty one
+            # The session expired during this request, so the node has started an empty one. Save all data again.
+            self._accesses.cleared = True
             self._update()
         self.modified = True
 
     def _user_for_new_key(self) -> str:
+        """Return the user to bind a new session key to, or raise if this request must not get a new key."""
         user = self.user_name
-        if user and self.remote.replaced and not self._has_written_user():  # or a stolen key would last forever
+        # After a rotation, the old key works for ten more seconds. If a thief could rotate it again without logging in,
+        # he would stay logged in for good.
+        if user and self.remote.replaced and not self._has_written_user():
             raise self._interrupted("The session's key has been replaced, so only a login can get a new one.")
         return user
 
     def _write_new(self, send: Callable[[Fields], Fields], options: Fields) -> None:
-        """Write all data to a session that continues no other."""
+        """Write all data, for a request that has no stored session and thus no snapshot."""
         change = self._replacement()
         result = send(change | options)
         self._snapshot = Snapshot.of_new_session(result["version"], change["attributes"])
         self._record_save()
 
     def _write(self, send: Callable[[Fields], Fields], options: Fields, status: int | None, sign: bool = False) -> None:
-        """Write what the request has changed. With sign, include the signature even if it is up to date."""
+        """Write what the request has changed. With sign, also write the attribute SIGNATURE if it is unchanged."""
         snapshot = self._snapshot
         if not snapshot or not self.remote.state:
             self._write_new(send, options)
@@ -236,19 +260,23 @@ class BaseSession(abc.ABC):
         return bool(changed.keys() - self._bookkeeping)
 
     def _replacement(self) -> Fields:
-        """Return the change that replaces all attributes."""
+        """Return the body of a save that replaces all attributes."""
         data = unobserved(self._get_data())
         return {"clear": True, "attributes": self._codec.encode(data), "idle": self._idle()}
 
     def _difference(self, codec: BaseCodec, whole: bool) -> Fields:
-        """Return the change that has the request's assignments, deletions and changes in place."""
+        """Return the body of a save with the request's assignments, deletions and changes in place.
+
+        With whole, look for changes in all items, and not only in those that the application is known to have used.
+        """
         accesses = self._accesses
         written = codec.names(accesses.written)
         used = None if whole or accesses.listed == "values" else codec.names(accesses.read | accesses.saved)
         timeouts = {}
         idle = self._idle()
         if written & self._bookkeeping or idle != self.remote.state["idleSeconds"]:
-            # The two go together, so that they agree whichever request saves last.
+            # Write the framework's lifetime and the node's idle timeout together. If two requests each wrote one of
+            # them, the cookie and the stored session could expire at different times.
             written |= self._bookkeeping
             timeouts["idle"] = idle
         return codec.diff(self._snapshot.attributes, unobserved(self._get_data()), written, used) | timeouts
@@ -258,15 +286,18 @@ class BaseSession(abc.ABC):
         if whole:
             return {"whole": True}
         accesses = self._accesses
-        keys = accesses.read | (accesses.saved - accesses.written)  # the application relies on its earlier saves too
+        # An item that this request has saved earlier counts as read, because the handler assumes that it is still
+        # there.
+        keys = accesses.read | (accesses.saved - accesses.written)
         if len(keys) > MAX_READS:
             return {"listed": "values"}
         fields = {"read": sorted(self._codec.names(keys - self._bookkeeping))}
         if accesses.listed:
             fields["listed"] = accesses.listed
-        elif accesses.witnesses is not None and accesses.witnesses.isdisjoint(keys - self._bookkeeping):
-            # Flask-Login runs `if session:` on each page. That result stands as long as one key stays, so it adds
-            # nothing to a read of such a key. As a listing, it would conflict with every new key.
+        elif accesses.present_at_tests is not None and accesses.present_at_tests.isdisjoint(keys - self._bookkeeping):
+            # Flask-Login runs `if session:` on each page. Reported as a read of all names, that would conflict with any
+            # request that adds a key. So report it only if the request has read none of the keys that were present.
+            # Otherwise the node checks that such a key is unchanged, and then the session is still not empty.
             fields["listed"] = "names"
         return fields
 
@@ -292,13 +323,14 @@ class BaseSession(abc.ABC):
 
     @contextlib.contextmanager
     def _obeying_outcome(self, ending: object = None) -> Iterator[None]:
-        """Suppress a write's error if the node lets the response stand. ending is as in RemoteSession.save."""
+        """Suppress a write's error if its outcome says that the request goes on. See "Losing a race" in clients.md."""
         try:
             yield
         except KlatchError as error:
-            if error.outcome == "ended":  # the node could not unbind the user, and has deleted the session instead
+            # This was a logout that could not be saved at once, so the node has deleted the session.
+            if error.outcome == "ended":
                 self.remote.record_deletion()
-                self.remote.replaced = False  # a user's logout deletes even a newer cookie
+                self.remote.replaced = False  # lets the response delete the cookie, even that of a concurrent login
                 self._record_deletion()
                 self._discard_data()
             elif error.outcome == "dropped" and ending is REQUEST and not self._logs_in():
@@ -307,15 +339,19 @@ class BaseSession(abc.ABC):
                 raise
 
     def _logs_in(self) -> bool:
-        """Report whether the request has assigned a user. If it is the same one, the node cannot see that login.
+        """Report whether the request has assigned a user, even the one who was already logged in.
 
-        A thief's page renews Ann's login while she logs out. If it were served, it could set a remember cookie.
+        A thief's page renews Ann's login while she logs out. The node sees no change of user, and would let the page be
+        served. But its response could set a remember cookie, so the client fails it.
         """
         return bool(self.user_name) and self._has_written_user()
 
     @contextlib.contextmanager
     def _calling(self) -> Iterator[None]:
-        """Raise the framework's exception if the session has ended, and remember any other error for the response."""
+        """Wrap a call to a node. If the session has ended, raise the framework's exception for that.
+
+        Keep any other error in self.error, so that the middleware fails the request even if the handler catches it.
+        """
         self.error = None
         try:
             yield
@@ -343,7 +379,7 @@ class LockedBlock(Block):
         session = self.session
         if session.session_key:
             session._prepare_read()
-            if session.remote.state != {}:  # a missing session needs no lock
+            if session.remote.state != {}:  # skip the lock if a read has already found no session
                 self._lock()
         session._get_data()
         self._unmarked_at_entry = self._unmarked_changes()
@@ -355,16 +391,20 @@ class LockedBlock(Block):
             self._save_changes(None, ending=self)
         except KlatchError:
             if self.session._is_loaded:
-                self.session._unload()  # or a later save would write these changes without the lock
+                # Discard the block's changes, or the request's last save would write them without the lock.
+                self.session._unload()
             raise
 
     def _lock(self) -> None:
+        """Take the lock, and bring the data up to date. These are steps 1 and 2 of a locked block in clients.md."""
         session = self.session
         remote = session.remote
         if remote.is_latest and session._is_observed and self.locks.join(remote.secret, self):
             return
         if remote.revoked and self._has_earlier_changes():
-            self._save_changes(HTTPStatus.OK, ending=None)  # a login gets a new key, which is the one to lock
+            # The request has logged its user out everywhere, and may have logged in again. Save first: that login gets
+            # a new session key, and the old one can no longer be locked.
+            self._save_changes(HTTPStatus.OK, ending=None)
         snapshot = session._snapshot
         unlocked = copy.copy(remote)
         with session._calling():
@@ -372,8 +412,9 @@ class LockedBlock(Block):
         may_keep = self._may_keep_changes(unlocked.user)
         is_current = may_keep and session._snapshot.equals(remote.state["attributes"])
         if is_current and (session._would_save or self._unmarked_changes() is not None):
-            # The data stays as it is, and earlier changes go with the block's save. If a timestamp were saved ahead of
-            # a token refresh, a POST that loaded it beside the old token would get a conflict.
+            # No other request has changed the session, so the data stays as it is. Changes from before the block are
+            # saved with the block's own. Suppose that a timestamp were saved now, ahead of the block's token refresh: a
+            # POST could load the new timestamp with the old token, and would then get a conflict.
             session._snapshot = Snapshot(remote.version, remote.body)
             return
         keep = None
@@ -394,7 +435,10 @@ class LockedBlock(Block):
         return self.session._would_save and self.session._has_changes()
 
     def _unmarked_changes(self) -> Fields | None:
-        """Return the API's change for the unmarked changes, or None if the framework would save, or they cannot be."""
+        """Return the changes in place that the framework would not save, as the body of a save.
+
+        Return None if the framework would save anyway, or if the changes are unknown or cannot be encoded.
+        """
         session = self.session
         if session._would_save or not session._snapshot or not session._is_loaded or not session._is_observed:
             return None
@@ -402,17 +446,25 @@ class LockedBlock(Block):
         used = session._codec.names(filter(session._accesses.has_used, data))
         try:
             return session._codec.diff(session._snapshot.attributes, data, set(), used)
-        except Exception:  # a page may have put a model into the cart for display, and a serializer may raise anything
+        except Exception:
+            # A page may have put a model object into the cart for display, and a serializer may raise anything.
             return None
 
     def _may_keep_changes(self, user: str) -> bool:
-        """Report whether the request's changes are known, and the session has come with the lock and has that user."""
+        """Report whether changes from before the block can wait for the block's save.
+
+        They can if the client knows what they are, the request has the latest state, and the session's user is still
+        the one from before the lock.
+        """
         session = self.session
         remote = session.remote
         return bool(session._snapshot) and session._is_observed and remote.is_latest and remote.user == user
 
     def _dry_run(self) -> set[str] | None:
-        """Return the names of the earlier changes that the node lets the request keep, or None if they need a save."""
+        """Ask the node which of the changes from before the block are still valid, and return their names.
+
+        Return None if the changes must be saved before the block instead, as after clear() or a change of user.
+        """
         session = self.session
         if session._accesses.cleared or session.user_name != session.remote.user:
             return None
@@ -420,17 +472,19 @@ class LockedBlock(Block):
         snapshot = session._snapshot.in_full() | session._common_fields() | session._reads(whole=False)
         with session._calling():
             keep = session.remote.dry_run(writes | {"snapshot": snapshot | {"status": HTTPStatus.OK}})
-        if session._accesses.cleared or self._writes() != writes:  # by another task of the request
+        # Another task of this request may have changed the session during the call.
+        if session._accesses.cleared or self._writes() != writes:
             return None
-        return keep - (session._bookkeeping - session._accesses.written)  # another request may have set the lifetime
+        # Keep this request's lifetime only if it has assigned one. Otherwise another request's may be newer.
+        return keep - (session._bookkeeping - session._accesses.written)
 
     def _writes(self) -> Fields:
         change = self.session._difference(self.session._codec, whole=False)
-        change.pop("idle", None)  # it may change with time alone
+        change.pop("idle", None)  # with a fixed expiry date, the timeout shrinks without any write
         return change
 
     def _reload(self, keep: set[str] | None) -> None:
-        """Show the latest state, except for the attributes in keep, which go with the block's save."""
+        """Give the application the latest data, but leave its own unsaved values for the attributes in keep."""
         session = self.session
         own = unobserved(session._get_data()) if session._is_loaded else {}
         objects = used_objects(own, session._accesses)
@@ -446,7 +500,7 @@ class LockedBlock(Block):
         session._show(latest)
 
     def _attach(self, objects: dict[str, Any], latest: dict[str, Any]) -> None:
-        """Put the application's objects into latest, in place of equal ones.
+        """Put the lists and dictionaries that the application already has into latest, in place of equal copies.
 
         A view takes the cart, enters a block, and appends to the cart. If the session had a copy by then, the item
         would be lost. An object that another request has changed is left out, because it would undo that change.
@@ -458,7 +512,11 @@ class LockedBlock(Block):
                 session._accesses.record_read(key)  # a save looks for changes only in the values that were used
 
     def _save_earlier_changes(self) -> None:
-        """Save and fetch the result. Repeat that if another task has made a change, which the reload would lose."""
+        """Save the changes from before the block, and fetch the merged session.
+
+        Another task of the request may change the data during those calls. Save again then, or the reload would lose
+        it.
+        """
         session = self.session
         for _ in range(MAX_EARLY_SAVES):
             self._save_changes(HTTPStatus.OK, ending=None)
@@ -475,5 +533,5 @@ class LockedBlock(Block):
 
 
 def valid_idle(seconds: float) -> int:
-    """Return the API's idle timeout for a lifetime."""
+    """Convert a lifetime to an idle timeout that the API accepts, in whole seconds."""
     return min(max(math.ceil(round(seconds, 3)), 1), MAX_IDLE)

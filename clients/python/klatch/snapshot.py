@@ -9,15 +9,16 @@ from .errors import KlatchError
 
 Fields = dict[str, Any]  # a JSON object of the API
 
-MAX_READS = 1000  # more names count as a read of everything, because the nodes limit the size of a snapshot
+# A request that has read more keys than this counts as having read all, because the nodes limit the list's size.
+MAX_READS = 1000
 
 
 class Snapshot:
     """The attributes that a request has loaded, plus its own saved writes."""
 
     def __init__(self, version: str, body: bytes) -> None:
-        """body is that of the response to a read or to a lock request."""
-        self.dropped = False  # whether the last save was
+        """Make a snapshot from the body of a node's response to a read or to a lock request."""
+        self.dropped = False  # whether the node has dropped the request's last save
         self._versions = {"version": version}
         self._body = body
 
@@ -31,7 +32,10 @@ class Snapshot:
 
     @property
     def version(self) -> str:
-        """The last stored version that was equal to the snapshot. A save that merges with another leaves it behind."""
+        """The last stored version that was equal to the snapshot.
+
+        It does not advance when a save merges with another request's changes, because the snapshot lacks those.
+        """
         return self._versions["version"]
 
     @functools.cached_property
@@ -45,8 +49,9 @@ class Snapshot:
     ) -> None:
         """Save a change, and include it in the snapshot unless the node drops it.
 
-        send makes one call with a body, and returns that of the response. common has the snapshot's fields for both
-        steps. describe returns those that say what the request has read, if another request has interfered.
+        The first call names only the snapshot's version. If another request has saved meanwhile, a second call sends
+        the whole snapshot, and what describe() returns: what this request has read. common has the fields for both
+        calls. send makes a call with a body, and returns the body of the response.
         """
         try:
             result = send(change | {"snapshot": self._versions | common})
@@ -73,7 +78,7 @@ class Snapshot:
 
 
 def apply_change(attributes: Fields, change: Fields) -> Fields:
-    """Return the attributes after one of the API's changes."""
+    """Return what the attributes are after a save with the body change."""
     kept = {} if change.get("clear") else dict(attributes)
     for name in change.get("delete", []):
         kept.pop(name, None)

@@ -8,17 +8,18 @@ from typing import Any
 
 from .errors import KlatchError
 
-TURN_TIMEOUT = 30.0  # outlasts the wait of the current owner for the session's lock
+TURN_TIMEOUT = 30.0  # seconds; longer than the current owner can wait for the session's lock
 
 
 class Turns:
-    """A mutex for both threads and tasks. An owner does not exclude the code that it encloses.
+    """A mutex for both threads and tasks, with which a request's locked blocks run one at a time.
 
-    RLock would not do: nested code may run in another thread, and concurrent tasks share one.
+    An owner is usually a block. One that is nested in the current owner does not wait for it. RLock would not do,
+    because a nested block may run in another thread, while concurrent tasks run in the same one.
     """
 
     def __init__(self) -> None:
-        self._owners: dict[object, futures.Future[None]] = {}  # each with the end of its turn
+        self._owners: dict[object, futures.Future[None]] = {}  # each future is done when its owner's turn ends
         self._mutex = threading.Lock()
 
     def __reduce__(self) -> tuple[Any, ...]:
@@ -28,7 +29,7 @@ class Turns:
         return owner in self._owners
 
     def take(self, owner: object, enclosing: Collection[object] = ()) -> None:
-        """Wait until only enclosing owners are left, or raise KlatchError."""
+        """Begin the turn of owner, once no block but those around it has a turn. Raise KlatchError after a timeout."""
         while end := self._try(owner, enclosing):
             done, _ = futures.wait([end], TURN_TIMEOUT)
             if not done:
@@ -49,7 +50,7 @@ class Turns:
             end.set_result(None)
 
     def _try(self, owner: object, enclosing: Collection[object]) -> futures.Future[None] | None:
-        """Begin a turn, or else return the end of one that is in the way."""
+        """Begin the turn of owner, and return None. If another owner is in the way, return the future to wait for."""
         with self._mutex:
             for other, end in self._owners.items():
                 if other not in enclosing:

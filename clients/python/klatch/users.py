@@ -1,4 +1,4 @@
-"""Users' names, and the calls that list and end a user's sessions. Those take a name that valid_user has returned."""
+"""Users' names, and the calls that list and end a user's sessions. The calls take a result of valid_user."""
 
 import hashlib
 import json
@@ -27,7 +27,7 @@ def is_user_id(value: object) -> bool:
 
 
 def valid_user(name: str, site: str = "") -> str:
-    """Return the API's name for a site's user. One that the API would refuse is hashed, so that logouts still work."""
+    """Return the API's name for a user. A name that the API would refuse is hashed, so that logouts still work."""
     if site:
         name = f"{site}/{name}"
     well_formed = name.encode("utf-16", "surrogatepass").decode("utf-16", "replace")
@@ -38,7 +38,7 @@ def valid_user(name: str, site: str = "") -> str:
 
 
 def list_sessions(client: Client, name: str, own: str | None) -> list[UserSession]:
-    """Return a user's sessions, oldest first. own is the ID of the caller's."""
+    """Return a user's sessions, oldest first. own is the ID of the calling request's session, if it has one."""
     response = client.call(f"GET {_path_of(name)}", name, {})
     return [
         UserSession(
@@ -56,7 +56,11 @@ def end_session(client: Client, name: str, listed: UserSession) -> None:
 
 
 def revoke(caller: RemoteSession, name: str) -> None:
-    """End all sessions of a user. Of the user's requests in flight, only that of caller can log in again."""
+    """End all sessions of a user.
+
+    The user's requests in flight can then no longer log in, since one may be a thief's. The calling request is exempt,
+    because it sends its proof. So Ann can stay logged in when she changes her password.
+    """
     caller.get_client().call(f"DELETE {_path_of(name)}", name, {"Klatch-Proof": caller.proof}, logout=True)
     if caller.user == name:
         caller.revoked = True

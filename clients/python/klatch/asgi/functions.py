@@ -33,7 +33,7 @@ async def reload(websocket: WebSocket) -> None:
     session = _session_of(websocket)
     if not session.is_websocket:
         raise RuntimeError("reload is for WebSockets. In an HTTP request, lock(request) shows the latest session.")
-    session.error = None  # a socket outlasts an outage
+    session.error = None  # try again even if an earlier reload has failed, since the outage may be over
     await run_cancelable(session.open)
 
 

@@ -45,7 +45,8 @@ async def _application_page(request: Request, error: KlatchError) -> Response:
     if inspect.iscoroutinefunction(handler):
         return await handler(request, exception)
     response = await run_in_threadpool(handler, request, exception)
-    return await response if inspect.isawaitable(response) else response  # from an object with an async __call__
+    # A handler may be an object with an async __call__, which iscoroutinefunction does not recognize.
+    return await response if inspect.isawaitable(response) else response
 
 
 class SessionMiddleware:
@@ -126,7 +127,8 @@ class SessionMiddleware:
             nonlocal started
             if message["type"] == "http.response.start" and not is_exempt:
                 await _save(session, scope, message["status"])
-                message = {**message, "headers": list(message.get("headers", ()))}  # a response may be reused
+                # Copy the headers, because an application may send one Response object to all visitors.
+                message = {**message, "headers": list(message.get("headers", ()))}
                 self._add_headers(session, MutableHeaders(raw=message["headers"]))
             started = True
             await send(message)
@@ -137,7 +139,8 @@ class SessionMiddleware:
                 scope["session"] = session.data
             await self.app(scope, receive, send_after_saving)
         except Exception as raised:
-            error = raised if isinstance(raised, KlatchError) else session.error  # which may come back wrapped
+            # Another middleware may have wrapped klatch's error, as in an ExceptionGroup, so ask the session too.
+            error = raised if isinstance(raised, KlatchError) else session.error
             if started or not error or error.status == HTTPStatus.INTERNAL_SERVER_ERROR:
                 raise
             error.log()
@@ -180,7 +183,10 @@ async def _open(session: RequestSession, method: str, path: str) -> None:
 
 
 async def _save(session: RequestSession, scope: Scope, status: int) -> None:
-    """Save and unlock. An error unwinds the application, so that no stream or background task runs."""
+    """Save the session and release its lock, before the response starts.
+
+    An error is raised from the application's send(), so that the response's stream and background tasks do not run.
+    """
     if scope.get("session") is not session.data:
         raise RuntimeError(_REPLACED)
     if step := session.last_step(status):
@@ -197,6 +203,9 @@ def _route_path(scope: Scope) -> str:
 
 
 def _pattern_of(path: str, scope: Scope) -> str:
-    """Turn /items/7 into /items/{id}. A route's own pattern lacks the prefixes of its mounts."""
+    """Turn /items/7 into /items/{id}, for the list of conflicts.
+
+    The matched route's own pattern would lack a mount's prefix.
+    """
     names = {str(value): f"{{{name}}}" for name, value in scope.get("path_params", {}).items() if value != ""}
     return "/".join(names.get(segment, segment) for segment in path.split("/"))

@@ -75,8 +75,11 @@ class Session(SessionDict):
 
 
 class RequestSession(WebSession):
+    """The session of one HTTP request or WebSocket."""
+
     _data_type = Session
-    _saves_always = starlette.__version__.startswith("0.")  # its own middleware tracks changes since 1.0
+    # Before 1.0, Starlette's own middleware saves the session in every response, changed or not.
+    _saves_always = starlette.__version__.startswith("0.")
 
     def __init__(self, shared: Shared, scope: Scope, path: str, cookies: Mapping[str, str]) -> None:
         super().__init__(shared.config, shared.codec, shared.cookie_name, cookies)
@@ -109,6 +112,8 @@ class RequestSession(WebSession):
 
 
 class RequestBlock(WebBlock):
+    """A locked block: `async with` on the event loop, or `with` in the thread of a `def` handler."""
+
     session: RequestSession
 
     def __enter__(self) -> None:

@@ -17,7 +17,7 @@ from .store import uses_klatch
 
 @checks.register()
 def check_middleware(**kwargs: Any) -> list[checks.CheckMessage]:
-    """Report a site that lacks the middleware that takes the locks, and responds to conflicts."""
+    """Report a project that lacks klatch's middleware, which takes the locks and responds to conflicts."""
     if not uses_klatch():
         return []
     if any(_derives_from(path, SessionMiddleware) for path in settings.MIDDLEWARE):
@@ -33,7 +33,10 @@ def check_middleware(**kwargs: Any) -> list[checks.CheckMessage]:
 
 @checks.register()
 def check_sites(**kwargs: Any) -> list[checks.CheckMessage]:
-    """Report customers whose sessions Django's own engines would keep apart, by schema or by cache key."""
+    """Report a project with many sites that lacks KLATCH["SITE"].
+
+    Django's own engines keep the sites' sessions apart by schema or by cache key. In klatch, they would be shared.
+    """
     if not uses_klatch() or getattr(settings, "KLATCH", {}).get("SITE"):
         return []
     if uses_django_tenants():
@@ -54,7 +57,10 @@ def _derives_from(path: str, base: type) -> bool:
 
 @receiver(request_started)
 def _check_at_first_request(**kwargs: Any) -> None:
-    """Log the result too. Gunicorn runs no checks, and manage.py may miss these unless the app is installed."""
+    """Run the checks at the first request, and log their results.
+
+    Gunicorn runs no system checks, and manage.py may miss these unless klatch.django is in INSTALLED_APPS.
+    """
     if request_started.disconnect(_check_at_first_request):
         for message in check_middleware() + check_sites():
             if not message.is_silenced():

@@ -18,7 +18,7 @@ from ..client import to_json
 from ..codec import SIGNATURE, BaseCodec, is_valid_name
 
 _SALT = "klatch_django"  # part of the stored format
-_SIGNED = "$signed"  # the only member of an object that wraps a signed item
+_SIGNED = "$signed"  # a signed item is stored as {"$signed": "its signed text"}
 
 
 class Codec(BaseCodec):
@@ -67,7 +67,8 @@ class Codec(BaseCodec):
 
     def _encode_item(self, key: Any, value: Any) -> Any:
         if is_valid_name(key):
-            if value is None or value is False:  # it may be a logout, which the node could not see in a signed value
+            # Setting the user to None or False may be a logout. Leave these unsigned, so that the node can see that.
+            if value is None or value is False:
                 return value
             if self._serializer is JSONSerializer and not _looks_signed(value):
                 with contextlib.suppress(ValueError):  # Django allows NaN, but JSON does not

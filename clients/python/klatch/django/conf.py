@@ -42,7 +42,8 @@ def current_site() -> str:
         return ""
     site = function()
     name = str(site)
-    # A model's str() may be the same for two sites. With a slash, the users of two sites could have the same name.
+    # Refuse a model object, whose str() may be the same for two sites. Refuse a slash too, because it separates the
+    # site from the user in a user's name.
     if not isinstance(site, str | int | UUID) or isinstance(site, bool) or not name or "/" in name:
         raise ImproperlyConfigured(
             f"KLATCH['SITE'] has returned {site!r}, but must return the current site's name or ID, without a slash. "
@@ -81,7 +82,7 @@ class RedactedClient(Client):
 def _new_client() -> Client:
     options = get_options()
     if not options["SITE"] and uses_django_tenants() and not MISSING_SITE.is_silenced():
-        raise ImproperlyConfigured(str(MISSING_SITE))  # Gunicorn runs no system checks
+        raise ImproperlyConfigured(str(MISSING_SITE))  # repeats a system check, because Gunicorn runs none
     try:
         return new_client(settings_of(options), RedactedClient)
     except ValueError as error:
@@ -106,10 +107,10 @@ def health() -> dict[str, Any]:
 
 @receiver(request_started)
 def _start(**kwargs: Any) -> None:
-    """Follow the cluster from a worker's first request on.
+    """Start the client's background threads at a worker's first request.
 
-    The process that loads the application may be about to fork, and a probe in flight could leave a lock of OpenSSL or
-    libc held in the child forever.
+    Starting them while the application loads would be too early, because that process may be about to fork. A probe in
+    flight could then leave a lock of OpenSSL or libc held in the child forever.
     """
     if _clients.in_use:  # the middleware has been loaded, here or in the parent
         get_client().start()

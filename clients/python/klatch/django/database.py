@@ -45,7 +45,7 @@ def import_sessions(
     application uses klatch: after that, it would bring back the sessions of users who have logged out.
     """
     get_client()  # report wrong settings even if there is nothing to import
-    site = current_site()  # the pool's threads have none
+    site = current_site()  # ask now, because no site is selected in the threads that do the import
     store = import_module(engine).SessionStore
     if expiries is not None:
         total = len(expiries)
@@ -75,7 +75,8 @@ def live_rows(store: type) -> QuerySet:
 
 def _read_row(row: Any, source: db.SessionStore) -> _OldSession:
     data = source.decode(row.session_data)
-    if not data:  # decode hides errors
+    # Django's decode returns {} for corrupt data too, so check which it is
+    if not data:
         try:
             signing.loads(row.session_data, salt=source.key_salt, serializer=source.serializer)
         except Exception as error:  # a serializer may raise anything
@@ -89,9 +90,10 @@ def _read_keys(store: type, expiries: Mapping[str, datetime]) -> Iterator[_OldSe
     for key, expiry in sorted(expiries.items(), key=lambda item: item[1]):
         source = store(key)
         data = source.load()
-        if expiry.timestamp() <= timezone.now().timestamp():  # either may be naive
+        if expiry.timestamp() <= timezone.now().timestamp():  # as timestamps, since either may be naive
             continue
-        if source.session_key != key:  # load hides errors, even an outage of the cache, and only drops the key
+        # If load fails, even in an outage of the cache, it raises nothing, and only forgets the session key.
+        if source.session_key != key:
             logger.warning("Cannot read a session: check its key, CACHES and SESSION_CACHE_ALIAS")
             data = None
         yield _OldSession(key, data, expiry)

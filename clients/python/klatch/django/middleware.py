@@ -27,7 +27,9 @@ from .conf import get_client, get_options
 from .request import current_request, is_on_locked_path, locks_of, origin_of
 from .store import SessionStore, UnlockedBlock, check_django
 
-DISCONNECT_GRACE = 30.0  # seconds; longer than the next request waits for the lock
+# Seconds for which a view on a locked path may go on after its browser has disconnected. That is longer than the next
+# request waits for the lock.
+DISCONNECT_GRACE = 30.0
 
 _VERSION = re.compile(r"[0-9]{1,18}")
 
@@ -47,9 +49,12 @@ def _scoped(call: Callable[..., Any]) -> Callable[..., Any]:
         token = current_request.set(request)
         try:
             return call(self, request)
-        except KlatchError as error:  # from the lock, or from an error page that has used the session too
+        except KlatchError as error:
+            # Taking the lock has failed, or the site's error page has used the session during an outage.
             return _error_page(request, error)
-        except asyncio.CancelledError:  # see ahandle; beside synchronous middleware, asgiref cancels the view itself
+        except asyncio.CancelledError:
+            # The browser has disconnected, and asgiref has canceled an async view behind synchronous middleware. The
+            # view may have spent a one-time token by then, so save its changes.
             if is_on_locked_path(request):
                 self.process_response(request, HttpResponse())
             raise
@@ -62,8 +67,9 @@ def _scoped(call: Callable[..., Any]) -> Callable[..., Any]:
         token = current_request.set(request)
         try:
             if locked:
-                # Django cancels a request whose browser has left, as after a double click. The view may have spent a
-                # one-time token by then, and the next request would find it unused.
+                # Django cancels a request whose browser has disconnected, as after a double click. Let this one finish
+                # and save: the view may have spent a one-time token, which the next request would otherwise find
+                # unused.
                 return await uninterrupted(call(self, request), DISCONNECT_GRACE)
             return await call(self, request)
         except KlatchError as error:
@@ -71,7 +77,8 @@ def _scoped(call: Callable[..., Any]) -> Callable[..., Any]:
         finally:
             current_request.reset(token)
             if locked or is_on_locked_path(request):  # a subclass may have rewritten the path or the method
-                # After a disconnect, this waits for whatever the request's thread is still doing.
+                # This runs in the request's own thread. So if the browser has disconnected, the lock is held until a
+                # synchronous view has finished.
                 await uninterrupted(sync_to_async(self._unlock)(request))
 
     return handle
@@ -91,7 +98,10 @@ class SessionMiddleware(middleware.SessionMiddleware):
             get_client()
 
     def __init_subclass__(cls, **kwargs: Any) -> None:
-        """A subclass may have a __call__ that takes the lock through process_request, and never calls super()."""
+        """Wrap the __call__ of each subclass too.
+
+        A subclass may take the lock through process_request, and never call super().
+        """
         super().__init_subclass__(**kwargs)
         cls.__call__ = _scoped(cls.__call__)
 
@@ -109,7 +119,8 @@ class SessionMiddleware(middleware.SessionMiddleware):
         session.in_request = True
         session.origin = origin_of(request)
         session.remote.locks = locks_of(request)
-        request._klatch_remote = session.remote  # the application may replace request.session
+        # Keep this for the rest of the request, even if the application replaces request.session.
+        request._klatch_remote = session.remote
         if version := _VERSION.fullmatch(request.COOKIES.get(_version_cookie(), "")):
             session.remote.version = version[0]
         if session.session_key and is_on_locked_path(request):
@@ -128,7 +139,8 @@ class SessionMiddleware(middleware.SessionMiddleware):
         try:
             return self._respond(request, response)
         finally:
-            locks_of(request).release(REQUEST)  # decorator_from_middleware, for one, never uses __call__
+            # Release the lock here too, because some callers never use __call__, such as decorator_from_middleware.
+            locks_of(request).release(REQUEST)
 
     def _respond(self, request: HttpRequest, response: HttpResponseBase) -> HttpResponseBase:
         session = getattr(request, "session", None)
@@ -155,7 +167,9 @@ class SessionMiddleware(middleware.SessionMiddleware):
         except KlatchError as error:
             response = _error_page(request, error)
             if session.remote.issued and (error.is_conflict or (session.user_name and not session.remote.user)):
-                _set_session_cookie(response, session)  # the key has been cycled, and the visitor keeps the cart
+                # The save has failed, but the view has already cycled the key. Without the new cookie, the visitor
+                # would lose the session, with the cart in it.
+                _set_session_cookie(response, session)
         finally:
             session.status = None
         if response.streaming:
@@ -173,7 +187,11 @@ class SessionMiddleware(middleware.SessionMiddleware):
 
 @receiver(user_logged_out)
 def _on_logout(request: HttpRequest | None = None, **kwargs: Any) -> None:
-    """Let a logout delete even a newer cookie. flush() must not: Django calls it for a cookie with an old password."""
+    """Let the response to a logout delete the cookie, even if another tab has just logged in.
+
+    flush() alone must not do that. After a password change, Django flushes the session of any request that still has
+    the old cookie, and that would log out the browser in which the password was changed.
+    """
     session = getattr(request, "session", None)
     if isinstance(session, SessionStore):
         session.remote.replaced = False
@@ -188,7 +206,10 @@ def _warn_of_override(subclass: type) -> None:
 
 
 def _error_page(request: HttpRequest, error: KlatchError) -> HttpResponse:
-    """Return the site's page for 400 or 500, with the status of the error. Raise an error that needs a developer."""
+    """Return the site's page for 400 or 500, with the error's status, which is 409 or 503.
+
+    Raise any other error, such as a wrong token, so that Django reports it.
+    """
     if error.status == HTTPStatus.INTERNAL_SERVER_ERROR:
         raise error
     request._klatch_failed = True
@@ -205,7 +226,8 @@ def _render_error(request: HttpRequest, error: KlatchError) -> HttpResponse:
     if settings.DEBUG:
         return debug.technical_500_response(request, type(error), error, error.__traceback__)
     resolver = get_resolver(get_urlconf())
-    with contextlib.suppress(KlatchError):  # the site's handler may need the session, but 500.html cannot
+    # The site's own handler may use the session, and fail again. Django's default page for 500 never uses it.
+    with contextlib.suppress(KlatchError):
         if error.status < HTTPStatus.INTERNAL_SERVER_ERROR:
             response = resolver.resolve_error_handler(400)(request, exception=error)
         else:
@@ -219,9 +241,13 @@ def _version_cookie() -> str:
 
 
 def _adjust_cookies(request: HttpRequest, response: HttpResponseBase, session: SessionStore) -> None:
-    """Set or delete the version cookie with the session's, or withhold both if the browser may have newer ones."""
+    """Set or delete the version cookie along with the session cookie.
+
+    If the request has lost to another one, send neither, because they could overwrite the cookies of a login.
+    """
     if session.remote.is_deleted and not session.session_key and settings.SESSION_COOKIE_NAME in response.cookies:
-        _delete_cookie(response, settings.SESSION_COOKIE_NAME)  # Django sets it even if its save has ended the session
+        # The save was a logout that has ended the session, but Django sets the cookie after any save.
+        _delete_cookie(response, settings.SESSION_COOKIE_NAME)
     cookie = response.cookies.get(settings.SESSION_COOKIE_NAME)
     name = _version_cookie()
     if session.remote.replaced or session.lost_race:

@@ -10,7 +10,7 @@ from .conf import current_site, get_client
 
 
 class SiteSession(RemoteSession):
-    """A remote session of one site, on the cluster in settings.KLATCH."""
+    """A RemoteSession that belongs to the current site, and uses the cluster in settings.KLATCH."""
 
     def __init__(self, key: str | None, locks: Locks | None = None, site: str | None = None) -> None:
         super().__init__(get_client, key, locks)

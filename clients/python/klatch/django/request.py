@@ -16,7 +16,7 @@ from ..paths import Paths
 from ..session import MAX_ROUTE_LENGTH
 from .conf import get_options
 
-_ANCHORS = re.compile(r"^(\^|\\A)|(/\?)?(\$|\\[Zz])$")  # with an optional final slash
+_ANCHORS = re.compile(r"^(\^|\\A)|(/\?)?(\$|\\[Zz])$")  # a pattern's ^ and $, and a /? before the $
 _NAMED_GROUP = re.compile(r"\(\?P(<\w+>)[^()]*\)")
 _ESCAPED = re.compile(r"\\([-./])")
 _LITERAL_SEGMENTS = re.compile(r"(/[\w.~-]+(?=/|$))*")
@@ -31,7 +31,7 @@ def locks_of(request: HttpRequest) -> Locks:
 
 
 def current_locks() -> Locks:
-    """Return the locks that a new store shares: those of the request, or of the block that a worker is in."""
+    """Return the locks that a new SessionStore shares: the current request's, or in a worker the enclosing block's."""
     request = current_request.get()
     if request and not locks_of(request).are_inherited:
         return locks_of(request)
@@ -52,16 +52,20 @@ def origin_of(request: HttpRequest) -> dict[str, str]:
 
 
 def _route_of(request: HttpRequest) -> str:
-    """Return the URL pattern, or else the path. The nodes suggest its literal segments for LOCK_PATHS."""
+    """Return the route for the list of conflicts: the URL pattern, or else the path.
+
+    People copy a route's beginning from that list into LOCK_PATHS, so it must be a prefix of the path.
+    """
     path = request.path_info or "/"
     if not request.resolver_match:
         return path
     pattern = _ANCHORS.sub("", request.resolver_match.route or "")
     pattern = _NAMED_GROUP.sub(r"\1", pattern)
     pattern = _ESCAPED.sub(r"\1", pattern)
-    route = "/" + pattern.replace("?", "*")  # the nodes would take it for the start of a query string
+    route = "/" + pattern.replace("?", "*")  # the nodes would take "?" for the start of a query string
     prefix = _LITERAL_SEGMENTS.match(route)[0]
-    return route if f"{path}/".startswith(f"{prefix}/") else path  # re_path("cart") also matches /shop/carts
+    # A pattern need not match from the start of the path: re_path("cart") also matches /shop/carts.
+    return route if f"{path}/".startswith(f"{prefix}/") else path
 
 
 def _matches(paths: Paths, request: HttpRequest) -> bool:

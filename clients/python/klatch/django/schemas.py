@@ -20,7 +20,7 @@ def uses_django_tenants() -> bool:
 
 
 def refuse_shared_table(rows: QuerySet) -> None:
-    """Raise ImproperlyConfigured if the customers share the table of rows, because a row does not name its customer."""
+    """Raise ImproperlyConfigured if all sites share one table of sessions, whose rows do not name their site."""
     connection = connections[rows.db]
     schemas = set()
     if hasattr(connection, "schema_name"):  # a router may keep the sessions in an ordinary database

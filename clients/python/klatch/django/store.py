@@ -58,7 +58,10 @@ class _Interrupted(SessionInterrupted, UpdateError):
 
 
 class _RefusedSave(KlatchError, UpdateError):
-    """A conflict outside klatch's middleware. Django's own responds to it with 400, and to a KlatchError with 500."""
+    """A conflict outside klatch's middleware.
+
+    It is an UpdateError too, so that Django's own middleware responds with 400 instead of 500.
+    """
 
 
 class SessionStore(BaseSession, SessionBase):
@@ -73,7 +76,8 @@ class SessionStore(BaseSession, SessionBase):
     def __init__(self, session_key: str | None = None) -> None:
         SessionBase.__init__(self, session_key)
         BaseSession.__init__(self, SiteSession(self.session_key, current_locks()))
-        self.origin: Fields = {}  # the method and route, for streams and threads, which have no current_request
+        # The request's method and route. A streamed body or another thread may save when current_request is not set.
+        self.origin: Fields = {}
         self.streaming = False  # set by the middleware once the status can no longer change
         self._loads = Turns()
         self._site_checked = False
@@ -85,7 +89,8 @@ class SessionStore(BaseSession, SessionBase):
     async def aload(self) -> dict[str, Any]:
         was_loaded = self._is_loaded
         async with self._loading():
-            if self._is_loaded and not was_loaded:  # by another task, whose changes must not be replaced
+            # Another task has loaded the session while this one waited. Loading it again would discard its changes.
+            if self._is_loaded and not was_loaded:
                 return self._session_cache
             return await super().aload()
 
@@ -121,7 +126,7 @@ class SessionStore(BaseSession, SessionBase):
             self._save(self.status, self._ending)
         except KlatchError as error:
             if error.is_conflict and self.streaming:
-                return  # the client has logged the conflict
+                return  # the response has begun, so the conflict is only logged
             if error.is_conflict and self._is_standalone:
                 raise _RefusedSave(error.code, error.detail, error.status, warning=error.warning) from None
             raise
@@ -131,7 +136,9 @@ class SessionStore(BaseSession, SessionBase):
         if not key:
             return
         if own := self._store_of_request(key):
-            own.delete(key)  # with its proof, or the request could not log in again
+            # Delete through request.session, which has the request's proof. Otherwise the nodes would take this for
+            # someone else's logout, and refuse a login later in this request.
+            own.delete(key)
             if key == self.remote.key:
                 self.remote = copy.copy(own.remote)
         elif key == self.remote.key:
@@ -160,7 +167,8 @@ class SessionStore(BaseSession, SessionBase):
         return self._draw_key(lambda: get_random_string(32, VALID_KEY_CHARS))
 
     def _new_key(self) -> str:
-        return self._get_new_session_key()  # which a subclass may override
+        # Django's name for this, which a subclass may override
+        return self._get_new_session_key()
 
     def _set_key(self, key: str | None) -> None:
         self._session_key = key
@@ -186,7 +194,8 @@ class SessionStore(BaseSession, SessionBase):
 
     def _record_error(self, error: KlatchError) -> None:
         if error.is_conflict and self._is_standalone:
-            self._unload()  # the next use loads the session again, or every later save would conflict too
+            # Load the session again on its next use. With the old snapshot, every later save would conflict too.
+            self._unload()
         super()._record_error(error)
 
     @property
@@ -208,7 +217,7 @@ class SessionStore(BaseSession, SessionBase):
 
     @property
     def _is_standalone(self) -> bool:
-        """Whether the store belongs to no request. That of a WebSocket or a worker may live for hours."""
+        """Whether this SessionStore is used outside a request, as by a WebSocket or a worker, perhaps for hours."""
         return not self.in_request and current_request.get() is None
 
     def _has_written_user(self) -> bool:
@@ -226,7 +235,11 @@ class SessionStore(BaseSession, SessionBase):
             self._loads.end(owner)
 
     def _check_site(self) -> None:
-        """A locked path asks for the site earlier than any view does, and may have got that of the previous request."""
+        """Raise ImproperlyConfigured if the site has changed since the session was locked.
+
+        On a locked path, the middleware asks for the site before the view runs. If the middleware that selects the site
+        comes later, the lock may have been taken for the previous request's site.
+        """
         if not self._site_checked and self.remote.site != current_site():
             raise ImproperlyConfigured(
                 "KLATCH['SITE'] has changed between locking the session and reading it. "
@@ -243,7 +256,8 @@ class SessionStore(BaseSession, SessionBase):
 
     def _decode(self, state: Fields, accesses: Accesses) -> dict[str, Any] | None:
         """Return the data, or None if the session has ended. A corrupt session counts as cleared."""
-        if not state or not state["attributes"]:  # a replaced key may have lost even the signature
+        # In its grace period, an old key may find a session without any attributes, not even the signature.
+        if not state or not state["attributes"]:
             return None
         try:
             data = self._codec.decode(state["attributes"])
@@ -252,7 +266,8 @@ class SessionStore(BaseSession, SessionBase):
             accesses.cleared = True
             return {}
         expiry = data.get(EXPIRY_KEY)
-        if expiry and _seconds_until(self.get_expiry_date(expiry=expiry)) <= 0:  # a node may be a tenth late
+        # A node may keep a session a tenth longer than its timeout, but a date from set_expiry() is exact.
+        if expiry and _seconds_until(self.get_expiry_date(expiry=expiry)) <= 0:
             return None
         return data
 
@@ -261,7 +276,8 @@ class SessionStore(BaseSession, SessionBase):
         if not self.session_key:
             self.create()
         elif self.remote.revoked and self._has_written_user():
-            self.cycle_key()  # a login after logout_everywhere, which has ended this key too
+            # The view has called logout_everywhere, which has ended this session too, and has then logged in again.
+            self.cycle_key()
         else:
             self._update(status, ending)
 
@@ -274,25 +290,32 @@ class SessionStore(BaseSession, SessionBase):
 
     def _update(self, status: int | None = None, ending: object = None) -> None:
         if self.remote.replaced and not self.modified and ending is REQUEST:
-            return  # SESSION_SAVE_EVERY_REQUEST must not fail a page that overlaps a login
+            # Another tab has logged in, and only SESSION_SAVE_EVERY_REQUEST asks for this save. Skip it, because the
+            # old key can no longer save.
+            return
         user_before = self.remote.user
         dropped_before = self._snapshot and self._snapshot.dropped
         own = self._store_of_request(self.session_key)
         same_version = own is not None and own.remote.version == self.remote.version
         super()._update(status, ending)
-        if self.remote.is_deleted:  # by a logout
+        if self.remote.is_deleted:  # the save was a logout, and the node has ended the session
             return
         if self.remote.user not in ("", user_before) and self.in_request and not self.remote.issued:
             _warn_of_fixation()
         if self._is_standalone:
-            if dropped_before and self._snapshot.dropped:  # or a WebSocket would lose all its saves, and never know
+            # After a dropped save, the snapshot stays out of date. Report the second one in a row, or a WebSocket could
+            # lose all its later saves without any error.
+            if dropped_before and self._snapshot.dropped:
                 error = KlatchError("conflict", "another request has changed what this SessionStore has read", 409)
                 self._record_error(error)
                 raise error
-            self._snapshot.start_request()  # or any change by a page would conflict with a WebSocket's next save
+            # A request's second save conflicts with any change since its first. A WebSocket saves for hours, so each of
+            # its saves counts as a new request.
+            self._snapshot.start_request()
         elif same_version and own._snapshot and not self._snapshot.dropped:
-            # A view has saved its session through a second store, and must not conflict with itself. As with the
-            # database engine, a save of request.session now replaces all data.
+            # The view has saved its own session through a second SessionStore. Update the snapshot of request.session,
+            # or the request would conflict with itself. As with the database engine, a later save of request.session
+            # replaces all data.
             own._snapshot = copy.copy(self._snapshot)
             own._accesses = Accesses()
             own.remote.version = self.remote.version
@@ -303,14 +326,18 @@ class SessionStore(BaseSession, SessionBase):
         super()._rotate(options)
 
     def _store_of_request(self, key: str) -> "SessionStore | None":
-        """Return request.session if it is another store for that key."""
+        """Return request.session if that is another SessionStore for the same session key, and otherwise None."""
         own = getattr(current_request.get(), "session", None)
         if not isinstance(own, SessionStore) or own is self or key != own.remote.key:
             return None
         return own if own.remote.site == self.remote.site else None
 
     def _choose_proof(self) -> None:
-        """Before a new key, pick the proof by which the node sees whether a login would undo a logout."""
+        """Choose the proof to send with a new session key, by which the node sees whether a login would undo a logout.
+
+        A view may replace request.session with a new SessionStore before it logs in. That one then takes over the proof
+        of the original, so that a thief's request cannot hide what it has read.
+        """
         request = current_request.get()
         if getattr(request, "session", None) is self and hasattr(request, "_klatch_remote"):
             self.remote.proof = self.remote.proof or request._klatch_remote.proof
@@ -326,7 +353,8 @@ class _SessionBlock(Block):
     async def __aexit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
         try:
             if isinstance(error, asyncio.CancelledError):
-                # The block's sync_to_async call may still be running. A visitor must not shed the lock by leaving.
+                # The browser has disconnected, but code that the block has started with sync_to_async may still be
+                # running. Wait for it by queuing behind it, or a visitor could end the lock early by disconnecting.
                 await uninterrupted(sync_to_async(lambda: None)())
         finally:
             await super().__aexit__(kind, error, traceback)
@@ -347,7 +375,8 @@ class UnlockedBlock(_SessionBlock):
             self.session.save()
 
     async def run(self, step: Callable[[], None]) -> None:
-        await sync_to_async(step)()  # in the thread that has the test's transaction
+        # A test's transaction belongs to one thread, so the database engine must run there.
+        await sync_to_async(step)()
 
 
 class _LockedBlock(_SessionBlock, LockedBlock):
@@ -355,7 +384,8 @@ class _LockedBlock(_SessionBlock, LockedBlock):
 
     async def abegin(self) -> None:
         if get_options()["SITE"] and not self.session._site_checked:
-            await sync_to_async(self.session._check_site)()  # django-tenants keeps the site in the request's thread
+            # Check in the request's thread, where django-tenants keeps the site. The lock is taken in another thread.
+            await sync_to_async(self.session._check_site)()
         async with self.session._loading():
             await super().abegin()
 
@@ -371,14 +401,18 @@ def idle_until(date: datetime) -> int:
 
 
 def _share_first_proof(other: SiteSession) -> None:
-    """Keep the nodes from taking it for a guest's return when a request rereads the session that it has created."""
+    """Give other the proof of request.session, if that is the same guest session, and this request has created it.
+
+    Without the proof, the nodes would count the read as the guest's return. A crawler's session would then get its full
+    lifetime. See "First visits" in docs/reference/clients.md.
+    """
     own = getattr(current_request.get(), "session", None)
     if isinstance(own, SessionStore) and own.remote.issued and not own.remote.user and own.remote.key == other.key:
         other.proof = other.proof or own.remote.proof
 
 
 def _seconds_until(date: datetime) -> float:
-    return date.timestamp() - timezone.now().timestamp()  # either may be naive
+    return date.timestamp() - timezone.now().timestamp()  # as timestamps, since either may be naive
 
 
 @functools.cache

@@ -18,9 +18,12 @@ from ..web.session import error_headers
 from .session import USER_KEY, RequestSession, Session
 
 _PREFIX = "KLATCH_"
-_STATE = "klatch.session"  # in the WSGI environment; using flask.session would mark the session as accessed
+# The key of the RequestSession in the WSGI environment. The hooks look there, because using flask.session would mark
+# the session as accessed, and add Vary: Cookie to every response.
+_STATE = "klatch.session"
 
-# What an error page keeps of the response that it replaces. Any other header may be the view's, such as a redirect.
+# If the save fails, an error page replaces the view's response, and keeps only these headers. Any other could belong to
+# the view's success, such as the Location of a redirect.
 _KEPT_HEADERS = ("access-control-", "content-security-policy", "strict-transport-security", "vary", "x-frame-options")
 
 logger = logging.getLogger("klatch")
@@ -51,11 +54,12 @@ class Klatch:
 class SessionInterface(sessions.SessionInterface):
     """The interface that Klatch installs. To use a subclass, assign it to app.session_interface afterwards."""
 
-    serializer = sessions.session_json_serializer  # any other must produce JSON too
+    serializer = sessions.session_json_serializer  # a subclass may set another serializer, if that produces JSON too
 
     def open_session(self, app: Flask, request: Request) -> Session | None:
         if not app.secret_key:
-            return None  # Flask explains that at the first write
+            # Flask then raises its own error about the missing key, at the first write
+            return None
         state = RequestSession(config_of(app), codec_of(app), self.get_cookie_name(app), app, request)
         request.environ.setdefault(_STATE, state)
         return Session(state)
@@ -63,11 +67,13 @@ class SessionInterface(sessions.SessionInterface):
     def save_session(self, app: Flask, session: Session, response: Response) -> None:
         state = session.state
         try:
-            if state.status is None:  # if a save raises an exception, Flask calls again with its error page
+            # Save only once. If the save raises an exception, Flask calls this method again, for its error page.
+            if state.status is None:
                 _save(state, response)
         finally:
             state.unlock()
-        may_load_later = response.is_streamed and not response.direct_passthrough  # a generator, and not a file
+        # A streamed body may read the session after the headers are sent, unless it is just a file.
+        may_load_later = response.is_streamed and not response.direct_passthrough
         if state.is_loaded or session.accessed or may_load_later:
             response.vary.add("Cookie")
         if cookies := state.cookies():
@@ -96,7 +102,11 @@ class SessionInterface(sessions.SessionInterface):
 
 
 class _Unlocking:
-    """Releases a path's lock however the request ends. A teardown function would also run for a copy of its context."""
+    """WSGI middleware that releases a locked path's lock, however the request ends.
+
+    A teardown function would release it too early: Flask also runs those when a thread that uses
+    copy_current_request_context ends.
+    """
 
     def __init__(self, app: WSGIApplication) -> None:
         self._app = app
@@ -129,7 +139,7 @@ def codec_of(app: Flask) -> Codec:
 
 
 def _start_request(app: Flask, **_: Any) -> None:
-    """Take a path's lock, ahead of all before_request functions."""
+    """Take the lock if the path is locked. Flask sends this signal before it runs any before_request function."""
     if not isinstance(app.session_interface, SessionInterface):
         raise RuntimeError(
             f"{type(app.session_interface).__name__} has replaced klatch's session interface. "
@@ -142,7 +152,8 @@ def _start_request(app: Flask, **_: Any) -> None:
     if not state:
         return
     state.config.get_client().start()
-    state.is_websocket = bool(request.url_rule and request.url_rule.websocket)  # any visitor could send the header
+    # Trust the route, and not the Upgrade header, with which any visitor could avoid the lock.
+    state.is_websocket = bool(request.url_rule and request.url_rule.websocket)
     if not state.is_websocket and state.config.is_locked(request.method, request.path):
         state.open(locked=True)
 
@@ -169,11 +180,15 @@ def _save(state: RequestSession, response: Response) -> None:
         response.response = page.response
         response.status_code = page.status_code
     if state.error:
-        response.headers.remove("Set-Cookie")  # such as the remember cookie of a refused login
+        # If a login was not saved, Flask-Login's remember cookie must not log the user in anyway.
+        response.headers.remove("Set-Cookie")
 
 
 def _error_page(error: KlatchError) -> Response:
-    """Return the application's page for 409 or 503. Raise an error that needs a developer."""
+    """Return the application's page for 409 or 503.
+
+    Raise any other error, such as a wrong token, so that Flask logs it.
+    """
     app = flask.current_app
     if error.status == HTTPStatus.INTERNAL_SERVER_ERROR:
         raise error

@@ -15,16 +15,21 @@ from ..web.codec import Codec
 from ..web.config import Config
 from ..web.session import WebSession, origin
 
-USER_KEY = "_user_id"  # Flask-Login's
-REMEMBER_KEY = "_remember"  # Flask-Login's note to itself, which it removes before the same request saves
+USER_KEY = "_user_id"  # where Flask-Login keeps the user's ID
+# Flask-Login sets this key to note that the response must set or delete the remember cookie. It removes the key again
+# before the request saves.
+REMEMBER_KEY = "_remember"
 FRESH_KEY = "_fresh"  # Flask-Login sets it to False for a guest whose session has any other key
 PERMANENT_KEY = "_permanent"
 
-# An application with one of these has come from Flask-Session, and any other from Flask's signed cookies.
+# An application with one of these settings has come from Flask-Session, so klatch follows that library's rules for
+# saving. Otherwise it follows those of Flask's signed cookies.
 _FLASK_SESSION_SETTINGS = ("SESSION_TYPE", "SESSION_PERMANENT")
 
 
 class RequestSession(WebSession):
+    """The state behind flask.session, for one request."""
+
     _bookkeeping = frozenset([PERMANENT_KEY])
     _kept_at_logout = frozenset([REMEMBER_KEY])
 
@@ -34,7 +39,7 @@ class RequestSession(WebSession):
         self._request = request
         self._refreshes = app.config["SESSION_REFRESH_EACH_REQUEST"]
         self._follows_flask_session = any(name in app.config for name in _FLASK_SESSION_SETTINGS)
-        self._pending: dict[str, Any] = {}  # assigned before the session was loaded
+        self._pending: dict[str, Any] = {}  # items that were assigned before the session was loaded
         self.remote.passive = not (self._refreshes and self._follows_flask_session)
 
     @property
@@ -42,7 +47,7 @@ class RequestSession(WebSession):
         return self.data.get(PERMANENT_KEY, self._app.config.get("SESSION_PERMANENT", False))
 
     def set_permanent(self, value: bool) -> None:
-        """Load nothing, because many applications do this before every request, even one for a static file."""
+        """Set session.permanent without loading the session. Many applications set it even for a static file."""
         if self._is_loaded:
             self._data[PERMANENT_KEY] = value
         else:
@@ -50,7 +55,10 @@ class RequestSession(WebSession):
             self.modified = True
 
     def clear(self) -> None:
-        """Empty the session. Like Flask-Session's own, one with its settings stays as permanent as it was."""
+        """Empty the session.
+
+        Flask-Session's clear() keeps session.permanent. For an application with its settings, so does this one.
+        """
         permanent = dict.get(self.data, PERMANENT_KEY)
         self._data.clear()
         if self._follows_flask_session and permanent is not None:
@@ -67,7 +75,7 @@ class RequestSession(WebSession):
 
     @property
     def _saves_always(self) -> bool:
-        """Flask refreshes only a permanent session, and Flask-Session any."""
+        """Whether each request saves. With SESSION_REFRESH_EACH_REQUEST, Flask does so only for a permanent session."""
         return self._refreshes and (self._follows_flask_session or dict.get(self._data, PERMANENT_KEY, False))
 
     @property
@@ -80,7 +88,11 @@ class RequestSession(WebSession):
         self._pending = {}
 
     def _can_set_cookies(self) -> bool:
-        """Flask-SocketIO saves after an event, but discards the response. Its manual names these attributes."""
+        """Report whether a new cookie would reach the browser.
+
+        After an event, Flask-SocketIO saves the session, but discards the response. Its manual says that an event's
+        request has the attributes sid and namespace.
+        """
         is_event = hasattr(self._request, "sid") and hasattr(self._request, "namespace")
         return super()._can_set_cookies() and not is_event
 
@@ -95,7 +107,8 @@ class RequestSession(WebSession):
 class Session(SessionMixin):
     """A mapping that loads the session on first use."""
 
-    accessed = False  # before Flask 3.1.3, the default would make every static file vary by cookie
+    # Before Flask 3.1.3, this is True by default, which would add Vary: Cookie even to static files.
+    accessed = False
 
     def __init__(self, state: RequestSession) -> None:
         self.state = state
@@ -118,7 +131,8 @@ class Session(SessionMixin):
 
     def __contains__(self, key: object) -> bool:
         if key == REMEMBER_KEY and not self.state.is_loaded:
-            return False  # Flask-Login asks after every request, even one for a static file
+            # Flask-Login looks for this key after every request. A static file must not load the session for that.
+            return False
         return key in self.state.data
 
     def __getitem__(self, key: str) -> Any:

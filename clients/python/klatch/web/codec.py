@@ -10,7 +10,8 @@ from typing import Any, Protocol
 from ..client import to_json
 from ..codec import SIGNATURE, BaseCodec, is_valid_name
 
-_ITEM = "$item"  # the only member of an object that wraps an item whose key or value the API would refuse
+# An item whose key or value the API would refuse, such as NaN, is stored as {"$item": "the serializer's text"}.
+_ITEM = "$item"
 _PLAIN = (str, int, bool, type(None))
 
 
@@ -35,7 +36,9 @@ class Codec(BaseCodec):
 
     def decode(self, attributes: dict[str, Any]) -> dict[str, Any] | None:
         """Return the session, or None if it belongs to another secret key."""
-        if attributes.get(SIGNATURE) not in self._signatures:  # the store supplies it, so no visitor can time guesses
+        # This comparison need not take constant time, because the signature comes from a node, and not from the
+        # visitor.
+        if attributes.get(SIGNATURE) not in self._signatures:
             return None
         data = {}
         for name, value in attributes.items():

@@ -17,7 +17,7 @@ UserSetting = str | Callable[[dict[str, Any]], User | None] | None
 
 
 class Config:
-    """Validated settings. label turns a key, such as NODES, into the adapter's spelling."""
+    """An application's validated settings. label spells a setting for error messages, as in parse_options."""
 
     get_client: Callable[[], Client]
 
@@ -65,5 +65,8 @@ class Config:
 
 @functools.cache
 def _clients_for(settings: Settings) -> ProcessClients:
-    """Share the threads and connections, because a test suite may make an application for each test."""
+    """Return the clients for these settings.
+
+    A test suite may make an application for each test. They all share one client, with its threads and connections.
+    """
     return ProcessClients(functools.partial(new_client, settings))

@@ -6,12 +6,18 @@ from ..observed import Accesses, ObservedDict, unobserved
 
 
 class SessionDict(ObservedDict):
-    """A session's data, with the flag of Flask's and Starlette's own. A request keeps one, even across reloads."""
+    """A session's data, with the flag `modified` that the sessions of Flask and Starlette have.
+
+    A request has only one such object, because handlers keep references to it. A reload replaces its items.
+    """
 
     modified = False
 
     def refill(self, data: dict[str, Any], accesses: Accesses) -> None:
-        """Replace the items, without recording that. Another thread never misses an item that stays."""
+        """Replace the items, without counting that as a write.
+
+        Another thread of the request may be reading, so the dictionary is never emptied in between.
+        """
         items = unobserved(data)
         dict.update(self, items)
         for key in dict.keys(self) - items.keys():

@@ -23,7 +23,7 @@ class MemoryClient(Client):
         logger.warning("klatch: sessions are in this process's memory, which is only fit for tests")
 
     def start(self) -> None:
-        """Do nothing, because there is no cluster to follow."""
+        """Do nothing, because there are no nodes to discover or probe."""
 
     def health(self) -> dict[str, Any]:
         return {"available": True, "nodes": [], **self._counters}

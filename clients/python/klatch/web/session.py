@@ -1,4 +1,4 @@
-"""When a request saves, changes its session's key, and sets cookies."""
+"""The session of Flask and Starlette: when a request saves, rotates the session key, and sets cookies."""
 
 import contextlib
 import re
@@ -20,7 +20,8 @@ from .codec import Codec
 from .config import Config, User
 from .data import SessionDict
 
-RENEWAL_INTERVAL = 60  # seconds between renewals of an unchanged cookie, or a hundredth of the lifetime if that is less
+# Seconds between renewals of an unchanged session's cookie, or a hundredth of its lifetime if that is less.
+RENEWAL_INTERVAL = 60
 
 _VERSION_COOKIE = re.compile(r"([0-9]{1,18})\.([0-9]{1,12})")  # the version, and the Unix time at which it was set
 
@@ -35,7 +36,8 @@ class WebSession(BaseSession):
     _bookkeeping = frozenset()
     _data_type = SessionDict
     _kept_at_logout: frozenset[str] = frozenset()
-    cookie_expires: bool  # False if it lasts until the browser closes
+    # False if the cookie lasts until the browser closes
+    cookie_expires: bool
 
     def __init__(self, config: Config, codec: Codec, cookie_name: str, cookies: Mapping[str, str]) -> None:
         self.session_key = cookies.get(cookie_name) or None
@@ -50,8 +52,8 @@ class WebSession(BaseSession):
         self._rotation_wanted = False
         self._has_saved = False
         self._has_deleted = False
-        self._has_logged_out = False  # of a session that had a user
-        self._is_key_confirmed = False  # by the last step
+        self._has_logged_out = False  # the request has logged out a known user
+        self._is_key_confirmed = False  # the call before the response has shown that the session key is current
         self._has_responded = False
         self._cookie_name = cookie_name
         self._cookie_time = 0
@@ -92,14 +94,18 @@ class WebSession(BaseSession):
         self.remote.locks.release(REQUEST)
 
     def fail(self, error: KlatchError) -> None:
-        """Give up the session. If it could not be loaded, the error page sees an empty one."""
+        """Record the error that fails the request.
+
+        If the session could not be loaded, the error page sees an empty one.
+        """
         self.error = error
         self._is_loaded = True
 
     def last_step(self, status: int) -> Callable[[], None] | None:
-        """Return what must be done before a response with that status, if anything.
+        """Return the function that saves or renews the session before a response with that status, or None.
 
-        Raise an earlier error unless the status reports it. A page that has swallowed it may show a false success.
+        If a read, lock or save has failed earlier, raise its error, unless the response already has that error's
+        status. A handler that has swallowed the error could otherwise report a success.
         """
         self.status = status
         if self.error and self.error.status != status:
@@ -115,10 +121,14 @@ class WebSession(BaseSession):
         return None
 
     def cookies(self) -> dict[str, str]:
-        """Return the cookies to set, also after an error. An empty value deletes one. After this, the key is final."""
+        """Return the cookies for the response, even for an error page. An empty value deletes a cookie.
+
+        After this call, the session key can no longer change, because the browser would not get the new one.
+        """
         self._has_responded = True
         name = self._cookie_name
-        if self.remote.replaced or self.lost_race:  # the browser may have newer ones
+        # Another tab may have logged in meanwhile, and these cookies would overwrite that login's.
+        if self.remote.replaced or self.lost_race:
             return {}
         if self.session_key and (self._is_key_confirmed or self.remote.issued):
             return {name: self.session_key, f"{name}.v": f"{self.remote.version}.{int(time.time())}"}
@@ -129,7 +139,7 @@ class WebSession(BaseSession):
         return {}
 
     def rotate(self) -> None:
-        """Let the next save replace the key."""
+        """Make the next save rotate the session key."""
         self._check_writable()
         self._check_rotatable()
         self._get_data()
@@ -150,7 +160,8 @@ class WebSession(BaseSession):
         return True
 
     def logout_everywhere(self, user: User) -> None:
-        with contextlib.suppress(KlatchError):  # a revocation is attempted even in an outage
+        # If the session cannot be read, still try to log the user out.
+        with contextlib.suppress(KlatchError):
             self._get_data()
         revoke(self.remote, self.config.name_of(user))
         if self.remote.revoked:
@@ -179,7 +190,7 @@ class WebSession(BaseSession):
             )
 
     def _needs_save(self) -> bool:
-        """Report whether a save would matter. Many applications assign the same values in each request."""
+        """Report whether a save would change anything. Many applications assign the same values in each request."""
         data = unobserved(self._data)
         accesses = self._accesses
         if not self.session_key:
@@ -187,7 +198,9 @@ class WebSession(BaseSession):
         if accesses.cleared:
             return True
         if accesses.written and self.remote.user and self._has_written_user():
-            return True  # a renewed login must fail after a logout, or its response could set a remember cookie
+            # The request has logged the same user in again. Ask the node, even though nothing differs: if the user has
+            # just logged out, this request must fail, or its response could set a remember cookie.
+            return True
         keys = accesses.written | used_objects(data, accesses).keys()
         if not keys:
             return False
@@ -199,13 +212,22 @@ class WebSession(BaseSession):
         return bool(self.remote.user) and not self.user_name
 
     def _must_delete(self) -> bool:
-        """Report whether the request has ended the session. Showing the last flash message does not."""
+        """Report whether the save must delete the session.
+
+        It must after a logout with clear() or rotate(), or one that leaves no data, and after a guest's clear(). A
+        session that is empty only because its last flash message was shown stays, since another tab may be adding to
+        it.
+        """
         if self._logs_out():
             return self._needs_new_key() or not self._has_content
         return self._accesses.cleared and not self._has_content
 
     def _needs_new_key(self) -> bool:
-        """Without a new key, whoever has planted the cookie would be logged in too. Many logins begin with clear()."""
+        """Report whether the save must rotate the session key.
+
+        At a login it must, or whoever has planted the cookie would be logged in too. clear() also rotates, because many
+        logins begin with it.
+        """
         return self._rotation_wanted or self._accesses.cleared or self.user_name not in ("", self.remote.user)
 
     def _save_last(self) -> None:
@@ -229,10 +251,11 @@ class WebSession(BaseSession):
             self._update(status, ending)
 
     def _end_session(self) -> None:
-        """Delete the session, and keep the remaining data for a new one if no other request has interfered.
+        """Delete the session. Keep the remaining data for a new session, unless another request has interfered.
 
-        Otherwise parallel logouts would each copy a credit, or bring back one that a locked request is spending.
-        A rotation would not do, because the old cookie could then start no session for ten seconds, as after a login.
+        If the data were always kept, parallel logouts would each copy a credit, or bring back one that a locked request
+        is spending. A rotation would not do instead of the deletion: the nodes would take it for a login, and for ten
+        seconds respond with 409 to requests that try to start a session with the old cookie.
         """
         version = self._snapshot.version
         last_version = self._delete()
@@ -240,7 +263,10 @@ class WebSession(BaseSession):
             self._discard_data()
 
     def _start_session(self, ending: object) -> None:
-        """Store the data, if any, under a new key. That is optional if the data only remains from a logout."""
+        """Create a session for the data, if there is any.
+
+        If the data only remains from a logout, a failure is just logged, because the logout itself has succeeded.
+        """
         if not self._has_content:
             return
         is_optional = self._has_logged_out and not self.user_name
@@ -272,7 +298,7 @@ class WebSession(BaseSession):
             last_version = self.remote.delete()
         self.error = earlier_error
         self._record_deletion()
-        self.remote.replaced = False  # a logout deletes even a newer cookie
+        self.remote.replaced = False  # lets the response delete the cookie, even that of a concurrent login
         return last_version
 
     def _record_deletion(self) -> None:
@@ -285,7 +311,11 @@ class WebSession(BaseSession):
         self._rotation_wanted = False
 
     def _is_outdated(self) -> bool:
-        """Report whether the session has an earlier secret key, or another lifetime, as after an import."""
+        """Report whether the session must be saved although its data is unchanged.
+
+        That is so if the application has a new secret key, or if the stored lifetime is not the configured one, as
+        after an import.
+        """
         state = self.remote.state
         has_current_key = self._has_saved or self._codec.has_current_key(state.get("attributes", {}))
         return not has_current_key or self._idle() != state["idleSeconds"]
@@ -294,12 +324,16 @@ class WebSession(BaseSession):
         if self._has_saved:
             return True
         if not self.cookie_expires and not self.remote.passive:
-            return False  # the cookie lasts, and the read has extended the session
+            return False  # the cookie has no expiry to renew, and the read has already extended the session
         interval = min(RENEWAL_INTERVAL, self._idle() // 100)
         return abs(time.time() - self._cookie_time) >= interval
 
     def _renew(self) -> None:
-        """Extend the lifetime, and check the key, or a slow page's cookie would overwrite that of a login."""
+        """Extend the session's lifetime, and check that its key is still current.
+
+        Ann may have logged in on another tab while this page was running. Setting the old cookie again would then
+        overwrite her login.
+        """
         try:
             if self._is_outdated():
                 self._update(self.status, REQUEST)
@@ -307,7 +341,7 @@ class WebSession(BaseSession):
                 self.remote.passive = False
                 self.remote.read()
         except KlatchError:
-            self.error = None  # the request has nothing to save, and the next one tries again
+            self.error = None  # nothing is lost: serve the page, and let the next request renew the cookie
         else:
             self._is_key_confirmed = bool(self.remote.state)
 
@@ -318,7 +352,8 @@ class WebSession(BaseSession):
 
     def _get_data(self) -> SessionDict:
         if not self._is_loaded:
-            with self._loading:  # or a second thread's load would undo the first one's changes
+            # Two threads of a request may get here at once. A second load would undo the first thread's changes.
+            with self._loading:
                 if not self._is_loaded:
                     self.open()
         return self._data
@@ -337,10 +372,13 @@ class WebSession(BaseSession):
         return self._draw_key(lambda: secrets.token_urlsafe(32))
 
     def _decode(self, state: Fields, accesses: Accesses) -> dict[str, Any] | None:
-        if not state or not state["attributes"]:  # a replaced key may have lost even the signature
+        # In its grace period, an old key may find a session without any attributes, not even the signature.
+        if not state or not state["attributes"]:
             return None
         data = self._codec.decode(state["attributes"])
-        if data is None:  # leave another application's session alone
+        # The session was saved with another secret key, perhaps by another application. Forget its key, so that this
+        # request neither changes nor deletes it.
+        if data is None:
             self.remote = RemoteSession(self.config.get_client, None, self.remote.locks)
         return data
 
@@ -350,18 +388,25 @@ class WebSession(BaseSession):
 
 
 class WebBlock(LockedBlock):
+    """A locked block in Flask or Starlette."""
+
     session: WebSession
 
     def begin(self) -> None:
         session = self.session
         session._check_writable()
         if session.is_loaded and session.session_key and (session._needs_new_key() or session._logs_out()):
-            session._save(HTTPStatus.OK, ending=None)  # a new key is the one to lock, and a logout must not wait
+            # Save a login first, because the lock must be on the new key. Save a logout first too, because it must not
+            # wait for the lock.
+            session._save(HTTPStatus.OK, ending=None)
         super().begin()
 
 
 def origin(framework: str, method: str, route: str) -> Fields:
-    """Return the result of _origin. The nodes would take a question mark for the start of a query string."""
+    """Return the fields by which the nodes list a request's conflicts.
+
+    A question mark in the route is replaced, because the nodes would take it for the start of a query string.
+    """
     route = "/" + route.removeprefix("/").replace("?", "*")
     return {"framework": framework, "method": method, "route": route[:MAX_ROUTE_LENGTH]}
 
