@@ -72,6 +72,29 @@ test("of the calls that wait for room, the newest goes first", async (t) => {
   assert.deepEqual(order, [3, 2, 1]);
 });
 
+test("calls that wait for a lock do not go before a newer save", async (t) => {
+  const slow = [];
+  const node = await fakeNode(t, "a", { script: [problem(423, "session-locked"), (res) => slow.push(res)] });
+  const rig = await connect(t, [node]);
+  const calls = [rig.lock()];
+  await until(() => slow.length === 1);
+  calls.push(times(511, rig.read));
+  await until(() => slow.length === 512);
+
+  // The waiter is refused again. While it backs off, a read takes its place, and a save arrives.
+  const paused = new Promise((resolve) => (rig.onPause = resolve));
+  problem(423, "session-locked")(slow.shift());
+  calls.push(rig.read());
+  await paused;
+  await until(() => slow.length === 512);
+  calls.push(rig.save());
+  node.script = [ok];
+  slow.forEach(ok);
+  await Promise.all(calls);
+  const order = node.calls.slice(-2).map(({ url }) => url.split("?")[0]);
+  assert.deepEqual(order, ["/v1/session/save", "/v1/session/lock"]);
+});
+
 test("responses find their calls in any order", async (t) => {
   const replies = [];
   const node = await fakeNode(t, "a", { script: [(res, { body }) => replies.unshift(() => res.end(body))] });

@@ -18,13 +18,14 @@ class Attempt {
    * A `waiting` attempt may wait for a lock. One in the `background` goes before the calls, and does not keep the
    * process alive. An `anonymous` one needs no token, and so no socket. One that sets `bypassSocket` never takes it.
    */
-  constructor(request, { timeout, deadline = Infinity, waiting, background, anonymous, bypassSocket }) {
+  constructor(request, { timeout, callBegan, deadline = Infinity, waiting, background, anonymous, bypassSocket }) {
     this.request = request;
     this.waiting = waiting;
     this.background = background;
     this.anonymous = anonymous;
     this.bypassSocket = bypassSocket;
     this.timeout = timeout;
+    this.callBegan = callBegan;
     this.deadline = deadline;
     this.response = new Promise((resolve, reject) => {
       this.#resolve = resolve;

@@ -15,6 +15,7 @@ class Call {
   #cluster;
   #request;
   #mayRetry;
+  #began = performance.now();
   #deadline;
   #backoff = FIRST_BACKOFF_MS;
   #tried = new Set();
@@ -27,7 +28,7 @@ class Call {
     this.#cluster = cluster;
     this.#request = request;
     this.#mayRetry = mayRetry;
-    this.#deadline = performance.now() + timeout;
+    this.#deadline = this.#began + timeout;
     this.#waitLeft = waitingOperation(request) ? request.wait : 0;
   }
 
@@ -72,7 +73,8 @@ class Call {
     this.#tried.add(address);
     let response;
     try {
-      response = await address.send(request, { timeout: ATTEMPT_MS + wait, deadline: this.#deadline, waiting });
+      const options = { timeout: ATTEMPT_MS + wait, callBegan: this.#began, deadline: this.#deadline, waiting };
+      response = await address.send(request, options);
     } catch (error) {
       if (this.#partial) throw this.#partial;
       if (waiting && performance.now() >= this.#deadline - TIMER_ERROR_MS) throw this.#locked;

@@ -119,14 +119,18 @@ class Transport {
   }
 
   /**
-   * The call with the most time left goes first. In order of arrival, a node that is behind would spend its time on
-   * calls that are about to fail anyway, and new ones would grow old meanwhile (Maurer, "Fail at Scale", 2015).
+   * Queues an attempt until there is room for it. The newest call goes first. In order of arrival, a node that is behind
+   * would spend its time on calls that are about to fail anyway, and new ones would grow old meanwhile (Maurer, "Fail at
+   * Scale", 2015).
+   *
+   * The deadline would be the wrong order, because waiting for a lock extends it. One visitor's thousand requests that
+   * wait for his own locks would then go before all other users' saves.
    */
   #hold(attempt) {
     const held = attempt.background ? this.#heldBackground : this.#heldCalls;
     const send = AsyncResource.bind((channel) => start(attempt, channel)); // as part of the caller's trace
     const entry = { attempt, send };
-    held.splice(held.findLastIndex((other) => other.attempt.deadline < attempt.deadline) + 1, 0, entry);
+    held.splice(held.findLastIndex((other) => other.attempt.callBegan < attempt.callBegan) + 1, 0, entry);
     attempt.expect("connection", () => held.splice(held.indexOf(entry), 1));
     this.#sendHeld();
   }
