@@ -4,20 +4,21 @@ const { KlatchError } = require("../client/errors.js");
 const { equal, isModified, toAttributes, toWrites } = require("./attributes.js");
 const { restoreCookie } = require("./cookies.js");
 const { observerOf } = require("./observer.js");
+const { unlessEnded } = require("./response.js");
 
 const MAX_READS = 5;
 
 /** One call of `store.withLock`. docs/reference/clients.md#locking has its steps. */
 class Block {
   #req;
-  #res; // a socket may have none
+  #res; // undefined on a socket
   #visit;
   #onReload;
   #onError;
 
-  constructor({ req, res, visit }, { onReload, onError }) {
+  constructor({ req, res, visit, upgraded }, { onReload, onError }) {
     this.#req = req;
-    this.#res = res;
+    this.#res = upgraded ? undefined : res;
     this.#visit = visit;
     this.#onReload = onReload;
     this.#onError = onError;
@@ -52,8 +53,7 @@ class Block {
     // A third read is needed only if other code of this request changes the session during these calls.
     for (let reads = 0; reads < MAX_READS; reads++) {
       if (!visit.stored.exists) return;
-      const ongoing = this.#res?.writableEnded === false && !visit.upgraded;
-      const latest = await visit.readLocked(ongoing, this.#onError);
+      const latest = await visit.readLocked(unlessEnded(this.#res), this.#onError);
       this.#checkNotEnded();
       if (!visit.pending && !visit.regenerated) {
         if (!this.#hasEarlierChanges()) return this.#reload(latest);
@@ -136,7 +136,7 @@ class Block {
   #hasChanges() {
     const { stored, regenerated } = this.#visit;
     const known = stored.exists ? stored.attributes : {};
-    return Boolean(regenerated) || isModified(known, toAttributes(this.#req.session, known));
+    return regenerated || isModified(known, toAttributes(this.#req.session, known));
   }
 
   #checkNotEnded() {

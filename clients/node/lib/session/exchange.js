@@ -9,6 +9,7 @@ const { observe } = require("./observer.js");
 const { droppedError, isConflict, isDropped } = require("./races.js");
 const { watchRequest } = require("./request-end.js");
 const { holdResponse, useDictionaryMode } = require("./response.js");
+const { Progress, ResponseState } = require("./states.js");
 const { lifetimeOf } = require("./stored-session.js");
 
 // The session cookie is sent again only once this part of its lifetime has passed, and only if klatch has just
@@ -30,6 +31,7 @@ class Exchange {
   #req;
   #res;
   #visit;
+  #upgraded;
   #cookies;
   #began = performance.now();
   #initialId; // of the session with which the request began
@@ -39,19 +41,20 @@ class Exchange {
   #savedEarly = false; // before the end of a streamed response
   #renewsCookie = false;
 
-  constructor(config, { req, res, visit }, cookies) {
+  constructor(config, { req, res, visit, upgraded }, cookies) {
     this.#config = config;
     this.#req = req;
     this.#res = res;
     this.#visit = visit;
+    this.#upgraded = upgraded;
     this.#cookies = cookies;
   }
 
-  /** Returns the Session that klatch has under `id`, or null. */
+  /** Returns the Session that klatch has under `id`, or null. A request that has become a WebSocket takes no lock. */
   async load(id) {
     const { stored } = this.#visit;
     stored.id = id;
-    if (!this.#visit.upgraded && this.#config.locks(this.#req)) {
+    if (!this.#upgraded && this.#config.locks(this.#req)) {
       await this.#lock();
     } else {
       this.#unlockedMethod = this.#req.method;
@@ -78,7 +81,7 @@ class Exchange {
     this.#initialId = sessionID;
     this.#initialCookie = session.cookie.toJSON();
     this.#initialAttributes = exists ? attributes : {};
-    this.#visit.confirm = false;
+    this.#visit.response = ResponseState.OPEN;
     useDictionaryMode(this.#res);
     onHeaders(this.#res, () => this.#setCookies(onError));
     return holdResponse(this.#res, (output) => this.#prepareResponse(output), onError);
@@ -107,8 +110,7 @@ class Exchange {
     try {
       visit.continueAsGuest(this.#req, visit.canSetCookie);
       if (visit.canSetCookie) this.#req.session?.touch();
-      const isSettled = !visit.pending && !visit.failure && !visit.deferred;
-      if (isSettled && !this.#nextOperation(last) && !this.#needsRenewal()) {
+      if (visit.settled && !this.#nextOperation(last) && !this.#needsRenewal()) {
         if (release) visit.unlock(this);
         return null;
       }
@@ -154,7 +156,7 @@ class Exchange {
   #nextOperation(last) {
     const { session, sessionID } = this.#req;
     const { resave, saveUninitialized } = this.#config.options;
-    const { stored, saved, deferred } = this.#visit;
+    const { stored, deferred } = this.#visit;
     if (this.#destroys(last)) return "destroy";
     if (!session || typeof sessionID !== "string" || (stored.ended && stored.id === session.id)) return null;
     if (deferred) return "save";
@@ -164,7 +166,8 @@ class Exchange {
     if (!this.#isStored()) {
       return regenerated || isModified({}, attributes) || (saveUninitialized && !stored.replaced) ? "save" : null;
     }
-    const savesCookie = regenerated || this.#savedEarly || (resave && !saved);
+    const resaves = resave && !this.#visit.hasReached(Progress.ATTEMPTED);
+    const savesCookie = regenerated || this.#savedEarly || resaves;
     if (changedNames(stored.attributes, attributes).some((name) => savesCookie || name !== "cookie")) return "save";
     if (!savesCookie && sessionID !== this.#cookies.id) return null;
     const { idle, expires } = lifetimeOf(session, this.#config.ttl);
@@ -212,7 +215,8 @@ class Exchange {
     const { session, sessionID } = this.#req;
     if (!this.#visit.canSetCookie || !this.#isStored() || sessionID !== this.#cookies.id) return false;
     if (this.#visit.stored.conflicted) return false; // the cookie's options have not been saved
-    if (!this.#config.options.rolling && !(this.#visit.written && session.cookie.expires != null)) return false;
+    const written = this.#visit.hasReached(Progress.WRITTEN);
+    if (!this.#config.options.rolling && !(written && session.cookie.expires != null)) return false;
     const initial = this.#initialAttributes;
     const { cookie } = toAttributes({ cookie: session.cookie }, initial);
     const interval = (cookie.originalMaxAge || this.#config.ttl * 1000) * COOKIE_RENEWAL;
@@ -224,8 +228,7 @@ class Exchange {
   }
 
   #setCookies(onError) {
-    this.#visit.canSetCookie = false;
-    this.#visit.confirm = true;
+    this.#visit.response = ResponseState.RESPONDED;
     try {
       const lines = this.#cookiesToSet();
       if (lines.length > 0)
@@ -239,7 +242,7 @@ class Exchange {
   #cookiesToSet() {
     const cookies = this.#cookies;
     const { session, sessionID } = this.#req;
-    const { stored, failure, written, rotated } = this.#visit;
+    const { stored, failure } = this.#visit;
     if (isDropped(failure)) return [];
     const isNew = sessionID !== cookies.id;
     const valid = this.#isStored() && !stored.replaced && (isNew || !failure);
@@ -247,13 +250,13 @@ class Exchange {
     const setsId = safe && this.#optionsCallForCookie(isNew);
 
     const lines = setsId ? [cookies.setId(session.cookie, sessionID)] : [];
-    if (valid && (setsId || (written && !isNew))) {
+    if (valid && (setsId || (this.#visit.hasReached(Progress.WRITTEN) && !isNew))) {
       lines.push(cookies.setVersion(session.cookie, stored.version, setsId ? Date.now() : cookies.issuedAt));
     } else if (cookies.hasVersion && !stored.exists && !stored.replaced) {
       lines.push(cookies.deleteVersion(this.#initialCookie));
     }
     // A replaced cookie could not start a new session.
-    if (rotated && !setsId) lines.push(cookies.deleteId(this.#initialCookie));
+    if (this.#visit.hasReached(Progress.ROTATED) && !setsId) lines.push(cookies.deleteId(this.#initialCookie));
     return lines;
   }
 

@@ -234,4 +234,9 @@ function useDictionaryMode(res) {
   res.sendDate = sendDate;
 }
 
-module.exports = { holdResponse, useDictionaryMode };
+/** Returns the response if there is one and it has not ended, and otherwise undefined. */
+function unlessEnded(res) {
+  return res?.writableEnded === false ? res : undefined;
+}
+
+module.exports = { holdResponse, unlessEnded, useDictionaryMode };

@@ -17,7 +17,8 @@ const { importSessions } = require("./import.js");
 const { Reads, observe, unobserved } = require("./observer.js");
 const { lockMatcher } = require("./paths.js");
 const { droppedError, isConflict, isDropped, isLostRace } = require("./races.js");
-const { holdResponse } = require("./response.js");
+const { holdResponse, unlessEnded } = require("./response.js");
+const { ResponseState } = require("./states.js");
 const { StoredSession } = require("./stored-session.js");
 const { Turns } = require("./turns.js");
 const { userFinder, userName } = require("./users.js");
@@ -34,6 +35,7 @@ class WebRequest {
   req;
   res;
   visit;
+  upgraded = false;
   newReporter;
   turns;
   earlySave;
@@ -130,11 +132,12 @@ class KlatchStore extends expressSession.Store {
       if (!options.secret && !req.secret) return next(new Error("secret option required for sessions"));
       const cookies = new Cookies(req, options);
       const visit = this.#newVisit(cookies.id, cookies.id && cookies.version);
-      // Node.js sets req.upgrade only if it has handed over the socket, so a header alone cannot avoid a lock.
-      visit.upgraded = Boolean(req.upgrade) && req.method === "GET";
       const isRealResponse = "destroyed" in res || "stream" in res; // of HTTP/1 or HTTP/2
-      if (isRealResponse) return this.#serve(config, new WebRequest(req, res, visit), cookies, next);
-      this.#serveHandshake(stock, new WebRequest(req, undefined, visit), res, next);
+      const request = new WebRequest(req, isRealResponse ? res : undefined, visit);
+      // Node.js sets req.upgrade only if it has handed over the socket, so a header alone cannot avoid a lock.
+      request.upgraded = Boolean(req.upgrade) && req.method === "GET";
+      if (isRealResponse) return this.#serve(config, request, cookies, next);
+      this.#serveHandshake(stock, request, res, next);
     };
   }
 
@@ -156,7 +159,7 @@ class KlatchStore extends expressSession.Store {
       }
       process.nextTick(guard(next, this.#newReporter(request)), error);
     };
-    visit.canSetCookie = false;
+    visit.response = ResponseState.RESPONDED;
     this.#requests.set(req, request);
     this.#callAs(request, () => stock(req, standIn, proceed));
   }
@@ -331,7 +334,7 @@ class KlatchStore extends expressSession.Store {
 
   async #get(id, request = {}) {
     const { req, res, visit = this.#sideVisit(id) } = request;
-    const peek = () => visit.peek(id, res?.writableEnded === false);
+    const peek = () => visit.peek(id, unlessEnded(res));
     let stored = request.turns ? undefined : await peek();
     // A socket's next message must not reload the session under a block, not even one that began during that read.
     if (request.turns) stored = await this.#turnsOf(request).take(peek);
@@ -345,13 +348,13 @@ class KlatchStore extends expressSession.Store {
   }
 
   async #save({ id, visit, stored }, session) {
-    const { req, res, newReporter, savingEarly } = this.#requests.get(session.req) ?? {};
+    const { req, res, upgraded, newReporter, savingEarly } = this.#requests.get(session.req) ?? {};
     // Without the middleware, express-session sends the response while it saves. An error would reset the connection.
     const responding = visit.status && !visit.reads && !savingEarly && res?.writableEnded === false;
     // It also repeats a refused save below the error page.
     const wasRefused = !visit.reads && (visit.failure?.status === 409 || isLostRace(visit.failure));
     if (wasRefused && this.#caller?.res?.statusCode >= 400 && visit.hasFailed(session)) return;
-    const detached = !res || res.writableEnded || visit.upgraded || Boolean(req.ws); // express-ws never ends its response
+    const detached = !res || res.writableEnded || upgraded || Boolean(req.ws); // express-ws never ends its response
     const isCurrent = !detached && session === req.session;
     if (isCurrent && visit.continueAsGuest(req, !res.headersSent)) return visit.save(req.sessionID, req.session);
     // Only a response that is held can repeat a save. A route that accepts a WebSocket itself never sends one.
@@ -394,8 +397,8 @@ class KlatchStore extends expressSession.Store {
   /** Returns the function that gets the exception of a request's callback. A socket has no error handlers. */
   #newReporter(request) {
     if (!request) return undefined;
-    const { req, visit, newReporter } = request;
-    if (newReporter && !visit.upgraded && !req.ws) return newReporter();
+    const { req, upgraded, newReporter } = request;
+    if (newReporter && !upgraded && !req.ws) return newReporter();
     return (exception) => this.#config.onError(exception, req);
   }
 
@@ -453,8 +456,7 @@ class KlatchStore extends expressSession.Store {
       const started = res.headersSent;
       if (last) visit.status = status;
       visit.continueAsGuest(req, !started);
-      const isSettled = !visit.pending && !visit.failure && !visit.deferred && !visit.regenerated;
-      if (isSettled && !mustSave(!started && status < 400)) return null;
+      if (visit.settled && !visit.regenerated && !mustSave(!started && status < 400)) return null;
       return save(status, last, started);
     }
     // After a lost race, the cookie could overwrite that of a concurrent login, or name a session that was never

@@ -45,9 +45,8 @@ class StoredSession {
   unsaved = new Set(); // the names that the next save writes, which stay if a save is skipped, is dropped or fails
   conflicted = false; // the last save was dropped or refused
   lockError; // of a save that had lost its lock; later saves of these changes fail too
-  exists = false;
-  ended = false; // by this request
   replaced = false; // a concurrent login has given the browser a newer cookie
+  #state = "missing"; // "stored" once a read or write has succeeded; "ended" once this request has ended the session
   #client;
   #lastAccess;
   #snapshot;
@@ -58,6 +57,15 @@ class StoredSession {
     this.#client = client;
     this.id = id;
     this.version = version;
+  }
+
+  get exists() {
+    return this.#state === "stored";
+  }
+
+  /** Whether this request has ended the session. */
+  get ended() {
+    return this.#state === "ended";
   }
 
   get hasLock() {
@@ -100,7 +108,7 @@ class StoredSession {
   async read() {
     const response = await this.#find("GET", "/v1/session");
     if (response) this.#load(response.proof, response.body);
-    if (this.replaced && !this.attributes.cookie) this.exists = false; // a regenerate has left nothing behind
+    if (this.replaced && !this.attributes.cookie) this.#state = "missing"; // a regenerate has left nothing behind
   }
 
   /** Reads the session like a stock store: the idle timeout keeps running, and a replaced ID has no session. */
@@ -223,8 +231,7 @@ class StoredSession {
   }
 
   markEnded() {
-    this.exists = false;
-    this.ended = true;
+    this.#state = "ended";
     this.#forgetLock();
   }
 
@@ -317,8 +324,7 @@ class StoredSession {
     this.user = session.user;
     this.idle = session.idleSeconds;
     this.attributes = session.attributes;
-    this.exists = true;
-    this.ended = false;
+    this.#state = "stored";
     this.replaced = Boolean(session.replaced);
     this.#lastAccess = session.lastAccess;
   }

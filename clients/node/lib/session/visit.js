@@ -5,6 +5,7 @@ const { changedNames, isEmpty, isModified, toAttributes, toWrites } = require(".
 const { observerOf } = require("./observer.js");
 const { describeRequest } = require("./paths.js");
 const { isLostRace } = require("./races.js");
+const { Identity, Progress, ResponseState, Visitor } = require("./states.js");
 const { StoredSession, lifetimeOf } = require("./stored-session.js");
 
 const MAX_READ_NAMES = 1_000; // klatch limits the size of a snapshot
@@ -20,56 +21,81 @@ const CONNECTION_CLOSED =
 const DROPPED_AFTER_LOGOUT =
   "changes to a session were dropped, because the request has logged it out; call req.session.regenerate first";
 
-/** What one request, socket or background job does with its session. It picks the call for each operation. */
+/**
+ * What one request, socket or background job does with its session. The store passes each operation, such as a save or
+ * a `regenerate`, to the caller's Visit, which picks the call to the node. Operations run one at a time, in order.
+ */
 class Visit {
-  stored; // the session as it was last read or written
-  reads; // the Reads of that session, if the middleware observes them
-  status; // of the response, while that is what causes a save
-  onDryRun; // set while a block begins a save that need only be validated; it gets the result
-  pending = null; // settles when the operations in flight have ended
-  failure; // of the last operation
-  deferred; // the error of a save that has lost a race, but has reported success; see `save`
-  regenerated; // the session object that regenerate has replaced, until klatch has been told
-  saved = false; // save was called
-  written = false; // a call has changed the session
-  rotated = false; // klatch counts the ID in the browser's cookie as replaced
-  canSetCookie = true;
-  confirm = true; // writes wait for the other nodes, because no cookie carries their version
-  upgraded = false; // the request has become a WebSocket, so its response never ends
   #config;
-  #holders; // the Exchange on a locked path, and the running Blocks; undefined if there never was one
-  #overdue; // `{ holder, onError }`, once a holder's connection has been closed for too long
-  #locking; // settles when the call of readLocked has ended
-  #issuedIds = new Set();
-  #formerIds = new Set();
-  #loggedOut = false;
-  #hadUser = false;
-  #firstResponse; // the one that gives a new visitor the cookie
-  #atLogout; // the attributes when the request ended its own session, but kept req.session
+
+  // The session.
+  stored; // the StoredSession, as the request last read or wrote it
+  reads; // which of its attributes the application has read; undefined without store.middleware
+  #ids = new Map(); // "issued" for each new ID that this request has saved, "replaced" for each that it has regenerated
+
+  // The states. states.js has their meanings and transitions.
+  response = ResponseState.STOCK;
+  #progress = Progress.NONE;
+  #visitor = Visitor.GUEST;
+  #identity = new Identity();
+
+  // The operations.
+  pending = null; // a promise that resolves when all queued operations have ended; null if there are none
+  failure; // the error of the last operation, if it has failed
+  deferred; // the error of an explicit save that has lost a race, but has reported success; see `save`
+
+  // Two arguments of a save. They are fields because express-session's `save` and `set` cannot pass them on.
+  status; // the response's status, if the response causes the save
+  onDryRun; // if set, the node only validates the save, and this function gets the result
+
+  // The lock. Its holders are the Exchange of a locked path, and each running Block. Once the last holder has left, the
+  // next write releases the lock. Without any holder so far, the Map is undefined, and no write releases the lock:
+  // this Visit may have borrowed it from the calling request.
+  #holders; // maps each holder to undefined, or to its `onError` once its time is up; see `expire`
+  #locking; // a promise that resolves when `readLocked` has its response
 
   constructor(config, stored) {
     this.#config = config;
     this.stored = stored;
   }
 
+  get canSetCookie() {
+    return this.response !== ResponseState.RESPONDED;
+  }
+
+  /** Whether `req.session` has a new ID that the node does not know yet. */
+  get regenerated() {
+    return Boolean(this.#identity.oldSession);
+  }
+
+  /** Whether all operations have ended, and none has left an error for the response to report. */
+  get settled() {
+    return !this.pending && !this.failure && !this.deferred;
+  }
+
+  /** Reports whether the request has got as far as `progress` with saving. */
+  hasReached(progress) {
+    return this.#progress >= progress;
+  }
+
   /**
-   * Reads any session, after the operations in flight. An `ongoing` request still counts as having read its user, since
-   * it may have kept `req.user`. A socket starts afresh with each read.
+   * Reads the session with the given ID, after the queued operations. `res` is the caller's response, unless that has
+   * ended or the caller is a socket. Without it, the read counts as that of a new request.
    */
-  async peek(id, ongoing) {
+  async peek(id, res) {
     await this.pending;
-    const stored = this.#fork(id, ongoing);
+    const stored = this.#fork(id, res);
     if (!(id === this.stored.id && this.regenerated)) await stored.peek();
     return stored;
   }
 
   /**
-   * Returns the session's latest state, after locking it if necessary. `ongoing` is as in `peek`. Operations that begin
+   * Returns the session's latest state, after locking it if necessary. `res` is as in `peek`. Operations that begin
    * meanwhile are held back, because a save without the lock's token would wait for its own request.
    */
-  async readLocked(ongoing, onError) {
+  async readLocked(res, onError) {
     while (this.pending) await this.pending;
-    const stored = this.#fork(this.stored.id, ongoing);
+    const stored = this.#fork(this.stored.id, res);
     const read = stored.hasLock ? stored.peek() : stored.lock(onError);
     this.#locking = read.catch(() => {});
     try {
@@ -85,8 +111,8 @@ class Visit {
 
   /** Keeps the lock from being released while `holder` needs it. */
   addHolder(holder) {
-    this.#holders ??= new Set();
-    this.#holders.add(holder);
+    this.#holders ??= new Map();
+    this.#holders.set(holder, undefined);
   }
 
   /** Lets the next write release the lock, unless it has another holder. */
@@ -105,7 +131,7 @@ class Visit {
   /** Takes the lock from a holder whose connection has closed, as soon as no block or operation needs it. */
   async expire(holder, onError) {
     while (this.pending) await this.pending;
-    this.#overdue = { holder, onError };
+    if (this.#holders.has(holder)) this.#holders.set(holder, onError);
     this.#loseOverdueLock();
   }
 
@@ -113,7 +139,7 @@ class Visit {
   adopt(stored) {
     if (stored.id !== this.stored.id) this.stored.unlock();
     this.stored = stored;
-    this.#hadUser ||= Boolean(stored.user);
+    if (stored.user) this.#visitor = Visitor.USER;
     this.failure = undefined;
   }
 
@@ -129,12 +155,14 @@ class Visit {
     const state = this.#capture(session, stored ?? this.stored, detached);
     state.onDryRun = this.onDryRun;
     state.firstVisit = !stored;
-    if (state.firstVisit && !this.stored.exists) this.#firstResponse = session.req?.res;
+    if (state.firstVisit && !this.stored.exists && this.#visitor === Visitor.GUEST) this.#visitor = Visitor.NEW;
     const written = observerOf(session)?.takeWrites() ?? [];
     const isLocked = this.stored.hasLock || this.#holders?.size > 0;
-    this.saved = true;
+    this.#reach(Progress.ATTEMPTED);
     await this.#enqueue(async () => {
-      if (this.#formerIds.has(id)) throw new KlatchError(409, "session-gone", "the session has been regenerated");
+      if (this.#ids.get(id) === "replaced") {
+        throw new KlatchError(409, "session-gone", "the session has been regenerated");
+      }
       if (stored?.id !== id) stored = this.stored;
       if (detached) stored.forgetSaves();
       for (const name of written) stored.unsaved.add(name);
@@ -183,9 +211,9 @@ class Visit {
     return this.#enqueue(async () => {
       if (this.stored.exists && this.stored.id !== sessionID && !this.regenerated) return generate(); // never saved
       try {
-        if (this.stored.exists && (!willSave || this.#loggedOut)) await this.#delete(this.stored);
+        if (this.stored.exists && (!willSave || this.#identity.userRemoved)) await this.#delete(this.stored);
       } finally {
-        this.regenerated = session ?? {};
+        this.#identity.onRegenerated(session ?? {});
         generate();
       }
     });
@@ -195,7 +223,7 @@ class Visit {
   noteLogout(session) {
     this.stored.markEnded();
     this.deferred = undefined;
-    this.#atLogout = session && toAttributes(session);
+    this.#identity.onRevoked(session && toAttributes(session));
   }
 
   /**
@@ -203,17 +231,17 @@ class Visit {
    * reports whether it did. That waits for a save, because a login may yet copy the whole of the old session.
    */
   continueAsGuest(req, canSetCookie) {
-    if (!this.#atLogout || !this.stored.ended || req.session?.id !== this.stored.id) return false;
+    const { revokedAttributes } = this.#identity;
+    if (!revokedAttributes || !this.stored.ended || req.session?.id !== this.stored.id) return false;
     const current = toAttributes(req.session);
-    const names = changedNames(this.#atLogout, current).filter((name) => name !== "cookie");
+    const names = changedNames(revokedAttributes, current).filter((name) => name !== "cookie");
     const { attributes } = toWrites(names, current);
     if (isEmpty(attributes)) return false;
     if (!canSetCookie || this.#config.userOf(attributes)) {
       this.#config.warn(DROPPED_AFTER_LOGOUT);
       return false;
     }
-    this.#atLogout = undefined;
-    this.regenerated = req.session;
+    this.#identity.onRegenerated(req.session);
     req.sessionStore.generate(req);
     Object.assign(req.session, attributes);
     return true;
@@ -227,15 +255,25 @@ class Visit {
   }
 
   #loseOverdueLock() {
-    const { holder, onError } = this.#overdue ?? {};
-    if (this.#holders.size === 1 && this.#holders.has(holder)) this.stored.loseLock(CONNECTION_CLOSED, onError);
+    const [onError] = this.#holders.values();
+    if (this.#holders.size === 1 && onError) this.stored.loseLock(CONNECTION_CLOSED, onError);
   }
 
-  #fork(id, ongoing) {
+  #reach(progress) {
+    this.#progress = Math.max(this.#progress, progress);
+  }
+
+  /** Whether a write must wait until the other nodes have confirmed it. */
+  get #confirm() {
+    return this.response !== ResponseState.OPEN;
+  }
+
+  /** Returns a StoredSession for another read by this request. `res` is as in `peek`. */
+  #fork(id, res) {
     const stored = this.stored.fork(id);
-    // Without the proof, klatch would take a reload by the visitor's first request for the visitor's return.
-    const needsProof = this.#hadUser || this.#firstResponse?.headersSent === false;
-    if (id === this.stored.id && ongoing && needsProof) stored.proof = this.stored.proof;
+    if (id !== this.stored.id || !res) return stored;
+    const needsProof = this.#visitor === Visitor.USER || (this.#visitor === Visitor.NEW && !res.headersSent);
+    if (needsProof) stored.proof = this.stored.proof;
     return stored;
   }
 
@@ -265,7 +303,7 @@ class Visit {
   }
 
   /** Saves a session under the ID that it has. */
-  async #update(stored, state, clear = Boolean(this.regenerated)) {
+  async #update(stored, state, clear = this.regenerated) {
     const { attributes, report, user, idle, expires } = state;
     const passive = expires === stored.expires;
     if (idle <= 0 && !passive) return this.#delete(stored);
@@ -290,10 +328,10 @@ class Visit {
     }
     if (!passive && idle !== stored.idle) change.idle = idle;
     if (binds) Object.assign(change, { user, keepSecret: true });
-    if (binds && userChanged && !this.#issuedIds.has(stored.id)) this.#config.warn(FIXATION);
-    const query = { passive, confirm: this.confirm, release: this.#holders?.size === 0 };
+    if (binds && userChanged && this.#ids.get(stored.id) !== "issued") this.#config.warn(FIXATION);
+    const query = { passive, confirm: this.#confirm, release: this.#holders?.size === 0 };
     if (endsLogin && !user) {
-      this.#loggedOut = true;
+      this.#identity.onUserRemoved();
       await stored.unbind(attributes, change, report, query);
     } else if (onlyBookkeeping) {
       await stored.saveBookkeeping(attributes, change, report, query);
@@ -311,15 +349,15 @@ class Visit {
     if (regenerated && stored.exists && (idle <= 0 || (stored.user && !user))) await this.#delete(stored);
     if (idle <= 0) return new StoredSession(this.#config.client, id).delete();
 
-    this.#issuedIds.add(id);
+    this.#ids.set(id, "issued");
     const rotates = stored.exists ? regenerated : user && oldId && oldId !== id && this.canSetCookie;
     if (rotates) {
       try {
         const fields = this.#rotation(state, logoutOthers);
         // A copy has only what the request has put there, so it must inherit nothing that others have added.
         const report = fields.clear ? state.report : { ...state.report, listed: "values" };
-        await stored.rotate(id, attributes, fields, report, { confirm: this.confirm });
-        this.rotated = true;
+        await stored.rotate(id, attributes, fields, report, { confirm: this.#confirm });
+        this.#reach(Progress.ROTATED);
       } catch (error) {
         if (error.code === "session-logged-out" && !isModified({}, attributes)) return; // a second logout
         if (!user && error.status !== 409) await this.#delete(stored); // the regenerate may be a logout
@@ -327,19 +365,20 @@ class Visit {
       }
     } else {
       // The browser's dead cookie lets klatch refuse a session whose cookie would overwrite that of a login.
-      const namesOld = !this.confirm && !regenerated && !stored.exists && oldId !== id;
+      const namesOld = this.response === ResponseState.OPEN && !regenerated && !stored.exists && oldId !== id;
       await this.#create(id, state, namesOld ? oldId : undefined);
     }
-    if (regenerated && oldId !== id) this.#formerIds.add(oldId);
-    this.#loggedOut = false;
+    if (regenerated && oldId !== id) this.#ids.set(oldId, "replaced");
+    this.#identity.onSavedUnderNewId();
     this.#didWrite(this.stored, state.expires);
   }
 
   /** Requests in flight can save after a login only if it has copied the session, as with keepSessionInfo. */
   #rotation({ attributes, user, idle, cookie }, logoutOthers) {
     if (!user) return { idle, clear: true, login: true };
-    const copied = this.stored.exists && cookie === this.regenerated.cookie;
-    const writtenBefore = observerOf(this.regenerated)?.written ?? [];
+    const { oldSession } = this.#identity;
+    const copied = this.stored.exists && cookie === oldSession.cookie;
+    const writtenBefore = observerOf(oldSession)?.written ?? [];
     const names = [...Object.keys(this.stored.attributes), ...writtenBefore, ...this.stored.unsaved];
     const rest = copied ? { delete: toWrites(new Set(names), attributes).delete } : { clear: true };
     return { idle, ...rest, ...(logoutOthers && user === this.stored.user ? {} : { user }), logoutOthers };
@@ -349,7 +388,7 @@ class Visit {
     let stored = new StoredSession(this.#config.client, oldId);
     stored.proof = this.stored.proof;
     const firstVisit = state.firstVisit && !this.regenerated; // a regenerate may be a login
-    const options = { confirm: this.confirm, firstVisit, report: state.report };
+    const options = { confirm: this.#confirm, firstVisit, report: state.report };
     try {
       await stored.create(id, state.attributes, { user: state.user, idle: state.idle }, options);
     } catch (error) {
@@ -382,14 +421,14 @@ class Visit {
 
   async #delete(stored) {
     await stored.delete();
-    this.regenerated = undefined;
+    this.#identity.onWrittenOrDeleted();
     this.deferred = undefined;
   }
 
   #didWrite(stored, expires) {
     if (!stored.conflicted) stored.expires = expires;
-    this.regenerated = undefined;
-    this.written = true;
+    this.#identity.onWrittenOrDeleted();
+    this.#reach(Progress.WRITTEN);
   }
 }
 
