@@ -5,11 +5,13 @@
 // - client/ is the connection to the cluster, as specified in docs/reference/clients.md. It finds the nodes, and sends
 //   and retries calls. It imports nothing from session/ or from Express. Start with client/client.js.
 // - session/ is the store for express-session, which makes its calls through that client. Start with session/store.js.
+//   It passes each operation to the Visit of the calling request, which picks the call that StoredSession then makes.
+//   With store.middleware, an Exchange ties the Visit to the HTTP response.
 //
 // Garbage collection
 //
 // V8 frees young objects almost for free, but not those that an old object refers to, even a dead one. A single such
-// reference to a request promotes all that belongs to it, about 13 KB, which then waits for a full collection. On
+// reference to a request promotes all that belongs to it, up to 13 KB, which then waits for a full collection. On
 // Node.js 24, each of the following is enough for that, so code that runs for every request avoids all four.
 // test/promotion.test.js fails if one of them returns.
 //

@@ -10,9 +10,9 @@ const { Transport } = require("./transport.js");
 const PROBE_MS = 3_000;
 
 const STATES = ["ready", "unknown", "not-ready", "unreachable"]; // the best first
-const REJECTIONS = [401, 403, 421]; // of the token or the host
+const REJECTIONS = [401, 403, 421]; // the node rejects the token or the Host header, or is not the expected node
 
-/** A busy socket had no room for a probe, which says nothing about the node's readiness. */
+/** The node has refused a probe because its WebSocket has too many requests in flight. It may well be ready. */
 class NoRoomError extends Error {}
 
 /** An IP address with a port: what is known about it, and the connections to it. */
@@ -36,7 +36,10 @@ class Address {
     this.#transport = new Transport(target, this.endpoint, settings, (cause) => onRefusal(this, cause));
   }
 
-  /** Whether the address may get calls, and so the token. */
+  /**
+   * Whether the address may get calls, which carry the token. A learned address may lead to some other service, so it
+   * must be verified first; see docs/reference/clients.md#trusting-a-learned-address.
+   */
   get usable() {
     return !this.learned || this.#verified;
   }
@@ -83,7 +86,8 @@ class Address {
     if (REJECTIONS.includes(response.status)) this.#distrust();
     if (!this.learned) {
       this.#transport.closeIdle();
-      if (!this.suspect) this.#reconnect(); // so at most once between two probes
+      // Behind a load balancer, a new connection may reach a better node. Try that only once between two probes.
+      if (!this.suspect) this.#reconnect();
     }
     this.suspect = true;
     throw new Error(problemOf(response).detail);
@@ -106,12 +110,13 @@ class Address {
         this.#reconnect();
       }
     } catch (error) {
-      if (this.#closed) return; // that has ended the probe
+      if (this.#closed) return; // closing the address has canceled the probe
       if (error instanceof NoRoomError) return;
       this.state = "unreachable";
       this.cause = error.message;
       this.#distrust();
-      this.#transport.cancelWaiters(error); // to them, a hung node looks like a lock that is still held
+      // Attempts that wait for a lock cannot tell a hung node from a lock that is still held. End them, so they retry.
+      this.#transport.cancelWaiters(error);
       this.#reconnect();
     }
     this.suspect = false;
@@ -130,8 +135,9 @@ class Address {
   }
 
   /**
-   * Replaces the socket if a new connection does better, as when a load balancer picks another node. A node that is
-   * only slow or not ready thus keeps its socket, and serves what it can.
+   * Probes on a new connection, which a load balancer may pass to another node. That connection replaces the WebSocket
+   * if its node is ready, or if the old node is unreachable. Otherwise the old socket stays, because a node that is
+   * slow or not ready can still serve some calls.
    */
   async #reconnect() {
     if (this.#reconnecting || !this.#transport.hasSocket) return;
@@ -169,7 +175,10 @@ class Address {
     return !["overloaded", "session-corrupt", "store-partial"].includes(code);
   }
 
-  /** Handles a sign that the process behind the address has gone. */
+  /**
+   * Called when another process may have taken over the address. If the address is a learned one, it gets no calls
+   * until it has been verified again.
+   */
   #distrust() {
     this.#verified = false;
     this.#transport.closeIdle();

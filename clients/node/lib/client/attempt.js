@@ -15,8 +15,12 @@ class Attempt {
   #withdraw;
 
   /**
-   * A `waiting` attempt may wait for a lock. One in the `background` goes before the calls, and does not keep the
-   * process alive. An `anonymous` one needs no token, and so no socket. One that sets `bypassSocket` never takes it.
+   * `timeout` limits each step of this attempt. `callBegan` and `deadline` are those of its call.
+   *
+   * A `waiting` attempt asks the node to wait for a session's lock. A `background` attempt is a probe or a request for
+   * the list of members: it is sent before any calls, and does not keep the process alive. An `anonymous` attempt has
+   * no token, so it can go as an HTTP request if there is no WebSocket. With `bypassSocket`, it does so even if there
+   * is one.
    */
   constructor(request, { timeout, callBegan, deadline = Infinity, waiting, background, anonymous, bypassSocket }) {
     this.request = request;
@@ -34,8 +38,11 @@ class Attempt {
   }
 
   /**
-   * Begins to wait for a "connection" or a "response". If the attempt is canceled meanwhile, it calls `withdraw`. Each
-   * has the full timeout, or else a slow node would get requests that have no time left, and serve them in vain.
+   * Starts the timer for the attempt's next step, which is to get a "connection" or a "response". If the attempt times
+   * out or is canceled during that step, it calls `withdraw`.
+   *
+   * Each step has the full timeout. With one limit for both, a request that has waited long for its connection would be
+   * sent with no time left, and an overloaded node would serve it in vain.
    */
   expect(what, withdraw) {
     const ms = Math.max(1, Math.min(this.timeout, this.deadline - performance.now()));
@@ -72,13 +79,15 @@ function parseJson(text) {
   try {
     return text ? JSON.parse(text) : undefined;
   } catch {
-    return undefined; // as from a load balancer; the caller reports the status
+    return undefined; // for example a load balancer's error page; the caller reports the status
   }
 }
 
 /**
- * Calls `expire` after `ms`, unless the returned function is called first. The last part of the time has its own timer,
- * so that an event loop that was blocked reads its sockets before it blames a node.
+ * Calls `expire` after `ms`, unless the returned function is called first.
+ *
+ * If the application blocks the event loop, a timer can fire although the response has long been waiting in the socket.
+ * So the last part of the time has a second timer, and the loop reads its sockets between the two.
  */
 function startTimer(ms, expire, { ref }) {
   const grace = Math.min(GRACE_MS, ms / 2);

@@ -8,7 +8,7 @@ const FIRST_BACKOFF_MS = 50;
 const MAX_BACKOFF_MS = 1_000;
 const TIMER_ERROR_MS = 2; // how early a timer can fire, because it counts whole milliseconds
 
-/** The attempts of one call. */
+/** One call of the API. It makes attempts until one succeeds, or the call must fail; see docs/reference/clients.md. */
 class Call {
   retries = 0;
   timedOut = false;
@@ -19,9 +19,9 @@ class Call {
   #deadline;
   #backoff = FIRST_BACKOFF_MS;
   #tried = new Set();
-  #cause; // of the last attempt's failure
-  #partial; // the error, once a node has missed a server of the store
-  #locked; // the error of the last response with 423
+  #cause; // why the last attempt has failed; undefined if it has only found the session locked
+  #partial; // the `store-partial` error, once a node has failed to reach a server of the store
+  #locked; // the error of the last attempt that has found the session locked (423)
   #waitLeft;
 
   constructor(cluster, request, timeout, mayRetry) {
@@ -52,7 +52,8 @@ class Call {
     if (this.#partial && !address) throw this.#partial;
     this.timedOut = performance.now() >= this.#deadline;
     if (!this.timedOut && !this.#failsFast(address)) return address;
-    if (this.timedOut && this.#locked && !this.#cause) throw this.#locked; // the deadline has ended the wait
+    // The time ran out while the call was waiting for a lock. Report the lock, and not an outage.
+    if (this.timedOut && this.#locked && !this.#cause) throw this.#locked;
     const cause = this.#cause ?? (this.#cluster.problems().join("; ") || "no response in time");
     throw this.#partial ?? new KlatchError(503, "unavailable", `no node is available: ${cause}`);
   }
@@ -65,7 +66,8 @@ class Call {
   /** Returns the successful response, or nothing if the call goes on. */
   async #attempt(address) {
     const began = performance.now();
-    // After a failure, an ordinary attempt comes first, because a hung node looks like one that waits.
+    // An attempt waits for the lock only right after a 423. After a failure, it must get a prompt response first,
+    // because a hung node looks like one that is waiting for the lock.
     const waiting = Boolean(this.#locked) && !this.#cause && address.canWait;
     const wait = waiting ? Math.min(this.#waitLeft, this.#deadline - began) : 0;
     const request = encode(this.#request, wait);
@@ -87,7 +89,8 @@ class Call {
     this.#cause = `${address}: ${problem.detail}`;
     if (problem.clusterWide) throw errorOf(problem);
     if (problem.code === "store-partial" && !this.#partial) {
-      this.#partial = errorOf(problem); // another node may reach that server
+      // Try one other node, which may still reach that server. Skip this node's other addresses.
+      this.#partial = errorOf(problem);
       for (const other of this.#cluster.addresses) if (other.id && other.id === address.id) this.#tried.add(other);
     } else if (problem.status === 423) {
       this.#tried.delete(address);
@@ -100,7 +103,10 @@ class Call {
     }
   }
 
-  /** Handles 423. Only such attempts use up the waiting time, so that a waiter survives the loss of its node. */
+  /**
+   * Prepares the next attempt after a 423, or throws if the call has waited long enough for the lock. Only attempts
+   * that end with 423 use up the waiting time. So if a node fails during the wait, the call can still wait on another.
+   */
   async #prepareWait(problem, began) {
     this.#cause = undefined;
     if (performance.now() - began >= this.#waitLeft) throw errorOf(problem);

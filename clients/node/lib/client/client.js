@@ -8,9 +8,11 @@ const { Call } = require("./call.js");
 const { Cluster } = require("./cluster.js");
 const { KlatchError, checkOption, isFailure } = require("./errors.js");
 
-const LOCK_WAIT_MS = 13_000; // outlasts the lock of a holder that has died, which then costs a delay but no error
+// How long a call waits for a session's lock. If a server dies while it holds a lock, that lock expires within this
+// time, so the user's next request is delayed, but does not fail.
+const LOCK_WAIT_MS = 13_000;
 const PARTIAL_MS = 60_000; // how long a partial outage of the store is assumed to last
-const RECOVERY_MS = 10_000; // without a failure, after which a success is logged
+const RECOVERY_MS = 10_000; // how long no call must have failed before the log says that calls succeed again
 const WARNING_PERIOD_MS = 60_000;
 const MAX_WARNINGS = 10; // in each period
 
@@ -20,10 +22,10 @@ class Client {
   #settings;
   #counters = { calls: 0, retries: 0, failures: 0 };
   #partialUntil = 0;
-  #lastFailure; // undefined unless the log says that calls fail
-  #lastWrite = -Infinity; // that succeeded
+  #lastFailure; // when a call last failed; undefined again once the recovery has been logged
+  #lastWrite = -Infinity; // when a write last succeeded
   #writesFailUntil = 0;
-  #warnings = new Set(); // logged in this period
+  #warnings = new Set(); // the texts that have been logged in this period
   #warningPeriodEnd = 0;
 
   constructor(options) {
@@ -37,14 +39,15 @@ class Client {
   }
 
   /**
-   * Sends a request until a node decides it, so the request must be idempotent. Returns the response's `proof` and
-   * `body`, or throws a KlatchError.
+   * Makes a call: it sends the request, and retries it on any node until it succeeds, is refused, or times out. The
+   * request must therefore be idempotent. Returns the response's `proof` and `body`, or throws a KlatchError.
    *
    * Calls with the same `affinity` prefer the same node, which then has the session cached. `wait` is how many
    * milliseconds a lock, save or rotation may wait for the session's lock. A `logout` is attempted even in an outage.
    */
   async call(method, path, { headers = {}, body, affinity = "", wait = LOCK_WAIT_MS, logout = false } = {}) {
-    for (const name of Object.keys(headers)) validateHeaderValue(name, headers[name]); // or the nodes would be blamed
+    // Reject an invalid header here. Inside an attempt, the error would look like a failure of the node.
+    for (const name of Object.keys(headers)) validateHeaderValue(name, headers[name]);
     const began = performance.now();
     const write = method !== "GET";
     const mayRetry = () => !write || logout || performance.now() >= this.#writesFailUntil;
@@ -104,6 +107,10 @@ class Client {
     }
   }
 
+  /**
+   * If a write has timed out and none has succeeded meanwhile, the store is probably down. Further writes then get only
+   * one attempt each, so that requests do not pile up; see docs/reference/clients.md#failing-fast.
+   */
   #recordFailedWrite(call, began) {
     const now = performance.now();
     if (now < this.#writesFailUntil || (call.timedOut && this.#lastWrite < began)) {

@@ -7,16 +7,23 @@ const { Address, endpointOf, textOf } = require("./address.js");
 const { inBackground } = require("./context.js");
 
 const ROUND_MS = 2_000;
-const STALE_MS = 10_000; // without any result, after which an outage is no longer assumed
+// After this long without any result of a probe, the process has probably been suspended. Its earlier results then no
+// longer prove an outage.
+const STALE_MS = 10_000;
 
-/** The addresses of a cluster. It resolves, probes and discovers them in the background. */
+/**
+ * The addresses of a cluster's nodes. Every two seconds, a round in the background resolves host names, probes each
+ * address, and asks a node for the list of members; see docs/reference/clients.md#addresses.
+ *
+ * A target is a host to resolve, with a port. It comes from a URL in the option `nodes`, or from the list of members.
+ */
 class Cluster {
   addresses = [];
   #settings;
-  #configured; // targets, from the URLs
-  #learned = []; // targets, from the list of members
+  #configured; // the targets from the option `nodes`
+  #learned = []; // the targets from the list of members
   #inFlight = new Set(); // the targets and addresses whose lookup or probe is running
-  #checked = new WeakSet(); // those that have had one
+  #checked = new WeakSet(); // the targets and addresses whose first lookup or probe has ended
   #discoveryDue = false;
   #announced = false;
   #mismatchLogged = false;
@@ -40,7 +47,7 @@ class Cluster {
     return this.addresses.some((address) => address.ready);
   }
 
-  /** Whether no address has been ready for the timeout. */
+  /** Whether no address has been ready for as long as the option `timeout`. Calls then fail fast. */
   get down() {
     const now = performance.now();
     return now - this.#downSince >= this.#settings.timeout && now - this.#lastResult < STALE_MS;
@@ -53,7 +60,9 @@ class Cluster {
     return sortAddresses(reachable.length > 0 ? reachable : usable, key);
   }
 
-  /** Restarts the time until `down`, because a node may have returned before its next probe. */
+  /**
+   * Records that a call has succeeded. A node is back, even if no probe has seen it yet, so calls stop failing fast.
+   */
   callSucceeded() {
     this.#downSince = Math.max(this.#downSince, performance.now());
   }
@@ -70,7 +79,8 @@ class Cluster {
   /** Starts a round of lookups and probes. */
   refresh() {
     this.#discoveryDue = this.#settings.discovery;
-    this.#trackOutage(performance.now()); // a lookup may hang for longer than the timeout
+    // Do not wait for a probe's result to notice an outage: if a DNS lookup hangs, there is no address to probe.
+    this.#trackOutage(performance.now());
     for (const target of [...this.#configured, ...this.#learned]) this.#start(target, this.#resolve);
     for (const address of this.addresses) this.#start(address, this.#probe);
   }
@@ -86,7 +96,8 @@ class Cluster {
     for (const address of this.addresses) address.close();
   }
 
-  // All clients of a process have their rounds together, which leaves a pause in which the process can exit.
+  // Rounds start at multiples of ROUND_MS, so all clients in a process have theirs together. A lookup or a TCP
+  // handshake in flight keeps the process alive, so staggered rounds might never leave it a moment to exit.
   #schedule() {
     const now = performance.now();
     const next = (Math.round(now / ROUND_MS) + 1) * ROUND_MS;
@@ -99,7 +110,8 @@ class Cluster {
   async #start(subject, step) {
     if (this.#closed || this.#inFlight.has(subject)) return;
     this.#inFlight.add(subject);
-    await inBackground(() => step.call(this, subject)); // tracing may have been set up after the client
+    // Suppress tracing for each step anew, because the application may have set up OpenTelemetry after this client.
+    await inBackground(() => step.call(this, subject));
     this.#inFlight.delete(subject);
     this.#checked.add(subject);
     this.#announce();
@@ -124,7 +136,8 @@ class Cluster {
     this.#trackOutage(began);
     if (this.#announced && address.ready !== wasReady) this.#logChange(address);
     this.#checkCluster();
-    // The first of the best addresses to respond lists the members, so that a slow one delays nothing.
+    // Each round asks one node for the members. Among the healthiest addresses, it takes the first whose probe has
+    // ended, so that a slow node does not delay discovery.
     if (this.#discoveryDue && this.#isBestSource(address)) await this.#discover(address);
   }
 
@@ -139,7 +152,8 @@ class Cluster {
       const listed = (await source.members()).flatMap((member) => targetOfMember(member, source.target) ?? []);
       this.#learned = listed.map((target) => this.#learned.find(({ key }) => key === target.key) ?? target);
     } catch {
-      this.#discoveryDue = true; // the last list stays, and calls report a rejected token
+      // Keep the last list, and let another address try. If the token was rejected, the next call reports that.
+      this.#discoveryDue = true;
       return;
     }
     this.#updateAddresses();
@@ -170,6 +184,7 @@ class Cluster {
     this.#lastResult = now;
   }
 
+  /** Logs the ready nodes once, when every configured URL and every address has had its first lookup or probe. */
   #announce() {
     if (this.#announced || this.#closed) return;
     if (![...this.#configured, ...this.addresses].every((subject) => this.#checked.has(subject))) return;
@@ -207,7 +222,7 @@ class Cluster {
   }
 }
 
-/** Returns a target: a host to resolve, and how to talk to its addresses. `host` is the value of the Host header. */
+/** Returns the target for a URL. `host` is for the Host header, and `serverName` for checking the certificate. */
 function targetOfUrl(url) {
   const hostname = url.hostname.replace(/^\[|\]$/g, "");
   const path = url.pathname.replace(/\/+$/, "");
@@ -224,7 +239,10 @@ function targetOfUrl(url) {
   };
 }
 
-/** Returns nothing for a malformed member, so that one node's wrong setting does not hide the others. */
+/**
+ * Returns the target for a member that the target `source` has listed. For a malformed member it returns undefined, so
+ * that one node's wrong setting does not hide the other nodes.
+ */
 function targetOfMember({ name, id, address, serverName, host }, source) {
   const url = `${source.protocol}//${address}`;
   if (!textOf(id) || !textOf(address) || !URL.canParse(url)) return;
@@ -235,7 +253,10 @@ function targetOfMember({ name, id, address, serverName, host }, source) {
   return { ...target, key, learned: true, name: textOf(name), id, host, path: "", serverName };
 }
 
-/** Sorts by health, then this host first, then by rendezvous hash, then learned first. */
+/**
+ * Sorts addresses, the best first: by health, then those on this host, then by the rendezvous hash of `key`, and then
+ * learned before configured ones. docs/reference/clients.md#choosing-an-address has the reasons.
+ */
 function sortAddresses(addresses, key) {
   if (addresses.length < 2) return addresses;
   const scores = new Map(addresses.map((address) => [address, hash("sha256", (address.id ?? address.endpoint) + key)]));

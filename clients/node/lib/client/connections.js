@@ -7,19 +7,21 @@ const tls = require("node:tls");
 const { WebSocket } = require("ws");
 const { TimeoutError, startTimer } = require("./attempt.js");
 
-const MAX_CALLS = 64; // not counting those that wait for a lock
-const MAX_BACKGROUND_BYTES = 1 << 20; // of a response, because a probe may reach any service
+const MAX_CALLS = 64; // the limit of attempts in flight, not counting probes and those that wait for a lock
+const MAX_BACKGROUND_BYTES = 1 << 20; // limits a probe's response, which may come from some other service
 const IDLE_MS = 30_000;
 const CLOSE_MS = 1_000; // for a WebSocket's closing handshake
 
+// A dial opens a connection, including its TLS handshake. docs/reference/clients.md#dials explains these limits.
 const MAX_DIALS = 2;
 const LONG_DIAL_MS = 10_000;
 const SHORT_DIAL_MS = 3_000;
-const SLOW_DIAL_MS = 100; // longer than the fastest dial, which shows that the node is short of CPU time
-const PAUSE_MS = 10_000; // for which a slow dial keeps its place
-const MIN_CALLS = 4; // in flight, below which no pause delays a dial
+const SLOW_DIAL_MS = 100; // a dial is slow if it takes this much longer than the fastest; the node is then overloaded
+const PAUSE_MS = 10_000; // how long a slow dial still counts toward MAX_DIALS after it has ended
+const MIN_CALLS = 4; // with fewer attempts in flight than this, slow dials that have ended do not count
 
-// A TCP handshake keeps the process alive in spite of unref, so those of one round of probes end before the next round.
+// A TCP handshake keeps the process alive in spite of unref. So a probe gives up on its handshake before the next round
+// of probes begins, or a process whose node is unreachable could never exit.
 const BACKGROUND_CONNECT_MS = 1_500;
 
 /** A connection was open, but did not become a WebSocket. `response` is set if there was one. */
@@ -44,7 +46,7 @@ class Connections {
   #calls = 0;
   #dials = new Map(); // the time limit of each request that is opening a connection or a WebSocket
   #fastestDial = Infinity;
-  #pauses = []; // when those of the last slow dials end
+  #pauses = []; // for each of the last slow dials, the time until which it counts toward MAX_DIALS
 
   /** Calls `onChange` when `canDial` or `hasRoom` may have changed. */
   constructor(target, endpoint, { token, secureContext }, onChange) {
@@ -100,7 +102,8 @@ class Connections {
     }
     this.#whenConnected(req, () => {
       if (!req.reusedSocket) this.#pauseIfSlow(performance.now() - began);
-      // The agent keeps a connection only after a response. So if the attempt has given up, the dial includes that.
+      // If the attempt has timed out meanwhile, its request is still sent, because the agent keeps a connection only
+      // after a response. Until that response, the request goes on counting as a dial, with a dial's time limit.
       if (attempt.ended) return;
       awaitResponse(req, attempt);
       if (this.#dials.delete(req)) this.#onChange();
@@ -125,7 +128,8 @@ class Connections {
     request.on("close", () => setImmediate(this.#onChange));
     const fail = (error) => {
       if (response) return done(new UpgradeError(`status ${response.statusCode}`, response));
-      // Silence usually means a hung node. But if the connection has just served a probe, a proxy may be the cause.
+      // An UpgradeError makes the client fall back on HTTP. A timeout usually means a hung node, where that would not
+      // help. But if this connection has just served a probe, the cause may be a proxy that ignores upgrades.
       const reached = timeout ? request.reusedSocket : connected;
       const cause = timeout ?? error;
       done(reached ? new UpgradeError(cause.message) : cause);
@@ -157,7 +161,7 @@ class Connections {
     const expire = () => {
       if (!this.#dials.has(req)) return;
       onTimeout(new TimeoutError("no connection in time"));
-      req.destroy(); // given the error, the agent would forget the TLS session
+      req.destroy(); // without an error, because the agent would otherwise forget the TLS session
     };
     const stopTimer = startTimer(limit, expire, { ref: false });
     req.on("close", () => {
@@ -182,8 +186,9 @@ class Connections {
 }
 
 /**
- * A call that has waited in a backlog may reach its deadline just after it was sent. Its connection is healthy, and a
- * new one would cost the node a handshake. So the request still gets an attempt's full time to finish.
+ * Starts the timer for an HTTP request's response. A call that was queued for long may reach its deadline just after it
+ * was sent. The call then fails, but aborting the request would close a healthy connection, and cost the node a new
+ * handshake. So the request is aborted only after the attempt's full timeout.
  */
 function awaitResponse(req, attempt) {
   const due = performance.now() + attempt.timeout;

@@ -2,7 +2,8 @@
 
 const { AsyncResource } = require("node:async_hooks");
 
-// Like AsyncLocalStorage.snapshot, whose resource is never destroyed, so that `jest --detectOpenHandles` reports it.
+// The asynchronous context in which this module was loaded, which belongs to no request. AsyncLocalStorage.snapshot
+// would do the same, but never destroys its resource, which `jest --detectOpenHandles` then reports as a leak.
 const outsideRequests = new AsyncResource("klatch").emitDestroy();
 
 // An application that uses OpenTelemetry has both packages, because its SDK depends on them. If one is missing,
@@ -24,7 +25,10 @@ function inBackground(work) {
   return outsideRequests.runInAsyncScope(() => api.context.with(core.suppressTracing(api.ROOT_CONTEXT), work));
 }
 
-/** Adds the caller's W3C Trace Context to the headers of a message, which no instrumentation of HTTP sees. */
+/**
+ * Adds the caller's W3C Trace Context to the headers of a WebSocket message. OpenTelemetry does that by itself only for
+ * HTTP requests.
+ */
 function withTraceContext(headers) {
   if (!api?.trace?.getSpan(api.context.active())) return headers;
   const carrier = {};

@@ -1,6 +1,6 @@
 "use strict";
 
-// How nodes of 0.1.x refuse any snapshot, and how those of 0.2.0 refuse that of a new session.
+// The errors by which old nodes reject the field `snapshot`: those of 0.1.x always, and those of 0.2.0 in a creation.
 const SNAPSHOT_REFUSED = /unknown field "snapshot"|"snapshot" belongs to a save or a rotation/;
 
 /**
@@ -28,7 +28,10 @@ function problemOf({ status, body }) {
   return { ...body, status, code, detail: typeof body.detail === "string" ? body.detail : code };
 }
 
-/** Translates a problem. Its status is not passed on, because a rejected token is not the visitor's fault. */
+/**
+ * Returns the KlatchError for a node's problem details. Its status is the one for the visitor, and not the node's. For
+ * example, if the node rejects the application's token with 401, the visitor gets 500.
+ */
 function errorOf(problem) {
   const { status, code, detail, replaced } = problem;
   if (code === "session-gone" || code === "session-corrupt") {

@@ -3,8 +3,8 @@
 const { parseJson } = require("./attempt.js");
 const { withTraceContext } = require("./context.js");
 
-const MAX_CALLS = 512; // without a response, including canceled ones
-const MAX_REQUESTS = 1_024; // the node's limit, which leaves room for probes
+const MAX_CALLS = 512; // the limit of requests that have no response yet, including canceled ones
+const MAX_REQUESTS = 1_024; // the node's own limit; only probes may use the room above MAX_CALLS
 
 const FIRST_WINDOW = 8;
 const MAX_WINDOW = 128;
@@ -26,10 +26,10 @@ class Socket {
   #ws;
   #connection;
   #onChange;
-  #inFlight = new Map(); // by ID
-  #sent = { id: 0, offset: 0 }; // the last request, and the bytes up to its end
-  #read = this.#sent; // the last one that the node is known to have read
-  #pinged; // the last one before the ping in flight
+  #inFlight = new Map(); // the attempts without a response, by the ID of their request
+  #sent = { id: 0, offset: 0 }; // the last request's ID, and how many bytes have been sent in all
+  #read = this.#sent; // the same for the last request that the node is known to have read
+  #pinged; // the same for the last request before the ping in flight, if there is one
   #window = FIRST_WINDOW;
   #closing = false;
 
@@ -96,7 +96,9 @@ class Socket {
     const entry = this.#inFlight.get(id);
     const { attempt, position } = entry;
     this.#inFlight.delete(id);
-    entry.attempt = undefined; // see "Garbage collection" in ../index.js
+    // The Map's old tables may still have this entry, which must not keep the request in memory. See "Garbage
+    // collection" in ../index.js.
+    entry.attempt = undefined;
     this.silent = false;
     if (id > this.#read.id) this.#read = position;
     if (this.#window < MAX_WINDOW && performance.now() - position.time < PROMPT_MS) this.#window++;

@@ -8,7 +8,7 @@ const { Socket } = require("./socket.js");
 
 const MAX_WAITERS = 64;
 const REFUSAL_MS = 60_000; // until a refused upgrade is tried again
-const MAX_FAILED_UPGRADES = 3; // in a row, which then count as a refusal
+const MAX_FAILED_UPGRADES = 3; // this many failed upgrades in a row count as a refusal
 
 // These statuses say nothing about WebSockets, because any other request might have got them too.
 const GENERAL_ERRORS = [401, 403, 408, 421, 429, 500, 502, 503, 504];
@@ -18,13 +18,13 @@ class Transport {
   #connections;
   #onRefusal;
   #socket;
-  #inFlight = 0; // how many attempts have not ended; not a Set, see "Garbage collection" in ../index.js
-  #waiting = new Set(); // those of them that may wait for a lock
-  #background = new Set(); // those of them that are probes or discovery
-  #heldCalls = []; // `{ attempt, send }` for those that have found no room; the last one goes first
+  #inFlight = 0; // counts the attempts that have not ended; for why it is no Set, see ../index.js
+  #waiting = new Set(); // the attempts that wait for a session's lock
+  #background = new Set(); // the probes, and the requests for the list of members
+  #heldCalls = []; // the queue of `{ attempt, send }` that wait for room; its last entry is sent first
   #heldBackground = [];
-  #upgrades = 0; // in flight
-  #nextUpgrade = 0; // the earliest time for another
+  #upgrades = 0; // how many WebSockets are being opened
+  #nextUpgrade = 0; // the earliest time at which to open another
   #failedUpgrades = 0;
   #fallback = false; // whether calls use HTTP instead of waiting for a socket
   #closed = false;
@@ -73,7 +73,8 @@ class Transport {
     if (this.#closed || performance.now() < this.#nextUpgrade || !this.#connections.canDial) return;
     const previous = this.#socket;
     this.#upgrades++;
-    this.#nextUpgrade = performance.now() + SHORT_DIAL_MS; // by then, a balancer may have passed it to a hung node
+    // If this upgrade takes longer than that, a load balancer may have passed it to a hung node, so allow a second one.
+    this.#nextUpgrade = performance.now() + SHORT_DIAL_MS;
     const done = (error, ws, connection) => {
       this.#upgrades--;
       if (this.#upgrades === 0) this.#nextUpgrade = 0;
@@ -100,7 +101,7 @@ class Transport {
     for (const attempt of this.#waiting) attempt.cancel(error);
   }
 
-  /** Stops keeping connections. Calls finish, but attempts in the background do not. */
+  /** Closes the connections once the calls in flight have finished. Probes and discovery are canceled at once. */
   close() {
     if (!this.#closed) {
       this.#closed = true;
@@ -112,23 +113,26 @@ class Transport {
     if (this.#inFlight === 0) this.#connections.destroy();
   }
 
-  /** Returns nothing if the attempt has to wait for a socket. */
+  /**
+   * Returns what carries an attempt: the WebSocket, the HTTP connections, or undefined if it must wait for a socket.
+   */
   #channelFor({ anonymous, bypassSocket }) {
     if (this.hasSocket && !bypassSocket) return this.#socket;
     if (this.#fallback || anonymous) return this.#connections;
   }
 
   /**
-   * Queues an attempt until there is room for it. The newest call goes first. In order of arrival, a node that is behind
-   * would spend its time on calls that are about to fail anyway, and new ones would grow old meanwhile (Maurer, "Fail at
-   * Scale", 2015).
+   * Queues an attempt until there is room for it. The newest call goes first. In order of arrival, a node that is
+   * behind would spend its time on calls that are about to fail anyway, and new ones would grow old meanwhile (Maurer,
+   * "Fail at Scale", 2015).
    *
    * The deadline would be the wrong order, because waiting for a lock extends it. One visitor's thousand requests that
    * wait for his own locks would then go before all other users' saves.
    */
   #hold(attempt) {
     const held = attempt.background ? this.#heldBackground : this.#heldCalls;
-    const send = AsyncResource.bind((channel) => start(attempt, channel)); // as part of the caller's trace
+    // Another call's response will trigger the sending, so keep this caller's context for OpenTelemetry.
+    const send = AsyncResource.bind((channel) => start(attempt, channel));
     const entry = { attempt, send };
     held.splice(held.findLastIndex((other) => other.attempt.callBegan < attempt.callBegan) + 1, 0, entry);
     attempt.expect("connection", () => held.splice(held.indexOf(entry), 1));
@@ -150,7 +154,7 @@ class Transport {
 
   /** Fails the attempts that wait for a socket, because the address cannot be reached. */
   #failHeld(error) {
-    if (error instanceof TimeoutError) return; // they have their own time limits
+    if (error instanceof TimeoutError) return; // the queued attempts time out by themselves
     for (const { attempt } of [...this.#heldBackground, ...this.#heldCalls]) {
       if (!this.#channelFor(attempt)) attempt.cancel(error);
     }
@@ -165,7 +169,10 @@ class Transport {
     this.#connections.closeIdle();
   }
 
-  /** Switches to HTTP, where each call gets its own response, such as the node's reason for rejecting the token. */
+  /**
+   * Handles a failed upgrade: calls go as HTTP requests until a socket is open. Each then gets its own response, which
+   * may explain the failure, as when the node rejects the token.
+   */
   #fallBack({ message, response }) {
     const fromNode = response?.headers["content-type"] === "application/problem+json";
     if (!fromNode) this.#failedUpgrades++;

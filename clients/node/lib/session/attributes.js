@@ -2,7 +2,10 @@
 
 const { unobserved } = require("./observer.js");
 
-/** Returns a session's values as JSON would restore them. Values that equal those in `known` are shared with it. */
+/**
+ * Returns a copy of a session's values, as they would be after JSON.stringify and JSON.parse. A value that equals the
+ * one in `known`, usually the snapshot, is taken from there instead of being copied.
+ */
 function toAttributes(session, known = {}) {
   session = unobserved(session);
   const attributes = {};
@@ -20,8 +23,9 @@ function toAttributes(session, known = {}) {
 }
 
 /**
- * Leaves out what changes with time alone, so that saves do not conflict on the cookie: an expiry date that follows
- * from originalMaxAge, and the milliseconds by which express-session lets originalMaxAge drift.
+ * Returns the cookie's options as they are stored. It leaves out what changes with time alone, or every request would
+ * seem to change the cookie. That is the expiry date, if it follows from originalMaxAge, and the few milliseconds by
+ * which express-session lets originalMaxAge drift.
  */
 function cookieOptions(cookie, known) {
   const data = cookie?.toJSON?.() ?? cookie ?? {};

@@ -8,7 +8,7 @@ const { unlessEnded } = require("./response.js");
 
 const MAX_READS = 5;
 
-/** One call of `store.withLock`. docs/reference/clients.md#locking has its steps. */
+/** A locked block, which is one call of `store.withLock`. Its steps are in docs/reference/clients.md#locking. */
 class Block {
   #req;
   #res; // undefined on a socket
@@ -43,14 +43,20 @@ class Block {
     }
   }
 
+  /**
+   * Takes the lock, and brings `req.session` up to date. What the request has changed before the block is kept, if that
+   * is still valid.
+   */
   async #lock() {
     const visit = this.#visit;
     while (visit.pending) await visit.pending;
     this.#checkNotEnded();
     if (visit.stored.hasLock) return visit.stored.checkLock();
-    if (visit.stored.exists && visit.regenerated) await this.#saveEarlierChanges(); // the lock must be on the new ID
+    // After a `regenerate`, save first. The block must lock the new ID, which the node does not know yet.
+    if (visit.stored.exists && visit.regenerated) await this.#saveEarlierChanges();
 
-    // A third read is needed only if other code of this request changes the session during these calls.
+    // One read is usually enough, or two if earlier changes have to be saved. More are needed only if other code of
+    // this request, such as another branch of a Promise.all, changes the session during these calls.
     for (let reads = 0; reads < MAX_READS; reads++) {
       if (!visit.stored.exists) return;
       const latest = await visit.readLocked(unlessEnded(this.#res), this.#onError);
@@ -65,15 +71,19 @@ class Block {
     throw new KlatchError(409, "conflict", "the request keeps changing its session while withLock reloads it");
   }
 
-  /** Reports whether the request's other code has left the session alone since the lock and the dry run. */
+  /**
+   * Reports whether a dry run's result still applies: it has seen the same version as the read `latest`, and no other
+   * code of this request has changed or saved the session since.
+   */
   #stillHolds({ version, attributes }, latest) {
     if (this.#visit.pending || this.#visit.regenerated || version !== latest.version) return false;
     return equal(toAttributes(this.#req.session, attributes), attributes);
   }
 
   /**
-   * Updates `req.session` in place, because the application may hold a reference to it. The names in `keep` stay as they
-   * are in `attributes`, and go with the block's save.
+   * Gives `req.session` the values of the read `latest`. It stays the same object, because the application may hold a
+   * reference to it. The names in `keep` are earlier changes that a dry run has accepted. They keep their values from
+   * `attributes`, and are saved at the end of the block.
    */
   #reload(latest, { keep = [], attributes } = {}) {
     const writes = toWrites(keep, attributes);
@@ -83,7 +93,11 @@ class Block {
     this.#visit.reads = observerOf(this.#req.session).reset(merged);
   }
 
-  /** Leaves the changes to the block's save. A request that loaded them without the block's would get a conflict. */
+  /**
+   * Keeps the request's earlier changes unsaved until the end of the block. Suppose that a middleware has set a
+   * timestamp, and the block refreshes a token. If the timestamp were saved first, another request could load it
+   * together with the old token, and would get 409 when it saves its own timestamp.
+   */
   #keepEarlierChanges(latest) {
     latest.unsaved = this.#visit.stored.unsaved;
     this.#adopt(latest);
@@ -98,7 +112,10 @@ class Block {
     this.#onReload(session, latest);
   }
 
-  /** Returns the result of the dry run, if there was one. Some changes, such as a login, are always saved. */
+  /**
+   * Saves what the request has changed before the block. With `dryRun`, the node only validates the changes, and this
+   * method returns the result. Some changes, such as a login, are saved even then, and nothing is returned.
+   */
   async #saveEarlierChanges({ dryRun } = {}) {
     while (this.#visit.pending) await this.#visit.pending;
     this.#checkNotEnded();
@@ -107,7 +124,7 @@ class Block {
     let validated;
     if (dryRun) this.#visit.onDryRun = (result) => (validated = result);
     const saving = this.#save();
-    this.#visit.onDryRun = undefined; // the application's own saves must write
+    this.#visit.onDryRun = undefined; // the Visit has read it by now, and other saves must not become dry runs
     try {
       await saving;
     } finally {
@@ -128,7 +145,7 @@ class Block {
     return new Promise((resolve, reject) => this.#req.session.save((error) => (error ? reject(error) : resolve())));
   }
 
-  /** Changes whose lock was lost do not count. Their save has already failed. */
+  /** Reports whether the request has unsaved changes. Those made under a lock that it has lost can never be saved. */
   #hasEarlierChanges() {
     return !this.#visit.stored.lockError && this.#hasChanges();
   }

@@ -11,8 +11,8 @@ const ORIGIN = /^\w+:\/\/[^/?#]*\/?/; // of a request target in absolute form (R
 /** A request's session cookie, in the format of express-session, and the version cookie that accompanies it. */
 class Cookies {
   id; // the session ID, if its signature is valid
-  hasVersion; // there is a version cookie, even if it is malformed
-  version; // of the browser's last write
+  hasVersion; // whether the request has a version cookie, even a malformed one
+  version; // the session's version after the browser's last write
   issuedAt; // when the browser was sent its session cookie, or 0
   #name;
   #secrets;
@@ -23,7 +23,8 @@ class Cookies {
     this.#secrets = Array.isArray(secret) ? secret : [secret || req.secret];
 
     const cookies = parse(req.headers.cookie ?? "");
-    // Applications whose clients send the ID in another header put it among the results of cookie-parser.
+    // Some applications take the ID from another header, and put it into req.signedCookies or req.cookies.
+    // express-session looks there too.
     this.id = this.#verify(unquote(cookies[name])) || req.signedCookies?.[name] || this.#verify(req.cookies?.[name]);
     const versionCookie = cookies[`${name}.v`];
     const [, version, issuedAt = 0] = versionCookie?.match(VERSION) ?? [];

@@ -12,19 +12,21 @@ const { holdResponse, useDictionaryMode } = require("./response.js");
 const { Progress, ResponseState } = require("./states.js");
 const { lifetimeOf } = require("./stored-session.js");
 
-// The session cookie is sent again only once this part of its lifetime has passed, and only if klatch has just
-// confirmed it. Otherwise it could overwrite the cookie of a concurrent login.
+// With `rolling`, express-session sends the session cookie with every response. A slow response could then overwrite
+// the cookie of a concurrent login. So the cookie is sent again only after this fraction of its lifetime, and only if a
+// node has just confirmed that its ID is still the current one.
 const COOKIE_RENEWAL = 0.01;
 
-// The read has reset the idle timeout. Only a request that takes longer than this does so again.
+// Loading the session resets its idle timeout. Only a request that runs for longer than this resets it again at its
+// end.
 const TOUCH_AFTER_MS = 1_000;
 
 const LATE_OVERRIDE =
   "a request has avoided lockPaths, because its method changed later; mount method-override before store.middleware";
 
 /**
- * One request in the middleware. It loads or locks the session, saves it before the response starts and again before
- * it ends, and sets the cookies.
+ * One HTTP request and its response in store.middleware. It loads the session, and locks it on a locked path. It saves
+ * the session before the response starts and again before it ends, and sets the cookies.
  */
 class Exchange {
   #config;
@@ -34,12 +36,12 @@ class Exchange {
   #upgraded;
   #cookies;
   #began = performance.now();
-  #initialId; // of the session with which the request began
+  #initialId; // the session's ID, cookie and attributes before the routes ran
   #initialCookie;
   #initialAttributes;
-  #unlockedMethod; // with which the request has matched no lock path
-  #savedEarly = false; // before the end of a streamed response
-  #renewsCookie = false;
+  #unlockedMethod; // the request's method on arrival, if it has matched no lock path
+  #savedAtStart = false; // the last save was made at the start of a streamed response
+  #renewsCookie = false; // the session cookie is due to be sent again, and a node has confirmed its ID
 
   constructor(config, { req, res, visit, upgraded }, cookies) {
     this.#config = config;
@@ -65,7 +67,8 @@ class Exchange {
     const session = new Session(this.#req);
     session.cookie = restoreCookie(stored.toCookie(this.#cookies.issuedAt));
     for (const name of Object.keys(stored.attributes)) {
-      if (!(name in session)) session[name] = stored.attributes[name]; // as in express-session, none hides a method
+      // As in express-session, an attribute named "save" or "destroy" must not hide the method of that name.
+      if (!(name in session)) session[name] = stored.attributes[name];
     }
     return observe(session, this.#visit.reads, stored.attributes);
   }
@@ -101,7 +104,10 @@ class Exchange {
     });
   }
 
-  /** Returns a promise if the response has to wait. */
+  /**
+   * Runs before the response starts, and before it ends (`last`). If the session needs a call to a node, such as a
+   * save, it returns a promise, and the response waits for that.
+   */
   #prepareResponse({ status, last, longLived }) {
     const visit = this.#visit;
     const release = last || longLived; // a download must not keep the user's next page waiting for the lock
@@ -115,20 +121,22 @@ class Exchange {
         return null;
       }
     } catch (error) {
-      visit.failure = error; // a value cannot be serialized
+      visit.failure = error; // the session has a value that JSON.stringify rejects
     }
     return this.#commit(status, last, release);
   }
 
+  /** Makes the calls that the response is waiting for. If it throws, an error replaces the response. */
   async #commit(status, last, release) {
     const visit = this.#visit;
-    let repeats = false; // an explicit save, which has reported success
+    let repeats = false; // whether this repeats a deferred save, which the route believes to have succeeded
     try {
       while (visit.pending) await visit.pending;
       if (!this.#destroys(last)) {
         visit.checkDeferred(this.#req.session);
         if (visit.hasFailed(this.#req.session)) {
-          if (status < 400 && !isDropped(visit.failure)) throw visit.failure; // the application has ignored it
+          // A save has failed, but the route has ignored the error, and is about to report success.
+          if (status < 400 && !isDropped(visit.failure)) throw visit.failure;
           return;
         }
       }
@@ -141,7 +149,8 @@ class Exchange {
     } catch (error) {
       visit.failure = error;
       const started = !visit.canSetCookie;
-      // A conflict cuts no stream, unless the stream may have told the user that the session was saved.
+      // A conflict does not abort a response that has started. The exception is a deferred save: the route was told
+      // that it had succeeded, and may have written that to the response.
       const responseStands = isDropped(error) || (started && isConflict(error) && !repeats);
       if (!responseStands) throw error;
       if (started) this.#config.onError(error, this.#req);
@@ -152,7 +161,10 @@ class Exchange {
     }
   }
 
-  /** Decides like express-session, but leaves out the calls that would change nothing. */
+  /**
+   * Returns what the session needs now: "save", "touch", "destroy" or null. It follows the rules of express-session,
+   * but leaves out the calls that would change nothing.
+   */
   #nextOperation(last) {
     const { session, sessionID } = this.#req;
     const { resave, saveUninitialized } = this.#config.options;
@@ -167,7 +179,7 @@ class Exchange {
       return regenerated || isModified({}, attributes) || (saveUninitialized && !stored.replaced) ? "save" : null;
     }
     const resaves = resave && !this.#visit.hasReached(Progress.ATTEMPTED);
-    const savesCookie = regenerated || this.#savedEarly || resaves;
+    const savesCookie = regenerated || this.#savedAtStart || resaves;
     if (changedNames(stored.attributes, attributes).some((name) => savesCookie || name !== "cookie")) return "save";
     if (!savesCookie && sessionID !== this.#cookies.id) return null;
     const { idle, expires } = lifetimeOf(session, this.#config.ttl);
@@ -183,27 +195,31 @@ class Exchange {
 
   async #perform(operation, status, last, release) {
     const { session, sessionID, sessionStore } = this.#req;
-    // Not util.promisify, which is slow to call for each request.
+    // These calls go through the store, because a subclass may override them. util.promisify would be slow here.
     const call = (method, ...args) =>
       new Promise((resolve, reject) => sessionStore[method](...args, (error) => (error ? reject(error) : resolve())));
     if (operation === "destroy") {
       await call("destroy", sessionID);
     } else if (operation === "save") {
-      session.cookie.serialize("name", ""); // invalid options must fail the request before anything is saved
-      this.#savedEarly = !last;
+      session.cookie.serialize("name", ""); // throws for invalid cookie options, before anything is saved
+      this.#savedAtStart = !last;
       if (release) this.#visit.removeHolder(this);
       this.#visit.status = status;
       await call("set", session.id, session);
       if (this.#visit.stored.conflicted && !this.#visit.canSetCookie) this.#config.onError(droppedError(), this.#req);
     } else {
       await call("touch", sessionID, session).catch((error) => {
-        if (hasExpired(session.cookie)) throw error; // a logout
+        // The route has let the cookie expire in order to log the user out, so this failure must be reported.
+        if (hasExpired(session.cookie)) throw error;
         this.#visit.failure = undefined; // a request that only reads must survive an outage of the store
       });
     }
   }
 
-  /** A regenerate may be a logout, so the old session ends even if the new one cannot be serialized. */
+  /**
+   * Deletes the old session if the new one from a `regenerate` cannot be serialized. Some applications log out with
+   * `regenerate`, and the user must not stay logged in.
+   */
   async #endRegenerated() {
     const { failure, regenerated } = this.#visit;
     if (!regenerated || !this.#req.session) return;
@@ -211,10 +227,11 @@ class Exchange {
     this.#visit.failure = failure;
   }
 
+  /** Reports whether the browser should get its session cookie again, with a later expiry date or other options. */
   #needsRenewal() {
     const { session, sessionID } = this.#req;
     if (!this.#visit.canSetCookie || !this.#isStored() || sessionID !== this.#cookies.id) return false;
-    if (this.#visit.stored.conflicted) return false; // the cookie's options have not been saved
+    if (this.#visit.stored.conflicted) return false; // the save has lost, so the node lacks the new cookie options
     const written = this.#visit.hasReached(Progress.WRITTEN);
     if (!this.#config.options.rolling && !(written && session.cookie.expires != null)) return false;
     const initial = this.#initialAttributes;
@@ -234,11 +251,16 @@ class Exchange {
       if (lines.length > 0)
         this.#res.setHeader("Set-Cookie", [].concat(this.#res.getHeader("Set-Cookie") ?? [], lines));
     } catch (error) {
-      onError(error); // the application has given the cookie an invalid attribute, and the status is already chosen
+      // The application has given the cookie an invalid option. It is too late to change the response's status.
+      onError(error);
     }
   }
 
-  /** The session cookie is left out wherever it could overwrite a better one, such as that of a concurrent login. */
+  /**
+   * Returns the values for Set-Cookie. Ann may have logged in on another tab while this request ran, and sending her
+   * old ID again would log her out. So the session cookie is sent only if its ID is new, a node has just confirmed it,
+   * or it has expired.
+   */
   #cookiesToSet() {
     const cookies = this.#cookies;
     const { session, sessionID } = this.#req;
@@ -255,7 +277,8 @@ class Exchange {
     } else if (cookies.hasVersion && !stored.exists && !stored.replaced) {
       lines.push(cookies.deleteVersion(this.#initialCookie));
     }
-    // A replaced cookie could not start a new session.
+    // The old ID was rotated away, but the browser does not get the new one. Delete its cookie: for ten seconds, a node
+    // would refuse to start a session for a request that has the old ID.
     if (this.#visit.hasReached(Progress.ROTATED) && !setsId) lines.push(cookies.deleteId(this.#initialCookie));
     return lines;
   }

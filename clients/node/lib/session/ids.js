@@ -5,8 +5,9 @@ const { randomBytes } = require("node:crypto");
 const MAX_SPARES = 32;
 
 /**
- * Generates session IDs like those of express-session. While a server of the store is down, it avoids the IDs that
- * would be stored there. `genid` is synchronous, so it tests some in advance.
+ * Generates session IDs like those of express-session. In a partial outage, one server of the store is down, and a new
+ * session fails if its ID belongs on that server. `genid` is synchronous, and cannot ask a node. So during such an
+ * outage, this class tests random IDs in the background, and keeps those that work as spares.
  */
 class Ids {
   #client;

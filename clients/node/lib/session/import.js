@@ -18,7 +18,10 @@ async function importSessions(config, source, sessions) {
   const result = { imported: 0, skipped: 0, errors: [] };
   let foundUser = false;
 
-  /** Most stores extend a session without updating its cookie, so the cookie's date is the last resort. */
+  /**
+   * Returns how long a session has left in the old store. Most stores extend a session without updating the date in its
+   * cookie, so that date is used only if neither the caller's list nor Redis has one.
+   */
   async function secondsLeft({ id, expires }, session) {
     if (expires !== undefined) return Math.ceil((expires - Date.now()) / 1000);
     const ttl = isRedis ? await source.client.ttl(source.prefix + id) : -1; // -1 stands for a key without an expiry
@@ -81,7 +84,10 @@ function reportProgress(logger, total) {
   };
 }
 
-/** Returns a copy of the caller's list. A wrong column name must not make every session look expired. */
+/**
+ * Checks and copies the caller's list of sessions. If the caller's query has misnamed the column `expires`, the import
+ * must fail, and not skip every session as expired.
+ */
 function checkEntries(sessions) {
   checkOption(Array.isArray(sessions), "the sessions to import must be an array of { id, expires }");
   return sessions.map(({ id, expires }) => {

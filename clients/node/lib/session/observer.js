@@ -7,16 +7,16 @@ const OBSERVER = Symbol("observer");
 /** What a request has read of its snapshot. The session objects from before and after a `regenerate` share it. */
 class Reads {
   names = new Set();
-  listed = false; // JSON.stringify and the spread syntax list the names, and then read each value
+  listed = false; // the application has listed the names, as Object.keys and JSON.stringify do
 }
 
 /**
  * The handler of the Proxy that is `req.session`. It records which top-level attributes the application reads and
- * writes. Accessors would miss the absent ones, as in `delete session.verified`. Changes inside a value are found by
- * comparing it with the snapshot.
+ * writes. Getters and setters could not do that for an absent attribute, as in `delete session.verified`. Changes
+ * inside a value, as in `session.cart.tea = 1`, are found later, by comparing the value with the snapshot.
  */
 class Observer {
-  session; // the target of the Proxy, through which the client's own accesses go unrecorded
+  session; // the session without its Proxy; the store uses it so that its own reads do not count
   reads;
   written = new Set();
   #recent = new Set(); // written since the last call of takeWrites
@@ -36,8 +36,10 @@ class Observer {
   }
 
   /**
-   * Gives the session the values of a new snapshot, and returns its Reads. An object that the application may still
-   * hold stays in the session if it is up to date, and so still counts as read.
+   * Gives the session the values of a new snapshot, at the start of a locked block, and returns the new Reads.
+   *
+   * A route may take `const { cart } = req.session` before the block, and add to that cart inside it. So if no other
+   * request has changed the cart, the same object stays in the session, and still counts as read.
    */
   reset(attributes) {
     const { session } = this;
@@ -75,7 +77,10 @@ class Observer {
     return Reflect.ownKeys(session);
   }
 
-  /** Object.keys asks for every descriptor, but reads no value. So the value is behind a getter. */
+  /**
+   * Object.keys asks for each property's descriptor, but must not count as reading the values. So the descriptor has a
+   * getter in place of the value, and the read is recorded only if that is called.
+   */
   getOwnPropertyDescriptor(session, name) {
     const descriptor = Reflect.getOwnPropertyDescriptor(session, name);
     if (!isAttribute(name)) return descriptor;
@@ -86,13 +91,15 @@ class Observer {
       enumerable: descriptor.enumerable,
       get: () => this.get(session, name, session),
       set(value) {
-        Object.defineProperty(this, name, { value, writable: true }); // `this` has copied the descriptor
+        // `this` is a copy of the session, made from its descriptors. The assignment changes only that copy.
+        Object.defineProperty(this, name, { value, writable: true });
       },
     };
   }
 
   set(session, name, value, receiver) {
-    const inherits = Object.getPrototypeOf(receiver) !== Object.getPrototypeOf(session); // after Object.create
+    // An assignment to `Object.create(req.session)` reaches this trap too, but does not change the session.
+    const inherits = Object.getPrototypeOf(receiver) !== Object.getPrototypeOf(session);
     if (inherits || !isAttribute(name)) return Reflect.set(session, name, value, receiver);
     this.#recordWrite(name);
     return Reflect.set(session, name, value);
@@ -101,7 +108,7 @@ class Observer {
   defineProperty(session, name, descriptor) {
     if (isAttribute(name)) {
       if ("value" in descriptor) this.#recordWrite(name);
-      else this.#unshare(name); // the property may become read-only
+      else this.#unshare(name); // as in Object.freeze, after which the value could not be replaced with a copy
     }
     return Reflect.defineProperty(session, name, descriptor);
   }
@@ -120,6 +127,7 @@ class Observer {
     this.#recent.add(name);
   }
 
+  /** Replaces a value that is the snapshot's own object with a copy, before the application can change it. */
   #unshare(name) {
     const value = this.#shared[name];
     if (typeof value === "object" && value === this.session[name]) this.session[name] = copyJson(value);
@@ -127,8 +135,8 @@ class Observer {
 }
 
 /**
- * Returns a Proxy that records the accesses to a session. The values that the session shares with the attributes in
- * `shared` are copied when they are first read, because most requests read few.
+ * Returns a Proxy that records the accesses to a session. `shared` is the snapshot's attributes, whose objects the
+ * session may contain. Each is copied only when the application first reads it, because most requests read few.
  */
 function observe(session, reads, shared = {}) {
   return new Proxy(session, new Observer(session, reads, shared));

@@ -5,15 +5,17 @@ const querystring = require("node:querystring");
 const { checkOption } = require("../client/errors.js");
 
 const LOCK_PATH = /^(?:(?<method>\S+) )?(?<prefix>\/.*)$/;
-// These would match no request: a route pattern, a query, a list, and a path that browsers or servers would normalize.
+// Finds entries that would match no request: a route pattern, a query, a list of paths, or a path with `//` or `..`.
 const NOT_A_PREFIX = /[*:{<[(|\\]|[$\s]$|[?#]|[,; ]\/|\/\/|\/\.\.?(\/|$)/;
 const FIXED_LENGTH_PATTERN = /^[\w/:.~-]+$/; // without wildcards and optional parts
 const MAX_ROUTE_LENGTH = 200;
 
 /**
- * Returns a test for the requests that lock their session. So that no visitor can avoid a lock, `lockPaths` match every
- * spelling that Express may route to the same handler, and `noLockPaths` match only as a browser spells them. Likewise,
- * after method-override either method can lock a request, but both must be exempt.
+ * Returns a function that reports whether a request must lock its session.
+ *
+ * No visitor may avoid a lock by requesting `/CART` or `/%63art` in place of `/cart`. So `lockPaths` match every
+ * spelling that Express may route to the same handler, whereas `noLockPaths` match only as a browser spells them.
+ * Likewise, method-override gives a request two methods. It is locked if either matches, and exempt only if both do.
  */
 function lockMatcher(lockPaths, noLockPaths) {
   const normalize = (path) => `${querystring.unescape(path)}/`.toLowerCase().replace(/\/+/g, "/");
@@ -55,25 +57,30 @@ function matches(entries, method, path) {
 /** Returns the fields of a snapshot that name a request in the list of conflicts. */
 function describeRequest(req) {
   if (!req?.url) return {};
-  // A lock for POST covers a form wherever method-override is mounted. One for the new method may not.
+  // The list of conflicts suggests a lock path for this method. If method-override has turned a POST into a DELETE,
+  // report the POST: a lock path for POST works wherever method-override is mounted, and one for DELETE may not.
   const method = req.originalMethod === "POST" ? "POST" : req.method?.toUpperCase();
   const route = routeOf(req).slice(0, MAX_ROUTE_LENGTH);
   return { framework: "express", method, route: route.startsWith("/") ? route : undefined };
 }
 
-/** Returns the route's pattern, or else the path. Express does not keep the pattern at which a router is mounted. */
+/**
+ * Returns the route's pattern, such as `/cart/:id`, or else the request's path. For a route in a mounted router, the
+ * first part is always from the path, because Express does not keep the pattern at which a router is mounted.
+ */
 function routeOf(req) {
   const pattern = req.route?.path;
   if (typeof pattern !== "string" || !pattern.startsWith("/")) return pathOf(req);
   if (!FIXED_LENGTH_PATTERN.test(pattern)) return (req.baseUrl ?? "") + pattern;
-  // Not req.baseUrl, which Express has reset by the time that a later middleware or an error handler responds.
+  // The router's mount point is the path without the route's own segments. req.baseUrl would be wrong here, because
+  // Express has reset it by the time that a later middleware or an error handler responds.
   const segments = pathOf(req).split("/").filter(Boolean);
   const tail = pattern.split("/").filter(Boolean);
   const mount = segments.slice(0, Math.max(0, segments.length - tail.length));
   return `/${[...mount, ...tail].join("/")}`;
 }
 
-/** Without Express, there is only the request's target, which can be an absolute URL. */
+/** Returns the request's whole path. Without Express, it is cut from req.url, which can be an absolute URL. */
 function pathOf(req) {
   return (req.baseUrl ?? "") + (req.path ?? req.url.split(/[?#]/)[0].replace(/^[^/]+:\/\/[^/]*/, ""));
 }

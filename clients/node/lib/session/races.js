@@ -14,7 +14,10 @@ function isConflict(error) {
   return error?.code === "conflict";
 }
 
-/** Reports whether a node has refused a write because of another request, which a stock store never does. */
+/**
+ * Reports whether a write has lost a race: a node has refused it because of another request's save, login, logout or
+ * lock. Applications do not expect such errors, because stock stores have none.
+ */
 function isLostRace(error) {
   return LOST_RACE.has(error?.code) && error.problem !== undefined;
 }

@@ -2,16 +2,22 @@
 
 const { Socket } = require("node:net");
 
-// Longer than the second request of a double click waits for the lock, so that it never runs beside the first.
+// After a double click, the browser closes the first request's connection, while its handler still runs. The second
+// request waits 13 seconds for the lock. This time is longer, so that the two never run together.
 const CLOSED_GRACE_MS = 30_000;
 
 /**
- * Calls `onEnd` when a request has ended, also if it never calls `res.end`. A closed connection does not end a handler,
- * unless that is piping the response. But the handler may have returned unnoticed, so `onOverdue` is called 30 seconds
- * later. `isCaller` reports whether the running code belongs to this request.
+ * Calls `onEnd` when a request has ended, so that its lock can be released, even if it never calls `res.end`.
+ *
+ * If the browser disconnects, the handler may still be charging a card, so the request has not ended. The exception is
+ * a handler that is only piping the response. But a handler may also return without ending its response, which Express
+ * cannot see. So `onOverdue` is called 30 seconds after the disconnect.
+ *
+ * `isCaller` reports whether the running code belongs to this request.
  */
 function watchRequest(req, res, { isCaller, onEnd, onOverdue }) {
-  // A pipelined response that waits for its turn gets no event from its socket. In HTTP/2, requests share the socket.
+  // In HTTP/1, watch the socket, because a pipelined response that waits for its turn gets no "close" event. In HTTP/2,
+  // watch the response, because many requests share the socket.
   const socket = req.httpVersionMajor === 1 && req.socket instanceof Socket ? req.socket : undefined;
   const connection = socket ?? res;
   let closed = false;
@@ -27,7 +33,7 @@ function watchRequest(req, res, { isCaller, onEnd, onOverdue }) {
 
   function onClose() {
     closed = true;
-    // A pipeline from a generator or a web stream emits no "pipe". Like any careful writer, it waits for "drain".
+    // A pipeline from a generator or a web stream emits no "pipe" event. Its listener for "drain" gives it away.
     const piping = source ? !source.readableEnded : res.listenerCount("drain") > 0;
     if (piping || res.writableEnded) end();
     else grace ??= setTimeout(onOverdue, CLOSED_GRACE_MS).unref();

@@ -9,7 +9,7 @@ const OUTPUT_METHODS = ["writeHead", "flushHeaders", "write", "flush", "end"];
 
 const HEADER_METHODS = ["writeHead", "setHeader", "appendHeader", "removeHeader"];
 
-// What differs in a response whose headers have been sent.
+// The properties that make a response behave as if its headers had been sent; see sealHeaders.
 const HEADERS_SENT = Object.getOwnPropertyDescriptors({
   headersSent: true,
   setHeader: refuseHeader,
@@ -23,29 +23,36 @@ const CONTENT_HEADER = /^(content-(?!security)|transfer-encoding|location|set-co
 const EVENT_STREAM = /^text\/event-stream\s*(;|$)/i;
 const ATTACHMENT = /^attachment\s*(;|$)/i;
 
-// Held writes report backpressure only from this size on, at which the stream below will do so too and emit "drain".
-// Emitting it here is not enough, because middleware such as compression moves the listeners to its own stream.
+// While the response is held, `write` returns false only from this many bytes on. A route that gets false waits for
+// "drain". From this size on, the real stream also returns false when it gets the held writes, and so emits "drain"
+// later. Emitting it here would not be enough, because middleware such as compression moves the listeners to its own
+// stream.
 const HIGH_WATER_MARK = 64 * 1024;
 
-// How long a route may go on streaming after its save has failed, and how much, for the error handlers to respond.
+// After a failed save, the route's output is discarded, and the error handlers respond when the route has ended it.
+// These limit how long they wait for that, and how much the route may write without backpressure.
 const DISCARD_MS = 1_000;
 const DISCARD_LENGTH = 16 * 1024 * 1024;
 
 /**
- * Calls `prepare({ status, last, longLived })` before the response starts and before it ends, and holds the output back
- * while the promise that it may return is pending. If that is rejected, the application's error handlers respond
- * instead, once the route has ended its output. A plain error replaces an endless stream, and one that has started is
- * aborted.
+ * Lets the session be saved before the browser gets the response. It calls `prepare({ status, last, longLived })`
+ * before the response starts, and again before it ends (`last`). `longLived` marks an event stream or a download. If
+ * `prepare` returns a promise, the response is held: the route's writes are queued until that promise settles.
  *
- * Returns `newReporter`, to be called when the application passes the store a callback. Its result takes an exception
- * of that callback to the error handlers, or to `onError` if it is too late for them.
+ * If the promise is rejected, the route's output is discarded, and the application's error handlers respond once the
+ * route has ended it. If the route keeps writing, the browser gets a plain error instead. A response that has already
+ * started is aborted.
+ *
+ * Returns the function `newReporter`. The store calls that whenever the application passes it a callback, and gets a
+ * function for that callback's exception. The exception goes to the error handlers, or to `onError` if it is too late
+ * for them.
  */
 function holdResponse(res, prepare, onError) {
   const original = {};
   let started = false;
   let ended = false; // the application has called `end`, which may be held
   let handovers = 0; // how often the error handlers have been given the response
-  let held = null; // the calls that wait
+  let held = null; // the queued calls, while the response is held
   let heldLength = 0;
   let failure = null;
   let onEnd = null; // set while the route's output is discarded
@@ -55,7 +62,9 @@ function holdResponse(res, prepare, onError) {
   for (const method of OUTPUT_METHODS) {
     if (!res[method]) continue;
     original[method] = res[method];
-    const wrapper = (...args) => intercept(method, args); // see "Garbage collection" in ../index.js
+    // Assigning this function literal directly would keep the request in memory; see "Garbage collection" in
+    // ../index.js.
+    const wrapper = (...args) => intercept(method, args);
     res[method] = wrapper;
   }
   return newReporter;
@@ -63,7 +72,8 @@ function holdResponse(res, prepare, onError) {
   function newReporter() {
     const handoversAtCall = handovers;
     return (exception) => {
-      // Error handlers that have taken over since the call may still be responding, and must not run twice.
+      // If the error handlers have got the response since the store was called, they may still be writing it. They must
+      // not run a second time.
       if (ended || onEnd || res.writableEnded || handovers !== handoversAtCall) onError(exception);
       else if (res.req?.next) handOver(exception);
       else fail(exception, false);
@@ -79,13 +89,14 @@ function holdResponse(res, prepare, onError) {
 
   function intercept(method, args) {
     if (method === "end") ended = true;
-    // Node's flushHeaders begins with this call. Later middleware, such as compression, must see it before any write.
+    // Node's own flushHeaders would call writeHead, but only after the hold. Call it now, because later middleware,
+    // such as compression, must see writeHead before the first write.
     if (method === "flushHeaders" && !started && !res.headersSent) res.writeHead(res.statusCode);
     if (failure) {
       if (typeof args.at(-1) === "function") process.nextTick(guard(args.at(-1), onError), failure);
       if (method === "end") onEnd?.();
     } else if (held) {
-      // Middleware that does not consult headersSent, such as compression 1.7, calls writeHead before each held write.
+      // compression 1.7 does not check headersSent, and so calls writeHead again before each held write. Ignore those.
       if (method !== "writeHead") held.push([method, args]);
     } else if (method === "flush") {
       return original.flush.apply(res, args); // it does not start the response
@@ -131,7 +142,10 @@ function holdResponse(res, prepare, onError) {
     if (heldLength >= HIGH_WATER_MARK && !failure && !res.writableNeedDrain) res.emit("drain");
   }
 
-  /** Drops the route's output, and reports whether it has ended. Until then, it would mix with an error page. */
+  /**
+   * Discards the route's output for up to a second, and reports whether the route has ended it. An error page that was
+   * sent earlier would be mixed with the route's remaining writes.
+   */
   async function discard(calls) {
     let timer;
     const complete = new Promise((resolve) => {
@@ -141,7 +155,8 @@ function holdResponse(res, prepare, onError) {
     const unseal = sealHeaders(res);
     for (const call of calls) intercept(...call);
     res.emit("drain");
-    source?.resume?.(); // compression has moved its listener
+    // A stream that is piped through compression does not see that "drain", so resume it directly.
+    source?.resume?.();
     return complete.finally(() => {
       clearTimeout(timer);
       onEnd = null;
@@ -160,7 +175,9 @@ function holdResponse(res, prepare, onError) {
         if (CONTENT_HEADER.test(name)) res.removeHeader(name);
       }
       if (complete && res.req?.next) {
-        Object.assign(res, original); // later middleware has already seen the response end
+        // Bypass later middleware, such as compression. It has seen the route end the response, and would drop the
+        // error page.
+        Object.assign(res, original);
         res.status(status).set(headers);
         return handOver(error);
       }
@@ -174,8 +191,9 @@ function holdResponse(res, prepare, onError) {
 }
 
 /**
- * Keeps a route from throwing if it responds after the error handlers have. A route may call `save` with a callback that
- * throws, and send its response from a database's callback, where the exception would end the process.
+ * Ignores a route's response if the error handlers have already sent theirs. Suppose that a route calls `save` with a
+ * callback that throws, and meanwhile responds from a database's callback. Setting its headers would throw there, where
+ * nothing catches the exception, and the process would end.
  */
 function ignoreSecondResponse(res, onError) {
   for (const name of HEADER_METHODS) {

@@ -30,16 +30,16 @@ const WRAPPED =
   "another store passes sessions to this one, so saves are not checked, and a slow request can undo a logout; " +
   "give express-session a KlatchStore, or a subclass of it";
 
-/** What the store knows about one `req`. */
+/** What the store knows about one HTTP request, or about the handshake of a WebSocket. */
 class WebRequest {
   req;
-  res;
+  res; // undefined for a handshake that has no real response
   visit;
-  upgraded = false;
-  newReporter;
-  turns;
-  earlySave;
-  savingEarly = false;
+  upgraded = false; // the request has become a WebSocket, so its response never ends
+  newReporter; // the result of holdResponse, once the store has wrapped the response
+  turns; // the queue of the request's locked blocks, once it has called withLock
+  earlySave; // the promise of the save that #saveEarly has made in place of express-session's
+  savingEarly = false; // that save is in flight
 
   constructor(req, res, visit, turns) {
     this.req = req;
@@ -49,7 +49,7 @@ class WebRequest {
   }
 }
 
-/** The handler of a Proxy that passes each method call to `around`. */
+/** The handler of a Proxy that runs each method call inside the function `around`. */
 class MethodWrapper {
   #around;
 
@@ -80,8 +80,8 @@ class Origin {
 /**
  * An express-session store that keeps sessions in klatch. ../index.d.ts documents its options and methods.
  *
- * A store is passed only IDs and objects, but klatch must know what a request has read. So this class finds the Visit
- * behind each call, and leaves the rest to it.
+ * express-session passes a store only IDs and session objects, but a node must know which request is saving, and what
+ * that request has read. So this class finds the Visit of the request behind each call, and passes the call to it.
  */
 class KlatchStore extends expressSession.Store {
   #client;
@@ -91,8 +91,10 @@ class KlatchStore extends expressSession.Store {
   #connected = true; // an application can emit "disconnect" to serve its requests without sessions
   #origins = new HiddenProperty(); // the Origin of each session object
   #requests = new HiddenProperty(); // the WebRequest of each `req`
-  #caller; // an entry, during a synchronous call on behalf of that request
-  #context = new AsyncLocalStorage(); // an entry too, but callbacks can lose it, so it is only a fallback
+  #caller; // the WebRequest whose `req.sessionStore` is being called; set only until that call returns
+  // The WebRequest of the running code, for calls that do not come through `req.sessionStore`. It is only a fallback,
+  // because a callback from a connection pool can run in another request's context, or in none.
+  #context = new AsyncLocalStorage();
 
   constructor({
     lockPaths = [],
@@ -132,9 +134,11 @@ class KlatchStore extends expressSession.Store {
       if (!options.secret && !req.secret) return next(new Error("secret option required for sessions"));
       const cookies = new Cookies(req, options);
       const visit = this.#newVisit(cookies.id, cookies.id && cookies.version);
-      const isRealResponse = "destroyed" in res || "stream" in res; // of HTTP/1 or HTTP/2
+      // A real response has `destroyed` in HTTP/1, and `stream` in HTTP/2. The fake one of a handshake has neither.
+      const isRealResponse = "destroyed" in res || "stream" in res;
       const request = new WebRequest(req, isRealResponse ? res : undefined, visit);
-      // Node.js sets req.upgrade only if it has handed over the socket, so a header alone cannot avoid a lock.
+      // A WebSocket takes no lock. Any visitor can send an Upgrade header, so that must not decide. Node.js sets
+      // req.upgrade only if it has really handed the connection to a WebSocket server.
       request.upgraded = Boolean(req.upgrade) && req.method === "GET";
       if (isRealResponse) return this.#serve(config, request, cookies, next);
       this.#serveHandshake(stock, request, res, next);
@@ -142,26 +146,28 @@ class KlatchStore extends expressSession.Store {
   }
 
   /**
-   * Gives a WebSocket its session. Its server passes a stand-in for the response, made for express-session, which can
-   * neither be held back nor release a lock.
+   * Gives a WebSocket's handshake its session. Socket.IO and similar servers pass a fake response, with just enough
+   * methods for express-session. It can neither be delayed for a save nor release a lock, so express-session's own
+   * middleware (`stock`) loads the session.
    */
-  #serveHandshake(stock, request, standIn, next) {
+  #serveHandshake(stock, request, fakeResponse, next) {
     const { req, visit } = request;
     const proceed = (error) => {
       if (req.session) {
-        // express-session makes its own object hash all values at each save, which would count as reading them.
+        // express-session has wrapped this session's `save` so that it hashes all values, which would count as reading
+        // them all. So replace the session with a copy that lacks the wrapper.
         const origin = this.#origins.get(req.session);
         req.session = new expressSession.Session(req, req.session);
         visit.reads = new Reads();
         this.#track(req, origin);
-        // It also hashes them to decide on the handshake's cookie.
-        substituteInWriteHead(req, standIn, "session", unobserved);
+        // express-session also hashes the values to decide whether to set the cookie. Those reads must not count.
+        substituteInWriteHead(req, fakeResponse, "session", unobserved);
       }
       process.nextTick(guard(next, this.#newReporter(request)), error);
     };
     visit.response = ResponseState.RESPONDED;
     this.#requests.set(req, request);
-    this.#callAs(request, () => stock(req, standIn, proceed));
+    this.#callAs(request, () => stock(req, fakeResponse, proceed));
   }
 
   /** Gives a request its session, and calls the routes. */
@@ -178,7 +184,8 @@ class KlatchStore extends expressSession.Store {
         if (!session) {
           this.generate(req);
         } else if (session.req === req) {
-          req.session = session; // from Exchange.load
+          // Exchange.load has made this Session for the request.
+          req.session = session;
           this.#origins.set(session, new Origin(session.id, visit, visit.stored));
         } else {
           this.createSession(req, session);
@@ -231,7 +238,7 @@ class KlatchStore extends expressSession.Store {
       if (!this.#generate && session instanceof expressSession.Session) this.#config.warn(WRAPPED);
       const { req, visit } = this.#currentRequest() ?? {};
       const proof = req?.sessionID === id ? visit?.stored.proof : undefined;
-      return this.#toCallback(this.#sideVisit(id).overwrite(id, session, proof), callback);
+      return this.#toCallback(this.#directVisit(id).overwrite(id, session, proof), callback);
     }
     return this.#toCallback(this.#save(origin, session), callback);
   }
@@ -241,7 +248,7 @@ class KlatchStore extends expressSession.Store {
     if (earlySave && id === req.sessionID && !req.res.writableEnded) return this.#toCallback(earlySave, callback);
     const origin = this.#origins.get(session);
     const isStored = origin?.visit.stored.id === id;
-    return this.#toCallback((isStored ? origin.visit : this.#sideVisit(id)).touch(session), callback);
+    return this.#toCallback((isStored ? origin.visit : this.#directVisit(id)).touch(session), callback);
   }
 
   destroy(id, callback) {
@@ -293,7 +300,7 @@ class KlatchStore extends expressSession.Store {
     if (!found) return false;
     const { req, visit } = this.#currentRequest() ?? {};
     await (this.#destroyOwn(id) ?? this.#destroyByPublicId(id));
-    if (id === visit?.stored.publicId) visit.noteLogout(req.session);
+    if (id === visit?.stored.publicId) visit.noteRevocation(req.session);
     return true;
   }
 
@@ -303,7 +310,7 @@ class KlatchStore extends expressSession.Store {
     const stored = visit?.stored;
     const headers = { "Idempotency-Key": randomUUID(), ...(stored?.proof && { "Klatch-Proof": stored.proof }) };
     await this.#callUser("DELETE", user, { headers, logout: true });
-    if (stored?.user === userName(user)) visit.noteLogout(req.session);
+    if (stored?.user === userName(user)) visit.noteRevocation(req.session);
   }
 
   async logoutOthers(req) {
@@ -333,10 +340,13 @@ class KlatchStore extends expressSession.Store {
   }
 
   async #get(id, request = {}) {
-    const { req, res, visit = this.#sideVisit(id) } = request;
+    const { req, res, visit = this.#directVisit(id) } = request;
     const peek = () => visit.peek(id, unlessEnded(res));
+    // `turns` exists once the request has called withLock.
     let stored = request.turns ? undefined : await peek();
-    // A socket's next message must not reload the session under a block, not even one that began during that read.
+    // A socket's next message may reload the session while an earlier message is in a locked block, which would discard
+    // the block's changes. So the reload waits for its turn. If the first block began during the read above, it reads
+    // again.
     if (request.turns) stored = await this.#turnsOf(request).take(peek);
     // A reload would discard the changes of a deferred save, and the response would report success without them.
     if (visit.deferred && id === req.sessionID && !res.writableEnded) throw visit.deferred;
@@ -349,15 +359,18 @@ class KlatchStore extends expressSession.Store {
 
   async #save({ id, visit, stored }, session) {
     const { req, res, upgraded, newReporter, savingEarly } = this.#requests.get(session.req) ?? {};
-    // Without the middleware, express-session sends the response while it saves. An error would reset the connection.
+    // Without store.middleware, express-session makes its own save after the headers have been sent. If that save
+    // reported a lost race, Express would reset the connection. So the error goes to onError instead.
     const responding = visit.status && !visit.reads && !savingEarly && res?.writableEnded === false;
-    // It also repeats a refused save below the error page.
+    // After a refused save, express-session saves again when the error page ends. That would only fail again.
     const wasRefused = !visit.reads && (visit.failure?.status === 409 || isLostRace(visit.failure));
     if (wasRefused && this.#caller?.res?.statusCode >= 400 && visit.hasFailed(session)) return;
-    const detached = !res || res.writableEnded || upgraded || Boolean(req.ws); // express-ws never ends its response
+    // No response waits for a detached save. express-ws never ends its responses, but marks their requests with `ws`.
+    const detached = !res || res.writableEnded || upgraded || Boolean(req.ws);
     const isCurrent = !detached && session === req.session;
     if (isCurrent && visit.continueAsGuest(req, !res.headersSent)) return visit.save(req.sessionID, req.session);
-    // Only a response that is held can repeat a save. A route that accepts a WebSocket itself never sends one.
+    // A lost race can be deferred only if the store will repeat the save before the response. That needs a response
+    // that the store has wrapped. A route that accepts a WebSocket itself never sends its response.
     const deferrable = isCurrent && !visit.status && Boolean(newReporter) && !asksForWebSocket(req);
     try {
       await visit.save(id, session, stored, { detached, deferrable });
@@ -380,21 +393,25 @@ class KlatchStore extends expressSession.Store {
     }
     const reporter = this.#newReporter(this.#callbackOwner());
     const callBack = (error, ...values) => {
-      // Outside requests, an exception ends the process as usual, unless a visitor can have caused it.
+      // Outside a request, an exception in a callback ends the process, as with any store. But a visitor can provoke a
+      // lost race, so a callback that throws that error is only logged.
       const report = reporter ?? (isLostRace(error) && this.#logException);
       process.nextTick(report ? guard(callback, report) : callback, error, ...values);
     };
     promise.then((value) => callBack(null, value), callBack);
   }
 
-  /** Returns the entry of the request or socket that is calling, if any, even if its response has ended. */
+  /** Returns the WebRequest of the request or socket that is calling, if any, even if its response has ended. */
   #callbackOwner() {
-    // The sessions of `load` have a stand-in for their request, without headers.
+    // express-session's `store.load` makes up a request object, which has no headers. That is not the real caller.
     const req = this.#caller?.req?.headers ? this.#caller.req : this.#context.getStore()?.req;
     return this.#requests.get(req);
   }
 
-  /** Returns the function that gets the exception of a request's callback. A socket has no error handlers. */
+  /**
+   * Returns the function to call if one of the request's callbacks throws. It passes the exception to Express's error
+   * handlers, or to onError on a socket, which has none.
+   */
   #newReporter(request) {
     if (!request) return undefined;
     const { req, upgraded, newReporter } = request;
@@ -404,7 +421,10 @@ class KlatchStore extends expressSession.Store {
 
   #logException = (exception) => this.#client.logger.warn(`klatch: a callback has thrown ${inspect(exception)}`);
 
-  /** Ends the current request's session as that request's own logout. Returns nothing if `id` names another. */
+  /**
+   * If `id` names the calling request's session, ends it through that request's Visit, and returns the promise. The
+   * node then knows whose logout it was, and lets that request log in again. Otherwise it returns undefined.
+   */
   #destroyOwn(id) {
     const { req, visit } = this.#currentRequest() ?? {};
     if (!visit || !id) return undefined;
@@ -427,12 +447,13 @@ class KlatchStore extends expressSession.Store {
   }
 
   /**
-   * Holds the response until the request's calls have ended, and a regenerated ID too. Applications often redirect
-   * without waiting for `save`, which works on Redis, whose one connection keeps the commands in order. If a save fails,
-   * express-session repeats it and reports that.
+   * For plain `session({ store })`: delays the response until the request's calls to the store have ended, and until
+   * the old ID of a `regenerate` has ended too. Applications often redirect without waiting for `save`. That works on
+   * Redis, where one connection keeps the commands in order, but here the browser's next request could overtake the
+   * save.
    *
-   * Changes to the browser's session are saved first too, and so are those of a deferred save. Otherwise a logout that
-   * loses a race would look like a success.
+   * It also saves the session's changes before the response starts, whereas express-session would do so afterwards.
+   * Otherwise a logout that loses a race would already have been reported as a success.
    */
   #saveBeforeResponse(request) {
     const { req, res, visit } = request;
@@ -450,7 +471,8 @@ class KlatchStore extends expressSession.Store {
       if (mustSave(!started && status < 400)) await this.#saveEarly(request, status, last);
       if (visit.regenerated && !visit.failure) await visit.destroy(req.sessionID);
       const isRefused = isLostRace(visit.failure) && !isDropped(visit.failure);
-      if (isRefused && !started && status < 400) throw visit.failure; // the application has ignored it
+      // A save has lost a race, but the route has ignored the error, and is about to report success.
+      if (isRefused && !started && status < 400) throw visit.failure;
     };
     function prepare({ status, last }) {
       const started = res.headersSent;
@@ -470,8 +492,11 @@ class KlatchStore extends expressSession.Store {
   }
 
   /**
-   * Makes express-session's save ahead of it, and throws only a lost race that fails the request. express-session then
-   * calls `touch` instead, which returns `earlySave`. That saves a call, and lets it report any other error as usual.
+   * Saves before the response starts, in place of the save that express-session would make afterwards. It throws only
+   * for a lost race that fails the request.
+   *
+   * express-session then finds the session saved, and calls `touch`. That makes no call, but returns the result of this
+   * save (`earlySave`). So express-session reports any other error, such as an outage, as it does with any store.
    */
   async #saveEarly(request, status, last) {
     const { req, visit } = request;
@@ -481,7 +506,8 @@ class KlatchStore extends expressSession.Store {
     const result = new Promise((resolve, reject) => req.session.save((error) => (error ? reject(error) : resolve())));
     try {
       await result;
-      if (last) request.earlySave = result; // a stream needs a real touch at its end
+      // A stream may run for long, so the `touch` at its end must really reset the idle timeout.
+      if (last) request.earlySave = result;
     } catch (error) {
       if (!isLostRace(error)) request.earlySave = result;
       else if (!isDropped(error)) throw error;
@@ -491,7 +517,9 @@ class KlatchStore extends expressSession.Store {
     }
   }
 
-  /** Returns a request's entry, and makes the calls to `req.sessionStore` identify the request. */
+  /**
+   * Returns the WebRequest for `req`, which it creates on first use. It also replaces `req.sessionStore`; see #viewFor.
+   */
   #attach(req) {
     let request = this.#requests.get(req);
     if (!request) {
@@ -507,12 +535,15 @@ class KlatchStore extends expressSession.Store {
     return request;
   }
 
-  /** Returns this store as a request's `sessionStore`, whose calls identify that request. */
+  /** Returns a Proxy of this store for `req.sessionStore`. During each of its calls, #caller is the given request. */
   #viewFor(request) {
     return new Proxy(this, new MethodWrapper((call) => this.#callAs(request, call)));
   }
 
-  /** A connection pool can keep the context of a request long after its response. */
+  /**
+   * Returns the WebRequest of the request that is calling, if any. The asynchronous context counts only until that
+   * request's response has ended, because a connection pool can run other requests' callbacks in it long afterwards.
+   */
   #currentRequest() {
     const request = this.#context.getStore();
     return this.#caller ?? (request?.res?.writableEnded === false ? request : undefined);
@@ -528,7 +559,7 @@ class KlatchStore extends expressSession.Store {
     }
   }
 
-  /** Registers a request's new session object, and observes it if the middleware serves the request. */
+  /** Records where a new `req.session` came from. Under store.middleware, it also starts to observe its reads. */
   #track(req, origin) {
     const { reads } = origin.visit;
     if (reads) req.session = observe(req.session, reads);
@@ -539,14 +570,17 @@ class KlatchStore extends expressSession.Store {
     return (this.#requests.get(req) ?? this.#origins.get(req?.session))?.visit;
   }
 
-  /** Returns the queue of the block that is calling, or else that of the request. */
+  /** Returns the queue in which a block or a reload waits: that of the enclosing block, or else the request's. */
   #turnsOf(request) {
     const current = this.#context.getStore();
     return current?.req === request.req ? current.turns : request.turns;
   }
 
-  /** Returns a Visit for a direct call of the store. It shares the caller's lock, for which it would otherwise wait. */
-  #sideVisit(id) {
+  /**
+   * Returns a Visit for a call such as `store.set(id, data)`, which is not about the caller's `req.session` object. If
+   * the calling request holds that session's lock, the Visit borrows it, or the call would wait for its own request.
+   */
+  #directVisit(id) {
     const stored = this.#currentRequest()?.visit?.stored;
     return stored?.hasLock ? new Visit(this.#config, stored.fork(id)) : this.#newVisit(id);
   }
@@ -575,7 +609,10 @@ function asksForWebSocket(req) {
   return req.method === "GET" && req.headers?.upgrade?.toLowerCase() === "websocket";
 }
 
-/** @fastify/session 11.1 accepts this store, but hides which read a save follows, so its saves would go unchecked. */
+/**
+ * Recognizes a session of @fastify/session. Its version 11.1 accepts this store, but hides which read a save follows.
+ * Its saves could not be validated, and could undo a logout, so they are refused.
+ */
 function isFastifySession(session) {
   return typeof session?.isModified === "function" && "encryptedSessionId" in session;
 }

@@ -6,9 +6,11 @@ const { changedNames } = require("./attributes.js");
 const { copyJson } = require("./observer.js");
 const { isConflict } = require("./races.js");
 
-// What express-session and crypto.randomUUID generate. Any other ID may rely on the cookie's signature to be secret.
+// Matches the IDs that express-session and crypto.randomUUID generate, which nobody can guess. A custom `genid` may
+// return guessable IDs, such as a counter, which are safe only because the cookie is signed; see `credential`.
 const RANDOM_ID = /^((?=.*[a-z])(?=.*[A-Z])[\w-]{32}|[\da-f]{8}-[\da-f]{4}-4[\da-f]{3}-[\da-f]{4}-[\da-f]{12})$/;
 
+// The attributes that belong to express-session, and not to the application. They never cause a conflict.
 const BOOKKEEPING = ["cookie"];
 
 const LOCK_TTL_MS = 5_000;
@@ -34,24 +36,28 @@ class Snapshot {
 
 /** A session in klatch, as one request last read or wrote it. Its methods are the calls of the HTTP API. */
 class StoredSession {
-  id; // express-session's; it stays when the session ends, because klatch may know what has replaced it
+  // express-session's ID. It is kept after the session has ended, and sent with a later login. From that, the node sees
+  // whether the login would undo a logout.
+  id;
   publicId;
   version;
-  proof; // tells klatch what the request has read, and when
+  proof; // the last Klatch-Proof, which shows a node what this request has read, and when
   user = "";
   idle; // the timeout in seconds
-  expires; // the cookie's expiry time as the application was given it, or last saved it
-  attributes = {}; // as last read or sent, even if that save was dropped
-  unsaved = new Set(); // the names that the next save writes, which stay if a save is skipped, is dropped or fails
+  expires; // the cookie's expiry time as it was loaded or last saved, to notice if the application changes it
+  attributes = {}; // as this request last read or sent them, even if the node has dropped that save
+  unsaved = new Set(); // the attributes that the request has written, until a save of them succeeds
   conflicted = false; // the last save was dropped or refused
-  lockError; // of a save that had lost its lock; later saves of these changes fail too
+  lockError; // set once the lock is lost; all later saves from this snapshot fail with it
   replaced = false; // a concurrent login has given the browser a newer cookie
   #state = "missing"; // "stored" once a read or write has succeeded; "ended" once this request has ended the session
   #client;
   #lastAccess;
   #snapshot;
-  #lock = {}; // `{ token, renewal, limit, error }`
-  #lockedOut = false; // the last write has waited for another request's lock in vain, so the next one does not wait
+  #lock = {}; // the lock's `token`, its timers `renewal` and `limit`, and an `error` once it is lost
+  // The last write has timed out waiting for another request's lock. The next one fails at once if the session is still
+  // locked, so that the visitor does not wait twice.
+  #lockedOut = false;
 
   constructor(client, id, version) {
     this.#client = client;
@@ -72,7 +78,7 @@ class StoredSession {
     return Boolean(this.#lock.token);
   }
 
-  /** Returns an instance for another read by the same request. One for the same session shares the lock. */
+  /** Returns an empty StoredSession for a reload by the same request. If `id` is the same, the two share the lock. */
   fork(id) {
     if (id !== this.id) return new StoredSession(this.#client, id);
     const fork = new StoredSession(this.#client, this.id, this.version);
@@ -80,7 +86,7 @@ class StoredSession {
     return fork;
   }
 
-  /** Reports whether a later read has found the session as it is in this snapshot. */
+  /** Reports whether a later read has the same user and attributes as this snapshot, so nobody has changed them. */
   hasSnapshot({ user, attributes }) {
     return user === this.user && changedNames(this.#snapshot.attributes, attributes).length === 0;
   }
@@ -97,7 +103,8 @@ class StoredSession {
     const cookie = { originalMaxAge: null, expires: null, ...this.attributes.cookie };
     if (Number.isFinite(cookie.originalMaxAge)) {
       const left = issuedAt + cookie.originalMaxAge - Date.now();
-      const limit = cookie.originalMaxAge - 1; // so that even an immediate touch changes the date
+      // Stay below the full lifetime, so that `touch` changes the date even within the same millisecond.
+      const limit = cookie.originalMaxAge - 1;
       this.expires = Date.now() + Math.trunc(Math.min(left > 0 ? left : this.#timeLeft(), limit));
       cookie.expires = new Date(this.expires).toJSON();
     }
@@ -108,7 +115,8 @@ class StoredSession {
   async read() {
     const response = await this.#find("GET", "/v1/session");
     if (response) this.#load(response.proof, response.body);
-    if (this.replaced && !this.attributes.cookie) this.#state = "missing"; // a regenerate has left nothing behind
+    // A concurrent `regenerate` has replaced this ID and cleared the session, so the old ID has no state left to read.
+    if (this.replaced && !this.attributes.cookie) this.#state = "missing";
   }
 
   /** Reads the session like a stock store: the idle timeout keeps running, and a replaced ID has no session. */
@@ -118,15 +126,21 @@ class StoredSession {
     this.replaced = false;
   }
 
-  /** Locks and reads the session. The lock is renewed until it is released. `onError` is told if that takes too long. */
+  /**
+   * Locks and reads the session. The lock is renewed until it is released, but for at most five minutes. After that, it
+   * is lost, and `onError` is called.
+   */
   async lock(onError) {
     const ttl = `${LOCK_TTL_MS}ms`;
     const response = await this.#find("POST", "/v1/session/lock", { body: { ttl } });
-    if (!response) return; // a replaced ID may still be readable, but its balance could be spent any number of times
+    // The session has ended, or a login has replaced its ID. Do not fall back on reading it: for ten seconds, a visitor
+    // could then run a locked path without the lock, and spend the same credit any number of times.
+    if (!response) return;
     this.#load(response.proof, response.body.session);
     this.#lock.token = response.body.token;
     this.#lock.renewal = setInterval(() => {
-      this.#call("PUT", "/v1/session/lock", { body: { ttl } }).catch(() => {}); // the save reports a lost lock
+      // A failed renewal is ignored. If the lock is lost as a result, the request's save fails.
+      this.#call("PUT", "/v1/session/lock", { body: { ttl } }).catch(() => {});
     }, LOCK_RENEWAL_MS).unref();
     this.#lock.limit = setTimeout(() => this.loseLock(HELD_TOO_LONG, onError), MAX_LOCK_MS).unref();
   }
@@ -161,8 +175,10 @@ class StoredSession {
   }
 
   /**
-   * Inserts a session under `id`. It fails with `session-exists` if that ID is taken, or has recently ended. It also
-   * fails if a login has replaced this instance's earlier ID, and then the node needs the `report`, as in `save`.
+   * Creates a session under `id`. It fails with `session-exists` if that ID is in use, or has recently ended.
+   *
+   * If this instance has the ID from the browser's old cookie, the call also fails if a login has just replaced that
+   * ID. The node then decides from `report`, as in `save`, whether the page is still served.
    */
   async create(id, attributes, fields, { report, ...query } = {}) {
     const body = { ...fields, attributes, ...credential(id).field };
@@ -171,8 +187,9 @@ class StoredSession {
   }
 
   /**
-   * Applies a change that results in `attributes`. It fails if the session has ended. `report` has the fields of the
-   * snapshot that describe the request, such as `read`. Those in `report.request` are sent even without a conflict.
+   * Sends `change` to the node. `attributes` is the whole session after that change, and becomes the new snapshot. It
+   * fails if the session has ended. `report` has what the node needs to judge a race, such as the names that the
+   * request has read, and the response's status.
    */
   async save(attributes, change, report, query) {
     this.#advance(await this.#writeChecked("/v1/session/save", this.id, attributes, change, report, query));
@@ -188,7 +205,10 @@ class StoredSession {
     }
   }
 
-  /** Validates a change under the lock. It returns the session's `version`, and the names of the writes to `keep`. */
+  /**
+   * Asks the node whether it would accept `change`, and writes nothing. It needs the lock. Returns the session's
+   * `version`, and in `keep` the attributes that the node would have set or deleted.
+   */
   async dryRun(change, { request, ...report }) {
     this.checkLock();
     const snapshot = { ...this.#snapshot, ...request, ...report, bookkeeping: BOOKKEEPING, dryRun: true };
@@ -218,7 +238,7 @@ class StoredSession {
     );
   }
 
-  /** Lets the next save count as the first of a new request, which has the same snapshot. */
+  /** Makes the next save count as the first of a new request. A WebSocket does that for each of its saves. */
   forgetSaves() {
     if (this.#snapshot) this.#snapshot.saved = undefined;
     this.#lockedOut = false;
@@ -235,12 +255,16 @@ class StoredSession {
     this.#forgetLock();
   }
 
-  /** klatch records an access only once per tenth of the timeout, so a session may have that much longer. */
+  /**
+   * Returns how many milliseconds the session has until it expires. A node stores the time of an access only once per
+   * tenth of the idle timeout, so the session may live that much longer than `lastAccess` suggests.
+   */
   #timeLeft() {
     const idle = this.idle * 1000;
     return Math.max(1000, Math.min(idle, Date.parse(this.#lastAccess) + 1.1 * idle - Date.now()));
   }
 
+  /** Makes a call, and returns null if there is no such session. */
   async #find(method, path, options) {
     try {
       return await this.#call(method, path, options);
@@ -251,7 +275,10 @@ class StoredSession {
     }
   }
 
-  /** Names the snapshot's version, and sends the rest only if another request has interfered. */
+  /**
+   * Sends a write that the node validates. The first call has only the snapshot's version, which is enough unless
+   * another request has saved meanwhile. In that case, a second call sends the whole snapshot, and what was read.
+   */
   async #writeChecked(path, id, attributes, body, { request, ...report }, query) {
     const write = (snapshot) => this.#write(path, id, attributes, { ...body, snapshot }, query);
     if (!this.exists) return write();
@@ -290,13 +317,14 @@ class StoredSession {
     this.#lockedOut = false;
     if (query.release) this.#forgetLock();
     if (response.body.outcome === "dropped") idle = undefined;
-    // Like the attributes, the timeout stays as this request knows it, so that it does not undo another's change.
+    // Remember the attributes and the timeout as this request has sent them, and not as the node has merged them.
+    // Otherwise the next save would take another request's change for a difference, and undo it.
     this.#remember(response.proof, { ...response.body, attributes, idleSeconds: idle ?? this.idle });
     this.id = id;
     return response.body;
   }
 
-  /** Continues from the response to a write. That of a new session has no `snapshot`. */
+  /** Updates the snapshot after a write. The response to a creation has no `snapshot`, so its version is used. */
   #advance({ outcome, version, snapshot = { version, saved: version } }) {
     this.conflicted = outcome === "dropped";
     const attributes = this.conflicted ? this.#snapshot.attributes : this.attributes;
@@ -331,7 +359,7 @@ class StoredSession {
 
   #releaseLock() {
     clearInterval(this.#lock.renewal);
-    return this.#call("DELETE", "/v1/session/lock").catch(() => {}); // the lock then expires
+    return this.#call("DELETE", "/v1/session/lock").catch(() => {}); // if this fails, the lock expires by itself
   }
 
   #forgetLock() {
@@ -342,7 +370,10 @@ class StoredSession {
   }
 }
 
-/** Returns the snapshot of a write that depends on no read. It tells the node whether the request is a page. */
+/**
+ * Returns the snapshot for a write that depends on nothing that was read. It only has the request's method, route and
+ * status, from which the node decides whether a request that loses a race is still served.
+ */
 function emptySnapshot({ request, status }) {
   return { version: "0", attributes: {}, ...request, status };
 }
@@ -351,14 +382,22 @@ function writeHeaders(firstVisit) {
   return { "Idempotency-Key": randomUUID(), Prefer: firstVisit ? "return=minimal, first-visit" : "return=minimal" };
 }
 
-/** Returns the header and the field that name a session. No other client's cookie can name one with a weak secret. */
+/**
+ * Returns the header that names a session in a call, and the body's field that names a new one.
+ *
+ * An ID that may be guessable is sent as a weak secret, which a node keeps apart from ordinary secrets. Otherwise an
+ * attacker could put a guessed ID into the unsigned cookie of another application in the same tenant.
+ */
 function credential(id) {
   if (RANDOM_ID.test(id)) return { header: { "Klatch-Session": id }, field: { secret: id } };
   const hash = createHash("sha256").update(String(id)).digest("base64url");
   return { header: { "Klatch-Weak-Session": hash }, field: { weakSecret: hash } };
 }
 
-/** Returns when a session's cookie expires, and the seconds until then. For a cookie without a date, these are `ttl`. */
+/**
+ * Returns the time at which a session's cookie `expires`, and the seconds until then as `idle`. For a cookie without an
+ * expiry date, `expires` is NaN, and `idle` is `ttl`.
+ */
 function lifetimeOf({ cookie }, ttl) {
   const expires = cookie?.expires ? new Date(cookie.expires).getTime() : NaN;
   const idle = Number.isNaN(expires) ? ttl : Math.ceil((expires - Date.now()) / 1000);

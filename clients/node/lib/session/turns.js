@@ -22,7 +22,8 @@ class Turns {
 
   /** Calls `task` after the earlier tasks have ended, and passes it the queue for nested tasks. */
   async take(task) {
-    if (this.#closed) return this.#parent.take(task); // for example from a timer that has outlived its block
+    // This queue's block has ended, but a timer that it has started calls withLock. That call joins the outer queue.
+    if (this.#closed) return this.#parent.take(task);
     const previous = this.#last;
     let finish;
     const finished = new Promise((resolve) => (finish = resolve));

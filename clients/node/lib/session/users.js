@@ -9,7 +9,10 @@ function passportUser({ passport }) {
   return passport?.user?.id ?? passport?.user?._id ?? passport?.user;
 }
 
-/** Returns a function that names a session's user. Users are optional, so it warns where it cannot name one. */
+/**
+ * Returns a function that finds the user's name in a session's attributes, with the option `user` (`select`). If that
+ * option throws or returns no usable name, it warns, and the session is saved without a user.
+ */
 function userFinder(select = passportUser, warn) {
   checkOption(typeof select === "function", "user must be a function");
   const consequence = "so such sessions cannot be listed or logged out by user";

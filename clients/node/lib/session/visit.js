@@ -8,7 +8,7 @@ const { isLostRace } = require("./races.js");
 const { Identity, Progress, ResponseState, Visitor } = require("./states.js");
 const { StoredSession, lifetimeOf } = require("./stored-session.js");
 
-const MAX_READ_NAMES = 1_000; // klatch limits the size of a snapshot
+const MAX_READ_NAMES = 1_000; // a node accepts no more names in a snapshot's `read`
 
 const FIXATION =
   "a user has logged in without a new session ID, which allows session fixation; call req.session.regenerate first";
@@ -90,8 +90,11 @@ class Visit {
   }
 
   /**
-   * Returns the session's latest state, after locking it if necessary. `res` is as in `peek`. Operations that begin
-   * meanwhile are held back, because a save without the lock's token would wait for its own request.
+   * Returns the session's latest state, and first takes its lock if the request does not have it. `res` is as in
+   * `peek`.
+   *
+   * Operations that begin meanwhile wait for this call. A save that was sent now would lack the lock's token, so the
+   * node would make it wait for its own request's lock.
    */
   async readLocked(res, onError) {
     while (this.pending) await this.pending;
@@ -103,7 +106,7 @@ class Visit {
     } finally {
       this.#locking = undefined;
     }
-    this.stored.version = stored.version; // no later read may be older
+    this.stored.version = stored.version; // so that no node serves this request an older state from now on
     if (stored.exists) return stored;
     if (stored.replaced) throw new KlatchError(409, "session-replaced", "another request has regenerated the session");
     throw new KlatchError(409, "session-gone", "the session has ended");
@@ -115,12 +118,15 @@ class Visit {
     this.#holders.set(holder, undefined);
   }
 
-  /** Lets the next write release the lock, unless it has another holder. */
+  /** Removes a holder of the lock. If it was the last one, the next write releases the lock, which saves a call. */
   removeHolder(holder) {
     this.#holders?.delete(holder);
   }
 
-  /** Releases the lock after the operations in flight, unless it has another holder. Its promise, if any, never fails. */
+  /**
+   * Removes a holder once the queued operations have ended, and releases the lock if that holder was the last one. It
+   * may return a promise, which is never rejected.
+   */
   unlock(holder) {
     if (!this.#holders) return;
     if (this.pending) return this.pending.then(() => this.unlock(holder));
@@ -128,14 +134,17 @@ class Visit {
     return this.#holders.size === 0 ? this.stored.unlock() : this.#loseOverdueLock();
   }
 
-  /** Takes the lock from a holder whose connection has closed, as soon as no block or operation needs it. */
+  /**
+   * Takes the lock from a request on a locked path, 30 seconds after its browser has disconnected. If a save or a
+   * locked block is still running, the request loses the lock when that has ended.
+   */
   async expire(holder, onError) {
     while (this.pending) await this.pending;
     if (this.#holders.has(holder)) this.#holders.set(holder, onError);
     this.#loseOverdueLock();
   }
 
-  /** Continues from a later read, which discards the unsaved changes. */
+  /** Makes a later read, such as a reload, the request's snapshot. Unsaved changes to the earlier one are forgotten. */
   adopt(stored) {
     if (stored.id !== this.stored.id) this.stored.unlock();
     this.stored = stored;
@@ -144,12 +153,16 @@ class Visit {
   }
 
   /**
-   * Saves a session, as it is now. `stored` is the read that it came from, if it is not new. A `detached` session has
-   * outlived its request, as on a WebSocket, so each of its saves counts as a request of its own.
+   * Saves the values that `session` has at the time of this call. `stored` is the read that has loaded the session, or
+   * undefined for a new session.
    *
-   * Applications expect a save to fail only in an outage. So if a `deferrable` one loses a race outside a lock, it
-   * succeeds, and sets `deferred`. The response must then repeat it with its status, from which the node decides
-   * whether the request fails.
+   * A save is `detached` if no response is waiting for it, as on a WebSocket or after the response has ended. Each such
+   * save counts as a request of its own.
+   *
+   * On Redis, `req.session.save` fails only in an outage, so applications throw its error or ignore it. If a
+   * `deferrable` save loses a race outside a lock, it therefore reports success, and keeps the error in `deferred`. The
+   * save is repeated before the response, with the response's status. From that, the node decides whether the request
+   * fails.
    */
   async save(id, session, stored, { logoutOthers, detached, deferrable } = {}) {
     const state = this.#capture(session, stored ?? this.stored, detached);
@@ -166,10 +179,10 @@ class Visit {
       if (stored?.id !== id) stored = this.stored;
       if (detached) stored.forgetSaves();
       for (const name of written) stored.unsaved.add(name);
-      this.deferred = undefined; // this save has all unsaved changes
+      this.deferred = undefined; // this save repeats the changes of any deferred one
       try {
         if (stored.id === id && (stored.exists || stored.ended)) await this.#update(stored, state);
-        else await this.#issue(id, state, logoutOthers);
+        else await this.#saveUnderNewId(id, state, logoutOthers);
       } catch (error) {
         if (!deferrable || isLocked || !isLostRace(error)) throw error;
         this.deferred = error;
@@ -177,25 +190,28 @@ class Visit {
     });
   }
 
-  /** Throws the error of a deferred save that cannot be repeated, because the request no longer has that session. */
+  /**
+   * Throws the error of a deferred save if the response cannot repeat that save, because the request has since unset
+   * `req.session` or ended the session. Otherwise the lost changes would go unreported.
+   */
   checkDeferred(session) {
     if (this.deferred && (!session || this.stored.ended)) throw this.deferred;
   }
 
-  /** Stores an object that did not come from a read, in place of whatever `id` has. */
+  /** Replaces the session `id` with an object that no read has returned, as in `store.set(id, { cookie })`. */
   async overwrite(id, session, proof) {
     this.stored.proof = proof;
-    await this.#issue(id, this.#capture(session, this.stored));
+    await this.#saveUnderNewId(id, this.#capture(session, this.stored));
   }
 
-  /** Lets the session live until its cookie expires. A session that has ended stays so, without an error. */
+  /** Extends the session until its cookie expires. If the session has ended, it does nothing, and does not fail. */
   touch(session) {
     const lifetime = lifetimeOf(session, this.#config.ttl);
     const report = { request: describeRequest(session.req), status: this.status };
     return this.#enqueue(() => this.#touch(this.stored, { ...lifetime, report }));
   }
 
-  /** Ends the request's session. Its `id` may be a new one that has not been saved. */
+  /** Ends the request's session. After a `regenerate`, `id` is the new ID, and the node still has the old one. */
   destroy(id) {
     return this.#enqueue(async () => {
       if (id === this.stored.id || this.regenerated) await this.#delete(this.stored);
@@ -204,12 +220,14 @@ class Visit {
   }
 
   /**
-   * Calls `generate` to replace a request's session. If a save is certain to follow, the old ID is left to it: one
-   * atomic rotation then ends the old ID and starts the new one, so that no logout can fall between the two.
+   * Gives the request a new, empty session by calling `generate`, and ends the old one. If a save is certain to follow
+   * (`willSave`), ending the old one is left to that save. A single rotation then ends the old ID and starts the new
+   * one, so that another request's logout cannot come between the two and be missed.
    */
   regenerate({ session, sessionID }, generate, willSave) {
     return this.#enqueue(async () => {
-      if (this.stored.exists && this.stored.id !== sessionID && !this.regenerated) return generate(); // never saved
+      // The session that is being replaced was never saved under its ID, so there is nothing to end.
+      if (this.stored.exists && this.stored.id !== sessionID && !this.regenerated) return generate();
       try {
         if (this.stored.exists && (!willSave || this.#identity.userRemoved)) await this.#delete(this.stored);
       } finally {
@@ -219,16 +237,19 @@ class Visit {
     });
   }
 
-  /** Records that the request has ended its session through the store, so that `session` still has its values. */
-  noteLogout(session) {
+  /** Records that `logoutEverywhere` or `logoutSession` has ended the request's own session. */
+  noteRevocation(session) {
     this.stored.markEnded();
     this.deferred = undefined;
     this.#identity.onRevoked(session && toAttributes(session));
   }
 
   /**
-   * Moves what the request has set since `noteLogout`, such as a flash message, to a new session without a user, and
-   * reports whether it did. That waits for a save, because a login may yet copy the whole of the old session.
+   * A route calls `logoutEverywhere`, and then sets a flash message. Its session has ended, so this method moves what
+   * it has set since then to a new session without a user. It reports whether it has done so.
+   *
+   * It is called just before a save, and not at the logout. The route may still log the user in again with
+   * `keepSessionInfo`, which copies all values of the old session.
    */
   continueAsGuest(req, canSetCookie) {
     const { revokedAttributes } = this.#identity;
@@ -247,7 +268,10 @@ class Visit {
     return true;
   }
 
-  /** Reports whether the last operation's failure keeps the response from saving. No refusal keeps a logout out. */
+  /**
+   * Reports whether the last operation has failed, so that the response must not save. There is one exception: if a
+   * save was refused with 409 and the request has then removed the user, that logout must still be saved.
+   */
   hasFailed(session) {
     if (this.failure?.status !== 409) return Boolean(this.failure);
     const logsOut = session && this.stored.user && !this.#config.userOf(toAttributes(session));
@@ -277,6 +301,9 @@ class Visit {
     return stored;
   }
 
+  /**
+   * Copies all that a save needs at the time of its call. The application may change the session while it is queued.
+   */
   #capture(session, stored, detached) {
     const attributes = toAttributes(session, stored.attributes);
     const { userOf, ttl } = this.#config;
@@ -302,9 +329,10 @@ class Visit {
     return result;
   }
 
-  /** Saves a session under the ID that it has. */
+  /** Saves a session under the ID that it already has. With `clear`, its attributes replace all the stored ones. */
   async #update(stored, state, clear = this.regenerated) {
     const { attributes, report, user, idle, expires } = state;
+    // The application has not moved the cookie's expiry date, so the save leaves the idle timeout running.
     const passive = expires === stored.expires;
     if (idle <= 0 && !passive) return this.#delete(stored);
     const previousUser = this.#config.userOf(stored.attributes);
@@ -318,10 +346,13 @@ class Visit {
     for (const name of changed) stored.unsaved.add(name);
     const names = onlyBookkeeping ? changed : stored.unsaved;
     // Mallory passes his second factor in one tab, while another tab logs Ann in, or logs him out. A merge would leave
-    // his `otpOk` to the next user, so the end of a login replaces the session. A guest's login merges like any save.
+    // his `otpOk` to the next user, so a save that removes or replaces the user replaces the whole session. A guest's
+    // login merges like any other save.
     const change = clear || endsLogin ? { clear: true, attributes } : toWrites(names, attributes);
-    if (endsLogin && stored.user) report.listed = "values"; // so that the node counts what this overwrites
-    if (stored.ended && !change.clear && isEmpty(change.attributes)) return; // what it deletes has gone with the session
+    // Report that the request has read everything, so that the node counts a race if this overwrites another's changes.
+    if (endsLogin && stored.user) report.listed = "values";
+    // The request has ended its session, and has only deleted attributes since. They are gone already.
+    if (stored.ended && !change.clear && isEmpty(change.attributes)) return;
     if (state.onDryRun && !change.clear && !binds && !stored.unsaved.has("cookie")) {
       const { version, keep } = await stored.dryRun(change, report);
       return state.onDryRun({ version, keep, attributes });
@@ -341,8 +372,8 @@ class Visit {
     this.#didWrite(stored, expires);
   }
 
-  /** Saves a session under a new ID. */
-  async #issue(id, state, logoutOthers) {
+  /** Saves a session under a new ID. After a `regenerate` or a login, that is a rotation, and otherwise a creation. */
+  async #saveUnderNewId(id, state, logoutOthers) {
     const { attributes, user, idle } = state;
     const { stored, regenerated } = this;
     const oldId = stored.id;
@@ -354,26 +385,34 @@ class Visit {
     if (rotates) {
       try {
         const fields = this.#rotation(state, logoutOthers);
-        // A copy has only what the request has put there, so it must inherit nothing that others have added.
+        // A login with `keepSessionInfo` has copied the old session, and so has read all of it. Say so, or the node
+        // would add what other requests have saved meanwhile to the logged-in session.
         const report = fields.clear ? state.report : { ...state.report, listed: "values" };
         await stored.rotate(id, attributes, fields, report, { confirm: this.#confirm });
         this.#reach(Progress.ROTATED);
       } catch (error) {
-        if (error.code === "session-logged-out" && !isModified({}, attributes)) return; // a second logout
-        if (!user && error.status !== 409) await this.#delete(stored); // the regenerate may be a logout
+        // After a double click on "log out", the other request has ended the session. There is nothing left to save.
+        if (error.code === "session-logged-out" && !isModified({}, attributes)) return;
+        // Some applications log out with `regenerate`. So the old session must end even if the new one cannot be saved.
+        if (!user && error.status !== 409) await this.#delete(stored);
         throw error;
       }
     } else {
-      // The browser's dead cookie lets klatch refuse a session whose cookie would overwrite that of a login.
-      const namesOld = this.response === ResponseState.OPEN && !regenerated && !stored.exists && oldId !== id;
-      await this.#create(id, state, namesOld ? oldId : undefined);
+      // The browser's cookie names no session. If a concurrent login has just replaced it, the cookie of a new session
+      // would overwrite that login. So send the old ID too, and the node refuses the new session in that case.
+      const sendsOldId = this.response === ResponseState.OPEN && !regenerated && !stored.exists && oldId !== id;
+      await this.#create(id, state, sendsOldId ? oldId : undefined);
     }
     if (regenerated && oldId !== id) this.#ids.set(oldId, "replaced");
     this.#identity.onSavedUnderNewId();
     this.#didWrite(this.stored, state.expires);
   }
 
-  /** Requests in flight can save after a login only if it has copied the session, as with keepSessionInfo. */
+  /**
+   * Returns the fields of a rotation. If the login has copied the old session, as Passport does with `keepSessionInfo`,
+   * the rotation deletes only what the copy lacks, and the visitor's requests in flight can still save. Otherwise it
+   * clears the session, and their saves are refused.
+   */
   #rotation({ attributes, user, idle, cookie }, logoutOthers) {
     if (!user) return { idle, clear: true, login: true };
     const { oldSession } = this.#identity;
@@ -384,10 +423,14 @@ class Visit {
     return { idle, ...rest, ...(logoutOthers && user === this.stored.user ? {} : { user }), logoutOthers };
   }
 
+  /**
+   * Creates a session. If a custom `genid` has returned an ID that is in use, it replaces that session, as on Redis.
+   */
   async #create(id, state, oldId) {
     let stored = new StoredSession(this.#config.client, oldId);
     stored.proof = this.stored.proof;
-    const firstVisit = state.firstVisit && !this.regenerated; // a regenerate may be a login
+    // The node may shorten the lifetime of a first visit's session. A `regenerate` may be a login, so it is exempt.
+    const firstVisit = state.firstVisit && !this.regenerated;
     const options = { confirm: this.#confirm, firstVisit, report: state.report };
     try {
       await stored.create(id, state.attributes, { user: state.user, idle: state.idle }, options);
@@ -407,7 +450,9 @@ class Visit {
     if (idle <= 0) return this.#delete(stored);
     try {
       if (stored.conflicted) {
-        await stored.touch(); // a new timeout may depend on the outdated reads, so it waits for a checked save
+        // The request's last save has lost a race, so a new timeout may have been computed from outdated values. Only
+        // reset the old timeout. The new one goes with the next save, which the node validates.
+        await stored.touch();
         return;
       }
       await (idle === stored.idle
@@ -435,8 +480,9 @@ class Visit {
 /**
  * Returns the fields of a snapshot that say what the application has read.
  *
- * A WebSocket can keep a session for hours, and a message may rely on all that earlier ones have read or written. Once
- * any of that has changed, every save would conflict. So the save after a conflict replaces the session, as on Redis.
+ * A WebSocket can keep its session for hours, and a message may rely on anything that earlier messages have read or
+ * written. So each of its saves reports all of that as read. But once another request has changed any of it, every save
+ * would conflict. After one conflict, the next save therefore replaces the whole session, as on Redis.
  */
 function reportReads(observer, stored, detached) {
   if (!observer || (detached && stored.conflicted)) return { whole: true };
