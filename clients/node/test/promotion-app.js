@@ -27,6 +27,11 @@ app.post("/login/:user", (req, res, next) => {
 app.get("/", (req, res) => res.json({ user: req.user.id, items: req.session.cart.length }));
 app.post(["/", "/locked"], (req, res) => res.json({ user: req.user.id, visits: ++req.session.visits }));
 
+app.post("/collect", (req, res) => {
+  gc();
+  res.end();
+});
+
 const oldBytes = () => v8.getHeapSpaceStatistics().find((space) => space.space_name === "old_space").space_used_size;
 
 const profiler = new v8.GCProfiler();

@@ -1,7 +1,7 @@
 "use strict";
 
 // Guards the rules under "Garbage collection" in lib/index.js. If one is broken, V8 promotes whole requests to its old
-// generation, about 13 KB each.
+// generation, 5 to 13 KB for each request.
 
 const assert = require("node:assert/strict");
 const { fork } = require("node:child_process");
@@ -21,7 +21,11 @@ const V8_FLAGS = [
   "--max-semi-space-size=16",
   "--initial-old-space-size=512", // no full collection frees what was promoted
   "--no-memory-reducer",
+  "--expose-gc",
   "--invocation-count-for-turbofan=1000", // Passport retains each request until it is optimized
+  // Optimized code allocates all functions as young objects, which would hide a breach of rule 3 in holdResponse.
+  "--turbo-filter=-holdResponse",
+  "--no-turbo-inlining",
 ];
 
 const BROWSERS = 16;
@@ -62,6 +66,9 @@ test("a request with Passport promotes at most 1 KB on Node.js 24", async (t) =>
     return report;
   }
 
+  // A Map retains requests only once its table is old, as it soon is in a real process. A full collection makes it so.
+  // That must come before the warm-up, because it also discards Passport's optimized code.
+  await send(`${url}/collect`, { method: "POST", agent });
   await measure(); // warms the application up
   const { collections, promotedBytes } = await measure();
   const perRequest = Math.round(promotedBytes / (ROUNDS * BROWSERS));
