@@ -45,8 +45,6 @@ final class Attribute {
     boolean removedByThread;
     /** Whether it has changes that a failed request had no right to make, such as one that has lost its lock. */
     boolean rejected;
-    /** Whether only one {@link View} has it, until that has saved it, because it might undo a change under the lock. */
-    boolean isPrivate;
 
     /** How the stored value encodes after decoding, which changes details such as a HashMap's capacity. */
     private Object baseline;

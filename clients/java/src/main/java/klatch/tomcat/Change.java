@@ -31,7 +31,8 @@ final class Change {
     /** The user after the change, or "". */
     final String user;
 
-    Change(KlatchManager manager, State state, Collection<Attribute> changed) {
+    Change(KlatchManager manager, View view, Collection<Attribute> changed) {
+        State state = view.state;
         previousUser = state.user;
         user = userAfter(manager.users, state, changed);
 
@@ -44,7 +45,7 @@ final class Change {
             state.attributes.forEach((name, attribute) -> put(name, attribute.stored));
         }
         deleteReplacedStreams(state, changed);
-        changed.forEach(attribute -> add(state, attribute));
+        changed.forEach(attribute -> add(view, attribute));
 
         boolean binds = changed.stream().anyMatch(attribute -> attribute.value instanceof HttpSessionBindingListener);
         if (state.hasListener ? state.hasNewKey() : binds || manager.listeners.areDeclared()) {
@@ -91,10 +92,10 @@ final class Change {
         }
     }
 
-    private void add(State state, Attribute attribute) {
-        if (state.hasReplaced(attribute) && !Names.isBookkeeping(attribute.name)) {
+    private void add(View view, Attribute attribute) {
+        if (view.state.hasReplaced(attribute) && !Names.isBookkeeping(attribute.name)) {
             putEncoded(outdated, attribute.name, attribute.stored);
-            if (attribute.isPrivate && !attribute.sendsChange()) {
+            if (view.isPrivate(attribute) && !attribute.sendsChange()) {
                 return; // to set back what was read is no write
             }
         }

@@ -93,7 +93,7 @@ final class KlatchSession extends StandardSession {
     /** Reports whether a request could go on with this object after a revocation, as one that changes a password does. */
     boolean mayLogIn() {
         synchronized (lock) {
-            return views.others(null).anyMatch(view -> view.running && !view.exchange.isCommitted());
+            return views.others(null).anyMatch(view -> view.isRunning() && !view.exchange.isCommitted());
         }
     }
 
@@ -117,7 +117,7 @@ final class KlatchSession extends StandardSession {
         }
         synchronized (lock) {
             return views.others(null)
-                    .filter(view -> view.running && !view.finishing && view.state == views.state)
+                    .filter(view -> view.savesLater() && view.state == views.state)
                     .map(view -> view.exchange)
                     .findFirst()
                     .orElse(null);

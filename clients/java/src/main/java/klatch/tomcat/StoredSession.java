@@ -16,6 +16,8 @@ import klatch.common.Credentials;
 import klatch.common.Key;
 import klatch.common.Revision;
 import klatch.common.Values;
+import klatch.tomcat.View.LockState;
+import klatch.tomcat.View.Stage;
 
 /** The calls that one request, or one task of the manager, makes for one session. It must be closed. */
 final class StoredSession {
@@ -34,15 +36,6 @@ final class StoredSession {
         OUTDATED,
         /** Another request has the lock. */
         LOCKED
-    }
-
-    /** Whether a save has found the session locked. */
-    private enum Wait {
-        NONE,
-        /** The request takes the lock, only for this save. */
-        ONGOING,
-        /** The time is up, so the next attempt is the last. */
-        OVER
     }
 
     private static final long MAX_RETRY_NANOS = TimeUnit.SECONDS.toNanos(13);
@@ -64,10 +57,6 @@ final class StoredSession {
     private volatile long savedBefore;
     /** The {@link #savedVersion} of the use that this one continues, or 0. */
     private volatile long savedEarlier;
-    /** Whether the request is saving in order to enter a locked block, so that it has no response yet. */
-    private volatile boolean enteringBlock;
-
-    private volatile Wait lockWait = Wait.NONE;
 
     private volatile long lastCall = System.nanoTime();
 
@@ -110,7 +99,9 @@ final class StoredSession {
             if (replaced) {
                 view.state = state.fork(state.key); // its changes will be refused
             }
-            view.exclusive = exclusive;
+            if (exclusive) {
+                view.holdLock();
+            }
             savedBefore = view.state.lastSaved;
         }
         confirmed = state;
@@ -146,7 +137,7 @@ final class StoredSession {
     /** Hands a session that has been loaded or created to the request. */
     void join() {
         synchronized (session.lock) {
-            view.running = true;
+            view.advanceTo(Stage.IN_USE);
             view.adoptUnattended();
         }
     }
@@ -173,7 +164,7 @@ final class StoredSession {
             if (!view.isUpToDate(latest)) {
                 return false;
             }
-            view.lock();
+            view.holdLock();
         }
         credentials.update(reply);
         return true;
@@ -181,7 +172,9 @@ final class StoredSession {
 
     /** Saves the changes from before a block, and releases the lock if {@link #lockWithChanges} has taken it. */
     void saveBeforeBlock() {
-        enteringBlock = true;
+        synchronized (session.lock) {
+            view.advanceTo(Stage.ENTERING_BLOCK);
+        }
         if (lock == null) {
             save(false);
         } else {
@@ -217,6 +210,9 @@ final class StoredSession {
     private void takeLock(Reply reply) {
         State state = view.state;
         String token = (String) reply.json().get("token");
+        synchronized (session.lock) {
+            view.lockTaken();
+        }
         lock = new ClusterLock(manager.client, manager::logForClient, credentials, state.storedKey, token);
         lock.keepAlive(manager.timers, manager.maxLockTime, this::loseOverdueLock);
         session.saving.lock(); // the response to the save that released the lock may still be on its way
@@ -242,7 +238,7 @@ final class StoredSession {
     }
 
     private Stream<View> otherHolders() {
-        return session.views.others(view).filter(other -> other.exclusive);
+        return session.views.others(view).filter(View::holdsLock);
     }
 
     /** Returns the version that has this request's changes, or 0. Another request may have saved them. */
@@ -258,15 +254,15 @@ final class StoredSession {
             return;
         }
         boolean mustWait = isLockedHere() && !logsOut();
-        if (mustWait || settle(last, last) == Outcome.LOCKED) {
-            saveUnderLock(last);
+        if (mustWait || settle(last, true) == Outcome.LOCKED) {
+            saveUnderLock();
         }
     }
 
     /** Saves the changes of a locked block, if there are any. That save can also release the lock. */
     void saveBlock(boolean release) {
         view.encode(false);
-        settle(false, release);
+        settle(release, true);
     }
 
     private boolean isLockedHere() {
@@ -287,24 +283,25 @@ final class StoredSession {
      * A save that waited in klatch would be out of date by its turn, and would hold up the lock's holder here. The
      * request keeps its snapshot, so this save can conflict like any other.
      */
-    private void saveUnderLock(boolean last) {
+    private void saveUnderLock() {
         long deadline = System.nanoTime() + MAX_RETRY_NANOS;
-        while (trySaveUnderLock(last, deadline) != Outcome.SETTLED) {
+        while (trySaveUnderLock(deadline) != Outcome.SETTLED) {
             // After a login, the old ID cannot get the lock, so its save needs a moment at which no request has it.
             // Waiting in klatch would block a holder on this server, which needs session.saving too.
             LockSupport.parkNanos(RETRY_PAUSE_NANOS);
         }
-        lockWait = Wait.NONE;
+        synchronized (session.lock) {
+            view.lockReleased();
+        }
         releaseLock();
     }
 
     /** Sends the save even without the lock, because only klatch's reply to that says whether a page may be served. */
-    private Outcome trySaveUnderLock(boolean last, long deadline) {
+    private Outcome trySaveUnderLock(long deadline) {
         Reply reply = tryLock();
         boolean timedOut = reply.isLocked() || System.nanoTime() - deadline > 0;
-        lockWait = timedOut ? Wait.OVER : Wait.ONGOING;
-        view.encode(last);
-        return settle(last, true);
+        view.encode(false);
+        return settle(true, !timedOut);
     }
 
     /** Takes the lock without a reload, unless the wait times out, or the ID has ended or been replaced. */
@@ -318,14 +315,14 @@ final class StoredSession {
     }
 
     /** Saves with the snapshot's version, and then with its content if klatch needs that. */
-    private Outcome settle(boolean last, boolean release) {
-        Outcome outcome = trySave(release, Form.VERSION);
+    private Outcome settle(boolean release, boolean mayWait) {
+        Outcome outcome = trySave(release, mayWait, Form.VERSION);
         if (outcome != Outcome.OUTDATED) {
             return outcome;
         }
         boolean isPage = List.of("GET", "HEAD").contains(view.exchange.method());
-        Set<String> possiblyUnchanged = isPage ? view.possiblyUnchanged(last) : Set.of();
-        return trySave(release, isChangedElsewhere(possiblyUnchanged) ? Form.YIELDING : Form.CONTENT);
+        Set<String> possiblyUnchanged = isPage ? view.possiblyUnchanged() : Set.of();
+        return trySave(release, mayWait, isChangedElsewhere(possiblyUnchanged) ? Form.YIELDING : Form.CONTENT);
     }
 
     private boolean isChangedElsewhere(Set<String> names) {
@@ -358,7 +355,7 @@ final class StoredSession {
         }
     }
 
-    private Outcome trySave(boolean release, Form form) {
+    private Outcome trySave(boolean release, boolean mayWait, Form form) {
         Key oldKey = view.state.storedKey;
         List<Attribute> attributes = List.of();
         Change change;
@@ -372,7 +369,7 @@ final class StoredSession {
                     return Outcome.SETTLED;
                 }
                 attributes = view.beginSave();
-                change = new Change(manager, state, attributes);
+                change = new Change(manager, view, attributes);
                 boolean mustLose = view.mustLose();
                 if (mustLose && !mayYield(change)) {
                     throw new KlatchException(409, "The session has changes of a failed or outdated request", null);
@@ -391,7 +388,7 @@ final class StoredSession {
             if (reply.isOutdated() && form == Form.VERSION) {
                 return Outcome.OUTDATED;
             }
-            if (reply.isLocked() && lock == null && oldKey != null && lockWait != Wait.OVER) {
+            if (reply.isLocked() && lock == null && oldKey != null && mayWait) {
                 return Outcome.LOCKED;
             }
             if (reply.status() == 413) {
@@ -429,24 +426,22 @@ final class StoredSession {
 
     /** Reports whether klatch lets a save lose. It does not for a login, a rotation or a logout, or for what follows. */
     private boolean mayYield(Change change) {
-        boolean holdsLock = lock != null && !hasOnlyWaited();
-        return !holdsLock && view.state.key.equals(credentials.requestedKey) && change.user.equals(change.previousUser);
-    }
-
-    private boolean hasOnlyWaited() {
-        return lock != null && (lockWait != Wait.NONE || enteringBlock);
+        boolean isLockedSave = view.holdsLock() || view.lockState() == LockState.LOST;
+        return !isLockedSave
+                && view.state.key.equals(credentials.requestedKey)
+                && change.user.equals(change.previousUser);
     }
 
     private Snapshot snapshot(Change change, Form form) {
         Snapshot snapshot = describe(view.history.snapshot(view.state, change));
-        if (hasOnlyWaited()) {
+        if (view.lockState() == LockState.TAKEN) {
             snapshot.waited();
         }
         if (form == Form.VERSION) {
             return snapshot;
         }
         snapshot.withContent(view.history.content(view.state, change), view.state.toWire(view.carriedReads()))
-                .withStatus(enteringBlock ? 200 : view.exchange.status());
+                .withStatus(view.stage() == Stage.ENTERING_BLOCK ? 200 : view.exchange.status());
         return form == Form.YIELDING && mayYield(change) ? snapshot.yielding() : snapshot;
     }
 
@@ -493,7 +488,7 @@ final class StoredSession {
                 view.drop();
             }
         }
-        boolean streams = mayGoOn && !enteringBlock && view.exchange.isCommitted();
+        boolean streams = mayGoOn && view.stage() != Stage.ENTERING_BLOCK && view.exchange.isCommitted();
         if (!reply.isLostPage() && !streams) {
             reply.orThrow();
         }
@@ -538,7 +533,9 @@ final class StoredSession {
                 session.views.runningIn(view.state).forEach(other -> other.history.afterSharedSave(result));
                 view.history.afterOwnSave(reply.savedVersion(), written);
             }
-            view.exclusive &= !released;
+            if (released) {
+                view.lockReleased();
+            }
         }
         if (released) {
             forgetLock();
@@ -564,7 +561,7 @@ final class StoredSession {
                 return;
             }
             boolean exists = view.state.storedKey == null || (load(0, false) && !replaced);
-            if (exists && trySave(true, Form.VERSION) != Outcome.SETTLED) {
+            if (exists && trySave(true, true, Form.VERSION) != Outcome.SETTLED) {
                 synchronized (session.lock) {
                     view.postpone();
                 }
@@ -604,15 +601,14 @@ final class StoredSession {
 
     /** Reports whether the request is known to have lost the lock that it took. */
     boolean hasLostLock() {
-        synchronized (session.lock) {
-            return lock != null && !view.exclusive;
-        }
+        return lock != null && !view.holdsLock();
     }
 
     /** Releases the lock after a save. The request goes on like one that never had it. */
     void unlock() {
         synchronized (session.lock) {
-            view.unlock();
+            view.forgetAssignments();
+            view.lockReleased();
         }
         releaseLock();
     }

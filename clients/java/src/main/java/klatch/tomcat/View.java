@@ -31,16 +31,67 @@ import klatch.common.Values;
  * page ran on another server.
  */
 final class View {
+    /**
+     * How far the request has got. A view may skip stages, but never goes back.
+     *
+     * <pre>{@code
+     * LOADING --> IN_USE --> FINISHING ------> ENDED
+     *               |                            ^
+     *               +------> ENTERING_BLOCK -----+
+     * }</pre>
+     *
+     * The manager's own views never reach the application: they skip IN_USE, and skip FINISHING unless they save.
+     */
+    enum Stage {
+        /** The session is being read or locked. The application does not have it yet. */
+        LOADING,
+        /** The application has the session. Unless the request fails, it will serialize its objects once more. */
+        IN_USE,
+        /**
+         * Like IN_USE, but the application has called SessionLock.call, and the request is first saving its earlier
+         * changes. The response's status is not known yet. The block itself runs in a new view.
+         */
+        ENTERING_BLOCK,
+        /** The request's last save has begun. It does not save what a background thread changes from now on. */
+        FINISHING,
+        /** The view has left {@link Views}. An attribute may still refer to it, to know what the request had read. */
+        ENDED
+    }
+
+    /**
+     * The request's hold on the session's cluster-wide lock.
+     *
+     * <pre>{@code
+     * NONE --> TAKEN --> HELD --> LOST
+     *   ^        |         |        |
+     *   +--------+---------+--------+  the request releases the lock
+     * }</pre>
+     *
+     * In all states but NONE, the request has a lock's token, and sends it with each save. When a request takes
+     * the lock, any other open view of the session moves from HELD to LOST. Once the view or its session has ended, the
+     * state stays as it was.
+     */
+    enum LockState {
+        /** The request does not have the lock. */
+        NONE,
+        /**
+         * The request has the lock, but may have read its session before it got it. Either it goes on to HELD once the
+         * session is up to date, or it has only waited for its turn to save, and that save counts as an unlocked one.
+         */
+        TAKEN,
+        /** The request runs under the lock. Other requests leave the objects that it uses for it to save. */
+        HELD,
+        /**
+         * The request has run under the lock, but has failed or kept it too long, or another request has the lock by
+         * now. Later requests do not get its unsaved changes. It keeps the token, so that klatch refuses a late save.
+         */
+        LOST
+    }
+
     /** The request, or null for the manager's own work. */
     final Exchange exchange;
     /** The session's state, unless another request has changed the ID, or this one has been detached. */
     volatile State state;
-    /** Whether it belongs to a request that has loaded or created the session. */
-    boolean running;
-    /** Whether the request runs under the cluster-wide lock. */
-    boolean exclusive;
-    /** Whether its last save has begun, so that later changes are no longer saved by it. */
-    boolean finishing;
 
     final History history = new History();
 
@@ -55,6 +106,9 @@ final class View {
     /** The private attributes, including those that the request has yet to assign. */
     private final Map<String, Attribute> privateAttributes = new HashMap<>();
 
+    private volatile Stage stage = Stage.LOADING;
+    private volatile LockState lockState = LockState.NONE;
+
     private boolean hasSaved;
     private long lastEncoding;
 
@@ -63,6 +117,50 @@ final class View {
         this.manager = session.klatch;
         this.state = state;
         this.exchange = exchange;
+    }
+
+    Stage stage() {
+        return stage;
+    }
+
+    /** Moves to a later stage. It does nothing if the view is already there, or further. */
+    void advanceTo(Stage next) {
+        if (next.compareTo(stage) > 0) {
+            stage = next;
+        }
+    }
+
+    /** Reports whether this view belongs to a request that has got its session, and has not ended. */
+    boolean isRunning() {
+        return exchange != null && stage != Stage.LOADING && stage != Stage.ENDED;
+    }
+
+    /** Reports whether the request is running, and has yet to begin its last save. */
+    boolean savesLater() {
+        return stage == Stage.IN_USE || stage == Stage.ENTERING_BLOCK;
+    }
+
+    LockState lockState() {
+        return lockState;
+    }
+
+    boolean holdsLock() {
+        return lockState == LockState.HELD;
+    }
+
+    /** Notes that klatch has granted the lock. */
+    void lockTaken() {
+        lockState = LockState.TAKEN;
+    }
+
+    /** Lets the request run under the lock that it has taken. Its session must be up to date. */
+    void holdLock() {
+        privateAttributes.clear();
+        lockState = LockState.HELD;
+    }
+
+    void lockReleased() {
+        lockState = LockState.NONE;
     }
 
     /** Returns an attribute, or null. A request keeps its objects even if one that fails discards them. */
@@ -123,7 +221,7 @@ final class View {
 
     /** Reports whether the request can go on with its snapshot and its objects as if it had just loaded a revision. */
     boolean isUpToDate(Revision latest) {
-        return !finishing
+        return savesLater()
                 && state == session.views.state
                 && !history.isPinned()
                 && used.values().stream().allMatch(state::contains)
@@ -155,22 +253,24 @@ final class View {
     void yieldToHolder(Attribute shared) {
         // Like a blind assignment, a login or logout may replace a change under the lock.
         if (history.hasRead(shared.name, false) && !manager.users.isIdentifiedBy(shared.name)) {
-            Attribute own = shared.reverted();
-            own.isPrivate = true;
-            privateAttributes.putIfAbsent(own.name, own);
+            privateAttributes.putIfAbsent(shared.name, shared.reverted());
         }
+    }
+
+    boolean isPrivate(Attribute attribute) {
+        return privateAttributes.get(attribute.name) == attribute;
     }
 
     /** Returns the attribute that an assignment of this request changes: a private one, or else the shared one. */
     Attribute target(Attribute shared) {
-        if (!exclusive && isUsedByHolder(shared)) {
+        if (!holdsLock() && isUsedByHolder(shared)) {
             yieldToHolder(shared);
         }
         return privateAttributes.getOrDefault(shared.name, shared);
     }
 
     private boolean isUsedByHolder(Attribute attribute) {
-        return session.views.others(this).anyMatch(other -> other.exclusive && other.uses(attribute));
+        return session.views.others(this).anyMatch(other -> other.holdsLock() && other.uses(attribute));
     }
 
     void assign(Attribute attribute) {
@@ -180,7 +280,7 @@ final class View {
 
     /** Reports whether it is an unlocked event stream or download, whose next save may be hours away. */
     boolean isStreaming() {
-        return running && !exclusive && !state.hasNewKey() && exchange.isCommitted();
+        return isRunning() && !holdsLock() && !state.hasNewKey() && exchange.isCommitted();
     }
 
     /** Reports whether the manager may save what a thread has set. A login needs the request's proof. */
@@ -226,7 +326,7 @@ final class View {
      * or unlinked them, or they keep their length and serialize differently each time, as when writeObject adds the
      * time. The caller holds no lock.
      */
-    Set<String> possiblyUnchanged(boolean last) {
+    Set<String> possiblyUnchanged() {
         var names = new HashSet<String>();
         var sameLength = new HashMap<Attribute, Object>();
         synchronized (session.lock) {
@@ -239,7 +339,7 @@ final class View {
             });
         }
         if (!sameLength.isEmpty()) {
-            encode(last);
+            encode(false);
         }
         synchronized (session.lock) {
             sameLength.forEach((attribute, first) -> {
@@ -271,7 +371,7 @@ final class View {
             // A page that saves the item that another request has put in the cart must save that request's total too.
             if (carry(this::coauthors)) {
                 vaadinSessions().forEach(locks::acquire);
-                encodeOwn(last);
+                encodeOwn(false);
             }
         }
     }
@@ -298,7 +398,7 @@ final class View {
     }
 
     private boolean shares(Attribute attribute) {
-        return attribute.decoded && uses(attribute) && !exclusive && !setsUser(attribute) && !hasPrivateChanges();
+        return attribute.decoded && uses(attribute) && !holdsLock() && !setsUser(attribute) && !hasPrivateChanges();
     }
 
     private boolean hasPrivateChanges() {
@@ -311,7 +411,9 @@ final class View {
         Set<Attribute> excluded;
         long number;
         synchronized (session.lock) {
-            finishing |= last;
+            if (last) {
+                advanceTo(Stage.FINISHING);
+            }
             List.copyOf(used.values()).forEach(this::useGroup); // another request may have linked them since
             attributes = own().collect(Collectors.toList());
             attributes.forEach(attribute -> values.put(attribute.name, attribute.excluded ? null : attribute.value));
@@ -356,7 +458,7 @@ final class View {
             throw failure;
         }
         boolean busy = failure.getCause() instanceof ConcurrentModificationException;
-        if (busy && !exclusive && isOnlyRead(attribute)) { // a failure would take it from the thread that changes it
+        if (busy && !holdsLock() && isOnlyRead(attribute)) { // a failure would take it from the thread that changes it
             attribute.unattended = true;
             return () -> manager.warnings.busy(attribute.name);
         }
@@ -373,8 +475,11 @@ final class View {
                 && (attribute.isEncodedAfter(number)
                         || session.views
                                 .others(this)
-                                .anyMatch(other ->
-                                        other.uses(attribute) && (!other.finishing || other.lastEncoding > number)));
+                                .anyMatch(other -> other.uses(attribute) && other.encodesAfter(number)));
+    }
+
+    private boolean encodesAfter(long number) {
+        return stage != Stage.FINISHING || lastEncoding > number;
     }
 
     /** Returns the attributes that it has used, except those that another request is going to save. */
@@ -386,7 +491,7 @@ final class View {
 
     /** Reports whether only this request may save an attribute, because klatch must check its lock or its login. */
     private boolean reserves(Attribute attribute) {
-        return uses(attribute) && ((exclusive && !finishing) || setsUser(attribute));
+        return uses(attribute) && ((holdsLock() && stage != Stage.FINISHING) || setsUser(attribute));
     }
 
     private boolean setsUser(Attribute attribute) {
@@ -436,7 +541,7 @@ final class View {
             return false;
         }
         boolean hasDetachedAuthor =
-                !exclusive && state == session.views.state && coauthors().anyMatch(session.views::isDetached);
+                !holdsLock() && state == session.views.state && coauthors().anyMatch(session.views::isDetached);
         return hasDetachedAuthor || writes().anyMatch(this::isRejected);
     }
 
@@ -468,7 +573,7 @@ final class View {
     void leave(boolean failed) {
         for (Attribute attribute : used.values()) {
             if (!failed && !attribute.isUnsaved()) {
-                attribute.authors.removeIf(author -> !author.running);
+                attribute.authors.removeIf(author -> !author.isRunning());
             }
         }
     }
@@ -483,12 +588,10 @@ final class View {
 
     /** Lets the other requests know of a saved change. */
     private void publish(Attribute attribute) {
-        if (attribute.isPrivate) {
-            attribute.isPrivate = false;
-            privateAttributes.remove(attribute.name);
+        if (privateAttributes.remove(attribute.name, attribute)) {
             state.attributes.put(attribute.name, attribute);
         }
-        if (exclusive) {
+        if (holdsLock()) {
             session.views
                     .runningIn(state)
                     .filter(other -> other != this)
@@ -496,27 +599,25 @@ final class View {
         }
     }
 
-    /** Begins the exclusive use, in which the request's reads count as new. */
-    void lock() {
-        privateAttributes.clear();
-        exclusive = true;
-    }
-
-    /** Ends the exclusive use. Equal values that needed no save must not overwrite the next holder's changes later. */
-    void unlock() {
+    /**
+     * Forgets the assignments that needed no save, because their values were equal. Once the request has released the
+     * lock, its next save would otherwise send them, and overwrite what the next holder has changed.
+     */
+    void forgetAssignments() {
         assigned.clear();
-        exclusive = false;
     }
 
     /** Hides the request's unsaved changes from later requests. Those that share its objects save them or fail too. */
     void discard() {
         own().forEach(attribute -> {
-            attribute.rejected |= exclusive || setsUser(attribute);
-            if (exclusive || !isUsedByHolder(attribute)) {
+            attribute.rejected |= holdsLock() || setsUser(attribute);
+            if (holdsLock() || !isUsedByHolder(attribute)) {
                 state.revert(attribute);
             }
             revertAfterChangeOfId(attribute);
         });
-        exclusive = false;
+        if (holdsLock()) {
+            lockState = LockState.LOST;
+        }
     }
 }

@@ -32,7 +32,7 @@ final class Views {
     }
 
     void remove(View view, boolean failed) {
-        view.running = false;
+        view.advanceTo(View.Stage.ENDED);
         view.leave(failed);
         open.remove(view);
         if (open.isEmpty()) {
@@ -50,7 +50,7 @@ final class Views {
 
     /** Returns the requests that share a state. */
     Stream<View> runningIn(State shared) {
-        return open.stream().filter(view -> view.running && view.state == shared);
+        return open.stream().filter(view -> view.isRunning() && view.state == shared);
     }
 
     /**
@@ -117,10 +117,10 @@ final class Views {
         }
         State visible = state;
         for (View view : open) {
-            if (view.running && view.state == state) {
+            if (view.isRunning() && view.state == state) {
                 return state;
             }
-            if (view.running && (view.exchange.isPendingAsync() || (isDetached(view) && !view.isStreaming()))) {
+            if (view.isRunning() && (view.exchange.isPendingAsync() || (isDetached(view) && !view.isStreaming()))) {
                 visible = view.state; // a request from before a login or another change must not see the state after it
             }
         }
@@ -135,7 +135,7 @@ final class Views {
         }
         State visible = visibleState();
         return open.stream()
-                .filter(view -> view.running && view.state == visible && !view.finishing)
+                .filter(view -> view.savesLater() && view.state == visible)
                 .sorted(Comparator.comparing(view -> view.exchange.isPendingAsync()))
                 .collect(Collectors.toList());
     }
@@ -165,7 +165,7 @@ final class Views {
         callers().forEach(view -> view.use(attribute));
         if (own() == null) { // the thread may also work for a detached request
             open.stream()
-                    .filter(view -> view.running && isDetached(view) && view.exchange.isPendingAsync())
+                    .filter(view -> view.isRunning() && isDetached(view) && view.exchange.isPendingAsync())
                     .forEach(attribute.authors::add);
         }
     }
