@@ -14,12 +14,18 @@ public final class PathPrefixes {
     private static final String METHOD =
             "GET|HEAD|POST|PUT|PATCH|DELETE|OPTIONS|QUERY|PROPFIND|PROPPATCH|MKCOL|COPY|MOVE|LOCK|UNLOCK|REPORT";
     private static final Pattern ENTRY = Pattern.compile("(?:(" + METHOD + ") )?(/.*)");
-    /** These would match no request: a route pattern, a query, a list, and a path that the container would normalize. */
+    /**
+     * Finds what would make an entry match no request: a route pattern, a query, several paths, or a part such as "//"
+     * that the container removes from each request's path.
+     */
     private static final Pattern NOT_A_PREFIX = Pattern.compile("[*{<\\[(|\\\\]|/:|\\$$|[?#]|;| /|//|/\\.\\.?(/|$)");
 
     private static final Pattern DOT_SEGMENT = Pattern.compile("/(\\.|%2[eE]){1,2}([/;]|$)");
 
-    /** What a POST may stand for. Spring's HiddenHttpMethodFilter decides that only after the lock is taken. */
+    /**
+     * The methods that a POST may turn into. Spring's HiddenHttpMethodFilter changes a form's method to its field
+     * _method, but runs only after the lock is taken.
+     */
     private static final List<String> FORM_METHODS = List.of("POST", "PUT", "PATCH", "DELETE");
 
     /** The entries' methods, with null for all. */
@@ -55,8 +61,11 @@ public final class PathPrefixes {
     }
 
     /**
-     * Reports whether a request is selected, and not exempt. For a URI with a dot segment, which browsers never send,
-     * only the method counts: the container takes "/cart/.." for "/", but Spring MVC routes it to "/cart/{name}".
+     * Reports whether a request is selected, and not exempt.
+     *
+     * <p>A visitor could avoid the lock on "/cart" by sending "/cart/..", which the container takes for "/", but Spring
+     * MVC routes to "/cart/{name}". So a URI with a "." or ".." segment is selected if any entry covers its method.
+     * Browsers never send such a URI.
      *
      * @param path decoded and normalized, and without the context path
      * @param uri the path as the visitor has sent it

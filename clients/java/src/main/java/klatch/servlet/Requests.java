@@ -3,14 +3,20 @@ package klatch.servlet;
 import jakarta.servlet.http.HttpServletRequest;
 import jakarta.servlet.http.HttpServletResponse;
 
-/** Describes requests for conflicts and locks. It is not for applications, and may change in any release. */
+/**
+ * Finds a request's route, and recognizes streams and downloads. It is not for applications, and may change in any
+ * release.
+ */
 public final class Requests {
     /** The value of HandlerMapping.BEST_MATCHING_PATTERN_ATTRIBUTE, a class that only the application can load. */
     private static final String SPRING_PATTERN = "org.springframework.web.servlet.HandlerMapping.bestMatchingPattern";
 
     private Requests() {}
 
-    /** Returns Spring MVC's pattern for the path with which a request has arrived, or else that path. */
+    /**
+     * Returns the route under which a request's conflicts are listed: Spring MVC's pattern, such as "/cart/{id}", or
+     * else the given path, with which the request has arrived.
+     */
     public static String routeOf(HttpServletRequest request, String path) {
         Object withinServlet = request.getAttribute(SPRING_PATTERN);
         if (withinServlet == null) {
@@ -24,7 +30,10 @@ public final class Requests {
         return coversPath ? pattern : path;
     }
 
-    /** Reports whether the user goes on to other pages while a response lasts. Those must not wait for its lock. */
+    /**
+     * Reports whether a response is an event stream or a download. The user goes on to other pages while it lasts, so
+     * it must release the lock when its headers are sent.
+     */
     public static boolean isStreamOrDownload(HttpServletResponse response) {
         return hasType(response.getContentType(), "text/event-stream")
                 || hasType(response.getHeader("Content-Disposition"), "attachment");

@@ -12,7 +12,10 @@ import org.apache.catalina.session.ManagerBase;
 final class Applications {
     private Applications() {}
 
-    /** Returns the configured name, or the default if that is null. It throws IllegalArgumentException without one. */
+    /**
+     * Returns the configured name, or the default if that is null. It throws IllegalArgumentException for a root
+     * application, which has no default.
+     */
     static String nameOf(Context context, String configured) {
         if (configured != null) {
             return configured;
@@ -32,8 +35,8 @@ final class Applications {
     }
 
     /**
-     * Throws IllegalArgumentException if another application of this Tomcat has the name. The manager has already
-     * claimed the name, so of two that start in parallel, at least one fails.
+     * Throws IllegalArgumentException if another application of this Tomcat has the name. The manager's getName must
+     * already show it, so that of two applications that start in parallel, at least one sees the other.
      */
     static void requireUnique(KlatchManager manager, String name) {
         String location = locationOf(manager.getContext());

@@ -9,8 +9,9 @@ import klatch.common.Revision;
 import klatch.common.Values;
 
 /**
- * One attribute of a {@link State}, on its way from {@link #value} through {@link #encoded} and {@link #sending} to
- * {@link #stored}. It is guarded by the session's lock.
+ * One attribute of a {@link State}. A change passes through four fields: the application changes {@link #value}, a
+ * request serializes that into {@link #encoded}, its save puts that in {@link #sending}, and after the reply it is in
+ * {@link #stored}. It is guarded by {@link KlatchSession#lock}.
  */
 final class Attribute {
     /** The encoded form of an attribute that klatch does not have. */
@@ -25,30 +26,48 @@ final class Attribute {
     Object value;
     /** Whether the value is null only because decoding has failed. */
     boolean unreadable;
-    /** Whether the manager's filters keep the value in this JVM. */
+    /** Whether a setting such as sessionAttributeNameFilter keeps the value in this JVM. */
     boolean excluded;
 
     /** The latest encoding of the value. */
     Object encoded;
-    /** The user that this encoding names, or "". */
+    /** The user that the encoded value names, as a security context does, or "". */
     String user = "";
     /** The encoding in the save that is in flight, or null. */
     Object sending;
     /** The encoding in klatch. */
     Object stored;
-    /** The requests whose unsaved changes the value may have: the one that has set it, and all that have the object. */
-    final Set<View> authors = new HashSet<>(2);
+    /**
+     * The requests that may have made the value's unsaved changes: the one that has assigned it, and all that have got
+     * the object. Whichever request saves the value must report their reads too.
+     */
+    final Set<View> writers = new HashSet<>(2);
 
-    /** Whether it was set while no request could save it. */
-    boolean unattended;
-    /** Whether it was removed at such a time, even if a request or the manager has taken that over since. */
-    boolean removedByThread;
-    /** Whether it has changes that a failed request had no right to make, such as one that has lost its lock. */
+    /**
+     * Whether a background thread has changed the value, and no running request is going to save it. The next request
+     * does, or else the manager.
+     */
+    boolean changedInBackground;
+    /**
+     * Whether that change was a removal. Unlike changedInBackground, this stays set once a request or the manager has
+     * taken on the save.
+     */
+    boolean removedInBackground;
+    /**
+     * Whether the value may have changes of a lock holder or a login that has failed. Other requests that share the
+     * object must not save those.
+     */
     boolean rejected;
 
-    /** How the stored value encodes after decoding, which changes details such as a HashMap's capacity. */
+    /**
+     * The stored value, deserialized and serialized again, or null. That round trip changes details such as a HashMap's
+     * capacity, which must not count as a change by the application.
+     */
     private Object baseline;
-    /** The number of the encoding. One that began later has seen more, even if it finishes first. */
+    /**
+     * The {@linkplain Views#nextEncoding number} of the serialization that has produced {@link #encoded}. If two
+     * requests serialize the value at once, the one that began later wins, because it has seen more changes.
+     */
     private long encoding;
     /** The result of {@link #placeholder()}, or null if the next one must be new. */
     private Object placeholder;
@@ -62,9 +81,10 @@ final class Attribute {
     }
 
     /**
-     * Returns what klatch stores for a value that stays in this JVM. Other servers read it as absent, but can remove
-     * it, as in a logout. It stays the same until then, so that each server can keep an object of its own. After a
-     * removal it is new, or a server that missed both Ann's logout and Bob's login would keep Ann's object.
+     * Returns what klatch stores in place of a value that stays in this JVM. Other servers read the attribute as
+     * absent, but can remove it, as in a logout. The placeholder stays the same until such a removal, so that each
+     * server can keep an object of its own. After a removal it is new, or a server that has missed both Ann's logout
+     * and Bob's login would see no change, and give Ann's object to Bob.
      */
     Object placeholder() {
         if (placeholder == null) {
@@ -89,8 +109,8 @@ final class Attribute {
         copy.baseline = baseline;
         copy.encoding = encoding;
         copy.placeholder = placeholder;
-        copy.unattended = unattended;
-        copy.authors.addAll(authors);
+        copy.changedInBackground = changedInBackground;
+        copy.writers.addAll(writers);
         return copy;
     }
 
@@ -109,7 +129,7 @@ final class Attribute {
         }
     }
 
-    /** Takes the result of decoding, unless there is a value by now. */
+    /** Stores the result of decoding, unless another thread has decoded or assigned the attribute meanwhile. */
     void setDecoded(Object newValue, Object newBaseline, String newUser) {
         if (!decoded) {
             set(newValue, false);
@@ -118,7 +138,7 @@ final class Attribute {
         }
     }
 
-    /** Notes that decoding has failed, unless there is a value by now. */
+    /** Notes that decoding has failed, unless another thread has decoded or assigned the attribute meanwhile. */
     void setUnreadable() {
         if (!decoded) {
             decoded = true;
@@ -126,7 +146,7 @@ final class Attribute {
         }
     }
 
-    /** Takes the result of encoding, unless there is a later one. */
+    /** Stores the result of a serialization, unless one that began later has already finished. */
     void setEncoded(long number, Object newEncoded, String newUser) {
         if (number > encoding) {
             encoding = number;
@@ -147,7 +167,10 @@ final class Attribute {
         return encoding > number;
     }
 
-    /** Puts the value in a save. An unchanged one keeps its stored form, or other requests would see a change. */
+    /**
+     * Chooses what a save sends. For an unchanged value, that is the stored form: serializing it again may give other
+     * bytes, which requests on other servers would take for a change.
+     */
     void beginSave() {
         sending = isUnsaved() ? encoded : stored;
     }
@@ -173,12 +196,18 @@ final class Attribute {
         return value != null && encoding > 0 && isPlaceholder(encoded) && encoded.equals(stored);
     }
 
-    /** Reports whether the value is known to differ from the stored one. For an object, that takes an encoding. */
+    /**
+     * Reports whether the value is known to differ from the stored one. An object's change is known only once it has
+     * been serialized.
+     */
     boolean isModified() {
         return decoded && Values.isPlain(value) ? !Values.encodePlain(value).equals(stored) : isUnsaved();
     }
 
-    /** Reports whether klatch lacks the latest encoding, or will after the save in flight. */
+    /**
+     * Reports whether the latest encoding needs a save: it differs from the stored value, or from the one that a save
+     * in flight is about to store.
+     */
     boolean isUnsaved() {
         boolean isStored = encoded.equals(stored) || encoded.equals(baseline);
         return !isStored || (sending != null && !sending.equals(encoded));

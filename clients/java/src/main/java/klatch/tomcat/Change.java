@@ -15,15 +15,16 @@ import klatch.common.Names;
 import klatch.common.Revision;
 import klatch.common.UserAttributes;
 
-/** The content of one create, save or rotate. It is built under the session's lock. */
+/** The body of one call that creates, saves or rotates a session. It is built under {@link KlatchSession#lock}. */
 final class Change {
     final Map<String, Object> fields = new HashMap<>();
-    /** The encoded attributes and streams, or {@link Attribute#REMOVED}. */
+    /** What to write, by name: an encoded value, the bytes of linked attributes, or {@link Attribute#REMOVED}. */
     final Map<String, Object> values = new HashMap<>();
 
     /**
-     * The stored values on which the request's changes are based, if this server has saved others since. They take the
-     * place of those in the snapshot, so that klatch sees the conflict.
+     * The old stored values of attributes that another request on this server has saved since this one got them. A page
+     * has read the cart, and a locked checkout has then emptied it. The shared snapshot has the empty cart, so the
+     * page's save sends the old one in its place, and klatch sees the conflict.
      */
     final Map<String, Object> outdated = new HashMap<>();
 
@@ -53,7 +54,10 @@ final class Change {
         }
     }
 
-    /** Names the largest values. klatch knows a group only by a hash, and nothing about a body that it refuses. */
+    /**
+     * Names the three largest values, for the error about an oversized session. The node cannot do that: it knows
+     * linked attributes only by a hash, and does not read a body that is too large.
+     */
     String describeLargest() {
         var sizes = new HashMap<String, Integer>();
         values.forEach((name, value) -> {
@@ -96,7 +100,9 @@ final class Change {
         if (view.state.hasReplaced(attribute) && !Names.isBookkeeping(attribute.name)) {
             putEncoded(outdated, attribute.name, attribute.stored);
             if (view.isPrivate(attribute) && !attribute.sendsChange()) {
-                return; // to set back what was read is no write
+                // The request has assigned back the value that it read. That is no write, and must not undo the lock
+                // holder's change.
+                return;
             }
         }
         put(attribute.name, attribute.sending);
@@ -122,7 +128,10 @@ final class Change {
         }
     }
 
-    /** Returns the user that a state has after a change, or "". The attributes that name users must be decoded. */
+    /**
+     * Returns the session's user after the given attributes are saved, or "" for a guest. The attributes that can name
+     * the user must have been decoded.
+     */
     static String userAfter(UserAttributes users, State state, Collection<Attribute> changed) {
         if (changed.stream().noneMatch(attribute -> users.isIdentifiedBy(attribute.name))) {
             return state.user;

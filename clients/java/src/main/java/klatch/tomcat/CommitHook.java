@@ -18,7 +18,10 @@ import org.apache.coyote.Response;
  * container's own code bypasses it. So this class stands between the response and the connector.
  */
 final class CommitHook implements ActionHook, OutputBuffer {
-    /** How long output is dropped after the body was replaced. Then writes fail, so that an endless stream stops. */
+    /**
+     * How long the application's output is silently discarded after {@link #replaceBody}. Then its writes fail, so that
+     * an endless stream stops.
+     */
     private static final long DISCARD_NANOS = TimeUnit.SECONDS.toNanos(1);
 
     private final Fields fields;
@@ -61,7 +64,8 @@ final class CommitHook implements ActionHook, OutputBuffer {
         this.stale = stale;
         var oldHook = (ActionHook) swap(fields.hook, this);
         var oldBuffer = (OutputBuffer) swap(fields.buffer, this);
-        // Stale hooks must not pile up.
+        // If Tomcat has recycled this response without completing its last request, that request's hook is still
+        // installed. Skip it, or such hooks would pile up.
         hook = oldHook instanceof CommitHook ? ((CommitHook) oldHook).hook : oldHook;
         buffer = oldBuffer instanceof CommitHook ? ((CommitHook) oldBuffer).buffer : oldBuffer;
     }
@@ -72,8 +76,8 @@ final class CommitHook implements ActionHook, OutputBuffer {
     }
 
     /**
-     * Sends the headers with this body, in place of the application's. An exception would do that too, but Tomcat would
-     * log it for every request of an outage.
+     * Sends the headers with an error page, in place of the application's body. Throwing an exception would also end
+     * the response, but Tomcat would log a stack trace for every request of an outage.
      */
     void replaceBody(byte[] body) {
         replacedAt = System.nanoTime();
@@ -103,7 +107,8 @@ final class CommitHook implements ActionHook, OutputBuffer {
 
     @Override
     public int doWrite(ByteBuffer chunk) throws IOException {
-        if (!response.isCommitted()) { // AJP would commit without the hook
+        // The AJP connector sends the headers on the first write, without calling this hook.
+        if (!response.isCommitted()) {
             action(ActionCode.COMMIT, response);
         }
         if (!hasReplacedBody() || stale.getAsBoolean()) {

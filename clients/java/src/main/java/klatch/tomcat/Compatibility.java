@@ -22,12 +22,17 @@ final class Compatibility {
     static final String TOMCATS = "Tomcat 9 (9.0.67 or later), 10.1 or 11";
 
     private static final int MIN_ID_BYTES = 16;
-    /** With the hash of the application's name, this makes the longest secret that klatch accepts. */
+    /**
+     * A secret is the ID in hex, followed by the hash of the application's name. A longer ID would exceed klatch's
+     * limit.
+     */
     private static final int MAX_ID_BYTES = 50;
 
     private Compatibility() {}
 
-    /** Throws IllegalArgumentException with the reason. */
+    /**
+     * Throws IllegalArgumentException, with the reason, if klatch does not support this Tomcat or one of its settings.
+     */
     static void check(KlatchManager manager) {
         require(
                 Serializable.class.isAssignableFrom(SavedRequest.class),

@@ -17,13 +17,16 @@ import org.apache.catalina.util.CustomObjectInputStream;
 
 /** Turns stored attributes into objects. It is the inverse of {@link Encoder}. */
 final class Decoder {
-    /** What Tomcat's principal consists of, and the request that it saves during a FORM login. */
+    /** The classes of Tomcat's principal, and of the request that it saves during a FORM login, as a serial filter. */
     private static final String TOMCAT = "org.apache.catalina.realm.GenericPrincipal;"
             + "org.apache.catalina.realm.GenericPrincipal$*;org.apache.catalina.connector.CoyotePrincipal;"
             + "org.apache.catalina.authenticator.SavedRequest;jakarta.servlet.http.Cookie;"
             + "org.apache.tomcat.util.buf.AbstractChunk;org.apache.tomcat.util.buf.ByteChunk";
 
-    /** The values that a thread is decoding, whose readObject or sessionDidActivate may ask the session for them. */
+    /**
+     * The values that the current thread is decoding. Their readObject or sessionDidActivate may call getAttribute for
+     * the same attribute, which must not start decoding it again.
+     */
     private final ThreadLocal<Map<Attribute, Object>> unfinished = ThreadLocal.withInitial(HashMap::new);
 
     private final KlatchManager manager;
@@ -81,8 +84,10 @@ final class Decoder {
                 }
             }
             members.forEach(member -> own.put(member, values.get(member.name)));
-            members.forEach(member -> session.tell(own.get(member), HttpSessionActivationListener::sessionDidActivate));
-            var current = new HashMap<String, Object>(); // a stream may have members that were removed since
+            members.forEach(member -> session.notifyActivationListener(
+                    own.get(member), HttpSessionActivationListener::sessionDidActivate));
+            // The bytes of linked attributes may include one that has been removed since. Leave that out.
+            var current = new HashMap<String, Object>();
             members.forEach(member -> current.put(member.name, own.get(member)));
             var encoder = new Encoder(manager, current);
             var users = new HashMap<String, String>();

@@ -28,7 +28,10 @@ import klatch.common.Values;
  */
 final class Encoder {
     private static final int MAX_ATTEMPTS = 10;
-    /** Spring's destruction callbacks all contain the same post-processors, which may well be copied. */
+    /**
+     * Part of the names under which Spring stores the destruction callbacks of session-scoped beans. They all refer to
+     * the same post-processors. Duplicating those is harmless, so it gets no warning.
+     */
     static final String SPRING_CALLBACK = ".DESTRUCTION_CALLBACK.";
 
     /** The result for each name, except those in {@link #failures}. */
@@ -110,8 +113,9 @@ final class Encoder {
     }
 
     /**
-     * Warns about objects that are inside several values without being an attribute. Most are constants, and storing
-     * those values together would make concurrent changes to them overwrite each other.
+     * Warns if two attributes, such as cart and order, refer to one mutable object that is not an attribute itself.
+     * Other servers get two copies of it. The attributes are not linked, because most such objects are constants, and
+     * requests that change linked attributes conflict with each other.
      */
     void warnAboutSharedObjects() {
         if (contents.size() < 2) {

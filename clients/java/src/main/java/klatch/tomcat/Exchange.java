@@ -31,7 +31,10 @@ final class Exchange implements AsyncListener {
 
     final KlatchManager manager;
     final Credentials credentials = new Credentials();
-    /** Whether the request runs without the browser's session. Any that it starts ends with it. */
+    /**
+     * Whether requestUriIgnorePattern matches the request. It then runs without the browser's session, and a session
+     * that it starts ends with it.
+     */
     final boolean ignored;
 
     private final Request request;
@@ -43,12 +46,18 @@ final class Exchange implements AsyncListener {
     private final SessionCookies cookies;
     private final CommitHook hook;
     private final AtomicBoolean finished = new AtomicBoolean();
-    /** The keys that it has tried to load. */
+    /** The keys that the request has tried to load. A browser may send several session cookies. */
     private final Set<Key> tried = new HashSet<>();
-    /** Whether a session was missing because of a login, to which the browser's cookies may belong by now. */
-    private boolean overtaken;
+    /**
+     * Whether the request has found no session because a login has replaced its ID. The browser may have that login's
+     * version cookie by now, so the response must not delete it.
+     */
+    private boolean replacedByLogin;
 
-    /** Whether Tomcat may have recycled the request and the response. A locked block can outlast them. */
+    /**
+     * Whether the request has ended, so that Tomcat may have reused its request and response objects. A locked block in
+     * another thread may still be running, and must no longer look at them.
+     */
     private volatile boolean closed;
 
     private volatile StoredSession stored;
@@ -68,7 +77,7 @@ final class Exchange implements AsyncListener {
         ignored = manager.ignores(request.getDecodedRequestURI());
         cookies = new SessionCookies(manager.getContext(), request, response);
         hook = new CommitHook(
-                manager.responseFields, response.getCoyoteResponse(), this::beforeSending, this::isDropped);
+                manager.responseFields, response.getCoyoteResponse(), this::beforeSending, this::isRecycled);
     }
 
     /** Returns the exchange that the calling thread works for, or null if that is unknown. */
@@ -119,7 +128,7 @@ final class Exchange implements AsyncListener {
         KlatchSession session = stored.session;
         if (!stored.load(cookies.version(), locksPath) || endIfUnreadable()) {
             credentials.requestedKey = Objects.requireNonNullElse(credentials.requestedKey, key);
-            overtaken |= stored.replaced;
+            replacedByLogin |= stored.replaced;
             stored.close(false);
             stored = null;
             manager.listeners.foundMissing(session, key);
@@ -138,14 +147,19 @@ final class Exchange implements AsyncListener {
         if (manager.ignoresUnreadable || manager.decoder.decodeAll(stored.view.state, stored.session)) {
             return false;
         }
-        if (!stored.replaced) { // a cookie from before a login has no right to end the session after it
+        // With an ID that a login has just replaced, ending the session could end the logged-in one too.
+        if (!stored.replaced) {
             manager.runInApplication(stored.session::expire);
         }
         credentials.forgetSession();
         return true;
     }
 
-    /** Saves for a request that has made an ID, and calls its own server with it before its response has begun. */
+    /**
+     * Saves a new ID that another running request has made, so that this request can load it. An application may create
+     * a session, and call its own server with that ID before it responds. On a stock Tomcat, that call finds the
+     * session.
+     */
     private void saveNewId(Key key) {
         KlatchSession session = manager.cache.get(key);
         Exchange issuer = session == null ? null : session.issuerOfUnsavedId();
@@ -156,7 +170,11 @@ final class Exchange implements AsyncListener {
         }
     }
 
-    /** Makes the request keep its session for other threads, and adopts one that a thread or a valve has created. */
+    /**
+     * Makes Tomcat's request look up and remember its session now, because a background thread could not look it up as
+     * this request. If a thread or a valve has created another session for the request, this exchange continues with
+     * that one.
+     */
     private void followRequest() {
         Session session = request.getSessionInternal(false);
         if (session instanceof KlatchSession && (stored == null || stored.session != session)) {
@@ -172,7 +190,8 @@ final class Exchange implements AsyncListener {
         boolean requested = tried.contains(key) || key.equals(manager.keyOf(request.getRequestedSessionId()));
         try {
             if (stored == null && requested) {
-                load(key); // a later valve may have chosen it
+                // A valve that runs after klatch's may have set another requested ID.
+                load(key);
             }
         } catch (KlatchException e) {
             fail(e);
@@ -197,9 +216,12 @@ final class Exchange implements AsyncListener {
         return Objects.requireNonNullElse(request.getRequestedSessionId(), otherwise);
     }
 
-    /** Reports whether other threads are working on the response. An event stream or a download does not count. */
+    /**
+     * Reports whether the request is asynchronous and has not sent its headers, so that a background thread is probably
+     * working for it. An event stream or a download has sent them.
+     */
     boolean isPendingAsync() {
-        return request.getAsyncContextInternal() != null && !isCommitted() && !isDropped();
+        return request.getAsyncContextInternal() != null && !isCommitted() && !isRecycled();
     }
 
     boolean isCommitted() {
@@ -207,11 +229,12 @@ final class Exchange implements AsyncListener {
     }
 
     String method() {
-        return closed || isDropped() ? method : request.getMethod(); // a FORM login replays a POST in a GET
+        // After a FORM login, Tomcat replays the interrupted POST within a GET, and changes the request's method.
+        return closed || isRecycled() ? method : request.getMethod();
     }
 
     String route() {
-        return closed || isDropped() ? path : Requests.routeOf(request, path);
+        return closed || isRecycled() ? path : Requests.routeOf(request, path);
     }
 
     int status() {
@@ -227,9 +250,12 @@ final class Exchange implements AsyncListener {
         return request.getSessionInternal(false) != null || stored != null;
     }
 
-    /** Locks and reloads the session. It returns false if the request has the lock already, or needs none. */
+    /**
+     * Locks and reloads the session for a locked block. It returns false if the request already has the lock, or has no
+     * stored session to lock.
+     */
     boolean beforeBlock() {
-        if (finished.get() || isDropped()) {
+        if (finished.get() || isRecycled()) {
             throw new IllegalStateException("The request has ended");
         }
         if (failure != null) {
@@ -256,7 +282,8 @@ final class Exchange implements AsyncListener {
             return;
         }
         stored.saveBeforeBlock();
-        if (!stored.isEndedByRequest()) { // as the save of a logout may have
+        // If that save was a logout, it may have ended the session, and nothing is left to lock.
+        if (!stored.isEndedByRequest()) {
             StoredSession previous = stored;
             stored = previous.restart();
             stored.lockAfter(previous);
@@ -269,7 +296,9 @@ final class Exchange implements AsyncListener {
             return;
         }
         runForBlock(() -> {
-            if (failure != null) { // a new exception, because the block may be throwing this one
+            // The block may be throwing this very exception, and try-with-resources cannot add one to itself as
+            // suppressed.
+            if (failure != null) {
                 throw new KlatchException(failure.getStatus(), failure.getMessage(), failure);
             }
             if (hasSession()) {
@@ -284,7 +313,10 @@ final class Exchange implements AsyncListener {
         });
     }
 
-    /** Runs a step whose failure fails the request, even if the application catches the exception. */
+    /**
+     * Runs the locking or the save of a locked block. If that fails, so does the request, even if the application
+     * catches the exception.
+     */
     private void runForBlock(Runnable step) {
         try {
             manager.runInApplication(step);
@@ -348,7 +380,11 @@ final class Exchange implements AsyncListener {
         }
     }
 
-    /** Refuses a new ID that a thread has made for another asynchronous request, which may have no right to it. */
+    /**
+     * Fails this request if it is about to save a new ID that was made for another. A background thread that calls
+     * changeSessionId does not say which request it works for, so the new ID may have gone to an attacker's request
+     * with the old cookie. Tomcat's requested ID shows which request has really changed it.
+     */
     private void checkChangeOfId() {
         State state = stored.view.state;
         boolean changed =
@@ -366,11 +402,14 @@ final class Exchange implements AsyncListener {
         if (ignored || (stored != null && stored.lostPage)) {
             cookies.withhold();
         } else if (!hasSession()) {
-            if (credentials.deletedKey != null || (stored == null && credentials.requestedKey != null && !overtaken)) {
+            if (credentials.deletedKey != null
+                    || (stored == null && credentials.requestedKey != null && !replacedByLogin)) {
                 cookies.deleteVersion();
             }
             if (stored != null && credentials.deletedKey == null && credentials.proof != null) {
-                cookies.withhold(); // another request has ended it, and may have logged in since
+                // Another request has ended the session, and may have logged in since. A cookie from this response
+                // would replace that login's.
+                cookies.withhold();
             }
         } else if (!stored.replaced) {
             Key key = stored.view.state.key;
@@ -384,14 +423,17 @@ final class Exchange implements AsyncListener {
         }
     }
 
-    /** Keeps a new route from replacing the cookie of a login or logout that has overtaken the request. */
+    /**
+     * Asks klatch whether the session still has this ID and user. After a failover, the response sets the cookie again,
+     * with this server's route. That must not overwrite the cookie of a login or logout that has happened meanwhile.
+     */
     private boolean isStillCurrent(Key key) {
         try {
             Reply reply = manager.client.send(new Call("GET /v1/session?passive", key.secret()));
             Revision latest = Revision.of(reply.orThrow());
             return !latest.isReplaced() && latest.text("user").equals(stored.view.state.user);
         } catch (KlatchException e) {
-            return false; // the next request changes the route
+            return false; // leave the cookie alone; a later request can rewrite the route
         }
     }
 
@@ -399,19 +441,19 @@ final class Exchange implements AsyncListener {
     void finishLater() {
         async = request.getAsyncContextInternal();
         async.addListener(this);
-        watchdog = manager.timers.scheduleWithFixedDelay(this::closeIfDropped, 1, 1, TimeUnit.SECONDS);
+        watchdog = manager.timers.scheduleWithFixedDelay(this::closeIfRecycled, 1, 1, TimeUnit.SECONDS);
     }
 
     /**
      * Reports whether Tomcat has recycled the request and the response, which may be another user's by now. After some
      * errors, it does that without calling onComplete.
      */
-    private boolean isDropped() {
+    private boolean isRecycled() {
         return async != null && async != request.getAsyncContextInternal();
     }
 
-    private void closeIfDropped() {
-        if (isDropped()) {
+    private void closeIfRecycled() {
+        if (isRecycled()) {
             watchdog.cancel(false);
             if (!finished.getAndSet(true) && stored != null) {
                 closed = true;
@@ -463,13 +505,15 @@ final class Exchange implements AsyncListener {
             }
         }
         if (failure != null || !hasSession()) {
-            request.setRequestedSessionId(null); // or the access log would look it up again
+            // The access log asks for the request's session, which would otherwise cause another call.
+            request.setRequestedSessionId(null);
         }
     }
 
     private void closeSession(boolean failed) {
         stored.close(failed);
-        if (stored.view.state.storedKey == null) { // ignored, or its creation has failed
+        // The session was never stored, because the request is an ignored one, or the save has failed. It ends here.
+        if (stored.view.state.storedKey == null) {
             manager.listeners.end(stored.session, true);
         }
     }
@@ -492,7 +536,8 @@ final class Exchange implements AsyncListener {
 
     @Override
     public void onComplete(AsyncEvent event) throws IOException {
-        if (current() != this) { // otherwise the valve finishes, after any error page
+        // If this thread is still inside KlatchValve, the valve calls finish, after any error page has run.
+        if (current() != this) {
             finish();
         }
     }

@@ -9,38 +9,42 @@ import klatch.common.Names;
 import klatch.common.Revision;
 
 /**
- * What one request has read and saved so far. With the request's {@link State}, it gives the snapshot for the next
- * save. It is guarded by the session's lock.
+ * What one request has read and saved so far. Together with the request's {@link State}, that makes up the snapshot
+ * against which klatch validates its next save. It is guarded by {@link KlatchSession#lock}.
  */
 final class History {
     final Reads reads = new Reads();
 
-    /** The version of the request's previous save, or 0. This server's saves that directly follow it advance it. */
+    /**
+     * The version that the request's previous save has produced, or 0. If another request with the same state saves
+     * next, this moves on to that save's version, because the two must not conflict.
+     */
     private long saved;
-    /** The request's snapshot if that is no longer the state's, and otherwise null. */
-    private Map<String, Object> pinned;
-    /** The state's {@link State#baseVersion} when the snapshot was pinned. */
-    private long pinnedVersion;
+    /** The snapshot that {@link #beforeRefresh} has kept, or null if the request uses that of its state. */
+    private Map<String, Object> ownSnapshot;
+    /** The state's {@link State#baseVersion} at the time when that snapshot was kept. */
+    private long ownSnapshotVersion;
 
     boolean hasRead(String name, boolean addedOrRemoved) {
         return reads.names().contains(name) || (addedOrRemoved && reads.hasListing());
     }
 
     /**
-     * Keeps the snapshot if another server has written since the request's previous save. That server may have read the
-     * save, so klatch must learn of all its changes, and not only of those that the request has read.
+     * Keeps the request's snapshot if it has saved once, and another server has saved since. A request's second save
+     * merges only if nothing at all has changed since its first, because the other server may have acted on that first
+     * save. With the state's newer snapshot, klatch would not see the other server's changes.
      */
     void beforeRefresh(State state, Revision latest) {
-        if (pinned == null && saved != 0 && saved != latest.number("version")) {
-            pinned = state.wire;
-            pinnedVersion = state.baseVersion();
+        if (ownSnapshot == null && saved != 0 && saved != latest.number("version")) {
+            ownSnapshot = state.wire;
+            ownSnapshotVersion = state.baseVersion();
         }
     }
 
     void afterOwnSave(long version, Map<String, Object> written) {
         saved = version;
-        if (pinned != null) {
-            pinned = Revision.apply(written, pinned);
+        if (ownSnapshot != null) {
+            ownSnapshot = Revision.apply(written, ownSnapshot);
         }
     }
 
@@ -51,18 +55,21 @@ final class History {
         }
     }
 
-    boolean isPinned() {
-        return pinned != null;
+    boolean hasOwnSnapshot() {
+        return ownSnapshot != null;
     }
 
-    /** Reports whether a save's snapshot equals a stored version, so that klatch may not need its content. */
+    /**
+     * Reports whether a save's snapshot equals one stored version, so that the save can first try with only that
+     * version's number.
+     */
     boolean equalsStoredVersion(State state, Change change) {
-        return pinned == null && state.version != 0 && change.outdated.isEmpty();
+        return ownSnapshot == null && state.version != 0 && change.outdated.isEmpty();
     }
 
     /** Returns the content of a save's snapshot. */
     Map<String, Object> content(State state, Change change) {
-        return Revision.apply(Revision.toWire(change.outdated), pinned == null ? state.wire : pinned);
+        return Revision.apply(Revision.toWire(change.outdated), ownSnapshot == null ? state.wire : ownSnapshot);
     }
 
     /** Returns a save's snapshot without its content. */
@@ -74,8 +81,10 @@ final class History {
 
     private long version(State state, Change change) {
         if (!change.outdated.isEmpty()) {
-            return 0; // no version has had those values beside the state's others
+            // The snapshot mixes old values of some attributes with newer values of the others, so it equals no
+            // version.
+            return 0;
         }
-        return pinned == null ? state.baseVersion() : pinnedVersion;
+        return ownSnapshot == null ? state.baseVersion() : ownSnapshotVersion;
     }
 }

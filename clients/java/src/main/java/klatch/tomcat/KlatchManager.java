@@ -46,7 +46,9 @@ public final class KlatchManager extends ManagerBase {
     private static final Pattern COOKIE = Pattern.compile("([0-9A-F]{32,100})([^.]*)(\\..*)?");
     private static final int TIMER_THREADS = 8;
 
-    /** Selects the syntax in which the nodes suggest lock paths. */
+    /**
+     * The framework that saves name. The nodes use it to suggest lock paths in the syntax of Tomcat or of Spring Boot.
+     */
     final String framework;
 
     final SessionCache cache = new SessionCache(this, sessions);
@@ -233,7 +235,8 @@ public final class KlatchManager extends ManagerBase {
         jmx = new HealthRegistration(getContext(), client);
         valve = new KlatchValve(this);
         synchronized (host.getPipeline()) { // applications may start in parallel
-            valve.setNext(host.getPipeline().getBasic()); // addValve would expose it to requests before linking it
+            // addValve makes a valve visible to running requests before it sets the next one, so set that first.
+            valve.setNext(host.getPipeline().getBasic());
             host.getPipeline().addValve(valve);
         }
         setState(LifecycleState.STARTING);
@@ -314,8 +317,9 @@ public final class KlatchManager extends ManagerBase {
     }
 
     /**
-     * Reports whether the connector is choosing among a request's cookies or an application's versions. It asks which
-     * has the session in memory. It does so for ignored paths too, and the valve checks its choice.
+     * Reports whether Tomcat's connector is calling, to choose among several session cookies, or among the versions of
+     * a parallel deployment. The connector also asks for ignored requests, which must make no call, so it gets only the
+     * sessions in memory. If it chooses the wrong cookie, {@link Exchange#load} corrects that.
      */
     private static boolean isChoosingContext() {
         return StackWalker.getInstance().walk(frames -> frames.map(StackWalker.StackFrame::getClassName)
@@ -324,7 +328,10 @@ public final class KlatchManager extends ManagerBase {
                 .anyMatch(CoyoteAdapter.class.getName()::equals));
     }
 
-    /** Starts a session, which is saved with the request. Its ID is always new, whatever Tomcat proposes later. */
+    /**
+     * Starts a session, which is saved with the request. It always gets a new random ID, even if Tomcat then asks to
+     * reuse the one in the browser's cookie.
+     */
     @Override
     public Session createEmptySession() {
         Exchange exchange = Exchange.current();
@@ -388,7 +395,10 @@ public final class KlatchManager extends ManagerBase {
         }
     }
 
-    /** Logs a failure. Outages and conflicts have their own, limited entries. */
+    /**
+     * Logs a failure. An outage or a conflict is logged only at the level DEBUG, because it has its own, rate-limited
+     * entry.
+     */
     void report(KlatchException e) {
         if (e.isLogged()) {
             getContext().getLogger().debug(e.getMessage(), e.getCause());
@@ -408,7 +418,10 @@ public final class KlatchManager extends ManagerBase {
         return new Key(ownRoute == null ? secret : secret + "." + ownRoute, secret, Key.hash(secret));
     }
 
-    /** Returns a random key, if possible not on a server of the store that is down. */
+    /**
+     * Returns a random key. If one of the store's servers is down, it draws again, to find a key that another server
+     * stores.
+     */
     private Key newKey() {
         for (int draws = 1; ; draws++) {
             Key key = keyOf(generateSessionId().split("\\.")[0] + secretSuffix);

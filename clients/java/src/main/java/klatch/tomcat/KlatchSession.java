@@ -43,7 +43,10 @@ final class KlatchSession extends StandardSession {
     final KlatchManager klatch;
     /** Guards the views, states and attributes. It is never held during I/O, or while application code runs. */
     final Object lock = new Object();
-    /** Held during a save, so that an older value cannot overtake a newer one, and no read changes its snapshot. */
+    /**
+     * Held during a save, and while a read is applied. Saves thus reach klatch in order, and no read changes the
+     * snapshot of a save in flight.
+     */
     final Lock saving = new ReentrantLock();
 
     final Views views;
@@ -51,11 +54,14 @@ final class KlatchSession extends StandardSession {
     final Set<String> socketIds = ConcurrentHashMap.newKeySet();
     /** The value of {@link WebSockets#ATTRIBUTE}, or null. Each server has its own. */
     final AtomicReference<Object> socketCloser = new AtomicReference<>();
-    /** Whether the cache has evicted its attributes. */
+    /** Whether the cache has evicted the attributes, so that the next use must load them again. */
     volatile boolean unloaded;
-    /** The number of the application's calls in flight, during which it is not evicted. */
+    /** The number of the application's calls in flight, such as getAttribute. The session is not evicted during one. */
     private int calls;
-    /** The values that only this JVM had and another server has removed, until their valueUnbound has run. */
+    /**
+     * The values that stay in this JVM, and whose attribute another server has removed. Their valueUnbound has yet to
+     * run.
+     */
     private final Queue<HttpSessionBindingEvent> toUnbind = new ConcurrentLinkedQueue<>();
 
     KlatchSession(KlatchManager manager, State state) {
@@ -90,8 +96,12 @@ final class KlatchSession extends StandardSession {
         }
     }
 
-    /** Reports whether a request could go on with this object after a revocation, as one that changes a password does. */
-    boolean mayLogIn() {
+    /**
+     * Reports whether a running request has yet to send its headers, and so could still get a new ID. A request that
+     * changes the password logs its user out everywhere, and then calls changeSessionId. This object must not end in
+     * between.
+     */
+    boolean mayStillLogIn() {
         synchronized (lock) {
             return views.others(null).anyMatch(view -> view.isRunning() && !view.exchange.isCommitted());
         }
@@ -125,8 +135,9 @@ final class KlatchSession extends StandardSession {
     }
 
     /**
-     * Keeps only the key and the times, which is enough to wait for the session's end, or to load it again. It returns
-     * a detached session with the attributes. The caller holds the lock.
+     * Evicts the attributes. This object keeps its key and its times, which is enough to notice the session's end, or
+     * to load it again. The result is a temporary session with the attributes, for the caller to passivate. The caller
+     * holds {@link #lock}.
      */
     KlatchSession unload() {
         State full = views.state;
@@ -137,14 +148,17 @@ final class KlatchSession extends StandardSession {
         notes.clear();
         unloaded = true;
 
-        var detached = new KlatchSession(klatch, full);
-        detached.creationTime = creationTime;
-        detached.lastAccessedTime = lastAccessedTime;
-        detached.thisAccessedTime = thisAccessedTime;
-        return detached;
+        var contents = new KlatchSession(klatch, full);
+        contents.creationTime = creationTime;
+        contents.lastAccessedTime = lastAccessedTime;
+        contents.thisAccessedTime = thisAccessedTime;
+        return contents;
     }
 
-    /** Runs a call of the application, which may have kept this object since before its eviction. */
+    /**
+     * Runs a call such as getAttribute, after loading the session again if the cache has evicted it. An application may
+     * keep an HttpSession for as long as it likes.
+     */
     private <T> T whileLoaded(Supplier<T> call) {
         synchronized (lock) {
             calls++;
@@ -161,13 +175,14 @@ final class KlatchSession extends StandardSession {
         }
     }
 
-    /** Applies a revision. Unless the session has ended, the caller holds {@link #saving}. */
+    /** Applies a version that klatch has returned. Unless the session has ended, the caller holds {@link #saving}. */
     void refresh(State state, Revision revision) {
         synchronized (lock) {
             Map<String, Object> changes = state.changesIn(revision);
             views.beforeRefresh(state, revision, changes);
             state.refresh(revision, changes, attribute -> dropped(state, attribute));
-            if (!changes.isEmpty()) { // otherwise this server's own times are more exact
+            // Another server has used the session. Without that, this server's own times are more exact than klatch's.
+            if (!changes.isEmpty()) {
                 lastAccessedTime = Math.max(lastAccessedTime, revision.time("lastAccess"));
                 thisAccessedTime = Math.max(thisAccessedTime, lastAccessedTime);
             }
@@ -182,13 +197,17 @@ final class KlatchSession extends StandardSession {
     }
 
     private void dropped(State state, Attribute attribute) {
-        boolean current = state == views.state; // the objects of an earlier ID may live on under the new one
+        // An object that leaves the state of an old ID may still be in the session under the new one, and stays bound.
+        boolean current = state == views.state;
         if (current && attribute.isLocal() && attribute.value instanceof HttpSessionBindingListener) {
             toUnbind.add(new HttpSessionBindingEvent(getSession(), Names.unescape(attribute.name), attribute.value));
         }
     }
 
-    /** Calls valueUnbound where the server that removed a value could not. The caller does not hold the lock. */
+    /**
+     * Calls valueUnbound on the values in {@link #toUnbind}. The server that removed them did not have the objects. The
+     * caller does not hold {@link #lock}.
+     */
     void unbindDropped() {
         Stream.generate(toUnbind::poll).takeWhile(Objects::nonNull).forEach(event -> {
             try {
@@ -209,7 +228,10 @@ final class KlatchSession extends StandardSession {
         tellChangedSessionId(key.cookie(), old.key.cookie(), true, true);
     }
 
-    /** Moves this object to another key, unless another request has already done that. */
+    /**
+     * Makes a state with another ID the current one, in the cache too. It does nothing if the session has ended, or
+     * another request has changed the ID first.
+     */
     void replaceState(State expected, State next) {
         if (key().equals(expected.key) && isValid) {
             klatch.cache.remove(this);
@@ -218,7 +240,7 @@ final class KlatchSession extends StandardSession {
         }
     }
 
-    /** Returns a value that the caller does not change. */
+    /** Returns a value without counting that as a read or a use. The caller must not change it. */
     Object peek(State state, String name) {
         Attribute attribute;
         synchronized (lock) {
@@ -227,7 +249,10 @@ final class KlatchSession extends StandardSession {
         return attribute == null ? null : klatch.decoder.valueOf(attribute, state, this);
     }
 
-    /** Returns a value that the caller may change in place. */
+    /**
+     * Returns a value for the application. That counts as a read, and an object is serialized at the next save, in case
+     * it has changed in place.
+     */
     private Object read(String name) {
         Attribute attribute;
         synchronized (lock) {
@@ -240,15 +265,19 @@ final class KlatchSession extends StandardSession {
         Object value = klatch.decoder.valueOf(attribute, visibleState(), this);
         synchronized (lock) {
             if (!attribute.decoded) {
-                return value; // its own readObject or sessionDidActivate is asking
+                // This thread is in the middle of decoding the value, whose readObject or sessionDidActivate has asked
+                // for it.
+                return value;
             }
         }
-        return read(name); // the request may have been detached meanwhile
+        // Look again: during the decoding, the request may have been detached, and got another attribute.
+        return read(name);
     }
 
     private Object handOut(Attribute attribute) {
         if (attribute.unreadable && !klatch.ignoresUnreadable && !expiring) {
-            // It has arrived during the request, or there is no request. The next one ends the session.
+            // The value has arrived after the request began, or this is a background thread. The next request ends the
+            // session.
             throw new IllegalStateException("Session attribute \"" + attribute.name + "\" cannot be read");
         }
         if (!Values.isPlain(attribute.value)) {
@@ -272,7 +301,9 @@ final class KlatchSession extends StandardSession {
         synchronized (lock) {
             Attribute attribute = views.find(name);
             if (attribute != null && attribute.decoded) {
-                old = attribute.value; // of two concurrent calls, only one may unbind it
+                // Another thread may have set the attribute since. If both returned one old value, its valueUnbound
+                // would run twice.
+                old = attribute.value;
             }
             views.set(name, value, excluded);
             return old;
@@ -280,7 +311,7 @@ final class KlatchSession extends StandardSession {
     }
 
     /** Calls a method of a value, if that is an activation listener. */
-    void tell(Object value, BiConsumer<HttpSessionActivationListener, HttpSessionEvent> method) {
+    void notifyActivationListener(Object value, BiConsumer<HttpSessionActivationListener, HttpSessionEvent> method) {
         if (value instanceof HttpSessionActivationListener) {
             try {
                 method.accept((HttpSessionActivationListener) value, new HttpSessionEvent(getSession()));
@@ -290,11 +321,14 @@ final class KlatchSession extends StandardSession {
         }
     }
 
-    /** Tells the objects in memory that this server lets go of them. Those that only it has are removed. */
+    /**
+     * Calls sessionWillPassivate on the objects in memory, before this server forgets them. The values that stay in
+     * this JVM are removed, because no server can load them again.
+     */
     @Override
     public void passivate() {
         for (Attribute attribute : select(attribute -> attribute.decoded)) {
-            tell(attribute.value, HttpSessionActivationListener::sessionWillPassivate);
+            notifyActivationListener(attribute.value, HttpSessionActivationListener::sessionWillPassivate);
         }
         removeLocalValues();
     }
@@ -312,7 +346,10 @@ final class KlatchSession extends StandardSession {
         }
     }
 
-    /** Saves what a valve ahead of the manager's, or an HttpSession.Accessor, has set. */
+    /**
+     * Saves what was set outside an {@link Exchange}: by a valve that runs before klatch's, or through an
+     * HttpSession.Accessor.
+     */
     @Override
     public void endAccess() {
         super.endAccess();
@@ -431,7 +468,10 @@ final class KlatchSession extends StandardSession {
         }
     }
 
-    /** Ends the session in klatch, and then here. This monitor is Tomcat's own: applications have only the facade. */
+    /**
+     * Ends the session in klatch, and then in this JVM. An application's synchronized (session) cannot block this
+     * method, because applications get only the facade, which is another object.
+     */
     @Override
     public synchronized void expire(boolean notify) {
         if (!isValid || expiring) {
@@ -439,7 +479,8 @@ final class KlatchSession extends StandardSession {
         }
         State state = visibleState();
         if (state.hasListener && !isInUse()) {
-            klatch.cache.refresh(this); // no request has loaded it, and the listeners need the last state
+            // No request has just loaded the session, so it may be out of date, and the listeners need its last state.
+            klatch.cache.refresh(this);
         }
         Reply reply;
         saving.lock(); // a save in flight may create the session, or change its key
@@ -448,7 +489,8 @@ final class KlatchSession extends StandardSession {
         } finally {
             saving.unlock();
         }
-        if (reply != null && reply.isGone()) { // even if an attempt of this call has ended it
+        // The session had already ended, perhaps through an earlier attempt of this very call.
+        if (reply != null && reply.isGone()) {
             endGone(state, notify);
             return;
         }
@@ -461,7 +503,10 @@ final class KlatchSession extends StandardSession {
         }
     }
 
-    /** Ends a session that klatch has ended already. If it has listeners, only the server that claims it calls them. */
+    /**
+     * Ends a session in this JVM after klatch has ended it. If it has listeners, they run only if this server gets the
+     * session from klatch's queue, so that they run on one server.
+     */
     synchronized void endGone(State state, boolean notify) {
         if (state.hasListener) {
             klatch.listeners.check(List.of(this));
@@ -493,7 +538,10 @@ final class KlatchSession extends StandardSession {
         }
     }
 
-    /** Ends the session in this JVM. Without notify, it cleans up only what no other server can. */
+    /**
+     * Ends the session in this JVM. With notify, all listeners run. Without it, this only unbinds the values that stay
+     * in this JVM and closes the WebSockets, which no other server can do.
+     */
     synchronized void end(boolean notify) {
         if (!isValid || expiring) {
             return;
@@ -513,7 +561,9 @@ final class KlatchSession extends StandardSession {
         }
     }
 
-    /** The application's attributes, with the four methods that the superclass uses. */
+    /**
+     * Stands in for StandardSession's map of attributes. It overrides only the four methods that StandardSession calls.
+     */
     private final class Attributes extends ConcurrentHashMap<String, Object> {
         @Override
         public Object get(Object name) {

@@ -33,7 +33,9 @@ final class KlatchValve extends ValveBase {
             exchange = new Exchange(manager, request, response);
             request.setNote(NOTE, exchange);
         }
-        Exchange outer = Exchange.current(); // a RewriteValve enters the pipeline again
+        // A RewriteValve runs the pipeline again from within it, so this call may be nested. Only the outer one
+        // finishes.
+        Exchange outer = Exchange.current();
         Exchange.setCurrent(exchange);
         try {
             if (resumed || exchange.load()) {

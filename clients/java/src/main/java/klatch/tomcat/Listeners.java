@@ -22,26 +22,33 @@ import klatch.common.Revision;
 import org.apache.catalina.Context;
 
 /**
- * Finds the sessions that klatch has ended, and calls the application's listeners. klatch gives each to one server.
+ * Finds the sessions that have ended without invalidate(), as by a timeout, and calls the application's listeners.
+ * klatch queues such a session, and gives it to the one server that claims it.
  *
  * <p>That should be a server that has the session in memory, because listeners often clean up a registry there. So each
- * server asks for its own sessions by ID, and takes others only after a head start.
+ * server asks for its own sessions by ID, and claims the others only after their servers have had a head start.
  */
 final class Listeners {
-    /** How often to poll without any sign of listeners. A server that has since died may have stored one. */
+    /**
+     * How often to poll the queue if this server has seen no listener. Another server may have stored a session with an
+     * HttpSessionBindingListener, and crashed since.
+     */
     private static final long QUIET_NANOS = TimeUnit.MINUTES.toNanos(10);
-    /** How long to keep Tomcat's background thread for the sessions of other servers. */
+    /** How long one poll may occupy Tomcat's background thread with the sessions of other servers. */
     private static final long POLL_NANOS = TimeUnit.SECONDS.toNanos(3);
 
-    /** Longer than the ten seconds between two runs of Tomcat's background thread. */
+    /**
+     * How long an ended session is left to the servers that have it in memory. They check every ten seconds, when
+     * Tomcat's background thread runs.
+     */
     volatile String headStart = "15s";
 
     final ListenerQueue queue;
     private final KlatchManager manager;
     private volatile boolean subscribed;
     private long lastPoll = System.nanoTime() - QUIET_NANOS;
-    /** Where the last turn through the sessions that are not due has stopped. */
-    private int turn;
+    /** The position at which the last {@link #poll} has stopped checking for revoked sessions. */
+    private int lastChecked;
 
     Listeners(KlatchManager manager, String name) {
         this.manager = manager;
@@ -74,7 +81,10 @@ final class Listeners {
         return timeout > 0 && session.localIdleMillis() >= timeout && !isOverdue(session);
     }
 
-    /** Reports whether a session would have timed out a while ago. klatch ends it up to a tenth late. */
+    /**
+     * Reports whether a session has been idle on this server for well over its timeout, which klatch applies up to a
+     * tenth late. It has then either ended, or is in use on another server.
+     */
     static boolean isOverdue(KlatchSession session) {
         long timeout = TimeUnit.SECONDS.toMillis(session.getMaxInactiveInterval());
         return timeout > 0 && session.localIdleMillis() > timeout + timeout / 10 + TimeUnit.MINUTES.toMillis(1);
@@ -83,14 +93,15 @@ final class Listeners {
     /** Handles the end of this server's sessions, and then of those that no server has asked for. */
     synchronized void poll() {
         var own = new LinkedHashSet<>(manager.cache.select(Listeners::isDue));
-        // Any other may have been revoked. They take turns, so that the cost does not grow with their number.
-        List<KlatchSession> others =
-                manager.cache.select(session -> session.views.state.hasListener || SessionCache.isPinned(session));
+        // A session that is not due may have been revoked. Each poll checks only the next few, so that its cost does
+        // not grow with their number.
+        List<KlatchSession> others = manager.cache.select(
+                session -> session.views.state.hasListener || SessionCache.mustStayInMemory(session));
         for (int i = 0; i < Math.min(others.size(), ListenerQueue.MAX_IDS); i++) {
-            turn = (turn + 1) % others.size();
-            own.add(others.get(turn));
+            lastChecked = (lastChecked + 1) % others.size();
+            own.add(others.get(lastChecked));
         }
-        own.removeIf(KlatchSession::mayLogIn);
+        own.removeIf(KlatchSession::mayStillLogIn);
         if (check(own) && (subscribed || areDeclared() || System.nanoTime() - lastPoll >= QUIET_NANOS)) {
             claimRest();
         }
@@ -99,16 +110,19 @@ final class Listeners {
     void checkWebSockets() {
         try {
             check(manager.cache.select(session -> !session.socketIds.isEmpty()));
-        } catch (RuntimeException | Error e) { // which would silently cancel the timer
+        } catch (RuntimeException | Error e) {
+            // If this were thrown, the executor would silently stop running the check.
             manager.getContext().getLogger().error("Cannot check the sessions of WebSockets", e);
         }
     }
 
     /** Handles a session that a request has found missing, so that its listeners run before those of a new one. */
     void foundMissing(KlatchSession session, Key key) {
-        synchronized (session) { // of several such requests, the one with the claim must end it
+        // Several requests may find the session missing at once. Only one gets the claim, and the others must not end
+        // the session before that one has called the listeners.
+        synchronized (session) {
             State state = session.views.state;
-            if (!session.isValid() || !state.key.equals(key) || state.hasNewKey() || session.mayLogIn()) {
+            if (!session.isValid() || !state.key.equals(key) || state.hasNewKey() || session.mayStillLogIn()) {
                 return;
             }
             if (state.hasListener) {
@@ -119,7 +133,10 @@ final class Listeners {
         }
     }
 
-    /** Ends those of the sessions that klatch has ended, and keeps none alive. It returns false after a failure. */
+    /**
+     * Asks klatch which of the sessions have ended, and ends those in this JVM. Asking resets no idle timeout. It
+     * returns false if a call has failed.
+     */
     boolean check(Collection<KlatchSession> sessions) {
         Map<String, KlatchSession> byId = byId(sessions);
         var ids = new ArrayList<>(byId.keySet());
@@ -151,7 +168,7 @@ final class Listeners {
     }
 
     private void endUnclaimed(KlatchSession session) {
-        if (session.mayLogIn()) {
+        if (session.mayStillLogIn()) {
             manager.runInApplication(() -> WebSockets.close(session));
         } else {
             end(session, false);
@@ -172,7 +189,7 @@ final class Listeners {
         }
     }
 
-    /** Indexes the sessions that klatch knows by their current key. */
+    /** Returns the sessions by the ID that the console shows, without those whose ID is not saved yet. */
     private static Map<String, KlatchSession> byId(Collection<KlatchSession> sessions) {
         var byId = new HashMap<String, KlatchSession>();
         for (KlatchSession session : sessions) {

@@ -14,7 +14,10 @@ final class LockedBlocks implements SessionLock.Provider {
     /** What to do after the running block, or null if none is running. It is guarded by this object's monitor. */
     private List<Runnable> deferred;
 
-    /** One step of leaving a block. As a resource, it does not hide the block's own exception. */
+    /**
+     * One step of leaving a block. It runs in try-with-resources, so that its failure does not hide the block's own
+     * exception.
+     */
     private interface Exit extends AutoCloseable {
         @Override
         void close();
@@ -74,7 +77,10 @@ final class LockedBlocks implements SessionLock.Provider {
         return () -> endTurn(outer);
     }
 
-    /** The wait has a bound because the running block may be waiting for this very thread. */
+    /**
+     * Waits until no other thread of the request is in a block. The wait has a timeout, because that block may be
+     * waiting for this very thread.
+     */
     private boolean awaitTurn() {
         try {
             return turn.tryLock() || turn.tryLock(exchange.manager.timeoutSeconds(), TimeUnit.SECONDS);

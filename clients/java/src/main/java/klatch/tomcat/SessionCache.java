@@ -17,7 +17,10 @@ final class SessionCache {
     private final KlatchManager manager;
     /** The manager's map, by cookie. */
     private final Map<String, Session> sessions;
-    /** Evicted sessions, by cookie. If the application has kept one, that object must stand for the session again. */
+    /**
+     * The evicted sessions, by cookie. If the application still has a reference to one, the next request must get that
+     * same object, or the two would not share their values.
+     */
     private final Map<String, WeakReference<KlatchSession>> evicted = new ConcurrentHashMap<>();
 
     SessionCache(KlatchManager manager, Map<String, Session> sessions) {
@@ -44,7 +47,10 @@ final class SessionCache {
         sessions.remove(session.key().cookie(), session);
     }
 
-    /** Begins a use of this JVM's one object for a session, which has yet to be loaded. */
+    /**
+     * Finds or creates this JVM's one object for a session, and opens a view of it. The caller loads it, and closes the
+     * result.
+     */
     StoredSession open(Key key, Exchange exchange) {
         while (true) {
             var session = (KlatchSession) sessions.computeIfAbsent(key.cookie(), absent -> evictedOrNew(key));
@@ -88,11 +94,15 @@ final class SessionCache {
         }
     }
 
-    /** Saves what was set outside requests, or all that has changed. It returns false if klatch is unavailable. */
+    /**
+     * Saves what background threads have set, and with allObjects also what they have changed in place. It returns
+     * false if klatch is unavailable.
+     */
     boolean flush(KlatchSession session, boolean allObjects) {
         if (!session.isValid()
                 || (!allObjects
-                        && session.select(attribute -> attribute.unattended).isEmpty())) {
+                        && session.select(attribute -> attribute.changedInBackground)
+                                .isEmpty())) {
             return true;
         }
         var stored = new StoredSession(session, null);
@@ -107,16 +117,17 @@ final class SessionCache {
         }
     }
 
-    /** Saves what was set outside requests, and evicts the sessions that have been idle longest. */
+    /** Saves what background threads have set, and evicts the sessions that have been idle longest. */
     void maintain(int maxSize) {
-        var idleMillis = new HashMap<KlatchSession, Long>(); // they must not change during the sort
+        // Read the idle times once, because they must not change during the sort.
+        var idleMillis = new HashMap<KlatchSession, Long>();
         List<KlatchSession> loaded = select(session -> session.views.state.newest() != 0);
         loaded.forEach(session -> idleMillis.put(session, session.localIdleMillis()));
         loaded.sort(Comparator.comparing(idleMillis::get));
         boolean available = true;
         for (int i = 0; i < loaded.size(); i++) {
             KlatchSession session = loaded.get(i);
-            boolean evicts = (i >= maxSize || Listeners.isOverdue(session)) && !isPinned(session);
+            boolean evicts = (i >= maxSize || Listeners.isOverdue(session)) && !mustStayInMemory(session);
             available = available && flush(session, evicts);
             if (evicts) {
                 evict(session);
@@ -125,32 +136,39 @@ final class SessionCache {
         // A session that was created outside a request has no cookie, and nothing else would end it.
         select(session -> session.views.state.storedKey == null && Listeners.isOverdue(session))
                 .forEach(KlatchSession::evictIfUnused);
-        // These could not be loaded again.
+        // The application has used these after their eviction, but loading them has failed. Take them out of the cache
+        // again.
         select(session -> session.unloaded && !session.views.state.hasListener).forEach(this::evict);
         evicted.values().removeIf(reference -> reference.get() == null);
     }
 
-    /** Reports whether a session has something that only this object can clean up, so that it stays until its end. */
-    static boolean isPinned(KlatchSession session) {
+    /**
+     * Reports whether a session has WebSockets or values that only this JVM has. It is then never evicted, because this
+     * server must close or unbind those when the session ends.
+     */
+    static boolean mustStayInMemory(KlatchSession session) {
         return !session.socketIds.isEmpty()
                 || !session.select(Attribute::isLocal).isEmpty();
     }
 
     private void evict(KlatchSession session) {
-        KlatchSession detached;
+        KlatchSession contents;
         synchronized (session.lock) {
             if (session.isInUse()
-                    || isPinned(session)
-                    || !session.select(attribute -> attribute.unattended).isEmpty()) {
+                    || mustStayInMemory(session)
+                    || !session.select(attribute -> attribute.changedInBackground)
+                            .isEmpty()) {
                 return;
             }
-            detached = session.unload();
-            if (!session.views.state.hasListener) { // listeners need its ID, of which klatch has only the hash
+            contents = session.unload();
+            // A session with listeners stays in the cache without its attributes. They need its ID, and klatch stores
+            // only the hash.
+            if (!session.views.state.hasListener) {
                 evicted.put(session.key().cookie(), new WeakReference<>(session));
                 remove(session);
             }
         }
-        detached.passivate();
+        contents.passivate();
     }
 
     /** Saves and lets go of all sessions, which live on in klatch. */

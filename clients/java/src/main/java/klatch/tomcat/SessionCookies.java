@@ -16,7 +16,7 @@ import org.apache.tomcat.util.http.MimeHeaders;
 /** The session cookie and the version cookie of one request and its response. */
 final class SessionCookies {
     private static final Pattern VERSION = Pattern.compile("[0-9]{1,18}");
-    /** A browser also sends the cookies of the applications at shorter paths. */
+    /** How many cookies of one name to try. A browser also sends those of the applications at shorter paths. */
     private static final int MAX_COOKIES = 3;
 
     private final Context context;
@@ -84,7 +84,8 @@ final class SessionCookies {
 
     private void addVersion(Cookie cookie) {
         if (context.getServletContext().getEffectiveSessionTrackingModes().contains(SessionTrackingMode.COOKIE)) {
-            // Renaming the header keeps the attributes that a CookieProcessor adds to the session cookie.
+            // Let Tomcat format this as the session cookie, and then change the name. It thus gets the same attributes,
+            // such as a SameSite that a CookieProcessor adds.
             String rest = response.generateCookieString(cookie).substring(name.length());
             response.getCoyoteResponse().addHeader("Set-Cookie", versionName + rest);
         }

@@ -16,10 +16,10 @@ import klatch.common.Names;
 import klatch.common.Revision;
 
 /**
- * A session's content under one key, as far as this server knows it. It is guarded by the session's lock.
+ * A session's content under one ID, as far as this server knows it. It is guarded by {@link KlatchSession#lock}.
  *
- * <p>The requests that share a state have one snapshot, which each of their saves advances. To klatch they are like one
- * request, so they never conflict with each other.
+ * <p>The requests that share a state also share one snapshot, to which each of their saves adds its writes. To klatch
+ * they look like one request that saves several times, so they never conflict with each other.
  */
 final class State {
     final Key key;
@@ -27,12 +27,18 @@ final class State {
     volatile Key storedKey;
 
     final Map<String, Attribute> attributes = new HashMap<>();
-    /** The snapshot, byte for byte: the last read, plus the saves since. The map is replaced, and never changed. */
+    /**
+     * The snapshot, byte for byte as klatch stores it: the last read, plus this server's saves since. The map is never
+     * changed, but replaced, so a {@link History} can keep an old one.
+     */
     Map<String, Object> wire = Map.of();
 
-    /** The version that all stored values are from, or 0 if they must be read again. */
+    /**
+     * The version of the session that equals this state's stored values, or 0 if none is known to. The next request
+     * then reads the whole session, instead of asking whether it has changed.
+     */
     volatile long version;
-    /** The version of the latest save. */
+    /** The version that the latest save from this state has produced, or 0. */
     volatile long lastSaved;
     /** The version up to which the state has all other servers' changes. */
     private volatile long lastRead;
@@ -45,7 +51,10 @@ final class State {
         this.storedKey = storedKey;
     }
 
-    /** Returns a state with the stored values. It shares only those objects with this one that cannot be stored. */
+    /**
+     * Returns a new state with the stored values, without unsaved changes. It deserializes its own objects, and shares
+     * only those that stay in this JVM.
+     */
     State fork(Key newKey) {
         var fork = new State(newKey, storedKey);
         attributes.forEach((name, attribute) -> fork.attributes.put(name, attribute.reverted()));
@@ -56,7 +65,10 @@ final class State {
         return fork;
     }
 
-    /** Returns a fork that has the given attributes. This state goes on with their stored values. */
+    /**
+     * Returns the state for requests that are being detached, and moves the given attributes there, with their objects.
+     * This state goes back to the stored values of those attributes.
+     */
     State split(Collection<Attribute> taken) {
         State fork = fork(key);
         fork.lastRead = lastRead;
@@ -64,16 +76,19 @@ final class State {
         for (Attribute attribute : taken) {
             fork.attributes.put(attribute.name, attribute);
             Attribute rest = attribute.reverted();
-            rest.authors.clear();
-            if (attribute.removedByThread) { // it may be a logout, which must not wait for the end of an event stream
+            rest.writers.clear();
+            // A background thread's removal may be a logout. The detached request may be an event stream that does not
+            // save for hours, so the removal stays in this state too.
+            if (attribute.removedInBackground) {
                 rest.set(null, false);
-                rest.unattended = true;
+                rest.changedInBackground = true;
             }
             attributes.put(attribute.name, rest);
         }
         return fork;
     }
 
+    /** Reports whether the session is new, or its ID has changed, and klatch does not know that yet. */
     boolean hasNewKey() {
         return !key.equals(storedKey);
     }
@@ -82,7 +97,10 @@ final class State {
         return Math.max(lastRead, lastSaved);
     }
 
-    /** Returns the version that {@link #wire} is based on, or 0. It has all changes up to that, and maybe later ones. */
+    /**
+     * Returns the version to name in a save's snapshot, or 0. {@link #wire} has all changes up to that version, and may
+     * also have later saves of this server.
+     */
     long baseVersion() {
         return Math.max(version, lastRead);
     }
@@ -96,7 +114,10 @@ final class State {
         return attributes.get(attribute.name) == attribute;
     }
 
-    /** Reports whether a request's own attribute is based on a stored value that a save has replaced since. */
+    /**
+     * Reports whether a request's attribute is based on an older stored value than this state's. That happens to a
+     * private attribute once the lock holder has saved.
+     */
     boolean hasReplaced(Attribute own) {
         return !attribute(own.name).stored.equals(own.stored);
     }
@@ -117,7 +138,10 @@ final class State {
         return group;
     }
 
-    /** Returns the reads with the names under which klatch stores them. Linked attributes count as one. */
+    /**
+     * Returns the reads with the names under which klatch stores the attributes. Reading one of several linked
+     * attributes counts as reading them all.
+     */
     Reads toWire(Reads reads) {
         var stored = new Reads();
         if (reads.hasListing()) {
@@ -135,8 +159,9 @@ final class State {
     }
 
     /**
-     * Returns a node's warning with a group's stream named after its first member. The node masks the stream's name, so
-     * if there are several groups, this names them all.
+     * Returns a node's warning about a conflict, with a name that the application knows in place of "tomcat:linked:*".
+     * That is the first of the linked attributes. The node masks which group it means, so if the session has several,
+     * this names the first attribute of each.
      */
     String translate(String warning) {
         String names = select(attribute -> attribute.stored instanceof Group).stream()
@@ -149,10 +174,13 @@ final class State {
     }
 
     /**
-     * Reports whether the state has moved beyond a read that began when the given version was the newest. A read that
-     * is older even than that shows that the store was rolled back.
+     * Reports whether another request has read or saved a newer version while a read was in flight. The result is false
+     * for a read that is older than what this server knew before it began: the store was rolled back, and the read is
+     * right.
+     *
+     * @param newestBefore the result of {@link #newest} when the read began
      */
-    boolean hasOvertaken(Revision read, long newestBefore) {
+    boolean isNewerThan(Revision read, long newestBefore) {
         return read.number("version") >= newestBefore && read.number("version") < newest();
     }
 
@@ -172,7 +200,9 @@ final class State {
         return changes;
     }
 
-    /** Applies the {@link #changesIn} a revision. The attributes that they replace are passed to the consumer. */
+    /**
+     * Applies a read, whose {@link #changesIn} the caller passes. The consumer gets each attribute that is replaced.
+     */
     void refresh(Revision revision, Map<String, Object> changes, Consumer<Attribute> dropped) {
         changes.forEach((name, stored) -> {
             dropped.accept(attribute(name));
@@ -183,11 +213,13 @@ final class State {
         if (lastRead < lastSaved) { // the store was rolled back
             lastSaved = 0;
         }
-        version = revision.isReplaced() ? 0 : lastRead; // only a full response says so
+        // A 304 would not tell the next request that a login has replaced this ID, so it must read everything.
+        version = revision.isReplaced() ? 0 : lastRead;
         String previousUser = user;
         readMetadata(revision);
         if (!changes.isEmpty() && !previousUser.isEmpty() && !previousUser.equals(user)) {
-            // The other server could not see them at the logout, and the next user must not get them.
+            // Ann has logged out on another server, which could not see the values that stay in this JVM, and so may
+            // not have removed them. The next user must not get them.
             for (Attribute local : select(Attribute::isLocal)) {
                 attributes.put(local.name, new Attribute(local.name, local.stored));
                 dropped.accept(local);
@@ -195,9 +227,12 @@ final class State {
         }
     }
 
-    /** Applies a save. Unless it is certain that nothing else has changed, the next request reads everything. */
+    /**
+     * Applies a successful save. If another server may have changed the session too, the next request reads all of it.
+     */
     void saved(Revision result, Collection<Attribute> sent, Map<String, Object> written) {
-        if (hasNewKey()) { // what was read is another record
+        // The versions that were read belong to the old ID.
+        if (hasNewKey()) {
             version = 0;
             lastRead = 0;
         }
@@ -217,9 +252,11 @@ final class State {
         version = 0;
     }
 
-    /** Forgets the absent attributes and the authors, once no request is left. */
+    /**
+     * Frees what only running requests need: the entries of absent attributes, and each attribute's list of writers.
+     */
     void compact() {
-        attributes.values().forEach(attribute -> attribute.authors.clear());
+        attributes.values().forEach(attribute -> attribute.writers.clear());
         attributes.values().removeIf(attribute -> !attribute.exists() && attribute.stored == Attribute.REMOVED);
     }
 

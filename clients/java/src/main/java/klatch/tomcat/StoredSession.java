@@ -19,19 +19,25 @@ import klatch.common.Values;
 import klatch.tomcat.View.LockState;
 import klatch.tomcat.View.Stage;
 
-/** The calls that one request, or one task of the manager, makes for one session. It must be closed. */
+/**
+ * Makes the calls that load, lock and save one session, for one request or for one task of the manager. It must be
+ * closed.
+ */
 final class StoredSession {
     /** What a save sends of its snapshot. */
     private enum Form {
         VERSION,
         CONTENT,
-        /** The content of a save that must lose, such as that of a page that may only have shown an older cart. */
-        YIELDING
+        /**
+         * The content, altered so that the save loses its conflict. An example is a page that may only have shown an
+         * older cart, and must not overwrite the newer one.
+         */
+        LOSING
     }
 
     private enum Outcome {
         /** The changes are saved or dropped, or there are none. */
-        SETTLED,
+        DONE,
         /** klatch needs the snapshot's content, because another server may have changed the session. */
         OUTDATED,
         /** Another request has the lock. */
@@ -45,22 +51,33 @@ final class StoredSession {
     final View view;
     /** Whether another request has changed the ID, so that the browser may have newer cookies. */
     volatile boolean replaced;
-    /** Whether the last save was that of a {@linkplain Reply#isLostPage lost page}. */
+    /**
+     * Whether the last save was that of a page, and has lost to a login, a logout or a lock. The page is still served,
+     * but without session cookies.
+     */
     volatile boolean lostPage;
 
     private final KlatchManager manager;
     private final Credentials credentials;
-    /** The last state that klatch has confirmed for this request, or null. */
+    /**
+     * The state of the request's last successful load or save, or null. If the request changes the ID and then fails,
+     * the session goes back to this state.
+     */
     private volatile State confirmed;
 
+    /**
+     * The lock that the request has taken, or null. The view's {@link LockState} says whether the request runs under
+     * it.
+     */
     private volatile ClusterLock lock;
-    private volatile long savedBefore;
-    /** The {@link #savedVersion} of the use that this one continues, or 0. */
-    private volatile long savedEarlier;
+    /** The state's {@link State#lastSaved} when the request loaded the session. */
+    private volatile long savedAtLoad;
+    /** The request's {@link #savedVersion} from before a locked block made it {@link #restart}, or 0. */
+    private volatile long savedBeforeRestart;
 
     private volatile long lastCall = System.nanoTime();
 
-    /** Begins a use of the session. The exchange is null for the manager, whose calls keep no session alive. */
+    /** Opens a view of the session. The exchange is null for the manager, whose calls do not reset the idle timeout. */
     StoredSession(KlatchSession session, Exchange exchange) {
         this.session = session;
         this.manager = session.klatch;
@@ -71,25 +88,32 @@ final class StoredSession {
         }
     }
 
-    /** Reads or revalidates the session, and reports whether it exists. */
-    boolean load(long after, boolean exclusive) {
+    /**
+     * Brings the session up to date, and reports whether it exists.
+     *
+     * @param after the oldest version that klatch may return, as from the browser's cookie, or 0
+     * @param locks whether to take the lock too
+     */
+    boolean load(long after, boolean locks) {
         State state = view.state;
         long newest = state.newest();
         long cached = state.version;
-        Call call = exclusive
+        Call call = locks
                 ? ClusterLock.acquisition(state.key)
                 : newRead(state.key).header("If-None-Match", cached == 0 ? null : "\"" + cached + "\"");
         Reply reply = send(call.after(Math.max(after, newest)));
         if (reply.isError("session-replaced")) {
             replaced = true;
-            return false; // with a read instead of the lock, a visitor could spend the old balance again and again
+            // A login has replaced the ID, so it cannot be locked, and the request gets no session. If it read the old
+            // state instead, a visitor could spend the balance from before the login again and again.
+            return false;
         }
         replaced = Revision.of(reply).isReplaced();
         if (reply.isGone()) {
             return false;
         }
         credentials.update(reply.orThrow());
-        if (exclusive) {
+        if (locks) {
             takeLock(reply);
         }
         if (reply.status() != 304 && !refresh(Revision.of(reply), newest)) {
@@ -97,12 +121,13 @@ final class StoredSession {
         }
         synchronized (session.lock) {
             if (replaced) {
-                view.state = state.fork(state.key); // its changes will be refused
+                // klatch will refuse this request's changes, so the requests from before the login must not see them.
+                view.state = state.fork(state.key);
             }
-            if (exclusive) {
+            if (locks) {
                 view.holdLock();
             }
-            savedBefore = view.state.lastSaved;
+            savedAtLoad = view.state.lastSaved;
         }
         confirmed = state;
         return true;
@@ -112,15 +137,19 @@ final class StoredSession {
         return view.exchange == null ? key.inspection("") : new Call("GET /v1/session", key.secret());
     }
 
-    /** Applies a read that began when the given version was the newest, and reports whether the session exists. */
+    /**
+     * Applies a read, and reports whether the session exists. Other requests may have read or saved while it was in
+     * flight, so it needs the result of {@link State#newest} from when it began.
+     */
     private boolean refresh(Revision read, long newestBefore) {
         State state = view.state;
         session.saving.lock();
         try {
-            if (!state.hasOvertaken(read, newestBefore)) {
+            if (!state.isNewerThan(read, newestBefore)) {
                 session.refresh(state, read);
             } else if (!state.includes(read)) {
-                // The read lacks a save of this server, and the state may lack one of another server.
+                // This server has saved while the read was in flight. The read lacks that save, but may have another
+                // server's change that the state lacks. Only a second read has both.
                 Reply reply = send(state.key.inspection("").after(state.newest()));
                 replaced = Revision.of(reply).isReplaced();
                 if (reply.isGone()) {
@@ -138,14 +167,17 @@ final class StoredSession {
     void join() {
         synchronized (session.lock) {
             view.advanceTo(Stage.IN_USE);
-            view.adoptUnattended();
+            view.adoptBackgroundChanges();
         }
     }
 
     /**
-     * Locks the session if the request has unsaved changes, and reports whether its snapshot is still the latest state.
-     * The changes then go with the block's save: a request that loaded them without the block's would get a conflict.
+     * Tries to enter a locked block without first saving the request's earlier changes, and reports whether that has
+     * worked. It works if there are such changes, and the session has not changed since the request loaded it.
      * Otherwise the caller must {@link #saveBeforeBlock} and {@link #restart}.
+     *
+     * <p>Suppose that a filter has set a timestamp, and the block refreshes a token. If the timestamp were saved first,
+     * a POST could load it beside the old token, set its own timestamp, and get 409. So both go in the block's save.
      */
     boolean lockWithChanges() {
         view.encode(false);
@@ -182,15 +214,20 @@ final class StoredSession {
         }
     }
 
-    /** Ends this use, and returns the one in which the request goes on to {@link #lockAfter} it. */
+    /**
+     * Closes this object, and returns a new one for the same request, so that a locked block begins without the earlier
+     * reads. The caller then calls {@link #lockAfter} on the result.
+     */
     StoredSession restart() {
         StoredSession next;
         synchronized (session.lock) {
             next = new StoredSession(session, view.exchange);
-            if (!session.key().equals(view.state.key)) { // it has no right to the state after another request's login
+            // Another request has changed the ID, as in a login. This one has the old ID, and must not see the new
+            // session.
+            if (!session.key().equals(view.state.key)) {
                 next.view.state = view.state.fork(view.state.key);
             }
-            next.savedEarlier = savedVersion();
+            next.savedBeforeRestart = savedVersion();
         }
         close(false);
         return next;
@@ -198,7 +235,7 @@ final class StoredSession {
 
     /** Locks and reloads the session in mid-request. */
     void lockAfter(StoredSession previous) {
-        if (!load(savedEarlier, true)) {
+        if (!load(savedBeforeRestart, true)) {
             throw new KlatchException(409, "Another request has ended the session, or changed its ID", null);
         }
         synchronized (session.lock) {
@@ -215,14 +252,20 @@ final class StoredSession {
         }
         lock = new ClusterLock(manager.client, manager::logForClient, credentials, state.storedKey, token);
         lock.keepAlive(manager.timers, manager.maxLockTime, this::loseOverdueLock);
-        session.saving.lock(); // the response to the save that released the lock may still be on its way
+        // The previous holder may be on this server, and still be waiting for the reply to the save that released its
+        // lock. Let it finish, or it would count as having lost the lock below.
+        session.saving.lock();
         session.saving.unlock();
         synchronized (session.lock) {
-            otherHolders().forEach(View::discard); // they have lost the lock
+            // klatch has granted the lock to this request, so any other that still relies on it has lost it.
+            otherHolders().forEach(View::discard);
         }
     }
 
-    /** The request keeps the lock's token, so that klatch refuses its later saves. */
+    /**
+     * Gives up the changes of a request that has held the lock for too long. The request keeps the lock's token, so
+     * that klatch refuses its later saves.
+     */
     private void loseOverdueLock() {
         discard();
         String message = "klatch: a request has held the lock of %s for %d seconds, and has lost it."
@@ -241,10 +284,13 @@ final class StoredSession {
         return session.views.others(view).filter(View::holdsLock);
     }
 
-    /** Returns the version that has this request's changes, or 0. Another request may have saved them. */
+    /**
+     * Returns the version for the browser's version cookie, or 0 if nothing was saved during the request. The save may
+     * be another request's, because that can include this one's changes to shared objects.
+     */
     long savedVersion() {
         long version = view.state.lastSaved;
-        return version == savedBefore ? savedEarlier : version;
+        return version == savedAtLoad ? savedBeforeRestart : version;
     }
 
     /** Saves the changes, if there are any. The last save also releases the lock. */
@@ -254,15 +300,15 @@ final class StoredSession {
             return;
         }
         boolean mustWait = isLockedHere() && !logsOut();
-        if (mustWait || settle(last, true) == Outcome.LOCKED) {
-            saveUnderLock();
+        if (mustWait || sendSave(last, true) == Outcome.LOCKED) {
+            saveAfterWaiting();
         }
     }
 
     /** Saves the changes of a locked block, if there are any. That save can also release the lock. */
     void saveBlock(boolean release) {
         view.encode(false);
-        settle(release, true);
+        sendSave(release, true);
     }
 
     private boolean isLockedHere() {
@@ -280,14 +326,17 @@ final class StoredSession {
     }
 
     /**
-     * A save that waited in klatch would be out of date by its turn, and would hold up the lock's holder here. The
-     * request keeps its snapshot, so this save can conflict like any other.
+     * Saves for an unlocked request while another request has the lock. It waits by taking the lock itself, and only
+     * then serializes and saves. It does not reload the session, so its save can conflict like any unlocked one.
+     *
+     * <p>Other clients let the save itself wait in klatch. Here, that save would keep {@link KlatchSession#saving},
+     * which a holder on this server needs for its own save. And the shared objects may change during the wait.
      */
-    private void saveUnderLock() {
+    private void saveAfterWaiting() {
         long deadline = System.nanoTime() + MAX_RETRY_NANOS;
-        while (trySaveUnderLock(deadline) != Outcome.SETTLED) {
-            // After a login, the old ID cannot get the lock, so its save needs a moment at which no request has it.
-            // Waiting in klatch would block a holder on this server, which needs session.saving too.
+        while (trySaveAfterWaiting(deadline) != Outcome.DONE) {
+            // A login has replaced the ID, so this request cannot take the lock. It tries again until its save finds
+            // the session unlocked.
             LockSupport.parkNanos(RETRY_PAUSE_NANOS);
         }
         synchronized (session.lock) {
@@ -296,15 +345,21 @@ final class StoredSession {
         releaseLock();
     }
 
-    /** Sends the save even without the lock, because only klatch's reply to that says whether a page may be served. */
-    private Outcome trySaveUnderLock(long deadline) {
+    /**
+     * Waits for the lock, and saves. It sends the save even if it has not got the lock, because only the reply to a
+     * save says whether the page may still be served.
+     */
+    private Outcome trySaveAfterWaiting(long deadline) {
         Reply reply = tryLock();
         boolean timedOut = reply.isLocked() || System.nanoTime() - deadline > 0;
         view.encode(false);
-        return settle(true, !timedOut);
+        return sendSave(true, !timedOut);
     }
 
-    /** Takes the lock without a reload, unless the wait times out, or the ID has ended or been replaced. */
+    /**
+     * Waits for the lock and takes it, without reloading the session. {@link #lock} stays null if the wait times out,
+     * the session has ended, or its ID has been replaced.
+     */
     private Reply tryLock() {
         Reply reply = send(ClusterLock.acquisition(view.state.storedKey));
         boolean denied = reply.isLocked() || reply.isGone() || reply.status() == 409;
@@ -314,26 +369,34 @@ final class StoredSession {
         return reply;
     }
 
-    /** Saves with the snapshot's version, and then with its content if klatch needs that. */
-    private Outcome settle(boolean release, boolean mayWait) {
+    /**
+     * Saves with the snapshot's version, and again with its content if klatch needs that.
+     *
+     * @param release whether the save also releases the lock
+     * @param mayWait whether to return LOCKED if another request has the lock. Otherwise the save then loses.
+     */
+    private Outcome sendSave(boolean release, boolean mayWait) {
         Outcome outcome = trySave(release, mayWait, Form.VERSION);
         if (outcome != Outcome.OUTDATED) {
             return outcome;
         }
         boolean isPage = List.of("GET", "HEAD").contains(view.exchange.method());
         Set<String> possiblyUnchanged = isPage ? view.possiblyUnchanged() : Set.of();
-        return trySave(release, mayWait, isChangedElsewhere(possiblyUnchanged) ? Form.YIELDING : Form.CONTENT);
+        return trySave(release, mayWait, isChangedElsewhere(possiblyUnchanged) ? Form.LOSING : Form.CONTENT);
     }
 
+    /** Asks klatch whether another server has changed one of the attributes. */
     private boolean isChangedElsewhere(Set<String> names) {
         if (names.isEmpty()) {
             return false;
         }
-        session.saving.lock(); // or a save of this server would look like another's
+        // No save of this server may be in flight, or its changes would look like another server's.
+        session.saving.lock();
         try {
             Reply reply = send(new Call("GET /v1/session?passive&consistency=latest", view.state.storedKey.secret()));
             if (reply.status() != 200) {
-                return false; // the save reports it
+                // The save that follows meets the same error, and handles it.
+                return false;
             }
             synchronized (session.lock) {
                 return names.stream().anyMatch(view.state.changesIn(Revision.of(reply))::containsKey);
@@ -345,11 +408,12 @@ final class StoredSession {
 
     private boolean hasChanges() {
         if (lostPage && view.state.storedKey == null && view.exchange.isCommitted()) {
-            return false; // the page was served without this session's cookie
+            // The session's creation has lost, and the page went out without its cookie. No browser could use it.
+            return false;
         }
         synchronized (session.lock) {
             if (view.exchange == null) {
-                view.forgetSuperseded();
+                view.forgetReplaced();
             }
             return view.hasChanges();
         }
@@ -366,12 +430,12 @@ final class StoredSession {
             Snapshot snapshot;
             synchronized (session.lock) {
                 if (!hasChanges()) {
-                    return Outcome.SETTLED;
+                    return Outcome.DONE;
                 }
                 attributes = view.beginSave();
                 change = new Change(manager, view, attributes);
                 boolean mustLose = view.mustLose();
-                if (mustLose && !mayYield(change)) {
+                if (mustLose && !mayLose(change)) {
                     throw new KlatchException(409, "The session has changes of a failed or outdated request", null);
                 }
                 boolean needsContent = mustLose || !view.history.equalsStoredVersion(state, change);
@@ -380,7 +444,7 @@ final class StoredSession {
                 } else if (form == Form.VERSION && needsContent) {
                     return Outcome.OUTDATED;
                 } else {
-                    snapshot = snapshot(change, mustLose ? Form.YIELDING : form);
+                    snapshot = snapshot(change, mustLose ? Form.LOSING : form);
                 }
             }
             Map<String, Object> written = Revision.toWire(change.values);
@@ -399,7 +463,7 @@ final class StoredSession {
             lostPage = reply.isLostPage();
             if (lostPage || reply.isRefused()) {
                 lost(reply);
-                return Outcome.SETTLED;
+                return Outcome.DONE;
             }
             if (!reply.hasEndedSession()) {
                 accepted(reply.orThrow(), attributes, written, release);
@@ -412,20 +476,24 @@ final class StoredSession {
         }
         if (reply.hasEndedSession()) {
             ended(state);
-            return Outcome.SETTLED;
+            return Outcome.DONE;
         }
         if (change.fields.containsKey("keepSecret") && state.key.equals(credentials.requestedKey)) {
             manager.warnings.sessionFixation();
         }
         if (oldKey != null && !oldKey.equals(state.key) && !change.previousUser.isEmpty() && state.hasListener) {
-            // After a change of user or a revocation, klatch has ended a session that goes on for the application.
+            // If the user has changed or was revoked, klatch has ended the old ID's session, and queued it for the
+            // listeners. For the application, the same HttpSession goes on under the new ID, so they must not run.
             manager.listeners.queue.dismiss(oldKey);
         }
-        return Outcome.SETTLED;
+        return Outcome.DONE;
     }
 
-    /** Reports whether klatch lets a save lose. It does not for a login, a rotation or a logout, or for what follows. */
-    private boolean mayYield(Change change) {
+    /**
+     * Reports whether a save can be {@linkplain Form#LOSING made to lose}. That is not possible for a save under the
+     * lock, a login, a rotation, a logout, or a later save under a new ID.
+     */
+    private boolean mayLose(Change change) {
         boolean isLockedSave = view.holdsLock() || view.lockState() == LockState.LOST;
         return !isLockedSave
                 && view.state.key.equals(credentials.requestedKey)
@@ -440,12 +508,15 @@ final class StoredSession {
         if (form == Form.VERSION) {
             return snapshot;
         }
-        snapshot.withContent(view.history.content(view.state, change), view.state.toWire(view.carriedReads()))
+        snapshot.withContent(view.history.content(view.state, change), view.state.toWire(view.readsToValidate()))
                 .withStatus(view.stage() == Stage.ENTERING_BLOCK ? 200 : view.exchange.status());
-        return form == Form.YIELDING && mayYield(change) ? snapshot.yielding() : snapshot;
+        return form == Form.LOSING && mayLose(change) ? snapshot.yielding() : snapshot;
     }
 
-    /** Returns the snapshot for a new session, or null if that cannot lose a race. */
+    /**
+     * Returns the snapshot for the call that creates a session, or null if it needs none. It needs one if a guest has
+     * arrived with a cookie that leads to no session, because the call loses if a login has just replaced that cookie.
+     */
     private Snapshot creationSnapshot(Change change) {
         if (!credentials.replacesDeadCookie(change.user)) {
             return null;
@@ -480,7 +551,10 @@ final class StoredSession {
         return call.header("Klatch-Lock", lock == null ? null : lock.token).after(state.newest());
     }
 
-    /** Gives up the changes, and fails the request, unless klatch has it served, or that would only cut a stream. */
+    /**
+     * Handles a save that has lost. It gives up the changes, and throws, so that the request fails. It does not throw
+     * if klatch says that the page is served, or if the response has begun, which a failure could only cut off.
+     */
     private void lost(Reply reply) {
         boolean mayGoOn = view.exchange != null && !view.state.hasNewKey();
         if (mayGoOn) {
@@ -513,7 +587,8 @@ final class StoredSession {
                 warning = view.state.translate(reply.warning());
             }
             manager.conflicts.add(warning);
-        } else if (reply.isLostPage() && reply.isLocked()) { // klatch does not know that this save has waited
+        } else if (reply.isLostPage() && reply.isLocked()) {
+            // The save did not wait in klatch, so the reply has no warning about it.
             manager.conflicts.add("a page has waited too long for its session's lock, and its changes were dropped");
         }
     }
@@ -526,7 +601,9 @@ final class StoredSession {
         synchronized (session.lock) {
             if (reply.isDropped()) {
                 view.drop();
-                view.state.lastSaved = result.number("version"); // the next page must see a flash message
+                // klatch has still saved the independent attributes, such as a flash message. The version cookie must
+                // cover those, or the next page might not see them.
+                view.state.lastSaved = result.number("version");
             } else {
                 view.saved(attributes);
                 view.state.saved(result, attributes, written);
@@ -544,13 +621,18 @@ final class StoredSession {
         }
     }
 
-    /** Saves what has changed outside requests, unless another server has changed the same attribute. */
+    /**
+     * Saves what background threads have changed, unless another server has changed the same attribute. It does nothing
+     * while a running request may save the changes.
+     *
+     * @param allObjects whether also to serialize every object in memory, to find changes made in place
+     */
     void flush(boolean allObjects) {
         synchronized (session.lock) {
             if (session.views.others(view).anyMatch(other -> allObjects || !other.isStreaming())) {
                 return;
             }
-            view.adoptUnattended();
+            view.adoptBackgroundChanges();
             view.state
                     .select(attribute -> allObjects && !Values.isPlain(attribute.value))
                     .forEach(view::use);
@@ -561,7 +643,7 @@ final class StoredSession {
                 return;
             }
             boolean exists = view.state.storedKey == null || (load(0, false) && !replaced);
-            if (exists && trySave(true, true, Form.VERSION) != Outcome.SETTLED) {
+            if (exists && trySave(true, true, Form.VERSION) != Outcome.DONE) {
                 synchronized (session.lock) {
                     view.postpone();
                 }
@@ -578,7 +660,10 @@ final class StoredSession {
         }
     }
 
-    /** Restarts the idle timeout after a request that took over a tenth of it. Tomcat counts from a request's end. */
+    /**
+     * Restarts the idle timeout if the request's last call was over a tenth of that timeout ago. Tomcat counts idle
+     * time from the end of a request, but klatch counts it from the last call.
+     */
     void touchIfSlow() {
         long timeout = TimeUnit.SECONDS.toNanos(session.getMaxInactiveInterval());
         if (timeout > 0 && System.nanoTime() - lastCall > timeout / 10) {
@@ -628,7 +713,10 @@ final class StoredSession {
         }
     }
 
-    /** Ends the use. After a failure, its changes are discarded, and so is a change of ID. */
+    /**
+     * Closes the view, and releases the lock. If the request has failed, its unsaved changes are discarded, including a
+     * change of ID.
+     */
     void close(boolean failed) {
         synchronized (session.lock) {
             if (failed) {
@@ -638,7 +726,7 @@ final class StoredSession {
                 session.replaceState(view.state, confirmed);
             }
             session.views.remove(view, failed);
-            if (session.getCreationTimeInternal() == 0) { // it could not be loaded
+            if (session.getCreationTimeInternal() == 0) { // it was never loaded, so there is nothing to cache
                 session.evictIfUnused();
             }
         }

@@ -10,14 +10,17 @@ import klatch.client.KlatchException;
 /**
  * The locks of the VaadinSessions that one thread is serializing.
  *
- * <p>Vaadin marks a message as processed before it runs the listeners, and writes responses outside its lock. One tab's
- * save could thus store only the mark of another tab's click. After a crash, the next server would drop the repeated
- * click as a duplicate.
+ * <p>Vaadin marks a click as processed before it runs the click's listeners. It writes responses outside its lock, so
+ * one tab may save while another tab's click is running. That save would store the mark without the click's effects.
+ * After a crash, the browser would send the click again, and the next server would ignore it as a duplicate.
  */
 final class VaadinLocks implements AutoCloseable {
-    /** Only the application can load this class. */
+    /** The class is given by name, because Vaadin is in the application, where klatch's class loader may not see it. */
     private static final String SESSION_CLASS = "com.vaadin.flow.server.VaadinSession";
-    /** The wait has a bound because the holder may be waiting for this very request. */
+    /**
+     * How long to wait for Vaadin's lock. There must be a limit, because its holder may be waiting for this very
+     * request.
+     */
     private static final int WAIT_SECONDS = 5;
 
     private final Map<Object, Lock> held = new IdentityHashMap<>(1);
@@ -38,7 +41,8 @@ final class VaadinLocks implements AutoCloseable {
             return;
         }
         try {
-            // The first form also works in an interrupted thread.
+            // tryLock with a timeout throws in an interrupted thread, even if the lock is free, so try without one
+            // first.
             if (lock.tryLock() || lock.tryLock(WAIT_SECONDS, TimeUnit.SECONDS)) {
                 held.put(session, lock);
             } else {
@@ -60,9 +64,10 @@ final class VaadinLocks implements AutoCloseable {
     }
 
     /**
-     * UI.access leaves its task to the lock's holder, whose VaadinSession.unlock runs it. That method also changes a
-     * timestamp in the session, so calling it every time would cause needless saves. The tasks' changes and failures
-     * are those of a background thread, and not of this request.
+     * Runs the tasks that UI.access has queued while this thread had the lock. Vaadin expects the holder to run them,
+     * through VaadinSession.unlock. That method also changes a timestamp in the session, which would cause a needless
+     * save, so it is called only if there are tasks. Their changes and failures count as those of a background thread,
+     * not of this request.
      */
     private void runQueuedTasks(Object session, Lock lock) {
         Exchange exchange = Exchange.current();
@@ -80,7 +85,8 @@ final class VaadinLocks implements AutoCloseable {
 
     private static Object call(Object session, String method) {
         try {
-            return sessionClass(session.getClass()).getMethod(method).invoke(session); // a subclass may be private
+            // Look the method up in VaadinSession itself, because the application's subclass may not be public.
+            return sessionClass(session.getClass()).getMethod(method).invoke(session);
         } catch (ReflectiveOperationException e) {
             throw new KlatchException(500, "VaadinSession." + method + " has failed", e);
         }

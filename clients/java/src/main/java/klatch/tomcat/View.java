@@ -20,13 +20,14 @@ import klatch.common.Values;
 
 /**
  * One request's use of a session: which attributes it may have changed, and which of them it must save. It is guarded
- * by the session's lock, except for {@link #encode}.
+ * by {@link KlatchSession#lock}, except for {@link #encode} and {@link #possiblyUnchanged}.
  *
- * <p>Requests share their objects, so nobody can tell who has changed one in place. Each request therefore serializes
- * all that it has used. That may catch another request halfway through a change, but that one serializes it again.
+ * <p>Requests on one server share their objects, so nobody can tell which of them has changed one in place. Each
+ * request therefore serializes all the objects that it has used. It may catch a cart that another request is halfway
+ * through changing, but that request serializes the cart again when it saves.
  *
- * <p>Sharing must not undo a change under the lock. A slow page reads the cart, a locked checkout on the same server
- * empties it, and the page then sets a repriced copy of the old cart. That assignment goes to a <em>private</em>
+ * <p>Sharing must not undo a change made under the lock. A slow page reads the cart, a locked checkout on the same
+ * server empties it, and the page then sets a repriced copy of the old cart. That assignment goes to a <em>private</em>
  * attribute, which other requests do not see. klatch validates it against the cart that the page has read, as if the
  * page ran on another server.
  */
@@ -88,28 +89,45 @@ final class View {
         LOST
     }
 
-    /** The request, or null for the manager's own work. */
+    /** The request, or null if the manager itself is reading or saving the session, as before an eviction. */
     final Exchange exchange;
-    /** The session's state, unless another request has changed the ID, or this one has been detached. */
+    /**
+     * The session's content as this request sees it. That is {@link Views#state}, unless another request has changed
+     * the ID, or this one has been {@linkplain Views#detach detached}.
+     */
     volatile State state;
 
     final History history = new History();
 
     private final KlatchSession session;
     private final KlatchManager manager;
+    /**
+     * The attributes that the request has assigned, and those whose objects it has got and so may have changed in
+     * place.
+     */
     private final Map<String, Attribute> used = new HashMap<>();
-    /** The names that it has set or removed since its last save. */
+    /** The names that the request has set or removed since its last save. */
     private final Set<String> assigned = new HashSet<>();
-    /** The encodings that have lost a conflict. They are sent again only with a further change. */
+    /**
+     * The encoded values whose save has lost a conflict. A page that saves twice must not send them again, unless it
+     * has changed something more.
+     */
     private final Map<Attribute, Object> dropped = new HashMap<>();
 
-    /** The private attributes, including those that the request has yet to assign. */
+    /**
+     * The attributes that receive this request's assignments in place of the shared ones. Each is added when a lock
+     * holder changes or uses an attribute that this request has read, so the request may never assign it.
+     */
     private final Map<String, Attribute> privateAttributes = new HashMap<>();
 
     private volatile Stage stage = Stage.LOADING;
     private volatile LockState lockState = LockState.NONE;
 
+    /**
+     * Whether a save of this request has succeeded. From then on, even assigning an equal value causes another save.
+     */
     private boolean hasSaved;
+    /** The {@linkplain Views#nextEncoding number} of the request's latest serialization. */
     private long lastEncoding;
 
     View(KlatchSession session, State state, Exchange exchange) {
@@ -163,14 +181,17 @@ final class View {
         lockState = LockState.NONE;
     }
 
-    /** Returns an attribute, or null. A request keeps its objects even if one that fails discards them. */
+    /**
+     * Returns the attribute that the request sees, or null. Once it has assigned an attribute or got its object, it
+     * keeps that one, even if another request fails and the session goes back to the stored value.
+     */
     Attribute find(String name) {
         Attribute own = used.get(name);
         boolean keeps = own != null && (assigned.contains(name) || !Values.isPlain(own.value));
         return keeps ? own : state.attributes.get(name);
     }
 
-    /** Reports whether the request has used this very object as the attribute. */
+    /** Reports whether the request already has this very object, and not just an equal one, under that name. */
     boolean holds(String name, Object value) {
         return used.containsKey(name) && used.get(name).value == value && Values.hasIdentity(value);
     }
@@ -179,7 +200,9 @@ final class View {
         return used.get(attribute.name) == attribute;
     }
 
-    /** Notes that the application has looked at an attribute, which is null if the state has never had it. */
+    /**
+     * Notes that the application has looked at an attribute. The argument is null if the session has no such attribute.
+     */
     void read(String name, Attribute attribute) {
         if (Names.isBookkeeping(name)) {
             return;
@@ -187,54 +210,66 @@ final class View {
         if (!assigned.contains(name)) {
             history.reads.add(name);
         }
-        if (attribute != null && !attribute.authors.isEmpty() && attribute.isModified()) {
-            // What this request makes of another's unsaved value depends on what that request has read.
-            attribute.authors.forEach(author -> history.reads.addAll(author.history.reads));
+        if (attribute != null && !attribute.writers.isEmpty() && attribute.isModified()) {
+            // Another request has computed total from cart, and has not saved yet. By reading that total, this request
+            // depends on cart too.
+            attribute.writers.forEach(writer -> history.reads.addAll(writer.history.reads));
         }
     }
 
-    /** Returns its reads, and those of each request whose changes it would save. */
-    Reads carriedReads() {
+    /**
+     * Returns the reads against which klatch must validate the next save. If that save includes other requests' changes
+     * to shared objects, it depends on their reads too.
+     */
+    Reads readsToValidate() {
         var reads = new Reads();
         reads.addAll(history.reads);
-        coauthors().forEach(author -> reads.addAll(author.history.reads));
-        own().filter(attribute -> attribute.stored instanceof Group) // to set one member is to keep the others
-                .forEach(attribute -> reads.add(attribute.name));
+        otherWriters().forEach(writer -> reads.addAll(writer.history.reads));
+        // Linked attributes are stored together, so a save of one also writes back the others as they were read.
+        toSave().filter(attribute -> attribute.stored instanceof Group).forEach(attribute -> reads.add(attribute.name));
         return reads;
     }
 
-    /** Returns the other requests whose changes it would save. Some may have failed by now. */
-    Stream<View> coauthors() {
-        return own().filter(Attribute::isUnsaved)
-                .flatMap(attribute -> attribute.authors.stream())
-                .filter(author -> author != this);
+    /** Returns the other requests whose changes this one's save would include. Some may have failed by now. */
+    Stream<View> otherWriters() {
+        return toSave().filter(Attribute::isUnsaved)
+                .flatMap(attribute -> attribute.writers.stream())
+                .filter(writer -> writer != this);
     }
 
-    /** Reports whether another server's change concerns this request, or one whose changes it has. */
+    /**
+     * Reports whether another server's change to an attribute makes this request outdated. It does if this request has
+     * used or read the attribute, or shares a value with a request that has read it.
+     */
     boolean dependsOn(String name, boolean addedOrRemoved) {
         return used.containsKey(name)
                 || history.hasRead(name, addedOrRemoved)
                 || used.values().stream()
-                        .flatMap(attribute -> attribute.authors.stream())
-                        .anyMatch(author -> author.history.hasRead(name, addedOrRemoved));
+                        .flatMap(attribute -> attribute.writers.stream())
+                        .anyMatch(writer -> writer.history.hasRead(name, addedOrRemoved));
     }
 
-    /** Reports whether the request can go on with its snapshot and its objects as if it had just loaded a revision. */
+    /**
+     * Reports whether nothing has changed since the request loaded its session, so that it can enter a locked block
+     * without a reload. The revision is the one that came with the lock.
+     */
     boolean isUpToDate(Revision latest) {
         return savesLater()
                 && state == session.views.state
-                && !history.isPinned()
+                && !history.hasOwnSnapshot()
                 && used.values().stream().allMatch(state::contains)
                 && state.user.equals(latest.text("user"))
                 && state.changesIn(latest).isEmpty();
     }
 
+    /** Reports whether both requests have used one attribute, and so share its value. */
     boolean overlaps(View other) {
         return used.values().stream().anyMatch(other::uses);
     }
 
+    /** Notes that the request may change an attribute, and through it those that are linked with it. */
     void use(Attribute attribute) {
-        attribute.authors.add(this);
+        attribute.writers.add(this);
         if (used.put(attribute.name, attribute) != attribute) {
             useGroup(attribute);
         }
@@ -244,14 +279,17 @@ final class View {
         for (Attribute member : state.groupOf(attribute)) {
             if (member.decoded && member.value != null) {
                 used.putIfAbsent(member.name, member);
-                member.authors.add(this);
+                member.writers.add(this);
             }
         }
     }
 
-    /** Notes that a lock holder is about to change the stored value of an attribute, or may yet. */
-    void yieldToHolder(Attribute shared) {
-        // Like a blind assignment, a login or logout may replace a change under the lock.
+    /**
+     * Keeps the stored value of an attribute that this request has read, because a lock holder is changing it or may do
+     * so. If this request assigns the attribute later, its save is validated against that old value.
+     */
+    void preparePrivateCopy(Attribute shared) {
+        // An assignment without an earlier read may replace a change made under the lock, and so may a login or logout.
         if (history.hasRead(shared.name, false) && !manager.users.isIdentifiedBy(shared.name)) {
             privateAttributes.putIfAbsent(shared.name, shared.reverted());
         }
@@ -261,10 +299,10 @@ final class View {
         return privateAttributes.get(attribute.name) == attribute;
     }
 
-    /** Returns the attribute that an assignment of this request changes: a private one, or else the shared one. */
+    /** Returns the attribute that receives an assignment of this request: its private one, or else the shared one. */
     Attribute target(Attribute shared) {
         if (!holdsLock() && isUsedByHolder(shared)) {
-            yieldToHolder(shared);
+            preparePrivateCopy(shared);
         }
         return privateAttributes.getOrDefault(shared.name, shared);
     }
@@ -278,25 +316,34 @@ final class View {
         assigned.add(attribute.name);
     }
 
-    /** Reports whether it is an unlocked event stream or download, whose next save may be hours away. */
+    /**
+     * Reports whether the request has sent its headers, and has neither the lock nor an unsaved ID. It may be an event
+     * stream or a download, whose next save is hours away.
+     */
     boolean isStreaming() {
         return isRunning() && !holdsLock() && !state.hasNewKey() && exchange.isCommitted();
     }
 
-    /** Reports whether the manager may save what a thread has set. A login needs the request's proof. */
-    boolean mayLeave(Attribute attribute) {
+    /**
+     * Reports whether the manager may save what a background thread has set, without waiting for this request. A login
+     * must wait, because klatch checks the request's Klatch-Proof to see whether it would undo a logout.
+     */
+    boolean letsManagerSave(Attribute attribute) {
         return isStreaming() && (attribute.value == null || !manager.users.isIdentifiedBy(attribute.name));
     }
 
-    /** Takes over what was set while no request could save it. */
-    void adoptUnattended() {
-        for (Attribute attribute : state.select(attribute -> attribute.unattended)) {
-            attribute.unattended = false;
+    /** Makes this view responsible for saving what background threads have changed. */
+    void adoptBackgroundChanges() {
+        for (Attribute attribute : state.select(attribute -> attribute.changedInBackground)) {
+            attribute.changedInBackground = false;
             use(attribute);
         }
     }
 
-    /** Takes over the objects of the request's previous view that are still current. The application may have them. */
+    /**
+     * Takes over the objects that the request got before a locked block, unless the reload has replaced them. The
+     * application may still have the cart in a variable, and change it in the block.
+     */
     void adoptObjects(View previous) {
         for (Attribute attribute : state.select(previous::uses)) {
             if (!Values.isPlain(attribute.value)) {
@@ -306,37 +353,48 @@ final class View {
         }
     }
 
-    /** Leaves its changes to the next request. */
+    /** Leaves the changes that the manager could not save to the next request, or to its own next attempt. */
     void postpone() {
-        used.values().forEach(attribute -> attribute.unattended |= attribute.isUnsaved());
+        used.values().forEach(attribute -> attribute.changedInBackground |= attribute.isUnsaved());
     }
 
-    /** Gives up the attributes that another server has changed, or that a detached request has taken along. */
-    void forgetSuperseded() {
+    /**
+     * Gives up the manager's save of those attributes that another server has changed meanwhile, or that have moved to
+     * a detached request's state.
+     */
+    void forgetReplaced() {
         used.values().removeIf(attribute -> !state.contains(attribute));
     }
 
-    /** Reports whether an object is saved without setAttribute: it has changed in place, or a linked one has. */
-    private boolean isOnlyRead(Attribute attribute) {
+    /**
+     * Reports whether an attribute holds an object that the request has not passed to setAttribute. If that needs a
+     * save, it has changed in place, or a linked one has.
+     */
+    private boolean isUnassignedObject(Attribute attribute) {
         return !assigned.contains(attribute.name) && !Values.isPlain(attribute.value);
     }
 
     /**
-     * Returns the objects whose encoding has changed, although the request may only have read them. Either it has linked
-     * or unlinked them, or they keep their length and serialize differently each time, as when writeObject adds the
-     * time. The caller holds no lock.
+     * Returns the attributes whose serialized form has changed, although the request may only have read them. A page
+     * must not overwrite another server's change with such a value. There are two cases: the object is now linked with
+     * other attributes than before, or it keeps its length but gives other bytes each time, as when writeObject adds
+     * the time.
+     *
+     * <p>It may serialize the objects again, so the caller must not hold {@link KlatchSession#lock}.
      */
     Set<String> possiblyUnchanged() {
         var names = new HashSet<String>();
         var sameLength = new HashMap<Attribute, Object>();
         synchronized (session.lock) {
-            own().filter(Attribute::isUnsaved).filter(this::isOnlyRead).forEach(attribute -> {
-                if (!Group.membersOf(attribute.encoded).equals(Group.membersOf(attribute.stored))) {
-                    names.add(attribute.name);
-                } else if (Encoder.lengthOf(attribute.encoded) == Encoder.lengthOf(attribute.stored)) {
-                    sameLength.put(attribute, attribute.encoded);
-                }
-            });
+            toSave().filter(Attribute::isUnsaved)
+                    .filter(this::isUnassignedObject)
+                    .forEach(attribute -> {
+                        if (!Group.membersOf(attribute.encoded).equals(Group.membersOf(attribute.stored))) {
+                            names.add(attribute.name);
+                        } else if (Encoder.lengthOf(attribute.encoded) == Encoder.lengthOf(attribute.stored)) {
+                            sameLength.put(attribute, attribute.encoded);
+                        }
+                    });
         }
         if (!sameLength.isEmpty()) {
             encode(false);
@@ -351,7 +409,7 @@ final class View {
         return names;
     }
 
-    /** Continues in another state, with the same objects. */
+    /** Continues in the state of the request's new ID, with the same objects. */
     void moveTo(State next) {
         used.replaceAll((name, attribute) -> attribute.copy());
         next.attributes.putAll(used);
@@ -359,45 +417,60 @@ final class View {
         state = next;
     }
 
-    /** Encodes the values that the request may have changed. It runs application code, so the caller holds no lock. */
+    /**
+     * Encodes the values that the request may have changed. Serialization runs application code, so the caller must not
+     * hold {@link KlatchSession#lock}.
+     *
+     * @param last whether this begins the request's last save
+     */
     void encode(boolean last) {
         try (var locks = new VaadinLocks(manager)) {
             vaadinSessions().forEach(locks::acquire);
             if (locks.holdsAny()) {
-                // Their clicks are saved as processed, so all their effects must be saved too.
-                carry(() -> session.views.others(this));
+                // Vaadin marks another tab's click as processed in the VaadinSession that is about to be saved. So that
+                // click's changes to other attributes must be saved too.
+                alsoSaveFor(() -> session.views.others(this));
             }
-            encodeOwn(last);
+            encodeOnce(last);
             // A page that saves the item that another request has put in the cart must save that request's total too.
-            if (carry(this::coauthors)) {
+            if (alsoSaveFor(this::otherWriters)) {
                 vaadinSessions().forEach(locks::acquire);
-                encodeOwn(false);
+                encodeOnce(false);
             }
         }
     }
 
-    /** Returns the VaadinSessions that it saves, in the order in which to lock them. */
+    /**
+     * Returns the VaadinSessions that the request saves, sorted by name so that all requests lock them in one order.
+     */
     private Map<String, Object> vaadinSessions() {
         var sessions = new TreeMap<String, Object>();
         synchronized (session.lock) {
-            own().filter(attribute -> !attribute.excluded && VaadinLocks.isSession(attribute.value))
+            toSave().filter(attribute -> !attribute.excluded && VaadinLocks.isSession(attribute.value))
                     .forEach(attribute -> sessions.put(attribute.name, attribute.value));
         }
         return sessions;
     }
 
-    /** Takes on what other requests have used, unless only they may save it, and reports whether any of it is new. */
-    private boolean carry(Supplier<Stream<View>> others) {
+    /**
+     * Adds the attributes that other requests have used to this request's save, except those that only they may save.
+     * It reports whether it has added any.
+     */
+    private boolean alsoSaveFor(Supplier<Stream<View>> others) {
         synchronized (session.lock) {
             int before = used.size();
             for (View other : others.get().collect(Collectors.toSet())) {
-                state.select(other::shares).forEach(attribute -> used.putIfAbsent(attribute.name, attribute));
+                state.select(other::letsOthersSave).forEach(attribute -> used.putIfAbsent(attribute.name, attribute));
             }
             return used.size() > before;
         }
     }
 
-    private boolean shares(Attribute attribute) {
+    /**
+     * Reports whether another request may save an attribute that this one has used. It may not if klatch has to check
+     * this request's lock, its login, or its assignment to a private attribute.
+     */
+    private boolean letsOthersSave(Attribute attribute) {
         return attribute.decoded && uses(attribute) && !holdsLock() && !setsUser(attribute) && !hasPrivateChanges();
     }
 
@@ -405,7 +478,7 @@ final class View {
         return privateAttributes.values().stream().anyMatch(this::uses);
     }
 
-    private void encodeOwn(boolean last) {
+    private void encodeOnce(boolean last) {
         var values = new HashMap<String, Object>();
         List<Attribute> attributes;
         Set<Attribute> excluded;
@@ -414,8 +487,9 @@ final class View {
             if (last) {
                 advanceTo(Stage.FINISHING);
             }
-            List.copyOf(used.values()).forEach(this::useGroup); // another request may have linked them since
-            attributes = own().collect(Collectors.toList());
+            // Another request may have linked these attributes with further ones since this request got them.
+            List.copyOf(used.values()).forEach(this::useGroup);
+            attributes = toSave().collect(Collectors.toList());
             attributes.forEach(attribute -> values.put(attribute.name, attribute.excluded ? null : attribute.value));
             excluded =
                     attributes.stream().filter(attribute -> attribute.excluded).collect(Collectors.toSet());
@@ -438,7 +512,7 @@ final class View {
                 } else if (failure == null) {
                     attribute.setEncoded(number, encoder.encoded.get(attribute.name), users.get(attribute.name));
                 } else if (!isCausedByOverlap(failure, attribute, number)) {
-                    warnings.add(tolerate(failure, attribute, number));
+                    warnings.add(handleFailure(failure, attribute, number));
                 }
             }
             changed = hasChanges();
@@ -448,18 +522,24 @@ final class View {
             encoder.warnAboutSharedObjects();
         }
         if (changed && values.keySet().stream().anyMatch(manager.users::isIdentifiedBy)) {
-            manager.users.names().forEach(name -> session.peek(state, name)); // any of them may name the user
+            // After a change to one attribute that can name the user, another may take its place, so decode them all.
+            manager.users.names().forEach(name -> session.peek(state, name));
         }
     }
 
-    /** Keeps an object that could not be serialized in this JVM, and returns the warning. If it may not, it throws. */
-    private Runnable tolerate(KlatchException failure, Attribute attribute, long number) {
+    /**
+     * Handles an object that could not be serialized: it stays in this JVM, and the result logs a warning. If the
+     * request must fail instead, as in a distributable application, this throws the failure.
+     */
+    private Runnable handleFailure(KlatchException failure, Attribute attribute, long number) {
         if (manager.users.isIdentifiedBy(attribute.name)) {
             throw failure;
         }
         boolean busy = failure.getCause() instanceof ConcurrentModificationException;
-        if (busy && !holdsLock() && isOnlyRead(attribute)) { // a failure would take it from the thread that changes it
-            attribute.unattended = true;
+        // A page polls a job whose thread keeps changing it. Failing the page would reset the job to its stored value,
+        // and the thread's work would be lost. So a later save tries again.
+        if (busy && !holdsLock() && isUnassignedObject(attribute)) {
+            attribute.changedInBackground = true;
             return () -> manager.warnings.busy(attribute.name);
         }
         if (busy || manager.getContext().getDistributable()) {
@@ -469,7 +549,10 @@ final class View {
         return () -> manager.warnings.notSerializable(attribute.name, failure.getCause());
     }
 
-    /** Reports whether another request may have disturbed an encoding, and makes a later one. */
+    /**
+     * Reports whether a failure to serialize can be ignored. Another request may have changed the object meanwhile, as
+     * by adding to a list. That is harmless if a later serialization has succeeded, or is still to come.
+     */
     private boolean isCausedByOverlap(KlatchException failure, Attribute attribute, long number) {
         return failure.getCause() instanceof RuntimeException
                 && (attribute.isEncodedAfter(number)
@@ -482,15 +565,21 @@ final class View {
         return stage != Stage.FINISHING || lastEncoding > number;
     }
 
-    /** Returns the attributes that it has used, except those that another request is going to save. */
-    private Stream<Attribute> own() {
+    /**
+     * Returns the attributes that the request has used, without the shared objects that another request must save
+     * itself.
+     */
+    private Stream<Attribute> toSave() {
         return used.values().stream()
                 .filter(attribute -> assigned.contains(attribute.name)
-                        || session.views.others(this).noneMatch(other -> other.reserves(attribute)));
+                        || session.views.others(this).noneMatch(other -> other.mustSaveItself(attribute)));
     }
 
-    /** Reports whether only this request may save an attribute, because klatch must check its lock or its login. */
-    private boolean reserves(Attribute attribute) {
+    /**
+     * Reports whether other requests must leave an attribute for this one to save. klatch must check that a lock holder
+     * still has the lock, and that a login does not undo a logout.
+     */
+    private boolean mustSaveItself(Attribute attribute) {
         return uses(attribute) && ((holdsLock() && stage != Stage.FINISHING) || setsUser(attribute));
     }
 
@@ -498,9 +587,12 @@ final class View {
         return assigned.contains(attribute.name) && manager.users.isIdentifiedBy(attribute.name);
     }
 
-    /** Reports whether there is anything to save. Equal values count only if the request changes something else. */
+    /**
+     * Reports whether there is anything to save. Assigning an equal value does not cause a request's first save, but it
+     * is sent along if something else does.
+     */
     boolean hasChanges() {
-        return state.hasNewKey() || own().anyMatch(this::needsSave);
+        return state.hasNewKey() || toSave().anyMatch(this::needsSave);
     }
 
     private boolean needsSave(Attribute attribute) {
@@ -509,9 +601,9 @@ final class View {
         return (setAgain || attribute.isUnsaved()) && !attribute.encoded.equals(dropped.get(attribute));
     }
 
-    /** Returns what has changed, and all that the request has set. */
+    /** Returns the attributes that have changed, and those that the request has assigned, even with an equal value. */
     private Stream<Attribute> writes() {
-        return own().filter(attribute -> attribute.isUnsaved() || assigned.contains(attribute.name));
+        return toSave().filter(attribute -> attribute.isUnsaved() || assigned.contains(attribute.name));
     }
 
     /** Reports whether the next save removes the session's user. */
@@ -524,7 +616,9 @@ final class View {
 
     /** Returns the attributes of the next save. */
     List<Attribute> beginSave() {
-        if (logsOut()) { // a thief must not keep a logout out by making a request fail that shares its objects
+        // A thief's request could change an object that the logout also uses, and then fail on purpose. That must not
+        // make the logout fail, so the logout is saved without that object.
+        if (logsOut()) {
             used.values().removeIf(this::isRejected);
         }
         List<Attribute> writes = writes().collect(Collectors.toList());
@@ -533,16 +627,17 @@ final class View {
     }
 
     /**
-     * Reports whether the next save has changes that must not be stored. They are from a request that has failed or lost
-     * its lock, or a thread may have made them for a detached request, whose reads this snapshot cannot show.
+     * Reports whether the next save must lose, because it has changes that must not be stored. There are two cases. A
+     * shared object has the changes of a lock holder or a login that has failed. Or a background thread may have made a
+     * change for a detached request, from old values that this request's snapshot does not have.
      */
     boolean mustLose() {
         if (logsOut()) {
             return false;
         }
-        boolean hasDetachedAuthor =
-                !holdsLock() && state == session.views.state && coauthors().anyMatch(session.views::isDetached);
-        return hasDetachedAuthor || writes().anyMatch(this::isRejected);
+        boolean hasDetachedWriter =
+                !holdsLock() && state == session.views.state && otherWriters().anyMatch(session.views::isDetached);
+        return hasDetachedWriter || writes().anyMatch(this::isRejected);
     }
 
     private boolean isRejected(Attribute attribute) {
@@ -550,14 +645,20 @@ final class View {
         return attribute.rejected && !removed;
     }
 
-    /** Notes that its changes have lost a conflict. The request keeps its objects, but later ones do not get them. */
+    /**
+     * Notes that the request's save has lost a conflict. It keeps its objects, but later requests get the stored
+     * values.
+     */
     void drop() {
-        own().forEach(attribute -> dropped.put(attribute, attribute.encoded));
-        own().forEach(this::revertAfterChangeOfId);
+        toSave().forEach(attribute -> dropped.put(attribute, attribute.encoded));
+        toSave().forEach(this::revertAfterChangeOfId);
         session.views.detach(List.of(this));
     }
 
-    /** Hides a change in place from later requests, if another request's login has taken the object to a new ID. */
+    /**
+     * Undoes a change in place under the session's new ID too. A page has got the cart, a login has taken that object
+     * to a new ID, and the page's save has then lost or failed. The logged-in session must not keep the page's change.
+     */
     private void revertAfterChangeOfId(Attribute attribute) {
         State latest = session.views.state;
         if (latest.key.equals(state.key) || !attribute.isUnsaved() || Values.isPlain(attribute.value)) {
@@ -569,16 +670,20 @@ final class View {
         }
     }
 
-    /** Ends the request's authorship, except of unsaved changes that another request might still save. */
+    /**
+     * Removes the requests that have ended from the {@link Attribute#writers} of this one's attributes. They stay
+     * listed if the value has unsaved changes, or if this request has failed. Another request that shares the object
+     * may yet save those changes, and klatch must then validate the reads behind them.
+     */
     void leave(boolean failed) {
         for (Attribute attribute : used.values()) {
             if (!failed && !attribute.isUnsaved()) {
-                attribute.authors.removeIf(author -> !author.isRunning());
+                attribute.writers.removeIf(writer -> !writer.isRunning());
             }
         }
     }
 
-    /** Notes a successful save. The state has yet to apply it. */
+    /** Notes a successful save. It must be called before {@link State#saved}, which replaces the old stored values. */
     void saved(List<Attribute> sent) {
         sent.stream().filter(Attribute::sendsChange).forEach(this::publish);
         dropped.clear();
@@ -586,7 +691,11 @@ final class View {
         hasSaved = true;
     }
 
-    /** Lets the other requests know of a saved change. */
+    /**
+     * Makes a saved change known to the other requests. A private attribute replaces the shared one. After a change
+     * made under the lock, each request that has read the old value gets a private attribute, so that it cannot undo
+     * the change.
+     */
     private void publish(Attribute attribute) {
         if (privateAttributes.remove(attribute.name, attribute)) {
             state.attributes.put(attribute.name, attribute);
@@ -595,7 +704,7 @@ final class View {
             session.views
                     .runningIn(state)
                     .filter(other -> other != this)
-                    .forEach(other -> other.yieldToHolder(attribute));
+                    .forEach(other -> other.preparePrivateCopy(attribute));
         }
     }
 
@@ -607,9 +716,13 @@ final class View {
         assigned.clear();
     }
 
-    /** Hides the request's unsaved changes from later requests. Those that share its objects save them or fail too. */
+    /**
+     * Gives up the unsaved changes of a request that has failed or lost its lock, so that later requests get the stored
+     * values. Running requests that share its objects keep them, and save them with those changes. But if the changes
+     * were made under the lock, or set the user, those saves {@linkplain #mustLose lose}.
+     */
     void discard() {
-        own().forEach(attribute -> {
+        toSave().forEach(attribute -> {
             attribute.rejected |= holdsLock() || setsUser(attribute);
             if (holdsLock() || !isUsedByHolder(attribute)) {
                 state.revert(attribute);

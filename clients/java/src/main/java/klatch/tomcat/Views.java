@@ -11,13 +11,14 @@ import klatch.common.Revision;
 import klatch.common.Values;
 
 /**
- * The requests that are using a session, and its current state. It is guarded by the session's lock.
+ * The requests that are using a session, and its current state. It is guarded by {@link KlatchSession#lock}.
  *
- * <p>It also decides whom the calling thread works for. That is unknown for the application's own threads, so what they
- * use counts for every request.
+ * <p>The application calls one HttpSession from many threads, so this class also decides which request a call belongs
+ * to. That is unknown for a background thread, so what it reads or uses counts for every request that it may be working
+ * for.
  */
 final class Views {
-    /** The state under the session's latest key. */
+    /** The session's content under its latest ID, which new requests get. */
     volatile State state;
 
     private final List<View> open = new ArrayList<>();
@@ -54,9 +55,9 @@ final class Views {
     }
 
     /**
-     * Prepares the requests of a state for other servers' changes, which are about to become part of their snapshot.
-     * A request that has not looked at those attributes goes on as if it had begun later. The others are detached, or
-     * their saves would claim to have seen the new values.
+     * Prepares the running requests for a read that has brought changes from other servers. A request that has not
+     * looked at the changed attributes goes on with the new values, as if it had begun later. The others are detached,
+     * or their saves would claim to have seen the new values.
      */
     void beforeRefresh(State shared, Revision latest, Map<String, Object> changes) {
         changes.forEach((name, stored) -> {
@@ -71,8 +72,9 @@ final class Views {
     }
 
     /**
-     * Moves requests out of their state, together with their objects, and with all requests that share those. They keep
-     * their snapshot, and from now on are like requests on another server. No save may be in flight.
+     * Moves outdated requests to a state of their own, with their objects, and with all requests that share one of
+     * those. They keep their old snapshot, and from now on count as requests on another server. Later requests get new
+     * objects from the stored values. No save may be in flight.
      */
     void detach(List<View> outdated) {
         if (outdated.isEmpty()) {
@@ -94,6 +96,7 @@ final class Views {
         return view.state != state && view.state.key.equals(state.key);
     }
 
+    /** Numbers a serialization that is about to begin, so that a slow one cannot replace the result of a later one. */
     long nextEncoding() {
         return ++encodings;
     }
@@ -121,7 +124,9 @@ final class Views {
                 return state;
             }
             if (view.isRunning() && (view.exchange.isPendingAsync() || (isDetached(view) && !view.isStreaming()))) {
-                visible = view.state; // a request from before a login or another change must not see the state after it
+                // No request has the current state, so the thread probably works for this one. A request from before a
+                // login, or before another server's change, must not see the state after it.
+                visible = view.state;
             }
         }
         return visible;
@@ -163,10 +168,11 @@ final class Views {
 
     void use(Attribute attribute) {
         callers().forEach(view -> view.use(attribute));
-        if (own() == null) { // the thread may also work for a detached request
+        // This is a background thread, which may also be working for a detached request; see View.mustLose.
+        if (own() == null) {
             open.stream()
                     .filter(view -> view.isRunning() && isDetached(view) && view.exchange.isPendingAsync())
-                    .forEach(attribute.authors::add);
+                    .forEach(attribute.writers::add);
         }
     }
 
@@ -174,25 +180,31 @@ final class Views {
     void set(String name, Object value, boolean excluded) {
         List<View> callers = callers();
         if (callers.stream().anyMatch(view -> view.holds(name, value))) {
-            return; // frameworks set again what they have read, which must not undo another server's change
+            // Frameworks assign back the objects that they have read. That is no write, or it would undo another
+            // server's change.
+            return;
         }
         Attribute shared = visibleState().attribute(name);
         Attribute attribute = own() == null ? shared : own().target(shared);
-        if (Values.isPlain(value)) { // an object may contain the previous one
-            attribute.authors.clear();
+        // A string or number replaces all that earlier requests have done to the attribute. A new object might still
+        // contain the previous one, with their changes.
+        if (Values.isPlain(value)) {
+            attribute.writers.clear();
         }
         attribute.set(value, excluded);
-        attribute.unattended = own() == null && callers.stream().allMatch(view -> view.mayLeave(attribute));
-        attribute.removedByThread = attribute.unattended && value == null;
-        if (callers.size() == 1 && !attribute.unattended) {
+        attribute.changedInBackground =
+                own() == null && callers.stream().allMatch(view -> view.letsManagerSave(attribute));
+        attribute.removedInBackground = attribute.changedInBackground && value == null;
+        if (callers.size() == 1 && !attribute.changedInBackground) {
             callers.get(0).assign(attribute);
         }
         use(attribute);
     }
 
     /**
-     * Returns a state under a new key for the caller. The other requests keep the old state, because they may be an
-     * attacker's. All objects move along, except those that only the other requests are using.
+     * Returns the state for a new ID, and moves the calling request to it. The other requests keep the old state,
+     * because they may be those of an attacker who knows the old ID. The objects move to the new state, except those
+     * that only the other requests are using, which the new state deserializes afresh.
      */
     State rotate(Key key) {
         View caller = caller();

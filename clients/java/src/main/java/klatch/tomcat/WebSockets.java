@@ -13,7 +13,7 @@ import org.apache.catalina.session.StandardSession;
  * binding listener. Tomcat 9 and 10.1 have made the same change. Unlike other listeners, both must run on every server.
  */
 final class WebSockets {
-    /** How often to look for the end of a session that has opened one. */
+    /** How often to ask klatch whether the sessions that have opened a WebSocket have ended. */
     static final int CHECK_SECONDS = 5;
 
     private static final String PACKAGE = "org.apache.tomcat.websocket.server.";
@@ -23,7 +23,9 @@ final class WebSockets {
 
     private WebSockets() {}
 
-    /** Reports whether this Tomcat has WebSockets, but closes them in neither of the two ways. */
+    /**
+     * Reports whether this Tomcat has WebSockets, but neither the listener nor the attribute with which to close them.
+     */
     static boolean hasUnknownCloser() {
         return exists(PACKAGE + "WsServerContainer") && !exists(LISTENER) && !exists(ATTRIBUTE);
     }
@@ -32,7 +34,7 @@ final class WebSockets {
         return WebSockets.class.getResource("/" + className.replace('.', '/') + ".class") != null;
     }
 
-    /** Reports whether a listener is the one with which Tomcat closes them. */
+    /** Reports whether a listener is the one with which Tomcat closes a session's WebSockets. */
     static boolean isCloser(Object listener) {
         return listener.getClass().getName().equals(LISTENER);
     }
@@ -43,7 +45,9 @@ final class WebSockets {
             attribute.valueUnbound(new HttpSessionBindingEvent(session.getSession(), ATTRIBUTE, attribute));
         }
         for (String id : session.socketIds) {
-            var named = new StandardSession(null); // the session's ID may have changed since the handshake
+            // Tomcat's listener finds sockets by the ID that the session had at the handshake, which may have changed
+            // since.
+            var named = new StandardSession(null);
             named.setId(id, false);
             Listeners.declaredIn(session.klatch.getContext())
                     .filter(WebSockets::isCloser)
