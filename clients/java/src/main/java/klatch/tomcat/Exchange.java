@@ -21,6 +21,7 @@ import klatch.common.Revision;
 import klatch.servlet.Requests;
 import klatch.servlet.SessionLock;
 import org.apache.catalina.Session;
+import org.apache.catalina.connector.Connector;
 import org.apache.catalina.connector.Request;
 import org.apache.catalina.connector.Response;
 import org.apache.coyote.ActionCode;
@@ -106,6 +107,7 @@ final class Exchange implements AsyncListener {
             Compatibility.recycleSessionInfo(request);
             return true;
         }
+        long refusalsBefore = manager.lockWaiters.refusals();
         try {
             for (String id : cookies.requestedIds()) {
                 if (stored == null && load(manager.keyOf(id))) {
@@ -115,6 +117,12 @@ final class Exchange implements AsyncListener {
             followRequest();
         } catch (RuntimeException e) {
             fail(e);
+            if (locksPath && manager.lockWaiters.refusals() != refusalsBefore) {
+                // Workers are scarce. After the error page, Tomcat would keep this one to read the request's body,
+                // which the visitor may withhold. Close the connection instead, although the browser may then miss the
+                // page.
+                request.getCoyoteRequest().action(ActionCode.DISABLE_SWALLOW_INPUT, null);
+            }
         }
         return failure == null;
     }
@@ -235,6 +243,10 @@ final class Exchange implements AsyncListener {
 
     String route() {
         return closed || isRecycled() ? path : Requests.routeOf(request, path);
+    }
+
+    Connector connector() {
+        return request.getConnector();
     }
 
     int status() {

@@ -52,6 +52,7 @@ public final class KlatchManager extends ManagerBase {
     final String framework;
 
     final SessionCache cache = new SessionCache(this, sessions);
+    final LockWaiters lockWaiters = new LockWaiters(this);
     private final List<String> invalidAttributes = new ArrayList<>();
     private final ClientSettings clientSettings = new ClientSettings();
 

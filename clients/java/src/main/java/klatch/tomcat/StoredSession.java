@@ -98,10 +98,11 @@ final class StoredSession {
         State state = view.state;
         long newest = state.newest();
         long cached = state.version;
-        Call call = locks
-                ? ClusterLock.acquisition(state.key)
-                : newRead(state.key).header("If-None-Match", cached == 0 ? null : "\"" + cached + "\"");
-        Reply reply = send(call.after(Math.max(after, newest)));
+        long oldest = Math.max(after, newest);
+        String etag = cached == 0 ? null : "\"" + cached + "\"";
+        Reply reply = locks
+                ? requestLock(state.key, oldest)
+                : send(newRead(state.key).header("If-None-Match", etag).after(oldest));
         if (reply.isError("session-replaced")) {
             replaced = true;
             // A login has replaced the ID, so it cannot be locked, and the request gets no session. If it read the old
@@ -244,6 +245,19 @@ final class StoredSession {
         }
     }
 
+    /** Asks klatch for the lock. If another request has it, this waits, unless too many are waiting already. */
+    private Reply requestLock(Key key, long after) {
+        Reply reply = send(ClusterLock.acquisition(key).after(after).withoutWaiting());
+        if (!reply.isLocked() || !manager.lockWaiters.tryAdd(view.exchange.connector())) {
+            return reply;
+        }
+        try {
+            return send(ClusterLock.acquisition(key).after(after));
+        } finally {
+            manager.lockWaiters.remove();
+        }
+    }
+
     private void takeLock(Reply reply) {
         State state = view.state;
         String token = (String) reply.json().get("token");
@@ -357,11 +371,11 @@ final class StoredSession {
     }
 
     /**
-     * Waits for the lock and takes it, without reloading the session. {@link #lock} stays null if the wait times out,
-     * the session has ended, or its ID has been replaced.
+     * Waits for the lock and takes it, without reloading the session. {@link #lock} stays null if the wait times out or
+     * is refused, the session has ended, or its ID has been replaced.
      */
     private Reply tryLock() {
-        Reply reply = send(ClusterLock.acquisition(view.state.storedKey));
+        Reply reply = requestLock(view.state.storedKey, 0);
         boolean denied = reply.isLocked() || reply.isGone() || reply.status() == 409;
         if (!denied) {
             takeLock(reply.orThrow());

@@ -12,11 +12,14 @@ import jakarta.servlet.http.HttpServletResponse;
 import jakarta.servlet.http.HttpUpgradeHandler;
 import jakarta.servlet.http.WebConnection;
 import java.io.IOException;
+import java.io.UncheckedIOException;
 import java.net.Socket;
 import java.net.URI;
 import java.time.Duration;
 import java.util.ArrayList;
+import java.util.HashMap;
 import java.util.List;
+import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.atomic.AtomicBoolean;
 import klatch.client.FakeCluster;
@@ -57,9 +60,14 @@ class LockPathsTest extends ClusterFixture {
 
     /** Sends a request to server a. Unlike a Browser, it allows any method, and neither waits nor tries again. */
     private Socket connect(String methodAndPath, Server.Handler handler) throws IOException {
+        return connect(methodAndPath, 0, handler);
+    }
+
+    /** Announces a body of the given length, but does not send it. */
+    private Socket connect(String methodAndPath, int length, Server.Handler handler) throws IOException {
         var socket = new Socket("127.0.0.1", URI.create(a.url).getPort());
-        String head = "%s HTTP/1.1\r\nHost: a\r\nHandler: %s\r\nCookie: JSESSIONID=%s\r\n\r\n"
-                .formatted(methodAndPath, Server.register(handler), browser.cookies.get("JSESSIONID"));
+        String head = "%s HTTP/1.1\r\nHost: a\r\nHandler: %s\r\nCookie: JSESSIONID=%s\r\nContent-Length: %d\r\n\r\n"
+                .formatted(methodAndPath, Server.register(handler), browser.cookies.get("JSESSIONID"), length);
         socket.getOutputStream().write(head.getBytes(UTF_8));
         return socket;
     }
@@ -176,6 +184,45 @@ class LockPathsTest extends ClusterFixture {
         assertTrue(locked.get());
         assertNextFormSucceeds();
         assertEquals(List.of("paid", "next"), browser.get(a, "list"));
+    }
+
+    /** Without a limit, the forms would occupy all 200 workers, and the stranger would wait until they had failed. */
+    @Test
+    void waitingFormsLeaveWorkersForOtherUsers() throws Exception {
+        var stranger = new Browser();
+        stranger.set(a, "x", 0);
+        var holder = browser.hold(a.url + "/locked", session -> {}, session -> {});
+        var forms = new ArrayList<Socket>();
+        try {
+            for (int i = 0; i < 300; i++) {
+                forms.add(connect("POST /pay", 1, NOTHING));
+            }
+            FakeCluster.await(
+                    () -> forms.stream().filter(LockPathsTest::hasResponse).count() >= 200);
+            var page = stranger.send(
+                    "POST", a.url, (request, response) -> request.getSession().setAttribute("x", 1));
+            assertEquals(200, page.status());
+
+            holder.call();
+            var statuses = new HashMap<String, Integer>();
+            for (Socket form : forms) {
+                statuses.merge(new String(form.getInputStream().readNBytes(12), UTF_8), 1, Integer::sum);
+            }
+            assertEquals(Map.of("HTTP/1.1 200", 100, "HTTP/1.1 503", 200), statuses);
+            assertEquals(1, logged("requests are waiting for session locks"));
+        } finally {
+            for (Socket form : forms) {
+                form.close();
+            }
+        }
+    }
+
+    private static boolean hasResponse(Socket socket) {
+        try {
+            return socket.getInputStream().available() > 0;
+        } catch (IOException e) {
+            throw new UncheckedIOException(e);
+        }
     }
 
     @Test

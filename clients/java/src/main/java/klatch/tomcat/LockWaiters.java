@@ -1,0 +1,67 @@
+package klatch.tomcat;
+
+import java.util.concurrent.Executor;
+import java.util.concurrent.atomic.AtomicInteger;
+import java.util.concurrent.atomic.AtomicLong;
+import org.apache.catalina.connector.Connector;
+import org.apache.tomcat.util.threads.ResizableExecutor;
+import org.apache.tomcat.util.threads.ThreadPoolExecutor;
+
+/**
+ * Limits how many of an application's requests wait for locks at once. It is thread-safe.
+ *
+ * <p>A request occupies one of Tomcat's workers while it waits. A visitor could hold his session's lock with one slow
+ * request, and send a few hundred more. Those would occupy all workers, so that nobody else would be served. Not even
+ * the holder could finish, if it is asynchronous.
+ */
+final class LockWaiters {
+    /** The limit for a small pool of workers. One page may send dozens of requests, which must all get their turn. */
+    private static final int MIN_LIMIT = 64;
+
+    private final KlatchManager manager;
+    private final AtomicInteger count = new AtomicInteger();
+    private final AtomicLong refusals = new AtomicLong();
+
+    LockWaiters(KlatchManager manager) {
+        this.manager = manager;
+    }
+
+    /** Reports whether a request of the connector may wait. If so, it must call {@link #remove} afterwards. */
+    boolean tryAdd(Connector connector) {
+        int limit = limitFor(connector);
+        if (count.getAndUpdate(waiting -> waiting < limit ? waiting + 1 : waiting) < limit) {
+            return true;
+        }
+        if (refusals.getAndIncrement() == 0) {
+            String message =
+                    "klatch: %d requests are waiting for session locks, so further ones that find their session"
+                            + " locked fail at once. List slow requests in noLockPaths, or raise Tomcat's maxThreads";
+            manager.getContext().getLogger().warn(String.format(message, limit));
+        }
+        return false;
+    }
+
+    void remove() {
+        count.decrementAndGet();
+    }
+
+    /** Returns how many requests have not been allowed to wait so far. */
+    long refusals() {
+        return refusals.get();
+    }
+
+    private static int limitFor(Connector connector) {
+        return Math.max(MIN_LIMIT, workersOf(connector) / 2);
+    }
+
+    private static int workersOf(Connector connector) {
+        Executor executor = connector.getProtocolHandler().getExecutor();
+        if (executor instanceof ThreadPoolExecutor) { // the connector's own
+            return ((ThreadPoolExecutor) executor).getMaximumPoolSize();
+        }
+        if (executor instanceof ResizableExecutor) { // an <Executor> of server.xml
+            return ((ResizableExecutor) executor).getMaxThreads();
+        }
+        return Integer.MAX_VALUE; // virtual threads, for example
+    }
+}
