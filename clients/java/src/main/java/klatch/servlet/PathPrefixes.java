@@ -55,7 +55,9 @@ public final class PathPrefixes {
         }
     }
 
-    /** URLDecoder is meant for forms, in which a plus sign stands for a space. */
+    /**
+     * Decodes percent escapes. A plus sign must stay one, but URLDecoder is meant for forms, and would make it a space.
+     */
     private static String decode(String path) {
         return URLDecoder.decode(path.replace("+", "%2B"), UTF_8);
     }

@@ -422,7 +422,8 @@ final class StoredSession {
 
     private boolean hasChanges() {
         if (lostPage && view.state.storedKey == null && view.exchange.isCommitted()) {
-            // The session's creation has lost, and the page went out without its cookie. No browser could use it.
+            // The call that was to create this session has lost to a login, and the page went out without the session's
+            // cookie. No browser could use the session, so do not try again.
             return false;
         }
         synchronized (session.lock) {

@@ -20,6 +20,9 @@
  *   <li>{@code Listeners} finds the sessions that have ended without {@code invalidate()}.
  * </ul>
  *
+ * <p>A {@link klatch.common.Key} is a session's ID, in the forms that the cookie, the API and the console use. To
+ * <em>encode</em> a value is to convert it to the form that klatch stores, which for an object means serializing it.
+ *
  * <p>In the comments, "the lock" is the one in the cluster, which lock paths and locked blocks take. A session also has
  * two locks in this JVM, which are taken in this order: {@code KlatchSession.saving} is held during a save, and
  * {@code KlatchSession.lock} guards the data. No application code runs under either, not even serialization, and no call
