@@ -139,12 +139,14 @@ func secondSaveBesideOthers(b browser) string {
 
 const allKept = "[200 200 200 200] [kept kept kept kept]"
 
-// actionsWithAnAttributeEach overlaps four POSTs. The handlers read nothing, but Spring Security's filters do.
+// actionsWithAnAttributeEach overlaps four POSTs. Each first lists the names, as Spring Security's CSRF filter does on
+// WebFlux when it looks for its token. These applications have that filter turned off.
 func actionsWithAnAttributeEach(b browser) string {
 	names := []string{"w", "x", "y", "z"}
 	var actions []*remote
 	for _, name := range names {
 		r := b.remotePost()
+		r.Names()
 		r.Set(name, "1")
 		actions = append(actions, r)
 	}
