@@ -94,10 +94,15 @@ func startDjangoDatabase(b *testing.B) []string {
 		pythonAlternatives(b), "SESSIONS=database", "DATABASE_URL=" + address,
 		"PGHOST=" + database.Query().Get("host"), "PGUSER=" + user,
 	}
+	migrateDjango(b, env...)
+	return env
+}
+
+// migrateDjango creates Django's tables in the database that env names.
+func migrateDjango(b *testing.B, env ...string) {
 	migrate := exec.Command(testcluster.Binary(b, "python/bin/python"), "../applications/django/app.py", "migrate")
 	migrate.Env = append(migrate.Environ(), env...)
 	testcluster.Output(b, migrate)
-	return env
 }
 
 // djangoOnWSGI avoids ASGI, under which Django would connect to Redis and PostgreSQL anew for each request.

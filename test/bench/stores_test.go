@@ -31,15 +31,20 @@ type remoteStore func(*testing.B) (address string, env []string)
 
 func startPostgres(b *testing.B) (string, []string) {
 	direct, name := startDurablePostgres(b)
-	_, dir, _ := strings.Cut(direct, "host=")
-	proxy := startDelay(b, "unix", dir+"/.s.PGSQL.5432")
+	proxy := startDelay(b, "unix", postgresSocket(direct), *delay)
 	return "postgres://" + proxy + "/" + name + "?sslmode=disable", []string{"KLATCH_STORE_USER=" + name}
+}
+
+// postgresSocket returns the path of the socket behind a URL of [startDurablePostgres].
+func postgresSocket(url string) string {
+	_, dir, _ := strings.Cut(url, "host=")
+	return dir + "/.s.PGSQL.5432"
 }
 
 func startEtcd(b *testing.B) (string, []string) {
 	address := testkit.ReserveAddress(b)
 	testcluster.Start(b, exec.Command(os.Args[0], "etcd", address, b.TempDir())).WaitListening(address)
-	return "etcd://" + startDelay(b, "tcp", address), nil
+	return "etcd://" + startDelay(b, "tcp", address, *delay), nil
 }
 
 // serveEtcd runs a single etcd member. Unlike that of package etcdtest, it syncs its writes.
@@ -72,20 +77,20 @@ func couchbaseStores() remoteStore {
 		}
 		parsed, err := url.Parse(direct)
 		check(b, err)
-		parsed.Host = startDelay(b, "tcp", parsed.Host)
+		parsed.Host = startDelay(b, "tcp", parsed.Host, *delay)
 		return parsed.String(), env
 	}
 }
 
 // startDelay starts a TCP proxy that delays the responses of a server, and returns its address.
-func startDelay(b *testing.B, network, address string) string {
+func startDelay(b *testing.B, network, address string, delay time.Duration) string {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	check(b, err)
 	dial := func() (net.Conn, error) {
 		conn, err := net.Dial(network, address)
 		return serverConn{conn, listener.Addr()}, err
 	}
-	testkit.Relay(b, listener, dial, func() time.Duration { return *delay })
+	testkit.Relay(b, listener, dial, func() time.Duration { return delay })
 	return listener.Addr().String()
 }
 
