@@ -125,9 +125,11 @@ FORK_IN_BLOCK = """
 import os
 
 session = SessionStore(create(n=0))
+reader, writer = os.pipe()
 with session.lock():
     if child := os.fork():
-        os.waitpid(child, 0)
+        os.close(writer)
+        os.read(reader, 1)  # gevent's waitpid hangs if the child has exited before the parent's fork returns
         session["n"] += 1
 if not child:
     os._exit(0)
