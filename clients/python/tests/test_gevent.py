@@ -128,10 +128,10 @@ session = SessionStore(create(n=0))
 reader, writer = os.pipe()
 with session.lock():
     if child := os.fork():
-        os.close(writer)
         os.read(reader, 1)  # gevent's waitpid hangs if the child has exited before the parent's fork returns
         session["n"] += 1
 if not child:
+    os.write(writer, b".")
     os._exit(0)
 print(session.load())
 """
