@@ -123,6 +123,35 @@ func TestSaveByAttributeIsValidatedAcrossLoginAndUnderStrict(t *testing.T) {
 	r.expectProblem(409, "conflict", "POST", save, read.naming(own, byAttribute), cookie)
 }
 
+func TestRotationByAttributeErasesNoAttributeOfAUser(t *testing.T) {
+	r := newRig(t)
+	for _, c := range []struct {
+		user, change string
+		refused      bool
+	}{
+		{"ann", `"attributes":{"theme":1}`, true},
+		{"ann", `"user":"ann"`, true},
+		{"ann", `"attributes":{"cart":2}`, false},
+		{"ann", `"user":"bob"`, false},
+		{"ann", `"user":""`, false},
+		{"", `"attributes":{"theme":1}`, false},
+		{"", `"user":"ann"`, false},
+	} {
+		_, created := r.create(`{"user":"` + c.user + `","attributes":{"cart":0,"theme":0}}`)
+		cookie := fmt.Sprint("Klatch-Session: ", created.body["secret"])
+		read := r.read(cookie)
+		r.expect(200, "POST", save, `{"attributes":{"cart":1}}`, cookie)
+
+		body := read.naming(c.change, byAttribute)
+		if c.refused {
+			r.expectProblem(409, "conflict", "POST", "/v1/session/rotate", body, cookie)
+			r.expectAttributes(cookie, `{"cart":1,"theme":0}`)
+		} else {
+			r.expect(200, "POST", "/v1/session/rotate", body, cookie)
+		}
+	}
+}
+
 // byAttribute completes the snapshot of a request of Spring Session that has read everything.
 const byAttribute = `,"byAttribute":true,"attributes":{"cart":0,"theme":0},"listed":"values"`
 

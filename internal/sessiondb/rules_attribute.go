@@ -1,6 +1,10 @@
 package sessiondb
 
-import "slices"
+import (
+	"slices"
+
+	"klatch/proto"
+)
 
 // This file holds the rule for Spring Session, whose stock stores save each attribute separately. Its applications rely
 // on that: a write is lost only to another write of the same attribute.
@@ -38,4 +42,12 @@ func (c *comparison) validateByAttribute(v verdict, response Response) (verdict,
 		return v, c.refusal(v.Attribute)
 	}
 	return v, nil
+}
+
+// erasesAttribute reports whether a user's rotation or repeated login would erase an attribute that it has not written,
+// if it continued from its snapshot. That attribute may be the operator's mark, so the request is refused instead.
+//
+// A guest's login is never refused for this, because whoever has planted his cookie could then keep him out.
+func (c *comparison) erasesAttribute(inherited *proto.Session) bool {
+	return c.ByAttribute && inherited.User != "" && !c.coversChanged()
 }

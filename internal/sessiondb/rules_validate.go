@@ -142,6 +142,7 @@ func (r rules) validateTransition(
 		// its new session has not been removed.
 		undoes = undoes && c.undoesRemoval(old.last().Value.Attributes)
 	}
+	undoes = undoes || (current && c.erasesAttribute(inherited))
 	if c.strict || (undoes && !mayUndo) {
 		return v, c.refusal(attribute)
 	}
