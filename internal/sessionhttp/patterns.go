@@ -24,9 +24,9 @@ type pattern struct {
 }
 
 var (
-	// knownMethod matches the methods of RFC 9110 that an application handles, and those of PATCH, QUERY and WebDAV.
+	// knownMethod matches the methods of RFC 9110 that an application handles, PATCH, QUERY, PURGE and WebDAV's.
 	knownMethod = regexp.MustCompile(
-		`^(GET|HEAD|POST|PUT|PATCH|DELETE|OPTIONS|QUERY|PROPFIND|PROPPATCH|MKCOL|COPY|MOVE|LOCK|UNLOCK|REPORT)?$`)
+		`^(GET|HEAD|POST|PUT|PATCH|DELETE|OPTIONS|QUERY|PURGE|PROPFIND|PROPPATCH|MKCOL|COPY|MOVE|LOCK|UNLOCK|REPORT)?$`)
 	// plausibleHost tells a host from the start of a path, as in "cart/add", and from a method, as in "POST/cart".
 	plausibleHost = regexp.MustCompile(`^(|localhost|[\w-]+(\.[\w-]+)+)$`)
 	// foreignSyntax finds what ServeMux would take literally: another router's pattern, a query, a list, or a path that

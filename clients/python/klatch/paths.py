@@ -4,7 +4,7 @@ import re
 from collections.abc import Iterable
 from urllib.parse import unquote
 
-_METHOD = "GET|HEAD|POST|PUT|PATCH|DELETE|OPTIONS|QUERY|PROPFIND|PROPPATCH|MKCOL|COPY|MOVE|LOCK|UNLOCK|REPORT"
+_METHOD = "GET|HEAD|POST|PUT|PATCH|DELETE|OPTIONS|QUERY|PURGE|PROPFIND|PROPPATCH|MKCOL|COPY|MOVE|LOCK|UNLOCK|REPORT"
 _ENTRY = re.compile(rf"(?:({_METHOD}) )?(/.*)")
 # Entries that look plausible, but would lock nothing: a route pattern (/cart/<id>), a query (/cart?a), a list (/a,/b),
 # or a path that browsers and servers would normalize (/a//b).

@@ -6,7 +6,7 @@ const { checkOption } = require("../client/errors.js");
 
 const LOCK_PATH = /^(?:(?<method>\S+) )?(?<prefix>\/.*)$/;
 // Finds entries that would match no request: a route pattern, a query, a list of paths, or a path with `//` or `..`.
-const NOT_A_PREFIX = /[*:{<[(|\\]|[$\s]$|[?#]|[,; ]\/|\/\/|\/\.\.?(\/|$)/;
+const NOT_A_PREFIX = /[*{<[(|\\]|\/:|[$\s]$|[?#]|[,; ]\/|\/\/|\/\.\.?(\/|$)/;
 const FIXED_LENGTH_PATTERN = /^[\w/:.~-]+$/; // without wildcards and optional parts
 const MAX_ROUTE_LENGTH = 200;
 

@@ -12,7 +12,7 @@ import java.util.regex.Pattern;
 /** The requests that a setting such as lockPaths selects. It is not for applications, and may change in any release. */
 public final class PathPrefixes {
     private static final String METHOD =
-            "GET|HEAD|POST|PUT|PATCH|DELETE|OPTIONS|QUERY|PROPFIND|PROPPATCH|MKCOL|COPY|MOVE|LOCK|UNLOCK|REPORT";
+            "GET|HEAD|POST|PUT|PATCH|DELETE|OPTIONS|QUERY|PURGE|PROPFIND|PROPPATCH|MKCOL|COPY|MOVE|LOCK|UNLOCK|REPORT";
     private static final Pattern ENTRY = Pattern.compile("(?:(" + METHOD + ") )?(/.*)");
     /**
      * Finds what would make an entry match no request: a route pattern, a query, several paths, or a part such as "//"
