@@ -106,6 +106,13 @@ public final class Warnings {
                 name);
     }
 
+    public void oidcLoginWithoutUser() {
+        once(
+                "oidc",
+                "A session with an OpenID Connect login names no user, so a back-channel logout cannot end it. "
+                        + "Set the attribute of klatch.user-attribute at each login, or remove that property.");
+    }
+
     public void sessionFixation() {
         once(
                 "fixation",

@@ -309,6 +309,26 @@ abstract class SpringSessionFixture extends ClusterFixture {
     }
 
     @Test
+    void objectFromBeforeABlockIsWrittenOnlyIfChanged() throws Exception {
+        for (boolean blockReads : List.of(false, true)) {
+            for (boolean changes : List.of(false, true)) {
+                post(session -> session.set("cart", new ArrayList<>()));
+                var held = new AtomicReference<List<String>>();
+                Step locked = other -> other.locked(() -> addToCart(other, "locked"));
+                Step putBack = session -> {
+                    session.locked(() -> session.get(blockReads ? "cart" : "token"));
+                    if (changes) {
+                        held.get().add("own");
+                    }
+                    session.set("cart", held.get());
+                };
+                assertEquals(200, overlap("GET", session -> held.set(cart(session)), locked, putBack));
+                assertEquals(List.of(changes ? "own" : "locked"), read(browser, "cart"));
+            }
+        }
+    }
+
+    @Test
     void pageLosesOnlyWhatALockedSaveHasChanged() throws Exception {
         post(session -> session.set("n", 0));
         Step locked = other -> other.locked(() -> increment(other));

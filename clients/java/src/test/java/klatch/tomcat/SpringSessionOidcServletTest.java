@@ -4,10 +4,12 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import java.lang.reflect.Field;
 import java.time.Instant;
 import java.util.Base64;
 import java.util.List;
 import java.util.Map;
+import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.CopyOnWriteArrayList;
 import klatch.common.UserAttributes;
@@ -75,6 +77,28 @@ class SpringSessionOidcServletTest extends SpringOidcFixture {
             assertEquals("nobody", server.get(phone, "/user"));
             assertEquals(user, server.get(laptop, "/user"));
         }
+    }
+
+    @Test
+    void loginThatNoLogoutCanFindIsReported() throws Exception {
+        logIn(SERVERS.get(0), "laptop");
+        assertEquals(Set.of(), warningsOf(SERVERS.get(0)));
+        String nodes = "klatch.nodes=" + node;
+        try (var server = new Boot(RelyingParty.class, nodes, Boot.SPRING_SESSION, "klatch.user-attribute=uid")) {
+            logIn(server, "phone");
+            assertEquals(Set.of("oidc"), warningsOf(server));
+        }
+    }
+
+    /** Returns the topics that a server has warned of. In the tests, Spring's log goes to an SLF4J without output. */
+    private static Object warningsOf(Boot server) throws ReflectiveOperationException {
+        Object value = server.beans.getBean(KlatchSessionRepository.class);
+        for (String name : List.of("sessions", "warnings", "logged")) {
+            Field field = value.getClass().getDeclaredField(name);
+            field.setAccessible(true);
+            value = field.get(value);
+        }
+        return value;
     }
 
     @Test

@@ -40,6 +40,8 @@ final class Attributes {
     private final Codec codec;
     private final SavePolicy policy;
     private final Map<String, Entry> entries = new HashMap<>();
+    /** The entries that a reload has replaced with another request's value. The application may still hold them. */
+    private final Map<String, Entry> outdated = new HashMap<>();
     /** The names that have been set or removed since the last save. */
     private final Set<String> assigned = new HashSet<>();
     /** The names that the application has asked for since the last save. */
@@ -70,7 +72,11 @@ final class Attributes {
         latest.keySet().removeIf(name -> Names.isInternal(name) || name.startsWith(BOOKKEEPING));
         entries.keySet().removeAll(assigned);
         entries.keySet().removeAll(unsaved.keySet());
-        entries.keySet().removeIf(name -> !Objects.equals(stored.get(name), latest.get(name)));
+        for (String name : Set.copyOf(entries.keySet())) {
+            if (!Objects.equals(stored.get(name), latest.get(name))) {
+                outdated.putIfAbsent(name, entries.remove(name));
+            }
+        }
         entries.values().removeIf(entry -> Values.isPlain(entry.value));
         startFrom(latest);
         entries.keySet().forEach(this::noteRead);
@@ -80,6 +86,7 @@ final class Attributes {
     /** Starts over as the attributes of a new session. */
     synchronized void clear() {
         entries.clear();
+        outdated.clear();
         startFrom(Map.of());
     }
 
@@ -136,6 +143,11 @@ final class Attributes {
         return unsaved.containsKey(name) ? entries.get(name).original : codec.decode(name, storedForm(name));
     }
 
+    /** Reports whether the request's snapshot has an attribute. That does not count as a read by the application. */
+    synchronized boolean isStored(String name) {
+        return stored.containsKey(name);
+    }
+
     synchronized Set<String> names() {
         reads.addListing();
         used = true;
@@ -176,6 +188,7 @@ final class Attributes {
      * cluster has not saved yet. "locked" says whether the request has the session's lock.
      */
     synchronized Map<String, Object> collectWrites(boolean locked) {
+        outdated.forEach(this::ignorePutBack);
         entries.forEach((name, entry) -> {
             if (assigned.contains(name) || policy.savesInPlace(name, entry.value, fetched.contains(name), locked)) {
                 collect(name, entry);
@@ -184,6 +197,25 @@ final class Attributes {
         assigned.clear();
         fetched.clear();
         return new HashMap<>(unsaved);
+    }
+
+    /**
+     * Cancels the assignment of an outdated object that is unchanged. Suppose that a page gets the cart, and then
+     * enters a locked block, which loads another tab's checkout. {@code @SessionAttributes} puts the old cart back when
+     * the handler ends. That must not undo the checkout.
+     */
+    private void ignorePutBack(String name, Entry old) {
+        Entry entry = entries.get(name);
+        boolean isPutBack = entry != null && entry.value == old.original && Values.hasIdentity(entry.value);
+        if (!isPutBack || !Codec.encode(name, entry.value).equals(old.baseline)) {
+            return;
+        }
+        assigned.remove(name);
+        if (entry.baseline == null) { // the latest value has never been decoded
+            entries.remove(name);
+        } else {
+            entry.value = entry.original;
+        }
     }
 
     private void collect(String name, Entry entry) {

@@ -8,6 +8,7 @@ import klatch.client.Call;
 import klatch.client.KlatchException;
 import klatch.common.Names;
 import klatch.common.UserAliases;
+import klatch.common.UserAttributes;
 import org.springframework.util.Assert;
 
 /**
@@ -63,6 +64,9 @@ final class OidcLogins {
      */
     void renewIfDue(KlatchSession session, String user) {
         String names = note(session, ALIASES);
+        if (!names.isEmpty() && user.isEmpty() && session.attributes.isStored(UserAttributes.SPRING)) {
+            sessions.warnings.oidcLoginWithoutUser();
+        }
         if (names.isEmpty() || user.isEmpty() || session.stored.replaced || !isDue(session, user)) {
             return;
         }
