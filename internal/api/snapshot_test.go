@@ -107,6 +107,19 @@ func TestSaveByAttributeLosesOnlyToTheSameAttribute(t *testing.T) {
 	}
 }
 
+// Two requests stamp the time, and the first also refreshes a token under the lock.
+func TestSaveByAttributeReplacesLockedChangeThatItHasNotRead(t *testing.T) {
+	r := newRig(t)
+	cookie := r.start(`{"stamp":0,"token":0}`)
+	read := r.read(cookie)
+	r.expect(200, "POST", save+"?release", `{"attributes":{"stamp":1,"token":1}}`, cookie, r.lockCookie(cookie))
+
+	const fields = `,"byAttribute":true,"attributes":{"stamp":0,"token":0},` +
+		`"read":["token"],"method":"POST","status":200`
+	r.expect(200, "POST", save, read.naming(`"attributes":{"stamp":2}`, fields), cookie)
+	r.expectAttributes(cookie, `{"stamp":2,"token":1}`)
+}
+
 func TestSaveByAttributeIsValidatedAcrossLoginAndUnderStrict(t *testing.T) {
 	const other, own = `{"attributes":{"cart":1}}`, `"attributes":{"theme":1}`
 	r := newRig(t)

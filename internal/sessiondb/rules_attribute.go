@@ -13,7 +13,8 @@ import (
 // roles with a second. If the second were dropped because of what the page has read, she would stay administrator.
 //
 // So a save merges whatever its request has read. That allows write skew, as those stores do. Only a locked change is
-// protected.
+// protected, and as in other frameworks, only from a request that has read the attribute's older value. A filter may
+// stamp the time on each request while one of them refreshes a token under the lock. That must not fail the others.
 
 // mergesByAttribute reports whether the rule applies to a save of own. Across a login or rotation, reads are validated
 // as for any framework, because one of the requests may be an attacker's.
@@ -30,17 +31,21 @@ func (c *comparison) validateByAttribute(v verdict, response Response) (verdict,
 	if len(contested) == 0 {
 		return v, nil
 	}
-	v.Attribute = contested[0]
-	switch {
-	case c.Version >= c.latest().LockedChange:
+	predatesLock := c.Version < c.latest().LockedChange
+	protected := func(name string) bool { return predatesLock && c.changed[name] && c.hasRead(name) }
+	first := slices.IndexFunc(contested, protected)
+	if first < 0 {
 		v.Outcome = Overwritten
-	case response.safe() && !response.redirects():
-		v.Outcome = Dropped
-		v.edit.changes = c.made.changes.filter(func(name string) bool { return !c.changed[name] })
-		v.Keep = v.edit.changes.names()
-	default:
+		v.Attribute = contested[0]
+		return v, nil
+	}
+	v.Attribute = contested[first]
+	if !response.safe() || response.redirects() {
 		return v, c.refusal(v.Attribute)
 	}
+	v.Outcome = Dropped
+	v.edit.changes = c.made.changes.filter(func(name string) bool { return !protected(name) })
+	v.Keep = v.edit.changes.names()
 	return v, nil
 }
 

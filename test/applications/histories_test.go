@@ -39,7 +39,7 @@ func testGeneratedHistories(t *testing.T, s *site, in integration, kind historie
 // Spring Session stores exactly the sessions that it would on Redis, except for the unchanged object that is put back,
 // and for the lock. Under strict and across a rotation, it stores only serial ones, like all other integrations.
 func testSpringSessionHistories(t *testing.T, s *site, in integration) {
-	rule := &serialtest.ByAttribute{SkipsUnchanged: true}
+	rule := &serialtest.ByAttribute{SkipsUnchanged: true, DeleteReads: in.application.onWebFlux()}
 	t.Run("Generated", func(t *testing.T) {
 		got, statuses := histories{byAttribute: rule, without: []serialtest.Op{serialtest.Rotate}}.run(t, s, in)
 		wantSome(t, "states with write skew", got.Skewed, true)

@@ -6,17 +6,20 @@ import (
 	"maps"
 	"net/http"
 	"slices"
+	"strings"
 )
 
 // ByAttribute describes a store that saves each attribute separately, like those of Spring Session. A save applies the
 // request's assignments and deletions to the stored session, whatever the request has read.
 //
 // The zero value is Spring Session on Redis, and each stored state must be exactly the one that Redis would have.
-// klatch differs in three ways: it may leave out an unchanged object, it protects a change under the lock, and it
-// validates the saves that overlap a rotation.
+// klatch differs in three ways: it may leave out an unchanged object, it protects a change under the lock from a
+// request that has read the older value, and it validates the saves that overlap a rotation.
 type ByAttribute struct {
 	// SkipsUnchanged means that putting back an object that the request has read, and left unchanged, is no write.
 	SkipsUnchanged bool
+	// DeleteReads means that a deletion returns the old value, and so counts as a read, as on WebFlux.
+	DeleteReads bool
 }
 
 // ErrNotMerged is the violation that only [History.RunByAttribute] reports.
@@ -29,20 +32,44 @@ func (h History) RunByAttribute(store Store, rule ByAttribute) (Result, error) {
 	return r.takeTurns()
 }
 
-// recorder is a [Session] that notes what its request writes.
+// recorder is a [Session] that notes what its request reads and writes.
 type recorder struct {
 	Session
+	rule     *ByAttribute
 	snapshot State           // what the request has loaded, with the writes that it has saved
 	writes   State           // since its last save; "" is a deletion
 	replaced map[string]bool // the writes that are more than putting back an object
+	read     map[string]bool // the attributes whose stored values it has got, or whose saved objects it holds
 
 	overlapsLock bool // another request has changed the session under the lock, since this one began
 	rotated      bool
 	refused      bool // an explicit save has failed
 }
 
-func newRecorder(session Session, loaded State) *recorder {
-	return &recorder{Session: session, snapshot: loaded, writes: State{}, replaced: map[string]bool{}}
+func newRecorder(session Session, rule *ByAttribute, loaded State) *recorder {
+	return &recorder{
+		Session: session, rule: rule, snapshot: loaded,
+		writes: State{}, replaced: map[string]bool{}, read: map[string]bool{},
+	}
+}
+
+func (s *recorder) Get(name string) string {
+	s.noteRead(name)
+	return s.Session.Get(name)
+}
+
+func (s *recorder) Values() State {
+	values := s.Session.Values()
+	for name := range values {
+		s.noteRead(name)
+	}
+	return values
+}
+
+func (s *recorder) noteRead(name string) {
+	if _, written := s.writes[name]; !written {
+		s.read[name] = true
+	}
 }
 
 func (s *recorder) Set(name, value string) {
@@ -52,6 +79,9 @@ func (s *recorder) Set(name, value string) {
 }
 
 func (s *recorder) Delete(name string) {
+	if s.rule.DeleteReads {
+		s.noteRead(name)
+	}
 	s.writes[name] = ""
 	s.replaced[name] = true
 	s.Session.Delete(name)
@@ -85,9 +115,9 @@ func (s *recorder) Rotate() bool {
 }
 
 // takeWrites returns the writes that a save has to apply, and begins to collect those of the next save.
-func (s *recorder) takeWrites(rule *ByAttribute) State {
+func (s *recorder) takeWrites() State {
 	writes := maps.Clone(s.writes)
-	if rule.SkipsUnchanged {
+	if s.rule.SkipsUnchanged {
 		maps.DeleteFunc(writes, func(name, value string) bool { return !s.replaced[name] && value == s.snapshot[name] })
 	}
 	clear(s.writes)
@@ -107,13 +137,15 @@ func (s State) with(writes State) State {
 func (r *run) checkMerge(request int, states []State) error {
 	session := r.recorders[request]
 	onRedis := r.latest.with(session.writes)
-	writes := session.takeWrites(r.byAttribute)
+	writes := session.takeWrites()
 	if r.rotated {
 		return r.checkAfterRotation(session, writes, states)
 	}
 
 	uncontested := maps.Clone(writes)
-	maps.DeleteFunc(uncontested, func(name, _ string) bool { return r.latest[name] != session.snapshot[name] })
+	maps.DeleteFunc(uncontested, func(name, _ string) bool {
+		return session.read[name] && r.latest[name] != session.snapshot[name]
+	})
 	kept := writes
 	if session.overlapsLock && len(uncontested) < len(writes) {
 		// Only a page keeps its other writes. An explicit save that does not know the response counts as an action.
@@ -132,6 +164,11 @@ func (r *run) checkMerge(request int, states []State) error {
 		return fmt.Errorf("%w: got %v, want %v", ErrNotMerged, states, want)
 	}
 	session.snapshot = session.snapshot.with(kept)
+	for name, value := range kept {
+		if strings.HasPrefix(value, "{") {
+			session.noteRead(name)
+		}
+	}
 	if r.Requests[request].Locked && !maps.Equal(want, r.latest) {
 		for _, other := range r.recorders {
 			other.overlapsLock = true

@@ -15,7 +15,7 @@ type attributeStore struct {
 	skipsUnchanged bool // putting back an unchanged object is no write
 	skipsEqual     bool // no assignment of an equal value is a write
 	validatesReads bool // a save writes nothing if the session has changed
-	protectsLocked bool // a save does not overwrite another request's change if a locked save has come in between
+	protectsLocked bool // a save does not overwrite a change to what it has read if a locked save has come in between
 
 	lockedSaves int
 }
@@ -27,6 +27,7 @@ func (s *attributeStore) Begin(request Request) Session {
 	session.model = model(maps.Clone(s.state))
 	session.snapshot = s.state
 	session.assigned = map[string]bool{}
+	session.read = map[string]bool{}
 	return session
 }
 
@@ -37,6 +38,21 @@ type attributeSession struct {
 	lockedSaves int // the store's, when the request began
 	snapshot    State
 	assigned    map[string]bool // false if the request has only put back its object
+	read        map[string]bool
+}
+
+func (s *attributeSession) Get(name string) string {
+	if _, assigned := s.assigned[name]; !assigned {
+		s.read[name] = true
+	}
+	return s.model.Get(name)
+}
+
+func (s *attributeSession) Values() State {
+	for name := range s.model {
+		s.Get(name)
+	}
+	return s.model.Values()
 }
 
 func (s *attributeSession) Set(name, value string) {
@@ -75,7 +91,8 @@ func (s *attributeSession) save(isPage bool) bool {
 	writes := State{}
 	for name, replaced := range s.assigned {
 		skipsIfEqual := store.skipsEqual || (store.skipsUnchanged && !replaced)
-		protected := store.protectsLocked && store.lockedSaves > s.lockedSaves && store.state[name] != s.snapshot[name]
+		readIsOutdated := s.read[name] && store.state[name] != s.snapshot[name]
+		protected := store.protectsLocked && store.lockedSaves > s.lockedSaves && readIsOutdated
 		switch {
 		case skipsIfEqual && s.model[name] == s.snapshot[name]:
 		case !protected:
@@ -90,6 +107,9 @@ func (s *attributeSession) save(isPage bool) bool {
 	}
 	store.state = next
 	s.snapshot = s.snapshot.with(writes)
+	for name, value := range writes {
+		s.read[name] = s.read[name] || strings.HasPrefix(value, "{")
+	}
 	return true
 }
 

@@ -151,7 +151,7 @@ func (r *run) begin(request int) {
 	}
 	r.begun = append(r.begun, request)
 	if r.byAttribute != nil {
-		r.recorders[request] = newRecorder(session, r.latest)
+		r.recorders[request] = newRecorder(session, r.byAttribute, r.latest)
 		session = r.recorders[request]
 	}
 	r.running[request] = &handler{session: session, index: request}

@@ -643,7 +643,10 @@ abstract class SpringSessionFixture extends ClusterFixture {
         assertEquals(200, overlap("POST", session -> session.set("stamp", 1), other -> increment(other), block));
         assertEquals(1, read(browser, "stamp"));
         assertEquals(2, read(browser, "n"));
-        Step reset = session -> session.set("n", 0);
+        Step reset = session -> {
+            session.get("n");
+            session.set("n", 0);
+        };
         assertEquals(409, overlap("POST", reset, other -> other.locked(() -> increment(other)), block));
         assertEquals(3, read(browser, "n"));
     }

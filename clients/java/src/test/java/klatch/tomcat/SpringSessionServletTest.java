@@ -337,7 +337,7 @@ class SpringSessionServletTest extends SpringSessionFixture {
     void logoutLinkIsNotDropped() throws Exception {
         post(session -> session.set("account", "ann"));
         Step logout = session -> {
-            session.get("n");
+            session.get("account");
             post(other -> other.locked(() -> other.set("account", "bob")));
             session.set("account", null);
         };

@@ -58,12 +58,13 @@ final class ReactiveVisit extends Visit implements ReactiveSessionRepository<Kla
         var ids = new DeferredIds(resolver);
         manager.setSessionIdResolver(ids);
         manager.setSessionStore(new SpringSessionWebSessionStore<>(this));
-        return manager.getSession(with(new ServerHttpResponseDecorator(response) {
+        Mono<WebSession> opened = manager.getSession(with(new ServerHttpResponseDecorator(response) {
             @Override
             public void beforeCommit(Supplier<? extends Mono<Void>> save) {
                 super.beforeCommit(() -> Mono.defer(() -> commit(save, ids)));
             }
         }));
+        return opened.map(springSession -> new WriteAwareWebSession(springSession, session.attributes));
     }
 
     private Mono<Void> commit(Supplier<? extends Mono<Void>> save, DeferredIds ids) {

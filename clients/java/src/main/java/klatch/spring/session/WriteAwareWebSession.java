@@ -1,0 +1,149 @@
+package klatch.spring.session;
+
+import java.time.Duration;
+import java.time.Instant;
+import java.util.AbstractMap;
+import java.util.Collection;
+import java.util.Map;
+import java.util.Set;
+import klatch.common.Names;
+import org.springframework.web.server.WebSession;
+import reactor.core.publisher.Mono;
+
+/**
+ * The session that a WebFlux application gets. Spring's put gets the old value first, so a filter that only stamps the
+ * time would seem to have read the stamp, and lose to a locked save. Like {@link ServletWrappers.WriteAware}, this
+ * wrapper announces the write. A remove still reads, because applications use the value that it returns.
+ */
+final class WriteAwareWebSession implements WebSession {
+    private final WebSession delegate;
+    private final Map<String, Object> map;
+
+    WriteAwareWebSession(WebSession delegate, Attributes attributes) {
+        this.delegate = delegate;
+        map = new WriteAwareMap(delegate.getAttributes(), attributes);
+    }
+
+    @Override
+    public Map<String, Object> getAttributes() {
+        return map;
+    }
+
+    @Override
+    public String getId() {
+        return delegate.getId();
+    }
+
+    @Override
+    public void start() {
+        delegate.start();
+    }
+
+    @Override
+    public boolean isStarted() {
+        return delegate.isStarted();
+    }
+
+    @Override
+    public Mono<Void> changeSessionId() {
+        return delegate.changeSessionId();
+    }
+
+    @Override
+    public Mono<Void> invalidate() {
+        return delegate.invalidate();
+    }
+
+    @Override
+    public Mono<Void> save() {
+        return delegate.save();
+    }
+
+    @Override
+    public boolean isExpired() {
+        return delegate.isExpired();
+    }
+
+    @Override
+    public Instant getCreationTime() {
+        return delegate.getCreationTime();
+    }
+
+    @Override
+    public Instant getLastAccessTime() {
+        return delegate.getLastAccessTime();
+    }
+
+    @Override
+    public void setMaxIdleTime(Duration maxIdleTime) {
+        delegate.setMaxIdleTime(maxIdleTime);
+    }
+
+    @Override
+    public Duration getMaxIdleTime() {
+        return delegate.getMaxIdleTime();
+    }
+
+    /** Passes on each call that AbstractMap would answer from the entries, since getting those reads every value. */
+    private static final class WriteAwareMap extends AbstractMap<String, Object> {
+        private final Map<String, Object> delegate;
+        private final Attributes attributes;
+
+        WriteAwareMap(Map<String, Object> delegate, Attributes attributes) {
+            this.delegate = delegate;
+            this.attributes = attributes;
+        }
+
+        @Override
+        public Object put(String name, Object value) {
+            attributes.assign(Names.escape(name));
+            return delegate.put(name, value);
+        }
+
+        @Override
+        public Object get(Object name) {
+            return delegate.get(name);
+        }
+
+        @Override
+        public boolean containsKey(Object name) {
+            return delegate.containsKey(name);
+        }
+
+        @Override
+        public Object remove(Object name) {
+            return delegate.remove(name);
+        }
+
+        @Override
+        public void clear() {
+            delegate.clear();
+        }
+
+        @Override
+        public int size() {
+            return delegate.size();
+        }
+
+        @Override
+        public Set<String> keySet() {
+            return delegate.keySet();
+        }
+
+        @Override
+        public Collection<Object> values() {
+            return delegate.values();
+        }
+
+        @Override
+        public Set<Entry<String, Object>> entrySet() {
+            return delegate.entrySet();
+        }
+
+        /** Shows no values, since logging the map must not read them. */
+        @Override
+        public String toString() {
+            return delegate.toString();
+        }
+    }
+}
