@@ -488,9 +488,10 @@ class LockedBlock(Block):
         session = self.session
         own = unobserved(session._get_data()) if session._is_loaded else {}
         objects = used_objects(own, session._accesses)
+        earlier = session._snapshot if self._unmarked_changes() is not None else None
         latest = session.load()
         if session.session_key:
-            self._attach(objects, latest)
+            self._attach(objects, latest, earlier)
         if keep and session.session_key:
             codec = session._codec
             for key in unobserved(latest).keys() - own.keys():
@@ -499,15 +500,22 @@ class LockedBlock(Block):
             latest.update({key: value for key, value in own.items() if codec.name(key) in keep})
         session._show(latest)
 
-    def _attach(self, objects: dict[str, Any], latest: dict[str, Any]) -> None:
-        """Put the lists and dictionaries that the application already has into latest, in place of equal copies.
+    def _attach(self, objects: dict[str, Any], latest: dict[str, Any], earlier: Snapshot | None) -> None:
+        """Put the lists and dictionaries that the application already has into latest, in place of their copies.
 
         A view takes the cart, enters a block, and appends to the cart. If the session had a copy by then, the item
         would be lost. An object that another request has changed is left out, because it would undo that change.
+
+        An object with unmarked changes differs from its copy although no other request has changed it. If there may be
+        such objects, earlier is the snapshot from before the lock, which shows that.
         """
         session = self.session
+        stored = session._snapshot.attributes
         for key, value in objects.items():
-            if dict.__contains__(latest, key) and session._codec.is_stored(session._snapshot.attributes, key, value):
+            if not dict.__contains__(latest, key):
+                continue
+            is_unchanged = earlier is not None and earlier.agrees_on(session._codec.name(key), stored)
+            if is_unchanged or session._codec.is_stored(stored, key, value):
                 dict.__setitem__(latest, key, value)
                 session._accesses.record_read(key)  # a save looks for changes only in the values that were used
 

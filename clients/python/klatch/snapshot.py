@@ -72,6 +72,12 @@ class Snapshot:
         """Report whether these are the snapshot's attributes. They are compared as JSON, in which 1 is not true."""
         return json.dumps(sorted(attributes.items())) == json.dumps(sorted(self.attributes.items()))
 
+    def agrees_on(self, name: str, attributes: Fields) -> bool:
+        """Like equals, for one attribute, which must be present in both."""
+        if name not in attributes or name not in self.attributes:
+            return False
+        return json.dumps(attributes[name]) == json.dumps(self.attributes[name])
+
     def start_request(self) -> None:
         """Let the next save count as the first of a new request, which has loaded this snapshot."""
         self._versions = {"version": self.version}

@@ -147,13 +147,27 @@ class BlockTests(SimpleTestCase):
             browser.submit(before, take, add, browser.meanwhile(other), add)
             self.assertEqual(browser.read()["cart"], want)
 
+    def test_object_that_was_changed_before_the_block_stays_attached_too(self):
+        def take(request):
+            request.cart = request.session["cart"]
+            request.cart.append("pen")
+
+        add = self.block(lambda request: request.cart.append("tea"))
+        for other, want in ((load, ["pen", "tea"]), (increment, ["pen", "tea"]), (put(cart=[0]), [0])):
+            browser = Browser(cart=[])
+            browser.submit(take, browser.meanwhile(other), add)
+            self.assertEqual(browser.read()["cart"], want)
+
     def test_change_for_display_is_saved_only_with_another(self):
         def halve(request):
             request.session["line"]["price"] /= 2
 
-        for path, (step, want) in itertools.product(("/", "/locked"), ((load, 100), (increment, 50), (halve, 25))):
+        situations = (("/", False), ("/", True), ("/locked", False))
+        steps = ((load, 100), (increment, 50), (halve, 25))
+        for (path, has_race), (step, want) in itertools.product(situations, steps):
             browser = Browser(line={"price": 100})
-            browser.visit(halve, self.block(step), path=path)
+            race = browser.meanwhile(put(other=1)) if has_race else load
+            browser.visit(halve, race, self.block(step), path=path)
             self.assertEqual(browser.read()["line"], {"price": want})
 
     def test_change_for_display_that_cannot_be_stored_fails_no_block(self):

@@ -228,6 +228,19 @@ class Rules(SequentialRules):
             browser.visit(*before, lambda web, steps=meanwhile: add(web, steps)).raise_for_status()
             self.assertEqual(browser.data()["cart"], ["tea", "pen"])
 
+    def test_object_that_was_changed_before_a_block_stays_attached(self):
+        def add(web, other):
+            cart = web.session["cart"]
+            cart.append("pen")
+            browser.visit(other)
+            with web.lock():
+                cart.append("tea")
+
+        for other in (get("n"), increment):
+            browser = self.browser(cart=[])
+            browser.visit(lambda web, other=other: add(web, other)).raise_for_status()
+            self.assertEqual(browser.data()["cart"], ["pen", "tea"])
+
     def test_outdated_object_undoes_no_change(self):
         def add(web):
             cart = web.session["cart"]
