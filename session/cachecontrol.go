@@ -7,7 +7,8 @@ import (
 )
 
 // limitCaches sets headers that keep shared caches from serving a personalized response, or one that sets a cookie, to
-// other clients. room backs two header values, so that most calls do not allocate.
+// other clients. personal means that the handler has used the session. room provides the memory for the values of Vary
+// and Cache-Control, so that most calls do not allocate.
 func limitCaches(header http.Header, personal bool, room *[2]string) {
 	if personal && !varies(header) {
 		header["Vary"] = append(append(room[0:0:1], header["Vary"]...), "Cookie")

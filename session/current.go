@@ -110,18 +110,20 @@ func (cur *Current) Remember(persistent bool) error {
 	})
 }
 
-// Login binds the session to user, replaces its secret and ID to prevent session fixation, and saves it. The session
-// of an anonymous visitor or of the same user keeps its values, even if this request has revoked it. The
-// absolute timeout starts again. Set any new values before calling Login, so that one save covers both.
+// Login binds the session to user, replaces the session's secret and ID to prevent session fixation, and saves the
+// session. If the visitor was anonymous or already logged in as user, the session keeps its values. That holds even if
+// this request has just revoked the user's sessions, as after a password change. The absolute timeout starts again. Set
+// any new values before calling Login, so that one save covers both the values and the login.
 //
 // If a different user is logged in, Login deletes that user's session and starts an empty one, with the default
-// timeouts and a non-persistent cookie. Only this request's unsaved changes apply to it: Set, SetTimeouts and Remember
-// as called, and Add and Append starting from nothing.
+// timeouts and a non-persistent cookie. The new session gets only this request's unsaved changes: its calls of Set,
+// SetTimeouts and Remember, and its calls of Add and Append, which start from zero and from an empty list.
 //
-// If the request has loaded a session of user, and another request has since logged out of it or revoked it, Login
-// returns [ErrLoggedOut]. Otherwise a handler that merely renews its login would undo that logout.
+// Login returns [ErrLoggedOut] if it would undo a logout. Suppose that a request loads Ann's session, and another
+// request then logs her out or revokes her sessions. If the first request could now call Login for Ann, as a handler
+// does that refreshes a login without a password, she would be logged in again.
 //
-// Login returns [ErrInvalid] if user is empty or longer than 256 bytes, and otherwise fails like [Current.Save].
+// Login returns [ErrInvalid] if user is empty or longer than 256 bytes. Its other errors are those of [Current.Save].
 func (cur *Current) Login(ctx context.Context, user string) error {
 	c := stateOf(cur)
 	if user == "" {
@@ -152,7 +154,8 @@ func (cur *Current) Logout(ctx context.Context) error {
 		c.end()
 	})
 	if err == nil && gone {
-		// The cookie has no session. An earlier logout may have failed halfway, so delete the session again.
+		// No session was found for the cookie. An earlier logout may have failed halfway, so repeat the deletion for
+		// each of the request's cookies.
 		if err = c.deleteCookies(ctx, ""); err == nil && c.cookieID() != "" {
 			err = c.beforeResponse(func() { c.setCookie = true })
 		}
@@ -173,17 +176,19 @@ func (cur *Current) LogoutEverywhere(ctx context.Context) error {
 		if err := c.edit(func(*sessiondb.Session) {}); err != nil {
 			return err
 		}
-		// A node that does not confirm the logout is no danger: within three seconds, it stops trusting its cache.
+		// Do not wait for nodes that have not confirmed the logout. Such a node stops serving sessions from its cache
+		// within three seconds.
 		if _, err := c.db.Users().LogoutUserFor(ctx, user, c.proof()); err != nil {
 			return err
 		}
 	}
-	return c.Logout(ctx) // last, or the visitor could not try again after an error above
+	// This comes last because it clears the cookie, which the visitor needs to try again if a step above fails.
+	return c.Logout(ctx)
 }
 
 // LogoutOthers atomically ends the user's sessions on all other devices, for example after a password change. It also
-// replaces this session's secret, without a grace period, so a stolen copy of the cookie stops working. It does nothing
-// if no user is logged in, and otherwise saves the session and fails like [Current.Save].
+// replaces this session's secret, without a grace period, so a stolen copy of the cookie stops working. It saves the
+// session, and can fail like [Current.Save]. If no user is logged in, LogoutOthers does nothing.
 func (cur *Current) LogoutOthers(ctx context.Context) error {
 	c := stateOf(cur)
 	if err := c.loadForLogout(ctx); err != nil {
@@ -226,12 +231,13 @@ func (c *requestState) saveNow(ctx context.Context, release bool) error {
 		c.unlock()
 	}
 	if !c.responded {
-		c.db.Track(c, &c.keeper.tracking) // the save may have created a session
+		c.db.Track(c, &c.keeper.tracking) // start calling Tick, in case the save has created the session
 	}
 	return err
 }
 
-// use returns the session, or nil if the visitor has none, and marks the response as personalized.
+// use returns the session, loading it if necessary, or nil if the visitor has none. From then on, the response counts
+// as personalized, and is kept out of shared caches.
 func (c *requestState) use() *sessiondb.Session {
 	s, _ := c.loaded()
 	return s
@@ -245,8 +251,9 @@ func (c *requestState) loaded() (*sessiondb.Session, error) {
 	return c.session, c.loadErr
 }
 
-// read calls look with the session, if the visitor has one, and returns the error if it could not be loaded. No save
-// runs meanwhile, because its validation would miss the read.
+// read calls look with the session, if the visitor has one, and returns the error if the session could not be loaded.
+// It holds c.mu during look, so that no save runs at the same time. A save checks the keys that the request has read
+// for conflicts, and would miss a key that is being read just then.
 func (c *requestState) read(look func(*sessiondb.Session)) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -264,7 +271,9 @@ func (c *requestState) edit(change func(*sessiondb.Session)) error {
 	}
 	c.mu.Lock()
 	c.access(c.context())
-	err := c.loadErr // a new session would replace the visitor's cookie
+	// After a failed load, start no new session: its cookie would replace that of the session that the visitor may
+	// have.
+	err := c.loadErr
 	if c.session == nil && !c.responded && err == nil {
 		c.session, err = c.db.StartVisit(sessiondb.Draft{Replaces: c.cookieID(), Proof: c.next.endedProof})
 	}
@@ -302,7 +311,8 @@ func (c *requestState) end() {
 	c.next.login = nil
 }
 
-// proof returns the proof of what the request has read so far. It does not load the session.
+// proof returns the token that tells the node which session and user this request has read (Klatch-Proof in the HTTP
+// API), or "" if it has read none. It does not load the session.
 func (c *requestState) proof() string {
 	c.mu.Lock()
 	defer c.mu.Unlock()

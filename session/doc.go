@@ -14,10 +14,11 @@
 //
 // A stored session is always one that some of its requests, run one at a time, could have produced. A save merges the
 // request's changes into the latest state if nothing that the request has read has changed, so requests that use
-// different keys keep each other's changes, even on different nodes. Otherwise one of them loses: the save overwrites
-// the other request's changes, is dropped, or fails with [ErrConflict]; docs/reference/concurrent-requests.md has the
-// rule. To lose nothing, use [Current.Add] or [Current.Append] without reading the key, or serialize the requests with
-// [Current.Lock]. A save never resurrects a deleted session.
+// different keys keep each other's changes, even on different nodes. If another request has changed something that this
+// request has read, one of the two loses: the save overwrites the other request's changes, is dropped, or fails with
+// [ErrConflict]; docs/reference/concurrent-requests.md has the rule. To lose nothing, use [Current.Add] or
+// [Current.Append] without reading the key, or serialize the requests with [Current.Lock]. A save never resurrects a
+// deleted session.
 //
 // # Timeouts
 //

@@ -17,16 +17,16 @@ var (
 	// ErrGone means that the session expired or was deleted after the request began.
 	ErrGone = sessiondb.ErrGone
 
-	// ErrReplaced means that a concurrent request, typically a login, gave the session a new secret. The client gets
-	// the new cookie with the response to that request. ErrReplaced wraps ErrGone.
+	// ErrReplaced means that a concurrent request, typically a login, gave the session a new secret. The browser gets
+	// the new cookie in the response to that concurrent request. ErrReplaced wraps ErrGone.
 	ErrReplaced = sessiondb.ErrReplaced
 
 	// ErrLoggedOut means that a login would undo a logout: after the request had loaded its session, another request
 	// logged that user out or revoked the user's sessions. ErrLoggedOut wraps ErrGone.
 	ErrLoggedOut = sessiondb.ErrLoggedOut
 
-	// ErrConflict means that a concurrent request changed something that this one has read, or, with the setting
-	// session.conflict=strict or after a concurrent login, something that it writes.
+	// ErrConflict means that a concurrent request changed a value that this request has read. With the setting
+	// session.conflict=strict, or after a concurrent login, it can also mean that both requests write the same key.
 	ErrConflict = sessiondb.ErrConflict
 
 	// ErrLocked means that another request held the session's lock for longer than the setting session.lock-wait, or
@@ -37,7 +37,7 @@ var (
 	// have changed the session since.
 	ErrLockLost = sessiondb.ErrLockLost
 
-	// ErrTooLarge means that the session would exceed the setting session.max-bytes, or four times as much before
+	// ErrTooLarge means that the session would exceed the setting session.max-bytes, or four times that limit before
 	// compression. The error names the largest attributes. A full session can still log in, log out and shrink.
 	ErrTooLarge = sessiondb.ErrTooLarge
 

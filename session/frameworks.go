@@ -2,7 +2,8 @@ package session
 
 import "net/http"
 
-// This file recognizes Gin and Echo without importing them. The module test/routers checks it against the real ones.
+// This file recognizes the response writers of Gin and Echo by their methods, without importing either framework. The
+// module test/routers tests this against the real frameworks.
 
 type (
 	// ginWriter is a subset of gin.ResponseWriter.
@@ -31,7 +32,8 @@ func inFramework(w http.ResponseWriter) bool {
 	}
 }
 
-// bypassed is the panic for a bridge to Gin that passes on the middleware's request but not its writer.
+// bypassed is the panic message for a wrongly written Gin adapter, which gives Gin the middleware's request but not its
+// ResponseWriter. Gin then sends the response before the session is saved.
 const bypassed = "klatch: session changes were lost, because Gin sent the response without the session middleware's " +
 	"ResponseWriter; use engine.Use(klatchgin.Middleware(node)) or node.Middleware(engine)"
 

@@ -13,16 +13,17 @@ import (
 // maxHold is how long a request may hold its session's lock. A handler that hangs must not lock its user out for good.
 const maxHold = 5 * time.Minute
 
-// Lock acquires the session's cluster-wide lock, waiting if another request holds it. The session then shows the latest
-// stored state, so read its values again. The lock is released by [Current.Save], when the response starts, or
-// after five minutes. Read the request body first, so that a slow client cannot hold the lock.
+// Lock acquires the session's cluster-wide lock, waiting if another request holds it. Lock also reloads the session, so
+// read its values again afterwards. The lock is released by [Current.Save], when the response starts, or after five
+// minutes. Read the request body before calling Lock, so that a slow client cannot hold the lock.
 //
-// Changes from before the call are validated as by a save. They stay on top of the latest state unless they have lost
-// a race. Those of a GET or HEAD are then discarded, and others may make Lock fail.
+// If the request has unsaved changes, Lock checks them for conflicts as a save would, and applies them to the reloaded
+// session, still unsaved. If they lose to a concurrent request, the result is also that of a save: the changes of a GET
+// or HEAD are usually discarded, and for a method such as POST, Lock usually fails with [ErrConflict].
 //
-// Lock does nothing if the request already holds the lock, or if the session has never been saved, because no other
-// request can know it yet. It fails with [ErrLocked], [ErrGone], [ErrConflict], [ErrReadOnly], [ErrLate],
-// [ErrLockLost], [ErrNoMiddleware] or a store error.
+// Lock does nothing if the request already holds the lock. It also does nothing if the session has never been saved,
+// because no other request can use such a session. Lock fails with [ErrLocked], [ErrGone], [ErrConflict],
+// [ErrReadOnly], [ErrLate], [ErrLockLost], [ErrNoMiddleware] or a store error.
 func (cur *Current) Lock(ctx context.Context) (err error) {
 	c := stateOf(cur)
 	if err := c.Load(ctx); err != nil {
@@ -46,14 +47,16 @@ func (cur *Current) Lock(ctx context.Context) (err error) {
 	return nil
 }
 
-// blockKey marks the context of a locked block. Its value is the semaphore on which nested blocks take turns.
+// blockKey is a key in the context that WithLock passes to its block. The value is a semaphore, which lets one nested
+// call of WithLock run at a time.
 type blockKey struct{ *requestState }
 
-// WithLock calls [Current.Lock], runs block, saves the session and releases the lock. The request then goes on
-// unlocked. If it held the lock before, as on a locked path, it keeps it.
+// WithLock calls [Current.Lock], runs block, saves the session and releases the lock. If the request already held the
+// lock before the call, as on a locked path, WithLock does not release the lock.
 //
-// The session is saved even if block returns an error, because it may have spent a token or counted a failed attempt.
-// If block panics, the lock is only released. WithLock returns the errors of Lock, block and [Current.Save].
+// The session is saved even if block returns an error, because block may have spent a token or counted a failed
+// attempt. If block panics, the lock is released without a save. WithLock returns the errors of Lock, block and
+// [Current.Save].
 //
 // block must not start the response, which releases the lock and discards later changes.
 //
@@ -78,7 +81,8 @@ func (cur *Current) WithLock(ctx context.Context, block func(context.Context) er
 	return errors.Join(err, c.saveNow(ctx, release))
 }
 
-// blockTurn returns the semaphore that a block must acquire: that of the enclosing block in ctx, or else the request's.
+// blockTurn returns the semaphore that a call of WithLock must acquire. A nested call gets the semaphore that the
+// enclosing WithLock has put into ctx. An outermost call gets the request's semaphore, outerTurn.
 func (c *requestState) blockTurn(ctx context.Context) chan struct{} {
 	if turn, nested := ctx.Value(blockKey{c}).(chan struct{}); nested {
 		return turn
@@ -87,7 +91,8 @@ func (c *requestState) blockTurn(ctx context.Context) chan struct{} {
 	return c.lock.outerTurn
 }
 
-// enterBlock begins a locked block, and reports whether the lock is that block's to release.
+// enterBlock counts a call of WithLock as in progress. It reports whether that call must release the lock at its end,
+// which is the case if the request does not hold the lock yet.
 func (c *requestState) enterBlock() (release bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -104,7 +109,8 @@ func (c *requestState) leaveBlock(release bool) {
 	}
 }
 
-// limitHold gives up a lock that the request has held for too long. The caller must hold c.mu.
+// limitHold releases the session's lock once the request has held it for maxHold, and makes the request's next save
+// fail with ErrLockLost. The caller must hold c.mu.
 func (c *requestState) limitHold(now time.Time) {
 	switch {
 	case c.lock.lease == nil:

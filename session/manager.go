@@ -9,8 +9,9 @@ import (
 	"klatch/proto"
 )
 
-// Manager gives access to sessions by ID or by user. The one from klatch.Node.Sessions acts on the tenant of the
-// request whose context it is given; klatch.Tenant has the rules. A Manager is safe for concurrent use.
+// Manager gives access to sessions by ID or by user. With the Manager that klatch.Node.Sessions returns, each method
+// acts on the tenant of the HTTP request that its ctx belongs to; see klatch.Tenant. A Manager is safe for concurrent
+// use.
 type Manager sessionhttp.Handle
 
 func tenantsOf(m *Manager) sessionhttp.Tenants { return (*sessionhttp.Handle)(m).Tenants() }
@@ -139,9 +140,9 @@ func (m *Manager) UpdateLocked(
 
 // Delete deletes the session with the given ID. It is not an error if there is none.
 //
-// Once Delete has deleted the session and returned nil, no node serves it. If a node does not acknowledge, for example
-// because it has just crashed, Delete waits up to four seconds, until that node can no longer use its cache. If ctx
-// ends during that wait, Delete returns its error although the session is deleted.
+// Once Delete has deleted the session and returned nil, no node serves it. If a node does not acknowledge the deletion,
+// for example because it has just crashed, Delete waits up to four seconds, until that node can no longer use its
+// cache. If ctx ends during that wait, Delete returns the context's error although the session is deleted.
 func (m *Manager) Delete(ctx context.Context, id string) error {
 	db, err := tenantsOf(m).OfContext(ctx)
 	if err != nil {
@@ -190,8 +191,8 @@ func (m *Manager) Devices(ctx context.Context, user string) ([]Device, error) {
 // LogoutUser atomically ends all sessions of user, for example after a password change. Later logins are not affected.
 // Like [Manager.Delete], it returns once no node can serve them.
 //
-// Requests in flight that have loaded one of these sessions cannot log in as user again. The exception is the request
-// whose context is ctx, so that a password change can keep its caller logged in.
+// A request in flight that has loaded one of these sessions cannot log in as user again, because that would undo the
+// logout. Only the request that ctx belongs to still can, so that a user who changes her password can stay logged in.
 func (m *Manager) LogoutUser(ctx context.Context, user string) error {
 	db, err := tenantsOf(m).OfContext(ctx)
 	if err != nil {

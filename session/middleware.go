@@ -9,11 +9,11 @@ import (
 	"klatch/internal/sessionhttp"
 )
 
-// exchange holds all per-request state in a single allocation, and doubles as the handler's context. It cannot be
-// pooled, because handlers may retain its fields after the request.
+// exchange holds all per-request state in a single allocation, and is also the context.Context that the handler gets.
+// Exchanges cannot be reused through a pool, because a handler may keep pointers into one after its request has ended.
 type exchange struct {
 	context.Context
-	request http.Request // with the exchange as its context
+	request http.Request // the handler's copy of the request, whose context is this exchange
 	writer  responseWriter
 	current requestState
 }
@@ -67,8 +67,9 @@ func (m *Manager) Serve(w http.ResponseWriter, r *http.Request, next http.Handle
 	e.writer.finish()
 }
 
-// enclosing returns the session that r already has, because a router dispatches it a second time or the middleware is
-// installed twice. A second session would wait for the first one's lock, or compete with its cookie.
+// enclosing returns the session state that an outer call of Serve has created for r, or nil if there is none to reuse.
+// Serve runs twice for one request if a router dispatches the request again, or if the middleware is installed twice.
+// With a state of its own, the inner call would wait for the lock that the outer call holds, or set a second cookie.
 func enclosing(m *sessiondb.Manager, r *http.Request) *requestState {
 	outer, ok := r.Context().Value(contextKey{}).(*Current)
 	if !ok {
@@ -86,9 +87,10 @@ func enclosing(m *sessiondb.Manager, r *http.Request) *requestState {
 	return c
 }
 
-// serveAgain calls next with the session of the enclosing middleware, which also saves it.
+// serveAgain handles a nested call of Serve: it runs next with c, the session state of the outer call. The outer call
+// saves the session.
 func (c *requestState) serveAgain(w http.ResponseWriter, r *http.Request, next http.Handler) {
-	if _, gin := w.(ginWriter); gin && w == c.writer.to { // Engine.HandleContext has reset the context's writer
+	if _, gin := w.(ginWriter); gin && w == c.writer.to { // Gin's Engine.HandleContext has removed our wrapper
 		w = c.writer
 	}
 	if c.exclusive(r, c.readOnly || c.tenant.Policy.ReadOnly(r)) {
@@ -100,8 +102,9 @@ func (c *requestState) serveAgain(w http.ResponseWriter, r *http.Request, next h
 	next.ServeHTTP(w, r)
 }
 
-// copyBack copies the fields that routers and handlers set in place from inner, the handler's copy of r, so that outer
-// middleware can read them. It writes only those that have changed, because other goroutines may be reading r.
+// copyBack copies the fields that routers and handlers set, such as Pattern and Form, from inner to r, so that outer
+// middleware can read them. inner is the handler's copy of r. Only changed fields are written, because other goroutines
+// may be reading r.
 func copyBack(r, inner *http.Request) {
 	if inner.Pattern != r.Pattern {
 		r.Pattern = inner.Pattern
@@ -117,7 +120,8 @@ func copyBack(r, inner *http.Request) {
 	}
 	if form := inner.MultipartForm; form != nil && form != r.MultipartForm {
 		r.MultipartForm = form
-		// net/http removes the temporary files only if r is its own request, and on HTTP/1 not after a panic.
+		// Remove the form's temporary files when the request ends. net/http does not do so if an outer middleware has
+		// copied the request, or if the handler of an HTTP/1 request has panicked.
 		context.AfterFunc(r.Context(), func() { _ = form.RemoveAll() }) // net/http ignores the error too
 	}
 }

@@ -18,24 +18,25 @@ import (
 
 // responseWriter wraps a handler's ResponseWriter to save the session when the response starts.
 //
-// It is safe for concurrent use, and is closed when the handler returns. The ResponseWriter of net/http is neither: a
-// stray goroutine may crash the process, or write into the next response on the connection, which behind a load
-// balancer may belong to another user. See release for the cases in which the writer must stay open.
+// It is safe for concurrent use, and refuses writes once the handler has returned. The ResponseWriter of net/http has
+// neither protection: a goroutine that outlives its handler may crash the process, or write into the next response on
+// the connection, which behind a load balancer may belong to another user. See release for the cases in which a
+// responseWriter must still accept writes after the handler has returned.
 type responseWriter struct {
 	to      http.ResponseWriter
 	current *requestState
-	room    [2]string   // memory for the header values of limitCaches
-	outer   http.Header // the headers that outer middleware has set, which an error page keeps; only if shared is set
+	room    [2]string   // limitCaches stores its two header values here, to avoid allocations
+	outer   http.Header // in Gin and Echo, the headers from before the handler ran; an error page keeps them
 
 	sending sync.Mutex // guards the next three fields, and serializes writes to the client
 	settled bool       // the final save has run, or will never run
 	begun   bool       // the header has been sent
 	err     error      // the save error; if set, the handler's output is discarded
 
-	mu       sync.Mutex  // guards the fields below; writing closed also requires sending
+	mu       sync.Mutex  // guards the fields below; to set closed, hold the mutex sending as well
 	header   http.Header // the handler's headers, sent when the response starts; allocated lazily
-	shared   bool        // header is the underlying writer's own map
-	personal bool        // after the final save: the handler has used the session
+	shared   bool        // the field header is the same map as to.Header(), not a copy
+	personal bool        // the handler has used the session; set only after the final save
 	closed   bool
 }
 
@@ -48,7 +49,9 @@ func (w *responseWriter) open(to http.ResponseWriter, current *requestState) {
 	if len(header) > 0 {
 		w.header = maps.Clone(header)
 	}
-	if inFramework(to) { // its handlers also reach the headers through the framework's own writer
+	// In Gin and Echo, a handler can also set headers through the framework's own writer, so both writers must use the
+	// same map.
+	if inFramework(to) {
 		w.outer = w.header
 		w.header = header
 		w.shared = true
@@ -75,8 +78,8 @@ func (w *responseWriter) sendStatus(status int, do func() error) error {
 	return err
 }
 
-// prepare runs the final save, unless that has happened, and brings the unsent header up to date. The caller must
-// hold w.sending.
+// prepare runs the request's final save, unless it has already run, and adds the session cookie and the caching headers
+// to the response. It does nothing once the header has been sent. The caller must hold w.sending.
 func (w *responseWriter) prepare(status int) {
 	if w.begun {
 		return
@@ -109,7 +112,7 @@ func (w *responseWriter) implicitStatus() int {
 	return http.StatusOK
 }
 
-// settle adds the cookie for the final state of the session to the header.
+// settle notes that no further save will run, and adds the Set-Cookie header if o asks for one.
 func (w *responseWriter) settle(o outcome) {
 	w.settled = true
 	if o.setCookie {
@@ -122,8 +125,8 @@ func (w *responseWriter) addCookie(header http.Header, o outcome) {
 	w.current.tenant.Policy.ReportPlainHTTP(w.current.request)
 }
 
-// fail replaces the handler's response, including its headers, with an error page. That still has the cookie of an
-// earlier Login or Save.
+// fail replaces the handler's response, including its headers, with an error page. If an earlier Login or Save in this
+// request has succeeded, the error page still sets the resulting session cookie.
 func (w *responseWriter) fail(o outcome, err error) {
 	w.settled = true
 	w.begun = true
@@ -140,7 +143,7 @@ func (w *responseWriter) fail(o outcome, err error) {
 	}
 	w.current.fail(w.to, err)
 	if gin, ok := w.to.(ginWriter); ok {
-		gin.WriteHeaderNow() // until then the handler could change the status
+		gin.WriteHeaderNow() // Gin delays the status, so the handler could still replace that of the error page
 	}
 }
 
@@ -187,13 +190,16 @@ func (w *responseWriter) finish() {
 
 // release is called when the handler has returned or panicked. It waits for any write in progress.
 //
-// Frameworks keep a middleware's writer in their request context, and use it to report errors and panics after the
-// middleware has returned. Such a write looks like that of a stray goroutine. So w stays open inside Gin and
-// Echo, and inside any other wrapper if the response has not started.
+// release normally closes w, so that goroutines that outlive the handler cannot write. But frameworks keep w in their
+// request context, and write their error and panic pages to it after the middleware has returned. w cannot tell those
+// writes from a stray goroutine's. So w stays open inside Gin and Echo. It also stays open if the response has not
+// started and the underlying writer is a wrapper, which may belong to another framework.
 func (w *responseWriter) release() {
 	w.sending.Lock()
 	defer w.sending.Unlock()
-	if !w.settled { // a panic; the recovery's response must carry the cookie of an earlier Login or Save
+	// Without a final save, the handler has panicked. If it called Login or Save before, the error page that a recovery
+	// middleware sends must still set the resulting cookie.
+	if !w.settled {
 		w.settle(w.current.abandon())
 		w.prepare(http.StatusInternalServerError)
 	}
@@ -224,7 +230,9 @@ func (w *responseWriter) Header() http.Header {
 	}
 	if w.header == nil {
 		w.header = http.Header{}
-		if w.personal { // a cache wrapped by this middleware must see the headers as sent
+		// The response was sent with headers that keep it out of shared caches. A caching middleware between this one
+		// and the handler must see those headers too.
+		if w.personal {
 			limitCaches(w.header, true, new([2]string))
 		}
 	}
@@ -278,8 +286,9 @@ func (w *responseWriter) WriteString(s string) (n int, err error) {
 	return n, err
 }
 
-// ReadFrom implements io.ReaderFrom, so that net/http can use sendfile. Sources other than files go through Write: they
-// may block indefinitely, which must not happen under w.sending, or fail before the response has started.
+// ReadFrom implements io.ReaderFrom, so that net/http can use sendfile. Any source other than a file is copied with
+// Write, for two reasons. Reading it may block indefinitely, which must not happen while w.sending is held. And if its
+// first read fails, the response must not have started, so that the handler can still send an error.
 func (w *responseWriter) ReadFrom(source io.Reader) (n int64, err error) {
 	to, ok := w.to.(io.ReaderFrom)
 	if !ok || !isFile(source) {

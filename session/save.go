@@ -26,7 +26,9 @@ func (c *requestState) saveLast(ctx context.Context, status int) (outcome, error
 		err = nil
 	}
 	if c.session != nil && c.session.LastSave().Outcome == sessiondb.Dropped {
-		c.session.Discard() // or finish would report the dropped changes as made after the response
+		// The changes have lost a race and were dropped. Forget them, because finish would take any unsaved changes for
+		// ones made after the response had started, and report them as late.
+		c.session.Discard()
 	}
 	if c.stage == failed {
 		err = c.loadErr
@@ -39,7 +41,7 @@ func (c *requestState) saveLast(ctx context.Context, status int) (outcome, error
 	return c.outcome(ctx), err
 }
 
-// abandon ends the request without a final save.
+// abandon ends the request without a final save, because its handler has panicked.
 func (c *requestState) abandon() outcome {
 	c.mu.Lock()
 	if !c.responded {
@@ -49,8 +51,8 @@ func (c *requestState) abandon() outcome {
 	return c.outcome(c.request.Context())
 }
 
-// outcome decides on the cookie, after the final save. If another tab has logged in meanwhile, it sends none, because
-// this request's cookie would overwrite that of the login.
+// outcome decides, after the final save, whether the response sets the session cookie. If another tab has logged in
+// meanwhile, the response sets none, because this request's old secret would overwrite the login's new cookie.
 func (c *requestState) outcome(ctx context.Context) outcome {
 	c.mu.Lock()
 	o := outcome{setCookie: c.setCookie}
@@ -74,7 +76,8 @@ func (c *requestState) finish() (missed bool) {
 	return c.session != nil && c.session.Seal(c)
 }
 
-// response describes the request's response for a save. The status is zero if it is not known yet.
+// response returns the request's method, route and response status, which the node needs to decide whether a save that
+// loses a race is dropped or refused. status is zero if it is not known yet.
 func (c *requestState) response(status int) sessiondb.Response {
 	return sessiondb.Response{Route: sessionhttp.RouteOf(c.routed, races.Go), Status: status}
 }
@@ -113,8 +116,9 @@ func (c *requestState) save(ctx context.Context, req sessiondb.Request) error {
 	return nil
 }
 
-// deleteAll deletes the logged-out session and the sessions of any other cookies in the request, which would otherwise
-// log the next request back in. A browser sends several cookies if the site set them for different paths or domains.
+// deleteAll deletes ended, the session that the handler has logged out of, and the sessions of all other cookies in the
+// request. A browser sends several cookies if the site set them for different paths or domains, and any that kept its
+// session would log the next request back in.
 func (c *requestState) deleteAll(ctx context.Context, ended *sessiondb.Session) error {
 	if ended.Saved() {
 		if _, err := c.db.DeleteWith(ctx, ended.ID(), sessiondb.DeleteOptions{Proof: ended.Proof()}); err != nil {
@@ -137,7 +141,8 @@ func (c *requestState) deleteCookies(ctx context.Context, except string) error {
 	return nil
 }
 
-// discard drops the changes that could not be saved. The visitor keeps the stored session, unless err is ErrGone.
+// discard drops the changes that could not be saved because of err, including a pending login or logout. The handler
+// then sees the session without those changes, or an empty session if err says that the session has ended.
 func (c *requestState) discard(err error) {
 	if c.next.ended != nil {
 		c.session = c.next.ended
@@ -149,7 +154,8 @@ func (c *requestState) discard(err error) {
 	case !c.session.Discard():
 		c.session = nil
 	case errors.Is(err, ErrLoggedOut) && !c.db.Rotated(c.context(), c.session):
-		// The logout ended a session that this request had loaded earlier. Its present one is still live.
+		// A login was refused because another request has logged out of a session that this request had loaded earlier.
+		// c.session is a newer session that is still live, so it stays visible.
 	case errors.Is(err, ErrGone):
 		c.session.Hide()
 	}
@@ -164,8 +170,9 @@ func (c *requestState) commit(ctx context.Context, s *sessiondb.Session, req ses
 		return err
 	}
 	if !s.Saved() && c.visited == nil && !c.setCookie {
-		// The cookie had no session, and the handler has not logged out. If another tab's login has just replaced that
-		// cookie, a new session would overwrite the login's cookie in the browser.
+		// This save creates a session, and not because the handler has logged out. The request's cookie may have led to
+		// no session only because a login in another tab has just replaced it. The save must then fail, because the new
+		// session's cookie would overwrite the login's cookie in the browser.
 		if err := c.db.CheckNotReplaced(ctx, s, c.began, req.Response); err != nil {
 			return err
 		}

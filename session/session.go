@@ -15,7 +15,8 @@ const Never time.Duration = -1
 // use.
 type Session struct{ view sessionView }
 
-// sessionView is a *sessiondb.Session; see "Keeping klatch cheap to import" in CONTRIBUTING.md.
+// sessionView is always a *sessiondb.Session. Naming that type here would slow down the compilation of every package
+// that uses Session; see "Keeping klatch cheap to import" in CONTRIBUTING.md.
 type sessionView interface {
 	fmt.Formatter
 	ID() string

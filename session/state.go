@@ -11,9 +11,10 @@ import (
 	"klatch/proto"
 )
 
-// requestState is the state of one request's session.
+// requestState is everything that the middleware tracks for one HTTP request: its session, its lock, and what remains
+// to be saved.
 type requestState struct {
-	Current // what the handler gets; it points back to this state
+	Current // what From returns to the handler; Current.state points back to this requestState
 	arrival
 
 	late atomic.Bool // the handler has tried to modify the session after the response had started
@@ -21,11 +22,11 @@ type requestState struct {
 	// mu guards the fields below. It is held during a load or save, so concurrent changes are ordered around it.
 	mu      sync.Mutex
 	stage   stage
-	loadErr error // set in the stages failed and failureReported
+	loadErr error // why the session could not be loaded; set if stage is failed or failureReported
 
 	session *sessiondb.Session // what the handler sees; nil if the visitor has none
-	visited *sessiondb.Session // the session of the request's cookie, even after a logout
-	storage sessiondb.Session  // the memory behind visited, which saves an allocation per request
+	visited *sessiondb.Session // the session that the request's cookie led to; a logout does not clear this field
+	storage sessiondb.Session  // the session is loaded into this field, which saves an allocation per request
 
 	next      pendingSave
 	lock      requestLock
@@ -34,15 +35,15 @@ type requestState struct {
 	responded bool // the response has started, so nothing more is saved
 }
 
-// arrival is what is known when a request arrives. It never changes.
+// arrival holds the facts about a request that the middleware records before the handler runs. They never change.
 type arrival struct {
-	db       *sessiondb.Manager   // nil without the middleware
-	tenant   *sessionhttp.Binding // if it has a TenantErr, db is not the request's
+	db       *sessiondb.Manager   // the tenant's sessions; nil if the request did not pass through the middleware
+	tenant   *sessionhttp.Binding // if tenant.TenantErr is set, the tenant is unknown, and db only supplies settings
 	readOnly bool                 // the request must not modify the session
 	request  *http.Request
 	routed   *http.Request // the handler's copy of request, in which a router sets the pattern
-	cookies  []string      // the Cookie header, which the handler may modify in request
-	began    proto.Version // the time of arrival, to compare with that of a login
+	cookies  []string      // the Cookie header as it arrived; the handler may later change request.Header
+	began    proto.Version // when the request arrived; shows whether it began before a concurrent login
 	writer   *responseWriter
 }
 
@@ -52,24 +53,27 @@ type arrival struct {
 //	    │          │          │
 //	    └──────────┴──────────┴──▶ failed ──▶ failureReported
 //
-// A request can skip pinned. A session in use fails only if a stalled upload cannot get its lock back. The one way back
-// is that of a logout, which loads the session again if an overloaded node has refused the load; see loadForLogout.
+// A request can skip pinned. It goes from inUse to failed only if it has released its lock during a stalled upload, and
+// cannot get the lock back. Only a logout goes back to unloaded, to repeat a load that has failed because of overload
+// or a wrong clock; see loadForLogout.
 type stage uint8
 
 const (
 	// unloaded: the request has a cookie, and its handler has not used the session.
 	unloaded stage = iota
-	// pinned is like unloaded, but the request is slow, so its session is kept alive in the background.
+	// pinned: the handler has not used the session yet, but the request is slow. The session is therefore looked up in
+	// the background and kept from expiring; see pin.
 	pinned
-	// ready: the handler has not used the session, and nothing is left to load. The request has no cookie, or its path
-	// is locked, so that the middleware has loaded the session.
+	// ready: the handler has not used the session, and nothing is left to load. Either the request has no cookie, or it
+	// is on a locked path, where the middleware loads the session before the handler runs.
 	ready
-	// inUse: the handler has used the session, so the response may be personal.
+	// inUse: the handler has used the session, so the response may contain the visitor's data.
 	inUse
 	// failed: the session could not be loaded, and reads as empty. The handler may take the visitor for a guest, so an
 	// error page replaces its response.
 	failed
-	// failureReported is like failed, but the handler has got the error, and is responsible for the response.
+	// failureReported: the session could not be loaded, and a method such as Load has returned that error to the
+	// handler. The handler's response is then sent, instead of an error page.
 	failureReported
 )
 
@@ -80,36 +84,38 @@ func (s stage) used() bool { return s >= inUse }
 
 // pendingSave is what the next save does besides storing the session's attributes.
 type pendingSave struct {
-	login    *sessiondb.Login   // if set, the session gets a new secret
-	remember bool               // that login's cookie outlives the browser session
+	login    *sessiondb.Login   // if set, the save is a login or rotation: the session gets a new secret
+	remember bool               // the cookie of the next login outlives the browser session; see Current.Remember
 	ended    *sessiondb.Session // if set, this session is deleted, because the handler has logged out
-	// endedProof is that session's proof, which tells the node what the request has read (Klatch-Proof in the HTTP
-	// API). It is kept after the save: if the handler logs in again, that login must not undo another request's logout.
+	// endedProof records what the request had read from the session that it logged out of (Klatch-Proof in the HTTP
+	// API). It is not cleared by the save. If the handler then logs the same user in again, the node uses the proof to
+	// refuse that login if another request has also logged the user out.
 	endedProof string
 }
 
 // requestLock is a request's hold on its session's lock.
 type requestLock struct {
-	lease *sessiondb.Lease // nil unless the request has taken the lock
+	lease *sessiondb.Lease // the lock itself; nil unless the request has taken it
 	since time.Time        // when Tick first saw that the lock was held
-	lost  error            // why the request no longer has the lock that it relies on; the next save returns it
+	lost  error            // set if the lock was held too long or could not be retaken; fails the next save
 
 	blocks int // calls of WithLock in progress
 
-	// outerTurn lets one goroutine of the request at a time enter WithLock; nested blocks use another semaphore. It is
-	// created on first use. requestState.mu cannot guard that, because a block holds mu while it waits for the lock.
+	// outerTurn is a semaphore that lets one goroutine of the request at a time enter WithLock. Nested calls of
+	// WithLock use another semaphore; see blockTurn. outerOnce creates outerTurn on first use. requestState.mu cannot
+	// guard the creation, because another goroutine may hold mu for as long as it waits for the session's lock.
 	outerTurn chan struct{}
 	outerOnce sync.Once
 }
 
-// keeper keeps the session of a slow request from expiring; see Tick.
+// keeper holds the fields that Tick needs to keep the session of a slow request from expiring.
 type keeper struct {
 	tracking sessiondb.Tracking
 	lastUse  time.Time // when the request arrived, or last kept its session alive
-	ticked   bool      // Tick has run, so the request is slow if it runs again
+	ticked   bool      // Tick has run before, so the request has lasted for at least one tick interval
 }
 
-// stateOf returns the state behind cur.
+// stateOf returns the requestState of cur, or an empty one if the request did not pass through the middleware.
 func stateOf(cur *Current) *requestState {
 	if cur.state == nil {
 		return &requestState{arrival: arrival{tenant: new(sessionhttp.Binding)}, stage: ready}
@@ -123,7 +129,8 @@ func (c *requestState) failLoad(err error) {
 	c.loadErr = err
 }
 
-// reportLoad returns the error of a failed load, for the handler. The caller must hold c.mu.
+// reportLoad returns the error of a failed load, or nil, and notes that the handler has been given that error. The
+// middleware then sends no error page of its own. The caller must hold c.mu.
 func (c *requestState) reportLoad() error {
 	if c.stage == failed {
 		c.stage = failureReported

@@ -22,8 +22,8 @@ const (
 	maxStall = time.Second
 )
 
-// readEarly buffers a small request body in memory. Bodies of unknown length are left alone, because the client may be
-// waiting for a response before it sends more.
+// readEarly reads a small request body into memory before the session is locked, so that a slow client cannot hold the
+// lock. Bodies of unknown length are left alone, because the client may be waiting for a response before it sends more.
 func readEarly(r *http.Request) {
 	if _, done := r.Body.(*readBody); done || r.ContentLength <= 0 || r.ContentLength > earlyBody {
 		return
@@ -58,11 +58,12 @@ type lockedUpload struct {
 	ctx     context.Context
 	current *requestState
 
-	reading bool          // guarded by current.mu, like the next field
-	yielded proto.Version // the session version when the lock was released; zero while it is held
+	reading bool          // a Read is in progress; current.mu guards reading and yielded
+	yielded proto.Version // the session's version when yield released the lock; zero while the lock is held
 }
 
-// watchUpload makes the request release its lock whenever the upload stalls. Small bodies are already buffered.
+// watchUpload wraps a body that is large or of unknown length in a lockedUpload, which releases the session's lock
+// while the client is stalled. A small body needs no wrapper, because readEarly has buffered it.
 func (c *requestState) watchUpload(r *http.Request) {
 	if r.ContentLength < 0 || r.ContentLength > earlyBody {
 		r.Body = &lockedUpload{ReadCloser: r.Body, ctx: r.Context(), current: c}
@@ -90,8 +91,12 @@ func (u *lockedUpload) setReading(reading bool) {
 	}
 }
 
-// yield releases the lock if the upload is still stalled, unless the handler relies on it. A visitor could otherwise
-// stall several requests after their check of his balance, and then let them all spend it.
+// yield is called when a Read has waited for maxStall. It releases the session's lock, so that the session's other
+// requests can run.
+//
+// The lock is not released inside WithLock, or once the handler has read an attribute. Suppose that a handler checks
+// the visitor's balance, reads the upload, and then spends the balance. If a stall released the lock, the visitor could
+// stall several requests after the check, and each of them would spend the same balance.
 func (u *lockedUpload) yield() {
 	c := u.current
 	c.mu.Lock()
@@ -105,13 +110,16 @@ func (u *lockedUpload) yield() {
 	}
 }
 
-// lockAgain reacquires the lock when the upload resumes.
+// lockAgain reacquires the lock when the upload resumes. It fails if the lock cannot be had, or if the handler has used
+// the session during the stall and another request has changed it. The caller must hold u.current.mu.
 func (u *lockedUpload) lockAgain() (err error) {
 	c := u.current
 	if c.responded || c.session == nil || c.lock.lease != nil {
 		return nil
 	}
-	readUnlocked := c.session.HasReadAttributes() // by another goroutine of the handler
+	// Nothing had been read when yield released the lock. So any read was made without the lock, by another goroutine
+	// of the handler.
+	readUnlocked := c.session.HasReadAttributes()
 	c.lock.lease, err = c.db.Lock(u.ctx, c.session, c.response(0))
 	outdated := err == nil && readUnlocked && c.session.Version() != u.yielded
 	if outdated || errors.Is(err, ErrConflict) {
@@ -120,7 +128,8 @@ func (u *lockedUpload) lockAgain() (err error) {
 	if err == nil {
 		return nil
 	}
-	// The handler goes on, but cannot save. As after a failed load, it must see nothing that it could spend.
+	// The handler keeps running without the lock, and cannot save. Empty its session, as after a failed load, so that
+	// it cannot act on a value such as a balance, which it could no longer debit.
 	c.session.Hide()
 	c.failLoad(fmt.Errorf("relocking the session after the upload stalled for %s: %w", maxStall, err))
 	return c.loadErr

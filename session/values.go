@@ -113,8 +113,9 @@ func (cur *Current) Delete(key string) {
 // Add adds n to the integer for key and returns the sum as seen by this request. The save applies the increment to the
 // latest stored value, so concurrent increments do not conflict. An absent or non-integer value counts as 0.
 //
-// Concurrent requests may get the same sum, so base no limit on it. If the request has read something that another
-// has changed, the save fails with [ErrConflict] rather than drop the increment.
+// Concurrent requests may get the same sum, so do not use the sum to enforce a limit. If this request has also read a
+// value that a concurrent request has changed, the save fails with [ErrConflict]. The increment is never dropped
+// silently, even in a GET.
 func (cur *Current) Add(key string, n int) (sum int) {
 	_ = stateOf(cur).edit(func(s *sessiondb.Session) { // the next Save returns the same error
 		s.Add(key, int64(n))
@@ -149,11 +150,12 @@ func (cur *Current) Clear() {
 // If the key is present, Pop commits the deletion before it returns, so the value stays deleted even if the handler
 // panics. The request's other changes are not saved early. An absent key costs no write.
 //
-// The value is the latest one, and afterwards so are the session's other values. If one that the request has already
-// read has changed, Pop returns [ErrConflict]. A key in the setting session.independent, such as "flash", is exempt.
+// Pop returns the latest stored value, and also brings the session's other values up to date. If another request has
+// changed a value that this request has already read, Pop returns [ErrConflict]. Keys in the setting
+// session.independent, such as "flash", cause no such conflict.
 //
-// Pop returns [ErrInvalid] if the value is not a valid T, and otherwise fails like [Current.Save]. The value is then
-// kept, except that it may be lost after [ErrOutcomeUnknown].
+// Pop returns [ErrInvalid] if the value is not a valid T. Its other errors are those of [Current.Save]. After an error,
+// the value stays in the session, except that it may have been deleted after [ErrOutcomeUnknown].
 func Pop[T any](c *Current, key string) (T, error) {
 	var value, zero T
 	found, err := c.pop(key, func(v sessiondb.Value) (err error) {

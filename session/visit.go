@@ -38,8 +38,8 @@ func (cur *Current) Load(ctx context.Context) error {
 	return c.reportLoad()
 }
 
-// loadForLogout is like Load, but its reads have priority, so that a user can log out of an overloaded node. If an
-// earlier load of this request has failed because of overload or a wrong clock, it tries again.
+// loadForLogout is like Load, but its store reads have priority, so that a user can log out of an overloaded node. If
+// an earlier load in this request has failed because of overload or a wrong clock, loadForLogout repeats that load.
 func (c *requestState) loadForLogout(ctx context.Context) error {
 	c.mu.Lock()
 	repeatable := errors.Is(c.loadErr, store.ErrOverloaded) || errors.Is(c.loadErr, record.ErrClockSkew)
@@ -86,9 +86,9 @@ func (c *requestState) exclusive(r *http.Request, readOnly bool) bool {
 	return c.tenant.Policy.Exclusive(r)
 }
 
-// access is called whenever the handler uses the session. The first call loads it, and from then on shared caches must
-// not store the response. A failed load is not repeated, or the handler could see a guest first and a user later. The
-// caller must hold c.mu.
+// access is called whenever the handler uses the session. The first call loads the session, and marks it as used, which
+// keeps the response out of shared caches. A failed load is not repeated: if a second load succeeded, the handler would
+// see a guest first and a logged-in user later. The caller must hold c.mu.
 func (c *requestState) access(ctx context.Context) {
 	if c.stage.used() {
 		return
@@ -111,17 +111,21 @@ func (c *requestState) access(ctx context.Context) {
 	}
 }
 
-// loadOnFirstUse loads and attaches the session of the request's cookies. The caller must hold c.mu.
+// loadOnFirstUse loads the session that the request's cookies name, and makes it the request's session. The caller must
+// hold c.mu.
 func (c *requestState) loadOnFirstUse(ctx context.Context) error {
 	s, outdated, err := c.load(ctx, &c.storage, false)
-	if err != nil && ctx.Err() != nil { // a client that disconnects loses no change, and no logout
+	// If the client has disconnected, load again without its context, so that the handler's changes or its logout can
+	// still be saved.
+	if err != nil && ctx.Err() != nil {
 		detached, cancel := context.WithTimeout(context.WithoutCancel(ctx), sessiondb.SaveTimeout)
 		defer cancel()
 		s, outdated, err = c.load(detached, &c.storage, false)
 	}
 	if s == nil && err == nil && c.visited != nil {
-		// pin found this slow request's session, which has since ended and been removed. The handler gets an empty
-		// session that cannot be saved. Otherwise it would start a new one, as if the visitor had never had any.
+		// The session existed earlier in this slow request, when pin looked it up, but has ended since. The handler
+		// gets an empty session that cannot be saved. With no session at all, its next write would start a new one, as
+		// if the visitor had never had any.
 		s = c.visited
 		s.Hide()
 	}
@@ -132,11 +136,13 @@ func (c *requestState) loadOnFirstUse(ctx context.Context) error {
 	return nil
 }
 
-// pin finds the session of a slow request that has not used it yet, so that Tick can keep it alive. The handler never
-// sees these values, which may be old by then: its first use loads the session again. The caller must hold c.mu.
+// pin looks up, in the background, the session of a slow request whose handler has not used it yet. Tick can then keep
+// that session from expiring. The handler never sees the values that pin has loaded, because they may be outdated by
+// its first use of the session, which loads them again. The caller must hold c.mu.
 func (c *requestState) pin() {
 	started := c.db.Background(sessiondb.SaveTimeout, func(ctx context.Context) {
-		s, _, _ := c.load(ctx, new(sessiondb.Session), false) // if it fails again, the handler learns of it
+		// An error is ignored here. If the cause persists, the handler's own load reports it.
+		s, _, _ := c.load(ctx, new(sessiondb.Session), false)
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		if c.stage.needsLoad() {
@@ -148,7 +154,8 @@ func (c *requestState) pin() {
 	}
 }
 
-// attach makes s, which may be nil, the session of the request. The caller must hold c.mu.
+// attach makes s, which may be nil, the session of the request. outdated means that the response must replace the
+// browser's cookie. The caller must hold c.mu.
 func (c *requestState) attach(s *sessiondb.Session, outdated bool) {
 	c.session = s
 	c.visited = s
@@ -166,7 +173,9 @@ func (cur *Current) Tenant() string {
 		return ""
 	}
 	if c.tenant.TenantErr != nil {
-		c.use() // counts as a failed load, so an error page replaces a response that lacks its tenant
+		// The tenant is unknown. Using the session records that as a failed load, so an error page replaces whatever
+		// the handler builds from the empty name.
+		c.use()
 		return ""
 	}
 	return c.db.TenantName()
@@ -213,8 +222,9 @@ func (c *requestState) cookieID() string {
 }
 
 // load returns the first live session among the request's cookies, or nil, and whether its cookie needs an update. A
-// rotated ID is used only as a last resort: the login may have set its cookie for another path, in which case the
-// browser sends both. spare is an empty Session that load may use. load does not need c.mu.
+// cookie whose secret a login has replaced is used only if no other cookie has a session: the login may have set its
+// new cookie for another path, and the browser then sends both cookies. spare is an empty Session that load may fill
+// instead of allocating one. The caller need not hold c.mu.
 func (c *requestState) load(
 	ctx context.Context, spare *sessiondb.Session, exclusive bool,
 ) (_ *sessiondb.Session, outdated bool, _ error) {
@@ -230,8 +240,9 @@ func (c *requestState) load(
 			spare = new(sessiondb.Session)
 		default:
 			c.db.Adopt(ctx, s)
-			// If a sticky session has moved to this node, the browser gets a new cookie. Its version may be lower than
-			// the last that the browser has seen, which allows at most one stale read per move.
+			// If a sticky session has moved to this node, the browser gets a new cookie that names this node. The
+			// session version in the new cookie may be lower than the one in the old cookie, which allows at most one
+			// stale read per move.
 			return s, c.db.Outdated(s, token, c.tenant.Policy.Level), nil
 		}
 	}
@@ -251,15 +262,19 @@ func (c *requestState) visit(
 	}
 	s, err := c.db.LoadCookie(ctx, spare, token, sessiondb.LoadOptions{Level: c.tenant.Policy.Level, Began: c.began})
 	if exclusive && err == nil {
-		// The cookie has been replaced, so the request runs without the lock. If it saw the old state, a visitor could
-		// log in, and then spend his old balance as often as he likes during the grace period.
+		// Locking has failed because a login has replaced this cookie's secret, so the request runs without the lock.
+		// For ten seconds, the old cookie can still read the session as it was before the login. Hide those values: a
+		// visitor could log in, and then spend the balance in them again and again with his old cookie.
 		s.Hide()
-		s.ReadKeys() // so that a login continues from this empty snapshot, and does not restore the balance
+		// Count all keys as read. If this request logs in, its new session then starts from the empty values that it
+		// has seen, not from the hidden ones with the old balance.
+		s.ReadKeys()
 	}
 	return s, err
 }
 
-// keepAlive touches the request's session if it is about to expire. The caller must hold c.mu.
+// keepAlive resets the idle timeout of the request's session if the session is about to expire. The caller must hold
+// c.mu.
 func (c *requestState) keepAlive(now time.Time) {
 	if s := cmp.Or(c.session, c.visited); s != nil && s.Saved() {
 		c.keeper.lastUse = now
@@ -267,7 +282,8 @@ func (c *requestState) keepAlive(now time.Time) {
 	}
 }
 
-// Tick keeps the session of a slow request alive, so that the request can outlast the idle timeout.
+// Tick is called every sessiondb.TickEvery until the response starts. It keeps the request's session from expiring, so
+// that a slow request can outlast the idle timeout, and releases a lock that has been held for too long.
 func (c *requestState) Tick() {
 	if !c.mu.TryLock() { // the request is saving or waiting for a lock
 		return
@@ -285,5 +301,6 @@ func (c *requestState) Tick() {
 	c.keeper.ticked = true
 }
 
-// LateChange reports a change that will not be saved.
+// LateChange is called by the session when the handler modifies it after the request's final save. It reports that the
+// change is lost.
 func (c *requestState) LateChange() { c.reportLate() }

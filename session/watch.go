@@ -20,10 +20,10 @@ import (
 //
 // The context normally ends within milliseconds. If gossip is down, it takes up to 15 seconds.
 //
-// Watch may be called before or after the response starts, and after the handler has returned. To outlive the handler,
-// ctx must not be the request's context; use [context.WithoutCancel]. Watch does not authenticate: if the visitor has
-// no session when the response starts, the context ends only with ctx or the node. It does not refresh the session's
-// values either; use [Manager.Load] for that.
+// Watch may be called before or after the response starts, and after the handler has returned. For a connection that
+// outlives the handler, ctx must not be the request's context; use [context.WithoutCancel]. Watch does not
+// authenticate: if the visitor has no session when the response starts, the returned context ends only when ctx ends or
+// the node shuts down. Watch does not refresh the session's values either; use [Manager.Load] for that.
 func (cur *Current) Watch(ctx context.Context) (context.Context, context.CancelFunc) {
 	c := stateOf(cur)
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -53,7 +53,8 @@ func (cur *Current) Watch(ctx context.Context) (context.Context, context.CancelF
 	return ctx, stop
 }
 
-// awaitSession waits for the response to start, and returns the session that the request has created by then, if any.
+// awaitSession waits until the request has saved a new session, and returns that session and its ID. It returns nil and
+// "" if the response starts without a session, or if ctx ends.
 func (c *requestState) awaitSession(ctx context.Context) (s *sessiondb.Session, id string) {
 	for {
 		c.mu.Lock()

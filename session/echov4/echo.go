@@ -35,7 +35,9 @@ func Middleware(node *klatch.Node) echo.MiddlewareFunc {
 			node.Middleware(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				response.Writer = w
 				c.SetRequest(r)
-				// Later middleware may copy the request. The node removes the temporary files of r's form.
+				// Later middleware may replace the request with a copy, and the handler may parse a multipart form on
+				// that copy. Put the form into r, where the session middleware finds it and removes its temporary
+				// files.
 				defer func() { r.MultipartForm = c.Request().MultipartForm }()
 				err = next(c)
 			})).ServeHTTP(sent, c.Request())
@@ -47,14 +49,17 @@ func Middleware(node *klatch.Node) echo.MiddlewareFunc {
 // From returns the session of the request. It never returns nil; see [session.From].
 func From(c echo.Context) *session.Current { return session.From(c.Request()) }
 
-// recorder accounts for the node's own error pages in an echo.Response. They bypass it, because the session middleware
-// sits below the Response, which thus keeps its hooks and its pending status.
+// recorder updates the status and size in an echo.Response when the session middleware sends an error page.
+//
+// The handler's output passes through the echo.Response, the session middleware's writer and the recorder, in that
+// order, so that the Response's hooks and pending status work as usual. An error page starts at the second step, so the
+// Response does not see it.
 type recorder struct {
 	http.ResponseWriter
 	response *echo.Response
-	status   int   // as sent; 0 until then
-	replaced bool  // the node's page is being sent instead of the handler's response
-	size     int64 // of that page
+	status   int   // the status that was sent to the client; 0 if none has been sent yet
+	replaced bool  // klatch's error page is being sent instead of the handler's response
+	size     int64 // the bytes of the error page written so far
 }
 
 func (w *recorder) WriteHeader(status int) {
@@ -67,7 +72,9 @@ func (w *recorder) WriteHeader(status int) {
 
 func (w *recorder) Write(p []byte) (int, error) {
 	n, err := w.ResponseWriter.Write(p)
-	if w.replaced || !w.response.Committed { // a Response commits before it writes
+	// An echo.Response sets Committed before it writes. A write without that flag therefore comes from klatch's error
+	// page.
+	if w.replaced || !w.response.Committed {
 		w.status = cmp.Or(w.status, http.StatusOK)
 		w.replaced = true
 		w.size += int64(n)
@@ -86,7 +93,9 @@ func (w *recorder) report() {
 	}
 }
 
-// Before identifies w as Echo's writer to the session middleware, which then lets the HTTP error handler write.
+// Before exists because the session middleware recognizes Echo by a writer that has this method. The middleware
+// normally refuses writes once the handler has returned. Inside Echo it allows them, because Echo's HTTP error handler
+// writes its response after that point.
 func (w *recorder) Before(hook func()) { w.response.Before(hook) }
 
 func (w *recorder) Unwrap() http.ResponseWriter { return w.ResponseWriter }

@@ -35,7 +35,8 @@ func Middleware(node *klatch.Node) gin.HandlerFunc {
 			admitted = true
 			c.Request = r
 			c.Writer = &writer{ResponseWriter: c.Writer, session: w}
-			// Later middleware may copy the request. The node removes the temporary files of r's form.
+			// Later middleware may replace the request with a copy, and the handler may parse a multipart form on that
+			// copy. Put the form into r, where the session middleware finds it and removes its temporary files.
 			defer func() { r.MultipartForm = c.Request.MultipartForm }()
 			c.Next()
 		})).ServeHTTP(c.Writer, c.Request)
@@ -48,11 +49,12 @@ func Middleware(node *klatch.Node) gin.HandlerFunc {
 // From returns the session of the request. It never returns nil; see [session.From].
 func From(c *gin.Context) *session.Current { return session.From(c.Request) }
 
-// writer sends everything that starts the response through the session middleware. Gin's own writer remains at the
-// bottom, where it holds the pending status and counts what is really sent.
+// writer replaces gin.Context.Writer. It passes every call that starts the response to the session middleware's writer,
+// which saves the session first, and then writes to Gin's original writer. The original writer still holds the pending
+// status, and counts the bytes that are sent.
 type writer struct {
 	gin.ResponseWriter
-	session http.ResponseWriter // wraps ResponseWriter
+	session http.ResponseWriter // the session middleware's writer, which writes to the embedded gin.ResponseWriter
 }
 
 func (w *writer) Header() http.Header               { return w.session.Header() }

@@ -27,10 +27,10 @@ type Store struct {
 	// MaxAge is also the session's idle timeout. If it is zero, the setting session.idle applies.
 	Options *sessions.Options
 	// User returns the name of the user who is logged in, at most 256 bytes, or "" for a guest. It must not modify
-	// values. Without it, klatch cannot list, limit or log out a user's sessions.
+	// values. If User is nil, klatch cannot list, limit or log out a user's sessions.
 	//
-	// A save that changes the user is a login or a logout, with or without a new ID. Requests that have loaded the
-	// session earlier can then no longer save.
+	// A save that changes the user is a login or a logout, with or without a new ID. Other requests that loaded the
+	// session before that save can no longer save.
 	User func(values map[any]any) string
 
 	tenants sessionhttp.Tenants
@@ -86,7 +86,8 @@ func (s *Store) New(r *http.Request, name string) (*sessions.Session, error) {
 	return made, err
 }
 
-// find is like New, but binds no user.
+// find does the work of [Store.New], except that it does not tell the node about a user whom only the session's values
+// name; see view.bind.
 func (s *Store) find(r *http.Request, name string) (*sessions.Session, error) {
 	made := sessions.NewSession(s, name)
 	options := *s.Options
@@ -168,8 +169,9 @@ func (s *Store) tokens(r *http.Request, name string) (tokens []sessiondb.Token, 
 	return tokens, unreadable
 }
 
-// isFromCookieStore reports whether a [sessions.CookieStore] with the same keys has written the cookie. Every browser
-// has one after an application switches stores, and a handler that fails on an error from Get would never replace it.
+// isFromCookieStore reports whether a [sessions.CookieStore] with the same keys has written the cookie. Browsers still
+// send such cookies after an application has switched to klatch. They must not cause an error from Get: a handler that
+// stops at that error would never replace the cookie, so every visit would fail.
 func (s *Store) isFromCookieStore(cookie *http.Cookie) bool {
 	var values map[any]any
 	return securecookie.DecodeMulti(cookie.Name, cookie.Value, &values, s.Codecs...) == nil
@@ -183,8 +185,8 @@ func (s *Store) isFromCookieStore(cookie *http.Cookie) bool {
 // stored under that ID and sets no cookie.
 //
 // Save fails with [session.ErrGone] if the session expired or was deleted after it was loaded, and with
-// [session.ErrConflict] as the package documentation describes. The changes of a GET or HEAD are usually dropped
-// instead, without an error. Save completes even if the request is canceled.
+// [session.ErrConflict] as the package documentation describes. For a GET or HEAD, Save usually drops the changes
+// instead of failing, and returns nil. Save completes even if the request is canceled.
 func (s *Store) Save(r *http.Request, w http.ResponseWriter, saved *sessions.Session) error {
 	tenant := s.tenants.OfRequest(r)
 	if tenant.TenantErr != nil {
@@ -219,7 +221,9 @@ func (s *Store) Save(r *http.Request, w http.ResponseWriter, saved *sessions.Ses
 	user := s.userIn(saved.Values)
 	req := sessiondb.Request{Response: sessionhttp.PresumedResponse(r)}
 	err = known.save(ctx, tenant.DB, req, user, saved.ID == "")
-	if sessiondb.ResponseStands(err) { // without a cookie, which could overwrite that of a login
+	// The changes were dropped, or a logout has ended the session. Set no cookie, because it could overwrite the cookie
+	// of a concurrent login.
+	if sessiondb.ResponseStands(err) {
 		return nil
 	}
 	if err != nil {
@@ -234,13 +238,16 @@ func (s *Store) Save(r *http.Request, w http.ResponseWriter, saved *sessions.Ses
 	return err
 }
 
-// open returns the view to save: that of the loaded session, or a new one.
+// open returns the view into which Save writes the handler's values: the view that was loaded with the gorilla session,
+// or a new view if there is none or this request has deleted the session.
 func (s *Store) open(ctx context.Context, tenant *sessionhttp.Binding, saved *sessions.Session) (*view, error) {
 	switch known := s.views.get(saved); {
 	case known != nil && known.failed != nil:
 		return nil, known.failed
 	case known != nil && known.destroyed:
-		// The handler still knows the user, whom another request may have logged out.
+		// This request has deleted its session, but the handler may log the same user in again. The old session's proof
+		// tells the node which user the request has read, so that it can refuse that login if another request has also
+		// logged the user out.
 		begun, err := tenant.DB.Start(sessiondb.Draft{Proof: known.session.Proof()})
 		next := newView(tenant, begun)
 		next.unbound = known.unbound
@@ -267,14 +274,15 @@ func (s *Store) open(ctx context.Context, tenant *sessionhttp.Binding, saved *se
 	return known, nil
 }
 
-// destroy deletes the session and those of all other cookies of its name. Otherwise another cookie would keep the user
-// logged in.
+// destroy deletes the session, and the sessions of all other cookies with the same name in the request. Any cookie that
+// kept its session would keep the user logged in.
 func (s *Store) destroy(
 	ctx context.Context, db *sessiondb.Manager, r *http.Request, saved *sessions.Session,
 ) (err error) {
 	switch known := s.views.get(saved); {
 	case known != nil && known.failed != nil:
-		if !errors.Is(known.failed, store.ErrOverloaded) { // which does not affect the deletes below
+		// If the load has failed only because of overload, go on: the node gives priority to the deletions below.
+		if !errors.Is(known.failed, store.ErrOverloaded) {
 			return known.failed
 		}
 	case known != nil:
@@ -297,8 +305,8 @@ func (s *Store) destroy(
 	return err
 }
 
-// cookie returns the encoded cookie value, or "" if the session has ended or has a new secret. A request that overlaps
-// a login must not overwrite the new cookie with the old one.
+// cookie returns the encoded cookie value. It returns "" if the session has ended, or if a concurrent login has given
+// it a new secret: this request's old secret would overwrite the login's cookie in the browser.
 func (s *Store) cookie(
 	ctx context.Context, db *sessiondb.Manager, name string, current *sessiondb.Session,
 ) (string, error) {

@@ -8,7 +8,7 @@ import (
 	"klatch/internal/sessiondb"
 )
 
-// This file keeps a session's user in step with its values; see Store.User.
+// This file tells the node about logins and logouts, which it detects by calling Store.User on a session's values.
 
 func (s *Store) userIn(values map[any]any) string {
 	if s.User == nil {
@@ -22,30 +22,34 @@ func (s *Store) noteUser(loaded *view, values map[any]any) {
 	if s.User == nil {
 		return
 	}
-	// If the stored values cannot be decoded, they name no user, although the node knows one. Saving the empty session
-	// is then a logout of that user.
+	// If the stored values could not be decoded, values is empty and names no user. Use the user that the node has
+	// recorded instead, so that saving the empty session counts as a logout of that user.
 	loaded.user = cmp.Or(s.User(values), loaded.session.User())
 	if loaded.user != loaded.session.User() {
 		loaded.unbound = loaded.user
 	}
 }
 
-// bind binds the user of a session whose login predates Store.User. The caller must then load the session again.
+// bind tells the node that the session belongs to v.user, so that klatch can list and revoke it. That is needed if the
+// user logged in before the application set Store.User. The caller must then load the session again.
 func (v *view) bind(ctx context.Context, db *sessiondb.Manager) {
-	// A full store must not keep the user from reading or logging out. The next request tries again.
+	// Binding can fail, for example if the store is full. The user must still be able to read the session and log out,
+	// so the error is ignored. The next request tries again.
 	_, _ = db.SetUser(ctx, v.session, sessiondb.Login{User: v.user, KeepSecret: true})
 }
 
 // logsOut reports whether saving values with the given user is a logout.
 func (v *view) logsOut(user string) bool { return user == "" && v.user != "" }
 
-// save saves the view, whose values now have the given user. If renew is set, the session gets a new ID.
+// save saves the session. user is whom Store.User finds in the values to be saved; if that differs from v.user, the
+// save is a login or a logout. If renew is set, the session gets a new ID.
 func (v *view) save(ctx context.Context, db *sessiondb.Manager, req sessiondb.Request, user string, renew bool) error {
 	if user == v.user && !renew {
 		return db.Commit(ctx, v.session, req)
 	}
 	if user != v.user && v.session.User() != "" {
-		// The next user gets exactly the handler's values, and nothing that other requests have saved for the last.
+		// The user changes, so replace all stored values with this request's. A value that a concurrent request has
+		// saved for the previous user must not reach the next user.
 		v.session.Replace(maps.Collect(v.session.All()))
 	}
 	login := sessiondb.Login{Request: req}
@@ -53,8 +57,10 @@ func (v *view) save(ctx context.Context, db *sessiondb.Manager, req sessiondb.Re
 	case v.logsOut(user):
 		login.Unbind = true
 	case renew && (user == "" || user == v.unbound):
-		// The session may name a user whom the node never knew. If this renewal passed that name, the node would take
-		// it for a first login, and allow it even after another request's logout.
+		// Renew the ID without naming a user. Either the values name none, or they were loaded with a user, say Ann,
+		// whom the node has not recorded for this session; see bind. If this save named Ann, the node would assume that
+		// the request has just checked her password, and would allow the login even if another request has logged her
+		// out meanwhile. Without a name, the node checks for such a logout.
 		login.Unnamed = true
 	default:
 		login.User = user

@@ -33,7 +33,8 @@ func attributeName(key any) string {
 // read copies the session's values into values. It ignores JSON attributes, which belong to other programs.
 //
 // If any value is undecodable, as after a release that renames its type, read leaves values empty, and the next save
-// deletes them all. Many handlers ignore the error, and would admit a user whose "second factor pending" is missing.
+// deletes all stored values. Returning only the decodable values would be unsafe, because many handlers ignore the
+// error. A handler could then see the user but not the value "second factor pending", and let the user in.
 func (v *view) read(values map[any]any) error {
 	var names []string
 	var failed []error
@@ -60,8 +61,9 @@ func (v *view) read(values map[any]any) error {
 	return errors.Join(failed...)
 }
 
-// write applies what the handler has changed since the last read or write. Equal values keep their stored bytes: gob
-// might encode them differently, and a request that has changed nothing would then overwrite other requests' changes.
+// write compares values, the handler's map, with the values that were last loaded or saved, and applies the differences
+// to v.session. An unchanged value is not written again: gob might encode it to different bytes, so a request that has
+// changed nothing would count as a writer, and overwrite other requests' changes.
 func (v *view) write(values map[any]any) error {
 	same := map[any]bool{}
 	for name, data := range v.seen {
@@ -102,7 +104,8 @@ func sameDecoded(a, b []byte) bool {
 	return err == nil && failed == nil && reflect.DeepEqual(before, now)
 }
 
-// outline lets a save recognize removals, such as Values["authenticated"] = false, in a gob-encoded attribute.
+// outline converts a gob-encoded attribute to simplified JSON. The node cannot read gob, and needs the JSON to
+// recognize a removal, such as Values["authenticated"] = false, which a concurrent save must not undo.
 func outline(attribute sessiondb.Value) sessiondb.Value {
 	e, err := decode(attribute.Data)
 	if err != nil { // the attribute belongs to another program or release

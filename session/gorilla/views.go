@@ -11,17 +11,18 @@ import (
 	"klatch/internal/sessionhttp"
 )
 
-// view is the klatch session behind a gorilla session.
+// view is the store's own data for one gorilla session in one request: the klatch session, and what the handler has
+// seen of it.
 type view struct {
 	session *sessiondb.Session
-	space   string            // of the session's tenant
+	space   string            // the storage space of the session's tenant; Save refuses any other tenant
 	seen    map[string][]byte // the encoded values that the handler has loaded or saved, by attribute name
 	failed  error             // the load error, if any
 
-	user    string // in the values that the handler has loaded or saved; see Store.User
-	unbound string // the loaded user, if klatch does not have the session under that name; see bind
+	user    string // the logged-in user as of the last load or save; see Store.User
+	unbound string // the user in the loaded values, if the node has not recorded that user for the session; see bind
 
-	destroyed bool // by this request, whose next save starts a new session
+	destroyed bool // this request has deleted the session, so its next save starts a new one
 }
 
 func newView(tenant *sessionhttp.Binding, of *sessiondb.Session) *view {

@@ -12,16 +12,17 @@ import (
 	"klatch/session"
 )
 
-// unknownRoute is the route of a commit. scs does not show the HTTP request to its store.
+// unknownRoute stands in for the HTTP method and route when a commit's conflict is counted. The real ones are unknown,
+// because scs does not pass the HTTP request to its store.
 var unknownRoute = races.Route{Framework: races.GoAdapter}
 
 // commit is one call of [Store.CommitCtx].
 type commit struct {
 	store   *Store
 	db      *sessiondb.Manager
-	known   loadedSession // without content if the request has not loaded the session
-	own     content       // what the request wants to save
-	encoded []byte        // own, as scs has encoded it
+	known   loadedSession // the session as this request last loaded or saved it; known.content is nil if it has not
+	own     content       // the values and deadline that the request wants to save
+	encoded []byte        // the field own in encoded form, as scs has passed it to CommitCtx
 	expiry  time.Time
 }
 
@@ -31,8 +32,9 @@ func (c *commit) create(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	// A first visit may be a crawler's, so its session ends early while space is scarce. That must not happen to an
-	// import, which runs outside any request, or to a renewed token, which may be a login.
+	// A first visit may be a crawler's, so the node shortens its session's idle timeout while space is scarce. Two
+	// kinds of new session are not first visits: an import, which runs outside any HTTP request, and the result of
+	// RenewToken, which may be a login.
 	draft.FirstVisit = ctx.Value(http.ServerContextKey) != nil && !renews
 	made, err := c.db.Start(draft)
 	if err != nil {
@@ -51,7 +53,8 @@ func (c *commit) create(ctx context.Context) error {
 	return nil
 }
 
-// remember makes saved, which has exactly the commit's values, the request's snapshot.
+// remember records the commit's values as the request's snapshot, with which the request's next commit is compared.
+// saved is the stored session, and must have exactly those values.
 func (c *commit) remember(ctx context.Context, saved *sessiondb.Session) {
 	c.store.requests.remember(ctx, loadedSession{
 		token: c.known.token, content: c.encoded, proof: saved.Proof(),
@@ -59,18 +62,22 @@ func (c *commit) remember(ctx context.Context, saved *sessiondb.Session) {
 	})
 }
 
-// draft describes the session for a new token, and reports whether it has values of the request's previous session.
+// draft describes the session to create for a new token. renews reports whether the commit seems to follow RenewToken:
+// the request has deleted a session, and the new values have a key in common with that session.
 //
 // scs's RenewToken deletes the old session, and then creates one with the same values. Suppose that Ann logs out in
 // another tab meanwhile: the new session would log her in again. So the draft carries the old session's proof, which
-// tells the node what this request has read. The node then refuses the creation.
+// tells the node which session this request has read. If another request has logged out of that session, the node
+// refuses the creation.
 func (c *commit) draft(ctx context.Context) (draft sessiondb.Draft, renews bool, err error) {
 	draft = sessiondb.Draft{Secret: sessiondb.Secret(c.known.token), User: c.own.user}
 	previous, found := c.store.requests.lastDeleted(ctx)
 	if !found {
 		return draft, false, nil
 	}
-	if previous.user != "" { // even after Destroy, the handler still knows the user
+	// Even after Destroy, the handler may remember the user and log her in again. The proof lets the node refuse that
+	// login if another request has logged her out.
+	if previous.user != "" {
 		draft.Proof = previous.proof
 	}
 	snapshot, err := c.store.decode(previous.content)
@@ -79,11 +86,15 @@ func (c *commit) draft(ctx context.Context) (draft sessiondb.Draft, renews bool,
 	}
 	draft.Proof = previous.proof
 	if c.own.user == previous.user && !previous.bound {
-		// The values name a user, but the node never knew that user. It would take this renewal for a first login, and
-		// allow it even after another request's logout.
+		// The old values name a user, say Ann, but the node has not recorded the old session as Ann's; see Store.load.
+		// If the draft named Ann, the node would assume that this request has just checked her password, and would
+		// create the session even if another request has logged her out. Without a name, the node checks for such a
+		// logout.
 		draft.User = ""
 	}
-	// Unless this request may be a logout, the old token leads to the new one, so that others can renew or destroy it.
+	// Link the old token to the new session, so that a request in flight with the old token can still renew or destroy
+	// the session. A commit that neither keeps a user logged in nor keeps all old values may be a logout, and gets no
+	// link.
 	keepsUser := c.own.user != "" && c.own.user == previous.user
 	if keepsUser || c.own.includes(snapshot) {
 		draft.Replaces = idOf(previous.token)
@@ -91,8 +102,9 @@ func (c *commit) draft(ctx context.Context) (draft sessiondb.Draft, renews bool,
 	return draft, true, c.validateRenewal(previous)
 }
 
-// validateRenewal checks a renewal against what other requests had saved under the previous token. The delete could not
-// do that, because it might have been a Destroy, which no conflict may refuse.
+// validateRenewal checks the commit after RenewToken for conflicts with what other requests had saved under the old
+// token. DeleteCtx could not check that when it deleted the old session: it cannot tell RenewToken from Destroy, and a
+// conflict must never make Destroy fail.
 func (c *commit) validateRenewal(previous loadedSession) error {
 	if previous.last == nil {
 		return nil
@@ -102,7 +114,8 @@ func (c *commit) validateRenewal(previous loadedSession) error {
 	return err
 }
 
-// validateTransition checks a renewal or a change of user. The request has loaded known, and last is what it replaces.
+// validateTransition checks a commit that renews the token or changes the user for conflicts with other requests. known
+// is the session as this request has loaded it, and last is the stored session that the commit replaces.
 func (c *commit) validateTransition(known loadedSession, last *sessiondb.Session) (sessiondb.Result, error) {
 	stored, _ := last.Get(contentName)
 	if known.content == nil || bytes.Equal(stored.Data, known.content) {
@@ -122,7 +135,9 @@ func (c *commit) validateTransition(known loadedSession, last *sessiondb.Session
 	}
 	submittedTwice := last.ID() != idOf(known.token) // another request has renewed the same token
 	if submittedTwice {
-		save.Conflict = sessiondb.Merge // as for any login, only a removal is then a conflict
+		// Ignore session.conflict=strict, so that a login form that is submitted twice works. The commit can then
+		// conflict only by restoring a value that another request has removed.
+		save.Conflict = sessiondb.Merge
 	}
 	_, result, err := c.db.ValidateDecoded(save)
 	if submittedTwice {
@@ -159,9 +174,11 @@ func (c *commit) save(ctx context.Context) error {
 	}}
 }
 
-// lose returns the error for a commit that cannot be saved, because its session has ended or has a new user.
+// lose returns the error for a commit that cannot be saved, because its session has ended or has a new user. If the
+// request has loaded the session, the error also says whether the request must fail, or may be served without its
+// changes.
 func (c *commit) lose(response sessiondb.Response, cause error) error {
-	if c.known.content == nil { // there is no snapshot, as inside Iterate
+	if c.known.content == nil { // the request has not loaded the session with FindCtx, as inside Iterate
 		return cause
 	}
 	snapshot, err := c.store.decode(c.known.content)
@@ -174,7 +191,8 @@ func (c *commit) lose(response sessiondb.Response, cause error) error {
 	return err
 }
 
-// trySave saves an existing session, and advances the request's snapshot.
+// trySave saves an existing session. After a success, it updates the request's snapshot, with which the request's next
+// commit is compared.
 func (c *commit) trySave(ctx context.Context, response sessiondb.Response) (sessiondb.Result, error) {
 	var result applied
 	err := update(ctx, c.db, idOf(c.known.token), c.known.proof, func(current *sessiondb.Session) (err error) {
@@ -205,14 +223,20 @@ func (c *commit) changesNothing() bool {
 	return err == nil && c.own.equal(snapshot)
 }
 
-// applied is the result of applying a commit to one revision.
+// applied is the result of commit.apply.
 type applied struct {
 	sessiondb.Result
-	snapshot []byte // the request's next one
-	refusal  error  // kept from update, which would count it before it is final
+	// snapshot is the request's snapshot after this commit: the encoded values that it has loaded, plus its saved
+	// changes. The request's next commit is compared with it.
+	snapshot []byte
+	// refusal is set if the commit has lost a race. apply does not return it as an error, because the node would count
+	// the conflict at once, although ErrorFunc may still repeat the commit with another result; see commit.save.
+	refusal error
 }
 
-// apply applies the commit to current, the latest revision.
+// apply writes the commit's values into current, the latest stored version of the session. If another request has
+// changed the values since this request loaded them, the rule for concurrent requests decides which keys are written,
+// or refuses the commit.
 func (c *commit) apply(current *sessiondb.Session, response sessiondb.Response) (applied, error) {
 	stored, _ := current.Get(contentName)
 	contended := c.known.content != nil && !bytes.Equal(c.known.content, stored.Data)

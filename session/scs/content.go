@@ -7,11 +7,11 @@ import (
 	"time"
 )
 
-// content is a session as scs sees it. It is immutable.
+// content is the decoded form of an scs session. It is immutable.
 type content struct {
 	deadline time.Time
 	values   map[string]any
-	user     string // see Options.User; set only by decode
+	user     string // the user that Options.User finds in values; set only by Store.decode
 }
 
 func (s *Store) decode(b []byte) (content, error) {
@@ -58,7 +58,7 @@ func (c content) sharesKeyWith(other content) bool {
 	return false
 }
 
-// with returns c with the given keys as they are in other.
+// with returns a copy of c in which each of the given keys has its value from other. A key that other lacks is deleted.
 func (c content) with(keys []string, other content) content {
 	values := map[string]any{}
 	maps.Copy(values, c.values)

@@ -18,6 +18,6 @@
 // requests fail with klatch.ErrTenantRequired.
 //
 // If a session expires or is destroyed while a request is in flight, that request's commit fails with [session.ErrGone]
-// instead of resurrecting it. Nor does RenewToken undo another request's Destroy: that commit fails with
-// [session.ErrLoggedOut].
+// instead of resurrecting the session. If the request calls RenewToken after another request has called Destroy, its
+// commit fails with [session.ErrLoggedOut], so that the new token does not undo the logout.
 package scs

@@ -12,21 +12,23 @@ import (
 // or two if it calls SessionManager.MergeSession.
 const maxLoaded = 4
 
-// requests remembers the sessions that each request has loaded. scs passes only a context between calls. The contexts
-// that it derives for one request share a Done channel, which serves as the key. The zero value is ready to use.
+// requests remembers the sessions that each HTTP request has loaded, so that a commit can be compared with them. scs
+// passes its store nothing but a context to identify the request. All contexts that scs derives for one request share a
+// Done channel, so that channel is the map key. The zero value is ready to use.
 type requests struct {
 	mu     sync.Mutex // guards loaded
 	loaded map[<-chan struct{}][]loadedSession
 }
 
+// loadedSession is what the store remembers about a session that one request has loaded, saved or deleted.
 type loadedSession struct {
 	token     string
-	content   []byte // the request's snapshot; never modified, because the store shares these bytes
-	proof     string
-	user      string             // in content
-	bound     bool               // klatch has the session under that user; see Store.load
-	deleted   bool               // by this request
-	loggedOut bool               // it was deleted in place of a commit without the user; see commit.logOut
+	content   []byte             // the encoded values as last loaded or saved (the snapshot); shared, so never modified
+	proof     string             // tells the node which session and user the request has read (Klatch-Proof)
+	user      string             // the user that Options.User finds in content
+	bound     bool               // the node has recorded the same user for the session; see Store.load
+	deleted   bool               // this request has deleted the session
+	loggedOut bool               // commit.logOut could not save a logout, so the session was deleted instead
 	last      *sessiondb.Session // what was stored when this request deleted it, if anything
 }
 
@@ -56,7 +58,8 @@ func (r *requests) remember(ctx context.Context, session loadedSession) {
 	}
 }
 
-// lookup returns the state that the request last loaded or saved.
+// lookup returns what remember has recorded for token in the request that ctx belongs to. If there is nothing, the
+// result has only its token set.
 func (r *requests) lookup(ctx context.Context, token string) (_ loadedSession, found bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -26,10 +26,10 @@ type Options struct {
 	// could detect a stale cache entry.
 	Sticky bool
 	// User returns the name of the user who is logged in, at most 256 bytes, or "" for a guest. It must not modify
-	// values. Without it, klatch cannot list, limit or log out a user's sessions.
+	// values. If User is nil, klatch cannot list, limit or log out a user's sessions.
 	//
-	// A commit that changes the user is a login or a logout, with or without RenewToken. Requests that have loaded the
-	// session earlier can then no longer commit.
+	// A commit that changes the user is a login or a logout, with or without RenewToken. Other requests that loaded the
+	// session before that commit can no longer commit.
 	User func(values map[string]any) string
 }
 
@@ -51,9 +51,9 @@ var (
 // contentName is the attribute that holds the encoded scs session.
 const contentName = "scs"
 
-// idMark prefixes the keys that AllCtx returns. They hold session IDs, because tokens are never stored. DeleteCtx and
-// CommitCtx accept these keys as well as tokens. FindCtx must not: its argument comes from the client, and an ID must
-// not grant access.
+// idMark prefixes the map keys that AllCtx returns. The rest of such a key is a session ID, because klatch never stores
+// tokens. DeleteCtx and CommitCtx accept these keys as well as tokens. FindCtx must accept only tokens: its argument
+// comes from the browser, and knowing a session's ID must not grant access to the session.
 const idMark = "id:"
 
 func idOf(token string) string {
@@ -155,7 +155,8 @@ func (s *Store) Commit(token string, b []byte, expiry time.Time) error {
 // CommitCtx saves the encoded session b for token until expiry. If the same request loaded the session, its changes are
 // checked against those of concurrent requests. If expiry has passed, the session is deleted.
 //
-// To keep logouts final, a token whose session has recently ended fails with [session.ErrGone].
+// If the token's session has recently ended, CommitCtx fails with [session.ErrGone] instead of creating the session
+// again, which could undo a logout.
 func (s *Store) CommitCtx(ctx context.Context, token string, b []byte, expiry time.Time) error {
 	if !expiry.After(time.Now()) {
 		return s.DeleteCtx(ctx, token)
@@ -170,7 +171,9 @@ func (s *Store) CommitCtx(ctx context.Context, token string, b []byte, expiry ti
 	}
 	known, found := s.requests.lookup(ctx, token)
 	c := &commit{store: s, db: db, known: known, encoded: b, own: own, expiry: expiry}
-	if known.loggedOut && own.user == "" { // LoadAndSave repeats the handler's own Commit
+	// The handler has called Commit itself, and that logout has deleted the session. LoadAndSave now commits the same
+	// values again, which must not fail.
+	if known.loggedOut && own.user == "" {
 		return nil
 	}
 	if known.deleted {
@@ -256,10 +259,12 @@ func (s *Store) AllCtx(ctx context.Context) (map[string][]byte, error) {
 	return all, nil
 }
 
-// update applies change to the latest revision of a session. With a request's proof, it fails if the user has changed
-// since that request loaded the session.
+// update applies change to the latest stored version of a session. proof is the request's loadedSession.proof, or "".
+// With a proof, update fails if the session's user has changed since that request loaded the session.
 func update(ctx context.Context, db *sessiondb.Manager, id, proof string, change func(*sessiondb.Session) error) error {
-	// The setting session.conflict is meant for the values, not for the one attribute that holds them all.
+	// All scs values are stored in one attribute. With session.conflict=strict, any two concurrent writes would
+	// conflict on that attribute, so the setting is overridden here. commit.apply applies it to the individual values
+	// instead.
 	req := sessiondb.Request{Conflict: sessiondb.Merge}
 	_, err := db.Update(ctx, id, sessiondb.LoadOptions{Proof: proof}, req, change)
 	if errors.Is(err, session.ErrNotFound) {
@@ -280,9 +285,10 @@ func setExpiry(current *sessiondb.Session, expiry, deadline time.Time) error {
 	return current.SetTimeouts(0, latest)
 }
 
-// timeouts returns the range of acceptable absolute timeouts for a session that ends at expiry, unless a request
-// extends it, and never after deadline. The range spans 10% of the remaining idle time. A stored timeout within it is
-// left alone, so most read-only requests need no write.
+// timeouts returns the shortest and the longest acceptable absolute timeout, counted from start. expiry is when scs
+// wants the session to end if no further request comes, and deadline is the end of its lifetime in scs. The session may
+// outlive expiry by 10% of the time until then, but not past deadline. setExpiry leaves a stored timeout in this range
+// alone, so most read-only requests need no write.
 func timeouts(start, expiry, deadline time.Time) (earliest, latest time.Duration) {
 	slack := max(min(time.Until(expiry)/10, deadline.Sub(expiry)), 0)
 	return timeout(start, expiry), timeout(start, expiry.Add(slack))

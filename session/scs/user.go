@@ -8,7 +8,7 @@ import (
 	"klatch/session"
 )
 
-// This file keeps a session's user in step with its values; see Options.User.
+// This file tells the node about logins and logouts, which it detects by calling Options.User on a session's values.
 
 // userIn returns the user in a stored session's values.
 func (s *Store) userIn(loaded *sessiondb.Session) string {
@@ -20,7 +20,9 @@ func (s *Store) userIn(loaded *sessiondb.Session) string {
 	return decoded.user
 }
 
-// load returns a session and the user in its values. If the login predates Options.User, load binds that user first.
+// load returns a session and the user that Options.User finds in its values. The node may not have recorded that user,
+// if the login happened before the application set Options.User. In that case, load first binds the user to the
+// session, so that klatch can list and revoke the session.
 func (s *Store) load(ctx context.Context, db *sessiondb.Manager, id string) (*sessiondb.Session, string, error) {
 	loaded, err := db.Load(ctx, id, sessiondb.LoadOptions{Level: s.level})
 	if err != nil {
@@ -34,7 +36,8 @@ func (s *Store) load(ctx context.Context, db *sessiondb.Manager, id string) (*se
 	login.Change = func(latest *sessiondb.Session) error { // a login restarts the absolute timeout
 		return latest.SetTimeouts(0, timeout(db.Now(), expiryOf(latest)))
 	}
-	// A full store must not keep the user from reading or logging out. The next request tries again.
+	// Binding can fail, for example if the store is full. The user must still be able to read the session and log out,
+	// so the error is ignored. The next request tries again.
 	_, _ = db.SetUser(ctx, loaded, login)
 	loaded, err = db.Load(ctx, id, sessiondb.LoadOptions{Level: s.level})
 	if err != nil {
@@ -48,7 +51,7 @@ func (c *commit) changesUser(ctx context.Context) (bool, error) {
 	if c.store.user == nil || c.known.content != nil {
 		return c.own.user != c.known.user, nil
 	}
-	current, err := c.loadLatest(ctx) // there is no snapshot, as inside Iterate
+	current, err := c.loadLatest(ctx) // the request has not loaded the session with FindCtx, as inside Iterate
 	if err != nil {
 		return false, err
 	}
@@ -64,15 +67,18 @@ func (c *commit) loadLatest(ctx context.Context) (*sessiondb.Session, error) {
 	return current, err
 }
 
-// logOut saves a logout that keeps the token. If that is impossible, as when a thief's request has just renewed the
-// token, the session ends instead.
+// logOut saves a commit that removes the user from the values, without a new token. If that save fails, the session is
+// deleted instead, because a logout must never be lost. The save fails, for example, if a thief with a copy of the
+// cookie has just renewed the token.
 func (c *commit) logOut(ctx context.Context) error {
 	ctx = sessiondb.ForLogout(ctx)
 	err := c.setUser(ctx)
 	if err == nil {
 		return nil
 	}
-	if !sessiondb.ResponseStands(err) { // setUser has not got as far as its save, or klatch does not know the user
+	// If ResponseStands is true, the node has already deleted the session. It has not if setUser failed before its
+	// save, or if the node has no user recorded for the session.
+	if !sessiondb.ResponseStands(err) {
 		if err := c.store.DeleteCtx(ctx, c.known.token); err != nil {
 			return err
 		}
@@ -83,8 +89,8 @@ func (c *commit) logOut(ctx context.Context) error {
 	return nil
 }
 
-// setUser saves a login or logout that keeps the token. It replaces all values, because what other requests have saved
-// for one user must not reach the next.
+// setUser saves a login or logout that keeps the token. It replaces all stored values with this request's, so that a
+// value that a concurrent request has saved for the previous user does not reach the next user.
 func (c *commit) setUser(ctx context.Context) error {
 	current, err := c.loadLatest(ctx)
 	if err != nil {

@@ -23,9 +23,10 @@ function toAttributes(session, known = {}) {
 }
 
 /**
- * Returns the cookie's options as they are stored. It leaves out what changes with time alone, or every request would
- * seem to change the cookie. That is the expiry date, if it follows from originalMaxAge, and the few milliseconds by
- * which express-session lets originalMaxAge drift.
+ * Returns the cookie's options as they are stored. Two values change with time alone, and would make every request seem
+ * to change the cookie. So the expiry date is left out if it follows from originalMaxAge. And express-session lets
+ * originalMaxAge drift by a few milliseconds, so the value from `known`, the stored cookie, is used if both round up to
+ * the same second.
  */
 function cookieOptions(cookie, known) {
   const data = cookie?.toJSON?.() ?? cookie ?? {};

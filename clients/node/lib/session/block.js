@@ -24,7 +24,10 @@ class Block {
     this.#onError = onError;
   }
 
-  /** Calls `fn` under the lock, and saves. If both fail, it throws the error of `fn`, and reports the other. */
+  /**
+   * Calls `fn` under the lock, and then saves, even if `fn` has thrown. If the save fails too, this method throws the
+   * error of `fn`, and passes the save's error to `onError`.
+   */
   async run(fn) {
     this.#visit.addHolder(this);
     try {
@@ -44,8 +47,9 @@ class Block {
   }
 
   /**
-   * Takes the lock, and brings `req.session` up to date. What the request has changed before the block is kept, if that
-   * is still valid.
+   * Takes the lock, and brings `req.session` up to date. The request may have unsaved changes from before the block,
+   * which this class calls its earlier changes. If another request has changed the session meanwhile, the node decides
+   * which of the earlier changes are kept.
    */
   async #lock() {
     const visit = this.#visit;
@@ -72,8 +76,12 @@ class Block {
   }
 
   /**
-   * Reports whether a dry run's result still applies: it has seen the same version as the read `latest`, and no other
-   * code of this request has changed or saved the session since.
+   * Reports whether the result of a dry run can still be used. A dry run is a save that the node validates without
+   * writing anything. `version` is the stored session's version at the dry run, and `attributes` are the values that
+   * `req.session` had at that time. `latest` is the session as it was read under the lock.
+   *
+   * The result is usable if the dry run and `latest` have the same version, and no other code of this request has
+   * changed, saved or regenerated `req.session` during the dry run.
    */
   #stillHolds({ version, attributes }, latest) {
     if (this.#visit.pending || this.#visit.regenerated || version !== latest.version) return false;
@@ -81,9 +89,12 @@ class Block {
   }
 
   /**
-   * Gives `req.session` the values of the read `latest`. It stays the same object, because the application may hold a
-   * reference to it. The names in `keep` are earlier changes that a dry run has accepted. They keep their values from
-   * `attributes`, and are saved at the end of the block.
+   * Gives `req.session` the values of `latest`, which is the session as it was read under the lock. `req.session` stays
+   * the same object, because the application may hold a reference to it.
+   *
+   * `keep` names the attributes that the request has changed before the block, and that the node has accepted in a dry
+   * run. Those attributes keep the request's own values, which are in `attributes`, and are saved at the end of the
+   * block.
    */
   #reload(latest, { keep = [], attributes } = {}) {
     const writes = toWrites(keep, attributes);
@@ -114,7 +125,8 @@ class Block {
 
   /**
    * Saves what the request has changed before the block. With `dryRun`, the node only validates the changes, and this
-   * method returns the result. Some changes, such as a login, are saved even then, and nothing is returned.
+   * method returns the result. Some changes, such as a login, cannot be a dry run. They are really saved despite
+   * `dryRun`, and the method returns undefined.
    */
   async #saveEarlierChanges({ dryRun } = {}) {
     while (this.#visit.pending) await this.#visit.pending;
@@ -124,7 +136,8 @@ class Block {
     let validated;
     if (dryRun) this.#visit.onDryRun = (result) => (validated = result);
     const saving = this.#save();
-    this.#visit.onDryRun = undefined; // the Visit has read it by now, and other saves must not become dry runs
+    // Visit.save has already copied `onDryRun`. Unset it, or the request's other saves would become dry runs too.
+    this.#visit.onDryRun = undefined;
     try {
       await saving;
     } finally {
@@ -145,7 +158,10 @@ class Block {
     return new Promise((resolve, reject) => this.#req.session.save((error) => (error ? reject(error) : resolve())));
   }
 
-  /** Reports whether the request has unsaved changes. Those made under a lock that it has lost can never be saved. */
+  /**
+   * Reports whether the request has unsaved changes from before the block. Changes that were made under a lock that has
+   * since been lost do not count, because they can never be saved.
+   */
   #hasEarlierChanges() {
     return !this.#visit.stored.lockError && this.#hasChanges();
   }

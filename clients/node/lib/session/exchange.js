@@ -17,8 +17,8 @@ const { lifetimeOf } = require("./stored-session.js");
 // node has just confirmed that its ID is still the current one.
 const COOKIE_RENEWAL = 0.01;
 
-// Loading the session resets its idle timeout. Only a request that runs for longer than this resets it again at its
-// end.
+// Loading the session resets its idle timeout. So the timeout is reset a second time, at the end of the request, only
+// if the request has run for longer than this.
 const TOUCH_AFTER_MS = 1_000;
 
 const LATE_OVERRIDE =
@@ -36,12 +36,12 @@ class Exchange {
   #upgraded;
   #cookies;
   #began = performance.now();
-  #initialId; // the session's ID, cookie and attributes before the routes ran
+  #initialId; // the session's ID before the routes ran
   #initialCookie;
   #initialAttributes;
   #unlockedMethod; // the request's method on arrival, if it has matched no lock path
-  #savedAtStart = false; // the last save was made at the start of a streamed response
-  #renewsCookie = false; // the session cookie is due to be sent again, and a node has confirmed its ID
+  #savedAtStart = false; // the session was last saved when its streamed response began
+  #renewsCookie = false; // the session cookie is due to be sent again, and a node has confirmed that its ID is current
 
   constructor(config, { req, res, visit, upgraded }, cookies) {
     this.#config = config;
@@ -74,8 +74,8 @@ class Exchange {
   }
 
   /**
-   * Makes the response save the session and set the cookies. The request must have its session by now. Returns the
-   * result of holdResponse.
+   * Wraps the response, so that sending it saves the session and sets the cookies. `req.session` must be set by now.
+   * Returns holdResponse's `newReporter`, with which the store reports exceptions in the application's callbacks.
    */
   start() {
     const { session, sessionID } = this.#req;
@@ -126,10 +126,10 @@ class Exchange {
     return this.#commit(status, last, release);
   }
 
-  /** Makes the calls that the response is waiting for. If it throws, an error replaces the response. */
+  /** Saves, touches or destroys the session while the response waits. If it throws, an error replaces the response. */
   async #commit(status, last, release) {
     const visit = this.#visit;
-    let repeats = false; // whether this repeats a deferred save, which the route believes to have succeeded
+    let repeats = false; // whether this repeats an explicit save that has lost a race, but has reported success
     try {
       while (visit.pending) await visit.pending;
       if (!this.#destroys(last)) {
@@ -149,8 +149,8 @@ class Exchange {
     } catch (error) {
       visit.failure = error;
       const started = !visit.canSetCookie;
-      // A conflict does not abort a response that has started. The exception is a deferred save: the route was told
-      // that it had succeeded, and may have written that to the response.
+      // A conflict does not abort a response that has started, unless this was the repetition of an explicit save. The
+      // route was told that its save had succeeded, and may already have written that to the response.
       const responseStands = isDropped(error) || (started && isConflict(error) && !repeats);
       if (!responseStands) throw error;
       if (started) this.#config.onError(error, this.#req);
@@ -258,8 +258,8 @@ class Exchange {
 
   /**
    * Returns the values for Set-Cookie. Ann may have logged in on another tab while this request ran, and sending her
-   * old ID again would log her out. So the session cookie is sent only if its ID is new, a node has just confirmed it,
-   * or it has expired.
+   * old ID again would log her out. So the session cookie is sent only in three cases: its ID is new, a node has just
+   * confirmed that the ID is current, or the route has let the cookie expire.
    */
   #cookiesToSet() {
     const cookies = this.#cookies;
@@ -277,8 +277,8 @@ class Exchange {
     } else if (cookies.hasVersion && !stored.exists && !stored.replaced) {
       lines.push(cookies.deleteVersion(this.#initialCookie));
     }
-    // The old ID was rotated away, but the browser does not get the new one. Delete its cookie: for ten seconds, a node
-    // would refuse to start a session for a request that has the old ID.
+    // The session has moved to a new ID, but this response does not send that ID. So delete the browser's cookie. If
+    // the browser kept sending the old ID, the nodes would refuse to start a session for it for ten seconds.
     if (this.#visit.hasReached(Progress.ROTATED) && !setsId) lines.push(cookies.deleteId(this.#initialCookie));
     return lines;
   }

@@ -20,7 +20,7 @@ async function importSessions(config, source, sessions) {
 
   /**
    * Returns how long a session has left in the old store. Most stores extend a session without updating the date in its
-   * cookie, so that date is used only if neither the caller's list nor Redis has one.
+   * cookie. So the cookie's date is used only if neither the caller's list nor Redis has an expiry for the session.
    */
   async function secondsLeft({ id, expires }, session) {
     if (expires !== undefined) return Math.ceil((expires - Date.now()) / 1000);

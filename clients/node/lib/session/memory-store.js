@@ -37,7 +37,8 @@ class MemoryStore extends expressSession.MemoryStore {
   async logoutEverywhere(user, req) {
     const ids = await this.#idsOf(user);
     for (const id of ids) this.destroy(id);
-    // Give the caller a new session. Otherwise setting a flash message would save the old one again, with its user.
+    // Give the caller a new session. If it kept the old one, setting a flash message would save that session again,
+    // with its user.
     if (req?.session && ids.includes(req.sessionID)) this.generate(req);
   }
 

@@ -19,7 +19,7 @@ class Observer {
   session; // the session without its Proxy; the store uses it so that its own reads do not count
   reads;
   written = new Set();
-  #recent = new Set(); // written since the last call of takeWrites
+  #recent = new Set(); // the names that were assigned or deleted since the last call of takeWrites
   #shared;
 
   constructor(session, reads, shared) {
@@ -108,7 +108,7 @@ class Observer {
   defineProperty(session, name, descriptor) {
     if (isAttribute(name)) {
       if ("value" in descriptor) this.#recordWrite(name);
-      else this.#unshare(name); // as in Object.freeze, after which the value could not be replaced with a copy
+      else this.#unshare(name); // Object.freeze gets here; copy the value now, because it cannot be replaced later
     }
     return Reflect.defineProperty(session, name, descriptor);
   }
@@ -135,8 +135,9 @@ class Observer {
 }
 
 /**
- * Returns a Proxy that records the accesses to a session. `shared` is the snapshot's attributes, whose objects the
- * session may contain. Each is copied only when the application first reads it, because most requests read few.
+ * Returns a Proxy that records the accesses to a session. `shared` is the snapshot's attributes. The session may
+ * contain the same objects as the snapshot, and the application must not change the snapshot. So each object is copied,
+ * but only when the application first reads it, because most requests read few attributes.
  */
 function observe(session, reads, shared = {}) {
   return new Proxy(session, new Observer(session, reads, shared));

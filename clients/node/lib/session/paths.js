@@ -15,7 +15,8 @@ const MAX_ROUTE_LENGTH = 200;
  *
  * No visitor may avoid a lock by requesting `/CART` or `/%63art` in place of `/cart`. So `lockPaths` match every
  * spelling that Express may route to the same handler, whereas `noLockPaths` match only as a browser spells them.
- * Likewise, method-override gives a request two methods. It is locked if either matches, and exempt only if both do.
+ * Likewise, method-override gives a request two methods, the original and the new one. The request is locked if either
+ * method matches `lockPaths`, and exempt only if both match `noLockPaths`.
  */
 function lockMatcher(lockPaths, noLockPaths) {
   const normalize = (path) => `${querystring.unescape(path)}/`.toLowerCase().replace(/\/+/g, "/");
@@ -66,7 +67,8 @@ function describeRequest(req) {
 
 /**
  * Returns the route's pattern, such as `/cart/:id`, or else the request's path. For a route in a mounted router, the
- * first part is always from the path, because Express does not keep the pattern at which a router is mounted.
+ * router's prefix is taken from the request's path, because Express does not keep the pattern at which a router is
+ * mounted.
  */
 function routeOf(req) {
   const pattern = req.route?.path;

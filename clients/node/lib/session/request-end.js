@@ -2,16 +2,18 @@
 
 const { Socket } = require("node:net");
 
-// After a double click, the browser closes the first request's connection, while its handler still runs. The second
-// request waits 13 seconds for the lock. This time is longer, so that the two never run together.
+// How long a request keeps its lock after its connection has closed. After a double click, the browser closes the first
+// request's connection, while that handler still runs. The second request waits 13 seconds for the lock. This time is
+// longer, so that the second request gives up before the first loses its lock.
 const CLOSED_GRACE_MS = 30_000;
 
 /**
  * Calls `onEnd` when a request has ended, so that its lock can be released, even if it never calls `res.end`.
  *
- * If the browser disconnects, the handler may still be charging a card, so the request has not ended. The exception is
- * a handler that is only piping the response. But a handler may also return without ending its response, which Express
- * cannot see. So `onOverdue` is called 30 seconds after the disconnect.
+ * A disconnect of the browser does not end the request, because the handler may still be charging a card. It does end a
+ * request whose handler is only piping a stream to the response. After a disconnect, a handler may also return without
+ * ending its response, and Express cannot see that. So if the request has not ended 30 seconds after the disconnect,
+ * `onOverdue` is called.
  *
  * `isCaller` reports whether the running code belongs to this request.
  */
@@ -33,7 +35,7 @@ function watchRequest(req, res, { isCaller, onEnd, onOverdue }) {
 
   function onClose() {
     closed = true;
-    // A pipeline from a generator or a web stream emits no "pipe" event. Its listener for "drain" gives it away.
+    // A pipeline from a generator or a web stream emits no "pipe" event, so recognize it by its listener for "drain".
     const piping = source ? !source.readableEnded : res.listenerCount("drain") > 0;
     if (piping || res.writableEnded) end();
     else grace ??= setTimeout(onOverdue, CLOSED_GRACE_MS).unref();

@@ -4,7 +4,8 @@ const { STATUS_CODES } = require("node:http");
 const { KlatchError } = require("../client/errors.js");
 const { guard } = require("./callbacks.js");
 
-// The compression middleware adds `flush`. If that overtook a held write, the write would stay in the compressor.
+// The compression middleware adds `flush`, which must be queued with the writes while the response waits for a save. If
+// `flush` ran ahead of a queued write, that write's data would stay in the compressor.
 const OUTPUT_METHODS = ["writeHead", "flushHeaders", "write", "flush", "end"];
 
 const HEADER_METHODS = ["writeHead", "setHeader", "appendHeader", "removeHeader"];
@@ -17,45 +18,48 @@ const HEADERS_SENT = Object.getOwnPropertyDescriptors({
   removeHeader: refuseHeader,
 });
 
-// The headers that an error must not inherit from the response that it replaces. Others, such as those of CORS, stay.
+// The headers that are removed when an error page replaces the route's response. All other headers, such as the CORS
+// headers, stay.
 const CONTENT_HEADER = /^(content-(?!security)|transfer-encoding|location|set-cookie|etag|last-modified|expires)/;
 
 const EVENT_STREAM = /^text\/event-stream\s*(;|$)/i;
 const ATTACHMENT = /^attachment\s*(;|$)/i;
 
-// While the response is held, `write` returns false only from this many bytes on. A route that gets false waits for
-// "drain". From this size on, the real stream also returns false when it gets the held writes, and so emits "drain"
-// later. Emitting it here would not be enough, because middleware such as compression moves the listeners to its own
-// stream.
+// While the response waits for a save, its writes are queued, and `write` returns false once this many bytes are in the
+// queue. A route that gets false waits for "drain". This size is large enough to fill the real stream's buffer when the
+// queued writes are passed on, so that the real stream emits "drain" later. Emitting "drain" on the response would not
+// be enough, because middleware such as compression moves the listeners to its own stream.
 const HIGH_WATER_MARK = 64 * 1024;
 
-// After a failed save, the route's output is discarded, and the error handlers respond when the route has ended it.
-// These limit how long they wait for that, and how much the route may write without backpressure.
+// After a failed save, the route's output is discarded, and the error handlers respond once the route has called `end`.
+// DISCARD_MS limits the wait for that call. DISCARD_LENGTH limits how many bytes the route may write meanwhile before
+// `write` returns false.
 const DISCARD_MS = 1_000;
 const DISCARD_LENGTH = 16 * 1024 * 1024;
 
 /**
- * Lets the session be saved before the browser gets the response. It calls `prepare({ status, last, longLived })`
- * before the response starts, and again before it ends (`last`). `longLived` marks an event stream or a download. If
- * `prepare` returns a promise, the response is held: the route's writes are queued until that promise settles.
+ * Wraps the response's output methods, so that the session can be saved before the browser gets the response. The
+ * wrappers call `prepare({ status, last, longLived })` before the response starts, and again before it ends (`last`).
+ * `longLived` marks an event stream or a download. If `prepare` returns a promise, the response is held: the route's
+ * writes are queued until that promise settles.
  *
  * If the promise is rejected, the route's output is discarded, and the application's error handlers respond once the
- * route has ended it. If the route keeps writing, the browser gets a plain error instead. A response that has already
- * started is aborted.
+ * route has called `end`. If the route has not called `end` within a second, the browser gets a plain error instead. A
+ * response that has already started is aborted.
  *
- * Returns the function `newReporter`. The store calls that whenever the application passes it a callback, and gets a
- * function for that callback's exception. The exception goes to the error handlers, or to `onError` if it is too late
- * for them.
+ * Returns the function `newReporter`. The store calls it whenever the application passes a callback to the store, as in
+ * `req.session.save(callback)`. `newReporter` returns the function to call if that callback throws. That function
+ * passes the exception to Express's error handlers, or to `onError` if they can no longer respond.
  */
 function holdResponse(res, prepare, onError) {
   const original = {};
   let started = false;
-  let ended = false; // the application has called `end`, which may be held
-  let handovers = 0; // how often the error handlers have been given the response
-  let held = null; // the queued calls, while the response is held
+  let ended = false; // the application has called `end`, though that call may still be queued
+  let handovers = 0; // how often an error has been passed to Express's error handlers
+  let held = null; // the queued calls of `write`, `end` and so on, while the response waits for a save
   let heldLength = 0;
   let failure = null;
-  let onEnd = null; // set while the route's output is discarded
+  let onEnd = null; // called at the route's `end`; set only while the route's output is discarded after a failed save
   let source;
   res.on("pipe", (stream) => (source = stream));
 
@@ -72,8 +76,9 @@ function holdResponse(res, prepare, onError) {
   function newReporter() {
     const handoversAtCall = handovers;
     return (exception) => {
-      // If the error handlers have got the response since the store was called, they may still be writing it. They must
-      // not run a second time.
+      // Suppose that a route calls `save(callback)`, and another error reaches Express's error handlers before the
+      // callback runs. They may still be writing their error page when the callback throws, and must not run a second
+      // time. So the exception goes to onError, as it does if the response has ended or is being discarded.
       if (ended || onEnd || res.writableEnded || handovers !== handoversAtCall) onError(exception);
       else if (res.req?.next) handOver(exception);
       else fail(exception, false);
@@ -89,8 +94,8 @@ function holdResponse(res, prepare, onError) {
 
   function intercept(method, args) {
     if (method === "end") ended = true;
-    // Node's own flushHeaders would call writeHead, but only after the hold. Call it now, because later middleware,
-    // such as compression, must see writeHead before the first write.
+    // Node's own flushHeaders calls writeHead, but may be delayed until the session is saved. So call writeHead now,
+    // because later middleware, such as compression, must see writeHead before the first write.
     if (method === "flushHeaders" && !started && !res.headersSent) res.writeHead(res.statusCode);
     if (failure) {
       if (typeof args.at(-1) === "function") process.nextTick(guard(args.at(-1), onError), failure);
@@ -143,8 +148,8 @@ function holdResponse(res, prepare, onError) {
   }
 
   /**
-   * Discards the route's output for up to a second, and reports whether the route has ended it. An error page that was
-   * sent earlier would be mixed with the route's remaining writes.
+   * Discards the route's output for up to a second, and reports whether the route has called `end` in that time. The
+   * error page must wait for that call, or it would be mixed with the route's remaining writes.
    */
   async function discard(calls) {
     let timer;
@@ -175,8 +180,8 @@ function holdResponse(res, prepare, onError) {
         if (CONTENT_HEADER.test(name)) res.removeHeader(name);
       }
       if (complete && res.req?.next) {
-        // Bypass later middleware, such as compression. It has seen the route end the response, and would drop the
-        // error page.
+        // Remove the wrappers that later middleware, such as compression, has put on the response. That middleware has
+        // seen the route end the response, and would drop the error page.
         Object.assign(res, original);
         res.status(status).set(headers);
         return handOver(error);
@@ -191,9 +196,10 @@ function holdResponse(res, prepare, onError) {
 }
 
 /**
- * Ignores a route's response if the error handlers have already sent theirs. Suppose that a route calls `save` with a
- * callback that throws, and meanwhile responds from a database's callback. Setting its headers would throw there, where
- * nothing catches the exception, and the process would end.
+ * Makes the response ignore a route that responds after the error handlers have sent their page. Suppose that a route
+ * calls `save` with a callback, and also starts a database query. The callback throws, so the error handlers respond.
+ * The query's callback then responds too. Setting its headers would throw, nothing would catch that exception, and the
+ * process would end.
  */
 function ignoreSecondResponse(res, onError) {
   for (const name of HEADER_METHODS) {
@@ -221,8 +227,9 @@ function flattenHeaders(headers) {
 }
 
 /**
- * Makes a held response behave as if its headers had been sent, until the returned function is called. Otherwise a
- * route that responds twice, or calls `next` after responding, would change the headers of its first response.
+ * Makes a response that waits for a save behave as if its headers had been sent, until the returned function is called.
+ * Without this, a route that responds twice, or calls `next` after responding, would change the headers of its first
+ * response.
  */
 function sealHeaders(res) {
   const { statusCode } = res;
@@ -243,8 +250,9 @@ function refuseHeader() {
 }
 
 /**
- * Makes V8 keep the response's properties in a dictionary. Express has replaced its prototype, after which each added
- * property, such as the wrappers above, would create a new hidden class. That took an eighth of a request's CPU.
+ * Makes V8 keep the response's properties in a dictionary, by deleting one and adding it again. Express has replaced
+ * the response's prototype. After that, each added property, such as a wrapper of holdResponse, would create a new
+ * hidden class, which took an eighth of a request's CPU time.
  */
 function useDictionaryMode(res) {
   const { sendDate } = res;

@@ -20,13 +20,13 @@ const ResponseState = Object.freeze({
 });
 
 /**
- * How far the request has got with saving. It only moves forward, and each state implies the earlier ones.
+ * What the request's saves have achieved so far. The state only moves forward, and each implies the earlier ones.
  *
  *     NONE ──▶ ATTEMPTED ──▶ WRITTEN ──▶ ROTATED
  */
 const Progress = Object.freeze({
   NONE: 0,
-  // A save has begun, so the option `resave` needs no other. It may have failed, or found nothing to write.
+  // A save has begun, though it may have failed, or found nothing to write. The option `resave` causes no second save.
   ATTEMPTED: 1,
   // A node has accepted a write, so the browser's version cookie is out of date.
   WRITTEN: 2,
@@ -35,20 +35,22 @@ const Progress = Object.freeze({
 });
 
 /**
- * Who the visitor is. That decides whether a reload is sent with the proof of the request's earlier read, from which
- * the node sees that both come from one request. It only moves forward.
+ * Who the visitor is. This state decides whether a reload carries the Klatch-Proof of the request's earlier read. The
+ * proof shows the node that the reload and the earlier read belong to one request. The state only moves forward.
  *
  *     GUEST ──▶ NEW ──▶ USER
  *       └────────────────▲
  */
 const Visitor = Object.freeze({
-  // The request has read no user, so a reload needs no proof.
+  // The request has read no user, so a reload needs no Klatch-Proof.
   GUEST: 0,
-  // The request is creating the visitor's session. Until the response has sent the cookie, a reload needs the proof.
-  // Otherwise the node would think that the visitor has returned, and keep a crawler's session for its full lifetime.
+  // The request is creating the visitor's session. Until the response has sent the cookie, a reload needs the
+  // Klatch-Proof of the creation. The node would take a read without it for the visitor's return, and keep a crawler's
+  // session for its full lifetime.
   NEW: 1,
-  // The request has read a user, and may still have him in `req.user`. Every reload needs the proof. Otherwise the
-  // request could reload after another has logged the user out, and then log him in again.
+  // The request has read a user, and may still have him in `req.user`. Every reload needs the Klatch-Proof of the
+  // earlier read. Suppose that another request logs the user out, and this one then reloads and logs him in again.
+  // Without the proof, the node would not know that this request had read the user, and would let it undo the logout.
   USER: 2,
 });
 

@@ -36,10 +36,12 @@ class WebRequest {
   res; // undefined for a handshake that has no real response
   visit;
   upgraded = false; // the request has become a WebSocket, so its response never ends
-  newReporter; // the result of holdResponse, once the store has wrapped the response
-  turns; // the queue of the request's locked blocks, once it has called withLock
-  earlySave; // the promise of the save that #saveEarly has made in place of express-session's
-  savingEarly = false; // that save is in flight
+  // The result of holdResponse, once the store has wrapped the response. Calling it gives a function that reports an
+  // exception from one of the application's callbacks.
+  newReporter;
+  turns; // makes the request's locked blocks run one at a time; set at its first call of withLock
+  earlySave; // the promise of the save that #saveEarly has made before the response; `touch` returns its result
+  savingEarly = false; // a save by #saveEarly is in flight
 
   constructor(req, res, visit, turns) {
     this.req = req;
@@ -68,7 +70,10 @@ class MethodWrapper {
   }
 }
 
-/** Where a session object came from: its ID, its Visit, and the read, if any, that has loaded it. */
+/**
+ * Where a session object came from: its ID, the Visit that handles its saves, and the StoredSession from which it was
+ * loaded. A new session has no StoredSession.
+ */
 class Origin {
   constructor(id, visit, stored) {
     this.id = id;
@@ -81,7 +86,8 @@ class Origin {
  * An express-session store that keeps sessions in klatch. ../index.d.ts documents its options and methods.
  *
  * express-session passes a store only IDs and session objects, but a node must know which request is saving, and what
- * that request has read. So this class finds the Visit of the request behind each call, and passes the call to it.
+ * that request has read. A Visit has that information for one request. So for each call, this class finds the calling
+ * request, and passes the call to that request's Visit.
  */
 class KlatchStore extends expressSession.Store {
   #client;
@@ -92,8 +98,8 @@ class KlatchStore extends expressSession.Store {
   #origins = new HiddenProperty(); // the Origin of each session object
   #requests = new HiddenProperty(); // the WebRequest of each `req`
   #caller; // the WebRequest whose `req.sessionStore` is being called; set only until that call returns
-  // The WebRequest of the running code, for calls that do not come through `req.sessionStore`. It is only a fallback,
-  // because a callback from a connection pool can run in another request's context, or in none.
+  // The WebRequest of the running code, for calls that do not come through `req.sessionStore`. It is used only if
+  // #caller is unset, because a callback from a connection pool can run in another request's context, or in none.
   #context = new AsyncLocalStorage();
 
   constructor({
@@ -137,8 +143,8 @@ class KlatchStore extends expressSession.Store {
       // A real response has `destroyed` in HTTP/1, and `stream` in HTTP/2. The fake one of a handshake has neither.
       const isRealResponse = "destroyed" in res || "stream" in res;
       const request = new WebRequest(req, isRealResponse ? res : undefined, visit);
-      // A WebSocket takes no lock. Any visitor can send an Upgrade header, so that must not decide. Node.js sets
-      // req.upgrade only if it has really handed the connection to a WebSocket server.
+      // A WebSocket takes no lock. So do not recognize one by its Upgrade header, which any visitor could send to avoid
+      // the lock. Node.js sets req.upgrade only if it has really handed the connection to a WebSocket server.
       request.upgraded = Boolean(req.upgrade) && req.method === "GET";
       if (isRealResponse) return this.#serve(config, request, cookies, next);
       this.#serveHandshake(stock, request, res, next);
@@ -147,8 +153,8 @@ class KlatchStore extends expressSession.Store {
 
   /**
    * Gives a WebSocket's handshake its session. Socket.IO and similar servers pass a fake response, with just enough
-   * methods for express-session. It can neither be delayed for a save nor release a lock, so express-session's own
-   * middleware (`stock`) loads the session.
+   * methods for express-session. Such a response cannot be delayed for a save, and has no end at which to release a
+   * lock. So express-session's own middleware (`stock`) loads the session.
    */
   #serveHandshake(stock, request, fakeResponse, next) {
     const { req, visit } = request;
@@ -344,11 +350,12 @@ class KlatchStore extends expressSession.Store {
     const peek = () => visit.peek(id, unlessEnded(res));
     // `turns` exists once the request has called withLock.
     let stored = request.turns ? undefined : await peek();
-    // A socket's next message may reload the session while an earlier message is in a locked block, which would discard
-    // the block's changes. So the reload waits for its turn. If the first block began during the read above, it reads
-    // again.
+    // A socket's next message may reload the session while an earlier message is in a locked block. That reload would
+    // discard the block's changes, so it waits until the block has ended. If the request's first block began during the
+    // read above, the session is read again here.
     if (request.turns) stored = await this.#turnsOf(request).take(peek);
-    // A reload would discard the changes of a deferred save, and the response would report success without them.
+    // An explicit save has lost a race, but has reported success, and is to be repeated before the response. A reload
+    // would discard its changes, and the response would report success without them. So fail the reload.
     if (visit.deferred && id === req.sessionID && !res.writableEnded) throw visit.deferred;
     if (!stored.exists) return null;
     const data = stored.toSession();
@@ -365,12 +372,14 @@ class KlatchStore extends expressSession.Store {
     // After a refused save, express-session saves again when the error page ends. That would only fail again.
     const wasRefused = !visit.reads && (visit.failure?.status === 409 || isLostRace(visit.failure));
     if (wasRefused && this.#caller?.res?.statusCode >= 400 && visit.hasFailed(session)) return;
-    // No response waits for a detached save. express-ws never ends its responses, but marks their requests with `ws`.
+    // A save is detached if no response waits for it, as on a WebSocket. express-ws never ends its responses, but marks
+    // their requests with `ws`.
     const detached = !res || res.writableEnded || upgraded || Boolean(req.ws);
     const isCurrent = !detached && session === req.session;
     if (isCurrent && visit.continueAsGuest(req, !res.headersSent)) return visit.save(req.sessionID, req.session);
-    // A lost race can be deferred only if the store will repeat the save before the response. That needs a response
-    // that the store has wrapped. A route that accepts a WebSocket itself never sends its response.
+    // If a deferrable save loses a race, it reports success, and the store repeats it just before the response. So the
+    // store must have wrapped the response, and the response must still be to come. A route that accepts a WebSocket
+    // itself never sends its response.
     const deferrable = isCurrent && !visit.status && Boolean(newReporter) && !asksForWebSocket(req);
     try {
       await visit.save(id, session, stored, { detached, deferrable });
@@ -403,14 +412,15 @@ class KlatchStore extends expressSession.Store {
 
   /** Returns the WebRequest of the request or socket that is calling, if any, even if its response has ended. */
   #callbackOwner() {
-    // express-session's `store.load` makes up a request object, which has no headers. That is not the real caller.
+    // express-session's `store.load` makes up a request object, which has no headers. In that case, take the real
+    // caller from the asynchronous context.
     const req = this.#caller?.req?.headers ? this.#caller.req : this.#context.getStore()?.req;
     return this.#requests.get(req);
   }
 
   /**
-   * Returns the function to call if one of the request's callbacks throws. It passes the exception to Express's error
-   * handlers, or to onError on a socket, which has none.
+   * Returns the function to call if one of the request's callbacks throws. That function passes the exception to
+   * Express's error handlers. A socket has no error handlers, so its exceptions go to onError.
    */
   #newReporter(request) {
     if (!request) return undefined;
@@ -422,8 +432,9 @@ class KlatchStore extends expressSession.Store {
   #logException = (exception) => this.#client.logger.warn(`klatch: a callback has thrown ${inspect(exception)}`);
 
   /**
-   * If `id` names the calling request's session, ends it through that request's Visit, and returns the promise. The
-   * node then knows whose logout it was, and lets that request log in again. Otherwise it returns undefined.
+   * If `id` names the calling request's own session, ends the session through that request's Visit, and returns the
+   * promise. The call then carries the request's Klatch-Proof. From that, the node knows which request has logged out,
+   * and lets that request log in again. For any other `id`, this method does nothing, and returns undefined.
    */
   #destroyOwn(id) {
     const { req, visit } = this.#currentRequest() ?? {};
@@ -447,13 +458,13 @@ class KlatchStore extends expressSession.Store {
   }
 
   /**
-   * For plain `session({ store })`: delays the response until the request's calls to the store have ended, and until
-   * the old ID of a `regenerate` has ended too. Applications often redirect without waiting for `save`. That works on
-   * Redis, where one connection keeps the commands in order, but here the browser's next request could overtake the
-   * save.
+   * For plain `session({ store })`: delays the response until the request's calls to the store have ended. After a
+   * `regenerate`, the response also waits until the old session has been ended. Applications often redirect without
+   * waiting for `save`. That works on Redis, where one connection keeps the commands in order, but here the browser's
+   * next request could overtake the save.
    *
-   * It also saves the session's changes before the response starts, whereas express-session would do so afterwards.
-   * Otherwise a logout that loses a race would already have been reported as a success.
+   * It also saves the session's changes before the response starts. express-session would save them afterwards, so a
+   * logout that loses a race would already have been reported as a success.
    */
   #saveBeforeResponse(request) {
     const { req, res, visit } = request;
@@ -481,8 +492,9 @@ class KlatchStore extends expressSession.Store {
       if (visit.settled && !visit.regenerated && !mustSave(!started && status < 400)) return null;
       return save(status, last, started);
     }
-    // After a lost race, the cookie could overwrite that of a concurrent login, or name a session that was never
-    // stored. express-session sets none for a request without an ID.
+    // If the request has lost a race, its session cookie could overwrite the cookie of a concurrent login, or name a
+    // session that was never stored. So hide the ID from express-session, which sets no cookie for a request without an
+    // ID.
     substituteInWriteHead(req, res, "sessionID", (id) => {
       const { stored, deferred, failure } = visit;
       const hasLost = deferred || isLostRace(failure) || stored.conflicted || stored.replaced;
@@ -495,8 +507,9 @@ class KlatchStore extends expressSession.Store {
    * Saves before the response starts, in place of the save that express-session would make afterwards. It throws only
    * for a lost race that fails the request.
    *
-   * express-session then finds the session saved, and calls `touch`. That makes no call, but returns the result of this
-   * save (`earlySave`). So express-session reports any other error, such as an outage, as it does with any store.
+   * Any other error, such as an outage, is left for express-session to report, as with any store. express-session finds
+   * the session already saved, and calls the store's `touch`. Instead of calling a node, `touch` returns the result of
+   * this save, which is in `request.earlySave`.
    */
   async #saveEarly(request, status, last) {
     const { req, visit } = request;
@@ -506,7 +519,8 @@ class KlatchStore extends expressSession.Store {
     const result = new Promise((resolve, reject) => req.session.save((error) => (error ? reject(error) : resolve())));
     try {
       await result;
-      // A stream may run for long, so the `touch` at its end must really reset the idle timeout.
+      // Let `touch` skip its call only if the response ends now. A stream may run for long, so the `touch` at its end
+      // must really reset the idle timeout.
       if (last) request.earlySave = result;
     } catch (error) {
       if (!isLostRace(error)) request.earlySave = result;
@@ -541,8 +555,9 @@ class KlatchStore extends expressSession.Store {
   }
 
   /**
-   * Returns the WebRequest of the request that is calling, if any. The asynchronous context counts only until that
-   * request's response has ended, because a connection pool can run other requests' callbacks in it long afterwards.
+   * Returns the WebRequest of the request that is calling, if any. A request that is found only through the
+   * asynchronous context is ignored once its response has ended. A connection pool can keep that context long
+   * afterwards, and run other requests' callbacks in it.
    */
   #currentRequest() {
     const request = this.#context.getStore();
@@ -570,7 +585,10 @@ class KlatchStore extends expressSession.Store {
     return (this.#requests.get(req) ?? this.#origins.get(req?.session))?.visit;
   }
 
-  /** Returns the queue in which a block or a reload waits: that of the enclosing block, or else the request's. */
+  /**
+   * Returns the queue in which a locked block or a reload waits for its turn. Code that runs inside a locked block uses
+   * that block's own queue, so that it does not wait for the block itself. All other code uses the request's queue.
+   */
   #turnsOf(request) {
     const current = this.#context.getStore();
     return current?.req === request.req ? current.turns : request.turns;
@@ -578,7 +596,8 @@ class KlatchStore extends expressSession.Store {
 
   /**
    * Returns a Visit for a call such as `store.set(id, data)`, which is not about the caller's `req.session` object. If
-   * the calling request holds that session's lock, the Visit borrows it, or the call would wait for its own request.
+   * the calling request holds the lock of the session `id`, the new Visit shares that lock. Without the lock's token,
+   * the call would wait for its own request to release the lock.
    */
   #directVisit(id) {
     const stored = this.#currentRequest()?.visit?.stored;
@@ -610,8 +629,8 @@ function asksForWebSocket(req) {
 }
 
 /**
- * Recognizes a session of @fastify/session. Its version 11.1 accepts this store, but hides which read a save follows.
- * Its saves could not be validated, and could undo a logout, so they are refused.
+ * Recognizes a session of @fastify/session. Version 11.1 of that package accepts this store, but the store cannot tell
+ * from which read a saved session came. So its saves could not be validated, and could undo a logout. They are refused.
  */
 function isFastifySession(session) {
   return typeof session?.isModified === "function" && "encryptedSessionId" in session;

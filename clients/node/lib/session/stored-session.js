@@ -36,8 +36,8 @@ class Snapshot {
 
 /** A session in klatch, as one request last read or wrote it. Its methods are the calls of the HTTP API. */
 class StoredSession {
-  // express-session's ID. It is kept after the session has ended, and sent with a later login. From that, the node sees
-  // whether the login would undo a logout.
+  // express-session's ID. It stays set after the session has ended, because a later login in this request sends it to
+  // the node. The node needs the old ID to check whether that login would undo a logout.
   id;
   publicId;
   version;
@@ -45,18 +45,20 @@ class StoredSession {
   user = "";
   idle; // the timeout in seconds
   expires; // the cookie's expiry time as it was loaded or last saved, to notice if the application changes it
-  attributes = {}; // as this request last read or sent them, even if the node has dropped that save
-  unsaved = new Set(); // the attributes that the request has written, until a save of them succeeds
+  attributes = {}; // the session's values as this request last read or sent them, even if the node dropped that save
+  unsaved = new Set(); // the names of the attributes that the request has written, but not yet saved successfully
   conflicted = false; // the last save was dropped or refused
   lockError; // set once the lock is lost; all later saves from this snapshot fail with it
   replaced = false; // a concurrent login has given the browser a newer cookie
-  #state = "missing"; // "stored" once a read or write has succeeded; "ended" once this request has ended the session
+  // "missing" at first, "stored" once a read or write has succeeded, and "ended" once this request has ended the
+  // session.
+  #state = "missing";
   #client;
   #lastAccess;
   #snapshot;
   #lock = {}; // the lock's `token`, its timers `renewal` and `limit`, and an `error` once it is lost
-  // The last write has timed out waiting for another request's lock. The next one fails at once if the session is still
-  // locked, so that the visitor does not wait twice.
+  // Whether the last write has timed out waiting for another request's lock. If so, the next write fails at once if the
+  // session is still locked, so that the visitor does not wait twice.
   #lockedOut = false;
 
   constructor(client, id, version) {
@@ -78,7 +80,10 @@ class StoredSession {
     return Boolean(this.#lock.token);
   }
 
-  /** Returns an empty StoredSession for a reload by the same request. If `id` is the same, the two share the lock. */
+  /**
+   * Returns an empty StoredSession for a reload by the same request. If `id` is this session's ID, the new object
+   * shares this one's lock.
+   */
   fork(id) {
     if (id !== this.id) return new StoredSession(this.#client, id);
     const fork = new StoredSession(this.#client, this.id, this.version);
@@ -86,7 +91,10 @@ class StoredSession {
     return fork;
   }
 
-  /** Reports whether a later read has the same user and attributes as this snapshot, so nobody has changed them. */
+  /**
+   * Reports whether a later read of the session has the same user and attributes as this request's snapshot. If so, no
+   * other request has changed them.
+   */
   hasSnapshot({ user, attributes }) {
     return user === this.user && changedNames(this.#snapshot.attributes, attributes).length === 0;
   }
@@ -103,7 +111,8 @@ class StoredSession {
     const cookie = { originalMaxAge: null, expires: null, ...this.attributes.cookie };
     if (Number.isFinite(cookie.originalMaxAge)) {
       const left = issuedAt + cookie.originalMaxAge - Date.now();
-      // Stay below the full lifetime, so that `touch` changes the date even within the same millisecond.
+      // Report at least a millisecond less than the full lifetime. `req.session.touch` resets the cookie to the full
+      // lifetime, and must change the expiry date even if it runs within the same millisecond.
       const limit = cookie.originalMaxAge - 1;
       this.expires = Date.now() + Math.trunc(Math.min(left > 0 ? left : this.#timeLeft(), limit));
       cookie.expires = new Date(this.expires).toJSON();
@@ -133,8 +142,9 @@ class StoredSession {
   async lock(onError) {
     const ttl = `${LOCK_TTL_MS}ms`;
     const response = await this.#find("POST", "/v1/session/lock", { body: { ttl } });
-    // The session has ended, or a login has replaced its ID. Do not fall back on reading it: for ten seconds, a visitor
-    // could then run a locked path without the lock, and spend the same credit any number of times.
+    // The session has ended, or a login has replaced its ID. Do not fall back on a read without the lock. A replaced ID
+    // can still read its old state for ten seconds. So a visitor could log in, call a locked path with his old cookie,
+    // and spend the same credit any number of times.
     if (!response) return;
     this.#load(response.proof, response.body.session);
     this.#lock.token = response.body.token;
@@ -145,7 +155,7 @@ class StoredSession {
     this.#lock.limit = setTimeout(() => this.loseLock(HELD_TOO_LONG, onError), MAX_LOCK_MS).unref();
   }
 
-  /** Releases the lock, if any, of a request that may still be running. Its later saves fail. */
+  /** Releases the lock, if any, although the request may still be running. The request's later saves fail. */
   loseLock(reason, onError) {
     if (!this.hasLock || this.#lock.error) return;
     this.#releaseLock();
@@ -177,8 +187,9 @@ class StoredSession {
   /**
    * Creates a session under `id`. It fails with `session-exists` if that ID is in use, or has recently ended.
    *
-   * If this instance has the ID from the browser's old cookie, the call also fails if a login has just replaced that
-   * ID. The node then decides from `report`, as in `save`, whether the page is still served.
+   * `this.id` may be the ID from the browser's old cookie. If a login has just replaced that old ID, the call fails
+   * too. The node then decides from the request's method and status, which are in `report`, whether the page is still
+   * served.
    */
   async create(id, attributes, fields, { report, ...query } = {}) {
     const body = { ...fields, attributes, ...credential(id).field };
@@ -195,7 +206,10 @@ class StoredSession {
     this.#advance(await this.#writeChecked("/v1/session/save", this.id, attributes, change, report, query));
   }
 
-  /** Saves a change that removes the user. If another request is in the way, the node ends the session instead. */
+  /**
+   * Saves a change that removes the user. If the node cannot save it at once, for example because another request holds
+   * the lock, the node ends the session instead.
+   */
   async unbind(attributes, change, report, query) {
     try {
       await this.save(attributes, { ...change, user: "" }, report, query);
@@ -277,7 +291,8 @@ class StoredSession {
 
   /**
    * Sends a write that the node validates. The first call has only the snapshot's version, which is enough unless
-   * another request has saved meanwhile. In that case, a second call sends the whole snapshot, and what was read.
+   * another request has saved meanwhile. If the node reports such a save (`snapshot-outdated`), a second call sends the
+   * whole snapshot, and the names that this request has read.
    */
   async #writeChecked(path, id, attributes, body, { request, ...report }, query) {
     const write = (snapshot) => this.#write(path, id, attributes, { ...body, snapshot }, query);
@@ -317,8 +332,9 @@ class StoredSession {
     this.#lockedOut = false;
     if (query.release) this.#forgetLock();
     if (response.body.outcome === "dropped") idle = undefined;
-    // Remember the attributes and the timeout as this request has sent them, and not as the node has merged them.
-    // Otherwise the next save would take another request's change for a difference, and undo it.
+    // Remember the attributes and the timeout as this request has sent them, and not as the node has merged them. The
+    // next save sends whatever differs between these values and `req.session`. `req.session` lacks other requests'
+    // changes, so a comparison with the merged values would undo those changes.
     this.#remember(response.proof, { ...response.body, attributes, idleSeconds: idle ?? this.idle });
     this.id = id;
     return response.body;
@@ -383,10 +399,11 @@ function writeHeaders(firstVisit) {
 }
 
 /**
- * Returns the header that names a session in a call, and the body's field that names a new one.
+ * Returns the header that names a session in a call, and the body's field that names a new session.
  *
- * An ID that may be guessable is sent as a weak secret, which a node keeps apart from ordinary secrets. Otherwise an
- * attacker could put a guessed ID into the unsigned cookie of another application in the same tenant.
+ * An ID that may be guessable is sent as a weak secret, which a node keeps apart from ordinary secrets. Express's
+ * cookie is signed, but another application in the same tenant may have an unsigned one. If the ID were an ordinary
+ * secret, an attacker could guess it, put it into that unsigned cookie, and so reach the session.
  */
 function credential(id) {
   if (RANDOM_ID.test(id)) return { header: { "Klatch-Session": id }, field: { secret: id } };

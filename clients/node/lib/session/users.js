@@ -10,8 +10,9 @@ function passportUser({ passport }) {
 }
 
 /**
- * Returns a function that finds the user's name in a session's attributes, with the option `user` (`select`). If that
- * option throws or returns no usable name, it warns, and the session is saved without a user.
+ * Returns a function that finds the user's name in a session's attributes. `select` is the store's option `user`. If
+ * `select` throws, or returns a user that is neither a number nor a string, the function warns, and the session is
+ * saved without a user.
  */
 function userFinder(select = passportUser, warn) {
   checkOption(typeof select === "function", "user must be a function");
@@ -28,7 +29,10 @@ function userFinder(select = passportUser, warn) {
   };
 }
 
-/** Returns a user's name, or its hash if the API would refuse it. Such a user can then still be logged out. */
+/**
+ * Returns a user's name, or its hash if the API would refuse the name. With the hash, such a user's sessions can still
+ * be listed and logged out.
+ */
 function userName(user) {
   checkOption(isName(user), "a user must be a number, or a string that is not empty");
   const name = String(user);

@@ -30,8 +30,10 @@ class Visit {
 
   // The session.
   stored; // the StoredSession, as the request last read or wrote it
-  reads; // which of its attributes the application has read; undefined without store.middleware
-  #ids = new Map(); // "issued" for each new ID that this request has saved, "replaced" for each that it has regenerated
+  reads; // which of the session's attributes the application has read; undefined without store.middleware
+  // Maps a session ID to "issued" if this request has saved a new session under it, or to "replaced" if this request
+  // has moved on to another ID with `regenerate`.
+  #ids = new Map();
 
   // The states. states.js has their meanings and transitions.
   response = ResponseState.STOCK;
@@ -44,14 +46,16 @@ class Visit {
   failure; // the error of the last operation, if it has failed
   deferred; // the error of an explicit save that has lost a race, but has reported success; see `save`
 
-  // Two arguments of a save. They are fields because express-session's `save` and `set` cannot pass them on.
+  // `status` and `onDryRun` are arguments of the next save. They are fields, because a save comes through
+  // express-session's `save` or `set`, which cannot pass them on.
   status; // the response's status, if the response causes the save
   onDryRun; // if set, the node only validates the save, and this function gets the result
 
-  // The lock. Its holders are the Exchange of a locked path, and each running Block. Once the last holder has left, the
-  // next write releases the lock. Without any holder so far, the Map is undefined, and no write releases the lock:
-  // this Visit may have borrowed it from the calling request.
-  #holders; // maps each holder to undefined, or to its `onError` once its time is up; see `expire`
+  // The parts of the request that need the session's lock: the Exchange of a locked path, and each running Block. Once
+  // the last of these holders has been removed, the next write releases the lock. The Map is undefined until the first
+  // holder is added. Until then, a save does not release the lock, because this Visit may only be sharing the lock of
+  // the calling request, as in `store.set(id, data)`.
+  #holders; // maps each holder to undefined, or to the holder's `onError` once `expire` has been called for it
   #locking; // a promise that resolves when `readLocked` has its response
 
   constructor(config, stored) {
@@ -73,14 +77,15 @@ class Visit {
     return !this.pending && !this.failure && !this.deferred;
   }
 
-  /** Reports whether the request has got as far as `progress` with saving. */
+  /** Reports whether the request's saving has reached or passed the given state of Progress, such as WRITTEN. */
   hasReached(progress) {
     return this.#progress >= progress;
   }
 
   /**
-   * Reads the session with the given ID, after the queued operations. `res` is the caller's response, unless that has
-   * ended or the caller is a socket. Without it, the read counts as that of a new request.
+   * Reads the session with the given ID, after the queued operations. `res` is the caller's response, or undefined if
+   * the response has ended or the caller is a socket. If `res` is undefined, the read carries no Klatch-Proof, so the
+   * node takes it for the read of a new request.
    */
   async peek(id, res) {
     await this.pending;
@@ -90,11 +95,11 @@ class Visit {
   }
 
   /**
-   * Returns the session's latest state, and first takes its lock if the request does not have it. `res` is as in
-   * `peek`.
+   * Returns the session's latest state, and first takes its lock if the request does not have it. `res` is the caller's
+   * response, or undefined if the response has ended or the caller is a socket.
    *
-   * Operations that begin meanwhile wait for this call. A save that was sent now would lack the lock's token, so the
-   * node would make it wait for its own request's lock.
+   * Operations that begin during this call wait for it. A save that was sent meanwhile would lack the lock's token, so
+   * the node would make that save wait for its own request's lock.
    */
   async readLocked(res, onError) {
     while (this.pending) await this.pending;
@@ -118,7 +123,10 @@ class Visit {
     this.#holders.set(holder, undefined);
   }
 
-  /** Removes a holder of the lock. If it was the last one, the next write releases the lock, which saves a call. */
+  /**
+   * Removes a holder of the lock, without calling a node. If no holder is left, the next write also releases the lock,
+   * so that no separate call is needed.
+   */
   removeHolder(holder) {
     this.#holders?.delete(holder);
   }
@@ -135,8 +143,9 @@ class Visit {
   }
 
   /**
-   * Takes the lock from a request on a locked path, 30 seconds after its browser has disconnected. If a save or a
-   * locked block is still running, the request loses the lock when that has ended.
+   * Takes the lock away from a request on a locked path. It is called 30 seconds after the request's browser has
+   * disconnected. If a save or a locked block is still running, the request keeps the lock until that save or block has
+   * ended.
    */
   async expire(holder, onError) {
     while (this.pending) await this.pending;
@@ -144,7 +153,10 @@ class Visit {
     this.#loseOverdueLock();
   }
 
-  /** Makes a later read, such as a reload, the request's snapshot. Unsaved changes to the earlier one are forgotten. */
+  /**
+   * Makes `stored`, the result of a later read such as a reload, the request's snapshot. Unsaved changes to the
+   * previous snapshot are forgotten.
+   */
   adopt(stored) {
     if (stored.id !== this.stored.id) this.stored.unlock();
     this.stored = stored;
@@ -153,16 +165,16 @@ class Visit {
   }
 
   /**
-   * Saves the values that `session` has at the time of this call. `stored` is the read that has loaded the session, or
-   * undefined for a new session.
+   * Saves the values that `session` has at the time of this call. `stored` is the StoredSession from which `session`
+   * was loaded, or undefined for a new session.
    *
    * A save is `detached` if no response is waiting for it, as on a WebSocket or after the response has ended. Each such
    * save counts as a request of its own.
    *
    * On Redis, `req.session.save` fails only in an outage, so applications throw its error or ignore it. If a
-   * `deferrable` save loses a race outside a lock, it therefore reports success, and keeps the error in `deferred`. The
-   * save is repeated before the response, with the response's status. From that, the node decides whether the request
-   * fails.
+   * `deferrable` save loses a race outside a lock, it therefore reports success, and keeps the error in `deferred`.
+   * This is called a deferred save. It is repeated before the response, with the response's status. From that status,
+   * the node decides whether the request fails.
    */
   async save(id, session, stored, { logoutOthers, detached, deferrable } = {}) {
     const state = this.#capture(session, stored ?? this.stored, detached);
@@ -179,7 +191,7 @@ class Visit {
       if (stored?.id !== id) stored = this.stored;
       if (detached) stored.forgetSaves();
       for (const name of written) stored.unsaved.add(name);
-      this.deferred = undefined; // this save repeats the changes of any deferred one
+      this.deferred = undefined; // this save includes the changes of any earlier save that has lost a race
       try {
         if (stored.id === id && (stored.exists || stored.ended)) await this.#update(stored, state);
         else await this.#saveUnderNewId(id, state, logoutOthers);
@@ -191,14 +203,15 @@ class Visit {
   }
 
   /**
-   * Throws the error of a deferred save if the response cannot repeat that save, because the request has since unset
-   * `req.session` or ended the session. Otherwise the lost changes would go unreported.
+   * Throws the error of a deferred save that can no longer be repeated. A deferred save has lost a race but reported
+   * success, and is normally repeated before the response. If the request has since unset `req.session` or ended the
+   * session, there is nothing left to save, and the lost changes would go unreported.
    */
   checkDeferred(session) {
     if (this.deferred && (!session || this.stored.ended)) throw this.deferred;
   }
 
-  /** Replaces the session `id` with an object that no read has returned, as in `store.set(id, { cookie })`. */
+  /** Replaces the session `id` with an object that did not come from the store, as in `store.set(id, { cookie })`. */
   async overwrite(id, session, proof) {
     this.stored.proof = proof;
     await this.#saveUnderNewId(id, this.#capture(session, this.stored));
@@ -220,9 +233,10 @@ class Visit {
   }
 
   /**
-   * Gives the request a new, empty session by calling `generate`, and ends the old one. If a save is certain to follow
-   * (`willSave`), ending the old one is left to that save. A single rotation then ends the old ID and starts the new
-   * one, so that another request's logout cannot come between the two and be missed.
+   * Gives the request a new, empty session by calling `generate`, and ends the old session. If a save is certain to
+   * follow (`willSave`), the old session is left for that save, which ends the old ID and starts the new one in a
+   * single rotation. With two separate calls, another request could log out between them, and this request's new
+   * session would survive that logout.
    */
   regenerate({ session, sessionID }, generate, willSave) {
     return this.#enqueue(async () => {
@@ -245,11 +259,12 @@ class Visit {
   }
 
   /**
-   * A route calls `logoutEverywhere`, and then sets a flash message. Its session has ended, so this method moves what
-   * it has set since then to a new session without a user. It reports whether it has done so.
+   * Suppose that a route calls `logoutEverywhere`, and then sets a flash message. The request's own session has ended,
+   * so this method moves the values that were set after the logout to a new session without a user. It reports whether
+   * it has done so.
    *
-   * It is called just before a save, and not at the logout. The route may still log the user in again with
-   * `keepSessionInfo`, which copies all values of the old session.
+   * It is called just before a save, and not at the logout. Until the save, the route may still log the user in again
+   * with `keepSessionInfo`, which needs all values of the old session in `req.session`.
    */
   continueAsGuest(req, canSetCookie) {
     const { revokedAttributes } = this.#identity;
@@ -292,7 +307,11 @@ class Visit {
     return this.response !== ResponseState.OPEN;
   }
 
-  /** Returns a StoredSession for another read by this request. `res` is as in `peek`. */
+  /**
+   * Returns a StoredSession for another read by this request, with the request's Klatch-Proof if the read needs it; see
+   * Visitor in states.js. `res` is the caller's response, or undefined if the response has ended or the caller is a
+   * socket.
+   */
   #fork(id, res) {
     const stored = this.stored.fork(id);
     if (id !== this.stored.id || !res) return stored;
@@ -302,7 +321,8 @@ class Visit {
   }
 
   /**
-   * Copies all that a save needs at the time of its call. The application may change the session while it is queued.
+   * Copies all that a save needs at the time of its call, because the application may change the session while the save
+   * waits for earlier operations.
    */
   #capture(session, stored, detached) {
     const attributes = toAttributes(session, stored.attributes);
@@ -349,7 +369,8 @@ class Visit {
     // his `otpOk` to the next user, so a save that removes or replaces the user replaces the whole session. A guest's
     // login merges like any other save.
     const change = clear || endsLogin ? { clear: true, attributes } : toWrites(names, attributes);
-    // Report that the request has read everything, so that the node counts a race if this overwrites another's changes.
+    // This save replaces the whole session. Report that the request has read every value, so that the node counts a
+    // conflict if the save overwrites another request's changes.
     if (endsLogin && stored.user) report.listed = "values";
     // The request has ended its session, and has only deleted attributes since. They are gone already.
     if (stored.ended && !change.clear && isEmpty(change.attributes)) return;
@@ -372,7 +393,10 @@ class Visit {
     this.#didWrite(stored, expires);
   }
 
-  /** Saves a session under a new ID. After a `regenerate` or a login, that is a rotation, and otherwise a creation. */
+  /**
+   * Saves a session under a new ID. After a `regenerate` or a login, the call to the node is a rotation of the old ID.
+   * In all other cases, it creates a session.
+   */
   async #saveUnderNewId(id, state, logoutOthers) {
     const { attributes, user, idle } = state;
     const { stored, regenerated } = this;
@@ -385,8 +409,9 @@ class Visit {
     if (rotates) {
       try {
         const fields = this.#rotation(state, logoutOthers);
-        // A login with `keepSessionInfo` has copied the old session, and so has read all of it. Say so, or the node
-        // would add what other requests have saved meanwhile to the logged-in session.
+        // A login with `keepSessionInfo` has copied the old session, and so has read all of it. Report that to the
+        // node. If the node did not know, it would merge what other requests have saved meanwhile into the logged-in
+        // session.
         const report = fields.clear ? state.report : { ...state.report, listed: "values" };
         await stored.rotate(id, attributes, fields, report, { confirm: this.#confirm });
         this.#reach(Progress.ROTATED);
@@ -398,8 +423,9 @@ class Visit {
         throw error;
       }
     } else {
-      // The browser's cookie names no session. If a concurrent login has just replaced it, the cookie of a new session
-      // would overwrite that login. So send the old ID too, and the node refuses the new session in that case.
+      // The browser's cookie may name no session because a login in another tab has just replaced it. The cookie of a
+      // new session would then overwrite the login's cookie. So send the old ID too. If a login has replaced that ID,
+      // the node refuses the new session.
       const sendsOldId = this.response === ResponseState.OPEN && !regenerated && !stored.exists && oldId !== id;
       await this.#create(id, state, sendsOldId ? oldId : undefined);
     }
@@ -409,9 +435,9 @@ class Visit {
   }
 
   /**
-   * Returns the fields of a rotation. If the login has copied the old session, as Passport does with `keepSessionInfo`,
-   * the rotation deletes only what the copy lacks, and the visitor's requests in flight can still save. Otherwise it
-   * clears the session, and their saves are refused.
+   * Returns the fields of a rotation. A login may have copied the old session, as Passport does with `keepSessionInfo`.
+   * Its rotation deletes only the attributes that the copy lacks, so the visitor's other requests in flight can still
+   * save. Any other rotation clears the session, so that the saves of those requests are refused.
    */
   #rotation({ attributes, user, idle, cookie }, logoutOthers) {
     if (!user) return { idle, clear: true, login: true };
@@ -429,7 +455,8 @@ class Visit {
   async #create(id, state, oldId) {
     let stored = new StoredSession(this.#config.client, oldId);
     stored.proof = this.stored.proof;
-    // The node may shorten the lifetime of a first visit's session. A `regenerate` may be a login, so it is exempt.
+    // If space is scarce, the node shortens the lifetime of a session that is marked as a first visit. A `regenerate`
+    // may be a login, so its session is not marked.
     const firstVisit = state.firstVisit && !this.regenerated;
     const options = { confirm: this.#confirm, firstVisit, report: state.report };
     try {
@@ -480,9 +507,10 @@ class Visit {
 /**
  * Returns the fields of a snapshot that say what the application has read.
  *
- * A WebSocket can keep its session for hours, and a message may rely on anything that earlier messages have read or
- * written. So each of its saves reports all of that as read. But once another request has changed any of it, every save
- * would conflict. After one conflict, the next save therefore replaces the whole session, as on Redis.
+ * A WebSocket can keep its session for hours, and a message's handler may use any value that earlier messages have read
+ * or written. So each save of a socket (`detached`) reports all those attributes as read. But once another request has
+ * changed one of them, every later save would conflict. After one conflict, the socket's next save therefore replaces
+ * the whole session, as on Redis.
  */
 function reportReads(observer, stored, detached) {
   if (!observer || (detached && stored.conflicted)) return { whole: true };

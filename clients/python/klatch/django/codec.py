@@ -67,7 +67,8 @@ class Codec(BaseCodec):
 
     def _encode_item(self, key: Any, value: Any) -> Any:
         if is_valid_name(key):
-            # Setting the user to None or False may be a logout. Leave these unsigned, so that the node can see that.
+            # An application may log out by setting its user's item to None or False. Store these two values unsigned,
+            # so that the node can recognize them.
             if value is None or value is False:
                 return value
             if self._serializer is JSONSerializer and not _looks_signed(value):

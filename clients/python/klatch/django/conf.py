@@ -107,12 +107,13 @@ def health() -> dict[str, Any]:
 
 @receiver(request_started)
 def _start(**kwargs: Any) -> None:
-    """Start the client's background threads at a worker's first request.
+    """Start the client's background threads at the first request of each server process.
 
-    Starting them while the application loads would be too early, because that process may be about to fork. A probe in
-    flight could then leave a lock of OpenSSL or libc held in the child forever.
+    Starting them while the application loads would be too early, because that process may be about to fork. If a thread
+    were probing a node during the fork, it could be holding a lock of OpenSSL or libc. The child would inherit that
+    lock without the thread, so the lock would never be released.
     """
-    if _clients.in_use:  # the middleware has been loaded, here or in the parent
+    if _clients.in_use:  # the middleware has been loaded, in this process or before it was forked
         get_client().start()
 
 

@@ -75,7 +75,7 @@ def live_rows(store: type) -> QuerySet:
 
 def _read_row(row: Any, source: db.SessionStore) -> _OldSession:
     data = source.decode(row.session_data)
-    # Django's decode returns {} for corrupt data too, so check which it is
+    # Django's decode returns {} both for an empty session and for corrupt data. Decode again to tell them apart.
     if not data:
         try:
             signing.loads(row.session_data, salt=source.key_salt, serializer=source.serializer)

@@ -27,8 +27,8 @@ from .conf import get_client, get_options
 from .request import current_request, is_on_locked_path, locks_of, origin_of
 from .store import SessionStore, UnlockedBlock, check_django
 
-# Seconds for which a view on a locked path may go on after its browser has disconnected. That is longer than the next
-# request waits for the lock.
+# Seconds for which a view on a locked path may go on after its browser has disconnected. After a double click, the
+# second request waits 13 seconds for the lock. This time is longer, so that the two views never run together.
 DISCONNECT_GRACE = 30.0
 
 _VERSION = re.compile(r"[0-9]{1,18}")
@@ -119,7 +119,8 @@ class SessionMiddleware(middleware.SessionMiddleware):
         session.in_request = True
         session.origin = origin_of(request)
         session.remote.locks = locks_of(request)
-        # Keep this for the rest of the request, even if the application replaces request.session.
+        # The application may replace request.session and then log in. That login must send the Klatch-Proof of what the
+        # original session has read, so keep the object that has the proof; see SessionStore._choose_proof.
         request._klatch_remote = session.remote
         if version := _VERSION.fullmatch(request.COOKIES.get(_version_cookie(), "")):
             session.remote.version = version[0]
@@ -167,8 +168,8 @@ class SessionMiddleware(middleware.SessionMiddleware):
         except KlatchError as error:
             response = _error_page(request, error)
             if session.remote.issued and (error.is_conflict or (session.user_name and not session.remote.user)):
-                # The save has failed, but the view has already cycled the key. Without the new cookie, the visitor
-                # would lose the session, with the cart in it.
+                # The save has failed, but the view has already cycled the key, so the browser's old cookie will stop
+                # working. Send the new cookie with the error page, or the visitor would lose the session and its cart.
                 _set_session_cookie(response, session)
         finally:
             session.status = None
@@ -189,8 +190,10 @@ class SessionMiddleware(middleware.SessionMiddleware):
 def _on_logout(request: HttpRequest | None = None, **kwargs: Any) -> None:
     """Let the response to a logout delete the cookie, even if another tab has just logged in.
 
-    flush() alone must not do that. After a password change, Django flushes the session of any request that still has
-    the old cookie, and that would log out the browser in which the password was changed.
+    The middleware normally sends no session cookie for a request whose key another request has replaced. Only logout()
+    lifts that rule, and flush() alone does not. Suppose that Ann changes her password, which gives her browser a new
+    cookie. Django flushes the session of a concurrent request that still has the old cookie. If that response deleted
+    the cookie, it would log Ann out.
     """
     session = getattr(request, "session", None)
     if isinstance(session, SessionStore):
@@ -243,7 +246,8 @@ def _version_cookie() -> str:
 def _adjust_cookies(request: HttpRequest, response: HttpResponseBase, session: SessionStore) -> None:
     """Set or delete the version cookie along with the session cookie.
 
-    If the request has lost to another one, send neither, because they could overwrite the cookies of a login.
+    If the request has lost a race, or another request has replaced its key, send neither cookie. They could overwrite
+    the cookies of a concurrent login.
     """
     if session.remote.is_deleted and not session.session_key and settings.SESSION_COOKIE_NAME in response.cookies:
         # The save was a logout that has ended the session, but Django sets the cookie after any save.

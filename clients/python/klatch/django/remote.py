@@ -1,4 +1,4 @@
-"""The calls for a session of Django."""
+"""The calls to the nodes for one Django session."""
 
 from django.contrib.sessions.backends.base import CreateError
 
@@ -18,7 +18,10 @@ class SiteSession(RemoteSession):
 
     @property
     def site(self) -> str:
-        """The site that was current at the first call. A view may switch to another before the session is saved."""
+        """The site that was current when this property was first read.
+
+        It is remembered, because a view may switch to another site before the session is saved.
+        """
         if self._site is None:
             self._site = current_site()
         return self._site

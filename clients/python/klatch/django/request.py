@@ -31,7 +31,13 @@ def locks_of(request: HttpRequest) -> Locks:
 
 
 def current_locks() -> Locks:
-    """Return the locks that a new SessionStore shares: the current request's, or in a worker the enclosing block's."""
+    """Return the Locks object in which a new SessionStore looks for the session locks that its caller holds.
+
+    Code that holds a session's lock may open a second SessionStore for that session. Both must use the same Locks, or
+    the second would wait for the lock that the first holds. In a request, this is the request's Locks. Outside a
+    request, as in a background job, it is the Locks of the innermost `with session.lock()` around the caller. If there
+    is neither, or the locks belong to the parent of a forked process, return an empty Locks.
+    """
     request = current_request.get()
     if request and not locks_of(request).are_inherited:
         return locks_of(request)
@@ -47,14 +53,15 @@ def is_on_locked_path(request: HttpRequest) -> bool:
 
 
 def origin_of(request: HttpRequest) -> dict[str, str]:
-    """Return the fields of a save by which the nodes list its conflicts."""
+    """Return the request's method and route. A save sends them, so that the nodes can list conflicts by route."""
     return {"method": request.method, "route": _without_language(_route_of(request))[:MAX_ROUTE_LENGTH]}
 
 
 def _route_of(request: HttpRequest) -> str:
     """Return the route for the list of conflicts: the URL pattern, or else the path.
 
-    People copy a route's beginning from that list into LOCK_PATHS, so it must be a prefix of the path.
+    People copy a route's beginning from that list into LOCK_PATHS. So the pattern is used only if its leading literal
+    segments, such as /cart in /cart/<id>, are a prefix of the request's path.
     """
     path = request.path_info or "/"
     if not request.resolver_match:

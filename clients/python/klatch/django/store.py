@@ -76,9 +76,11 @@ class SessionStore(BaseSession, SessionBase):
     def __init__(self, session_key: str | None = None) -> None:
         SessionBase.__init__(self, session_key)
         BaseSession.__init__(self, SiteSession(self.session_key, current_locks()))
-        # The request's method and route. A streamed body or another thread may save when current_request is not set.
+        # The request's method and route, for the list of conflicts. They are copied here because a streamed body or
+        # another thread may save when current_request is not set.
         self.origin: Fields = {}
-        self.streaming = False  # set by the middleware once the status can no longer change
+        # Set by the middleware when it returns a streaming response, whose status a later save can no longer change.
+        self.streaming = False
         self._loads = Turns()
         self._site_checked = False
 
@@ -136,8 +138,9 @@ class SessionStore(BaseSession, SessionBase):
         if not key:
             return
         if own := self._store_of_request(key):
-            # Delete through request.session, which has the request's proof. Otherwise the nodes would take this for
-            # someone else's logout, and refuse a login later in this request.
+            # This is a second SessionStore for the request's own session. Delete through request.session, so that the
+            # call carries the request's Klatch-Proof. Without the proof, the nodes would take this for another
+            # request's logout, and refuse a login later in this request.
             own.delete(key)
             if key == self.remote.key:
                 self.remote = copy.copy(own.remote)
@@ -167,7 +170,7 @@ class SessionStore(BaseSession, SessionBase):
         return self._draw_key(lambda: get_random_string(32, VALID_KEY_CHARS))
 
     def _new_key(self) -> str:
-        # Django's name for this, which a subclass may override
+        # BaseSession calls _new_key. Pass that on to Django's _get_new_session_key, which a subclass may override.
         return self._get_new_session_key()
 
     def _set_key(self, key: str | None) -> None:
@@ -212,12 +215,15 @@ class SessionStore(BaseSession, SessionBase):
 
     @property
     def _ending(self) -> object:
-        """REQUEST while klatch's middleware makes the request's last save, and otherwise None."""
+        """REQUEST while klatch's middleware makes the request's last save, and otherwise None.
+
+        It is passed to a save as `ending`, so that the last save can also release the lock of a locked path.
+        """
         return REQUEST if self.status else None
 
     @property
     def _is_standalone(self) -> bool:
-        """Whether this SessionStore is used outside a request, as by a WebSocket or a worker, perhaps for hours."""
+        """Whether this SessionStore is used outside a request, perhaps for hours, as by a WebSocket or a Celery job."""
         return not self.in_request and current_request.get() is None
 
     def _has_written_user(self) -> bool:
@@ -226,7 +232,11 @@ class SessionStore(BaseSession, SessionBase):
 
     @contextlib.asynccontextmanager
     async def _loading(self) -> AsyncIterator[None]:
-        """Let one task load at a time, or a slow read could replace the data that a block has got with its lock."""
+        """Let only one task at a time load the session.
+
+        Suppose that one task starts a slow read, and another then enters a locked block, which loads the latest data.
+        If the slow read finished last, it would replace the block's data with an older state.
+        """
         owner = object()
         await self._loads.atake(owner)
         try:
@@ -256,7 +266,8 @@ class SessionStore(BaseSession, SessionBase):
 
     def _decode(self, state: Fields, accesses: Accesses) -> dict[str, Any] | None:
         """Return the data, or None if the session has ended. A corrupt session counts as cleared."""
-        # In its grace period, an old key may find a session without any attributes, not even the signature.
+        # After a rotation, the old key can still read for ten seconds. If the rotation has cleared the session, that
+        # read finds no attributes at all, not even the signature that the Codec adds to each session.
         if not state or not state["attributes"]:
             return None
         try:
@@ -303,8 +314,8 @@ class SessionStore(BaseSession, SessionBase):
         if self.remote.user not in ("", user_before) and self.in_request and not self.remote.issued:
             _warn_of_fixation()
         if self._is_standalone:
-            # After a dropped save, the snapshot stays out of date. Report the second one in a row, or a WebSocket could
-            # lose all its later saves without any error.
+            # The node drops some saves that lose a race, without an error. The snapshot then stays out of date, so a
+            # WebSocket could lose all its later saves in the same way. So raise if two saves in a row are dropped.
             if dropped_before and self._snapshot.dropped:
                 error = KlatchError("conflict", "another request has changed what this SessionStore has read", 409)
                 self._record_error(error)
@@ -333,10 +344,12 @@ class SessionStore(BaseSession, SessionBase):
         return own if own.remote.site == self.remote.site else None
 
     def _choose_proof(self) -> None:
-        """Choose the proof to send with a new session key, by which the node sees whether a login would undo a logout.
+        """Choose the Klatch-Proof to send with a new session key.
 
-        A view may replace request.session with a new SessionStore before it logs in. That one then takes over the proof
-        of the original, so that a thief's request cannot hide what it has read.
+        The proof tells the node what the request has read, so that the node can refuse a login that would undo a
+        logout. Suppose that a thief's request reads Ann's session, and Ann then logs out everywhere. The view replaces
+        request.session with a new SessionStore, and logs in as Ann. The new SessionStore has read nothing, so it sends
+        the proof of the original one, and the node refuses the login.
         """
         request = current_request.get()
         if getattr(request, "session", None) is self and hasattr(request, "_klatch_remote"):
@@ -354,7 +367,8 @@ class _SessionBlock(Block):
         try:
             if isinstance(error, asyncio.CancelledError):
                 # The browser has disconnected, but code that the block has started with sync_to_async may still be
-                # running. Wait for it by queuing behind it, or a visitor could end the lock early by disconnecting.
+                # running. Wait for that code by queuing an empty function on the same thread. Without the wait, a
+                # visitor could end the lock early by disconnecting.
                 await uninterrupted(sync_to_async(lambda: None)())
         finally:
             await super().__aexit__(kind, error, traceback)
@@ -384,7 +398,8 @@ class _LockedBlock(_SessionBlock, LockedBlock):
 
     async def abegin(self) -> None:
         if get_options()["SITE"] and not self.session._site_checked:
-            # Check in the request's thread, where django-tenants keeps the site. The lock is taken in another thread.
+            # Check the site in the request's thread, because django-tenants keeps the current site per thread. The lock
+            # is taken in another thread.
             await sync_to_async(self.session._check_site)()
         async with self.session._loading():
             await super().abegin()
@@ -401,10 +416,11 @@ def idle_until(date: datetime) -> int:
 
 
 def _share_first_proof(other: SiteSession) -> None:
-    """Give other the proof of request.session, if that is the same guest session, and this request has created it.
+    """Prepare other to read a guest's session that the current request has just created.
 
-    Without the proof, the nodes would count the read as the guest's return. A crawler's session would then get its full
-    lifetime. See "First visits" in docs/reference/clients.md.
+    If other has the key of that session, give it the Klatch-Proof of request.session. Without the proof, the nodes
+    would count the read as a second visit of the guest. A crawler's session would then get its full lifetime. See
+    "First visits" in docs/reference/clients.md.
     """
     own = getattr(current_request.get(), "session", None)
     if isinstance(own, SessionStore) and own.remote.issued and not own.remote.user and own.remote.key == other.key:

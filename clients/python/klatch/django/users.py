@@ -30,7 +30,10 @@ def sessions_of(user: object) -> list[UserSession]:
 
 
 def logout_session(user: object, session_id: str) -> bool:
-    """End a session from sessions_of. Return False if the user has no such session, so the ID may come from a form."""
+    """End a session that sessions_of has listed.
+
+    Return False if the user has no such session. It is therefore safe to take the ID from a form.
+    """
     name = _name_of(user)
     listed = next((session for session in sessions_of(user) if session.id == session_id), None)
     if listed is None:

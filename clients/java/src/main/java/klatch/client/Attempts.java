@@ -71,8 +71,8 @@ final class Attempts {
     }
 
     /**
-     * Tries one other node after the error "store-partial". The first node may be the only one that cannot reach that
-     * server of the store.
+     * Tries one other node after the error "store-partial". The first node may be the only one that cannot reach the
+     * store's server that the call needs.
      */
     private Reply tryAnotherNode(Address first, Reply refusal) {
         List<Address> others = client.addresses.usable();

@@ -156,7 +156,7 @@ final class ConnectionPool {
 
     /**
      * Closes a connection whose node is slow, hung or faulty, and sets aside the idle ones that may lead to the same
-     * node. Behind a load balancer, the others lead to other nodes, and stay in use.
+     * node. Idle connections that are known to lead to other nodes, as behind a load balancer, stay in use.
      */
     synchronized void giveUp(Connection connection) {
         connection.close();

@@ -29,7 +29,8 @@ final class Monitor {
 
     /** Starts one round of lookups, probes and discovery, without blocking. */
     void refresh() {
-        // Tell Outage that time has passed. If a DNS lookup hangs, there is no address, and so no probe that would.
+        // Tell Outage that time has passed. Probes do that too, but if the first DNS lookup hangs, there is no address
+        // to probe.
         client.outage.probed(System.nanoTime(), client.addresses::anyReady);
         for (Address address : client.addresses.all()) {
             address.pool.closeExpired();

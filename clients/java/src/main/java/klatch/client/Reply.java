@@ -185,8 +185,8 @@ public final class Reply {
     }
 
     /**
-     * Reports whether a page's save has lost to a login, a logout or a lock, and has stored nothing. The page is served,
-     * but must leave the cookies alone: the browser may have those of a login by now.
+     * Reports whether a page's save has lost to a login, a logout or a lock, and has stored nothing. The page is
+     * served, but must leave the cookies alone: the browser may have the cookies of a login by now.
      */
     public boolean isLostPage() {
         return status >= 400 && isDropped();

@@ -74,9 +74,9 @@ public final class Snapshot {
 
     /**
      * Makes the save lose on purpose, when the Tomcat manager has found a conflict that the node cannot see. The
-     * snapshot claims to have read an attribute that does not exist. The node then drops or refuses the save, and
-     * counts the conflict, like any other. Call it after {@link #withContent}, and not for a login, a rotation or a
-     * logout.
+     * snapshot claims to have read a value of an attribute that no session has, so that attribute seems to have been
+     * removed. The node then drops or refuses the save, and counts the conflict, like any other. Call it after
+     * {@link #withContent}, and not for a login, a rotation or a logout.
      */
     public Snapshot yielding() {
         // If the version were current, the node would accept the save without looking at the content.

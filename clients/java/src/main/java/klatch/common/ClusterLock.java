@@ -43,7 +43,10 @@ public final class ClusterLock {
         this.token = token;
     }
 
-    /** Starts the renewals. After maxTime, it calls onOverdue and releases the lock. */
+    /**
+     * Starts renewing the lock in the background, so that its TTL does not run out. After maxTime, it calls onOverdue
+     * and releases the lock.
+     */
     public void keepAlive(ScheduledExecutorService timers, Duration maxTime, Runnable onOverdue) {
         long deadline = System.nanoTime() + maxTime.toNanos();
         renewal = timers.scheduleWithFixedDelay(
@@ -59,7 +62,9 @@ public final class ClusterLock {
         send(new Call("PUT /v1/session/lock", key.secret()).json(Map.of("ttl", TTL)));
     }
 
-    /** Stops the renewals without a call, because the node has already released the lock with a save or a logout. */
+    /**
+     * Stops renewing the lock, but does not release it. Use it when a save or a logout has already released the lock.
+     */
     public void forget() {
         renewal.cancel(false);
     }
@@ -70,8 +75,8 @@ public final class ClusterLock {
     }
 
     /**
-     * Sends a renewal or a release. A failure is only logged: the lock then expires by itself, and the node refuses any
-     * save that still sends its token.
+     * Sends a call that renews or releases the lock. A failure is only logged, because the lock expires by itself. If
+     * another request has locked or changed the session after that, the node refuses a save with this lock's token.
      */
     private void send(Call call) {
         try {

@@ -16,14 +16,15 @@ import java.util.zip.Inflater;
 public final class Compression {
     /**
      * The most that a stored value may grow when it is expanded. The cluster's limit on a session's size thus also
-     * limits its memory in this JVM. A value that compresses better than this is padded, so that it can still be read.
+     * limits its memory in this JVM. A value that compresses better than this is padded, because {@link #expand}
+     * refuses a value that would grow more.
      */
     public static final int MAX_RATIO = 16;
 
     private static final int MIN_BYTES = 4096;
     /**
-     * The first four bytes of a compressed value: "KLZ1". No plain value has them, since Java's serialization begins
-     * with 0xACED.
+     * The first four bytes of a compressed value: "KLZ1". No uncompressed value begins with them, since Java's
+     * serialization begins with 0xACED.
      */
     private static final int MAGIC = 0x4B4C5A31;
 

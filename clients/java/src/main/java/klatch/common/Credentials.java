@@ -8,15 +8,19 @@ import klatch.client.Reply;
  * deleted.
  *
  * <p>Suppose that a slow request reads Ann's session, Ann logs out in another tab, and the request then calls
- * {@code invalidate()} and logs her in again. This object outlasts {@code invalidate()}, so the node can refuse that
- * login.
+ * {@code invalidate()} and logs her in again. This object outlasts {@code invalidate()}, so the login still tells the
+ * node that the request has read the session from before the logout. The node can thus refuse the login, which would
+ * undo Ann's logout.
  */
 public final class Credentials {
     /** The key in the request's cookie, or null. */
     public volatile Key requestedKey;
     /** The key of the stored session that the request has ended, or null. */
     public volatile Key deletedKey;
-    /** The last Klatch-Proof header that the request has received, or null. It says what the request has read. */
+    /**
+     * The last Klatch-Proof header that the request has received, or null. The request sends it back with each call,
+     * which tells the node what the request has read.
+     */
     public volatile String proof;
 
     public void update(Reply reply) {
@@ -27,7 +31,8 @@ public final class Credentials {
 
     /**
      * Makes the request continue as if its cookie had named no session, after an unreadable session has been deleted.
-     * The application has not relied on that session, so a login by this request undoes no logout.
+     * The user has not logged out. So if this request goes on to log in, the node must not refuse that login as one
+     * that would undo a logout.
      */
     public void forgetSession() {
         proof = null;
@@ -38,8 +43,9 @@ public final class Credentials {
      * Returns the call that stores a new session, without its body.
      *
      * @param user the session's user, or "" for a guest
-     * @param forVisitor whether a web request creates the session, which then counts as a first visit. An import does
-     *     not, because its visitors may be away for days.
+     * @param forVisitor whether a web request creates the session. The node then treats it as a first visit, which may
+     *     expire early if the visitor does not return. An import passes false, because its visitors may be away for
+     *     days.
      */
     public Call creation(Key key, String user, boolean forVisitor) {
         Key previous = previousKey();
@@ -54,11 +60,12 @@ public final class Credentials {
     }
 
     /**
-     * Reports whether a {@link #creation} starts a guest's session for a request whose cookie has named no session.
+     * Reports whether a {@link #creation} starts a guest's session for a request that has sent a session cookie, but
+     * has found no session for it.
      *
      * <p>Ann may just have logged in on another tab, and a new cookie would overwrite her login. The node then refuses
-     * the creation. It needs a snapshot with the request's method, because a page is still served, while an action gets
-     * 409.
+     * the creation. The call must have a snapshot with the request's method, from which the node decides what the
+     * request gets: a page is still served, while an action gets 409.
      */
     public boolean replacesDeadCookie(String user) {
         return user.isEmpty() && previousKey() != null && proof == null;

@@ -8,11 +8,11 @@ import java.util.List;
  * Tomcat manager serializes both into one stream, so that other servers also get a single cart object.
  *
  * <p>The stream is stored as an attribute of its own. Each member is stored as a reference to it:
- * <code>{"Linked":["cart","order"]}</code>. A save that writes a reference also writes the stream, and only a save that
- * replaces all references deletes it.
+ * <code>{"Linked":["cart","order"]}</code>. A save that writes a reference also writes the stream. The stream is
+ * deleted only by a save that replaces all references to it.
  *
- * <p>A reference can still lack its stream: if a save is dropped, the node keeps its independent attributes, but not
- * the stream. Such an attribute reads as absent.
+ * <p>A reference can still lack its stream: if a save is dropped, the node still stores the independent attributes in
+ * that save, but not the stream. An attribute whose stream is missing reads as absent.
  */
 public final class Group {
     public static final String TAG = "Linked";

@@ -12,7 +12,7 @@ public final class Identity {
      * explains them, under "Following a framework's rules".
      *
      * @param storedKey the key under which the session is stored, or null for a new session
-     * @param key the key that it has after the call
+     * @param key the key that the session has after the call
      */
     public static Map<String, Object> fields(Key storedKey, Key key, String previousUser, String user) {
         var fields = new HashMap<String, Object>();
@@ -24,8 +24,9 @@ public final class Identity {
         if (!user.equals(previousUser) || (hasNewKey && !user.isEmpty())) {
             fields.put("user", user);
         } else if (hasNewKey && storedKey != null) {
-            // A new ID without a user may still be a login that klatch cannot see. Treated as one, it succeeds if the
-            // form is submitted twice, and cannot undo a concurrent logout.
+            // The ID changes, and klatch knows no user. This may still be a login, if the application keeps its user in
+            // an attribute that klatch does not know. So mark the call as a login: unlike a plain rotation, a login
+            // succeeds if the form is submitted twice, and cannot undo a concurrent logout.
             fields.put("login", true);
         }
         if (!hasNewKey && !user.equals(previousUser) && !user.isEmpty()) {

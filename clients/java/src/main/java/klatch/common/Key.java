@@ -10,7 +10,8 @@ import klatch.client.Call;
 
 /**
  * The three names of one session: the cookie that the browser has, the secret that the client derives from it for its
- * calls, and the secret's hash, which is the session's ID in the cluster. A session from a user's list has no secret.
+ * calls, and the secret's hash, which is the session's ID in the cluster. For a session from a user's list of sessions,
+ * only the hash is known, and the secret is null.
  */
 public final class Key {
     private final String cookie;
@@ -74,9 +75,9 @@ public final class Key {
     }
 
     /**
-     * Returns a call that reads the session without restarting its idle timeout. It names the session by its ID. A read
-     * with the secret would tell the node that a first-time visitor has returned, which gives his session its full
-     * lifetime.
+     * Returns a call that reads the session without restarting its idle timeout. The call names the session by its ID,
+     * not by its secret. If space is scarce, the node shortens the timeout of a guest who has come only once. A read
+     * with the secret would count as his return, and restore the full timeout.
      */
     public Call inspection(String moreParameters) {
         return new Call("GET /v1/sessions/" + id + "?passive" + moreParameters, null)

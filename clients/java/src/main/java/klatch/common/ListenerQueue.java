@@ -15,7 +15,7 @@ import klatch.client.Reply;
  * under "Listeners". It is thread-safe.
  */
 public final class ListenerQueue {
-    /** The most IDs that klatch accepts in a claim. */
+    /** The most session IDs that one call of {@link #claim} may name. */
     public static final int MAX_IDS = 1000;
 
     public final String name;
@@ -41,8 +41,9 @@ public final class ListenerQueue {
     }
 
     /**
-     * Confirms that the listeners have run for a claimed session. If that call fails, the node delivers the session
-     * again later, so the listeners may run twice.
+     * Confirms that the listeners have run for a claimed session, which takes it off the queue. The receipt is the
+     * token that the node has sent with the claim. If this call fails, the node delivers the session again later, so
+     * the listeners may run twice.
      */
     public void acknowledge(String receipt) {
         try {

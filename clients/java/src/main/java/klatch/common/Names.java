@@ -8,8 +8,8 @@ import java.util.Arrays;
 import java.util.Set;
 
 /**
- * The names under which attributes and users are stored. The Tomcat manager keeps some state of its own in attributes,
- * such as a container login. Their names have the prefix {@link #INTERNAL}.
+ * The names under which attributes and users are stored. The Tomcat manager keeps some data of its own in attributes,
+ * such as a container login. The names of those attributes have the prefix {@link #INTERNAL}.
  */
 public final class Names {
     public static final String INTERNAL = "tomcat:";
@@ -17,14 +17,15 @@ public final class Names {
     public static final String AUTH_TYPE = INTERNAL + "authType";
     /**
      * The maximum inactive interval. The client treats it as an attribute, but the node has a field for it, the idle
-     * timeout. So it is stored as an attribute only if it is negative, which that field cannot hold.
+     * timeout. So the interval is stored as an attribute only if it is negative, which the node's field cannot hold.
      */
     public static final String TIMEOUT = INTERNAL + "timeout";
-    /** The prefix of each {@link Group}. */
+    /** The prefix of the attributes that hold the serialized stream of a {@link Group}. */
     public static final String GROUP = INTERNAL + "linked:";
     /**
-     * If the node would refuse an attribute's name, as for its length, the attribute is stored under a hash. A second
-     * attribute then has the original name as its value. Its own name is this prefix and the hash.
+     * The prefix of the attributes that record an original name. If the node would refuse an attribute's name, as for
+     * its length, the attribute is stored under a hash. A second attribute, named with this prefix and that hash, has
+     * the original name as its value.
      */
     public static final String ORIGINAL = INTERNAL + "name:";
 
@@ -71,7 +72,10 @@ public final class Names {
         return bytes.length <= MAX_BYTES && name.equals(new String(bytes, UTF_8)); // no unpaired surrogate
     }
 
-    /** Reports whether an attribute is the timeout or a stored note. Changes of those never count as conflicts. */
+    /**
+     * Reports whether an attribute is {@link #TIMEOUT} or a stored session note. Changes of such attributes never count
+     * as conflicts.
+     */
     public static boolean isBookkeeping(String stored) {
         return stored.equals(TIMEOUT) || stored.startsWith(NOTE);
     }

@@ -83,8 +83,8 @@ public final class Revision {
     }
 
     /**
-     * Replaces each value that an earlier {@link #wire()} also has by the earlier object, so that a large value that
-     * has not changed is in memory only once.
+     * Saves memory by sharing values with "known", the {@link #wire()} of an earlier version of the session. If an
+     * attribute is equal in both, this version takes the earlier object, so that a large value is in memory only once.
      */
     public void deduplicate(Map<String, Object> known) {
         known.forEach((name, value) -> wire().replace(name, value, value));
@@ -135,7 +135,10 @@ public final class Revision {
         }
     }
 
-    /** Returns the group that a value refers to, or else the value. */
+    /**
+     * Returns the {@link Group} that a value refers to, or {@link Call#REMOVED} if the group's stream is missing. A
+     * value that refers to no group is returned unchanged.
+     */
     public static Object resolveGroup(Object value, Map<String, Object> attributes) {
         Object members = tagged(value, Group.TAG);
         if (!(members instanceof List)) {
@@ -170,7 +173,7 @@ public final class Revision {
         return wire;
     }
 
-    /** Returns a snapshot with the values that a save has written. */
+    /** Returns a copy of a snapshot's attributes, with a save's writes and removals applied. */
     public static Map<String, Object> apply(Map<String, Object> written, Map<String, Object> snapshot) {
         var result = new HashMap<>(snapshot);
         result.putAll(written);

@@ -15,7 +15,7 @@ import klatch.client.Reply;
 
 /**
  * Finds users by other names, such as the IDs in an OpenID Connect logout token. Each alias is a document in the
- * cluster, which lists the users who have it, and expires after their sessions.
+ * cluster, which lists the users who have that alias. The document expires later than their sessions do.
  */
 public final class UserAliases {
     private static final String PATH = "/v1/documents/tomcat-alias-";
@@ -23,7 +23,8 @@ public final class UserAliases {
     private static final Duration SLACK = Duration.ofHours(12);
 
     /**
-     * How long an alias must outlive its session. That allows for clock skew, and for an outage that delays a renewal.
+     * How long an alias must outlive its session. That allows for clock skew, and for an outage during which the alias
+     * cannot be extended.
      */
     private static final Duration MARGIN = Duration.ofHours(12);
 
@@ -32,7 +33,7 @@ public final class UserAliases {
 
     private final Supplier<Client> client;
 
-    /** Asks for the client before each call, because a Tomcat manager gets a new one whenever it starts. */
+    /** Takes a supplier of the client, because a Tomcat manager creates a new client whenever it starts. */
     public UserAliases(Supplier<Client> client) {
         this.client = client;
     }

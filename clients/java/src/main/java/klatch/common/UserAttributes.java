@@ -20,7 +20,7 @@ public final class UserAttributes {
      */
     private static final List<String> GETTERS = List.of("getAuthentication", "getPrimaryPrincipal");
 
-    /** The attributes that may name the user. The first one that does so counts. */
+    /** The attributes that may name the user. If several of them name a user, the first in this list counts. */
     private final List<String> names = new ArrayList<>();
     /** The setting userAttribute, or null. */
     private final String configured;

@@ -43,8 +43,9 @@ public final class Values {
     }
 
     /**
-     * Reports whether it can matter that two references lead to the same object, because one holder could change it for
-     * the other. That is so for a list or an application's class, but not for a string, an enum or a Locale.
+     * Reports whether it can matter that two references lead to the same object, because a change through one reference
+     * shows through the other. That is so for a list or an application's class, but not for a string, an enum or a
+     * Locale.
      */
     public static boolean hasIdentity(Object value) {
         if (isPlain(value) || value instanceof Enum) {

@@ -8,7 +8,10 @@ import klatch.client.Client;
 
 /** Logs each warning about an application once. It is thread-safe. */
 public final class Warnings {
-    /** Limits the log and the memory, because an application that generates attribute names has endless topics. */
+    /**
+     * Limits the log and the memory, because an application that generates attribute names could cause endless
+     * different warnings.
+     */
     private static final int MAX_WARNINGS = 1000;
 
     private final Set<String> logged = ConcurrentHashMap.newKeySet();
@@ -53,8 +56,8 @@ public final class Warnings {
     }
 
     /**
-     * Identifies the class that could not be deserialized, so that each class gets one warning. If the exception does
-     * not name the class, the class that has thrown it is used instead.
+     * Returns a text that names the class that could not be deserialized, so that each class gets one warning. If the
+     * exception does not name that class, the result is the class that has thrown the exception.
      */
     private static String classBehind(Throwable cause) {
         if (cause instanceof InvalidClassException && ((InvalidClassException) cause).classname != null) {
@@ -120,7 +123,7 @@ public final class Warnings {
                         + "Call request.changeSessionId() at each login.");
     }
 
-    /** Logs a warning, unless its topic has had one. */
+    /** Logs a warning, unless a warning with the same topic has been logged before. */
     public void once(String topic, String format, Object... arguments) {
         if (logged.size() < MAX_WARNINGS && logged.add(topic)) {
             log.write(Level.WARNING, "klatch: " + String.format(format, arguments), null);

@@ -28,7 +28,7 @@ public final class PathPrefixes {
      */
     private static final List<String> FORM_METHODS = List.of("POST", "PUT", "PATCH", "DELETE");
 
-    /** The entries' methods, with null for all. */
+    /** The HTTP method of each entry, or null for an entry that covers all methods. */
     private final List<String> methods = new ArrayList<>();
 
     private final List<BiPredicate<String, String>> entries = new ArrayList<>();
@@ -56,7 +56,8 @@ public final class PathPrefixes {
     }
 
     /**
-     * Decodes percent escapes. A plus sign must stay one, but URLDecoder is meant for forms, and would make it a space.
+     * Decodes percent escapes. Plus signs are escaped first, because URLDecoder is meant for forms, and would turn them
+     * into spaces.
      */
     private static String decode(String path) {
         return URLDecoder.decode(path.replace("+", "%2B"), UTF_8);
@@ -89,7 +90,10 @@ public final class PathPrefixes {
         return entries.stream().anyMatch(entry -> entry.test(method, path));
     }
 
-    /** Ignores case, because Tomcat passes on a visitor's "post", which some frameworks take for POST. */
+    /**
+     * Reports whether an entry's method covers a request's method. It ignores case, because Tomcat passes on a
+     * visitor's "post", which some frameworks take for POST.
+     */
     private static boolean covers(String listed, String method) {
         return listed == null
                 || listed.equalsIgnoreCase(method)

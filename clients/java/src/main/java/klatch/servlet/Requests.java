@@ -8,7 +8,10 @@ import jakarta.servlet.http.HttpServletResponse;
  * release.
  */
 public final class Requests {
-    /** The value of HandlerMapping.BEST_MATCHING_PATTERN_ATTRIBUTE, a class that only the application can load. */
+    /**
+     * The value of Spring MVC's HandlerMapping.BEST_MATCHING_PATTERN_ATTRIBUTE. It is copied here because klatch's jar
+     * may be in Tomcat's lib, from where it cannot load Spring's classes.
+     */
     private static final String SPRING_PATTERN = "org.springframework.web.servlet.HandlerMapping.bestMatchingPattern";
 
     private Requests() {}
@@ -24,15 +27,17 @@ public final class Requests {
         }
         String servlet = request.getPathInfo() == null ? "" : request.getServletPath();
         String pattern = servlet + withinServlet;
-        // After a forward or an error, the pattern is that of another path, and locking that one would not help.
+        // After a forward or an error, the pattern belongs to the path of the forward or of the error page. Do not
+        // report such a pattern: users lock the routes that have conflicts, and only a request's original path is
+        // locked.
         String[] parts = pattern.split("[{*?]", 2);
         boolean coversPath = parts.length == 2 && parts[0].startsWith("/") && path.startsWith(parts[0]);
         return coversPath ? pattern : path;
     }
 
     /**
-     * Reports whether a response is an event stream or a download. The user goes on to other pages while it lasts, so
-     * it must release the lock when its headers are sent.
+     * Reports whether a response is an event stream or a download. The user goes on to other pages while such a
+     * response lasts, so its request must release the lock when the headers are sent.
      */
     public static boolean isStreamOrDownload(HttpServletResponse response) {
         return hasType(response.getContentType(), "text/event-stream")

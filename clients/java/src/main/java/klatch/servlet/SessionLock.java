@@ -39,10 +39,11 @@ public final class SessionLock {
     private SessionLock() {}
 
     /**
-     * Locks the request's session, brings it up to date, and returns the block's result. It then saves and
-     * releases the lock, also if the block has thrown. If the request already has the lock, it keeps it.
+     * Locks the request's session, brings it up to date, and returns the block's result. It then saves and releases the
+     * lock, also if the block has thrown. A request that already has the lock still has it afterwards.
      *
-     * <p>The reload may replace the session's objects, so call {@code getAttribute} again in and after the block.
+     * <p>Bringing the session up to date may replace the session's objects, so call {@code getAttribute} again in and
+     * after the block.
      *
      * <p>If the session is not klatch's, as under MockMvc, this is {@code synchronized (session)}, and warns once.
      *

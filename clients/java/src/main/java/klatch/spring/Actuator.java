@@ -18,8 +18,8 @@ final class Actuator {
 
     /**
      * Returns the health status, which in an outage is UNAVAILABLE and not DOWN. DOWN would fail /actuator/health,
-     * which many liveness checks use, and restarting the application would not help. Spring Boot leaves a status that
-     * it does not know out of the overall one.
+     * which many liveness checks use, and restarting the application would not help. UNAVAILABLE is not one of Spring
+     * Boot's own statuses, so it does not affect the application's overall status.
      */
     private static String status(ClientHealth health) {
         if (health == null) {

@@ -33,7 +33,7 @@ final class AotCheck implements BeanFactoryPostProcessor {
         }
     }
 
-    /** Spring names an imported configuration after its class. */
+    /** Reports whether a configuration was imported. Spring uses the name of its class as the bean's name. */
     private static boolean has(ConfigurableListableBeanFactory beans, Class<?> configuration) {
         return beans.containsBeanDefinition(configuration.getName());
     }

@@ -9,7 +9,7 @@ import java.util.function.Function;
 public interface HashingRegistry {
     /**
      * Calls a function with the hash of a session's ID. A registry normally lists the calling request's own session by
-     * its real ID. While the function runs, it lists that session by its hash too.
+     * its real ID. While the function runs, the registry lists that session by its hash too.
      */
     <T> T withHashes(String sessionId, Function<String, T> function);
 }

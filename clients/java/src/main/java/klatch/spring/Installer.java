@@ -59,8 +59,8 @@ final class Installer implements ServletContextInitializer, LifecycleListener, H
     }
 
     /**
-     * Removes the manager when the application stops. Tomcat would otherwise keep it, and with it all classes of the
-     * stopped WAR. After a reload, the application installs a new manager.
+     * Removes the manager when the application stops. A manager that stayed in Tomcat's Context would keep all classes
+     * of the stopped WAR in memory. After a reload, the application installs a new manager.
      */
     @Override
     public void lifecycleEvent(LifecycleEvent event) {

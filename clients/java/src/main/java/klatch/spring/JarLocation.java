@@ -8,7 +8,10 @@ package klatch.spring;
 public final class JarLocation {
     private JarLocation() {}
 
-    /** Reports whether the jar is in the application. If not, it fails if the application sets klatch.nodes itself. */
+    /**
+     * Reports whether the jar is in the application. It throws IllegalStateException if the jar is outside, although
+     * the application sets klatch.nodes in its own properties.
+     */
     public static boolean seesSpring(String nodes) {
         if (JarLocation.class.getResource("/org/springframework/boot/SpringApplication.class") != null) {
             return true;

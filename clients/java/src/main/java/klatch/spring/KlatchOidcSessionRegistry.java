@@ -27,8 +27,8 @@ import org.springframework.security.oauth2.client.oidc.session.OidcSessionRegist
 final class KlatchOidcSessionRegistry implements OidcSessionRegistry, ServletRequestListener {
     /** The name of the {@linkplain SessionNotes note} that has the session's aliases, separated by spaces. */
     private static final String ALIASES = "oidc";
-    // The names of two notes that are not stored in the cluster: Spring's record of the login, and when the aliases
-    // expire.
+    // The names of two session notes that stay in this JVM. LOGIN has Spring's record of the login. RENEWED_UNTIL,
+    // followed by the user's name, has the time at which the aliases expire.
     private static final String LOGIN = "oidc.login";
     private static final String RENEWED_UNTIL = "oidc.until.";
 
@@ -46,8 +46,8 @@ final class KlatchOidcSessionRegistry implements OidcSessionRegistry, ServletReq
     public void saveSessionInformation(OidcSessionInformation login) {
         Session session = notes.current();
         if (session == null || !session.getId().equals(login.getSessionId())) {
-            // This is no login. Spring registers a session again if it has failed to log it out, and that session is
-            // still registered here.
+            // This call is not for a login. Spring also calls this method to register a session again after it has
+            // failed to log that session out. klatch has never removed the registration, so there is nothing to do.
             return;
         }
         notes.set(session, ALIASES, String.join(" ", OidcAliases.ofLogin(login)));
@@ -87,23 +87,27 @@ final class KlatchOidcSessionRegistry implements OidcSessionRegistry, ServletReq
     }
 
     /**
-     * Renews the aliases when a request begins. An asynchronous request ends on another thread, where
-     * {@link #requestDestroyed} does not find its session.
+     * Extends the aliases, if that is due, when a request begins. {@link #requestDestroyed} alone is not enough: an
+     * asynchronous request ends on another thread, where that method does not find the request's session.
      */
     @Override
     public void requestInitialized(ServletRequestEvent event) {
         renewIfDue();
     }
 
-    /** Renews the aliases when a request ends, in case it has raised the session's timeout. */
+    /**
+     * Extends the aliases, if that is due, when a request ends, because the request may have raised the session's
+     * timeout.
+     */
     @Override
     public void requestDestroyed(ServletRequestEvent event) {
         renewIfDue();
     }
 
     /**
-     * Extends the aliases if the session could otherwise outlive them, so that a logout token still finds a session
-     * that has been in use for days. That takes calls about twice a day, and when a server first sees the session.
+     * Extends the lifetime of the login's aliases in the cluster, if they could expire before the session does. A
+     * logout token thus still finds a session that has been in use for days. This method calls the cluster about twice
+     * a day, and when a server first sees the session.
      */
     private void renewIfDue() {
         Session session = notes.current();

@@ -18,12 +18,15 @@ import org.springframework.security.core.session.SessionRegistry;
 /**
  * Makes {@code maximumSessions} hold across servers that use the Tomcat manager. A session is registered by a
  * {@linkplain SessionNotes note} that is stored in it. So the registration ends with the session, and a request can
- * check its own without a call.
+ * check the registration of its own session without a call to the cluster.
  *
  * <p>The calling request's session is listed by its {@code getId()}, and all others by their hash.
  */
 final class KlatchSessionRegistry implements SessionRegistry, HashingRegistry {
-    /** The note with the user's name. That is missing or empty if the session is not registered. */
+    /**
+     * The name of the session note that has the user's name. The note is missing or empty if the session is not
+     * registered.
+     */
     private static final String PRINCIPAL = "principal";
 
     private static final String EXPIRED = "expired";
@@ -154,8 +157,8 @@ final class KlatchSessionRegistry implements SessionRegistry, HashingRegistry {
         }
 
         /**
-         * Marks the session as expired, and does not delete it. Its next request then runs Spring's logout handlers.
-         * Without those, a remember-me cookie would log the user in again.
+         * Marks the session as expired, and does not delete it. The session's next request then runs Spring's logout
+         * handlers. Without those handlers, a remember-me cookie would log the user in again.
          */
         @Override
         public void expireNow() {

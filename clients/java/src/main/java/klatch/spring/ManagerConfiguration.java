@@ -30,8 +30,8 @@ class ManagerConfiguration {
     }
 
     /**
-     * Provides the SessionRegistry, unless klatch.user-attribute is set. klatch then lists sessions under other user
-     * names than Spring Security's, so the registry would not find them.
+     * Provides the SessionRegistry, unless klatch.user-attribute is set. With that property, klatch may know a user by
+     * another name than Spring Security does, so the registry would not find the user's sessions.
      */
     @Configuration(proxyBeanMethods = false)
     @ConditionalOnClass(name = "org.springframework.security.core.session.SessionRegistry")

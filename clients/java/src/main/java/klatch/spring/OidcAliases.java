@@ -13,7 +13,7 @@ import org.springframework.security.oauth2.core.ClaimAccessor;
  *
  * <p>A logout token names the provider's session ("sid"), or else the provider's ID of the user ("sub"). klatch can
  * list sessions only by the user's name. So Ann's login stores both claims as aliases of her name, and also in her
- * session. A token then leads to Ann, and to those of her sessions that have its alias.
+ * session. A token then leads to Ann, and to those of her sessions that have the token's alias.
  */
 public final class OidcAliases {
     private OidcAliases() {}

@@ -9,11 +9,13 @@ import org.springframework.security.oauth2.server.authorization.oidc.authenticat
 import org.springframework.security.oauth2.server.authorization.oidc.authentication.OidcLogoutAuthenticationToken;
 
 /**
- * Makes the logout endpoint of Spring's authorization server name a session as its token endpoint does.
+ * Makes the logout endpoint of Spring's authorization server use the same session ID as the token endpoint does: the
+ * session's hash.
  *
- * <p>The token endpoint derives an ID token's "sid" from the session's ID in the registry. That request has no cookie,
- * and klatch stores none, so the ID is the session's hash. The logout endpoint would derive another "sid" from the
- * cookie, and refuse the token. It therefore gets the hash too, and still refuses the token of another session.
+ * <p>The token endpoint derives an ID token's "sid" from the session's ID in the registry. A token request has no
+ * session cookie, and klatch stores no cookies, so the registry's ID is the session's hash. The logout endpoint would
+ * derive a different "sid" from the browser's cookie, and refuse the ID token. So this class gives the logout endpoint
+ * the hash in place of the cookie. That endpoint still refuses the ID token of another session.
  */
 final class OidcLogoutPostProcessor implements BeanPostProcessor {
     private final BeanFactory beans;
@@ -24,8 +26,8 @@ final class OidcLogoutPostProcessor implements BeanPostProcessor {
 
     /**
      * Wraps the logout endpoint's AuthenticationProvider when Spring Security adds it to a filter chain. A provider
-     * that the application declares as a bean is not wrapped at that point, because other beans may inject it by its
-     * class.
+     * that the application declares as a bean is not wrapped when Spring creates that bean, because other beans may
+     * inject the provider by its class.
      */
     @Override
     public Object postProcessAfterInitialization(Object bean, String name) {

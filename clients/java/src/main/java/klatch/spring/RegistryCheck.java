@@ -17,8 +17,8 @@ import org.springframework.util.ClassUtils;
  * Stops the start if Spring Security would keep a session registry in one server's memory. It is not for applications,
  * and may change in any release. It refers to Spring Security's classes by name, because an application may lack them.
  *
- * <p>Such a registry misses the logins on other servers, so neither a limit nor a back-channel logout reaches them. It
- * also misses the end of some sessions, which then count against their user's limit forever.
+ * <p>Such a registry misses the logins on other servers, so neither a limit nor a back-channel logout reaches those
+ * sessions. The registry also misses the end of some sessions, which then count against their user's limit forever.
  */
 public final class RegistryCheck implements BeanPostProcessor {
     private static final Set<String> IN_MEMORY = Set.of(
@@ -56,9 +56,10 @@ public final class RegistryCheck implements BeanPostProcessor {
     }
 
     /**
-     * Stops the start if maximumSessions uses a registry that is not a bean, as with {@code sessionRegistry(new
-     * SessionRegistryImpl())}. The filter does not reveal its registry. But klatch's bean is lazy: it exists only once
-     * something has asked for it. If no registry bean exists by now, the filter cannot be using one.
+     * Stops the start if maximumSessions uses a registry that is not a bean, as with
+     * {@code sessionRegistry(new SessionRegistryImpl())}. The filter does not reveal its registry. But klatch's
+     * registry bean is lazy: it exists only once something has asked for it. If no registry bean exists by now, the
+     * filter cannot be using one.
      */
     private void checkLimitUsesBean() {
         ConfigurableListableBeanFactory beans = application.getBeanFactory();
@@ -78,7 +79,8 @@ public final class RegistryCheck implements BeanPostProcessor {
 
     /**
      * Reports whether klatch takes a session's user from Spring Security, as it does without klatch.user-attribute.
-     * Otherwise klatch's registries would not find a user's sessions by Spring's name for the user.
+     * klatch's registries work only in that case, because they look up a user's sessions by Spring Security's name for
+     * the user.
      */
     static boolean hasSpringsUsers(Environment environment) {
         String attribute = environment.getProperty("klatch.user-attribute", "");

@@ -24,7 +24,10 @@ public final class Settings {
         this.binder = Binder.get(environment);
     }
 
-    /** Reports whether klatch is to be used. It fails if properties would be ignored by mistake. */
+    /**
+     * Reports whether klatch is to be used. It throws if klatch.nodes has no URL although other klatch properties are
+     * set, unless klatch.enabled is false or klatch.in-memory is true.
+     */
     boolean areEnabled() {
         if (!binder.bind("klatch.enabled", Boolean.class).orElse(true)) {
             return false;
@@ -52,8 +55,8 @@ public final class Settings {
     }
 
     /**
-     * Returns the names of the klatch properties that are set, except the two that choose between the manager, the
-     * repository and neither. The caller refuses those that it does not know.
+     * Returns the names of the klatch properties that are set, except klatch.enabled and klatch.spring-session. The
+     * caller stops the start if it does not know one of these names.
      */
     public Set<ConfigurationPropertyName> integrationNames() {
         Set<ConfigurationPropertyName> names = names(ROOT);

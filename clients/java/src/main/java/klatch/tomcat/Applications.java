@@ -8,7 +8,10 @@ import org.apache.catalina.Engine;
 import org.apache.catalina.Manager;
 import org.apache.catalina.session.ManagerBase;
 
-/** Keeps the names of applications apart. Two with one name would accept each other's cookies, and so their logins. */
+/**
+ * Ensures that each application has a name of its own. Two applications with the same name would accept each other's
+ * cookies, and so each other's logins.
+ */
 final class Applications {
     private Applications() {}
 
@@ -35,8 +38,8 @@ final class Applications {
     }
 
     /**
-     * Throws IllegalArgumentException if another application of this Tomcat has the name. The manager's getName must
-     * already show it, so that of two applications that start in parallel, at least one sees the other.
+     * Throws IllegalArgumentException if another application of this Tomcat has the same name. The manager's getName
+     * must already include the name, so that of two applications that start in parallel, at least one sees the other.
      */
     static void requireUnique(KlatchManager manager, String name) {
         String location = locationOf(manager.getContext());
@@ -51,7 +54,10 @@ final class Applications {
         });
     }
 
-    /** Uses only Tomcat's types, because a WAR that contains klatch's jar has a KlatchManager class of its own. */
+    /**
+     * Compares the managers' names without a cast to KlatchManager. That cast could fail, because a WAR that contains
+     * klatch's jar has a KlatchManager class of its own.
+     */
     private static boolean hasSameName(Manager other, KlatchManager manager) {
         return other instanceof ManagerBase && manager.getName().equals(((ManagerBase) other).getName());
     }

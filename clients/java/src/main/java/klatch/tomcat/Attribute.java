@@ -9,9 +9,11 @@ import klatch.common.Revision;
 import klatch.common.Values;
 
 /**
- * One attribute of a {@link State}. A change passes through four fields: the application changes {@link #value}, a
- * request serializes that into {@link #encoded}, its save puts that in {@link #sending}, and after the reply it is in
- * {@link #stored}. It is guarded by {@link KlatchSession#lock}.
+ * One session attribute. It is guarded by {@link KlatchSession#lock}.
+ *
+ * <p>A change passes through four fields. The application changes {@link #value}, and a request serializes the value
+ * into {@link #encoded}. The encoded value is in {@link #sending} while its save is in flight, and in {@link #stored}
+ * once the save has succeeded.
  */
 final class Attribute {
     /** The encoded form of an attribute that klatch does not have. */
@@ -29,33 +31,34 @@ final class Attribute {
     /** Whether a setting such as sessionAttributeNameFilter keeps the value in this JVM. */
     boolean excluded;
 
-    /** The latest encoding of the value. */
+    /** The value in the form that klatch stores, as of its latest serialization. It may not be saved yet. */
     Object encoded;
     /** The user that the encoded value names, as a security context does, or "". */
     String user = "";
-    /** The encoding in the save that is in flight, or null. */
+    /** The encoded value that a save in flight is sending to klatch, or null. */
     Object sending;
-    /** The encoding in klatch. */
+    /** The encoded value that klatch stores, as of this server's last read or save. */
     Object stored;
     /**
-     * The requests that may have made the value's unsaved changes: the one that has assigned it, and all that have got
-     * the object. Whichever request saves the value must report their reads too.
+     * The requests that may have made the value's unsaved changes: the one that has assigned the value, and all to
+     * which getAttribute has returned the object. Whichever request saves the value must also report to klatch what
+     * these requests have read.
      */
     final Set<View> writers = new HashSet<>(2);
 
     /**
-     * Whether a background thread has changed the value, and no running request is going to save it. The next request
-     * does, or else the manager.
+     * Whether a background thread has changed the value, and no running request is going to save it. The session's next
+     * request saves it, or else the manager's periodic task.
      */
     boolean changedInBackground;
     /**
-     * Whether that change was a removal. Unlike changedInBackground, this stays set once a request or the manager has
-     * taken on the save.
+     * Whether a background thread has removed the attribute, and no running request was going to save the removal.
+     * Unlike {@link #changedInBackground}, this stays set once a request or the manager has taken on the save.
      */
     boolean removedInBackground;
     /**
-     * Whether the value may have changes of a lock holder or a login that has failed. Other requests that share the
-     * object must not save those.
+     * Whether the value may have unsaved changes of a request that has failed while it held the lock or changed the
+     * session's user. Other requests that share the object must not save those changes.
      */
     boolean rejected;
 
@@ -65,11 +68,11 @@ final class Attribute {
      */
     private Object baseline;
     /**
-     * The {@linkplain Views#nextEncoding number} of the serialization that has produced {@link #encoded}. If two
-     * requests serialize the value at once, the one that began later wins, because it has seen more changes.
+     * The {@linkplain Views#nextEncoding sequence number} of the serialization that has produced {@link #encoded}. If
+     * two requests serialize the value at once, the one that began later wins, because it has seen more changes.
      */
     private long encoding;
-    /** The result of {@link #placeholder()}, or null if the next one must be new. */
+    /** The cached result of {@link #placeholder()}, or null if its next call must generate a new placeholder. */
     private Object placeholder;
 
     Attribute(String name, Object stored) {
@@ -81,10 +84,13 @@ final class Attribute {
     }
 
     /**
-     * Returns what klatch stores in place of a value that stays in this JVM. Other servers read the attribute as
-     * absent, but can remove it, as in a logout. The placeholder stays the same until such a removal, so that each
-     * server can keep an object of its own. After a removal it is new, or a server that has missed both Ann's logout
-     * and Bob's login would see no change, and give Ann's object to Bob.
+     * Returns the random placeholder that klatch stores in place of a value that is excluded or not serializable. Other
+     * servers read the attribute as absent, but can remove it, as in a logout.
+     *
+     * <p>Assigning another such value keeps the placeholder, so that each server can have an object of its own. But a
+     * value that is assigned after a removal gets a new placeholder. Suppose that Ann logs out on another server, and
+     * Bob logs in and sets the attribute there. If the placeholder were the same, this server would see no change, and
+     * give Ann's object to Bob.
      */
     Object placeholder() {
         if (placeholder == null) {
@@ -97,7 +103,7 @@ final class Attribute {
         return Revision.tagged(form, LOCAL) != null;
     }
 
-    /** Returns an attribute with the same object. */
+    /** Returns a shallow copy, whose value is the same Java object. */
     Attribute copy() {
         var copy = new Attribute(name, stored);
         copy.decoded = decoded;
@@ -114,7 +120,10 @@ final class Attribute {
         return copy;
     }
 
-    /** Returns an attribute with the stored value, or with the same object if only this JVM has it. */
+    /**
+     * Returns a copy without the unsaved changes, which deserializes the stored value again. If only this JVM has the
+     * value, there is nothing to deserialize, so the copy shares the Java object.
+     */
     Attribute reverted() {
         return isLocal() ? copy() : new Attribute(name, stored);
     }
@@ -205,8 +214,8 @@ final class Attribute {
     }
 
     /**
-     * Reports whether the latest encoding needs a save: it differs from the stored value, or from the one that a save
-     * in flight is about to store.
+     * Reports whether {@link #encoded} needs a save: it differs from the stored value, or from the value that a save in
+     * flight is about to store.
      */
     boolean isUnsaved() {
         boolean isStored = encoded.equals(stored) || encoded.equals(baseline);

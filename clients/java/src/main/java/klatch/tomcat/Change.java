@@ -22,9 +22,10 @@ final class Change {
     final Map<String, Object> values = new HashMap<>();
 
     /**
-     * The old stored values of attributes that another request on this server has saved since this one got them. A page
-     * has read the cart, and a locked checkout has then emptied it. The shared snapshot has the empty cart, so the
-     * page's save sends the old one in its place, and klatch sees the conflict.
+     * The values that this request's attributes had before another request on this server saved new ones. Suppose that
+     * a page reads the cart, a locked checkout empties it, and the page then assigns the cart. The snapshot that the
+     * two requests share already has the empty cart, so klatch would see no conflict. The page's save therefore puts
+     * the old cart from this map in its snapshot.
      */
     final Map<String, Object> outdated = new HashMap<>();
 
@@ -42,7 +43,8 @@ final class Change {
             put(Names.TIMEOUT, state.attribute(Names.TIMEOUT).encoded);
         }
         if (state.hasNewKey() && endsLogin()) {
-            // klatch starts an empty session for another user, but the Servlet API keeps the attributes.
+            // When a change of ID also ends the user's login, klatch starts an empty session. But the Servlet API keeps
+            // the attributes, so send them all again.
             state.attributes.forEach((name, attribute) -> put(name, attribute.stored));
         }
         deleteReplacedStreams(state, changed);
@@ -100,8 +102,8 @@ final class Change {
         if (view.state.hasReplaced(attribute) && !Names.isBookkeeping(attribute.name)) {
             putEncoded(outdated, attribute.name, attribute.stored);
             if (view.isPrivate(attribute) && !attribute.sendsChange()) {
-                // The request has assigned back the value that it read. That is no write, and must not undo the lock
-                // holder's change.
+                // The request has assigned back the value that it read before a lock holder changed the attribute.
+                // Leave that value out of the save, or it would undo the holder's change.
                 return;
             }
         }

@@ -27,7 +27,10 @@ final class CommitHook implements ActionHook, OutputBuffer {
     private final Fields fields;
     private final Response response;
     private final Runnable action;
-    /** Whether the response belongs to another request by now, which the hook must leave alone. */
+    /**
+     * Reports whether Tomcat has reused the Response object for another request. The hook must then pass all calls on
+     * unchanged.
+     */
     private final BooleanSupplier stale;
 
     private final ActionHook hook;

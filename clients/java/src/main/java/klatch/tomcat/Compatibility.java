@@ -15,8 +15,9 @@ import org.apache.catalina.util.StandardSessionIdGenerator;
 import org.apache.catalina.valves.PersistentValve;
 
 /**
- * Refuses the versions and settings of Tomcat that klatch cannot honor, which would otherwise be ignored or fail a
- * request, and bridges the differences between the other versions.
+ * Stops the application from starting with a version or setting of Tomcat that klatch does not support. Without this
+ * check, such a setting would be silently ignored, or make requests fail. The class also bridges the differences
+ * between the supported versions of Tomcat.
  */
 final class Compatibility {
     static final String TOMCATS = "Tomcat 9 (9.0.67 or later), 10.1 or 11";
@@ -61,7 +62,10 @@ final class Compatibility {
         }
     }
 
-    /** Makes a request forget its session. The method is public now, but was protected, as in 9.0.83 and 11.0.0. */
+    /**
+     * Makes a request forget its session. It uses reflection, because Request.recycleSessionInfo is protected in older
+     * versions of Tomcat, such as 9.0.83 and 11.0.0.
+     */
     static void recycleSessionInfo(Request request) {
         try {
             Method method = Request.class.getDeclaredMethod("recycleSessionInfo");

@@ -41,7 +41,10 @@ final class Decoder {
         this.allowedClasses = allowedClasses;
     }
 
-    /** Decodes the attributes that are new to this server, and reports whether all of the state is readable. */
+    /**
+     * Decodes the attributes that this server has not decoded yet, and reports whether all attributes of the session
+     * are readable.
+     */
     boolean decodeAll(State state, KlatchSession session) {
         List<Attribute> pending;
         synchronized (session.lock) {
@@ -57,8 +60,9 @@ final class Decoder {
     }
 
     /**
-     * Returns an attribute's value. Decoding runs application code, so no thread waits for another: each decodes, and
-     * all use the first result.
+     * Returns an attribute's value, after decoding it if necessary. Decoding runs application code, so waiting for
+     * another thread's decoding could deadlock. Instead, each thread decodes the value itself, and all use the first
+     * result.
      */
     Object valueOf(Attribute attribute, State state, KlatchSession session) {
         List<Attribute> members;
@@ -86,7 +90,8 @@ final class Decoder {
             members.forEach(member -> own.put(member, values.get(member.name)));
             members.forEach(member -> session.notifyActivationListener(
                     own.get(member), HttpSessionActivationListener::sessionDidActivate));
-            // The bytes of linked attributes may include one that has been removed since. Leave that out.
+            // Linked attributes are serialized together, so their bytes may include an attribute that has been removed
+            // since. Leave that attribute out when encoding the values again.
             var current = new HashMap<String, Object>();
             members.forEach(member -> current.put(member.name, own.get(member)));
             var encoder = new Encoder(manager, current);

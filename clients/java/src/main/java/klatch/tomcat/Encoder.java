@@ -29,21 +29,24 @@ import klatch.common.Values;
 final class Encoder {
     private static final int MAX_ATTEMPTS = 10;
     /**
-     * Part of the names under which Spring stores the destruction callbacks of session-scoped beans. They all refer to
-     * the same post-processors. Duplicating those is harmless, so it gets no warning.
+     * Part of the names under which Spring stores the destruction callbacks of session-scoped beans. These callbacks
+     * all refer to the same post-processors, so other servers get a copy of the post-processors for each callback. That
+     * is harmless, so {@link #warnAboutSharedObjects} skips these attributes.
      */
     static final String SPRING_CALLBACK = ".DESTRUCTION_CALLBACK.";
 
-    /** The result for each name, except those in {@link #failures}. */
+    /** The encoded value of each attribute, by name, except for the attributes in {@link #failures}. */
     final Map<String, Object> encoded = new HashMap<>();
 
     final Map<String, KlatchException> failures = new HashMap<>();
 
     private final KlatchManager manager;
     private final Map<String, Object> values;
-    /** The objects in each serialized value. */
+    /** For each serialized attribute, by name, all the objects that its serialization has written. */
     private final Map<String, List<Object>> contents = new TreeMap<>();
-    /** For each serialized value, its own name and those that it is linked with. */
+    /**
+     * For each serialized attribute, by name, the names of the attributes that are linked with it, including itself.
+     */
     private final Map<String, Set<String>> groups = new HashMap<>();
 
     /** Encodes the values, which runs application code. */
@@ -114,8 +117,9 @@ final class Encoder {
 
     /**
      * Warns if two attributes, such as cart and order, refer to one mutable object that is not an attribute itself.
-     * Other servers get two copies of it. The attributes are not linked, because most such objects are constants, and
-     * requests that change linked attributes conflict with each other.
+     * Other servers get two copies of that object. Serializing the two attributes together would prevent that, but
+     * requests that change either of them would then conflict with each other. That is not worth it, because most such
+     * objects are constants.
      */
     void warnAboutSharedObjects() {
         if (contents.size() < 2) {

@@ -33,8 +33,8 @@ final class Exchange implements AsyncListener {
     final KlatchManager manager;
     final Credentials credentials = new Credentials();
     /**
-     * Whether requestUriIgnorePattern matches the request. It then runs without the browser's session, and a session
-     * that it starts ends with it.
+     * Whether requestUriIgnorePattern matches the request. Such a request runs without the browser's session. If it
+     * starts a session, that session ends with the request.
      */
     final boolean ignored;
 
@@ -47,7 +47,7 @@ final class Exchange implements AsyncListener {
     private final SessionCookies cookies;
     private final CommitHook hook;
     private final AtomicBoolean finished = new AtomicBoolean();
-    /** The keys that the request has tried to load. A browser may send several session cookies. */
+    /** The session IDs that the request has tried to load. A browser may send several session cookies. */
     private final Set<Key> tried = new HashSet<>();
     /**
      * Whether the request has found no session because a login has replaced its ID. The browser may have that login's
@@ -56,8 +56,8 @@ final class Exchange implements AsyncListener {
     private boolean replacedByLogin;
 
     /**
-     * Whether the request has ended, so that Tomcat may have reused its request and response objects. A locked block in
-     * another thread may still be running, and must no longer look at them.
+     * Whether the request has ended, so that Tomcat may have reused its Request and Response objects. A locked block in
+     * another thread may still be running, and must no longer look at those objects.
      */
     private volatile boolean closed;
 
@@ -118,9 +118,9 @@ final class Exchange implements AsyncListener {
         } catch (RuntimeException e) {
             fail(e);
             if (locksPath && manager.lockWaiters.refusals() != refusalsBefore) {
-                // Workers are scarce. After the error page, Tomcat would keep this one to read the request's body,
-                // which the visitor may withhold. Close the connection instead, although the browser may then miss the
-                // page.
+                // So many of Tomcat's threads are waiting for locks that a request was refused. After the error page,
+                // Tomcat would use this thread to read the rest of the request's body, which the visitor may never
+                // send. Close the connection instead, although the browser may then miss the error page.
                 request.getCoyoteRequest().action(ActionCode.DISABLE_SWALLOW_INPUT, null);
             }
         }
@@ -148,8 +148,9 @@ final class Exchange implements AsyncListener {
     }
 
     /**
-     * Ends the loaded session if one of its attributes cannot be read, and reports whether that is so. The rest is not
-     * safe to use: without "second factor pending", a user would count as logged in.
+     * Ends the loaded session if one of its attributes cannot be deserialized, and reports whether there is such an
+     * attribute. The other attributes are not safe to use alone: without "second factor pending", a user would count as
+     * logged in.
      */
     private boolean endIfUnreadable() {
         if (manager.ignoresUnreadable || manager.decoder.decodeAll(stored.view.state, stored.session)) {
@@ -164,9 +165,9 @@ final class Exchange implements AsyncListener {
     }
 
     /**
-     * Saves a new ID that another running request has made, so that this request can load it. An application may create
-     * a session, and call its own server with that ID before it responds. On a stock Tomcat, that call finds the
-     * session.
+     * Saves a session that another running request has just created or given a new ID, so that this request can load
+     * it. An application may create a session, and send an HTTP request with that ID to its own server before it
+     * responds. On a stock Tomcat, that second request finds the session.
      */
     private void saveNewId(Key key) {
         KlatchSession session = manager.cache.get(key);
@@ -179,9 +180,9 @@ final class Exchange implements AsyncListener {
     }
 
     /**
-     * Makes Tomcat's request look up and remember its session now, because a background thread could not look it up as
-     * this request. If a thread or a valve has created another session for the request, this exchange continues with
-     * that one.
+     * Makes Tomcat's Request object look up and cache its session now. If the first lookup came from a background
+     * thread, the manager could not tell which request it is for. If a background thread or a valve has created another
+     * session for the request, this exchange switches to that session.
      */
     private void followRequest() {
         Session session = request.getSessionInternal(false);
@@ -190,7 +191,7 @@ final class Exchange implements AsyncListener {
         }
     }
 
-    /** Returns the session with a key, or null. The request's own session needs no further call. */
+    /** Returns the session with the given ID, or null. The request's own session needs no further call to klatch. */
     KlatchSession find(Key key) {
         if (ignored || failure != null) {
             return null;
@@ -308,8 +309,8 @@ final class Exchange implements AsyncListener {
             return;
         }
         runForBlock(() -> {
-            // The block may be throwing this very exception, and try-with-resources cannot add one to itself as
-            // suppressed.
+            // Throw a new exception. The block may already be throwing the one in the field failure, and
+            // try-with-resources cannot add an exception to itself as suppressed.
             if (failure != null) {
                 throw new KlatchException(failure.getStatus(), failure.getMessage(), failure);
             }
@@ -326,8 +327,8 @@ final class Exchange implements AsyncListener {
     }
 
     /**
-     * Runs the locking or the save of a locked block. If that fails, so does the request, even if the application
-     * catches the exception.
+     * Runs the step that locks the session before a locked block, or that saves it afterwards. If the step fails, so
+     * does the request, even if the application catches the exception.
      */
     private void runForBlock(Runnable step) {
         try {
@@ -393,9 +394,11 @@ final class Exchange implements AsyncListener {
     }
 
     /**
-     * Fails this request if it is about to save a new ID that was made for another. A background thread that calls
-     * changeSessionId does not say which request it works for, so the new ID may have gone to an attacker's request
-     * with the old cookie. Tomcat's requested ID shows which request has really changed it.
+     * Fails this request if it is about to save a new session ID that was made for another request. Suppose that Ann's
+     * login calls changeSessionId in a background thread, while an attacker's request with her old cookie is running.
+     * The manager must guess which request the thread works for, and may move the attacker's request to the new ID. But
+     * Tomcat updates getRequestedSessionId only in the request on which changeSessionId was called, so that reveals a
+     * wrong guess.
      */
     private void checkChangeOfId() {
         State state = stored.view.state;
@@ -419,8 +422,8 @@ final class Exchange implements AsyncListener {
                 cookies.deleteVersion();
             }
             if (stored != null && credentials.deletedKey == null && credentials.proof != null) {
-                // Another request has ended the session, and may have logged in since. A cookie from this response
-                // would replace that login's.
+                // Another request has ended the session, and the browser may have logged in again since. A session
+                // cookie in this response would overwrite the cookie from that login.
                 cookies.withhold();
             }
         } else if (!stored.replaced) {
@@ -436,8 +439,9 @@ final class Exchange implements AsyncListener {
     }
 
     /**
-     * Asks klatch whether the session still has this ID and user. After a failover, the response sets the cookie again,
-     * with this server's route. That must not overwrite the cookie of a login or logout that has happened meanwhile.
+     * Asks klatch whether the session still has this ID and user. After a failover, the response sets the session
+     * cookie again, with this server's route. If the user has logged in or out in another tab meanwhile, that would
+     * overwrite the browser's newer cookie with the old ID.
      */
     private boolean isStillCurrent(Key key) {
         try {
@@ -449,7 +453,7 @@ final class Exchange implements AsyncListener {
         }
     }
 
-    /** Finishes when the asynchronous request completes. */
+    /** Arranges for {@link #finish} to run when the asynchronous request completes. */
     void finishLater() {
         async = request.getAsyncContextInternal();
         async.addListener(this);
@@ -457,8 +461,8 @@ final class Exchange implements AsyncListener {
     }
 
     /**
-     * Reports whether Tomcat has recycled the request and the response, which may be another user's by now. After some
-     * errors, it does that without calling onComplete.
+     * Reports whether Tomcat has recycled the Request and Response objects, which may be serving another user by now.
+     * After some errors, Tomcat recycles them without calling onComplete.
      */
     private boolean isRecycled() {
         return async != null && async != request.getAsyncContextInternal();
@@ -517,7 +521,8 @@ final class Exchange implements AsyncListener {
             }
         }
         if (failure != null || !hasSession()) {
-            // The access log asks for the request's session, which would otherwise cause another call.
+            // The access log asks for the request's session. Without a requested ID, Tomcat does not look the session
+            // up, which saves a call to klatch.
             request.setRequestedSessionId(null);
         }
     }

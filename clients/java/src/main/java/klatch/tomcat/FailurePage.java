@@ -18,7 +18,10 @@ final class FailurePage {
         this.body = body;
     }
 
-    /** Returns the application's page for a status if that is an HTML file. A JSP or servlet may need the session. */
+    /**
+     * Returns the application's error page for a status if that page is an HTML file, or else a plain message. A JSP or
+     * servlet is not run, because it may need the session that has just failed.
+     */
     static FailurePage of(Context context, int status) {
         ErrorPage page = context.findErrorPage(status);
         if (page == null

@@ -9,20 +9,25 @@ import klatch.common.Names;
 import klatch.common.Revision;
 
 /**
- * What one request has read and saved so far. Together with the request's {@link State}, that makes up the snapshot
- * against which klatch validates its next save. It is guarded by {@link KlatchSession#lock}.
+ * What one request has read and saved so far. The request's next save sends this to klatch for validation, along with
+ * the snapshot's attributes, which normally come from the shared {@link State}. It is guarded by
+ * {@link KlatchSession#lock}.
  */
 final class History {
     final Reads reads = new Reads();
 
     /**
-     * The version that the request's previous save has produced, or 0. If another request with the same state saves
-     * next, this moves on to that save's version, because the two must not conflict.
+     * The session's version after this request's previous save, or 0. If the very next save comes from a request that
+     * shares this one's {@link State}, the field advances to that save's version, so that klatch sees no conflict
+     * between the two requests.
      */
     private long saved;
-    /** The snapshot that {@link #beforeRefresh} has kept, or null if the request uses that of its state. */
+    /**
+     * The session's attributes from before another server changed them, as set aside by {@link #beforeRefresh}. It is
+     * null while the request uses the shared snapshot, {@link State#wire}.
+     */
     private Map<String, Object> ownSnapshot;
-    /** The state's {@link State#baseVersion} at the time when that snapshot was kept. */
+    /** The version of the session that a save names when it sends {@link #ownSnapshot}. */
     private long ownSnapshotVersion;
 
     boolean hasRead(String name, boolean addedOrRemoved) {
@@ -30,9 +35,12 @@ final class History {
     }
 
     /**
-     * Keeps the request's snapshot if it has saved once, and another server has saved since. A request's second save
-     * merges only if nothing at all has changed since its first, because the other server may have acted on that first
-     * save. With the state's newer snapshot, klatch would not see the other server's changes.
+     * Sets the current snapshot aside for this request, if the request has already saved, and the shared {@link State}
+     * is about to be updated with a later save of another server.
+     *
+     * <p>A request's second save may merge only if nothing at all has changed since its first, because the other server
+     * may have acted on that first save. If the second save sent the updated snapshot, klatch would find it equal to
+     * the stored session, and miss the conflict.
      */
     void beforeRefresh(State state, Revision latest) {
         if (ownSnapshot == null && saved != 0 && saved != latest.number("version")) {
@@ -48,7 +56,10 @@ final class History {
         }
     }
 
-    /** Notes the save of another request with the same state. */
+    /**
+     * Notes a save by a request that shares this one's {@link State}, so that klatch does not count that save as a
+     * conflicting change.
+     */
     void afterSharedSave(Revision result) {
         if (saved != 0 && saved == result.number("previous")) {
             saved = result.number("version");
@@ -67,12 +78,12 @@ final class History {
         return ownSnapshot == null && state.version != 0 && change.outdated.isEmpty();
     }
 
-    /** Returns the content of a save's snapshot. */
+    /** Returns the attributes that a save sends as its snapshot. */
     Map<String, Object> content(State state, Change change) {
         return Revision.apply(Revision.toWire(change.outdated), ownSnapshot == null ? state.wire : ownSnapshot);
     }
 
-    /** Returns a save's snapshot without its content. */
+    /** Returns the short form of a save's snapshot, which names a version but has no attributes. */
     Snapshot snapshot(State state, Change change) {
         Set<String> bookkeeping =
                 state.attributes.keySet().stream().filter(Names::isBookkeeping).collect(Collectors.toSet());

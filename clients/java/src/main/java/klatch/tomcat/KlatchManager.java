@@ -47,7 +47,8 @@ public final class KlatchManager extends ManagerBase {
     private static final int TIMER_THREADS = 8;
 
     /**
-     * The framework that saves name. The nodes use it to suggest lock paths in the syntax of Tomcat or of Spring Boot.
+     * The framework's name, which is sent with each save. The nodes use it to suggest lock paths in the syntax of
+     * Tomcat or of Spring Boot.
      */
     final String framework;
 
@@ -123,7 +124,10 @@ public final class KlatchManager extends ManagerBase {
         clientSettings.timeoutSeconds = timeout;
     }
 
-    /** Sets whether to use the members that nodes does not name. The default is $KLATCH_DISCOVERY, or else "true". */
+    /**
+     * Sets whether to also use the cluster's members that are not listed in {@code nodes}. The default is
+     * $KLATCH_DISCOVERY, or else "true".
+     */
     public void setDiscovery(String discovery) {
         clientSettings.discovery = discovery;
     }
@@ -193,7 +197,10 @@ public final class KlatchManager extends ManagerBase {
         this.cacheSize = cacheSize;
     }
 
-    /** Makes the start fail. Tomcat calls this for each attribute of the element that no setter accepts. */
+    /**
+     * Records an unknown or invalid setting, so that the manager refuses to start. Tomcat calls this for each attribute
+     * of the Manager element that no setter accepts.
+     */
     public boolean setProperty(String name, String value) {
         if (!name.equals("className")) {
             invalidAttributes.add(name);
@@ -318,9 +325,10 @@ public final class KlatchManager extends ManagerBase {
     }
 
     /**
-     * Reports whether Tomcat's connector is calling, to choose among several session cookies, or among the versions of
-     * a parallel deployment. The connector also asks for ignored requests, which must make no call, so it gets only the
-     * sessions in memory. If it chooses the wrong cookie, {@link Exchange#load} corrects that.
+     * Reports whether Tomcat's connector is calling findSession, to choose among several session cookies, or among the
+     * versions of a parallel deployment. The connector does that even for requests that match requestUriIgnorePattern,
+     * which must cause no call to klatch. So findSession gives the connector only the sessions in memory. If the
+     * connector therefore chooses the wrong cookie, {@link Exchange#load} corrects that.
      */
     private static boolean isChoosingContext() {
         return StackWalker.getInstance().walk(frames -> frames.map(StackWalker.StackFrame::getClassName)
@@ -381,7 +389,10 @@ public final class KlatchManager extends ManagerBase {
         }
     }
 
-    /** Writes an entry of the client to the log. It names the application, because those of a host share one file. */
+    /**
+     * Writes a message from klatch's client to Tomcat's log. It adds the application's name, because all applications
+     * of a host share one log file.
+     */
     void logForClient(Level level, String text, Throwable cause) {
         String message = text + logSuffix;
         Log logger = getContext().getLogger();
@@ -397,8 +408,8 @@ public final class KlatchManager extends ManagerBase {
     }
 
     /**
-     * Logs a failure. An outage or a conflict is logged only at the level DEBUG, because it has its own, rate-limited
-     * entry.
+     * Logs a failure. An outage or a conflict is logged only at the level DEBUG, because the client already reports
+     * those in separate, rate-limited messages.
      */
     void report(KlatchException e) {
         if (e.isLogged()) {

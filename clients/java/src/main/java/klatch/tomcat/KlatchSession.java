@@ -33,8 +33,8 @@ import org.apache.catalina.session.StandardSession;
 import org.apache.catalina.session.StandardSessionFacade;
 
 /**
- * The one object that stands for a session in this JVM. Its superclass checks arguments and calls listeners; the data
- * is in its {@link Views}.
+ * The one object that stands for a session in this JVM, shared by all its requests. Its superclass checks arguments and
+ * calls listeners. The attributes are in {@link #views}.
  */
 @SuppressWarnings("serial") // only its attributes are serialized
 final class KlatchSession extends StandardSession {
@@ -44,23 +44,26 @@ final class KlatchSession extends StandardSession {
     /** Guards the views, states and attributes. It is never held during I/O, or while application code runs. */
     final Object lock = new Object();
     /**
-     * Held during a save, and while a read is applied. Saves thus reach klatch in order, and no read changes the
-     * snapshot of a save in flight.
+     * Held during a save, and while the session is updated from the reply to a read. Saves thus reach klatch in order,
+     * and no read changes the snapshot of a save in flight.
      */
     final Lock saving = new ReentrantLock();
 
     final Views views;
     /** The IDs under which Tomcat has registered this session's WebSockets. */
     final Set<String> socketIds = ConcurrentHashMap.newKeySet();
-    /** The value of {@link WebSockets#ATTRIBUTE}, or null. Each server has its own. */
+    /**
+     * The listener that Tomcat puts in the attribute {@link WebSockets#ATTRIBUTE} to close the session's WebSockets, or
+     * null. It is never saved, so each server has its own.
+     */
     final AtomicReference<Object> socketCloser = new AtomicReference<>();
     /** Whether the cache has evicted the attributes, so that the next use must load them again. */
     volatile boolean unloaded;
     /** The number of the application's calls in flight, such as getAttribute. The session is not evicted during one. */
     private int calls;
     /**
-     * The values that stay in this JVM, and whose attribute another server has removed. Their valueUnbound has yet to
-     * run.
+     * The pending valueUnbound events for objects that only this JVM has, and whose attributes another server has
+     * removed.
      */
     private final Queue<HttpSessionBindingEvent> toUnbind = new ConcurrentLinkedQueue<>();
 
@@ -73,7 +76,9 @@ final class KlatchSession extends StandardSession {
         isValid = true;
     }
 
-    /** Returns the latest key, which a request from before a change of ID does not see. */
+    /**
+     * Returns the session's latest ID. A request that began before another one changed the ID still sees the old ID.
+     */
     Key key() {
         return views.state.key;
     }
@@ -97,8 +102,9 @@ final class KlatchSession extends StandardSession {
     }
 
     /**
-     * Reports whether a running request has yet to send its headers, and so could still get a new ID. A request that
-     * changes the password logs its user out everywhere, and then calls changeSessionId. This object must not end in
+     * Reports whether a running request has yet to send its headers, and so could still give the session a new ID. For
+     * example, a request that changes the password first logs its user out everywhere, which ends this session in
+     * klatch. It then calls changeSessionId to stay logged in. That would fail if this server ended the HttpSession in
      * between.
      */
     boolean mayStillLogIn() {
@@ -120,7 +126,10 @@ final class KlatchSession extends StandardSession {
         }
     }
 
-    /** Returns the running request that has made the latest ID, if klatch does not know that ID yet, or else null. */
+    /**
+     * Returns the running request that has created the session or changed its ID, and has yet to save that ID. It
+     * returns null if there is no such request.
+     */
     Exchange issuerOfUnsavedId() {
         if (!views.state.hasNewKey()) {
             return null;
@@ -135,9 +144,9 @@ final class KlatchSession extends StandardSession {
     }
 
     /**
-     * Evicts the attributes. This object keeps its key and its times, which is enough to notice the session's end, or
-     * to load it again. The result is a temporary session with the attributes, for the caller to passivate. The caller
-     * holds {@link #lock}.
+     * Evicts the attributes from memory. This object keeps its ID and its times, which is enough to notice the
+     * session's end, or to load the session again. The result is a temporary session with the evicted attributes, on
+     * which the caller calls {@link #passivate}. The caller holds {@link #lock}.
      */
     KlatchSession unload() {
         State full = views.state;
@@ -175,13 +184,17 @@ final class KlatchSession extends StandardSession {
         }
     }
 
-    /** Applies a version that klatch has returned. Unless the session has ended, the caller holds {@link #saving}. */
+    /**
+     * Updates the attributes and the times from a version of the session that klatch has returned. Unless the session
+     * has ended, the caller holds {@link #saving}.
+     */
     void refresh(State state, Revision revision) {
         synchronized (lock) {
             Map<String, Object> changes = state.changesIn(revision);
             views.beforeRefresh(state, revision, changes);
             state.refresh(revision, changes, attribute -> dropped(state, attribute));
-            // Another server has used the session. Without that, this server's own times are more exact than klatch's.
+            // Take the time of the last access from klatch only if another server has changed the session. klatch does
+            // not record every access, so this server's own time is usually more exact.
             if (!changes.isEmpty()) {
                 lastAccessedTime = Math.max(lastAccessedTime, revision.time("lastAccess"));
                 thisAccessedTime = Math.max(thisAccessedTime, lastAccessedTime);
@@ -197,7 +210,8 @@ final class KlatchSession extends StandardSession {
     }
 
     private void dropped(State state, Attribute attribute) {
-        // An object that leaves the state of an old ID may still be in the session under the new one, and stays bound.
+        // Call valueUnbound only if the object has left the session's current State. An object that is removed under an
+        // old ID may still be in the session under the new ID.
         boolean current = state == views.state;
         if (current && attribute.isLocal() && attribute.value instanceof HttpSessionBindingListener) {
             toUnbind.add(new HttpSessionBindingEvent(getSession(), Names.unescape(attribute.name), attribute.value));
@@ -205,8 +219,8 @@ final class KlatchSession extends StandardSession {
     }
 
     /**
-     * Calls valueUnbound on the values in {@link #toUnbind}. The server that removed them did not have the objects. The
-     * caller does not hold {@link #lock}.
+     * Calls valueUnbound on the objects that only this JVM has, and whose attributes another server has removed. That
+     * server could not make the call, because it does not have the objects. The caller does not hold {@link #lock}.
      */
     void unbindDropped() {
         Stream.generate(toUnbind::poll).takeWhile(Objects::nonNull).forEach(event -> {
@@ -229,8 +243,8 @@ final class KlatchSession extends StandardSession {
     }
 
     /**
-     * Makes a state with another ID the current one, in the cache too. It does nothing if the session has ended, or
-     * another request has changed the ID first.
+     * Switches the session to a {@link State} with another ID, and files it under that ID in the cache. It does nothing
+     * if the session has ended, or another request has changed the ID first.
      */
     void replaceState(State expected, State next) {
         if (key().equals(expected.key) && isValid) {
@@ -240,7 +254,10 @@ final class KlatchSession extends StandardSession {
         }
     }
 
-    /** Returns a value without counting that as a read or a use. The caller must not change it. */
+    /**
+     * Returns an attribute's value without recording a read, and without adding the value to the request's next save.
+     * The caller must therefore not change the value.
+     */
     Object peek(State state, String name) {
         Attribute attribute;
         synchronized (lock) {
@@ -270,14 +287,15 @@ final class KlatchSession extends StandardSession {
                 return value;
             }
         }
-        // Look again: during the decoding, the request may have been detached, and got another attribute.
+        // Look the attribute up again. During the decoding, another server's change may have replaced the Attribute
+        // object that this request sees.
         return read(name);
     }
 
     private Object handOut(Attribute attribute) {
         if (attribute.unreadable && !klatch.ignoresUnreadable && !expiring) {
-            // The value has arrived after the request began, or this is a background thread. The next request ends the
-            // session.
+            // A request ends a session with an unreadable value before the application runs. So this value was loaded
+            // after the request began, or this is a background thread. The next request ends the session.
             throw new IllegalStateException("Session attribute \"" + attribute.name + "\" cannot be read");
         }
         if (!Values.isPlain(attribute.value)) {
@@ -301,8 +319,8 @@ final class KlatchSession extends StandardSession {
         synchronized (lock) {
             Attribute attribute = views.find(name);
             if (attribute != null && attribute.decoded) {
-                // Another thread may have set the attribute since. If both returned one old value, its valueUnbound
-                // would run twice.
+                // Another thread may have set the attribute since the peek above. If both threads returned the same old
+                // value, Tomcat would call its valueUnbound twice.
                 old = attribute.value;
             }
             views.set(name, value, excluded);
@@ -310,7 +328,7 @@ final class KlatchSession extends StandardSession {
         }
     }
 
-    /** Calls a method of a value, if that is an activation listener. */
+    /** Calls sessionDidActivate or sessionWillPassivate on a value, if the value is an activation listener. */
     void notifyActivationListener(Object value, BiConsumer<HttpSessionActivationListener, HttpSessionEvent> method) {
         if (value instanceof HttpSessionActivationListener) {
             try {
@@ -382,8 +400,8 @@ final class KlatchSession extends StandardSession {
     }
 
     /**
-     * Returns for how long the session has certainly been idle on all servers, which takes a call. Tomcat's Manager
-     * application expires sessions by this time.
+     * Returns for how long the session has certainly been idle on all servers, which takes a call to klatch. Tomcat's
+     * Manager application expires sessions by this time.
      */
     @Override
     public long getIdleTimeInternal() {
@@ -504,8 +522,9 @@ final class KlatchSession extends StandardSession {
     }
 
     /**
-     * Ends a session in this JVM after klatch has ended it. If it has listeners, they run only if this server gets the
-     * session from klatch's queue, so that they run on one server.
+     * Ends a session in this JVM after klatch has ended it. The application's listeners must run on only one server. So
+     * if the session has listeners, this server first tries to claim it from klatch's queue of ended sessions, and
+     * calls them only if the claim succeeds.
      */
     synchronized void endGone(State state, boolean notify) {
         if (state.hasListener) {
@@ -519,7 +538,9 @@ final class KlatchSession extends StandardSession {
         synchronized (lock) {
             caller = views.caller();
         }
-        // A logout by someone else, such as an administrator, must not count as the request's own.
+        // klatch lets a request log in again after its own logout, which it recognizes by the request's Klatch-Proof.
+        // So if someone else, such as an administrator, ends the session, the call must not carry the proof of a
+        // request that happens to be running.
         boolean own = caller != null
                 && (caller.exchange == Exchange.current()
                         || (Exchange.current() == null && caller.exchange.isPendingAsync()));
@@ -539,8 +560,8 @@ final class KlatchSession extends StandardSession {
     }
 
     /**
-     * Ends the session in this JVM. With notify, all listeners run. Without it, this only unbinds the values that stay
-     * in this JVM and closes the WebSockets, which no other server can do.
+     * Ends the session in this JVM. If notify is true, all listeners run. If it is false, this method does only what no
+     * other server can do: it unbinds the values that only this JVM has, and closes the WebSockets.
      */
     synchronized void end(boolean notify) {
         if (!isValid || expiring) {

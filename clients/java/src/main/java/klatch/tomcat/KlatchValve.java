@@ -33,8 +33,8 @@ final class KlatchValve extends ValveBase {
             exchange = new Exchange(manager, request, response);
             request.setNote(NOTE, exchange);
         }
-        // A RewriteValve runs the pipeline again from within it, so this call may be nested. Only the outer one
-        // finishes.
+        // A RewriteValve runs the pipeline again from within the pipeline, so this call may be nested in another call
+        // of invoke. Only the outer call finishes the exchange.
         Exchange outer = Exchange.current();
         Exchange.setCurrent(exchange);
         try {

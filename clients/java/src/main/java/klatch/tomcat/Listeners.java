@@ -23,14 +23,17 @@ import org.apache.catalina.Context;
 
 /**
  * Finds the sessions that have ended without invalidate(), as by a timeout, and calls the application's listeners.
- * klatch queues such a session, and gives it to the one server that claims it.
+ * klatch puts each such session in a queue that all the application's servers poll, and gives it to the one server that
+ * claims it.
  *
- * <p>That should be a server that has the session in memory, because listeners often clean up a registry there. So each
- * server asks for its own sessions by ID, and claims the others only after their servers have had a head start.
+ * <p>The listeners should run on a server that has the session in memory, because they often clean up a registry in
+ * that JVM. So each server asks by ID for the sessions that it has in memory. It claims any other session only after a
+ * delay, which gives the servers that have that session a head start.
  */
 final class Listeners {
     /**
-     * How often to poll the queue if this server has seen no listener. Another server may have stored a session with an
+     * How often to poll klatch for ended sessions if the application declares no listener, and this server has seen no
+     * session with one. Polling is still needed, because another server may have stored a session with an
      * HttpSessionBindingListener, and crashed since.
      */
     private static final long QUIET_NANOS = TimeUnit.MINUTES.toNanos(10);
@@ -47,7 +50,9 @@ final class Listeners {
     private final KlatchManager manager;
     private volatile boolean subscribed;
     private long lastPoll = System.nanoTime() - QUIET_NANOS;
-    /** The position at which the last {@link #poll} has stopped checking for revoked sessions. */
+    /**
+     * The index of the last session that {@link #poll} has checked for a revocation. The next poll continues after it.
+     */
     private int lastChecked;
 
     Listeners(KlatchManager manager, String name) {
@@ -69,7 +74,10 @@ final class Listeners {
                         listener instanceof HttpSessionListener || listener instanceof HttpSessionAttributeListener);
     }
 
-    /** Starts regular polling, and returns the name of the application's queue. */
+    /**
+     * Makes every {@link #poll} from now on claim ended sessions, and returns the name of the queue in which klatch
+     * collects this application's ended sessions.
+     */
     String subscribe() {
         subscribed = true;
         return queue.name;
@@ -82,19 +90,23 @@ final class Listeners {
     }
 
     /**
-     * Reports whether a session has been idle on this server for well over its timeout, which klatch applies up to a
-     * tenth late. It has then either ended, or is in use on another server.
+     * Reports whether a session has been idle on this server for well over its timeout. The margin is needed because
+     * klatch may expire a session a tenth of the timeout late. An overdue session has either ended, or is in use on
+     * another server.
      */
     static boolean isOverdue(KlatchSession session) {
         long timeout = TimeUnit.SECONDS.toMillis(session.getMaxInactiveInterval());
         return timeout > 0 && session.localIdleMillis() > timeout + timeout / 10 + TimeUnit.MINUTES.toMillis(1);
     }
 
-    /** Handles the end of this server's sessions, and then of those that no server has asked for. */
+    /**
+     * Calls the listeners of ended sessions: first for the sessions in this server's memory, and then for those that no
+     * other server has claimed in time.
+     */
     synchronized void poll() {
         var own = new LinkedHashSet<>(manager.cache.select(Listeners::isDue));
-        // A session that is not due may have been revoked. Each poll checks only the next few, so that its cost does
-        // not grow with their number.
+        // A session can also end before its timeout, as when its user logs out everywhere. Each poll checks only the
+        // next batch of sessions for that, so that its cost does not grow with their number.
         List<KlatchSession> others = manager.cache.select(
                 session -> session.views.state.hasListener || SessionCache.mustStayInMemory(session));
         for (int i = 0; i < Math.min(others.size(), ListenerQueue.MAX_IDS); i++) {
@@ -116,10 +128,13 @@ final class Listeners {
         }
     }
 
-    /** Handles a session that a request has found missing, so that its listeners run before those of a new one. */
+    /**
+     * Ends a cached session in this JVM after a request has found that klatch no longer has it. Doing that at once
+     * makes its listeners run before those of any new session that the request creates.
+     */
     void foundMissing(KlatchSession session, Key key) {
-        // Several requests may find the session missing at once. Only one gets the claim, and the others must not end
-        // the session before that one has called the listeners.
+        // Several requests may find the session missing at once, but klatch lets only one of them claim it and call the
+        // listeners. The other requests must not end the HttpSession before those listeners have run.
         synchronized (session) {
             State state = session.views.state;
             if (!session.isValid() || !state.key.equals(key) || state.hasNewKey() || session.mayStillLogIn()) {
@@ -201,7 +216,10 @@ final class Listeners {
         return byId;
     }
 
-    /** Calls the listeners with a session's last state, and returns its ID. */
+    /**
+     * Calls the listeners for an ended session that this server has claimed, with the session's last attributes. It
+     * then confirms that to klatch, and returns the session's ID.
+     */
     private String deliver(Map<String, Object> claim, Map<String, KlatchSession> byId) {
         var last = new Revision(Reply.object(claim.get("session")), null);
         String id = last.text("id");

@@ -10,12 +10,15 @@ import org.apache.tomcat.util.threads.ThreadPoolExecutor;
 /**
  * Limits how many of an application's requests wait for locks at once. It is thread-safe.
  *
- * <p>A request occupies one of Tomcat's workers while it waits. A visitor could hold his session's lock with one slow
- * request, and send a few hundred more. Those would occupy all workers, so that nobody else would be served. Not even
- * the holder could finish, if it is asynchronous.
+ * <p>A request occupies one of Tomcat's threads while it waits. A visitor could hold his session's lock with one slow
+ * request, and send a few hundred more. The waiting requests would occupy all threads, so that nobody else would be
+ * served. An asynchronous lock holder would not even get a thread on which to finish and release the lock.
  */
 final class LockWaiters {
-    /** The limit for a small pool of workers. One page may send dozens of requests, which must all get their turn. */
+    /**
+     * The lowest limit, however few threads Tomcat has. One page may send dozens of requests, which must all get their
+     * turn.
+     */
     private static final int MIN_LIMIT = 64;
 
     private final KlatchManager manager;

@@ -7,11 +7,17 @@ import java.util.concurrent.locks.ReentrantLock;
 import klatch.client.KlatchException;
 import klatch.servlet.SessionLock;
 
-/** The locked blocks of one request. Those of different threads take turns. */
+/**
+ * Runs one request's locked blocks, which are its calls of SessionLock.call. If several threads of the request enter a
+ * block, they run one at a time.
+ */
 final class LockedBlocks implements SessionLock.Provider {
     private final Exchange exchange;
     private final ReentrantLock turn = new ReentrantLock();
-    /** What to do after the running block, or null if none is running. It is guarded by this object's monitor. */
+    /**
+     * The actions that {@link #whenIdle} has put off until the running block ends, or null if no block is running. It
+     * is guarded by this object's monitor.
+     */
     private List<Runnable> deferred;
 
     /**
@@ -47,8 +53,9 @@ final class LockedBlocks implements SessionLock.Provider {
     }
 
     /**
-     * Runs an action that releases the lock, now or after the running block. A visitor can end an asynchronous request
-     * by disconnecting, which must not take the lock from a block in another thread.
+     * Runs an action that releases the session's lock. If a block is running, the action is put off until the block
+     * ends. A visitor can end an asynchronous request by disconnecting, while a block still runs in another thread.
+     * That block must keep the lock.
      */
     void whenIdle(Runnable action) {
         synchronized (this) {

@@ -15,11 +15,12 @@ import org.apache.catalina.Session;
 /** The sessions that this server has in memory. It is thread-safe. */
 final class SessionCache {
     private final KlatchManager manager;
-    /** The manager's map, by cookie. */
+    /** The map of sessions that KlatchManager inherits from Tomcat's ManagerBase. Its keys are the cookies' values. */
     private final Map<String, Session> sessions;
     /**
-     * The evicted sessions, by cookie. If the application still has a reference to one, the next request must get that
-     * same object, or the two would not share their values.
+     * The evicted sessions, by cookie. If the application still has a reference to such an HttpSession, the next
+     * request must get that same object. With a second object, the request and the holder of the reference would not
+     * see each other's changes.
      */
     private final Map<String, WeakReference<KlatchSession>> evicted = new ConcurrentHashMap<>();
 
@@ -48,8 +49,8 @@ final class SessionCache {
     }
 
     /**
-     * Finds or creates this JVM's one object for a session, and opens a view of it. The caller loads it, and closes the
-     * result.
+     * Finds or creates this JVM's one object for a session, and registers the request as one of its users. The exchange
+     * is null if the manager itself uses the session. The caller must load and close the result.
      */
     StoredSession open(Key key, Exchange exchange) {
         while (true) {
@@ -68,7 +69,10 @@ final class SessionCache {
         return kept != null && kept.isValid() ? kept : new KlatchSession(manager, new State(key, key));
     }
 
-    /** Returns a session after revalidating it, or null. It does not reset the idle timeout. */
+    /**
+     * Returns a session after bringing it up to date from klatch, or null if it does not exist. It does not reset the
+     * idle timeout.
+     */
     KlatchSession load(Key key) {
         StoredSession stored = open(key, null);
         try {
@@ -136,15 +140,15 @@ final class SessionCache {
         // A session that was created outside a request has no cookie, and nothing else would end it.
         select(session -> session.views.state.storedKey == null && Listeners.isOverdue(session))
                 .forEach(KlatchSession::evictIfUnused);
-        // The application has used these after their eviction, but loading them has failed. Take them out of the cache
-        // again.
+        // The application has used these sessions after their eviction, which has put them back in the cache, but
+        // loading their attributes has failed. Take them out of the cache again.
         select(session -> session.unloaded && !session.views.state.hasListener).forEach(this::evict);
         evicted.values().removeIf(reference -> reference.get() == null);
     }
 
     /**
-     * Reports whether a session has WebSockets or values that only this JVM has. It is then never evicted, because this
-     * server must close or unbind those when the session ends.
+     * Reports whether a session has WebSockets, or values that only this JVM has. Such a session is never evicted,
+     * because this server must close the sockets and unbind the values when the session ends.
      */
     static boolean mustStayInMemory(KlatchSession session) {
         return !session.socketIds.isEmpty()
@@ -161,8 +165,8 @@ final class SessionCache {
                 return;
             }
             contents = session.unload();
-            // A session with listeners stays in the cache without its attributes. They need its ID, and klatch stores
-            // only the hash.
+            // A session with listeners stays in the cache without its attributes. The listeners may call getId when the
+            // session ends, and klatch stores only a hash of that ID.
             if (!session.views.state.hasListener) {
                 evicted.put(session.key().cookie(), new WeakReference<>(session));
                 remove(session);

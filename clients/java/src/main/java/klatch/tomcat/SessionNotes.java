@@ -11,11 +11,12 @@ import klatch.common.UserAliases;
 import org.apache.catalina.Session;
 
 /**
- * Strings that are stored with a session, but are not among its attributes. Each application sees only its own. An ID
- * here is a {@link UserSession#getId listed one}. This class serves {@code klatch.spring}, and is no stable API.
+ * Reads and writes notes: strings that are stored with a session, but are not among its attributes. Each application
+ * sees only its own notes. The IDs that the methods take are the hashes that {@link UserSession#getId} returns, not the
+ * cookies' values. This class serves {@code klatch.spring}, and is no stable API.
  */
 public final class SessionNotes {
-    /** The notes of Tomcat's Session with this prefix are stored. */
+    /** A note that is set with Tomcat's Session.setNote is saved in klatch if its name has this prefix. */
     static final String PREFIX = Names.NOTE_PREFIX;
 
     private final KlatchManager manager;
@@ -25,7 +26,9 @@ public final class SessionNotes {
         this.manager = manager;
     }
 
-    /** Returns the aliases in the manager's cluster. */
+    /**
+     * Returns the cluster's index for finding users by other names, such as the IDs in an OpenID Connect logout token.
+     */
     public UserAliases aliases() {
         return new UserAliases(() -> manager.client);
     }
@@ -42,7 +45,10 @@ public final class SessionNotes {
         return found.isEmpty() ? null : found.get(0);
     }
 
-    /** Returns the ID for a cookie's value or an ID, or null for anything else. */
+    /**
+     * Returns the session's hashed ID, given either its cookie's value or that ID itself. It returns null for any other
+     * string.
+     */
     public String idOf(String cookieOrId) {
         if (Key.isHash(cookieOrId)) {
             return cookieOrId;
@@ -62,7 +68,7 @@ public final class SessionNotes {
         return !listed.isEmpty() && !listed.equals(Names.ofUser(user));
     }
 
-    /** Returns a note, or null, without a call. */
+    /** Returns a note, or null, without a call to klatch. */
     public String get(Session session, String name) {
         return (String) session.getNote(qualify(name));
     }

@@ -16,31 +16,36 @@ import klatch.common.Names;
 import klatch.common.Revision;
 
 /**
- * A session's content under one ID, as far as this server knows it. It is guarded by {@link KlatchSession#lock}.
+ * A session's attributes, user and version under one ID, as far as this server knows them. It is guarded by
+ * {@link KlatchSession#lock}.
  *
- * <p>The requests that share a state also share one snapshot, to which each of their saves adds its writes. To klatch
- * they look like one request that saves several times, so they never conflict with each other.
+ * <p>Concurrent requests on this server normally share one State, and so one snapshot, to which each of their saves
+ * adds its writes. To klatch they look like one request that saves several times, so they never conflict with each
+ * other.
  */
 final class State {
     final Key key;
-    /** The key that klatch knows: null before the first save, and the old one until a change of ID is saved. */
+    /**
+     * The ID under which klatch stores the session. It is null before the first save, and remains the old ID until a
+     * change of ID is saved.
+     */
     volatile Key storedKey;
 
     final Map<String, Attribute> attributes = new HashMap<>();
     /**
-     * The snapshot, byte for byte as klatch stores it: the last read, plus this server's saves since. The map is never
-     * changed, but replaced, so a {@link History} can keep an old one.
+     * The snapshot: the attributes that this server last read from klatch, plus those that it has saved since, byte for
+     * byte as klatch stores them. Each update makes a new map, so a {@link History} can go on using an old one.
      */
     Map<String, Object> wire = Map.of();
 
     /**
-     * The version of the session that equals this state's stored values, or 0 if none is known to. The next request
-     * then reads the whole session, instead of asking whether it has changed.
+     * The version of the session whose attributes equal this object's stored values. The next request sends it in
+     * If-None-Match. It is 0 if no version is known to be equal, which makes the next request read the whole session.
      */
     volatile long version;
-    /** The version that the latest save from this state has produced, or 0. */
+    /** The session's version after the latest save by a request that uses this object, or 0. */
     volatile long lastSaved;
-    /** The version up to which the state has all other servers' changes. */
+    /** The version of the session up to which this object includes all changes that other servers have saved. */
     private volatile long lastRead;
 
     volatile String user = "";
@@ -52,8 +57,8 @@ final class State {
     }
 
     /**
-     * Returns a new state with the stored values, without unsaved changes. It deserializes its own objects, and shares
-     * only those that stay in this JVM.
+     * Returns a copy that has only the stored values, without unsaved changes. The copy deserializes its own objects.
+     * It shares only the objects that klatch does not store, because they are excluded or not serializable.
      */
     State fork(Key newKey) {
         var fork = new State(newKey, storedKey);
@@ -66,8 +71,9 @@ final class State {
     }
 
     /**
-     * Returns the state for requests that are being detached, and moves the given attributes there, with their objects.
-     * This state goes back to the stored values of those attributes.
+     * Returns a copy of this State for requests that must go on with their old values, because another server has
+     * changed the session or their save has lost. The given attributes move to the copy, with their objects and unsaved
+     * changes. In this State, which later requests get, those attributes go back to their stored values.
      */
     State split(Collection<Attribute> taken) {
         State fork = fork(key);
@@ -77,8 +83,9 @@ final class State {
             fork.attributes.put(attribute.name, attribute);
             Attribute rest = attribute.reverted();
             rest.writers.clear();
-            // A background thread's removal may be a logout. The detached request may be an event stream that does not
-            // save for hours, so the removal stays in this state too.
+            // A background thread has removed the attribute, perhaps to log the user out. The request that takes the
+            // copy may be an event stream that does not save for hours. So remove the attribute here too, where the
+            // next request or the manager will save the removal.
             if (attribute.removedInBackground) {
                 rest.set(null, false);
                 rest.changedInBackground = true;
@@ -115,8 +122,8 @@ final class State {
     }
 
     /**
-     * Reports whether a request's attribute is based on an older stored value than this state's. That happens to a
-     * private attribute once the lock holder has saved.
+     * Reports whether the session's stored value of an attribute has changed since a request got the given Attribute
+     * object. For example, a page has read the cart, and a locked checkout on this server has then saved a new one.
      */
     boolean hasReplaced(Attribute own) {
         return !attribute(own.name).stored.equals(own.stored);
@@ -159,9 +166,10 @@ final class State {
     }
 
     /**
-     * Returns a node's warning about a conflict, with a name that the application knows in place of "tomcat:linked:*".
-     * That is the first of the linked attributes. The node masks which group it means, so if the session has several,
-     * this names the first attribute of each.
+     * Rewrites a node's warning about a conflict, so that it names an attribute that the application knows. Linked
+     * attributes are stored together under an internal name, which the warning masks as "tomcat:linked:*". This method
+     * puts the name of the group's first attribute in its place. If the session has several groups, the masked name
+     * could mean any of them, so the result names the first attribute of each.
      */
     String translate(String warning) {
         String names = select(attribute -> attribute.stored instanceof Group).stream()
@@ -174,9 +182,11 @@ final class State {
     }
 
     /**
-     * Reports whether another request has read or saved a newer version while a read was in flight. The result is false
-     * for a read that is older than what this server knew before it began: the store was rolled back, and the read is
-     * right.
+     * Reports whether the reply to a read is out of date, because another request on this server has read or saved a
+     * newer version while the read was in flight.
+     *
+     * <p>The result is false if the reply is even older than newestBefore. A node returns such a version only after the
+     * store was rolled back, so the reply must replace this server's newer values.
      *
      * @param newestBefore the result of {@link #newest} when the read began
      */
@@ -184,12 +194,16 @@ final class State {
         return read.number("version") >= newestBefore && read.number("version") < newest();
     }
 
-    /** Reports whether the state has all changes up to a revision. */
+    /** Reports whether this object already includes all changes up to the given version of the session. */
     boolean includes(Revision revision) {
         return revision.number("version") <= lastRead;
     }
 
-    /** Returns the stored values that are different in a revision. */
+    /**
+     * Compares a version of the session that klatch has returned with the stored values that this object has. It
+     * returns the attributes that differ, each with its value in the given version, or with {@link Attribute#REMOVED}
+     * if that version lacks the attribute.
+     */
     Map<String, Object> changesIn(Revision revision) {
         revision.deduplicate(wire);
         Map<String, Object> changes = revision.attributes();
@@ -201,7 +215,10 @@ final class State {
     }
 
     /**
-     * Applies a read, whose {@link #changesIn} the caller passes. The consumer gets each attribute that is replaced.
+     * Updates this object to a version of the session that klatch has returned.
+     *
+     * @param changes the result of {@link #changesIn} for that version
+     * @param dropped is called with the old Attribute object of each attribute that is replaced
      */
     void refresh(Revision revision, Map<String, Object> changes, Consumer<Attribute> dropped) {
         changes.forEach((name, stored) -> {
@@ -218,8 +235,8 @@ final class State {
         String previousUser = user;
         readMetadata(revision);
         if (!changes.isEmpty() && !previousUser.isEmpty() && !previousUser.equals(user)) {
-            // Ann has logged out on another server, which could not see the values that stay in this JVM, and so may
-            // not have removed them. The next user must not get them.
+            // Ann has logged out on another server. There, the values that only this JVM has read as absent, so the
+            // logout may not have removed them. Remove them now, or the session's next user would get them.
             for (Attribute local : select(Attribute::isLocal)) {
                 attributes.put(local.name, new Attribute(local.name, local.stored));
                 dropped.accept(local);
@@ -228,7 +245,8 @@ final class State {
     }
 
     /**
-     * Applies a successful save. If another server may have changed the session too, the next request reads all of it.
+     * Updates the stored values and the version after a successful save. If another server may have changed the session
+     * too, {@link #version} becomes 0, so that the next request reads the whole session.
      */
     void saved(Revision result, Collection<Attribute> sent, Map<String, Object> written) {
         // The versions that were read belong to the old ID.

@@ -29,8 +29,9 @@ final class StoredSession {
         VERSION,
         CONTENT,
         /**
-         * The content, altered so that the save loses its conflict. An example is a page that may only have shown an
-         * older cart, and must not overwrite the newer one.
+         * The snapshot's attributes, altered so that klatch finds a conflict, and the save loses. For example, a page
+         * has only displayed an old cart, which serializes differently each time and so looks changed. Its save must
+         * not overwrite the newer cart from another server.
          */
         LOSING
     }
@@ -60,8 +61,8 @@ final class StoredSession {
     private final KlatchManager manager;
     private final Credentials credentials;
     /**
-     * The state of the request's last successful load or save, or null. If the request changes the ID and then fails,
-     * the session goes back to this state.
+     * The session's ID and attributes as of the request's last successful load or save, or null. If the request changes
+     * the ID and then fails, the session goes back to this {@link State}, and so to its old ID.
      */
     private volatile State confirmed;
 
@@ -70,9 +71,15 @@ final class StoredSession {
      * it.
      */
     private volatile ClusterLock lock;
-    /** The state's {@link State#lastSaved} when the request loaded the session. */
+    /**
+     * The value of {@link State#lastSaved} when the request loaded the session. If the two differ, this server has
+     * saved the session during the request.
+     */
     private volatile long savedAtLoad;
-    /** The request's {@link #savedVersion} from before a locked block made it {@link #restart}, or 0. */
+    /**
+     * The version that was saved during this request before it reloaded the session for a locked block, or 0. The
+     * browser's version cookie needs it even if the block saves nothing.
+     */
     private volatile long savedBeforeRestart;
 
     private volatile long lastCall = System.nanoTime();
@@ -105,8 +112,9 @@ final class StoredSession {
                 : send(newRead(state.key).header("If-None-Match", etag).after(oldest));
         if (reply.isError("session-replaced")) {
             replaced = true;
-            // A login has replaced the ID, so it cannot be locked, and the request gets no session. If it read the old
-            // state instead, a visitor could spend the balance from before the login again and again.
+            // A login has replaced the ID, and klatch does not lock a replaced ID. So the request gets no session. If
+            // it read the session without the lock instead, it would see the balance from before the login, and could
+            // not save a debit. A visitor could thus spend that balance again and again.
             return false;
         }
         replaced = Revision.of(reply).isReplaced();
@@ -122,7 +130,9 @@ final class StoredSession {
         }
         synchronized (session.lock) {
             if (replaced) {
-                // klatch will refuse this request's changes, so the requests from before the login must not see them.
+                // This request has arrived with the old ID after a login, so klatch will refuse its changes. Give it
+                // its own copy of the attributes. If it shared them, a request from before the login could save those
+                // changes for it.
                 view.state = state.fork(state.key);
             }
             if (locks) {
@@ -139,8 +149,10 @@ final class StoredSession {
     }
 
     /**
-     * Applies a read, and reports whether the session exists. Other requests may have read or saved while it was in
-     * flight, so it needs the result of {@link State#newest} from when it began.
+     * Updates this server's copy of the session from the reply to a read, and reports whether the session exists.
+     *
+     * @param newestBefore the result of {@link State#newest} when the read began. It shows whether other requests have
+     *     read or saved while the read was in flight.
      */
     private boolean refresh(Revision read, long newestBefore) {
         State state = view.state;
@@ -149,8 +161,8 @@ final class StoredSession {
             if (!state.isNewerThan(read, newestBefore)) {
                 session.refresh(state, read);
             } else if (!state.includes(read)) {
-                // This server has saved while the read was in flight. The read lacks that save, but may have another
-                // server's change that the state lacks. Only a second read has both.
+                // This server has saved while the read was in flight. The reply lacks that save, but may have another
+                // server's change that this server's copy lacks. Only a second read has both.
                 Reply reply = send(state.key.inspection("").after(state.newest()));
                 replaced = Revision.of(reply).isReplaced();
                 if (reply.isGone()) {
@@ -173,12 +185,13 @@ final class StoredSession {
     }
 
     /**
-     * Tries to enter a locked block without first saving the request's earlier changes, and reports whether that has
-     * worked. It works if there are such changes, and the session has not changed since the request loaded it.
-     * Otherwise the caller must {@link #saveBeforeBlock} and {@link #restart}.
+     * Tries to enter a locked block without first saving the request's earlier changes, and reports whether it has
+     * succeeded. It succeeds if there are such changes, and the session has not changed since the request loaded it.
+     * After a result of false, the caller must call {@link #saveBeforeBlock} and {@link #restart}.
      *
      * <p>Suppose that a filter has set a timestamp, and the block refreshes a token. If the timestamp were saved first,
-     * a POST could load it beside the old token, set its own timestamp, and get 409. So both go in the block's save.
+     * a POST could load the new timestamp with the old token, and set its own timestamp. Once the block has saved the
+     * new token, that POST would get 409. So the timestamp and the token both go in the block's save.
      */
     boolean lockWithChanges() {
         view.encode(false);
@@ -223,8 +236,8 @@ final class StoredSession {
         StoredSession next;
         synchronized (session.lock) {
             next = new StoredSession(session, view.exchange);
-            // Another request has changed the ID, as in a login. This one has the old ID, and must not see the new
-            // session.
+            // Another request has changed the ID, as in a login. This request still has the old ID, and must not see
+            // the session under the new ID.
             if (!session.key().equals(view.state.key)) {
                 next.view.state = view.state.fork(view.state.key);
             }
@@ -267,18 +280,20 @@ final class StoredSession {
         lock = new ClusterLock(manager.client, manager::logForClient, credentials, state.storedKey, token);
         lock.keepAlive(manager.timers, manager.maxLockTime, this::loseOverdueLock);
         // The previous holder may be on this server, and still be waiting for the reply to the save that released its
-        // lock. Let it finish, or it would count as having lost the lock below.
+        // lock. Wait until it has handled that reply, or the code below would take it for a request that has lost the
+        // lock, and discard its changes.
         session.saving.lock();
         session.saving.unlock();
         synchronized (session.lock) {
-            // klatch has granted the lock to this request, so any other that still relies on it has lost it.
+            // klatch has granted the lock to this request. So any other request on this server that is still marked as
+            // the holder has lost the lock, and its unsaved changes must go.
             otherHolders().forEach(View::discard);
         }
     }
 
     /**
-     * Gives up the changes of a request that has held the lock for too long. The request keeps the lock's token, so
-     * that klatch refuses its later saves.
+     * Discards the unsaved changes of a request that has held the lock for too long. The request still sends the lock's
+     * token with its later saves, so that klatch refuses them.
      */
     private void loseOverdueLock() {
         discard();
@@ -299,8 +314,8 @@ final class StoredSession {
     }
 
     /**
-     * Returns the version for the browser's version cookie, or 0 if nothing was saved during the request. The save may
-     * be another request's, because that can include this one's changes to shared objects.
+     * Returns the version for the browser's version cookie, or 0 if nothing was saved during the request. A save by
+     * another request on this server counts too, because it can include this request's changes to shared objects.
      */
     long savedVersion() {
         long version = view.state.lastSaved;
@@ -343,8 +358,9 @@ final class StoredSession {
      * Saves for an unlocked request while another request has the lock. It waits by taking the lock itself, and only
      * then serializes and saves. It does not reload the session, so its save can conflict like any unlocked one.
      *
-     * <p>Other clients let the save itself wait in klatch. Here, that save would keep {@link KlatchSession#saving},
-     * which a holder on this server needs for its own save. And the shared objects may change during the wait.
+     * <p>The clients for other frameworks send the save at once, and the node makes it wait. Here, such a save would
+     * hold {@link KlatchSession#saving} all that time, so a lock holder on this server could not save and release the
+     * lock. Also, the shared objects may change during the wait.
      */
     private void saveAfterWaiting() {
         long deadline = System.nanoTime() + MAX_RETRY_NANOS;
@@ -360,8 +376,8 @@ final class StoredSession {
     }
 
     /**
-     * Waits for the lock, and saves. It sends the save even if it has not got the lock, because only the reply to a
-     * save says whether the page may still be served.
+     * Waits for the lock, and saves. It sends the save even if it could not take the lock, because only klatch's reply
+     * to a save says whether the request must fail, or is a page that is served without its changes.
      */
     private Outcome trySaveAfterWaiting(long deadline) {
         Reply reply = tryLock();
@@ -384,10 +400,12 @@ final class StoredSession {
     }
 
     /**
-     * Saves with the snapshot's version, and again with its content if klatch needs that.
+     * Sends a save that names only the snapshot's version. If that version is outdated, it sends the save with the
+     * snapshot's attributes.
      *
      * @param release whether the save also releases the lock
-     * @param mayWait whether to return LOCKED if another request has the lock. Otherwise the save then loses.
+     * @param mayWait what to do if another request has the lock: true returns LOCKED, so that the caller can wait, and
+     *     false treats the save as lost
      */
     private Outcome sendSave(boolean release, boolean mayWait) {
         Outcome outcome = trySave(release, mayWait, Form.VERSION);
@@ -497,16 +515,17 @@ final class StoredSession {
             manager.warnings.sessionFixation();
         }
         if (oldKey != null && !oldKey.equals(state.key) && !change.previousUser.isEmpty() && state.hasListener) {
-            // If the user has changed or was revoked, klatch has ended the old ID's session, and queued it for the
-            // listeners. For the application, the same HttpSession goes on under the new ID, so they must not run.
+            // If the user has changed or was revoked, klatch has ended the session with the old ID, and would have a
+            // server call sessionDestroyed for it. But for the application, the same HttpSession goes on under the new
+            // ID. So take the old ID off klatch's queue of ended sessions.
             manager.listeners.queue.dismiss(oldKey);
         }
         return Outcome.DONE;
     }
 
     /**
-     * Reports whether a save can be {@linkplain Form#LOSING made to lose}. That is not possible for a save under the
-     * lock, a login, a rotation, a logout, or a later save under a new ID.
+     * Reports whether a save can be {@linkplain Form#LOSING made to lose} on purpose. That is not possible under the
+     * lock, for a save that changes the user, or once the session's ID differs from the one in the request's cookie.
      */
     private boolean mayLose(Change change) {
         boolean isLockedSave = view.holdsLock() || view.lockState() == LockState.LOST;
@@ -529,8 +548,10 @@ final class StoredSession {
     }
 
     /**
-     * Returns the snapshot for the call that creates a session, or null if it needs none. It needs one if a guest has
-     * arrived with a cookie that leads to no session, because the call loses if a login has just replaced that cookie.
+     * Returns the snapshot for the call that creates a session, or null if the call needs none. It needs one if a guest
+     * has arrived with a cookie that leads to no session. A login in another tab may just have replaced that cookie,
+     * and klatch then refuses the creation. From the snapshot's method and status, klatch decides whether the request
+     * is still served.
      */
     private Snapshot creationSnapshot(Change change) {
         if (!credentials.replacesDeadCookie(change.user)) {
@@ -567,8 +588,9 @@ final class StoredSession {
     }
 
     /**
-     * Handles a save that has lost. It gives up the changes, and throws, so that the request fails. It does not throw
-     * if klatch says that the page is served, or if the response has begun, which a failure could only cut off.
+     * Handles a save that has lost a conflict. It gives up the changes, and throws, so that the request fails. There
+     * are two exceptions: klatch may say that the request is a page, which is still served. Or the response may have
+     * begun, so that failing the request would only cut the response off.
      */
     private void lost(Reply reply) {
         boolean mayGoOn = view.exchange != null && !view.state.hasNewKey();
@@ -583,7 +605,10 @@ final class StoredSession {
         }
     }
 
-    /** Goes on as after {@code invalidate()}, because klatch has completed a logout by ending the session. */
+    /**
+     * Ends the session in this JVM, as {@code invalidate()} does. The request's save was a logout that klatch could not
+     * apply at once, so klatch has deleted the whole session instead.
+     */
     private void ended(State state) {
         credentials.deletedKey = state.storedKey;
         forgetLock();
@@ -603,7 +628,8 @@ final class StoredSession {
             }
             manager.conflicts.add(warning);
         } else if (reply.isLostPage() && reply.isLocked()) {
-            // The save did not wait in klatch, so the reply has no warning about it.
+            // The request has waited in a separate lock call, and not in the save, so the save's reply has no warning
+            // about the timeout.
             manager.conflicts.add("a page has waited too long for its session's lock, and its changes were dropped");
         }
     }
@@ -676,8 +702,9 @@ final class StoredSession {
     }
 
     /**
-     * Restarts the idle timeout if the request's last call was over a tenth of that timeout ago. Tomcat counts idle
-     * time from the end of a request, but klatch counts it from the last call.
+     * Restarts the idle timeout if the request's last call to klatch was over a tenth of that timeout ago. Tomcat
+     * counts idle time from the end of a request, but klatch counts it from the last call, so a slow request's session
+     * would expire early.
      */
     void touchIfSlow() {
         long timeout = TimeUnit.SECONDS.toNanos(session.getMaxInactiveInterval());

@@ -8,11 +8,12 @@ import java.util.concurrent.locks.Lock;
 import klatch.client.KlatchException;
 
 /**
- * The locks of the VaadinSessions that one thread is serializing.
+ * Holds Vaadin's own locks on the VaadinSessions that one thread is serializing.
  *
  * <p>Vaadin marks a click as processed before it runs the click's listeners. It writes responses outside its lock, so
- * one tab may save while another tab's click is running. That save would store the mark without the click's effects.
- * After a crash, the browser would send the click again, and the next server would ignore it as a duplicate.
+ * one tab may save while another tab's click is running. Without Vaadin's lock, that save would store the mark without
+ * the click's effects. After a crash, the browser would send the click again, and the next server would ignore it as a
+ * duplicate.
  */
 final class VaadinLocks implements AutoCloseable {
     /** The class is given by name, because Vaadin is in the application, where klatch's class loader may not see it. */
@@ -64,10 +65,10 @@ final class VaadinLocks implements AutoCloseable {
     }
 
     /**
-     * Runs the tasks that UI.access has queued while this thread had the lock. Vaadin expects the holder to run them,
-     * through VaadinSession.unlock. That method also changes a timestamp in the session, which would cause a needless
-     * save, so it is called only if there are tasks. Their changes and failures count as those of a background thread,
-     * not of this request.
+     * Runs the tasks that UI.access has queued while this thread had Vaadin's lock. Vaadin expects the lock's holder to
+     * run them, through VaadinSession.unlock. That method also changes a timestamp in the session, which would cause a
+     * needless save, so it is called only if there are tasks. The tasks' changes and failures count as a background
+     * thread's, not as this request's.
      */
     private void runQueuedTasks(Object session, Lock lock) {
         Exchange exchange = Exchange.current();

@@ -33,7 +33,7 @@ import klatch.common.Values;
  */
 final class View {
     /**
-     * How far the request has got. A view may skip stages, but never goes back.
+     * The request's stage. A view may skip stages, but never goes back.
      *
      * <pre>{@code
      * LOADING --> IN_USE --> FINISHING ------> ENDED
@@ -41,7 +41,8 @@ final class View {
      *               +------> ENTERING_BLOCK -----+
      * }</pre>
      *
-     * The manager's own views never reach the application: they skip IN_USE, and skip FINISHING unless they save.
+     * The manager also opens views for its own reads and saves, outside any request. Those skip IN_USE, and skip
+     * FINISHING unless they save.
      */
     enum Stage {
         /** The session is being read or locked. The application does not have it yet. */
@@ -55,7 +56,10 @@ final class View {
         ENTERING_BLOCK,
         /** The request's last save has begun. It does not save what a background thread changes from now on. */
         FINISHING,
-        /** The view has left {@link Views}. An attribute may still refer to it, to know what the request had read. */
+        /**
+         * The request no longer uses this view. {@link Attribute#writers} may still list it, because the save of the
+         * request's changes must report what the request had read.
+         */
         ENDED
     }
 
@@ -76,15 +80,17 @@ final class View {
         /** The request does not have the lock. */
         NONE,
         /**
-         * The request has the lock, but may have read its session before it got it. Either it goes on to HELD once the
-         * session is up to date, or it has only waited for its turn to save, and that save counts as an unlocked one.
+         * The request has the lock, but its snapshot may be from before the lock. A locked path or block moves on to
+         * HELD once its snapshot is up to date. An unlocked request that has taken the lock only to wait for its turn
+         * to save stays in TAKEN, and its save counts as an unlocked one.
          */
         TAKEN,
         /** The request runs under the lock. Other requests leave the objects that it uses for it to save. */
         HELD,
         /**
-         * The request has run under the lock, but has failed or kept it too long, or another request has the lock by
-         * now. Later requests do not get its unsaved changes. It keeps the token, so that klatch refuses a late save.
+         * The request has run under the lock, but has failed, has held the lock too long, or has lost it to another
+         * request. Later requests do not get its unsaved changes. It still sends the lock's token, so that klatch
+         * refuses a late save.
          */
         LOST
     }
@@ -92,8 +98,9 @@ final class View {
     /** The request, or null if the manager itself is reading or saving the session, as before an eviction. */
     final Exchange exchange;
     /**
-     * The session's content as this request sees it. That is {@link Views#state}, unless another request has changed
-     * the ID, or this one has been {@linkplain Views#detach detached}.
+     * The session's attributes as this request sees them. Normally that is the shared {@link Views#state}. The request
+     * has a separate State if another request has changed the ID, or if this request is outdated and has been
+     * {@linkplain Views#detach detached}.
      */
     volatile State state;
 
@@ -102,21 +109,22 @@ final class View {
     private final KlatchSession session;
     private final KlatchManager manager;
     /**
-     * The attributes that the request has assigned, and those whose objects it has got and so may have changed in
-     * place.
+     * The attributes that the request may have changed: those that it has assigned, and those whose objects
+     * getAttribute has returned to it, since it can change an object in place.
      */
     private final Map<String, Attribute> used = new HashMap<>();
     /** The names that the request has set or removed since its last save. */
     private final Set<String> assigned = new HashSet<>();
     /**
-     * The encoded values whose save has lost a conflict. A page that saves twice must not send them again, unless it
-     * has changed something more.
+     * The encoded values that this request has sent in a save that lost a conflict. If the request saves again, these
+     * values alone must not cause another call.
      */
     private final Map<Attribute, Object> dropped = new HashMap<>();
 
     /**
-     * The attributes that receive this request's assignments in place of the shared ones. Each is added when a lock
-     * holder changes or uses an attribute that this request has read, so the request may never assign it.
+     * Private copies of attributes, which receive this request's assignments in place of the shared attributes, so that
+     * it cannot undo a change made under the lock. A copy is added when a lock holder changes or uses an attribute that
+     * this request has read. The copy stays unused if this request never assigns the attribute.
      */
     private final Map<String, Attribute> privateAttributes = new HashMap<>();
 
@@ -127,7 +135,7 @@ final class View {
      * Whether a save of this request has succeeded. From then on, even assigning an equal value causes another save.
      */
     private boolean hasSaved;
-    /** The {@linkplain Views#nextEncoding number} of the request's latest serialization. */
+    /** The {@linkplain Views#nextEncoding sequence number} of the request's latest serialization. */
     private long lastEncoding;
 
     View(KlatchSession session, State state, Exchange exchange) {
@@ -148,7 +156,7 @@ final class View {
         }
     }
 
-    /** Reports whether this view belongs to a request that has got its session, and has not ended. */
+    /** Reports whether this view belongs to a request that has loaded or created its session, and has not ended. */
     boolean isRunning() {
         return exchange != null && stage != Stage.LOADING && stage != Stage.ENDED;
     }
@@ -182,8 +190,9 @@ final class View {
     }
 
     /**
-     * Returns the attribute that the request sees, or null. Once it has assigned an attribute or got its object, it
-     * keeps that one, even if another request fails and the session goes back to the stored value.
+     * Returns the attribute that the request sees, or null. Once the request has assigned a value or read a mutable
+     * object, it goes on seeing that value, even if another request fails and the shared attribute goes back to the
+     * stored value.
      */
     Attribute find(String name) {
         Attribute own = used.get(name);
@@ -238,8 +247,9 @@ final class View {
     }
 
     /**
-     * Reports whether another server's change to an attribute makes this request outdated. It does if this request has
-     * used or read the attribute, or shares a value with a request that has read it.
+     * Reports whether another server's change to an attribute makes this request outdated. That is so if this request
+     * has used or read the attribute. It is also so if this request shares some object with a request that has read the
+     * attribute, and may have changed the object accordingly.
      */
     boolean dependsOn(String name, boolean addedOrRemoved) {
         return used.containsKey(name)
@@ -250,8 +260,10 @@ final class View {
     }
 
     /**
-     * Reports whether nothing has changed since the request loaded its session, so that it can enter a locked block
-     * without a reload. The revision is the one that came with the lock.
+     * Reports whether the request's snapshot and user still equal the stored session's, so that the request can enter a
+     * locked block without a reload.
+     *
+     * @param latest the session as klatch has returned it with the lock
      */
     boolean isUpToDate(Revision latest) {
         return savesLater()
@@ -262,7 +274,7 @@ final class View {
                 && state.changesIn(latest).isEmpty();
     }
 
-    /** Reports whether both requests have used one attribute, and so share its value. */
+    /** Reports whether this request and the other one have used the same Attribute object, and so share its value. */
     boolean overlaps(View other) {
         return used.values().stream().anyMatch(other::uses);
     }
@@ -285,11 +297,13 @@ final class View {
     }
 
     /**
-     * Keeps the stored value of an attribute that this request has read, because a lock holder is changing it or may do
-     * so. If this request assigns the attribute later, its save is validated against that old value.
+     * Gives this request a private copy of an attribute that it has read, because a lock holder is changing the
+     * attribute or may do so. The copy has the stored value from before that change. If this request assigns the
+     * attribute later, klatch validates its save against that old value, so the save cannot undo the holder's change.
      */
     void preparePrivateCopy(Attribute shared) {
-        // An assignment without an earlier read may replace a change made under the lock, and so may a login or logout.
+        // Two kinds of assignment are allowed to replace a change made under the lock, and so need no copy: one without
+        // an earlier read, and one to an attribute that names the user, as in a login or logout.
         if (history.hasRead(shared.name, false) && !manager.users.isIdentifiedBy(shared.name)) {
             privateAttributes.putIfAbsent(shared.name, shared.reverted());
         }
@@ -299,7 +313,10 @@ final class View {
         return privateAttributes.get(attribute.name) == attribute;
     }
 
-    /** Returns the attribute that receives an assignment of this request: its private one, or else the shared one. */
+    /**
+     * Returns the attribute that this request's setAttribute must change: the request's private copy if it needs one,
+     * or else the attribute that all requests share.
+     */
     Attribute target(Attribute shared) {
         if (!holdsLock() && isUsedByHolder(shared)) {
             preparePrivateCopy(shared);
@@ -325,8 +342,9 @@ final class View {
     }
 
     /**
-     * Reports whether the manager may save what a background thread has set, without waiting for this request. A login
-     * must wait, because klatch checks the request's Klatch-Proof to see whether it would undo a logout.
+     * Reports whether the manager may save what a background thread has set, instead of leaving it for this request's
+     * next save, which may be hours away. A login is always left for the request: klatch needs the request's
+     * Klatch-Proof to refuse the login if the user has logged out since the request read the session.
      */
     boolean letsManagerSave(Attribute attribute) {
         return isStreaming() && (attribute.value == null || !manager.users.isIdentifiedBy(attribute.name));
@@ -341,8 +359,8 @@ final class View {
     }
 
     /**
-     * Takes over the objects that the request got before a locked block, unless the reload has replaced them. The
-     * application may still have the cart in a variable, and change it in the block.
+     * Marks the objects that the request has read before a locked block as read and used in the block too, unless the
+     * reload has replaced them. The application may still have the cart in a variable, and change it in the block.
      */
     void adoptObjects(View previous) {
         for (Attribute attribute : state.select(previous::uses)) {
@@ -353,22 +371,25 @@ final class View {
         }
     }
 
-    /** Leaves the changes that the manager could not save to the next request, or to its own next attempt. */
+    /**
+     * Marks the changes that the manager could not save as pending again, so that the session's next request or the
+     * manager's next attempt saves them.
+     */
     void postpone() {
         used.values().forEach(attribute -> attribute.changedInBackground |= attribute.isUnsaved());
     }
 
     /**
-     * Gives up the manager's save of those attributes that another server has changed meanwhile, or that have moved to
-     * a detached request's state.
+     * Takes attributes out of the manager's save if the session no longer contains them: another server has replaced
+     * them meanwhile, or an outdated request has taken them along when it was {@linkplain Views#detach detached}.
      */
     void forgetReplaced() {
         used.values().removeIf(attribute -> !state.contains(attribute));
     }
 
     /**
-     * Reports whether an attribute holds an object that the request has not passed to setAttribute. If that needs a
-     * save, it has changed in place, or a linked one has.
+     * Reports whether an attribute holds an object that the request has not passed to setAttribute. Such an attribute
+     * needs a save only if its object, or that of a linked attribute, has changed in place.
      */
     private boolean isUnassignedObject(Attribute attribute) {
         return !assigned.contains(attribute.name) && !Values.isPlain(attribute.value);
@@ -376,11 +397,11 @@ final class View {
 
     /**
      * Returns the attributes whose serialized form has changed, although the request may only have read them. A page
-     * must not overwrite another server's change with such a value. There are two cases: the object is now linked with
-     * other attributes than before, or it keeps its length but gives other bytes each time, as when writeObject adds
-     * the time.
+     * must not overwrite another server's change with such a value. There are two cases. In the first, the set of
+     * attributes that are linked with this one has changed. In the second, each serialization gives different bytes of
+     * the same length, as when writeObject adds the current time.
      *
-     * <p>It may serialize the objects again, so the caller must not hold {@link KlatchSession#lock}.
+     * <p>This method may serialize the objects again, so the caller must not hold {@link KlatchSession#lock}.
      */
     Set<String> possiblyUnchanged() {
         var names = new HashSet<String>();
@@ -409,7 +430,7 @@ final class View {
         return names;
     }
 
-    /** Continues in the state of the request's new ID, with the same objects. */
+    /** Moves the request to the {@link State} of the session's new ID, along with the objects that it has used. */
     void moveTo(State next) {
         used.replaceAll((name, attribute) -> attribute.copy());
         next.attributes.putAll(used);
@@ -427,12 +448,13 @@ final class View {
         try (var locks = new VaadinLocks(manager)) {
             vaadinSessions().forEach(locks::acquire);
             if (locks.holdsAny()) {
-                // Vaadin marks another tab's click as processed in the VaadinSession that is about to be saved. So that
-                // click's changes to other attributes must be saved too.
+                // The VaadinSession that is about to be saved may record another tab's click as processed. So also save
+                // what that click has changed in other attributes, or a crash would lose those changes for good.
                 alsoSaveFor(() -> session.views.others(this));
             }
             encodeOnce(last);
-            // A page that saves the item that another request has put in the cart must save that request's total too.
+            // Suppose that another request has added an item to the shared cart, and has updated the attribute total.
+            // If this request saves the cart, it must save total too, or the two would not match.
             if (alsoSaveFor(this::otherWriters)) {
                 vaadinSessions().forEach(locks::acquire);
                 encodeOnce(false);
@@ -453,8 +475,8 @@ final class View {
     }
 
     /**
-     * Adds the attributes that other requests have used to this request's save, except those that only they may save.
-     * It reports whether it has added any.
+     * Adds the attributes that other requests have used to this request's save, as far as {@link #letsOthersSave}
+     * allows. It reports whether it has added any.
      */
     private boolean alsoSaveFor(Supplier<Stream<View>> others) {
         synchronized (session.lock) {
@@ -467,8 +489,9 @@ final class View {
     }
 
     /**
-     * Reports whether another request may save an attribute that this one has used. It may not if klatch has to check
-     * this request's lock, its login, or its assignment to a private attribute.
+     * Reports whether another request may save an attribute that this request has used. That is forbidden if this
+     * request holds the lock, has set the user through this attribute, or has assigned one of its
+     * {@link #privateAttributes}. klatch can validate such changes only in this request's own save.
      */
     private boolean letsOthersSave(Attribute attribute) {
         return attribute.decoded && uses(attribute) && !holdsLock() && !setsUser(attribute) && !hasPrivateChanges();
@@ -487,7 +510,8 @@ final class View {
             if (last) {
                 advanceTo(Stage.FINISHING);
             }
-            // Another request may have linked these attributes with further ones since this request got them.
+            // Since this request read its objects, another request may have linked them with further attributes. Linked
+            // attributes must be serialized together, so add those.
             List.copyOf(used.values()).forEach(this::useGroup);
             attributes = toSave().collect(Collectors.toList());
             attributes.forEach(attribute -> values.put(attribute.name, attribute.excluded ? null : attribute.value));
@@ -522,22 +546,24 @@ final class View {
             encoder.warnAboutSharedObjects();
         }
         if (changed && values.keySet().stream().anyMatch(manager.users::isIdentifiedBy)) {
-            // After a change to one attribute that can name the user, another may take its place, so decode them all.
+            // Several attributes can name the user, such as Spring Security's and Shiro's. If this save clears one of
+            // them, the user comes from the next. So decode them all, for Change.userAfter.
             manager.users.names().forEach(name -> session.peek(state, name));
         }
     }
 
     /**
-     * Handles an object that could not be serialized: it stays in this JVM, and the result logs a warning. If the
-     * request must fail instead, as in a distributable application, this throws the failure.
+     * Handles an object that could not be serialized. Normally the object stays in this JVM, and the returned Runnable
+     * logs a warning. If the request must fail instead, as in a distributable application, this method throws the
+     * failure.
      */
     private Runnable handleFailure(KlatchException failure, Attribute attribute, long number) {
         if (manager.users.isIdentifiedBy(attribute.name)) {
             throw failure;
         }
         boolean busy = failure.getCause() instanceof ConcurrentModificationException;
-        // A page polls a job whose thread keeps changing it. Failing the page would reset the job to its stored value,
-        // and the thread's work would be lost. So a later save tries again.
+        // For example, a page polls a job object that a background thread keeps changing. Failing the page would reset
+        // the job to its stored value, and the thread's work would be lost. So leave the job for a later save.
         if (busy && !holdsLock() && isUnassignedObject(attribute)) {
             attribute.changedInBackground = true;
             return () -> manager.warnings.busy(attribute.name);
@@ -550,8 +576,9 @@ final class View {
     }
 
     /**
-     * Reports whether a failure to serialize can be ignored. Another request may have changed the object meanwhile, as
-     * by adding to a list. That is harmless if a later serialization has succeeded, or is still to come.
+     * Reports whether a failure to serialize can be ignored. Another request may have caused it by changing the object
+     * during the serialization, as by adding to a list. The failure is harmless if a later serialization of the object
+     * has succeeded, or another request is still going to serialize it.
      */
     private boolean isCausedByOverlap(KlatchException failure, Attribute attribute, long number) {
         return failure.getCause() instanceof RuntimeException
@@ -576,8 +603,9 @@ final class View {
     }
 
     /**
-     * Reports whether other requests must leave an attribute for this one to save. klatch must check that a lock holder
-     * still has the lock, and that a login does not undo a logout.
+     * Reports whether other requests must leave an attribute for this request to save, because it holds the lock or has
+     * set the user. Only this request's save has the lock's token and the Klatch-Proof, with which klatch checks that
+     * the lock is still held, and that a login does not undo a logout.
      */
     private boolean mustSaveItself(Attribute attribute) {
         return uses(attribute) && ((holdsLock() && stage != Stage.FINISHING) || setsUser(attribute));
@@ -588,8 +616,8 @@ final class View {
     }
 
     /**
-     * Reports whether there is anything to save. Assigning an equal value does not cause a request's first save, but it
-     * is sent along if something else does.
+     * Reports whether there is anything to save. Until the request has saved once, assigning a value that equals the
+     * stored one does not count. But if another change causes a save, the equal value is sent too.
      */
     boolean hasChanges() {
         return state.hasNewKey() || toSave().anyMatch(this::needsSave);
@@ -627,9 +655,15 @@ final class View {
     }
 
     /**
-     * Reports whether the next save must lose, because it has changes that must not be stored. There are two cases. A
-     * shared object has the changes of a lock holder or a login that has failed. Or a background thread may have made a
-     * change for a detached request, from old values that this request's snapshot does not have.
+     * Reports whether the request's next save must be made to lose, because it includes changes that must not be
+     * stored, and klatch cannot see that. There are two cases.
+     *
+     * <p>In the first, the request shares an object with another request that has failed while it held the lock or
+     * changed the user. The object may still have the failed request's changes.
+     *
+     * <p>In the second, a background thread has changed one of this request's attributes, but may be working for an
+     * outdated, {@linkplain Views#detach detached} request. The change may thus be computed from old values, while
+     * klatch would validate it against this request's newer snapshot.
      */
     boolean mustLose() {
         if (logsOut()) {
@@ -646,8 +680,8 @@ final class View {
     }
 
     /**
-     * Notes that the request's save has lost a conflict. It keeps its objects, but later requests get the stored
-     * values.
+     * Notes that the request's save has lost a conflict. The request goes on seeing its own changes, but later requests
+     * get the stored values.
      */
     void drop() {
         toSave().forEach(attribute -> dropped.put(attribute, attribute.encoded));
@@ -656,8 +690,9 @@ final class View {
     }
 
     /**
-     * Undoes a change in place under the session's new ID too. A page has got the cart, a login has taken that object
-     * to a new ID, and the page's save has then lost or failed. The logged-in session must not keep the page's change.
+     * Undoes a change in place under the session's new ID too. Suppose that a page changes the cart object, a
+     * concurrent login moves that same object to a new ID, and the page's save then loses or fails. The logged-in
+     * session must not keep the page's change.
      */
     private void revertAfterChangeOfId(Attribute attribute) {
         State latest = session.views.state;
@@ -671,9 +706,9 @@ final class View {
     }
 
     /**
-     * Removes the requests that have ended from the {@link Attribute#writers} of this one's attributes. They stay
-     * listed if the value has unsaved changes, or if this request has failed. Another request that shares the object
-     * may yet save those changes, and klatch must then validate the reads behind them.
+     * Removes the requests that have ended from the {@link Attribute#writers} of the attributes that this request has
+     * used. It skips an attribute with unsaved changes, and skips all if this request has failed. A request that shares
+     * the object may yet save those changes, and must then report what their writers had read.
      */
     void leave(boolean failed) {
         for (Attribute attribute : used.values()) {
@@ -692,9 +727,9 @@ final class View {
     }
 
     /**
-     * Makes a saved change known to the other requests. A private attribute replaces the shared one. After a change
-     * made under the lock, each request that has read the old value gets a private attribute, so that it cannot undo
-     * the change.
+     * Makes a saved change visible to the other requests on this server. If the change is in this request's private
+     * copy of the attribute, the copy replaces the shared attribute. If it was made under the lock, each request that
+     * has read the old value gets a private copy with that value, so that its save cannot undo the change.
      */
     private void publish(Attribute attribute) {
         if (privateAttributes.remove(attribute.name, attribute)) {
@@ -709,17 +744,18 @@ final class View {
     }
 
     /**
-     * Forgets the assignments that needed no save, because their values were equal. Once the request has released the
-     * lock, its next save would otherwise send them, and overwrite what the next holder has changed.
+     * Forgets the assignments that needed no save, because their values equaled the stored ones. It is called when the
+     * request releases the lock. If the assignments stayed, a later save of this request would send them, and overwrite
+     * what the lock's next holder has changed.
      */
     void forgetAssignments() {
         assigned.clear();
     }
 
     /**
-     * Gives up the unsaved changes of a request that has failed or lost its lock, so that later requests get the stored
-     * values. Running requests that share its objects keep them, and save them with those changes. But if the changes
-     * were made under the lock, or set the user, those saves {@linkplain #mustLose lose}.
+     * Discards the unsaved changes of a request that has failed or lost its lock, so that later requests get the stored
+     * values. Running requests that share this request's objects still have the changes, and normally save them. But if
+     * the changes were made under the lock, or set the user, the saves of those requests {@linkplain #mustLose lose}.
      */
     void discard() {
         toSave().forEach(attribute -> {

@@ -11,11 +11,12 @@ import klatch.common.Revision;
 import klatch.common.Values;
 
 /**
- * The requests that are using a session, and its current state. It is guarded by {@link KlatchSession#lock}.
+ * The requests on this server that are using a session, and the session's current attributes. It is guarded by
+ * {@link KlatchSession#lock}.
  *
  * <p>The application calls one HttpSession from many threads, so this class also decides which request a call belongs
- * to. That is unknown for a background thread, so what it reads or uses counts for every request that it may be working
- * for.
+ * to. A background thread does not say which request it works for, so its reads and changes count for every request
+ * that it may be working for.
  */
 final class Views {
     /** The session's content under its latest ID, which new requests get. */
@@ -49,15 +50,16 @@ final class Views {
         return open.stream().filter(other -> other != view);
     }
 
-    /** Returns the requests that share a state. */
+    /** Returns the running requests that use the given {@link State}, and so share its objects. */
     Stream<View> runningIn(State shared) {
         return open.stream().filter(view -> view.isRunning() && view.state == shared);
     }
 
     /**
-     * Prepares the running requests for a read that has brought changes from other servers. A request that has not
-     * looked at the changed attributes goes on with the new values, as if it had begun later. The others are detached,
-     * or their saves would claim to have seen the new values.
+     * Prepares the running requests for an update of the shared {@link State} with another server's changes. A request
+     * that has not looked at the changed attributes goes on with the new values, as if it had begun later. A request
+     * that has looked at them is {@linkplain #detach detached}, and so keeps its old snapshot. With the new snapshot,
+     * its save would claim to have seen the new values, and klatch would miss the conflict.
      */
     void beforeRefresh(State shared, Revision latest, Map<String, Object> changes) {
         changes.forEach((name, stored) -> {
@@ -72,9 +74,10 @@ final class Views {
     }
 
     /**
-     * Moves outdated requests to a state of their own, with their objects, and with all requests that share one of
-     * those. They keep their old snapshot, and from now on count as requests on another server. Later requests get new
-     * objects from the stored values. No save may be in flight.
+     * Moves outdated requests from the shared {@link State} to a copy of it, along with the objects that they have
+     * used. Any request that shares one of those objects moves too. The moved requests keep their old snapshot, and
+     * from now on count as requests on another server. Later requests deserialize new objects from the stored values.
+     * No save may be in flight.
      */
     void detach(List<View> outdated) {
         if (outdated.isEmpty()) {
@@ -112,7 +115,10 @@ final class Views {
         return null;
     }
 
-    /** Returns the state that the calling thread sees. */
+    /**
+     * Returns the {@link State} whose attributes the calling thread sees. For a background thread, that is a guess at
+     * which request the thread works for.
+     */
     State visibleState() {
         View own = own();
         if (own != null) {
@@ -124,8 +130,9 @@ final class Views {
                 return state;
             }
             if (view.isRunning() && (view.exchange.isPendingAsync() || (isDetached(view) && !view.isStreaming()))) {
-                // No request has the current state, so the thread probably works for this one. A request from before a
-                // login, or before another server's change, must not see the state after it.
+                // Unless another running request uses the session's latest State, the thread probably works for this
+                // request, and gets its older State. A request from before a login, or from before another server's
+                // change, must not see the newer values.
                 visible = view.state;
             }
         }
@@ -168,7 +175,8 @@ final class Views {
 
     void use(Attribute attribute) {
         callers().forEach(view -> view.use(attribute));
-        // This is a background thread, which may also be working for a detached request; see View.mustLose.
+        // A background thread may be working for an outdated asynchronous request, and change the object based on that
+        // request's old values. List such requests as writers, so that View.mustLose stops the save.
         if (own() == null) {
             open.stream()
                     .filter(view -> view.isRunning() && isDetached(view) && view.exchange.isPendingAsync())
@@ -180,14 +188,15 @@ final class Views {
     void set(String name, Object value, boolean excluded) {
         List<View> callers = callers();
         if (callers.stream().anyMatch(view -> view.holds(name, value))) {
-            // Frameworks assign back the objects that they have read. That is no write, or it would undo another
-            // server's change.
+            // Frameworks assign back the objects that they have read. If that counted as a write, the save could undo
+            // another server's change to the attribute.
             return;
         }
         Attribute shared = visibleState().attribute(name);
         Attribute attribute = own() == null ? shared : own().target(shared);
-        // A string or number replaces all that earlier requests have done to the attribute. A new object might still
-        // contain the previous one, with their changes.
+        // A string or number replaces all that earlier requests have done to the attribute, so they no longer count as
+        // its writers. After the assignment of an object they still count, because the new object might contain the
+        // previous one, with their changes.
         if (Values.isPlain(value)) {
             attribute.writers.clear();
         }
@@ -202,9 +211,10 @@ final class Views {
     }
 
     /**
-     * Returns the state for a new ID, and moves the calling request to it. The other requests keep the old state,
-     * because they may be those of an attacker who knows the old ID. The objects move to the new state, except those
-     * that only the other requests are using, which the new state deserializes afresh.
+     * Returns the {@link State} for the session's new ID, and moves the calling request to it. The other running
+     * requests keep the old State, because they may come from an attacker who knows the old ID. The attributes' objects
+     * move to the new State. The exception is an object that another request is using and the caller is not: the new
+     * State deserializes that attribute afresh.
      */
     State rotate(Key key) {
         View caller = caller();

@@ -9,8 +9,9 @@ import org.apache.catalina.session.StandardSession;
 /**
  * Closes the authenticated WebSockets of an ended session, as the Jakarta WebSocket specification demands (7.2).
  *
- * <p>Up to 11.0.24, Tomcat closes them with a session listener, and since then with a session attribute that is a
- * binding listener. Tomcat 9 and 10.1 have made the same change. Unlike other listeners, both must run on every server.
+ * <p>Up to 11.0.24, Tomcat closes them with a session listener. Later versions use a session attribute that is a
+ * binding listener. Tomcat 9 and 10.1 have made the same change. The application's listeners run on only one server,
+ * but these two must run on every server, because each can close only its own sockets.
  */
 final class WebSockets {
     /** How often to ask klatch whether the sessions that have opened a WebSocket have ended. */
@@ -18,13 +19,17 @@ final class WebSockets {
 
     private static final String PACKAGE = "org.apache.tomcat.websocket.server.";
     private static final String LISTENER = PACKAGE + "WsSessionListener";
-    /** The name and the class of the attribute. It contains the session's cookie, so it must never be stored. */
+    /**
+     * The name of the session attribute with which newer Tomcats close WebSockets, which is also the name of its
+     * value's class. The value contains the session's cookie, so it must never be stored.
+     */
     static final String ATTRIBUTE = PACKAGE + "WsHttpSessionBindingListener";
 
     private WebSockets() {}
 
     /**
-     * Reports whether this Tomcat has WebSockets, but neither the listener nor the attribute with which to close them.
+     * Reports whether this Tomcat supports WebSockets, but has neither of the two classes with which klatch knows how
+     * to close them.
      */
     static boolean hasUnknownCloser() {
         return exists(PACKAGE + "WsServerContainer") && !exists(LISTENER) && !exists(ATTRIBUTE);

@@ -31,8 +31,9 @@ final class Attributes {
         /** The object that the attribute had when it was deserialized, or when a save last serialized it. */
         Object original;
         /**
-         * The encoding of {@link #original} at that moment, with which a save detects a change in place. The stored
-         * bytes would not do: a HashMap may have another capacity after deserialization, and would look changed.
+         * The encoding of {@link #original}, made when that object was deserialized or last serialized by a save. The
+         * next save encodes the value again, and compares the two to detect a change in place. Comparing with the
+         * stored bytes would not do: a HashMap may have another capacity after deserialization, and would look changed.
          */
         Object baseline;
     }
@@ -40,7 +41,10 @@ final class Attributes {
     private final Codec codec;
     private final SavePolicy policy;
     private final Map<String, Entry> entries = new HashMap<>();
-    /** The entries that a reload has replaced with another request's value. The application may still hold them. */
+    /**
+     * The previous entries of attributes for which a locked block has loaded another request's value. The application
+     * may still hold their objects, and assign them again; see {@link #ignorePutBack}.
+     */
     private final Map<String, Entry> outdated = new HashMap<>();
     /** The names that have been set or removed since the last save. */
     private final Set<String> assigned = new HashSet<>();
@@ -63,7 +67,8 @@ final class Attributes {
      * Loads a version of the session, and discards the unsaved writes, except those named in keptWrites.
      *
      * <p>A handler may get the cart, enter a locked block, which reloads the session, and then add to that same object.
-     * So an object stays in the session if no other request has changed its attribute, and it counts as read.
+     * So an object stays in the session if no other request has changed its attribute. Such an attribute counts as
+     * read, because the handler can use the object without getting it again.
      */
     synchronized void load(Revision revision, Set<String> keptWrites) {
         var kept = new HashMap<String, Object>();
@@ -83,7 +88,7 @@ final class Attributes {
         kept.forEach(this::set);
     }
 
-    /** Starts over as the attributes of a new session. */
+    /** Discards all values, reads and writes, so that this object can serve a new, empty session. */
     synchronized void clear() {
         entries.clear();
         outdated.clear();
@@ -101,8 +106,8 @@ final class Attributes {
     /** Returns a value, or null. It decodes the value on first use. */
     synchronized Object get(String name) throws Codec.UnreadableException {
         if (assigned.contains(name)) {
-            // Spring's setAttribute gets the old value first. That is no read by the application, so replacing a value
-            // that cannot be deserialized must not end the session.
+            // Spring's setAttribute gets the old value before it replaces it. The application has not asked for that
+            // value, so record no read, and do not end the session if the value cannot be deserialized.
             return isReadable(name) ? entries.get(name).value : null;
         }
         if (!unsaved.containsKey(name)) {
@@ -136,8 +141,9 @@ final class Attributes {
     }
 
     /**
-     * Returns the value that the cluster will have once the collected writes are saved. It ignores a change in place
-     * that no save will write, such as a temporary Authentication. It does not count as a read by the application.
+     * Returns the value that the cluster will have once the writes found by {@link #collectWrites} are saved. A change
+     * in place that no save will write is ignored, such as an Authentication that a handler has set for one call. This
+     * method does not count as a read by the application.
      */
     synchronized Object peek(String name) throws Codec.UnreadableException {
         return unsaved.containsKey(name) ? entries.get(name).original : codec.decode(name, storedForm(name));
@@ -226,8 +232,8 @@ final class Attributes {
         if (!encoded.equals(entry.baseline)) {
             unsaved.put(name, encoded);
         } else if (assigned.contains(name) && !isPutBack) {
-            // An equal value was assigned, which still is a write. Send the stored bytes: a new encoding might differ
-            // from them, and look like a change to other requests.
+            // An equal value was assigned, which still is a write. Send the bytes that are already stored: a new
+            // encoding of the same value might differ from those bytes, and look like a change to other requests.
             unsaved.putIfAbsent(name, storedForm(name));
         }
         entry.original = entry.value;

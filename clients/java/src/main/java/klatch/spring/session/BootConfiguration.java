@@ -55,8 +55,8 @@ final class BootConfiguration {
                 .map(text -> DurationStyle.detectAndParse(text, ChronoUnit.SECONDS))
                 .findFirst()
                 .orElse(null);
-        // Do this before the check for unknown properties: for one such as spring.session.redis.save-mode, this error
-        // says what to use instead.
+        // Create the settings before the check for unknown properties below. Both refuse a property such as
+        // spring.session.redis.save-mode, but only the constructor's error says what to use instead.
         var bound = new RepositorySettings(settings::text, timeout);
 
         Set<ConfigurationPropertyName> unknown = settings.integrationNames();

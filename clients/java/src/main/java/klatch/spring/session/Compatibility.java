@@ -73,8 +73,9 @@ final class Compatibility implements BeanFactoryPostProcessor, BeanPostProcessor
     }
 
     /**
-     * Skips one of klatch's beans if another session repository has already declared that name. Spring Boot would
-     * otherwise fail first, and advise allowing beans to be overridden, instead of removing that repository.
+     * Skips one of klatch's beans if another session repository has already declared a bean of that name. With two such
+     * beans, Spring Boot would fail before {@link Compatibility} runs, and advise allowing beans to be overridden. The
+     * right advice, which Compatibility gives, is to remove the other repository.
      */
     static final class NameIsFree implements Condition {
         @Override

@@ -23,9 +23,9 @@ import org.springframework.session.events.SessionDestroyedEvent;
 import org.springframework.session.events.SessionExpiredEvent;
 
 /**
- * Publishes Spring Session's events, each on one server. The server that creates or deletes a session publishes that
- * itself. A session that expires or is revoked goes into a {@link ListenerQueue} in the cluster, which all servers
- * poll.
+ * Publishes Spring Session's events, each on one server. The server that creates or deletes a session publishes the
+ * event itself. A session that expires or is revoked goes into a {@link ListenerQueue} in the cluster, which all
+ * servers poll.
  */
 final class Events {
     private static final int POLL_SECONDS = 2;
@@ -42,16 +42,16 @@ final class Events {
     }
 
     /**
-     * Reports whether the application has a listener for ended sessions. If not, its sessions are not queued when they
-     * end, which saves several writes each.
+     * Reports whether the application has a listener for ended sessions. Without such a listener, the cluster need not
+     * put ended sessions into the {@link ListenerQueue}, which saves several writes per session.
      */
     boolean areWanted() {
         return wanted;
     }
 
     /**
-     * Finds out whether the application has listeners for ended sessions, and starts polling the queue. Spring has
-     * created all listeners by now. It returns the polling task.
+     * Finds out whether the application has listeners for ended sessions, and starts polling the {@link ListenerQueue}.
+     * Spring has created all listeners by the time it calls this method. The result is the polling task.
      */
     Future<?> start() {
         Stream<ApplicationListener<?>> beans = context.getBeansOfType(ApplicationListener.class).values().stream()
@@ -74,8 +74,8 @@ final class Events {
     }
 
     /**
-     * Reports whether a bean is declared as a listener for ended sessions. That finds lambdas, whose objects do not
-     * reveal their type of event.
+     * Reports whether a bean is declared as a listener for ended sessions. This check finds listeners that are lambdas:
+     * only the bean's declaration has their type of event, so {@link #awaitsEnds} misses them.
      */
     private boolean hasTypedBean() {
         return Stream.of(
@@ -101,7 +101,9 @@ final class Events {
         }
     }
 
-    /** Claims ended sessions from the queue, publishes an event for each, and returns the node's reply. */
+    /**
+     * Claims ended sessions from the {@link ListenerQueue}, publishes an event for each, and returns the node's reply.
+     */
     Map<String, Object> claim(Map<String, Object> body) {
         Map<String, Object> batch = queue.claim(body);
         ListenerQueue.claimsOf(batch).forEach(claim -> {
@@ -117,7 +119,10 @@ final class Events {
         return batch;
     }
 
-    /** Tells an expiry from a deletion by the time of the last access, since the queue does not give the reason. */
+    /**
+     * Reports whether an ended session has expired, rather than been deleted. The node does not say why a session has
+     * ended, so this method checks whether the idle timeout has passed since the last access.
+     */
     private static boolean hasTimedOut(Revision last) {
         long timeout = TimeUnit.SECONDS.toMillis(last.number("idleSeconds"));
         return timeout > 0 && System.currentTimeMillis() - last.time("lastAccess") >= timeout;
@@ -128,8 +133,11 @@ final class Events {
     }
 
     /**
-     * Publishes that this server has deleted a session. If the node has also queued the session, the receipt takes it
-     * off the queue, so that no other server publishes it again. Otherwise the receipt is null.
+     * Publishes that this server has deleted a session.
+     *
+     * <p>The node may also have put the session into the {@link ListenerQueue}, from which another server would publish
+     * the deletion again. In that case, the node's reply to the deletion has a token, the "receipt", with which this
+     * method takes the session off that queue. The receipt is null if the session was not queued.
      */
     void deleted(KlatchSession session, String receipt) {
         publish(new SessionDeletedEvent(sessions, session));

@@ -34,8 +34,8 @@ final class FailureFilter implements WebFilter, Ordered {
         ReactiveVisit visit = manager.visitOf(exchange);
         var response = new Response(exchange.getResponse(), visit);
         return chain.filter(exchange.mutate().response(response).build())
-                // Commit a response without a body here. Its save would otherwise run after this filter, which could
-                // not handle a failure.
+                // Commit a response without a body here. The commit saves the session. If WebFlux committed the
+                // response after this filter, the filter could not handle a failed save.
                 .then(Mono.defer(response::setComplete))
                 .onErrorResume(error -> respond(exchange.getResponse(), visit, error))
                 .doOnCancel(visit::canceled)
@@ -70,8 +70,8 @@ final class FailureFilter implements WebFilter, Ordered {
     }
 
     /**
-     * The response that the application gets. Once the session has failed, it refuses to be sent, so that an exception
-     * handler cannot turn klatch's 409 or 503 into another status.
+     * The response that the application gets. Once loading or saving the session has failed, this response refuses to
+     * be sent, so that an exception handler cannot turn klatch's 409 or 503 into another status.
      */
     private static final class Response extends ServerHttpResponseDecorator {
         private final Visit visit;

@@ -32,14 +32,17 @@ public final class KlatchSession implements Session {
         stored = new StoredSession(this, visit);
     }
 
-    /** Returns the ID. In a list or an event, that may be a hash, which does not work as a cookie or header. */
+    /**
+     * Returns the ID. A session from a user's list of sessions, or from an event, may return its hash instead, which
+     * does not work as a cookie or header.
+     */
     @Override
     public String getId() {
         return key.cookie();
     }
 
     /**
-     * Gives the session a new ID, which klatch learns with the next save.
+     * Gives the session a new ID. The cluster keeps the old ID until the next save.
      *
      * @throws IllegalStateException if the session is known only by its hash
      */
@@ -55,8 +58,8 @@ public final class KlatchSession implements Session {
      * Returns an attribute, or null. If the attribute cannot be deserialized, the request's session ends, and this
      * object continues as a new, empty session.
      *
-     * @throws IllegalStateException if the attribute cannot be deserialized, and the request has already used others,
-     *     or the caller is not the session's own request
+     * @throws IllegalStateException if the attribute cannot be deserialized, and the request has already used other
+     *     attributes, or the caller is not the session's own request
      */
     @Override
     @SuppressWarnings("unchecked")
@@ -75,10 +78,10 @@ public final class KlatchSession implements Session {
             return;
         }
         if (stored.visit.isRequest()) {
-            // Returning null could be dangerous: a request that has already read its user would take an unreadable
-            // "second factor pending" for a complete login. It is safe if the request has used nothing yet, or if the
-            // user is what cannot be read, as after an upgrade of Spring Security. The visitor then just gets the login
-            // page.
+            // Returning null could be dangerous. Suppose that a request has read its user, and now asks for an
+            // unreadable "second factor pending". It would take null for a complete login. Null is safe if the request
+            // has used no attribute yet, or if the unreadable attribute is the one that names the user, as after an
+            // upgrade of Spring Security. In those two cases, the visitor just gets the login page.
             boolean mayContinue = !attributes.areUsed() || sessions.users.isIdentifiedBy(Names.escape(name));
             startAfresh();
             if (mayContinue) {
@@ -89,8 +92,9 @@ public final class KlatchSession implements Session {
     }
 
     /**
-     * Reports whether unreadable attributes appear to be absent. That is always so for a session in a list or an event:
-     * it lets no visitor in, and the application must still be able to end it.
+     * Reports whether unreadable attributes appear to be absent. They always do in a session from a user's list of
+     * sessions, or from an event. No visitor gets access through such a session, and the application must still be able
+     * to end it.
      */
     private boolean ignoresUnreadable() {
         return sessions.codec.ignoresUnreadable || key.secret() == null || stored.ended;
@@ -127,14 +131,19 @@ public final class KlatchSession implements Session {
         return created;
     }
 
-    /** Marks the session as used. klatch records its own time. */
+    /**
+     * Marks the session as used. The given time is not stored, because the node records the access by its own clock.
+     */
     @Override
     public void setLastAccessedTime(Instant time) {
         lastAccess = time;
         touched = true;
     }
 
-    /** Returns the time of the last request. For a listed session, it may lag by a tenth of the timeout. */
+    /**
+     * Returns the time of the last request. For a session from a user's list of sessions, that time may lag by a tenth
+     * of the timeout.
+     */
     @Override
     public Instant getLastAccessedTime() {
         return lastAccess;
@@ -152,8 +161,8 @@ public final class KlatchSession implements Session {
     }
 
     /**
-     * Reports whether the session is known to have ended. It does not compare times, because another server may have
-     * used the session meanwhile. The cluster decides when a session expires.
+     * Reports whether the session is known to have ended. It does not compare the last access with the timeout, because
+     * another server may have used the session meanwhile. The cluster decides when a session expires.
      */
     @Override
     public boolean isExpired() {

@@ -20,9 +20,12 @@ import org.springframework.util.Assert;
  * this class ends the sessions itself, and the registries return none to Spring.
  */
 final class OidcLogins {
-    /** The attribute with the aliases, separated by spaces. */
+    /** The session attribute with the login's aliases, separated by spaces. */
     private static final String ALIASES = "klatch.oidc";
-    /** The attribute with the time at which the aliases expire, a space, and the user to whom they lead. */
+    /**
+     * The session attribute that records until when the cluster stores the login's aliases, and for which user. Its
+     * value is that time, a space, and the user's name.
+     */
     private static final String RENEWAL = "klatch.oidc.renewal";
 
     private final Sessions sessions;
@@ -35,8 +38,8 @@ final class OidcLogins {
     }
 
     /**
-     * Stores a login's aliases in the cluster, and sets the two attributes, which are saved with the login. If the
-     * aliases cannot be stored, it throws, and the login fails.
+     * Stores a login's aliases in the cluster, and sets the attributes {@link #ALIASES} and {@link #RENEWAL}, which are
+     * saved with the login. If the aliases cannot be stored, it throws, and the login fails.
      */
     void register(Visit caller, String sessionId, String user, List<String> names) {
         Assert.state(caller != null && caller.owns(sessionId), "Only a session's own request can register its login");
@@ -59,8 +62,9 @@ final class OidcLogins {
     }
 
     /**
-     * Extends the aliases if the session could otherwise outlive them, so that a logout token still finds a session
-     * that has been in use for days. That takes calls only about twice a day.
+     * Extends the lifetime of the login's aliases in the cluster, if they could expire before the session does. A
+     * logout token thus still finds a session that has been in use for days. An extension is due only about twice a
+     * day.
      */
     void renewIfDue(KlatchSession session, String user) {
         String names = note(session, ALIASES);
@@ -72,9 +76,9 @@ final class OidcLogins {
         }
         try {
             String renewal = renew(session, user, List.of(names.split(" ")));
-            // Record the renewal with a separate call. As a write of the request, it could make a request that only
-            // reads lose a race. If the node refuses the call because the session is locked, the next request repeats
-            // the renewal.
+            // Store the aliases' new expiry in the session with a separate call. If it were one of the request's
+            // writes, a request that only reads would have to save, and could lose a race. If the node refuses the call
+            // because the session is locked, the next request tries again.
             String id = session.stored.key.id();
             Call save = new Call("POST /v1/sessions/" + id + "/save?passive", null)
                     .change(Map.of(), Map.of(RENEWAL, renewal));
@@ -92,7 +96,7 @@ final class OidcLogins {
                 || Instant.parse(renewal[0]).isBefore(neededUntil(session));
     }
 
-    /** Returns the new value of {@link #RENEWAL}. */
+    /** Stores or extends the aliases in the cluster, and returns the new value of {@link #RENEWAL}. */
     private String renew(KlatchSession session, String user, List<String> names) {
         return aliases.add(names, user, neededUntil(session)) + " " + user;
     }
@@ -101,7 +105,10 @@ final class OidcLogins {
         return UserAliases.neededUntil(session.getMaxInactiveInterval().toSeconds());
     }
 
-    /** Returns one of the two attributes, or "". That does not count as a read by the application. */
+    /**
+     * Returns the attribute {@link #ALIASES} or {@link #RENEWAL}, or "" if it is absent. That does not count as a read
+     * by the application.
+     */
     private static String note(KlatchSession session, String name) {
         try {
             return Objects.toString(session.attributes.peek(name), "");

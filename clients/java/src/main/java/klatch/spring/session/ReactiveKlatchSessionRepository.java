@@ -50,7 +50,7 @@ public class ReactiveKlatchSessionRepository
         return forCaller(caller -> sessions.findByIndex(indexName, indexValue, caller));
     }
 
-    /** Is like {@link KlatchSessionRepository#importFrom}. */
+    /** Copies sessions from a reactive repository, as {@link KlatchSessionRepository#importFrom} describes. */
     public Mono<Integer> importFrom(ReactiveSessionRepository<?> source, Collection<String> ids) {
         return workers.call(
                 () -> new Importer(sessions, id -> source.findById(id).block(), ids).run());
@@ -64,7 +64,10 @@ public class ReactiveKlatchSessionRepository
         return workers.call(() -> new Importer(sessions, source::findById, ids).run());
     }
 
-    /** Runs a step on a worker thread. The step gets the request that has subscribed, or null outside requests. */
+    /**
+     * Runs a step on a thread of {@link Workers}, where it may block. The step's argument is the web request that has
+     * subscribed to the Mono, or null outside requests.
+     */
     <T> Mono<T> forCaller(Function<Visit, T> step) {
         return Mono.deferContextual(context -> workers.call(() -> step.apply(context.getOrDefault(Visit.class, null))));
     }

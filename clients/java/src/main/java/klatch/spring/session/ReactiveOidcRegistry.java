@@ -25,8 +25,8 @@ final class ReactiveOidcRegistry implements ReactiveOidcSessionRegistry {
     }
 
     /**
-     * Does nothing. The registration is in the session's attributes, so it survives a change of ID, and ends with the
-     * session.
+     * Does nothing. The OpenID Connect login is recorded in the session's attributes, so the record survives a change
+     * of ID, and ends with the session.
      */
     @Override
     public Mono<OidcSessionInformation> removeSessionInformation(String sessionId) {

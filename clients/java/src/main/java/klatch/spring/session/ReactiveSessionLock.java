@@ -23,8 +23,8 @@ public final class ReactiveSessionLock {
      * Locks the request's session, brings it up to date, and subscribes to the block's Mono. It then saves and
      * releases the lock, also if the block has failed. A cancellation does not stop the block.
      *
-     * <p>The reload may replace the session's objects, so get the attributes again in and after the block. If the
-     * session is not klatch's, as in a test, this only runs the block, and warns once.
+     * <p>Bringing the session up to date may replace the session's objects, so get the attributes again in and after
+     * the block. If the session is not klatch's, as in a test, this only runs the block, and warns once.
      *
      * @return the block's result, or a {@link KlatchException} if the session has ended, or cannot be locked or saved
      */

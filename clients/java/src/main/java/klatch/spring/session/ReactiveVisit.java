@@ -42,7 +42,7 @@ final class ReactiveVisit extends Visit implements ReactiveSessionRepository<Kla
     private volatile int status = NO_STATUS;
 
     private volatile boolean committed;
-    /** The key from the last changeSessionId, which {@link #save} has postponed until the response, or null. */
+    /** The session's new key from the last changeSessionId whose save was postponed, or null. See {@link #save}. */
     private volatile Key deferredKey;
 
     ReactiveVisit(Sessions sessions, Workers workers, ServerWebExchange exchange) {
@@ -84,8 +84,8 @@ final class ReactiveVisit extends Visit implements ReactiveSessionRepository<Kla
 
     /**
      * Sets or deletes the version cookie, which needs the same path, domain and flags as the session cookie. Only the
-     * resolver knows those. So this method lets it write a session cookie into a scratch response, and renames that
-     * cookie. If the application keeps its IDs in a header, no cookie is set.
+     * resolver knows those settings. So this method lets the resolver write a session cookie into a scratch response,
+     * and renames that cookie. If the application keeps its IDs in a header, no cookie is set.
      */
     private void sendVersion(WebSessionIdResolver resolver) {
         String value = newVersionCookie();
@@ -123,7 +123,7 @@ final class ReactiveVisit extends Visit implements ReactiveSessionRepository<Kla
         return exchange.mutate().response(decorated).build();
     }
 
-    /** Creates the session on a worker thread, because drawing a random ID can block until the system has entropy. */
+    /** Creates the session off the event loop, because drawing a random ID can block until the system has entropy. */
     @Override
     public Mono<KlatchSession> createSession() {
         return workers.call(this::create);
@@ -136,16 +136,16 @@ final class ReactiveVisit extends Visit implements ReactiveSessionRepository<Kla
 
     /**
      * Saves the session. WebFlux also calls this inside changeSessionId, and that save is postponed until the response
-     * is committed, as on servlets. Spring Security changes the ID before it checks maximumSessions. It may still
-     * refuse the login or invalidate the session, and the node must not have recorded a login by then.
+     * is committed, as on servlets. Spring Security changes the ID before it checks maximumSessions. That check may
+     * still refuse the login or invalidate the session, so the node must not record the login yet.
      */
     @Override
     public Mono<Void> save(KlatchSession own) {
         return Mono.defer(() -> {
             if (status == NO_STATUS && own.hasChangedId && !own.key.equals(deferredKey)) {
                 deferredKey = own.key;
-                // Serialize the assigned values now. Spring's own repositories save here, so they would not save a
-                // later change in place either.
+                // Serialize the assigned values now. Spring's own repositories save at this point, and so miss a later
+                // change in place of those values. klatch must behave the same.
                 own.stored.collectWrites();
                 return Mono.empty();
             }
@@ -154,8 +154,8 @@ final class ReactiveVisit extends Visit implements ReactiveSessionRepository<Kla
     }
 
     /**
-     * Saves a postponed change of ID if the browser has disconnected, so that no response will be committed. The
-     * request may be a logout, which must not be lost.
+     * Saves a change of ID that {@link #save} has postponed, when the browser disconnects. No response will be
+     * committed, so the usual save will not run. The request may be a logout, which must not be lost.
      */
     void canceled() {
         if (deferredKey != null && status == NO_STATUS) {
@@ -169,8 +169,9 @@ final class ReactiveVisit extends Visit implements ReactiveSessionRepository<Kla
     }
 
     /**
-     * Runs a locked block after the request's earlier blocks have finished. A block inside another one runs at once, or
-     * it would wait forever. It is recognized by this visit being a key in its Reactor context.
+     * Runs a locked block after the request's earlier blocks have finished. A nested block runs at once, because it
+     * would wait forever for the block around it. To recognize a nested block, each outer block puts this object into
+     * its Reactor context, as a key.
      */
     <T> Mono<T> locked(Supplier<? extends Mono<T>> block, ContextView context) {
         if (context.hasKey(this)) {
@@ -204,7 +205,7 @@ final class ReactiveVisit extends Visit implements ReactiveSessionRepository<Kla
 
     /**
      * Reports whether it is too late to respond with an error. The response's own isCommitted() is already true during
-     * the save, when its status can still be replaced.
+     * the save, although the response's status can still be replaced at that point.
      */
     @Override
     boolean isCommitted() {
@@ -227,8 +228,8 @@ final class ReactiveVisit extends Visit implements ReactiveSessionRepository<Kla
     }
 
     /**
-     * Delays the session cookie until after the save. Spring's manager sets the cookie first, but a page whose save
-     * then loses to a login must not overwrite that login's cookie.
+     * Delays the session cookie until after the save. Spring's manager sets the cookie before it saves. But the save of
+     * a page may lose to a login in another tab, and the page's cookie would overwrite the cookie of that login.
      */
     private final class DeferredIds implements WebSessionIdResolver {
         final WebSessionIdResolver resolver;

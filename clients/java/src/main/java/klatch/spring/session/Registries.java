@@ -36,7 +36,10 @@ final class Registries {
     @Conditional({IsMissing.class, RegistryCheck.HasSpringsUsers.class})
     @Provides("org.springframework.security.core.session.ReactiveSessionRegistry")
     static class WebFlux {
-        /** Uses Spring's own registry, which ends a session with deleteById. That method accepts a listed hash. */
+        /**
+         * Uses Spring's own registry, which ends a session with deleteById. That works because klatch's deleteById also
+         * accepts the hash under which a session is listed.
+         */
         @Bean
         ReactiveSessionRegistry klatchSessionRegistry(ReactiveKlatchSessionRepository repository) {
             return new SpringSessionBackedReactiveSessionRegistry<>(repository, repository);
@@ -70,7 +73,7 @@ final class Registries {
         String value();
     }
 
-    /** Matches if the application has the registry's interface, but no such bean. */
+    /** Matches if the interface that {@link Provides} names is on the class path, but no bean implements it. */
     static final class IsMissing implements Condition {
         @Override
         public boolean matches(ConditionContext context, AnnotatedTypeMetadata metadata) {

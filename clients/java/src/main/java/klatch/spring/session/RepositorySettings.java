@@ -13,7 +13,7 @@ import org.springframework.session.SaveMode;
 import org.springframework.util.Assert;
 import org.springframework.util.StringUtils;
 
-/** The properties of a repository. */
+/** The application's properties that configure klatch's repository for Spring Session. */
 final class RepositorySettings {
     static final List<String> COMMON = List.of(
             "nodes",
@@ -65,8 +65,9 @@ final class RepositorySettings {
     }
 
     /**
-     * Stops the start if the old store's save mode is still set, even in an environment variable. The application may
-     * rely on its changes in place being saved, and klatch's default would silently lose them.
+     * Stops the start if the old store's save mode is still set, even in an environment variable. With such a mode, the
+     * application may change objects in place without calling setAttribute. klatch's default mode would silently lose
+     * those changes.
      */
     private void refuseStockSaveMode(String name) {
         Assert.state(text(name) == null, "Replace " + name + " with klatch.save-mode=" + text(name));

@@ -33,16 +33,16 @@ final class SavePolicy {
         if (fetched && (mode == SaveMode.ON_GET_ATTRIBUTE || isSessionBean(name))) {
             return true;
         }
-        // Under the lock, save changes in place: if the application assigned the object only later, the lock would be
-        // gone. The security context is exempt, because a handler may set another Authentication for one call, and
-        // relies on that not being saved.
+        // Under the lock, save changes in place. A handler may change the cart in a locked block, and call setAttribute
+        // only after the block, which would save the change without the lock. The security context is exempt: a handler
+        // may set another Authentication for one call, and that must not be saved.
         return locked && !isSecurityContext(name, value);
     }
 
     /**
      * Reports whether an attribute is a {@code @SessionScope} bean. Spring assigns such a bean when the request ends,
-     * often after the response has been sent. Saving it earlier lets the visitor's next request see the change, and
-     * lets a failed save fail the response.
+     * often after the response has been sent. Saving the bean before the response lets the visitor's next request see
+     * the change, and lets a failed save fail the response.
      */
     private boolean isSessionBean(String name) {
         return beans.containsBeanDefinition(name)

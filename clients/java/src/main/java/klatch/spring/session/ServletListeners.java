@@ -10,8 +10,9 @@ import org.springframework.session.web.http.SessionEventHttpSessionListenerAdapt
 import org.springframework.web.context.ServletContextAware;
 
 /**
- * Passes Spring Session's events on to the application's HttpSessionListener beans. If there are none, it accepts no
- * type of event, so that {@link Events} does not have ended sessions queued for nothing.
+ * Passes Spring Session's events on to the application's HttpSessionListener beans. Without such beans, this listener
+ * accepts no type of event. {@link Events} therefore does not count it as a listener, and the cluster need not queue
+ * ended sessions for it.
  */
 final class ServletListeners implements SmartApplicationListener, ServletContextAware {
     private final SessionEventHttpSessionListenerAdapter adapter;

@@ -7,8 +7,9 @@ import org.springframework.session.security.SpringSessionBackedSessionRegistry;
 
 /**
  * Makes {@code maximumSessions} hold across servers. Spring's registry lists a user's sessions, and passes each listed
- * ID to findById. klatch lists hashes, which its repository refuses there. So this registry has a private repository
- * that accepts them. That is safe because no cookie or header reaches it.
+ * ID to findById. klatch lists sessions by their hashes, and its findById refuses a hash, so that a hash cannot serve
+ * as a cookie. This registry therefore has a private repository whose findById accepts hashes. That is safe because no
+ * ID from a cookie or header is looked up through that repository to give a visitor a session.
  */
 final class ServletRegistry extends SpringSessionBackedSessionRegistry<KlatchSession> implements HashingRegistry {
     private final Sessions sessions;
@@ -28,8 +29,9 @@ final class ServletRegistry extends SpringSessionBackedSessionRegistry<KlatchSes
      * Returns the attributes with which Spring marks a session as expired. Their names are not public, so this method
      * lets Spring expire a sample session.
      *
-     * <p>They must count as {@linkplain Sessions#bookkeeping bookkeeping}. Otherwise a slow request that changes the
-     * session's ID would continue from its older snapshot, and so remove the mark.
+     * <p>These attributes must count as {@linkplain Sessions#bookkeeping bookkeeping}. Suppose that a slow request
+     * loads the session, a login elsewhere marks it as expired, and the slow request then changes the session's ID. The
+     * session could continue from that request's snapshot, and an ordinary attribute with the mark would be lost.
      */
     private Set<String> expiryMarks() {
         var sample = new KlatchSession(new Visit(sessions), sessions.keyOf("sample"));

@@ -70,7 +70,7 @@ final class ServletVisit extends Visit
         method = request.getMethod();
     }
 
-    /** Runs the application, inside Spring's filter. */
+    /** Runs the rest of the filter chain and the handler. It is called from inside Spring Session's filter. */
     void proceed(HttpServletRequest springRequest, HttpServletResponse springResponse, FilterChain chain)
             throws ServletException, IOException {
         closed = false;
@@ -108,7 +108,7 @@ final class ServletVisit extends Visit
         return found;
     }
 
-    /** Spring calls this before the response is committed, and after each dispatch. */
+    /** Saves the session. Spring calls this before the response is committed, and after each dispatch. */
     @Override
     public void save(KlatchSession own) {
         finishing |= hasLock() && Requests.isStreamOrDownload(response);
@@ -149,8 +149,8 @@ final class ServletVisit extends Visit
 
     /**
      * Sets or deletes the version cookie, which needs the same path, domain and flags as the session cookie. Only the
-     * resolver knows those. So this method lets it write a session cookie into a wrapper, which renames the cookie. If
-     * the application keeps its IDs in a header, no cookie is set.
+     * resolver knows those settings. So this method lets the resolver write a session cookie into a wrapper, which
+     * renames the cookie. If the application keeps its IDs in a header, no cookie is set.
      */
     private void sendVersion() {
         String value = isCommitted() ? null : newVersionCookie();
@@ -214,7 +214,7 @@ final class ServletVisit extends Visit
         }
     }
 
-    /** Listens for the end of an asynchronous request, which keeps its path's lock until then. */
+    /** Listens for the end of an asynchronous request. On a locked path, the request holds the lock until it ends. */
     AsyncContext follow(AsyncContext async) {
         listening = true;
         async.addListener(this);

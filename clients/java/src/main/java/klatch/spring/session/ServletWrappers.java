@@ -23,7 +23,7 @@ import klatch.common.Names;
 final class ServletWrappers {
     private ServletWrappers() {}
 
-    /** The request that the application gets. It wraps the session, and reports startAsync to the visit. */
+    /** The request that the application gets. It wraps the session, and reports startAsync to {@link ServletVisit}. */
     static final class Request extends HttpServletRequestWrapper {
         private final ServletVisit visit;
 
@@ -55,8 +55,8 @@ final class ServletWrappers {
     }
 
     /**
-     * The response that the application gets. Once the session has failed, it refuses to be sent, so that an exception
-     * handler cannot turn klatch's 409 or 503 into another status.
+     * The response that the application gets. Once loading or saving the session has failed, this response refuses to
+     * be sent, so that an exception handler cannot turn klatch's 409 or 503 into another status.
      */
     static final class Response extends HttpServletResponseWrapper {
         private final Visit visit;
@@ -108,7 +108,8 @@ final class ServletWrappers {
 
     /**
      * The session that the application gets. Spring's setAttribute and removeAttribute get the old value first. This
-     * wrapper announces each write, so that Spring's look does not count as a read by the application.
+     * wrapper marks the attribute as written before it calls Spring, so that getting the old value does not count as a
+     * read by the application.
      */
     static final class WriteAware implements HttpSession {
         final HttpSession delegate;
@@ -183,8 +184,9 @@ final class ServletWrappers {
     }
 
     /**
-     * The request that the resolver gets while it writes the version cookie. Spring's resolver notes the ID that it has
-     * sent in a request attribute, and must not note the version there.
+     * The request that the resolver gets while it writes the version cookie. Spring's resolver records each session ID
+     * that it sends in a request attribute. Here it is given the version in place of an ID, so this wrapper ignores
+     * setAttribute.
      */
     static final class ReadOnlyRequest extends HttpServletRequestWrapper {
         ReadOnlyRequest(HttpServletRequest request) {
@@ -195,7 +197,9 @@ final class ServletWrappers {
         public void setAttribute(String name, Object value) {}
     }
 
-    /** Sends the {@link VersionCookie} in place of a resolver's session cookie, and drops its other headers. */
+    /**
+     * Sends the {@link VersionCookie} in place of a resolver's session cookie, and drops the resolver's other headers.
+     */
     static final class VersionResponse extends HttpServletResponseWrapper {
         private final String value;
 

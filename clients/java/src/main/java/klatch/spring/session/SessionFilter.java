@@ -77,8 +77,8 @@ final class SessionFilter extends SessionRepositoryFilter<KlatchSession> {
     }
 
     /**
-     * Returns the request's visit. A request passes this filter again for an error page or an asynchronous dispatch,
-     * and then keeps its visit, with the same session and lock.
+     * Returns the request's {@link ServletVisit}. A request passes this filter again for an error page or an
+     * asynchronous dispatch. It gets the same object each time, and so keeps its session and its lock.
      */
     private ServletVisit visitOf(HttpServletRequest request, HttpServletResponse response) {
         var visit = (ServletVisit) request.getAttribute(VISIT);
@@ -94,7 +94,7 @@ final class SessionFilter extends SessionRepositoryFilter<KlatchSession> {
 
     /**
      * Reports whether the request matches klatch.request-uri-ignore-pattern, and so runs without the browser's session.
-     * The path with which it has arrived decides, also for its error page.
+     * Only the request's original path is tested, and the result also applies to its error page.
      */
     private boolean isIgnored(HttpServletRequest request) {
         if (request.getAttribute(IGNORED) == null) {

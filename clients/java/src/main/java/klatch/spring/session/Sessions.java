@@ -42,7 +42,7 @@ import org.springframework.util.StringUtils;
  * it. Its methods may block.
  *
  * <p>The parameter "caller" is the request on whose behalf a method runs, or null outside requests. If a request asks
- * for its own session, it gets the copy that it already has, with its unsaved changes.
+ * for its own session, that request gets the copy that it already has, with its unsaved changes.
  */
 final class Sessions implements HealthSource, SmartLifecycle, AutoCloseable {
     private static final Log LOG = LogFactory.getLog(Sessions.class);
@@ -64,8 +64,8 @@ final class Sessions implements HealthSource, SmartLifecycle, AutoCloseable {
     final OidcLogins oidcLogins;
     final ScheduledThreadPoolExecutor timers = new ScheduledThreadPoolExecutor(TIMER_THREADS, threads("klatch-timer-"));
     /**
-     * The attributes that belong to the repository or to Spring's registry, and not to the application. Each save names
-     * them, so that the node neither counts them as conflicts nor resets them from an older snapshot.
+     * The attributes that belong to the repository or to Spring's registry, and not to the application. Each save sends
+     * their names, so that the node neither counts them as conflicts nor resets them from an older snapshot.
      */
     final Set<String> bookkeeping = new CopyOnWriteArraySet<>(StoredSession.BOOKKEEPING);
     /** The servlet request that the calling thread works for. */
@@ -113,8 +113,9 @@ final class Sessions implements HealthSource, SmartLifecycle, AutoCloseable {
     }
 
     /**
-     * Returns the key for a new, random ID. If one server of the store is down, a servlet request draws again until the
-     * session would be stored on another. That takes calls, which WebFlux's event loop must not make.
+     * Returns the key for a new, random ID. If one server of the store is down, a servlet request draws IDs until it
+     * finds one that is stored on a working server. WebFlux takes the first ID, because each check is a call to the
+     * cluster, which would block the event loop.
      */
     Key newKey() {
         for (int draws = 1; ; draws++) {
@@ -164,8 +165,8 @@ final class Sessions implements HealthSource, SmartLifecycle, AutoCloseable {
     }
 
     /**
-     * Returns a session for a list or an event, with its hash as its ID. Attributes that cannot be deserialized appear
-     * to be absent, so that the application can still end such a session.
+     * Returns a session for a user's list of sessions or for an event, with its hash as its ID. Attributes that cannot
+     * be deserialized appear to be absent, so that the application can still end such a session.
      */
     KlatchSession listed(Revision revision) {
         String hash = revision.text("id");
@@ -178,7 +179,7 @@ final class Sessions implements HealthSource, SmartLifecycle, AutoCloseable {
         return session;
     }
 
-    /** Reads a session of this application without keeping it alive, or returns null. */
+    /** Reads a session of this application without restarting its idle timeout, or returns null. */
     private Revision inspect(Key key) {
         Reply reply = client.send(key.inspection("&consistency=latest"));
         if (reply.isGone()) {
@@ -237,8 +238,8 @@ final class Sessions implements HealthSource, SmartLifecycle, AutoCloseable {
     }
 
     /**
-     * Starts this bean before the web server. {@link #start} finds out whether the application has listeners, and the
-     * first request must know that when it creates a session.
+     * Starts this bean before the web server. {@link #start} finds out whether the application has listeners, and even
+     * the first request needs that answer: a new session names the listeners' queue only if there are listeners.
      */
     @Override
     public int getPhase() {

@@ -25,8 +25,8 @@ import klatch.common.Revision;
  */
 final class StoredSession {
     /**
-     * The attribute with the application's name. A node lists a user's sessions for the whole tenant, so this tells
-     * them from those of other applications.
+     * The attribute with the application's name. A node lists a user's sessions for the whole tenant, which may have
+     * several applications. This attribute shows to which of them a listed session belongs.
      */
     static final String APPLICATION = Attributes.BOOKKEEPING + "application";
     /**
@@ -75,15 +75,17 @@ final class StoredSession {
     private volatile ClusterLock lock;
     private volatile Duration timeout;
     /**
-     * The writes that have lost a conflict. Spring saves several times in one request, and these would only lose again.
-     * So they are sent again only if the request has written something else since.
+     * The request's writes that the node has not saved, because they have lost a conflict. Spring saves several times
+     * in one request, and the same writes would only lose again. So they are sent again only if the request has changed
+     * something else since.
      */
     private volatile Map<String, Object> dropped = Map.of();
 
     private volatile String user = "";
     private boolean hasListener;
-    // The request's snapshot: the attributes that it has loaded, plus its own saved writes. The fields "version" and
-    // "saved" are explained in docs/reference/clients.md, under "Saving".
+    // The next three fields are the request's snapshot. "wire" has the attributes that the request has loaded, plus its
+    // own saved writes, in their stored form. "version" and "saved" are explained in docs/reference/clients.md, under
+    // "Saving".
     private Map<String, Object> wire = Map.of();
     private long version;
     private long saved;
@@ -97,7 +99,7 @@ final class StoredSession {
     /**
      * Reads the session that a request's cookie names, and reports whether it exists.
      *
-     * @param after the version of the browser's last write, which the node must at least return, or 0
+     * @param after the version of the browser's last write, or 0. The node returns no older version of the session.
      * @param exclusive whether to take the session's lock too, as on a locked path
      */
     boolean load(long after, boolean exclusive) {
@@ -121,7 +123,10 @@ final class StoredSession {
         return true;
     }
 
-    /** Shows the application a version that was read from the cluster, and discards the unsaved changes. */
+    /**
+     * Replaces the request's copy of the session by a version that was read from the cluster, and discards the unsaved
+     * changes.
+     */
     void show(Revision revision) {
         show(revision, Set.of());
     }
@@ -163,7 +168,7 @@ final class StoredSession {
 
     /**
      * Stores an imported session with its remaining lifetime. It returns false if the cluster already has that session,
-     * or has just ended it, as when the import runs twice.
+     * or has just ended that session, as when the import runs twice.
      */
     boolean importWith(Duration remaining) {
         Map<String, Object> writes = collectWrites();
@@ -203,7 +208,8 @@ final class StoredSession {
     private boolean needsSave(Map<String, Object> writes) {
         if (lostPage && key == null) {
             // A page has tried to start a session while the visitor was logging in on another tab, and has lost. A
-            // second try could overwrite his login's cookie, so only a login of its own is still saved.
+            // second try could overwrite the cookie of that login. So save again only if this request itself logs a
+            // user in.
             return !userAfter(writes).isEmpty();
         }
         return !session.key.equals(key)
@@ -240,7 +246,7 @@ final class StoredSession {
 
     /**
      * Deletes a session with an unreadable attribute. The request then continues as if its cookie had named no session.
-     * {@link Events} publishes the deletion later, when it polls the cluster.
+     * {@link Events} publishes the deletion later, when it polls the cluster for ended sessions.
      */
     private void deleteAbandoned() {
         if (!replaced) {
@@ -313,7 +319,8 @@ final class StoredSession {
         wire = Revision.apply(written, wire);
         continueAs(newKey, newUser);
         timeout = newTimeout;
-        // The save may have raised the timeout or changed the user, and the OIDC aliases must follow.
+        // The save may have raised the timeout or changed the user, so the aliases of an OpenID Connect login may have
+        // to be extended, or given to the new user.
         sessions.oidcLogins.renewIfDue(session, user);
     }
 
@@ -361,8 +368,9 @@ final class StoredSession {
     }
 
     /**
-     * Returns the whole snapshot, for a save that another request has overtaken. The node normally merges such a save
-     * by attribute. It still needs the reads under session.conflict=strict, and across a login or rotation.
+     * Returns the snapshot with its attributes and the names that the request has read. The node asks for those if
+     * another request has saved first. It normally merges Spring Session's saves by attribute, but uses the reads under
+     * session.conflict=strict, and across a login or rotation.
      */
     private Snapshot snapshotWithContent(int status) {
         return withStatus(
@@ -411,13 +419,15 @@ final class StoredSession {
             return false;
         }
         if (reply.hasEndedSession()) {
-            // A logout could not be saved, so the node has ended the session. Events publishes that later.
+            // A logout could not be saved, so the node has ended the session. The class Events publishes the deletion
+            // later, when it polls the cluster.
             forget();
             return false;
         }
         if (reply.isGone() && !visit.isRequest()) {
-            // For example, maximumSessions marks Ann's other session as expired just after she has logged out of it.
-            // That must not fail her login.
+            // The session has ended, but it is not the calling request's own. For example, Ann logs in, and
+            // maximumSessions marks her other session as expired just after she has logged out of that one. The failed
+            // save must not fail her login.
             ended = true;
             return false;
         }
@@ -437,8 +447,9 @@ final class StoredSession {
     private void continueAs(Key newKey, String newUser) {
         Key oldKey = key;
         if (oldKey != null && !oldKey.equals(newKey) && !user.isEmpty() && hasListener) {
-            // If the new ID came with another user, the node has ended the old session, and queued it for the
-            // listeners. For the application, the session goes on, so no listener must be told that it has ended.
+            // If the user has changed along with the ID, the node has ended the old session, and queued it for the
+            // application's listeners. For the application, the session goes on. So take the old session off that queue
+            // before a listener is told that it has ended.
             sessions.events.queue.dismiss(oldKey);
         }
         key = newKey;
@@ -479,7 +490,10 @@ final class StoredSession {
         return timeout.isNegative() ? "never" : timeout.plusNanos(999_999_999).toSeconds() + "s";
     }
 
-    /** Ends the session, and publishes the event. If another request has ended it first, only that one publishes. */
+    /**
+     * Ends the session, and publishes the event. If another request has ended the session first, this request publishes
+     * nothing.
+     */
     void delete() {
         if (key != null && !ended) {
             String path = key.secret() == null ? "/v1/sessions/" + key.id() : "/v1/session";
@@ -540,7 +554,8 @@ final class StoredSession {
      * are saved together with the block's writes.
      *
      * <p>Suppose that a request sets a timestamp, and then refreshes a token in a block. If the timestamp were saved
-     * first, another request could load it together with the old token, and then get a conflict.
+     * ahead of the block, a POST could load the new timestamp with the old token, and set its own timestamp. That POST
+     * would get 409 once the block has saved the new token.
      */
     private void reloadKeeping(Map<String, Object> writes, Revision latest) {
         Snapshot snapshot = snapshotWithContent(200).dryRun();
@@ -559,8 +574,8 @@ final class StoredSession {
     }
 
     /**
-     * Starts renewing a lock that the request has just taken. After five minutes the lock is released, but the request
-     * still sends its token. The node then refuses its saves, which the lock no longer protects.
+     * Starts renewing a lock that the request has just taken. After five minutes the lock is released. The request's
+     * later saves still send the lock's token, so the node refuses them instead of storing them without the lock.
      */
     private void keepLock(Reply reply) {
         String token = (String) reply.json().get("token");

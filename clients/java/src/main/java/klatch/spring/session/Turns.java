@@ -15,8 +15,8 @@ final class Turns {
     private final Map<Object, CompletableFuture<Void>> last = new ConcurrentHashMap<>();
 
     /**
-     * Runs a step after the earlier steps with the same key. If those take longer than maxWait, the request fails with
-     * 503. The step also runs if its subscriber cancels, as when the browser disconnects.
+     * Runs a step after the earlier steps with the same key. If the earlier steps take longer than maxWait, the request
+     * fails with 503. The step also runs if its subscriber cancels, as when the browser disconnects.
      */
     <T> Mono<T> take(Object key, Visit visit, Duration maxWait, Mono<T> step) {
         Mono<Void> overdue = Mono.error(
@@ -32,8 +32,8 @@ final class Turns {
             CompletableFuture<T> result = Mono.fromFuture(earlier, true)
                     .timeout(maxWait, overdue)
                     .then(step)
-                    // Start the next step on another thread. If many waiters have timed out, each would otherwise pass
-                    // the turn to the next in a nested call, and overflow the stack.
+                    // Start the next step on another thread. On this thread, a long line of steps that have timed out
+                    // would pass the turn along in nested calls, and overflow the stack.
                     .doOnTerminate(() -> earlier.thenRunAsync(pass, Schedulers.parallel()::schedule))
                     .contextWrite(context)
                     .toFuture();

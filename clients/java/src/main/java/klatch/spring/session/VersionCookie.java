@@ -9,7 +9,7 @@ import klatch.common.Key;
  * node, which then returns nothing older.
  *
  * <p>A browser may send the version cookies of several applications, and Spring does not reveal the name of its session
- * cookie. So the value ends with the first characters of the session's hash.
+ * cookie. To show to which session the cookie belongs, its value ends with the first characters of that session's hash.
  */
 final class VersionCookie {
     /** What follows the name of the session cookie. */

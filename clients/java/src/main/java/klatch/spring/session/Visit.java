@@ -32,8 +32,8 @@ class Visit {
     /** The last session that the request has loaded or created, or null. */
     volatile KlatchSession session;
     /**
-     * The error that has failed the request, or null. The browser gets its status even if the application catches the
-     * exception, or it would take an unsaved change for a success.
+     * The error that has failed the request, or null. The browser gets this error's status even if the application
+     * catches the exception. With a normal response, the visitor would believe that an unsaved change had succeeded.
      */
     volatile KlatchException failure;
 
@@ -101,7 +101,10 @@ class Visit {
         });
     }
 
-    /** Publishes an event after the current {@link #call} has finished, because a listener may use the session. */
+    /**
+     * Delays the publication of an event until the current {@link #call} has finished. A listener may use the session,
+     * and must not find it halfway through a save or a deletion.
+     */
     final void afterCall(Runnable event) {
         events.add(event);
     }
@@ -175,8 +178,8 @@ class Visit {
     }
 
     /**
-     * Reports whether the request's session has ended. Besides invalidate(), a save can do that: the node ends a
-     * session if it cannot save a logout.
+     * Reports whether the request's session has ended. Besides invalidate(), a save can end it: the node ends a session
+     * if it cannot save a logout.
      */
     final boolean hasEnded() {
         return session != null && session.isExpired();
@@ -199,7 +202,7 @@ class Visit {
         }
     }
 
-    /** Saves a block's changes, and releases the lock if the block has acquired it. */
+    /** Saves a block's changes, and releases the lock if {@link #beforeBlock} has taken it for this block. */
     final void afterBlock(boolean acquired) {
         try {
             if (hasLock()) {

@@ -18,8 +18,9 @@ import org.springframework.web.socket.WebSocketSession;
 
 /**
  * Closes a user's WebSockets when their session ends, if the application uses Spring Session's support for WebSockets.
- * Spring would do that upon an event with the session's ID. But klatch publishes an event on only one server, and often
- * knows only the hash. So each server regularly asks which of its sockets' sessions are gone.
+ * Spring closes them when it receives an event with the session's ID. But klatch publishes each event on only one
+ * server, and the event often has only the session's hash. So each server regularly asks the cluster which of its
+ * sockets' sessions are gone.
  */
 final class WebSockets implements ApplicationListener<SessionConnectEvent> {
     private static final int CHECK_SECONDS = 5;
@@ -46,8 +47,9 @@ final class WebSockets implements ApplicationListener<SessionConnectEvent> {
         try {
             sockets.keySet().removeIf(socket -> !socket.isOpen());
             List<String> hashes = List.copyOf(Set.copyOf(sockets.values()));
-            // A session that is still in the listeners' queue is not reported as gone. This check claims it and
-            // publishes its event, and the next check closes its sockets.
+            // The node does not report an ended session as gone while that session waits in the ListenerQueue. This
+            // check takes such a session off the queue and publishes its event. The next check finds the session gone,
+            // and closes its sockets.
             var gone = new HashSet<Object>();
             for (int i = 0; i < hashes.size(); i += ListenerQueue.MAX_IDS) {
                 List<String> batch = hashes.subList(i, Math.min(i + ListenerQueue.MAX_IDS, hashes.size()));

@@ -15,13 +15,16 @@ import reactor.core.publisher.Mono;
 
 /**
  * The threads that call the cluster for WebFlux, whose event loop must not block. Calls that may wait for a session's
- * lock have a pool of their own. Otherwise they could take all threads, and the lock's holder could not save and
- * release it.
+ * lock have a pool of their own. With a single pool, those calls could take all threads, and the lock's holder could
+ * not save and release it.
  */
 final class Workers implements AutoCloseable {
     private static final int MAX_THREADS = 200;
     private static final int MAX_QUEUED = 10_000;
-    /** How long a step may queue behind others of its session. It equals a call's longest wait for a lock. */
+    /**
+     * How long a save or a lock request may queue behind earlier ones for the same session. This equals a call's
+     * longest wait for a lock.
+     */
     private static final Duration MAX_WAIT = Duration.ofSeconds(13);
 
     final Turns turns = new Turns();
@@ -51,8 +54,8 @@ final class Workers implements AutoCloseable {
     }
 
     /**
-     * Runs a step that may wait for a session's lock. The steps of one session queue for a single thread, so a thousand
-     * requests for one locked session leave the other threads to other users.
+     * Runs a step that may wait for a session's lock. The steps of one session run one at a time, and so take only one
+     * thread. Thus a thousand requests for one locked session leave the other threads to other users.
      */
     <T> Mono<T> callWaiting(StoredSession session, Supplier<T> step) {
         return Mono.defer(() -> {
@@ -63,7 +66,10 @@ final class Workers implements AutoCloseable {
         });
     }
 
-    /** Runs a session's save. A logout waits for no lock, so it must not queue behind the steps that do. */
+    /**
+     * Runs a session's save. A logout waits for no lock, so it must not queue behind the session's other saves, which
+     * may be waiting for the lock.
+     */
     Mono<Void> save(StoredSession session, Runnable save) {
         return Mono.defer(() -> session.logsOut() ? run(save) : callWaiting(session, withoutResult(save)));
     }
@@ -76,8 +82,8 @@ final class Workers implements AutoCloseable {
     }
 
     /**
-     * Runs a step in a pool, even if the subscriber cancels. Otherwise a visitor could disconnect to keep a change from
-     * being saved, such as a failed attempt or a spent credit.
+     * Runs a step in a pool, even if the subscriber cancels. If a cancellation stopped the step, a visitor could
+     * disconnect to keep a change from being saved, such as a failed attempt or a spent credit.
      */
     private static <T> Mono<T> on(Executor pool, Supplier<T> step) {
         return Mono.defer(() -> Mono.fromFuture(CompletableFuture.supplyAsync(step, pool), true))

@@ -11,9 +11,10 @@ import org.springframework.web.server.WebSession;
 import reactor.core.publisher.Mono;
 
 /**
- * The session that a WebFlux application gets. Spring's put gets the old value first, so a filter that only stamps the
- * time would seem to have read the stamp, and lose to a locked save. Like {@link ServletWrappers.WriteAware}, this
- * wrapper announces the write. A remove still reads, because applications use the value that it returns.
+ * The session that a WebFlux application gets. Spring's put gets the old value first. A filter that only stores a
+ * timestamp would thus seem to have read the previous timestamp, and could lose to a locked save. Like
+ * {@link ServletWrappers.WriteAware}, this wrapper marks the attribute as written before it calls Spring, so that no
+ * read is recorded. A remove still counts as a read, because applications use the value that it returns.
  */
 final class WriteAwareWebSession implements WebSession {
     private final WebSession delegate;
@@ -84,7 +85,10 @@ final class WriteAwareWebSession implements WebSession {
         return delegate.getMaxIdleTime();
     }
 
-    /** Passes on each call that AbstractMap would answer from the entries, since getting those reads every value. */
+    /**
+     * The session's attributes. It overrides the methods that AbstractMap implements with entrySet(), because
+     * entrySet() counts as a read of every value.
+     */
     private static final class WriteAwareMap extends AbstractMap<String, Object> {
         private final Map<String, Object> delegate;
         private final Attributes attributes;
