@@ -432,7 +432,11 @@ final class View {
 
     /** Moves the request to the {@link State} of the session's new ID, along with the objects that it has used. */
     void moveTo(State next) {
-        used.replaceAll((name, attribute) -> attribute.copy());
+        used.replaceAll((name, attribute) -> {
+            Attribute copy = attribute.copy();
+            copy.rejected = attribute.rejected;
+            return copy;
+        });
         next.attributes.putAll(used);
         privateAttributes.clear();
         state = next;
@@ -759,7 +763,9 @@ final class View {
      */
     void discard() {
         toSave().forEach(attribute -> {
-            attribute.rejected |= holdsLock() || setsUser(attribute);
+            if (holdsLock() || setsUser(attribute)) {
+                reject(attribute);
+            }
             if (holdsLock() || !isUsedByHolder(attribute)) {
                 state.revert(attribute);
             }
@@ -768,5 +774,21 @@ final class View {
         if (holdsLock()) {
             lockState = LockState.LOST;
         }
+    }
+
+    /**
+     * Keeps other requests from saving an attribute's object. A request that has changed the session's ID has the same
+     * object in a copy of the attribute, so that copy is marked too.
+     */
+    private void reject(Attribute attribute) {
+        attribute.rejected = true;
+        if (Values.isPlain(attribute.value)) {
+            return;
+        }
+        session.views
+                .others(this)
+                .map(other -> other.used.get(attribute.name))
+                .filter(copy -> copy != null && copy.value == attribute.value)
+                .forEach(copy -> copy.rejected = true);
     }
 }

@@ -125,6 +125,44 @@ class SharedObjectsTest extends ClusterFixture {
         assertEquals(storedPair(), browser.get(a, "pair").toString());
     }
 
+    @ParameterizedTest
+    @ValueSource(strings = {"before the change of ID", "before the save", "during the save"})
+    void changeOfIdDoesNotSaveAFailedHoldersChanges(String holderFails) throws Exception {
+        browser.set(a, "pair", new Pair());
+        var hasPair = new CompletableFuture<Void>();
+        var mayChangeId = new CompletableFuture<Void>();
+        var hasChangedId = new CompletableFuture<Void>();
+        var maySave = new CompletableFuture<Void>();
+        var rotation = Browser.inBackground(() -> browser.send("POST", a.url + "/", (request, response) -> {
+            pair(request.getSession());
+            hasPair.complete(null);
+            mayChangeId.get();
+            request.changeSessionId();
+            hasChangedId.complete(null);
+            maySave.get();
+        }));
+        hasPair.get();
+        var holder = browser.hold(
+                a.url + "/locked", session -> pair(session).left++, session -> session.setAttribute("x", new Broken()));
+        if (!holderFails.equals("before the change of ID")) {
+            mayChangeId.complete(null);
+            hasChangedId.get();
+        }
+        if (holderFails.equals("during the save")) {
+            long calls = a.manager.getHealth().getCalls();
+            maySave.complete(null);
+            while (a.manager.getHealth().getCalls() == calls) {
+                Thread.sleep(10);
+            }
+        }
+        assertEquals(500, holder.call().status());
+        mayChangeId.complete(null);
+        maySave.complete(null);
+        int status = rotation.get().status();
+        assertEquals("0=0", storedPair());
+        assertEquals(409, status);
+    }
+
     @Tag("slow")
     @ParameterizedTest
     @ValueSource(booleans = {true, false})
