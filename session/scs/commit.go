@@ -87,9 +87,9 @@ func (c *commit) draft(ctx context.Context) (draft sessiondb.Draft, renews bool,
 	draft.Proof = previous.proof
 	if c.own.user == previous.user && !previous.bound {
 		// The old values name a user, say Ann, but the node has not recorded the old session as Ann's; see Store.load.
-		// If the draft named Ann, the node would assume that this request has just checked her password, and would
-		// create the session even if another request has logged her out. Without a name, the node checks for such a
-		// logout.
+		// So the proof does not show that this request has read Ann from the session. If a login names a user whom the
+		// proof does not show, the node assumes a fresh password check, and allows the login even if another request
+		// has just logged out. So leave the name out: the node checks every unnamed login for such a logout.
 		draft.User = ""
 	}
 	// Link the old token to the new session, so that a request in flight with the old token can still renew or destroy

@@ -76,8 +76,9 @@ func (c *commit) logOut(ctx context.Context) error {
 	if err == nil {
 		return nil
 	}
-	// If ResponseStands is true, the node has already deleted the session. It has not if setUser failed before its
-	// save, or if the node has no user recorded for the session.
+	// The logout could not be saved, so the session must end. Usually the node has already deleted the session in place
+	// of the save, and ResponseStands is then true. In the other cases, delete the session here: for example, if
+	// setUser failed while loading the session, or if the node does not know the session's user.
 	if !sessiondb.ResponseStands(err) {
 		if err := c.store.DeleteCtx(ctx, c.known.token); err != nil {
 			return err

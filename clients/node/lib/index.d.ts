@@ -96,7 +96,10 @@ export class KlatchStore extends Store {
   sessionsOf(user: string | number, req?: { session: object }): Promise<UserSession[]>;
   /** Ends the session with this public ID. Resolves to false if the user has no such session. */
   logoutSession(user: string | number, id: string): Promise<boolean>;
-  /** Ends all of a user's sessions. Of that user's requests in flight, only the caller, `req`, can log in again. */
+  /**
+   * Ends all of a user's sessions. That user's requests in flight can no longer log in again, except for the calling
+   * request, `req`, as after a password change.
+   */
   logoutEverywhere(user: string | number, req?: { session: object }): Promise<void>;
   /** Ends the other sessions of the request's user, and replaces `req.session` with a copy that has a new ID. */
   logoutOthers(req: Request): Promise<void>;
@@ -110,11 +113,14 @@ export class KlatchStore extends Store {
   /** Stops the probes and closes the connections. Calls in flight finish. A process can exit without this. */
   close(): void;
 
-  /** Does not reset the idle timeout. */
+  /** Reads a session, without resetting its idle timeout. */
   get(id: string, callback: (error: Error | null, session?: SessionData | null) => void): void;
-  /** Replaces the session. If `session` came from `get`, it restores nothing that has been removed since. */
+  /**
+   * Replaces the session. If `session` came from `get`, this method does not bring back an attribute or a session that
+   * another request has removed since that `get`.
+   */
   set(id: string, session: SessionData, callback?: (error: Error | null) => void): void;
-  /** Takes a session ID, or a public ID from `sessionsOf`. */
+  /** Ends a session. `id` is a session ID, or a public ID from `sessionsOf`. */
   destroy(id: string, callback?: (error: Error | null) => void): void;
   touch(id: string, session: SessionData, callback?: (error: Error | null) => void): void;
 }

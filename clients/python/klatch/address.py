@@ -16,7 +16,7 @@ from .pool import Kind, Pool
 
 PROBE_TIMEOUT = 3.0
 
-_STATES = ("ready", "unknown", "not-ready", "unreachable")  # the best first
+_STATES = ("ready", "unknown", "not-ready", "unreachable")  # ordered from the healthiest to the least healthy
 _REJECTIONS = (401, 403, 421)  # statuses with which a node rejects the token or the Host header
 _URL = re.compile(r"https?://[\w.:%\[\]-]+(/[\w.~%/-]*)?", re.ASCII | re.IGNORECASE)
 
@@ -36,7 +36,7 @@ class Target:
     learned: bool = False
     id: str = ""
     name: str = ""
-    cause: str = "no result yet"  # why ips is empty, if it is
+    cause: str = "no result yet"  # if ips is empty, the reason, such as the error of the DNS lookup
 
     @classmethod
     def of_url(cls, url: str) -> Self:
@@ -69,7 +69,10 @@ class Target:
 
 
 class Address:
-    """An IP address and port at which a node may run. Many threads may call send at once, but only one probe."""
+    """An IP address and port at which a node may run.
+
+    Many threads may call send() at once, but only one thread at a time may call probe().
+    """
 
     def __init__(self, target: Target, ip: str, token: str, tls: ssl.SSLContext | None) -> None:
         self.target = target
@@ -83,7 +86,8 @@ class Address:
         self.cause = "no result yet"  # why the state is not "ready"
         self.suspect = False
         self._verified = False
-        self._silent_since = time.monotonic()  # becomes infinite at the first response or refused connection
+        # When this address was added. It is set to infinity once the address responds or refuses a connection.
+        self._silent_since = time.monotonic()
         self._headers = {"Host": target.host} | ({"Authorization": f"Bearer {token}"} if token else {})
         if target.learned:
             self._headers["Klatch-Member"] = target.id
@@ -94,7 +98,11 @@ class Address:
 
     @property
     def usable(self) -> bool:
-        """Whether the address may get calls. They carry the token, so a probe must first verify a learned address."""
+        """Whether calls may be sent to this address.
+
+        Calls carry the API token. So an address that was learned from the member list gets none until a probe has
+        verified that the listed node runs there.
+        """
         return not self.learned or self._verified
 
     @property
@@ -113,7 +121,7 @@ class Address:
 
     @property
     def can_wait(self) -> bool:
-        """Whether another call may wait for a lock at this address. Their number is limited."""
+        """Whether one more call may wait here for a session's lock. The pool limits the number of such calls."""
         return not self.pool.is_full(Kind.LOCK_WAIT)
 
     @property
@@ -164,7 +172,8 @@ class Address:
             self._fail(distrust=True)
             self.cause = str(error)
             self.state = "unreachable"
-            # Calls that wait for a lock here cannot tell that the node hangs. End their attempts, so that they retry.
+            # The node may be hung. To a call that waits there for a session's lock, a hung node looks like a long wait.
+            # So abort those calls' attempts, which makes them retry on another node.
             self.pool.abort(Kind.LOCK_WAIT)
         else:
             self.id = _text(fields, "id")
@@ -220,7 +229,11 @@ def is_ip(host: str) -> bool:
 
 
 def _is_local(ip: str, port: int) -> bool:
-    """Report whether this host can send from ip, since Python cannot list the interfaces. No packet is sent."""
+    """Report whether ip is an address of this host.
+
+    Python cannot list the interfaces' addresses, so this tries to use ip as the source address of a UDP socket. No
+    packet is sent.
+    """
     try:
         with socket.socket(socket.AF_INET6 if ":" in ip else socket.AF_INET, socket.SOCK_DGRAM) as sock:
             sock.bind((ip, 0))

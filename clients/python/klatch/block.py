@@ -15,7 +15,8 @@ T = TypeVar("T")
 
 logger = logging.getLogger("klatch")
 
-# The blocks around the running code, outermost first. Tasks and asgiref's threads inherit them.
+# The locked blocks that the running code is inside, outermost first. An asyncio task or a sync_to_async call that is
+# started in a block inherits this value.
 _entered: contextvars.ContextVar[tuple["Block", ...]] = contextvars.ContextVar("klatch_blocks", default=())
 
 
@@ -30,7 +31,7 @@ class Block(abc.ABC):
 
     @abc.abstractmethod
     def begin(self) -> None:
-        """Take the lock with this block as its holder, and bring the session up to date."""
+        """Take the session's lock on behalf of this block, and bring the session up to date."""
 
     @abc.abstractmethod
     def save(self) -> None:
@@ -40,9 +41,10 @@ class Block(abc.ABC):
         await self.run(self.begin)
 
     async def run(self, step: Callable[[], None]) -> None:
-        """Run a step in a new thread, off the event loop.
+        """Run a blocking step, such as begin or save, in a new thread, off the event loop.
 
-        A shared pool could fill up with requests that wait for a lock, and leave its holder no thread to save in.
+        A shared thread pool could fill up with requests that wait for a session's lock. The request that holds the lock
+        would then find no thread in which to save and release it.
         """
         executor = ThreadPoolExecutor(1, "klatch-block")
         result = executor.submit(contextvars.copy_context().run, step)
@@ -88,10 +90,10 @@ class Block(abc.ABC):
 
     @contextlib.contextmanager
     def _leaving(self, pending: BaseException | None) -> Iterator[None]:
-        """Wrap a block's last step, and then let the request's next block run.
+        """Wrap the step that saves or unlocks at the end of a block. Afterwards, let the request's next block run.
 
-        pending is the exception with which the block has ended, if any. An error of the last step is then only logged,
-        because it must not hide that exception, which may be a cancellation.
+        pending is the exception with which the block has ended, if any. If there is one, an error of the wrapped step
+        is only logged. Raising that error would hide pending, which may be a task's cancellation.
         """
         try:
             yield
@@ -101,20 +103,26 @@ class Block(abc.ABC):
             logger.warning("klatch: cannot save the session after an exception in a locked block: %s", error)
         finally:
             self.locks.turns.end(self)
-            # ContextVar.reset would fail if the block is in a generator that another task closes.
+            # Remove this block from _entered. ContextVar.reset cannot do that: it fails in another task than the one
+            # that entered the block, as when the block is in a generator that another task closes.
             _entered.set(enclosing_blocks())
 
 
 def enclosing_blocks() -> tuple[Block, ...]:
-    """Return the blocks around the caller. A task that was started in a block is no longer in it once it has ended."""
+    """Return the locked blocks that the caller is inside, outermost first.
+
+    A task that was started inside a block may outlive that block, so blocks that have ended are left out.
+    """
     return tuple(block for block in _entered.get() if block in block.locks.turns)
 
 
 async def uninterrupted(work: Awaitable[T], grace: float | None = None) -> T:
     """Await work, and delay any cancellation until it is done.
 
-    The work runs in a thread, which cannot be stopped. If the request went away, and that thread was then granted a
-    lock, nobody would release it. With grace, the work is canceled after all, that many seconds after the request.
+    The work may run in a thread, which cannot be stopped. If a canceled request ended at once, and a node then granted
+    a lock to that thread, nobody would release the lock.
+
+    If grace is given, the work itself is canceled that many seconds after the caller was canceled.
     """
     future = asyncio.ensure_future(work)
     cancellation = None

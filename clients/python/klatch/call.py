@@ -53,7 +53,7 @@ class Operation(NamedTuple):
 
 
 class Call:
-    """One call, which makes attempts until a node decides it, or until its time is over."""
+    """One call of the API. It makes attempts until one succeeds, one fails for good, or the time is over."""
 
     def __init__(self, cluster: Cluster, operation: Operation, timeout: float, may_retry: Callable[[], bool]) -> None:
         self.began = time.monotonic()
@@ -67,7 +67,9 @@ class Call:
         self._backoff = FIRST_BACKOFF
         self._tried: set[Address] = set()
         self._cause = ""  # why the last attempt has failed; empty if it has only found the session locked
-        self._partial: KlatchError | None = None  # set once a node cannot reach the store's server for this session
+        # The error "store-partial", if an attempt has got it. It means that the node cannot reach the server of the
+        # store that has this session.
+        self._partial: KlatchError | None = None
         self._locked: Problem | None = None  # the last response that said that the session is locked (423)
         self._wait_left = operation.wait if _WAITING_ROUTE.match(operation.route) else 0
 
@@ -108,8 +110,8 @@ class Call:
         """Return the successful response, or None if the call goes on."""
         began = time.monotonic()
         left = self._deadline - began
-        # Let the node wait for the lock only right after a 423. After a failure, first make an attempt without waiting,
-        # because a hung node would look like one that waits.
+        # Ask the node to wait for the session's lock only if the previous attempt got 423 (locked). If that attempt
+        # failed instead, ask for an immediate response, because a hung node would look like one that is waiting.
         waiting = self._locked is not None and not self._cause and address.can_wait
         wait = min(self._wait_left, left) if waiting else 0
         if self._cause:
@@ -151,8 +153,8 @@ class Call:
     def _prepare_wait(self, problem: Problem, began: float) -> None:
         """Handle a response that says that the session is locked (423). Raise its error if the waiting time is over.
 
-        Only attempts that end with 423 use up that time. If a node dies while a call waits there, the call can still
-        wait on another node.
+        Only attempts that end with 423 use up the waiting time. So if a node dies while the call waits there, the call
+        has that time left to wait on another node.
         """
         self._cause = ""
         if time.monotonic() - began >= self._wait_left:

@@ -14,12 +14,13 @@ from .renewals import Renewals
 
 __all__ = ["Client", "KlatchError", "Response", "SessionGone", "to_json"]
 
-# Seconds for which a call waits for a session's lock. If the holder has died, its lock expires well before that.
+# Seconds for which a call waits for a session's lock. If the process that holds the lock has died, the lock expires
+# after five seconds, so the call still gets it.
 LOCK_WAIT = 13.0
 PARTIAL_MEMORY = 60.0  # seconds for which can_store assumes that a failed server of the store is still down
 RECOVERY_TIME = 10.0  # seconds without a failed call, after which the log says that calls succeed again
 WARNING_INTERVAL = 60.0
-MAX_WARNINGS = 10  # about conflicts, in each WARNING_INTERVAL
+MAX_WARNINGS = 10  # the most warnings about conflicts that are logged in each WARNING_INTERVAL
 
 # Statuses that count as failures in health(). They concern the cluster or the settings, and not just one session.
 _FAILURES = (401, 403, 421, 429, 503, 507)
@@ -35,10 +36,11 @@ class Client:
         self._lock = threading.Lock()
         self._counters = {"calls": 0, "retries": 0, "failures": 0}
         self._partial_until = 0.0
-        self._last_failure = math.inf  # when a call last failed; infinite unless the log says that calls fail
+        # When a call last failed. It is infinite before the first failure, and after "calls succeed again" is logged.
+        self._last_failure = math.inf
         self._last_write = -math.inf  # when a write last succeeded
         self._writes_fail_until = 0.0
-        self._warnings: set[str] = set()  # logged in this interval
+        self._warnings: set[str] = set()  # the conflict warnings that were logged in the current WARNING_INTERVAL
         self._warnings_until = -math.inf
 
     def start(self) -> None:
@@ -48,7 +50,7 @@ class Client:
     def can_store(self, secret: str) -> bool:
         """Return False if a session with this secret would be kept on a server of the store that is down.
 
-        Finding that out takes a call, which is made only if such a server has failed recently.
+        Finding that out takes a call. So unless a call has recently failed with "store-partial", just return True.
         """
         if time.monotonic() < self._partial_until:
             try:
@@ -66,7 +68,7 @@ class Client:
         wait: float = LOCK_WAIT,
         logout: bool = False,
     ) -> Response:
-        """Send an idempotent request, such as "GET /v1/session", until a node decides it. Raise KlatchError on failure.
+        """Send an idempotent request, such as "GET /v1/session", with retries. Raise KlatchError on failure.
 
         Calls with the same key prefer the same node, which then has the session cached. wait is how many seconds a
         lock, save or rotation may wait for the session's lock. A logout is attempted even in an outage.
@@ -131,7 +133,8 @@ class Client:
             if error.code == "store-partial":
                 self._partial_until = now + PARTIAL_MEMORY
             elif error.code == "unavailable":
-                # Now no node responds. A call by can_store would only make each request wait for two timeouts.
+                # No node has served this call, so stop can_store from making its test call. A request that creates a
+                # session would wait for that call to time out, and then for its own.
                 self._partial_until = 0
             first = self._last_failure == math.inf
             self._last_failure = now

@@ -18,7 +18,8 @@ from .address import Address, Target, is_ip
 from .pool import Kind
 
 ROUND_INTERVAL = 2.0
-# Seconds after which the last probe's result no longer proves an outage. The process may have been suspended.
+# If no probe has finished for this many seconds, the process may have been suspended. Its probe results are then too
+# old to show an outage, so calls stop failing fast.
 STALE_AFTER = 10.0
 
 logger = logging.getLogger("klatch")
@@ -60,7 +61,10 @@ class Cluster:
 
     @property
     def inherited(self) -> bool:
-        """Whether the process has forked since making this object. Under gevent, its calls then go on in the child."""
+        """Whether this is a forked child's copy of an object that the parent process has made.
+
+        Under gevent, the parent's calls and probes keep running in the child. They check this property, and stop.
+        """
         return os.getpid() != self._pid
 
     @property
@@ -69,7 +73,7 @@ class Cluster:
 
     @property
     def down(self) -> bool:
-        """Whether calls should fail fast: no address has been ready for the timeout, or all have always hung."""
+        """Whether calls should fail fast, because no address has been ready for the timeout, or several nodes hang."""
         now = time.monotonic()
         if self._down_since == math.inf or now - self._last_result >= STALE_AFTER:
             return False
@@ -78,9 +82,11 @@ class Cluster:
     def _several_nodes_hang(self) -> bool:
         """Report whether there are several nodes, and none has ever responded or refused a connection.
 
-        Gunicorn may replace a worker every few requests. Without this check, each new worker would wait for the whole
-        timeout to learn of the outage. One silent node proves nothing, because a restarting node opens its port before
-        it responds. An IPv4 and an IPv6 address may belong to the same node.
+        If so, calls fail fast before the whole timeout has passed. Gunicorn may replace a worker every few requests,
+        and each new worker would otherwise wait that long to learn of the outage.
+
+        One silent node is not enough, because a restarting node opens its port before it responds. One IPv4 and one
+        IPv6 address are not enough either, because they may belong to the same node.
         """
         addresses = self.addresses
         if not all(address.silent for address in addresses) or not all(target.ips for target in self._configured):
@@ -88,13 +94,16 @@ class Cluster:
         return len({address.endpoint for address in addresses}) > len({":" in address.ip for address in addresses})
 
     def candidates(self, key: str) -> list[Address]:
-        """Return the addresses that a call may try, the best first. Unreachable ones count only if all are."""
+        """Return the addresses that a call may try, the best first.
+
+        Unreachable addresses are left out, unless all addresses are unreachable.
+        """
         usable = [address for address in self.addresses if address.usable]
         reachable = [address for address in usable if address.state != "unreachable"]
         return sort_addresses(reachable or usable, key)
 
     def call_succeeded(self) -> None:
-        """Count an outage only from now on. A call has succeeded, so a node is back, although no probe has seen it."""
+        """If an outage is being timed, restart its clock: a node has served a call, before any probe saw it return."""
         if self._down_since < math.inf:
             with self._lock:
                 self._down_since = max(self._down_since, time.monotonic())
@@ -109,7 +118,7 @@ class Cluster:
         return problems
 
     def start(self) -> None:
-        """Begin the periodic lookups and probes, unless they have begun. Their threads do not delay the exit."""
+        """Start the periodic lookups and probes, if they are not running yet. They use daemon threads."""
         if self._started:
             return
         with self._lock:
@@ -123,7 +132,8 @@ class Cluster:
         """Start a round of lookups and probes."""
         with self._lock:
             self._discovery_due = self._settings.discovery
-            # Do this here too, because no probe reports an outage while a DNS lookup hangs.
+            # Each finished probe calls _track_outage. Call it here too, because if the first DNS lookup hangs, there is
+            # no address to probe, and the outage would go unnoticed.
             self._track_outage(time.monotonic())
             self._update_addresses()
             for target in self._configured + self._learned:
@@ -187,8 +197,8 @@ class Cluster:
             if self._closed.is_set() or self.inherited or address not in self.addresses:
                 return
             self._track_outage(began)
-            # Once in each round, fetch the member list from one of the healthiest addresses. Use the first whose probe
-            # returns, so that a slow node does not delay discovery.
+            # Fetch the member list once in each round of probes, from one of the healthiest addresses. Among those, use
+            # the one whose probe finishes first, so that a slow node does not delay discovery.
             discover = self._discovery_due and self._is_best_source(address)
             if discover:
                 self._discovery_due = False
@@ -206,12 +216,13 @@ class Cluster:
         try:
             members = source.members()
         except OSError:
-            # Keep the known members, and try again. If the token is wrong, the application's calls will report that.
+            # Keep the known members, and let the next probe that finishes try again. Nothing is logged: if the cause is
+            # a wrong token, the application's own calls fail and report it.
             self._discovery_due = True
             return
         listed = []
         for fields in members:
-            with contextlib.suppress(ValueError):  # one node's wrong setting must not hide the others
+            with contextlib.suppress(ValueError):  # skip a malformed entry, and still use the other members
                 listed.append(source.target.member(fields))
         with self._lock:
             known = {target.key: target for target in self._learned}
@@ -254,7 +265,7 @@ class Cluster:
             str(other),
         )
 
-    # The remaining methods need the lock.
+    # The caller of each method below must hold self._lock.
 
     def _start_lookup(self, target: Target) -> None:
         if is_ip(target.hostname):

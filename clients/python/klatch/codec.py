@@ -1,6 +1,7 @@
 """Conversion between a session's dictionary and klatch's attributes.
 
-Each item is one attribute, so that concurrent requests can change different items.
+An "item" is one key of that dictionary with its value. Each item is stored as one attribute, so that concurrent
+requests can change different items.
 """
 
 import abc
@@ -32,10 +33,13 @@ class BaseCodec(abc.ABC):
 
     @abc.abstractmethod
     def _encode_item(self, key: Any, value: Any) -> Any:
-        """Return the attribute's value. It must be a copy, because the application may change its own in place."""
+        """Return a value in the form in which it is stored.
+
+        The result must be a copy, because the application may later change the original in place.
+        """
 
     def has_signed_items(self, attributes: dict[str, Any]) -> bool:
-        """Report whether any attribute but SIGNATURE depends on the secret key."""
+        """Report whether any attribute other than SIGNATURE is signed with the application's secret key."""
         return False
 
     def name(self, key: Any) -> str:
@@ -65,9 +69,12 @@ class BaseCodec(abc.ABC):
     ) -> dict[str, Any]:
         """Return the body of a save that turns the attributes in stored into data.
 
-        The names in written are always saved. Those in used are saved if their values differ, which finds changes in
-        place. None stands for all names. Any other item is not even compared: a serializer may encode it differently
-        each time, and writing it back would undo another request's change.
+        written has the attribute names that the request has assigned or deleted. They are always saved. used has the
+        names whose values the application has got from the session, or is None for all names. They are saved only if
+        the value differs from the stored one, as after a change in place.
+
+        Attributes in neither set are not even compared. A serializer may encode an unchanged value differently each
+        time, and writing that value back would undo another request's change.
         """
         keys = {self.name(key): key for key in data}
         if used is None:
@@ -84,7 +91,8 @@ class BaseCodec(abc.ABC):
             if name not in stored or not self._is_same(value, stored[name]):
                 attributes[name] = value
             elif name in written:
-                # The value is unchanged. Send its stored form, because the node compares values byte for byte.
+                # The request has assigned a value equal to the stored one. Send the stored encoding: the node compares
+                # values byte for byte, and would take another encoding for a change.
                 attributes[name] = stored[name]
         return {"attributes": attributes, "delete": deleted}
 

@@ -19,16 +19,21 @@ import httptools
 
 from .waiting import current_waiter
 
-# More than a TLS record holds. Otherwise OpenSSL would buffer the rest, and the event loop would wait for bytes that
-# have already arrived.
+# The size of one recv. It must exceed a TLS record. With a smaller size, OpenSSL would keep the rest of the record in
+# its own buffer, and the event loop would wait on the socket for bytes that have already arrived.
 _READ_BYTES = 64 << 10
 _WOULD_BLOCK = (BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError)
 
-_sockets: weakref.WeakSet[socket.socket] = weakref.WeakSet()  # the connections that a forked child must give up
+# All sockets to nodes, so that disown_sockets can keep a forked child from using them.
+_sockets: weakref.WeakSet[socket.socket] = weakref.WeakSet()
 
 
 class Request(NamedTuple):
-    """An HTTP request. encode validates the path and the headers' values, so the rest must be constants."""
+    """An HTTP request.
+
+    encode() validates only the path and the header values. So the method and the header names must never come from user
+    input.
+    """
 
     method: str
     path: str
@@ -99,13 +104,15 @@ class Dialer:
 class Connection:
     """An open connection. One call uses it at a time, but any thread may abort that call.
 
-    Between exchanges, the socket is non-blocking, so Python sends a small request with one system call. With a timeout,
-    it would take three, and another thread could take the GIL during each.
+    Between requests, the socket is non-blocking, so that Python sends a small request with one system call. On a socket
+    with a timeout, sending would take three system calls, and another thread could take the GIL during each.
     """
 
     def __init__(self, sock: socket.socket, dialer: Dialer) -> None:
         self.used = False  # whether a response has ever arrived on this connection
-        self.node = ""  # the name of the node that last responded; behind a load balancer, connections differ
+        # The name of the node that last responded on this connection. Behind a load balancer, the connections to one
+        # address may lead to different nodes.
+        self.node = ""
         self._socket = sock
         self._socket.setblocking(False)
         self._dialer = dialer
@@ -135,8 +142,8 @@ class Connection:
                 raise TimeoutError("no response in time") from None
             raise
         self._socket.setblocking(False)
-        # Keep the TLS session, so that the next dial can resume it. TLS 1.3 sends its ticket only after the handshake
-        # (RFC 8446, section 4.6.1).
+        # Keep the TLS session, so that the next dial can resume it. This has to wait for the first response, because in
+        # TLS 1.3 the server sends the session ticket only after the handshake (RFC 8446, section 4.6.1).
         if not self.used:
             self._dialer.session = getattr(self._socket, "session", None)
         self.used = True
@@ -145,9 +152,9 @@ class Connection:
     def abort(self) -> None:
         """Make the exchange in flight time out now."""
         self._aborted = True
-        with contextlib.suppress(OSError):  # it is closed already
-            # SSLSocket.shutdown would turn encryption off first, and the other thread could then send the token in
-            # clear.
+        with contextlib.suppress(OSError):  # the socket may be closed already
+            # Call the plain socket's shutdown. That of SSLSocket turns encryption off first, so the thread that is
+            # using this connection could then send the API token unencrypted.
             socket.socket.shutdown(self._socket, socket.SHUT_RDWR)
 
     def close(self) -> None:
@@ -185,7 +192,9 @@ class Connection:
         On an event loop, wait until the socket is ready. In a thread, set a timeout, so that send or recv does the
         waiting.
         """
-        timeout = time_until(deadline)  # a fixed timeout would never end a response that arrives byte by byte
+        # Compute the timeout anew for each wait. With a fixed one, a response that arrives byte by byte would never
+        # time out.
+        timeout = time_until(deadline)
         if waiter := current_waiter():
             waiter.wait_for_socket(self._socket, event, timeout)
         else:
@@ -224,13 +233,15 @@ class _Reader:
             raise (error.__context__ or error) from None
         except (httptools.HttpParserError, httptools.HttpParserUpgrade):
             raise ConnectionError("malformed response") from None
-        # The next call on this connection would take the second response for its own, and see another user's session.
+        # If the server has sent more than one response, fail, so that the connection is closed. If it stayed open, the
+        # next call could take the extra response for its own, and see another user's session.
         if self._has_surplus:
             raise ConnectionError("two responses to one request")
 
     def on_message_begin(self) -> None:
-        # Only set a flag, which _parse checks. httptools loses an exception from a callback if its caller is in an
-        # except clause.
+        # If a response is already complete, a second one is beginning. Set a flag, so that _parse raises the error.
+        # Raising it here is unreliable: httptools passes a callback's exception on as the __context__ of its own, and
+        # Python overwrites that __context__ if the call to klatch is made inside an except clause.
         if self._response:
             self._has_surplus = True
 
@@ -238,8 +249,8 @@ class _Reader:
         self._headers[name.lower()] = value
 
     def on_headers_complete(self) -> None:
-        # Without these headers, the body ends when the connection closes (RFC 9112, section 6.3). httptools cannot be
-        # told of that, so feed completes such a response itself.
+        # Without Content-Length or Transfer-Encoding, the body ends when the connection closes (RFC 9112, section 6.3).
+        # There is no way to tell httptools that it has closed, so feed() completes such a response itself.
         self._ends_at_close = b"content-length" not in self._headers and b"transfer-encoding" not in self._headers
 
     def on_body(self, data: bytes) -> None:
@@ -261,9 +272,10 @@ class _Reader:
 def disown_sockets() -> None:
     """Keep a forked child from using its parent's connections, which stay open in the parent.
 
-    Under gevent, calls in flight go on in the child. One could read the parent's response, or send a request whose
-    response the parent would take for another user's session. So each descriptor is pointed at an unconnected socket.
-    Closing it instead would free its number for reuse while gevent still watches it.
+    Under gevent, the calls that were in flight at the fork keep running in the child. Such a call could read the
+    parent's response, or send a request whose response the parent would take for another user's session. So each
+    socket's descriptor is pointed at an unconnected socket. Closing the descriptor instead would free its number for
+    reuse while gevent still watches it.
     """
     descriptors = [sock.fileno() for sock in _sockets if sock.fileno() >= 0]
     _sockets.clear()

@@ -7,12 +7,17 @@ from .connection import Response
 
 _PREFIX = "urn:klatch:error:"
 
-# The error texts of nodes that are too old for this client: 0.1.x refuses a save's snapshot, and 0.2.x a creation's.
+# The error texts by which a node that is too old for this client is recognized. A node of 0.1.x refuses the field
+# "snapshot" in a save, and one of 0.2.x refuses it in the call that creates a session.
 _OLD_NODE_DETAILS = ('unknown field "snapshot"', '"snapshot" belongs to a save or a rotation')
 
 
 class KlatchError(Exception):
-    """A failed call. code is the API's error type, and status is the one for the application's own response."""
+    """A failed call to klatch.
+
+    code is the API's error type, such as "conflict". status is the HTTP status that the application should send to the
+    visitor.
+    """
 
     def __init__(
         self, code: str, detail: str, status: int, replaced: bool = False, warning: str = "", outcome: str = ""
@@ -23,7 +28,8 @@ class KlatchError(Exception):
         self.status = status
         self.replaced = replaced  # whether another request's login has just replaced the session key
         self.warning = warning  # the node's description of a conflict, which the client logs
-        # "dropped" if a page may be served without its changes, or "ended" if a logout has deleted the whole session.
+        # Set if the web request may go on despite this error. "dropped" means that nothing was saved, but the page may
+        # be served. "ended" means that a logout could not be saved, so the node has deleted the whole session.
         self.outcome = outcome
 
     @property
@@ -58,7 +64,7 @@ class Problem(NamedTuple):
 
     @classmethod
     def of(cls, response: Response) -> Self:
-        """Parse a response. A body that is not klatch's is dropped, because it might echo the token."""
+        """Parse an error response. A body from other software, such as a proxy, is ignored: it might echo the token."""
         fields = response.fields()
         if not str(fields.get("type")).startswith(_PREFIX):
             return cls(response.status, "unexpected-response", f"unexpected response with status {response.status}")
@@ -74,9 +80,10 @@ class Problem(NamedTuple):
         )
 
     def error(self) -> KlatchError:
-        """Return the exception, whose status is the one for the visitor.
+        """Return the exception for this problem. Its status is the one that the application sends to the visitor.
 
-        That may differ from the node's status. For example, a 401 for the application's token becomes a 500.
+        That may differ from the node's status. For example, if the node refuses the API token with 401, the visitor
+        gets 500.
         """
         if self.code in ("session-gone", "session-corrupt"):
             return SessionGone(self.code, self.detail, 409, self.replaced, self.warning, self.outcome)

@@ -25,7 +25,7 @@ class ImportResult(NamedTuple):
     """How many sessions an import has copied, skipped, and failed to copy."""
 
     imported: int = 0
-    existing: int = 0  # klatch already has the key, as after an interrupted import
+    existing: int = 0  # skipped because klatch already has that session, as after an interrupted import
     failed: int = 0  # unreadable, too large, or over the per-user limit; the logger "klatch" has the reasons
 
 
@@ -37,7 +37,11 @@ def import_all(
     user_setting: str,
     site: str = "",
 ) -> ImportResult:
-    """Create sessions in klatch. Each comes as its key and the body that creates it, or None if it is unreadable."""
+    """Create the given sessions in klatch.
+
+    sessions yields pairs of a session key and the body of the call that creates the session. The body is None if the
+    old session is unreadable.
+    """
     progress(f"Importing {total} sessions of the site {site}." if site else f"Importing {total} sessions.")
     if not total:
         logger.warning("There are no sessions to import: check the old store, and which site or database is selected")

@@ -13,7 +13,8 @@ from .turns import Turns
 LOCK_TTL = "5s"
 MAX_LOCK_TIME = 300.0
 
-# Stands for the whole request, as the holder of a locked path's lock. Any other holder is a locked block.
+# A request may need its session's lock for several reasons at once, which are called the lock's holders. Each locked
+# block is a holder. On a locked path, so is the request as a whole, and this constant stands for it.
 REQUEST = "request"
 
 logger = logging.getLogger("klatch")
@@ -25,10 +26,12 @@ class Lock:
     def __init__(self, client: Client, secret: str, token: str) -> None:
         self.secret = secret
         self.token = token
-        self.version: str | None = None  # the session's latest version, which only this request can change
+        # The session's latest version. While the lock is held, no other request can save a newer one.
+        self.version: str | None = None
         self.proof: str | None = None
         self.holders: set[object] = set()
-        # Whether the lock has expired. Later saves still send its token, so that the node refuses them.
+        # Whether the lock has expired, or was given up after MAX_LOCK_TIME. The request's later saves still send the
+        # lock's token, so that the node refuses them instead of saving them without the lock.
         self.lost = False
         self._client = client
         self._pid = os.getpid()
@@ -41,7 +44,10 @@ class Lock:
         return os.getpid() != self._pid
 
     def is_held_only_by(self, holder: object) -> bool:
-        """Report whether the lock can be released when holder ends. After a fork, only the parent releases it."""
+        """Report whether holder, a locked block or REQUEST, is the last part of the request that needs the lock.
+
+        In a forked child, the result is always False, because only the parent may release the lock.
+        """
         return self.holders == {holder} and not self.is_inherited
 
     def start_renewing(self) -> None:
@@ -52,7 +58,7 @@ class Lock:
         self._client.renewals.cancel(self._renew)
 
     def release(self) -> None:
-        with contextlib.suppress(KlatchError):  # the lock expires by itself
+        with contextlib.suppress(KlatchError):  # if the call fails, the lock expires after LOCK_TTL
             self._call("DELETE /v1/session/lock")
 
     def _renew(self) -> None:
@@ -107,20 +113,28 @@ class Locks:
         return any(lock.is_inherited for lock in list(self._held.values()))
 
     def get(self, secret: str) -> Lock | None:
-        """Return a session's lock. In a forked child, fail rather than repeat the parent's work under its lock."""
+        """Return the lock that the request holds on a session, or None.
+
+        Raise KlatchError in a child that was forked while the lock was held. Parent and child would otherwise both work
+        under the same lock.
+        """
         lock = self._held.get(secret)
         if lock and lock.is_inherited:
             raise KlatchError("forked", "the session was locked before a fork, and only the parent may use it", 503)
         return lock
 
     def add(self, lock: Lock, holder: object) -> None:
-        """Keep a new lock until all its holders have released it."""
+        """Record a lock that a node has just granted, and start renewing it. holder is a locked block or REQUEST."""
         lock.holders.add(holder)
         self._held[lock.secret] = lock
-        lock.start_renewing()  # last, so that the request still releases the lock if this raises
+        # Start renewing last. If that raises, the lock is already recorded, so the request still releases it.
+        lock.start_renewing()
 
     def join(self, secret: str, holder: object) -> bool:
-        """Let another holder, such as a nested block, share the request's lock. Return False if there is no lock."""
+        """If the request already holds the session's lock, record that holder, such as a nested block, needs it too.
+
+        Return False if the request does not hold the lock. Raise KlatchError if it has lost the lock.
+        """
         with self._mutex:
             lock = self.get(secret)
             if not lock:
@@ -131,7 +145,7 @@ class Locks:
             return True
 
     def release(self, holder: object) -> None:
-        """Remove a holder, and release the locks that have no other."""
+        """Record that holder, a locked block or REQUEST, has ended. Release each lock that only holder needed."""
         for lock in list(self._held.values()):
             with self._mutex:
                 if not lock.is_held_only_by(holder):
@@ -141,6 +155,6 @@ class Locks:
             lock.release()
 
     def forget(self, secret: str) -> None:
-        """Drop a lock without a call, as when a save or a logout has released it."""
+        """Stop tracking and renewing a lock, without calling a node, as when a save or a logout has released it."""
         if lock := self._held.pop(secret, None):
             lock.stop_renewing()

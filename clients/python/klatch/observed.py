@@ -11,12 +11,14 @@ class Accesses:
 
     def __init__(self) -> None:
         self.read: set[Any] = set()  # keys that were looked up before any write to them, even absent ones
-        # "names" after a call such as keys(), or "values" after one such as items()
+        # How the request has listed the session: "names" after a call such as keys(), "values" after one such as
+        # items(), and empty if it has not.
         self.listed = ""
         self.written: set[Any] = set()  # keys that were assigned or deleted since the last save
         self.cleared = False  # whether clear() was called since the last save
         self.saved: set[Any] = set()  # keys that earlier saves of this request have written
-        # The keys that were present at each `if session:`, or None if the application has made no such test.
+        # The keys that the session had at every one of the application's `if session:` tests, or None if there was no
+        # such test.
         self.present_at_tests: set[Any] | None = None
 
     def record_read(self, key: Any) -> None:
@@ -63,9 +65,10 @@ def _listing(listed: str, method: Callable[..., Any]) -> Callable[..., Any]:
 
 
 class ObservedDict(dict):
-    """A dict that records its use in accesses. Its copies and pickles are plain dicts.
+    """A dict that records in self.accesses which keys are read and written. Its copies and pickles are plain dicts.
 
-    It cannot see a value change in place. A save finds such changes by comparing the values that were handed out.
+    It cannot see a change in place, such as d["cart"].append(x). A save finds those by comparing each value that the
+    application has used with the stored one.
     """
 
     def __init__(self, data: Mapping[Any, Any], accesses: Accesses) -> None:

@@ -16,7 +16,8 @@ Options = dict[str, Any]
 def parse_options(given: Options, own_defaults: Options, label: Callable[[str], str]) -> Options:
     """Validate the given settings, and add the defaults.
 
-    label spells a setting as the framework's users do, for error messages. In Flask, it turns NODES into KLATCH_NODES.
+    label returns a setting's name as the framework's users write it, for error messages. In Flask, label("NODES") is
+    "KLATCH_NODES".
     """
     defaults = {
         "NODES": (os.environ.get("KLATCH_NODES") or "http://127.0.0.1:7070").split(","),

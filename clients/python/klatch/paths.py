@@ -27,5 +27,5 @@ class Paths:
                 self._prefixes.append(("HEAD", prefix))
 
     def match(self, method: str, path: str) -> bool:
-        """Report whether an entry covers a request, whose path must be decoded."""
+        """Report whether any entry matches a request's method and path. The path must already be percent-decoded."""
         return any(wanted in (None, method) and f"{path}/".startswith(prefix) for wanted, prefix in self._prefixes)

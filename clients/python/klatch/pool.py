@@ -11,15 +11,19 @@ from collections.abc import Callable
 from .connection import Connection, Dialer, Request, Response, time_until
 from .waiting import current_waiter
 
-MAX_IN_FLIGHT = 64  # requests of each Kind
+MAX_IN_FLIGHT = 64  # the most requests of each Kind that may be in flight at once
 MAX_DIALS = 2
-MIN_IN_FLIGHT = 4  # with fewer ordinary requests in flight, a slow dial does not delay the next one
+MIN_IN_FLIGHT = 4  # DIAL_PAUSE applies only while at least this many ordinary requests are in flight
 MAX_PROBE_BYTES = 1 << 20
 
 QUEUE_TIMEOUT = 3.0
 LONG_DIAL_TIMEOUT = 10.0  # lets a slow node finish a handshake
-SHORT_DIAL_TIMEOUT = 3.0  # for a second dial, so that two dials to a hung node do not block all others for long
-SLOW_DIAL = 0.1  # a dial that takes this much longer than the fastest one shows that the node is short of CPU time
+# For a dial that starts while one with LONG_DIAL_TIMEOUT is in flight. If both are stuck on a hung node, this one soon
+# makes room for another.
+SHORT_DIAL_TIMEOUT = 3.0
+# Seconds. A dial is slow if it takes this much longer than the fastest one, which suggests that the node is short of
+# CPU time.
+SLOW_DIAL = 0.1
 DIAL_PAUSE = 10.0  # seconds for which a slow dial still counts against MAX_DIALS after it has ended
 MAX_IDLE_TIME = 30.0
 MAX_UNUSED_TIME = 3.0  # servers soon close a connection that has never carried a request
@@ -34,24 +38,28 @@ class Kind(enum.IntEnum):
 
 
 class _Claim:
-    """One request's claim to a connection. It waits in a queue until it gets one, and lasts until the response."""
+    """One request's claim to a connection.
+
+    The claim waits in a queue until the pool gives it a connection, which it keeps until the response has arrived.
+    """
 
     def __init__(self, kind: Kind, request: Request) -> None:
         self.kind = kind
-        # Saves and logouts go first. The longer a save queues after its read, the likelier is a conflict.
+        # Saves and logouts go first in the queue. A call that has a Klatch-Proof follows an earlier read, and so is
+        # usually a save. The longer it queues, the likelier it is that another request changes the session first.
         self.is_urgent = "Klatch-Proof" in request.headers or request.method == "DELETE"
         self.connection: Connection | None = None
         self.reusable = True  # whether the connection can serve another request
         self.error: Exception | None = None  # set if the dial that was started for this claim has failed
         self.dialing = False
-        # wake releases this lock. An Event would not do: if a signal handler raises an exception inside one of its
-        # methods, the Event's internal lock can stay held forever.
+        # wait() blocks on this lock until wake() releases it. A threading.Event would not do: if a signal handler
+        # raises an exception inside one of the Event's methods, the Event's internal lock can stay held forever.
         self._asleep = threading.Lock()
         self._asleep.acquire()
         self._waiter = current_waiter()
 
     def wait(self, deadline: float) -> None:
-        """Wait for wake, until the deadline."""
+        """Block until wake() is called, or the deadline passes."""
         if not self._waiter:
             self._asleep.acquire(timeout=time_until(deadline))
             return
@@ -67,24 +75,27 @@ class _Claim:
 
 
 class Pool:
-    """Connections to one address. It is thread-safe. Each dial has a thread, so that it can outlive its request.
+    """The connections to one address. It is thread-safe.
 
-    A signal handler, such as that of Celery's soft time limit, can raise an exception between any two lines. A counter
-    of busy connections could then stay too high forever. So the pool keeps the claims and dials themselves, and each
-    removes itself when it ends, however far it has got.
+    Each dial runs in a thread of its own, so that it can finish even if the request that started it times out.
+
+    A signal handler, such as that of Celery's soft time limit, can raise an exception between any two lines. If the
+    pool counted its busy connections, a skipped decrement would leave the count too high forever. So the pool keeps
+    collections of the claims and dials instead, from which it is safe to remove an entry twice, or one never added.
     """
 
     def __init__(self, dialer: Dialer) -> None:
         self._dialer = dialer
-        # Under gevent, no code may switch greenlets while it holds this lock. Another request would then wait for the
-        # lock, could get its gevent.Timeout there, and would never return its connection. That is why this is an RLock:
-        # with a plain Lock, Condition.notify_all switches greenlets.
+        # This is an RLock because of gevent: with a plain Lock, Condition.notify_all switches greenlets while the lock
+        # is held. Another request could then block on the lock while returning its connection. If its gevent.Timeout
+        # fired there, the connection would never be returned. So no code may switch greenlets under this lock.
         self._lock = threading.RLock()
         self._busy: dict[Kind, set[_Claim]] = {kind: set() for kind in Kind}
         # A connection that is not busy is in one of the next three dictionaries, with the time at which it expires.
         self._idle: dict[Connection, float] = {}  # the most recently used last
         self._for_probes: dict[Connection, float] = {}  # one idle connection, which is reserved for probes
-        self._set_aside: dict[Connection, float] = {}  # idle, but not used until their failed node responds again
+        # Idle connections that may lead to a node that has failed. They are not used until that node responds again.
+        self._set_aside: dict[Connection, float] = {}
         self._queues: dict[Kind, list[_Claim]] = {kind: [] for kind in Kind}
         self._dials: dict[_Claim, float] = {}  # the dials in flight, each with its timeout
         self._fastest_dial = math.inf
@@ -101,8 +112,9 @@ class Pool:
     ) -> Response:
         """Return the response within limit seconds, or raise OSError.
 
-        timeout counts from when the request has a connection. Otherwise a long queue or a slow handshake would start
-        requests with no time left, and each of those would cost a connection.
+        limit covers the wait for a connection too, but timeout counts only from when the request has one. If timeout
+        included that wait, a long queue or a slow handshake would start requests with no time left. Each would time
+        out, and its connection would have to be closed.
         """
         data = request.encode()
         began = time.monotonic()
@@ -147,7 +159,10 @@ class Pool:
         self.close_idle()
 
     def _acquire(self, claim: _Claim, deadline: float) -> bool:
-        """Wait for a connection, or raise OSError. Return False if the server has closed it while it was idle."""
+        """Wait until the claim has a connection, or raise OSError.
+
+        Return False if the server has closed that connection while it was idle. The caller then tries another.
+        """
         with self._lock:
             if not self._take(claim):
                 bisect.insort(self._queues[claim.kind], claim, key=lambda other: not other.is_urgent)
@@ -157,11 +172,11 @@ class Pool:
             claim.wait(deadline)
         if not claim.connection:
             raise claim.error or TimeoutError("no connection in time")
-        # If the request ends before its response is complete, the connection must be closed. Otherwise the next request
-        # would read that response.
+        # The connection counts as unusable until _exchange has read a complete response. If it were reused after an
+        # interrupted request, the next request would read the interrupted one's response.
         claim.reusable = False
-        # Check only a connection that has been used before. If a load balancer closes each new connection at once, the
-        # request should fail, and not dial again and again.
+        # Returning False makes the caller try another connection, so do that only for one that has been used before. If
+        # a load balancer closes each new connection at once, the request should fail, and not dial again and again.
         return not claim.connection.used or not claim.connection.is_stale()
 
     def _exchange(
@@ -217,18 +232,22 @@ class Pool:
                 if connection:
                     self._idle[connection] = time.monotonic() + MAX_UNUSED_TIME
                     self._pause_if_slow(time.monotonic() - began)
-                    claim.dialing = False  # if the connection goes to an earlier claim, this one may dial again
+                    # The new connection may go to a claim further ahead in the queue, so let this claim dial again.
+                    claim.dialing = False
                 else:
                     claim.wake()
                 self._dial_ended.notify_all()
                 self._dispatch()
 
     def _close_idle_after(self, error: Exception) -> None:
-        """Close the idle connections if the node's process seems to have gone. After a timeout, it may only be slow."""
+        """Close the idle connections after an error that suggests that the node's process has gone.
+
+        A timeout is no such error, because the node may only be slow.
+        """
         if not isinstance(error, TimeoutError):
             self.close_idle()
 
-    # The remaining methods need the lock.
+    # The caller of each method below must hold self._lock.
 
     def _take(self, claim: _Claim) -> bool:
         kind = claim.kind
@@ -252,7 +271,8 @@ class Pool:
                     claim.wake()
                     queue.remove(claim)
                 elif not self._may_dial(claim.kind):
-                    break  # the same goes for the rest of this queue, which may hold thousands
+                    # No later claim in this queue can get a connection or dial either, and there may be thousands.
+                    break
                 elif not claim.dialing:
                     self._start_dial(claim)
         while self._closed and self._idle:
@@ -272,7 +292,8 @@ class Pool:
     def _start_dial(self, claim: _Claim) -> None:
         timeout = SHORT_DIAL_TIMEOUT if LONG_DIAL_TIMEOUT in self._dials.values() else LONG_DIAL_TIMEOUT
         try:
-            # Thread.start would wait for the new thread, and under gevent switch greenlets while the lock is held.
+            # Avoid Thread.start, which waits for the new thread. Under gevent, that wait would switch greenlets while
+            # self._lock is held.
             _thread.start_new_thread(self._dial, (claim, timeout))
         except RuntimeError as error:  # the process is exiting, or is out of threads
             claim.error = OSError(str(error))
@@ -284,7 +305,8 @@ class Pool:
     def _suspend_node(self, node: str) -> None:
         """Stop using the idle connections that may lead to a node that has just failed.
 
-        The retry then dials, which lets a load balancer pick another node.
+        With no idle connection to that node, the failed call's retry can open a new one, for which a load balancer may
+        pick another node.
         """
         for connection in list(self._idle):
             if not node or connection.node in ("", node):

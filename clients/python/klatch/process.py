@@ -11,7 +11,7 @@ SETTLE_TIMEOUT = 0.25
 
 
 class ProcessClients:
-    """One client for each process, so that a forked worker shares no connection. It lasts until the process exits."""
+    """One client for each process, so that a forked worker shares no connection with its parent."""
 
     def __init__(self, new_client: Callable[[], Client]) -> None:
         self._new_client = new_client
@@ -28,7 +28,8 @@ class ProcessClients:
     def get(self) -> Client:
         pid = os.getpid()
         if pid not in self._by_pid:
-            # setdefault is atomic. A lock would not do: if another thread held it during a fork, the child would hang.
+            # If two threads get here at once, setdefault keeps only one client. A mutex would not do: if another thread
+            # held the mutex during a fork, the child would wait for it forever.
             self._by_pid.setdefault(pid, self._new_client())
         return self._by_pid[pid]
 
@@ -40,7 +41,8 @@ class ProcessClients:
     def _settle(self) -> None:
         """Wait briefly for the background threads' lookups, probes and dials, before the process forks or exits.
 
-        They may hold a lock of libc or OpenSSL, which would stay locked forever in a forked child.
+        Such a thread may hold an internal lock of libc or OpenSSL. A forked child inherits the lock but not the thread,
+        so the lock would never be released there.
         """
         if client := self._by_pid.get(os.getpid()):
             client.cluster.settle(SETTLE_TIMEOUT)

@@ -13,7 +13,8 @@ from typing import Any
 from .client import Client, KlatchError, Response, SessionGone
 from .locks import LOCK_TTL, REQUEST, Lock, Locks
 
-LOGOUT_MEMORY = 55  # seconds; a little less than the minute for which the nodes remember who has ended a session
+# Seconds for which a request can count on the nodes to remember that a logout was its own. They remember for a minute.
+LOGOUT_MEMORY = 55
 
 _SECRET = re.compile(r"[A-Za-z0-9_-]{22,128}")
 
@@ -21,7 +22,10 @@ logger = logging.getLogger("klatch")
 
 
 def secret_of(key: str, site: str = "") -> str:
-    """Return the API's secret for a session key. A key that the API would refuse, as from an import, is hashed."""
+    """Return the API's secret for a session key, which is the value in the cookie.
+
+    The key is hashed if there is a site, or if the API would refuse its format, as that of an imported key.
+    """
     if site:
         return hashlib.sha256(json.dumps([site, key]).encode()).hexdigest()
     return key if _SECRET.fullmatch(key) else hashlib.sha256(ascii(key).encode()).hexdigest()
@@ -35,14 +39,15 @@ def id_of(secret: str) -> str:
 class RemoteSession:
     """A session in the cluster, as one request has last seen it. save, create and rotate return the new state."""
 
-    # Django's KLATCH["SITE"]; it is hashed into the secret, so that sites share no sessions
+    # In Django, the name that KLATCH["SITE"] returns. It is hashed into the secret, so that sites share no sessions.
     site = ""
     passive = True  # if True, only a save resets the session's idle timeout, and a read or a lock does not
 
     def __init__(self, get_client: Callable[[], Client], key: str | None, locks: Locks | None = None) -> None:
         self.get_client = get_client  # a function, because a forked child needs a client of its own
-        # The latest Klatch-Proof. It shows the nodes which session and user this request has read, so that they can
-        # refuse a login that would undo another request's logout. It is kept when the session key changes.
+        # The latest Klatch-Proof header that a node has sent to this request. Later calls send it back, to show which
+        # session and user the request has read. With that, a node can refuse a login that would undo another request's
+        # logout. _reset leaves it alone, because it is still needed after the session key changes.
         self.proof: str | None = None
         self.locks = locks or Locks()
         self._reset(key)
@@ -79,12 +84,19 @@ class RemoteSession:
 
     @property
     def is_latest(self) -> bool:
-        """Whether state is certainly current: the request holds the lock, and has not saved through another object."""
+        """Whether self.state is known to be the latest stored state.
+
+        It is if the request holds the session's lock, and has not since saved through another RemoteSession, such as
+        that of a second SessionStore in Django.
+        """
         lock = self.locks.get(self.secret)
         return bool(lock and self.state) and lock.version == self.version
 
     def read(self) -> None:
-        """Fetch the state, unless lock has just done so, or has found that the request must see no session."""
+        """Fetch the session into self.state.
+
+        Make no call if lock() or prefetch() has just fetched it, or if lock() has found it ended or its key replaced.
+        """
         if self._hidden or (self._prefetched and self.is_latest):
             self._prefetched = False
             return
@@ -99,10 +111,10 @@ class RemoteSession:
             self._accept(state, response)
 
     def lock(self, holder: object) -> None:
-        """Take the session's lock, until holder releases it. The next read gives the latest state.
+        """Take the session's lock for holder, a locked block or REQUEST. The next read() gives the latest state.
 
-        The session may have ended, or its key may have been rotated. If the request has already read it, raise
-        KlatchError. Otherwise the request goes on without a session.
+        If the session has ended, or its key has been rotated, there is nothing to lock. In that case, raise KlatchError
+        if the request has already read the session. If it has not, let it go on without a session.
         """
         if self.locks.join(self.secret, holder):
             return
@@ -112,8 +124,9 @@ class RemoteSession:
             has_ended = isinstance(error, SessionGone) or error.code == "session-replaced"
             if self.state or not has_ended:
                 raise
-            # In its grace period, an old key can still read, but cannot lock. Hide its session, or a visitor could
-            # rotate his key, and then spend the old key's credit again and again on a locked path.
+            # Make read() report no session. For ten seconds after a rotation, the old key can still read, but cannot
+            # lock. If read() showed that session, a locked path would run without the lock: a visitor could rotate his
+            # key, and then spend the old key's credit again and again.
             self._hidden = True
             self.state = {}
             self.replaced = error.code == "session-replaced" or error.replaced
@@ -132,8 +145,10 @@ class RemoteSession:
     def rewind(self, earlier: "RemoteSession") -> None:
         """Go back to the state that this object had before it took the lock.
 
-        The request's earlier changes are based on that state. If they were compared with the latest one, a user or
-        timeout that another request has changed would look like this request's change, and the save would undo it.
+        earlier is a copy of this object from that time. The changes that the request made before the lock are based on
+        that state, and a save must compare them with it. Suppose that another request has since changed the user or the
+        timeout. Compared with the latest state, this request's old value would look like a change, and its save would
+        undo the other request's.
         """
         self.state = earlier.state
         self.version = earlier.version
@@ -143,11 +158,12 @@ class RemoteSession:
     def save(self, change: dict[str, Any], ending: object) -> dict[str, Any]:
         """Save a change, and keep the session key.
 
-        ending is REQUEST if this is the request's last save, a block if it is that block's last save, and otherwise
-        None. A last save also releases the lock, if nothing else holds it.
+        ending says what ends with this save: REQUEST for the whole request, a locked block, or None for neither. If
+        nothing but ending needs the session's lock, the save also releases the lock.
 
-        After the request's last save, the response gives the browser the new version in a cookie, so no node serves it
-        an older state. Any other save cannot count on that, and waits until all nodes have confirmed the change.
+        The request's last save is followed by a response, which gives the browser the new version in a cookie. No node
+        serves an older state to a request with that cookie. After any other save, the browser may not get the cookie,
+        so the flag "confirm" makes the call wait until no node can serve the older state.
         """
         flags = [] if ending is REQUEST else ["confirm"]
         lock = self.locks.get(self.secret)
@@ -163,7 +179,10 @@ class RemoteSession:
         return self.state
 
     def dry_run(self, change: dict[str, Any]) -> set[str]:
-        """Validate a change under the lock, and return the names of the attributes that it may write."""
+        """Have the node validate a change under the lock, without saving it.
+
+        Return the names of the attributes that a real save would have set or deleted.
+        """
         snapshot = change["snapshot"] | {"dryRun": True}
         result = self._write("POST /v1/session/save", change | {"snapshot": snapshot}).fields()
         if warning := result.get("warning"):
@@ -176,10 +195,12 @@ class RemoteSession:
         """Create a session under key, and use it from now on. Any earlier session stays as it is.
 
         With first_visit, the nodes end the session early if space is scarce and its guest does not return. request has
-        the framework, method, route and status of the web request.
+        the web request's framework, method, route and status. If the creation loses to a concurrent login, the node
+        uses them to decide whether the page is still served.
         """
-        # The browser's cookie may name no session because a login in another tab has just replaced it. Send that dead
-        # key along, so that the node can refuse a new session whose cookie would overwrite the login's.
+        # The key in the browser's cookie is "dead" if a read has found no session for it. The cause may be a login in
+        # another tab, which has just replaced the key. So send the dead key along. The node can then refuse to create a
+        # session, whose cookie would overwrite the login's.
         has_dead_key = self.state == {} and key != self.key
         if has_dead_key and change.get("user"):
             return self.rotate(key, change)
@@ -192,18 +213,22 @@ class RemoteSession:
     def rotate(self, key: str, change: dict[str, Any]) -> dict[str, Any]:
         """Move the session to a new key.
 
-        The old key is sent even if its session has ended. If a login form is submitted twice, the node can then evict
-        the first login's session, and not that of another device.
+        The old key is sent even if its session has ended, so that the node can recognize two logins from one browser,
+        as when a form is submitted twice. If the second login exceeds the limit of sessions per user, the node then
+        evicts the first login's session, and not that of another device.
         """
         if not self.key or (self.is_deleted and not change.get("user")):
             self._issue("POST /v1/sessions", key, change, with_key=False)
             return self.state
         if "user" not in change:
-            # Tell the node that this may be a login. Django's login() rotates first, and assigns the user afterwards.
+            # No user is named, but this may still be a login: Django's login() rotates first, and assigns the user
+            # afterwards. Tell the node so, because it refuses a plain rotation if the key has just been replaced, as
+            # when a login form is submitted twice.
             change = change | {"login": True}
         lock = self.locks.get(self.secret)
         self._issue("POST /v1/session/rotate", key, change, with_key=True)
-        # The lock has moved to the new key. No other request knows that key yet, so the lock can be released.
+        # If the request held the lock, the node has moved it to the new key. Release it now: no other request knows the
+        # new key yet, so none can interfere.
         if lock:
             self.locks.forget(lock.secret)
             lock.secret = self.secret
@@ -228,10 +253,11 @@ class RemoteSession:
         self.locks.forget(self.secret)
 
     def forget_old_logout(self) -> None:
-        """Drop the proof if this object's own logout was about a minute ago.
+        """Forget the Klatch-Proof if this object has ended its session more than LOGOUT_MEMORY seconds ago.
 
-        A WebSocket may log out, and log in again an hour later. By then the nodes have forgotten who logged out. With
-        the old proof, they would refuse the login for undoing someone else's logout.
+        A WebSocket may log out, and log in again an hour later. The old proof would show that it had read the ended
+        session. The nodes remember for only a minute who ended a session, so they would assume that someone else did,
+        and refuse the login for undoing that logout. A login without a proof is not checked in this way.
         """
         if self.is_deleted and time.monotonic() - self._deleted_at > LOGOUT_MEMORY:
             self.proof = None
@@ -269,11 +295,13 @@ class RemoteSession:
     def _verify(self, state: dict[str, Any]) -> None:
         """Raise KlatchError if a response has another session than the one that was asked for.
 
-        That also holds in a grace period, in which the old key's session keeps the old ID.
+        The ID in the response must be the one derived from the secret that was sent. That is true even just after a
+        rotation, because a read with the old key returns the old ID.
         """
         if state.get("id") == id_of(self.secret):
             return
-        # If responses are out of step with requests, each later response on that connection would be wrong too.
+        # The connection may be delivering each response to the wrong request, in which case its later responses would
+        # be wrong too. It is not known here which connection that was, so close them all.
         self.get_client().cluster.drop_connections()
         detail = "a response has another session than the one requested; a proxy or another process may have mixed them"
         logger.error("klatch: %s", detail)

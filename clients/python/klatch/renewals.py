@@ -5,15 +5,18 @@ import threading
 import time
 from collections.abc import Callable
 
-RENEWAL_INTERVAL = 1.5  # seconds; a lock lasts five, which leaves time to retry on another node
-MAX_RENEWALS = 32  # in flight at once; half of a pool's connections, so that requests still get some
+# Seconds between renewals of a lock. A lock expires after five, so a failed renewal has time to retry on another node.
+RENEWAL_INTERVAL = 1.5
+# The most renewals in flight at once. It is half of pool.MAX_IN_FLIGHT, so that other calls still get connections.
+MAX_RENEWALS = 32
 
 
 class Renewals:
-    """A queue of renewals, which is thread-safe.
+    """Schedules the calls that renew session locks before they expire. It is thread-safe.
 
-    A visitor can hold hundreds of locks, by sending forms without their bodies. So a lock has no thread of its own. One
-    thread waits for the next renewal that is due, and starts another for the call, which may hang.
+    A thread for each lock would cost too much: a visitor can hold hundreds of locks, by starting POST requests to
+    locked paths and withholding their bodies. So one thread waits until the next renewal is due. It then starts a
+    short-lived thread for the call, because a call that hangs must not delay the other renewals.
 
     Even under ASGI, renewals do not run on the event loop. A handler that blocked the loop for a few seconds would
     otherwise make all requests lose their locks.
@@ -30,7 +33,8 @@ class Renewals:
         with self._mutex:
             self._due[renew] = time.monotonic() + RENEWAL_INTERVAL
             if not self._has_thread:
-                _thread.start_new_thread(self._run, ())  # Thread.start would wait, with the mutex held
+                # Thread.start would wait for the new thread to run, and the mutex would be held meanwhile.
+                _thread.start_new_thread(self._run, ())
                 self._has_thread = True
 
     def cancel(self, renew: Callable[[], None]) -> None:

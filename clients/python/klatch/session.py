@@ -23,8 +23,9 @@ from .remote import RemoteSession, secret_of
 from .snapshot import MAX_READS, Fields, Snapshot
 
 MAX_IDLE = 10**9  # seconds; the API's limit
-MAX_DRAWS = 16  # random session keys to try, while one of the store's servers is down
-# How often a locked block saves the request's earlier changes before it begins, if other tasks keep making new ones.
+MAX_DRAWS = 16  # the most session keys that _draw_key tries, while one of the store's servers is down
+# A locked block may have to save the request's earlier changes before it begins. If another task of the request changes
+# the session during that save, the block saves again, up to this many times in all.
 MAX_EARLY_SAVES = 5
 MAX_ROUTE_LENGTH = 200
 
@@ -32,11 +33,12 @@ MAX_ROUTE_LENGTH = 200
 class BaseSession(abc.ABC):
     """One request's view of its session. A subclass holds the key and the data, and decides when to save.
 
-    Most members have an underscore, because Django hands the object itself to applications.
+    Most members' names begin with an underscore, because in Django this object is request.session, and they must not
+    become part of its public interface.
     """
 
     session_key: str | None
-    modified: bool  # whether the framework would save
+    modified: bool  # the framework's flag that the data has changed, and should be saved
     _saves_always: bool  # whether the framework saves even if modified is False
     _is_loaded: bool
     _codec: BaseCodec
@@ -47,7 +49,8 @@ class BaseSession(abc.ABC):
         self.error: KlatchError | None = None  # why the last read, lock or save has failed, if it has
         self.in_request = False
         self.status: int | None = None  # the response's HTTP status, which is known only for the request's last save
-        # True if a page has lost to a login, a logout or a lock. It is served, but must not set the session's cookies.
+        # True if the node has dropped the request's last save, because of another request's login, logout or lock. The
+        # page is still served, but must not set the session's cookies, which could overwrite those of that login.
         self.lost_race = False
         self._known_key: str | None = None  # the session key under which the data was last loaded or saved
         self._snapshot: Snapshot | None = None
@@ -56,11 +59,11 @@ class BaseSession(abc.ABC):
     @property
     @abc.abstractmethod
     def user_name(self) -> str:
-        """The user who is logged in according to the data, or an empty string. Looking does not count as a read."""
+        """The user who is logged in according to the data, or an empty string. Using this property records no read."""
 
     @abc.abstractmethod
     def _has_written_user(self) -> bool:
-        """Report whether the request has assigned the user, even if it is the same one."""
+        """Report whether the request has written the session's key that names the user, even with an equal value."""
 
     @abc.abstractmethod
     def _get_data(self) -> dict[str, Any]:
@@ -92,14 +95,14 @@ class BaseSession(abc.ABC):
 
     @abc.abstractmethod
     def _origin(self) -> Fields:
-        """Return the framework, method and route, by which the nodes list conflicts."""
+        """Return the request's framework, method and route, under which the nodes list its conflicts."""
 
     @abc.abstractmethod
     def _save(self, status: int | None, ending: object) -> None:
         """Save the session, by calling _create, _update or _rotate.
 
-        status is that of the response, or None for an explicit save. ending is REQUEST if this is the request's last
-        save, a block if it is that block's last save, and otherwise None.
+        status is the response's HTTP status, or None for an explicit save. ending says what ends with this save:
+        REQUEST for the whole request, a locked block, or None for neither.
         """
 
     @abc.abstractmethod
@@ -110,7 +113,7 @@ class BaseSession(abc.ABC):
         """
 
     def load(self) -> dict[str, Any]:
-        """Return the stored data, which becomes the snapshot. If the cookie names no session, forget its key."""
+        """Read the session, take a new snapshot, and return the data. If there is no session, reset session_key."""
         if not self.session_key:
             return {}
         self._read()
@@ -135,9 +138,10 @@ class BaseSession(abc.ABC):
 
     @property
     def _has_content(self) -> bool:
-        """Whether the data has more than a lifetime.
+        """Whether the data has any key besides those in which the framework keeps the session's lifetime.
 
-        A middleware may set the lifetime in every request. That must not store a session for each health check.
+        A middleware may set the lifetime in every request. If that counted as content, even a health check would create
+        a session.
         """
         return bool(dict.keys(self._get_data()) - self._bookkeeping)
 
@@ -145,21 +149,24 @@ class BaseSession(abc.ABC):
     def _is_observed(self) -> bool:
         """Whether self._accesses knows which items the application has read and written.
 
-        It does not in a new session, or if other code has replaced the dictionary that load() returned.
+        This is False for a new session that has not been saved yet, and if other code has replaced the dictionary that
+        load() returned.
         """
         return isinstance(self._get_data(), ObservedDict) and self._get_data().accesses is self._accesses
 
     def _ensure_loaded(self) -> None:
         self._get_data()
         if self.session_key != self._known_key:
-            # Django's clear() empties the data without loading it. Check that the session exists, or a save would
-            # create one under a key that the visitor has chosen.
+            # The key in the cookie has not been looked up yet, as after Django's clear(), which empties the data
+            # without loading it. Check that the session exists, or a save would create one under a key that the visitor
+            # has chosen.
             self.load()
             self._accesses.cleared = True
 
     def _prepare_read(self) -> None:
         if self.error and self.in_request and not self.error.is_conflict:
-            # In an outage, a page may use its session ten times. Only the first use should wait for the timeout.
+            # An earlier call of this request has failed, so fail again without a call. In an outage, a page that uses
+            # its session ten times would otherwise wait for ten timeouts.
             raise self.error
 
     def _read(self) -> None:
@@ -168,7 +175,10 @@ class BaseSession(abc.ABC):
             self.remote.read()
 
     def _draw_key(self, draw: Callable[[], str]) -> str:
-        """Return a random session key. If one of the store's servers is down, prefer a key that another one holds."""
+        """Return a random session key from draw().
+
+        The key decides which of the store's servers keeps the session. If that server is known to be down, draw again.
+        """
         for _ in range(MAX_DRAWS):
             key = draw()
             if self.remote.get_client().can_store(secret_of(key, self.remote.site)):
@@ -210,8 +220,9 @@ class BaseSession(abc.ABC):
     def _user_for_new_key(self) -> str:
         """Return the user to bind a new session key to, or raise if this request must not get a new key."""
         user = self.user_name
-        # After a rotation, the old key works for ten more seconds. If a thief could rotate it again without logging in,
-        # he would stay logged in for good.
+        # After a rotation, the old key can still read the session for ten seconds. The node takes a new key with a user
+        # for a login, and allows it. So without this check, a thief with the old key could get a lasting session from
+        # any page that rotates. Only a request that has itself assigned the user counts as a login here.
         if user and self.remote.replaced and not self._has_written_user():
             raise self._interrupted("The session's key has been replaced, so only a login can get a new one.")
         return user
@@ -224,7 +235,7 @@ class BaseSession(abc.ABC):
         self._record_save()
 
     def _write(self, send: Callable[[Fields], Fields], options: Fields, status: int | None, sign: bool = False) -> None:
-        """Write what the request has changed. With sign, also write the attribute SIGNATURE if it is unchanged."""
+        """Save what the request has changed. With sign, write the attribute SIGNATURE even if it is unchanged."""
         snapshot = self._snapshot
         if not snapshot or not self.remote.state:
             self._write_new(send, options)
@@ -267,7 +278,8 @@ class BaseSession(abc.ABC):
     def _difference(self, codec: BaseCodec, whole: bool) -> Fields:
         """Return the body of a save with the request's assignments, deletions and changes in place.
 
-        With whole, look for changes in all items, and not only in those that the application is known to have used.
+        If whole is True, compare every value with the snapshot, and not only those that the application is known to
+        have used.
         """
         accesses = self._accesses
         written = codec.names(accesses.written)
@@ -286,8 +298,8 @@ class BaseSession(abc.ABC):
         if whole:
             return {"whole": True}
         accesses = self._accesses
-        # An item that this request has saved earlier counts as read, because the handler assumes that it is still
-        # there.
+        # A key that this request has saved earlier counts as read, unless the request is writing it again. The handler
+        # assumes that the saved value is still there, so the node must check that no other request has changed it.
         keys = accesses.read | (accesses.saved - accesses.written)
         if len(keys) > MAX_READS:
             return {"listed": "values"}
@@ -295,9 +307,10 @@ class BaseSession(abc.ABC):
         if accesses.listed:
             fields["listed"] = accesses.listed
         elif accesses.present_at_tests is not None and accesses.present_at_tests.isdisjoint(keys - self._bookkeeping):
-            # Flask-Login runs `if session:` on each page. Reported as a read of all names, that would conflict with any
-            # request that adds a key. So report it only if the request has read none of the keys that were present.
-            # Otherwise the node checks that such a key is unchanged, and then the session is still not empty.
+            # The request has tested `if session:`, whose result depends on which keys exist. Reporting that as a
+            # listing of the names causes a conflict with any request that adds a key, and Flask-Login makes the test on
+            # each page. So it is reported only here, where the request has read none of the keys that were present. If
+            # it has read one, the node checks that this key is unchanged, which shows that the session is not empty.
             fields["listed"] = "names"
         return fields
 
@@ -323,14 +336,20 @@ class BaseSession(abc.ABC):
 
     @contextlib.contextmanager
     def _obeying_outcome(self, ending: object = None) -> Iterator[None]:
-        """Suppress a write's error if its outcome says that the request goes on. See "Losing a race" in clients.md."""
+        """Wrap a write, and suppress its error if the node says, in the field "outcome", that the request may go on.
+
+        See "Losing a race" in docs/reference/clients.md.
+        """
         try:
             yield
         except KlatchError as error:
-            # This was a logout that could not be saved at once, so the node has deleted the session.
+            # "ended" means that the write was a logout that could not be saved at once, as when another request holds
+            # the lock. The node has deleted the whole session instead.
             if error.outcome == "ended":
                 self.remote.record_deletion()
-                self.remote.replaced = False  # lets the response delete the cookie, even that of a concurrent login
+                # While `replaced` is set, the response leaves the cookie alone. A logout must delete the cookie, even
+                # if another tab has just logged in.
+                self.remote.replaced = False
                 self._record_deletion()
                 self._discard_data()
             elif error.outcome == "dropped" and ending is REQUEST and not self._logs_in():
@@ -341,8 +360,9 @@ class BaseSession(abc.ABC):
     def _logs_in(self) -> bool:
         """Report whether the request has assigned a user, even the one who was already logged in.
 
-        A thief's page renews Ann's login while she logs out. The node sees no change of user, and would let the page be
-        served. But its response could set a remember cookie, so the client fails it.
+        Such a request must fail if its save is dropped. Suppose that a thief's page logs in again as Ann, with her
+        stolen cookie, while she logs out. The node sees no change of user, so it drops the save and would let the page
+        be served. But the page's response could set a "remember me" cookie, which would log the thief in again.
         """
         return bool(self.user_name) and self._has_written_user()
 
@@ -365,9 +385,11 @@ class BaseSession(abc.ABC):
 class LockedBlock(Block):
     """A block that holds the session's lock across all servers.
 
-    It saves changes in place even without the session's flag `modified`. A change that the framework would not save is
-    called unmarked here, as when a page halves the prices in the cart for display. If that page then enters a block
-    which only reads, nothing must be saved.
+    The block saves changes in place, such as an append to a list, even if the application does not set the session's
+    flag `modified`. Outside a block, the framework would not save such a change, which is called "unmarked" here.
+
+    Unmarked changes from before the block do not cause a save by themselves. For example, a page may halve the prices
+    in the cart just for display. If it then enters a block that only reads, those prices must not be saved.
     """
 
     def __init__(self, session: BaseSession) -> None:
@@ -402,8 +424,8 @@ class LockedBlock(Block):
         if remote.is_latest and session._is_observed and self.locks.join(remote.secret, self):
             return
         if remote.revoked and self._has_earlier_changes():
-            # The request has logged its user out everywhere, and may have logged in again. Save first: that login gets
-            # a new session key, and the old one can no longer be locked.
+            # The request has ended all sessions of its user, including this one, and may have logged in again. The old
+            # session key can no longer be locked. So save first, which gives that login a new key to lock.
             self._save_changes(HTTPStatus.OK, ending=None)
         snapshot = session._snapshot
         unlocked = copy.copy(remote)
@@ -413,8 +435,12 @@ class LockedBlock(Block):
         is_current = may_keep and session._snapshot.equals(remote.state["attributes"])
         if is_current and (session._would_save or self._unmarked_changes() is not None):
             # No other request has changed the session, so the data stays as it is. Changes from before the block are
-            # saved with the block's own. Suppose that a timestamp were saved now, ahead of the block's token refresh: a
-            # POST could load the new timestamp with the old token, and would then get a conflict.
+            # not saved now, but together with the block's own.
+            #
+            # Suppose that the request has set a timestamp, and the block refreshes a token. If the timestamp were saved
+            # now, a concurrent POST could load it beside the old token, and set its own timestamp. That POST would get
+            # 409, because the token that it read has changed. If both are saved together, the node just drops the
+            # POST's save, as it does for any action that has written only attributes that others have changed too.
             session._snapshot = Snapshot(remote.version, remote.body)
             return
         keep = None
@@ -447,14 +473,15 @@ class LockedBlock(Block):
         try:
             return session._codec.diff(session._snapshot.attributes, data, set(), used)
         except Exception:
-            # A page may have put a model object into the cart for display, and a serializer may raise anything.
+            # The serializer has refused a value, and may raise any exception for that. For example, a page may have put
+            # a model object into the cart just for display. That is no reason to fail on entering the block.
             return None
 
     def _may_keep_changes(self, user: str) -> bool:
-        """Report whether changes from before the block can wait for the block's save.
+        """Report whether the request's changes from before the block may stay unsaved until the block ends.
 
-        They can if the client knows what they are, the request has the latest state, and the session's user is still
-        the one from before the lock.
+        That needs three things: the request's reads and writes were recorded, it has the latest state under the lock,
+        and the stored session still belongs to user, who was its user before the lock was taken.
         """
         session = self.session
         remote = session.remote
@@ -475,12 +502,15 @@ class LockedBlock(Block):
         # Another task of this request may have changed the session during the call.
         if session._accesses.cleared or self._writes() != writes:
             return None
-        # Keep this request's lifetime only if it has assigned one. Otherwise another request's may be newer.
+        # The keys in _bookkeeping hold the session's lifetime. Keep this request's values for them only if it has
+        # assigned them. Values that it has merely loaded could undo another request's change of the lifetime.
         return keep - (session._bookkeeping - session._accesses.written)
 
     def _writes(self) -> Fields:
         change = self.session._difference(self.session._codec, whole=False)
-        change.pop("idle", None)  # with a fixed expiry date, the timeout shrinks without any write
+        # Leave out the idle timeout, because _dry_run compares two results of this method. If the session has a fixed
+        # expiry date, the timeout shrinks as time passes, which would look like a new change.
+        change.pop("idle", None)
         return change
 
     def _reload(self, keep: set[str] | None) -> None:
@@ -501,13 +531,16 @@ class LockedBlock(Block):
         session._show(latest)
 
     def _attach(self, objects: dict[str, Any], latest: dict[str, Any], earlier: Snapshot | None) -> None:
-        """Put the lists and dictionaries that the application already has into latest, in place of their copies.
+        """Keep the lists and dictionaries that the application got before the block connected to the session.
 
-        A view takes the cart, enters a block, and appends to the cart. If the session had a copy by then, the item
-        would be lost. An object that another request has changed is left out, because it would undo that change.
+        objects has them by key, and latest is the data that was just loaded under the lock. Suppose that a view gets
+        the cart, enters a block, and appends to the cart. If the session held a newly loaded cart by then, the append
+        would be lost. So each object replaces its counterpart in latest, unless another request has changed that
+        attribute, in which case the old object would undo the change.
 
-        An object with unmarked changes differs from its copy although no other request has changed it. If there may be
-        such objects, earlier is the snapshot from before the lock, which shows that.
+        An attribute normally counts as unchanged if the object equals the stored value. That test fails if the
+        application has changed the object in place without setting `modified`. If that is possible, earlier is the
+        snapshot from before the lock, and the stored value is compared with that snapshot too.
         """
         session = self.session
         stored = session._snapshot.attributes
@@ -517,13 +550,14 @@ class LockedBlock(Block):
             is_unchanged = earlier is not None and earlier.agrees_on(session._codec.name(key), stored)
             if is_unchanged or session._codec.is_stored(stored, key, value):
                 dict.__setitem__(latest, key, value)
-                session._accesses.record_read(key)  # a save looks for changes only in the values that were used
+                # Record a read, because a save looks for changes in place only in the values that were used.
+                session._accesses.record_read(key)
 
     def _save_earlier_changes(self) -> None:
         """Save the changes from before the block, and fetch the merged session.
 
-        Another task of the request may change the data during those calls. Save again then, or the reload would lose
-        it.
+        If another task of the request changes the data during those calls, save again. The caller is about to reload
+        the data, which would discard that task's change.
         """
         session = self.session
         for _ in range(MAX_EARLY_SAVES):
@@ -536,7 +570,7 @@ class LockedBlock(Block):
     def _save_changes(self, status: int | None, ending: object) -> None:
         if not self.session._has_changes():
             return
-        self.session.modified = True  # so that the response renews the cookies
+        self.session.modified = True  # so that the response sets the cookies, with the new version
         self.session._save(status, ending)
 
 

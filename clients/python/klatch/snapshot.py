@@ -18,7 +18,7 @@ class Snapshot:
 
     def __init__(self, version: str, body: bytes) -> None:
         """Make a snapshot from the body of a node's response to a read or to a lock request."""
-        self.dropped = False  # whether the node has dropped the request's last save
+        self.dropped = False  # whether the node has dropped the most recent save, because it lost a race
         self._versions = {"version": version}
         self._body = body
 
@@ -40,7 +40,11 @@ class Snapshot:
 
     @functools.cached_property
     def attributes(self) -> Fields:
-        """The stored values. They are parsed again, because the application may have changed a loaded list in place."""
+        """The attributes as they were loaded or saved.
+
+        They are parsed from the response a second time, so that they share no list or dictionary with the data, which
+        the application may change in place.
+        """
         fields = json.loads(self._body)
         return fields.get("session", fields)["attributes"]
 
@@ -49,9 +53,12 @@ class Snapshot:
     ) -> None:
         """Save a change, and include it in the snapshot unless the node drops it.
 
-        The first call names only the snapshot's version. If another request has saved meanwhile, a second call sends
-        the whole snapshot, and what describe() returns: what this request has read. common has the fields for both
-        calls. send makes a call with a body, and returns the body of the response.
+        The first call names only the snapshot's version. If another request has saved meanwhile, the node responds with
+        "snapshot-outdated". A second call then sends the whole snapshot, and the result of describe(), which says what
+        this request has read.
+
+        common has the fields of the API's snapshot that both calls send. send makes one call with the given body, and
+        returns the body of the response.
         """
         try:
             result = send(change | {"snapshot": self._versions | common})
@@ -69,11 +76,11 @@ class Snapshot:
         return self._versions | {"attributes": self.attributes}
 
     def equals(self, attributes: Fields) -> bool:
-        """Report whether these are the snapshot's attributes. They are compared as JSON, in which 1 is not true."""
+        """Report whether attributes equal the snapshot's. They are compared as JSON, because in Python, 1 == True."""
         return json.dumps(sorted(attributes.items())) == json.dumps(sorted(self.attributes.items()))
 
     def agrees_on(self, name: str, attributes: Fields) -> bool:
-        """Like equals, for one attribute, which must be present in both."""
+        """Report whether the attribute name is present, with the same value, both in attributes and in the snapshot."""
         if name not in attributes or name not in self.attributes:
             return False
         return json.dumps(attributes[name]) == json.dumps(self.attributes[name])

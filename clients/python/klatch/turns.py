@@ -8,14 +8,17 @@ from typing import Any
 
 from .errors import KlatchError
 
-TURN_TIMEOUT = 30.0  # seconds; longer than the current owner can wait for the session's lock
+# Seconds for which a locked block waits for another block of the same request. It is longer than that other block can
+# wait for the session's lock.
+TURN_TIMEOUT = 30.0
 
 
 class Turns:
     """A mutex for both threads and tasks, with which a request's locked blocks run one at a time.
 
-    An owner is usually a block. One that is nested in the current owner does not wait for it. RLock would not do,
-    because a nested block may run in another thread, while concurrent tasks run in the same one.
+    Whatever holds the mutex is called its owner, and is said to have a turn. An owner is usually a locked block. A
+    block that is nested in the current owner does not wait. threading.RLock would not do, because a nested block may
+    run in another thread, while concurrent tasks run in the same thread.
     """
 
     def __init__(self) -> None:
@@ -29,28 +32,34 @@ class Turns:
         return owner in self._owners
 
     def take(self, owner: object, enclosing: Collection[object] = ()) -> None:
-        """Begin the turn of owner, once no block but those around it has a turn. Raise KlatchError after a timeout."""
+        """Take the mutex for owner. Wait while any other owner holds it, except the blocks in enclosing.
+
+        Raise KlatchError if one of those waits exceeds TURN_TIMEOUT.
+        """
         while end := self._try(owner, enclosing):
             done, _ = futures.wait([end], TURN_TIMEOUT)
             if not done:
                 raise _timed_out()
 
     async def atake(self, owner: object, enclosing: Collection[object] = ()) -> None:
-        """Like take, but occupy no thread."""
+        """Like take, but wait on the event loop, without blocking a thread."""
         while end := self._try(owner, enclosing):
             done, _ = await asyncio.wait([asyncio.wrap_future(end)], timeout=TURN_TIMEOUT)
             if not done:
                 raise _timed_out()
 
     def end(self, owner: object) -> None:
-        """End the turn of owner, if it has one."""
+        """Release the mutex for owner. Do nothing if owner does not hold it."""
         with self._mutex:
             end = self._owners.pop(owner, None)
         if end:
             end.set_result(None)
 
     def _try(self, owner: object, enclosing: Collection[object]) -> futures.Future[None] | None:
-        """Begin the turn of owner, and return None. If another owner is in the way, return the future to wait for."""
+        """Take the mutex for owner, and return None.
+
+        If an owner that is not in enclosing holds the mutex, return a future that is done when that owner releases it.
+        """
         with self._mutex:
             for other, end in self._owners.items():
                 if other not in enclosing:

@@ -1,4 +1,7 @@
-"""Users' names, and the calls that list and end a user's sessions. The calls take a result of valid_user."""
+"""Users' names, and the calls that list and end a user's sessions.
+
+The functions that make those calls expect a name that valid_user has returned.
+"""
 
 import hashlib
 import json
@@ -15,14 +18,18 @@ from .remote import RemoteSession
 class UserSession:
     """One of a user's sessions. The times are None with Django's database engine, which does not record them."""
 
-    id: str  # for logout_session; it does not work as a cookie, so a page may show it
+    # The ID to pass to logout_session. It does not work as a cookie, so a page may show it.
+    id: str
     current: bool  # whether it is the session of the request being handled
     login_time: datetime | None = None
     last_saved: datetime | None = None
 
 
 def is_user_id(value: object) -> bool:
-    """Report whether a value can name a user. Any other object's str() may change, or be the same for all users."""
+    """Report whether a value can name a user: a non-empty str, an int or a UUID.
+
+    Other objects are refused, because their str() may change, or be the same for all users.
+    """
     return isinstance(value, str | int | UUID) and not isinstance(value, bool) and value != ""
 
 
@@ -58,8 +65,9 @@ def end_session(client: Client, name: str, listed: UserSession) -> None:
 def revoke(caller: RemoteSession, name: str) -> None:
     """End all sessions of a user.
 
-    The user's requests in flight can then no longer log in, since one may be a thief's. The calling request is exempt,
-    because it sends its proof. So Ann can stay logged in when she changes her password.
+    The nodes then refuse a login by any request in flight that has read one of those sessions, since it may be a
+    thief's. The calling request is exempt: the nodes recognize it by the Klatch-Proof that is sent here. So Ann can
+    stay logged in when she changes her password.
     """
     caller.get_client().call(f"DELETE {_path_of(name)}", name, {"Klatch-Proof": caller.proof}, logout=True)
     if caller.user == name:

@@ -1,8 +1,8 @@
 """How a call waits without blocking an event loop.
 
 The client is synchronous, and a call waits in three places: for its socket, for a connection from the pool, and before
-a retry. Normally it blocks its thread there. But klatch.asgi runs calls on the event loop's own thread, so each of
-those places first asks for current_waiter(), and lets that do the waiting if there is one.
+a retry. Normally the call blocks its thread there. But klatch.asgi runs calls on the event loop's own thread, which
+must not block. So each of those places calls current_waiter(), and if that returns a Waiter, waits through it.
 """
 
 import socket
@@ -14,10 +14,10 @@ class Waiter(Protocol):
     """Suspends one call, while the event loop serves other requests. Timeouts are in seconds."""
 
     def wait(self, timeout: float) -> None:
-        """Return after the timeout, or after wake. It may return earlier, so the caller must check again."""
+        """Wait until the timeout passes or wake() is called. This may return early, so the caller must check again."""
 
     def wait_for_socket(self, sock: socket.socket, event: int, timeout: float) -> None:
-        """Like wait, but also return once the socket is ready for event, which is one of the module selectors."""
+        """Like wait, but also return once the socket is ready for event: selectors.EVENT_READ or EVENT_WRITE."""
 
     def wake(self) -> None:
         """End the wait. Any thread may call this."""

@@ -18,14 +18,17 @@ class NoRoomError extends Error {}
 /** An IP address with a port: what is known about it, and the connections to it. */
 class Address {
   state = "unknown";
-  cause; // why it is not ready
+  cause; // why the address is not ready
   suspect = false;
   #verified = false;
   #closed = false;
   #reconnecting = false;
   #transport;
 
-  /** `target` is the URL or member that has resolved to `ip`. For `onRefusal`, see Transport. */
+  /**
+   * `target` is the configured URL or listed member whose host has resolved to `ip`. `onRefusal(address, cause)` is
+   * called whenever the address refuses a WebSocket.
+   */
   constructor(target, ip, settings, onRefusal) {
     this.target = target;
     this.learned = target.learned;
@@ -72,7 +75,10 @@ class Address {
     return this.name ? `${this.name} (${this.endpoint})` : this.endpoint;
   }
 
-  /** Makes one attempt. It throws if the address has failed, so that another address might succeed. */
+  /**
+   * Makes one attempt, and returns the response. It throws if there is no response, or if the response shows a fault of
+   * this address, so that a retry at another address might succeed.
+   */
   async send(request, options) {
     let response;
     try {
@@ -86,14 +92,18 @@ class Address {
     if (REJECTIONS.includes(response.status)) this.#distrust();
     if (!this.learned) {
       this.#transport.closeIdle();
-      // Behind a load balancer, a new connection may reach a better node. Try that only once between two probes.
+      // Behind a load balancer, a new connection may reach a better node. Reconnect only at the first failure since the
+      // last probe, which has reset `suspect`.
       if (!this.suspect) this.#reconnect();
     }
     this.suspect = true;
     throw new Error(problemOf(response).detail);
   }
 
-  /** Updates the state, and verifies a learned address. */
+  /**
+   * Sends `GET /readyz`, and updates `state` from the result. A learned address that is not verified yet also gets
+   * `GET /v1/members`, to check that its node accepts the token.
+   */
   async probe() {
     try {
       const { status, body } = await this.#readiness();
@@ -135,9 +145,9 @@ class Address {
   }
 
   /**
-   * Probes on a new connection, which a load balancer may pass to another node. That connection replaces the WebSocket
-   * if its node is ready, or if the old node is unreachable. Otherwise the old socket stays, because a node that is
-   * slow or not ready can still serve some calls.
+   * Probes on a new connection, which a load balancer may pass to another node. That connection replaces the current
+   * WebSocket if the new connection's node is ready, or if the WebSocket's node is unreachable. In all other cases, the
+   * WebSocket stays, because a node that is slow or not ready can still serve some calls.
    */
   async #reconnect() {
     if (this.#reconnecting || !this.#transport.hasSocket) return;

@@ -15,12 +15,13 @@ class Attempt {
   #withdraw;
 
   /**
-   * `timeout` limits each step of this attempt. `callBegan` and `deadline` are those of its call.
+   * `timeout` limits the wait for a connection, and then again the wait for the response. `callBegan` and `deadline`
+   * are the start and the deadline of the call to which this attempt belongs.
    *
    * A `waiting` attempt asks the node to wait for a session's lock. A `background` attempt is a probe or a request for
    * the list of members: it is sent before any calls, and does not keep the process alive. An `anonymous` attempt has
-   * no token, so it can go as an HTTP request if there is no WebSocket. With `bypassSocket`, it does so even if there
-   * is one.
+   * no token, so it can go as an HTTP request if there is no WebSocket. With `bypassSocket`, it goes as an HTTP request
+   * even if there is a WebSocket.
    */
   constructor(request, { timeout, callBegan, deadline = Infinity, waiting, background, anonymous, bypassSocket }) {
     this.request = request;
@@ -87,7 +88,8 @@ function parseJson(text) {
  * Calls `expire` after `ms`, unless the returned function is called first.
  *
  * If the application blocks the event loop, a timer can fire although the response has long been waiting in the socket.
- * So the last part of the time has a second timer, and the loop reads its sockets between the two.
+ * So the time is split between two timers, one after the other. The event loop reads its sockets between the two, and
+ * so finds such a response before `expire` is called.
  */
 function startTimer(ms, expire, { ref }) {
   const grace = Math.min(GRACE_MS, ms / 2);

@@ -19,7 +19,7 @@ class Call {
   #deadline;
   #backoff = FIRST_BACKOFF_MS;
   #tried = new Set();
-  #cause; // why the last attempt has failed; undefined if it has only found the session locked
+  #cause; // why the last attempt has failed; undefined before the first failure, and after a 423 (locked)
   #partial; // the `store-partial` error, once a node has failed to reach a server of the store
   #locked; // the error of the last attempt that has found the session locked (423)
   #waitLeft;
@@ -66,8 +66,8 @@ class Call {
   /** Returns the successful response, or nothing if the call goes on. */
   async #attempt(address) {
     const began = performance.now();
-    // An attempt waits for the lock only right after a 423. After a failure, it must get a prompt response first,
-    // because a hung node looks like one that is waiting for the lock.
+    // An attempt asks the node to wait for the lock only if the previous attempt got 423. After any other failure, the
+    // attempt asks for an immediate response, because a hung node looks like one that is waiting for the lock.
     const waiting = Boolean(this.#locked) && !this.#cause && address.canWait;
     const wait = waiting ? Math.min(this.#waitLeft, this.#deadline - began) : 0;
     const request = encode(this.#request, wait);
@@ -89,7 +89,8 @@ class Call {
     this.#cause = `${address}: ${problem.detail}`;
     if (problem.clusterWide) throw errorOf(problem);
     if (problem.code === "store-partial" && !this.#partial) {
-      // Try one other node, which may still reach that server. Skip this node's other addresses.
+      // This node cannot reach one server of the store, but another node may. Try one other node, and mark all
+      // addresses of this node as tried.
       this.#partial = errorOf(problem);
       for (const other of this.#cluster.addresses) if (other.id && other.id === address.id) this.#tried.add(other);
     } else if (problem.status === 423) {

@@ -14,7 +14,7 @@ const LOCK_WAIT_MS = 13_000;
 const PARTIAL_MS = 60_000; // how long a partial outage of the store is assumed to last
 const RECOVERY_MS = 10_000; // how long no call must have failed before the log says that calls succeed again
 const WARNING_PERIOD_MS = 60_000;
-const MAX_WARNINGS = 10; // in each period
+const MAX_WARNINGS = 10; // how many conflict warnings are logged in each WARNING_PERIOD_MS
 
 /** A client of the HTTP API, as specified in docs/reference/clients.md. */
 class Client {
@@ -25,7 +25,7 @@ class Client {
   #lastFailure; // when a call last failed; undefined again once the recovery has been logged
   #lastWrite = -Infinity; // when a write last succeeded
   #writesFailUntil = 0;
-  #warnings = new Set(); // the texts that have been logged in this period
+  #warnings = new Set(); // the conflict warnings that have been logged in the current WARNING_PERIOD_MS
   #warningPeriodEnd = 0;
 
   constructor(options) {

@@ -7,8 +7,8 @@ const { Address, endpointOf, textOf } = require("./address.js");
 const { inBackground } = require("./context.js");
 
 const ROUND_MS = 2_000;
-// After this long without any result of a probe, the process has probably been suspended. Its earlier results then no
-// longer prove an outage.
+// If no probe has had a result for this long, the process has probably been suspended. The cluster may have recovered
+// meanwhile, so the failed probes from before no longer make calls fail fast.
 const STALE_MS = 10_000;
 
 /**
@@ -53,7 +53,10 @@ class Cluster {
     return now - this.#downSince >= this.#settings.timeout && now - this.#lastResult < STALE_MS;
   }
 
-  /** Returns the addresses that a call may try, the best first. Unreachable ones count only if there is no other. */
+  /**
+   * Returns the addresses that a call may try, the best first. Unreachable ones are included only if all are
+   * unreachable.
+   */
   candidates(key) {
     const usable = this.addresses.filter((address) => address.usable);
     const reachable = usable.filter((address) => address.state !== "unreachable");
@@ -96,8 +99,9 @@ class Cluster {
     for (const address of this.addresses) address.close();
   }
 
-  // Rounds start at multiples of ROUND_MS, so all clients in a process have theirs together. A lookup or a TCP
-  // handshake in flight keeps the process alive, so staggered rounds might never leave it a moment to exit.
+  // Schedules the next round of lookups and probes, at a multiple of ROUND_MS, so that all clients in a process probe
+  // at the same time. A lookup or a TCP handshake in flight keeps the process alive. If the clients probed at different
+  // times, one of them might always be busy, and the process could never exit.
   #schedule() {
     const now = performance.now();
     const next = (Math.round(now / ROUND_MS) + 1) * ROUND_MS;
@@ -110,7 +114,8 @@ class Cluster {
   async #start(subject, step) {
     if (this.#closed || this.#inFlight.has(subject)) return;
     this.#inFlight.add(subject);
-    // Suppress tracing for each step anew, because the application may have set up OpenTelemetry after this client.
+    // inBackground keeps OpenTelemetry from tracing the lookup or probe. The call in the constructor is not enough for
+    // that, because the application may have set up OpenTelemetry after it created this client.
     await inBackground(() => step.call(this, subject));
     this.#inFlight.delete(subject);
     this.#checked.add(subject);
@@ -152,7 +157,8 @@ class Cluster {
       const listed = (await source.members()).flatMap((member) => targetOfMember(member, source.target) ?? []);
       this.#learned = listed.map((target) => this.#learned.find(({ key }) => key === target.key) ?? target);
     } catch {
-      // Keep the last list, and let another address try. If the token was rejected, the next call reports that.
+      // Keep the previous list of members, and let the next probed address ask for a new one. The error is not logged:
+      // if the node has rejected the token, the application's next call reports that.
       this.#discoveryDue = true;
       return;
     }

@@ -18,7 +18,7 @@ const LONG_DIAL_MS = 10_000;
 const SHORT_DIAL_MS = 3_000;
 const SLOW_DIAL_MS = 100; // a dial is slow if it takes this much longer than the fastest; the node is then overloaded
 const PAUSE_MS = 10_000; // how long a slow dial still counts toward MAX_DIALS after it has ended
-const MIN_CALLS = 4; // with fewer attempts in flight than this, slow dials that have ended do not count
+const MIN_CALLS = 4; // with fewer attempts in flight than this, PAUSE_MS does not delay a new dial
 
 // A TCP handshake keeps the process alive in spite of unref. So a probe gives up on its handshake before the next round
 // of probes begins, or a process whose node is unreachable could never exit.
@@ -128,8 +128,9 @@ class Connections {
     request.on("close", () => setImmediate(this.#onChange));
     const fail = (error) => {
       if (response) return done(new UpgradeError(`status ${response.statusCode}`, response));
-      // An UpgradeError makes the client fall back on HTTP. A timeout usually means a hung node, where that would not
-      // help. But if this connection has just served a probe, the cause may be a proxy that ignores upgrades.
+      // `reached` decides whether to report an UpgradeError, which makes the client fall back on HTTP. A timeout
+      // usually means a hung node, where HTTP would not help. But if the upgrade has timed out on a connection that has
+      // just served a probe, the cause may be a proxy that ignores upgrades, so HTTP is worth trying.
       const reached = timeout ? request.reusedSocket : connected;
       const cause = timeout ?? error;
       done(reached ? new UpgradeError(cause.message) : cause);
@@ -161,7 +162,7 @@ class Connections {
     const expire = () => {
       if (!this.#dials.has(req)) return;
       onTimeout(new TimeoutError("no connection in time"));
-      req.destroy(); // without an error, because the agent would otherwise forget the TLS session
+      req.destroy(); // pass no error, or the agent would forget the TLS session that later dials resume
     };
     const stopTimer = startTimer(limit, expire, { ref: false });
     req.on("close", () => {

@@ -21,7 +21,10 @@ class KlatchError extends Error {
   }
 }
 
-/** Returns the problem details of an error response. Any other body is dropped, because it might echo the token. */
+/**
+ * Returns the problem details (RFC 9457) of an error response. A body that is not a klatch error, such as a proxy's
+ * error page, is left out, because it might echo the API token.
+ */
 function problemOf({ status, body }) {
   const code = typeof body?.type === "string" && /^urn:klatch:error:(.+)/.exec(body.type)?.[1];
   if (!code) return { status, code: "unexpected-response", detail: `unexpected response with status ${status}` };
@@ -49,7 +52,10 @@ function errorOf(problem) {
   return new KlatchError([423, 429, 503].includes(status) ? 503 : 500, code, detail, problem);
 }
 
-/** Reports whether an error is about the cluster or the settings, and not about one session. The client logs those. */
+/**
+ * Reports whether an error is about the cluster or the settings, and not about one session. Only such errors count as
+ * `failures` in the client's health, and make it log that calls are failing.
+ */
 function isFailure({ code, problem }) {
   return code === "unavailable" || [401, 403, 421, 429, 503, 507].includes(problem?.status);
 }

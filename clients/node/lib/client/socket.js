@@ -9,7 +9,7 @@ const MAX_REQUESTS = 1_024; // the node's own limit; only probes may use the roo
 const FIRST_WINDOW = 8;
 const MAX_WINDOW = 128;
 const WINDOW_BYTES = 1 << 20;
-const PROMPT_MS = 500; // a response within this time widens the window
+const PROMPT_MS = 500; // each response within this time allows one more unread request, up to MAX_WINDOW
 
 const NEWLINE = 0x0a;
 const NORMAL_CLOSURE = 1000;
@@ -18,8 +18,9 @@ const NORMAL_CLOSURE = 1000;
  * An open WebSocket that carries many attempts at a time; see docs/reference/clients.md#websockets.
  *
  * A node reads a socket in order. If the client kept writing to a node that is behind, each new call would wait in the
- * kernel's buffers behind those that have timed out, and time out too. So a window limits the requests that the node
- * may not have read yet. A response or pong shows that it has read all earlier ones, so slow calls take up no room.
+ * kernel's buffers behind calls that have timed out, and time out too. So the client limits the number of requests that
+ * the node may not have read yet. That limit is the window. A response or pong shows that the node has read all earlier
+ * requests, so a slow call leaves the window as soon as a later one has its response.
  */
 class Socket {
   silent = false; // whether no response has arrived since the last timeout
@@ -28,8 +29,8 @@ class Socket {
   #onChange;
   #inFlight = new Map(); // the attempts without a response, by the ID of their request
   #sent = { id: 0, offset: 0 }; // the last request's ID, and how many bytes have been sent in all
-  #read = this.#sent; // the same for the last request that the node is known to have read
-  #pinged; // the same for the last request before the ping in flight, if there is one
+  #read = this.#sent; // `#sent` as of the last request that the node is known to have read
+  #pinged; // `#sent` as of the ping that awaits its pong, if there is one
   #window = FIRST_WINDOW;
   #closing = false;
 
@@ -72,7 +73,10 @@ class Socket {
     this.#ws.close(NORMAL_CLOSURE);
   }
 
-  /** Sends the messages of one turn of the event loop together, because the system call costs more than the rest. */
+  /**
+   * Sends a message. All messages of one turn of the event loop go in one system call, because that call is the most
+   * expensive part of sending.
+   */
   #write(message) {
     if (!this.#connection.writableCorked) {
       this.#connection.cork();
@@ -84,7 +88,7 @@ class Socket {
   #cancel(id) {
     this.#write(`${JSON.stringify({ id, cancel: true })}\n`);
     this.silent = true;
-    this.#window = 1; // as TCP does after a timeout (RFC 5681, section 3.1)
+    this.#window = 1; // allow only one unread request, as TCP does after a timeout (RFC 5681, section 3.1)
     this.#pingIfFull();
     if (this.#closing) this.close();
   }

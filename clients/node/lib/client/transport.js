@@ -7,10 +7,11 @@ const { inBackground } = require("./context.js");
 const { Socket } = require("./socket.js");
 
 const MAX_WAITERS = 64;
-const REFUSAL_MS = 60_000; // until a refused upgrade is tried again
+const REFUSAL_MS = 60_000; // how long an address that has refused a WebSocket is not asked for another
 const MAX_FAILED_UPGRADES = 3; // this many failed upgrades in a row count as a refusal
 
-// These statuses say nothing about WebSockets, because any other request might have got them too.
+// An upgrade that fails with one of these statuses does not show that the address refuses WebSockets, because any other
+// request might have got the same status.
 const GENERAL_ERRORS = [401, 403, 408, 421, 429, 500, 502, 503, 504];
 
 /** Carries the attempts to one address: on one WebSocket, or else as HTTP requests. */
@@ -18,13 +19,17 @@ class Transport {
   #connections;
   #onRefusal;
   #socket;
-  #inFlight = 0; // counts the attempts that have not ended; for why it is no Set, see ../index.js
+  // The number of attempts that have not ended. A Set of them would keep finished requests in memory; see "Garbage
+  // collection" in ../index.js.
+  #inFlight = 0;
   #waiting = new Set(); // the attempts that wait for a session's lock
   #background = new Set(); // the probes, and the requests for the list of members
-  #heldCalls = []; // the queue of `{ attempt, send }` that wait for room; its last entry is sent first
+  // The attempts that cannot be sent yet, because no connection is open or has room, as `{ attempt, send }`. The last
+  // entry is sent first.
+  #heldCalls = [];
   #heldBackground = [];
   #upgrades = 0; // how many WebSockets are being opened
-  #nextUpgrade = 0; // the earliest time at which to open another
+  #nextUpgrade = 0; // the earliest time at which to open another WebSocket
   #failedUpgrades = 0;
   #fallback = false; // whether calls use HTTP instead of waiting for a socket
   #closed = false;
@@ -43,7 +48,10 @@ class Transport {
     return this.#socket?.silent;
   }
 
-  /** Whether another attempt may wait for a lock. The limit leaves room for the calls of the lock's holder. */
+  /**
+   * Whether one more attempt may wait for a session's lock at this address. Their number is limited, so that the
+   * request that holds the lock still has room to save and release it.
+   */
   get canWait() {
     return this.#waiting.size < MAX_WAITERS;
   }
@@ -68,12 +76,16 @@ class Transport {
     }
   }
 
-  /** Begins to open a socket, unless it is too early for that. The present one serves until the new one is open. */
+  /**
+   * Begins to open a WebSocket, unless another upgrade has just begun, the address has recently refused one, or too
+   * many connections are being opened. An existing WebSocket carries the calls until the new one is open.
+   */
   upgrade() {
     if (this.#closed || performance.now() < this.#nextUpgrade || !this.#connections.canDial) return;
     const previous = this.#socket;
     this.#upgrades++;
-    // If this upgrade takes longer than that, a load balancer may have passed it to a hung node, so allow a second one.
+    // Allow a second upgrade if this one has not ended after SHORT_DIAL_MS. A load balancer may have passed this one to
+    // a hung node.
     this.#nextUpgrade = performance.now() + SHORT_DIAL_MS;
     const done = (error, ws, connection) => {
       this.#upgrades--;
@@ -122,16 +134,17 @@ class Transport {
   }
 
   /**
-   * Queues an attempt until there is room for it. The newest call goes first. In order of arrival, a node that is
-   * behind would spend its time on calls that are about to fail anyway, and new ones would grow old meanwhile (Maurer,
-   * "Fail at Scale", 2015).
+   * Queues an attempt until a connection has room for it. The call that began last goes first. If the oldest went
+   * first, a node that is behind would spend its time on calls that are about to time out, while new calls would grow
+   * old in the queue (Maurer, "Fail at Scale", 2015).
    *
-   * The deadline would be the wrong order, because waiting for a lock extends it. One visitor's thousand requests that
-   * wait for his own locks would then go before all other users' saves.
+   * Sending the call with the latest deadline first would be wrong, because waiting for a lock extends a call's
+   * deadline. One visitor's thousand requests that wait for his own locks would then go before all other users' saves.
    */
   #hold(attempt) {
     const held = attempt.background ? this.#heldBackground : this.#heldCalls;
-    // Another call's response will trigger the sending, so keep this caller's context for OpenTelemetry.
+    // The attempt will be sent from another call's callback. Bind it to the current asynchronous context, so that
+    // OpenTelemetry puts it into the right trace.
     const send = AsyncResource.bind((channel) => start(attempt, channel));
     const entry = { attempt, send };
     held.splice(held.findLastIndex((other) => other.attempt.callBegan < attempt.callBegan) + 1, 0, entry);
@@ -170,8 +183,8 @@ class Transport {
   }
 
   /**
-   * Handles a failed upgrade: calls go as HTTP requests until a socket is open. Each then gets its own response, which
-   * may explain the failure, as when the node rejects the token.
+   * Handles a failed upgrade: calls go as HTTP requests until a WebSocket is open. Each call then gets its own HTTP
+   * response, which may explain why the upgrade failed, as when the node rejects the token.
    */
   #fallBack({ message, response }) {
     const fromNode = response?.headers["content-type"] === "application/problem+json";

@@ -3,8 +3,8 @@
 const { unobserved } = require("./observer.js");
 
 /**
- * Returns a copy of a session's values, as they would be after JSON.stringify and JSON.parse. A value that equals the
- * one in `known`, usually the snapshot, is taken from there instead of being copied.
+ * Returns a copy of a session's values, as they would be after JSON.stringify and JSON.parse. `known` is usually the
+ * snapshot's attributes. If a value equals the one in `known`, the result uses that object, which saves a copy.
  */
 function toAttributes(session, known = {}) {
   session = unobserved(session);
@@ -23,10 +23,12 @@ function toAttributes(session, known = {}) {
 }
 
 /**
- * Returns the cookie's options as they are stored. Two values change with time alone, and would make every request seem
- * to change the cookie. So the expiry date is left out if it follows from originalMaxAge. And express-session lets
- * originalMaxAge drift by a few milliseconds, so the value from `known`, the stored cookie, is used if both round up to
- * the same second.
+ * Returns the cookie's options as they are stored in the session. Two of them change with time alone, and would make
+ * every request seem to change the cookie.
+ *
+ * The first is `expires`, which is left out if it can be computed from originalMaxAge. The second is originalMaxAge,
+ * which express-session lets drift by a few milliseconds. If it rounds up to the same second as in `known`, the stored
+ * cookie, the stored value is kept.
  */
 function cookieOptions(cookie, known) {
   const data = cookie?.toJSON?.() ?? cookie ?? {};
@@ -50,7 +52,7 @@ function changedNames(before, after) {
   return [...assigned, ...deleted];
 }
 
-/** Reports whether any attribute but the cookie differs, which is when express-session calls a session modified. */
+/** Reports whether any attribute but `cookie` differs. That is express-session's definition of a modified session. */
 function isModified(before, after) {
   return changedNames(before, after).some((name) => name !== "cookie");
 }

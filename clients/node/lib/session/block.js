@@ -92,9 +92,9 @@ class Block {
    * Gives `req.session` the values of `latest`, which is the session as it was read under the lock. `req.session` stays
    * the same object, because the application may hold a reference to it.
    *
-   * `keep` names the attributes that the request has changed before the block, and that the node has accepted in a dry
-   * run. Those attributes keep the request's own values, which are in `attributes`, and are saved at the end of the
-   * block.
+   * `keep` names the attributes that the request has changed before the block, and that the node has validated without
+   * writing them (a dry run). Those attributes keep the request's own values, which are in `attributes`, and are saved
+   * at the end of the block.
    */
   #reload(latest, { keep = [], attributes } = {}) {
     const writes = toWrites(keep, attributes);
@@ -105,9 +105,12 @@ class Block {
   }
 
   /**
-   * Keeps the request's earlier changes unsaved until the end of the block. Suppose that a middleware has set a
-   * timestamp, and the block refreshes a token. If the timestamp were saved first, another request could load it
-   * together with the old token, and would get 409 when it saves its own timestamp.
+   * Enters the block without saving the changes that the request has made before it. They go in the block's save.
+   *
+   * Suppose that a middleware sets a timestamp in every request, and the block refreshes a token. If the timestamp were
+   * saved first, a concurrent POST could load the new timestamp with the old token. That POST loses its race, because
+   * the token that it has read changes. The node still serves a losing POST if it has changed only attributes that
+   * others have changed since it loaded them. But the timestamp would not be one of those, so the POST would get 409.
    */
   #keepEarlierChanges(latest) {
     latest.unsaved = this.#visit.stored.unsaved;
@@ -125,14 +128,16 @@ class Block {
 
   /**
    * Saves what the request has changed before the block. With `dryRun`, the node only validates the changes, and this
-   * method returns the result. Some changes, such as a login, cannot be a dry run. They are really saved despite
-   * `dryRun`, and the method returns undefined.
+   * method returns the result. Some changes, such as a login, cannot be validated without being written. They are saved
+   * despite `dryRun`, and the method returns undefined.
    */
   async #saveEarlierChanges({ dryRun } = {}) {
     while (this.#visit.pending) await this.#visit.pending;
     this.#checkNotEnded();
     if (!this.#hasEarlierChanges()) return;
-    this.#visit.status = 200; // so that a conflict drops the changes of a GET, instead of failing it
+    // After a conflict, the node serves a GET without its changes only if it knows the response's status. The real
+    // status is not known yet, so assume 200.
+    this.#visit.status = 200;
     let validated;
     if (dryRun) this.#visit.onDryRun = (result) => (validated = result);
     const saving = this.#save();

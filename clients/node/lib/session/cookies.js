@@ -6,14 +6,14 @@ const { Cookie } = require("express-session");
 
 const SIGNED = "s:"; // the prefix of a signed cookie in Express
 const VERSION = /^(\d{1,18})\.(\d{1,15})$/;
-const ORIGIN = /^\w+:\/\/[^/?#]*\/?/; // of a request target in absolute form (RFC 9112, section 3.2.2)
+const ORIGIN = /^\w+:\/\/[^/?#]*\/?/; // the scheme and host of a request for an absolute URL (RFC 9112, section 3.2.2)
 
 /** A request's session cookie, in the format of express-session, and the version cookie that accompanies it. */
 class Cookies {
   id; // the session ID, if its signature is valid
   hasVersion; // whether the request has a version cookie, even a malformed one
   version; // the session's version after the browser's last write
-  issuedAt; // when the browser was sent its session cookie, or 0
+  issuedAt; // when the browser was sent its session cookie, as the version cookie records it; 0 if unknown
   #name;
   #secrets;
 
@@ -33,7 +33,7 @@ class Cookies {
     this.issuedAt = Number(issuedAt);
   }
 
-  // Each of these returns a value for Set-Cookie, with the attributes of `cookie`.
+  // The next four methods each return a value for Set-Cookie, with the options of `cookie`, such as its path.
 
   setId(cookie, id) {
     return cookie.serialize(this.#name, SIGNED + sign(id, this.#secrets[0]));

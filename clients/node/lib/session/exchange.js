@@ -13,8 +13,8 @@ const { Progress, ResponseState } = require("./states.js");
 const { lifetimeOf } = require("./stored-session.js");
 
 // With `rolling`, express-session sends the session cookie with every response. A slow response could then overwrite
-// the cookie of a concurrent login. So the cookie is sent again only after this fraction of its lifetime, and only if a
-// node has just confirmed that its ID is still the current one.
+// the cookie of a concurrent login. So store.middleware sends the cookie again only after this fraction of the cookie's
+// lifetime, and only if a node has just reported that no login has replaced the session's ID.
 const COOKIE_RENEWAL = 0.01;
 
 // Loading the session resets its idle timeout. So the timeout is reset a second time, at the end of the request, only
@@ -39,9 +39,13 @@ class Exchange {
   #initialId; // the session's ID before the routes ran
   #initialCookie;
   #initialAttributes;
-  #unlockedMethod; // the request's method on arrival, if it has matched no lock path
-  #savedAtStart = false; // the session was last saved when its streamed response began
-  #renewsCookie = false; // the session cookie is due to be sent again, and a node has confirmed that its ID is current
+  // The request's method on arrival, if the request has matched no lock path. It serves to warn if method-override
+  // later changes the method to one that would have been locked.
+  #unlockedMethod;
+  #savedAtStart = false; // whether the last save was made at the start of a streamed response, and not at its end
+  // Whether to send the existing session cookie again, with a new expiry date or new options. It is set only after a
+  // node has accepted the session's ID, so that the cookie does not overwrite that of a concurrent login.
+  #renewsCookie = false;
 
   constructor(config, { req, res, visit, upgraded }, cookies) {
     this.#config = config;
@@ -106,7 +110,7 @@ class Exchange {
 
   /**
    * Runs before the response starts, and before it ends (`last`). If the session needs a call to a node, such as a
-   * save, it returns a promise, and the response waits for that.
+   * save, this method returns a promise, and the response waits until that promise settles.
    */
   #prepareResponse({ status, last, longLived }) {
     const visit = this.#visit;
@@ -121,21 +125,26 @@ class Exchange {
         return null;
       }
     } catch (error) {
-      visit.failure = error; // the session has a value that JSON.stringify rejects
+      visit.failure = error; // for example, the session has a value that JSON.stringify rejects
     }
     return this.#commit(status, last, release);
   }
 
-  /** Saves, touches or destroys the session while the response waits. If it throws, an error replaces the response. */
+  /**
+   * Saves, touches or destroys the session while the response waits. If this method throws, an error page replaces the
+   * response.
+   */
   async #commit(status, last, release) {
     const visit = this.#visit;
-    let repeats = false; // whether this repeats an explicit save that has lost a race, but has reported success
+    // Whether the save below repeats a `req.session.save` that has lost a race, but was told that it succeeded.
+    let repeats = false;
     try {
       while (visit.pending) await visit.pending;
       if (!this.#destroys(last)) {
         visit.checkDeferred(this.#req.session);
         if (visit.hasFailed(this.#req.session)) {
-          // A save has failed, but the route has ignored the error, and is about to report success.
+          // An earlier operation has failed. If the route has ignored the error, and is about to report success, fail
+          // the request, unless the node has decided that the page is served without its changes.
           if (status < 400 && !isDropped(visit.failure)) throw visit.failure;
           return;
         }
@@ -149,8 +158,9 @@ class Exchange {
     } catch (error) {
       visit.failure = error;
       const started = !visit.canSetCookie;
-      // A conflict does not abort a response that has started, unless this was the repetition of an explicit save. The
-      // route was told that its save had succeeded, and may already have written that to the response.
+      // A conflict normally does not abort a response that has started. The exception is the repetition of a
+      // `req.session.save` that has lost a race (`repeats`). The route was told that its save had succeeded, and may
+      // already have written that to the response.
       const responseStands = isDropped(error) || (started && isConflict(error) && !repeats);
       if (!responseStands) throw error;
       if (started) this.#config.onError(error, this.#req);
@@ -209,16 +219,19 @@ class Exchange {
       if (this.#visit.stored.conflicted && !this.#visit.canSetCookie) this.#config.onError(droppedError(), this.#req);
     } else {
       await call("touch", sessionID, session).catch((error) => {
-        // The route has let the cookie expire in order to log the user out, so this failure must be reported.
+        // A route can log the user out by letting the cookie expire, and `touch` then deletes the session. If that
+        // deletion fails, the user is still logged in, so the request must fail.
         if (hasExpired(session.cookie)) throw error;
-        this.#visit.failure = undefined; // a request that only reads must survive an outage of the store
+        // Ignore the failure of any other `touch`, so that a request that only reads is served during an outage.
+        this.#visit.failure = undefined;
       });
     }
   }
 
   /**
-   * Deletes the old session if the new one from a `regenerate` cannot be serialized. Some applications log out with
-   * `regenerate`, and the user must not stay logged in.
+   * Called after a save has failed in this process, as on a value that JSON.stringify rejects. If the request has
+   * called `regenerate`, that save should also have ended the old session, so this method deletes the old session. Some
+   * applications log out with `regenerate`, and the user must not stay logged in.
    */
   async #endRegenerated() {
     const { failure, regenerated } = this.#visit;
@@ -258,8 +271,8 @@ class Exchange {
 
   /**
    * Returns the values for Set-Cookie. Ann may have logged in on another tab while this request ran, and sending her
-   * old ID again would log her out. So the session cookie is sent only in three cases: its ID is new, a node has just
-   * confirmed that the ID is current, or the route has let the cookie expire.
+   * old ID again would log her out. So the session cookie is sent only in three cases: the session's ID is new, a node
+   * has just reported that no login has replaced the ID, or the route has let the cookie expire.
    */
   #cookiesToSet() {
     const cookies = this.#cookies;
@@ -277,8 +290,9 @@ class Exchange {
     } else if (cookies.hasVersion && !stored.exists && !stored.replaced) {
       lines.push(cookies.deleteVersion(this.#initialCookie));
     }
-    // The session has moved to a new ID, but this response does not send that ID. So delete the browser's cookie. If
-    // the browser kept sending the old ID, the nodes would refuse to start a session for it for ten seconds.
+    // If the session has moved to a new ID, but this response does not send that ID, delete the browser's cookie. For
+    // ten seconds after a rotation, the nodes refuse to start a session for a request that has the old ID. So a browser
+    // that kept the old cookie would be unable to save anything for that long.
     if (this.#visit.hasReached(Progress.ROTATED) && !setsId) lines.push(cookies.deleteId(this.#initialCookie));
     return lines;
   }

@@ -5,10 +5,12 @@ const { randomBytes } = require("node:crypto");
 const MAX_SPARES = 32;
 
 /**
- * Generates session IDs in express-session's format. In a partial outage, one server of the cluster's store is down,
- * and a new session cannot be saved if its ID belongs on that server. `genid` is synchronous, and cannot ask a node. So
- * during such an outage, this class reads random IDs in the background. If a node reports "no such session", that ID's
- * server is up, and the ID is kept as a spare for a new session.
+ * Generates session IDs in express-session's format.
+ *
+ * In a partial outage, one server of the cluster's store is down, and a new session cannot be saved if its ID belongs
+ * on that server. `genid` is synchronous, and cannot ask a node which IDs would work. So during such an outage, this
+ * class tries to read sessions with random IDs in the background. If a node reports "no such session", that ID's server
+ * is up, and the ID is kept as a spare for a new session.
  */
 class Ids {
   #client;

@@ -85,8 +85,9 @@ function reportProgress(logger, total) {
 }
 
 /**
- * Checks and copies the caller's list of sessions. If the caller's query has misnamed the column `expires`, the import
- * must fail, and not skip every session as expired.
+ * Checks and copies the list of `{ id, expires }` that the application has passed to `importFrom`. The list often comes
+ * from a database query. If that query has misnamed the column `expires`, the import must fail, and not skip every
+ * session as expired.
  */
 function checkEntries(sessions) {
   checkOption(Array.isArray(sessions), "the sessions to import must be an array of { id, expires }");

@@ -37,8 +37,8 @@ class MemoryStore extends expressSession.MemoryStore {
   async logoutEverywhere(user, req) {
     const ids = await this.#idsOf(user);
     for (const id of ids) this.destroy(id);
-    // Give the caller a new session. If it kept the old one, setting a flash message would save that session again,
-    // with its user.
+    // If the calling request's own session was among those, give the request a new one. If the request kept the old
+    // session, setting a flash message would save that session again, and so log its user back in.
     if (req?.session && ids.includes(req.sessionID)) this.generate(req);
   }
 

@@ -4,7 +4,7 @@ const { Session } = require("express-session");
 
 const OBSERVER = Symbol("observer");
 
-/** What a request has read of its snapshot. The session objects from before and after a `regenerate` share it. */
+/** Which attributes a request has read. After a `regenerate`, the old and the new `req.session` use the same Reads. */
 class Reads {
   names = new Set();
   listed = false; // the application has listed the names, as Object.keys and JSON.stringify do
@@ -36,10 +36,12 @@ class Observer {
   }
 
   /**
-   * Gives the session the values of a new snapshot, at the start of a locked block, and returns the new Reads.
+   * Gives the session the values of a new snapshot, at the start of a locked block. It returns a new Reads, so that
+   * reads from before the block no longer count.
    *
-   * A route may take `const { cart } = req.session` before the block, and add to that cart inside it. So if no other
-   * request has changed the cart, the same object stays in the session, and still counts as read.
+   * There is one exception. A route may take `const { cart } = req.session` before the block, and add to that cart
+   * inside it. So if no other request has changed the cart, the same object stays in the session, and still counts as
+   * read.
    */
   reset(attributes) {
     const { session } = this;
@@ -108,7 +110,8 @@ class Observer {
   defineProperty(session, name, descriptor) {
     if (isAttribute(name)) {
       if ("value" in descriptor) this.#recordWrite(name);
-      else this.#unshare(name); // Object.freeze gets here; copy the value now, because it cannot be replaced later
+      // Object.freeze gets here. Copy the snapshot's object now, because a frozen property cannot be replaced later.
+      else this.#unshare(name);
     }
     return Reflect.defineProperty(session, name, descriptor);
   }
@@ -127,7 +130,10 @@ class Observer {
     this.#recent.add(name);
   }
 
-  /** Replaces a value that is the snapshot's own object with a copy, before the application can change it. */
+  /**
+   * If the session's value for `name` is the very object that the snapshot has, replaces it with a copy. The
+   * application may change the value in place, and that must not change the snapshot.
+   */
   #unshare(name) {
     const value = this.#shared[name];
     if (typeof value === "object" && value === this.session[name]) this.session[name] = copyJson(value);

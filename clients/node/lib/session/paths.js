@@ -7,7 +7,7 @@ const { checkOption } = require("../client/errors.js");
 const LOCK_PATH = /^(?:(?<method>\S+) )?(?<prefix>\/.*)$/;
 // Finds entries that would match no request: a route pattern, a query, a list of paths, or a path with `//` or `..`.
 const NOT_A_PREFIX = /[*{<[(|\\]|\/:|[$\s]$|[?#]|[,; ]\/|\/\/|\/\.\.?(\/|$)/;
-const FIXED_LENGTH_PATTERN = /^[\w/:.~-]+$/; // without wildcards and optional parts
+const FIXED_LENGTH_PATTERN = /^[\w/:.~-]+$/; // a route pattern without wildcards and optional parts
 const MAX_ROUTE_LENGTH = 200;
 
 /**
@@ -55,11 +55,12 @@ function matches(entries, method, path) {
   return entries.some((entry) => covers(entry.method) && path.startsWith(entry.prefix));
 }
 
-/** Returns the fields of a snapshot that name a request in the list of conflicts. */
+/** Returns the request's framework, method and route, which a save sends so that the node can list its conflicts. */
 function describeRequest(req) {
   if (!req?.url) return {};
-  // The list of conflicts suggests a lock path for this method. If method-override has turned a POST into a DELETE,
-  // report the POST: a lock path for POST works wherever method-override is mounted, and one for DELETE may not.
+  // If the save conflicts, the node suggests a lock path with the method that is reported here. If method-override has
+  // turned a POST into a DELETE, report the POST. A lock path for DELETE would work only if method-override is mounted
+  // before store.middleware, whereas one for POST always works.
   const method = req.originalMethod === "POST" ? "POST" : req.method?.toUpperCase();
   const route = routeOf(req).slice(0, MAX_ROUTE_LENGTH);
   return { framework: "express", method, route: route.startsWith("/") ? route : undefined };

@@ -4,7 +4,7 @@ const { KlatchError } = require("../client/errors.js");
 
 const LOST_RACE = new Set(["conflict", "session-gone", "session-replaced", "session-logged-out", "session-locked"]);
 
-/** Returns the error to log for a save that was dropped after the response's headers. */
+/** Returns the error for `onError` if the node has dropped a save after the response's headers were sent. */
 function droppedError() {
   return new KlatchError(409, "conflict", "the changes were dropped, because another request has changed the session");
 }

@@ -3,8 +3,8 @@
 const { Socket } = require("node:net");
 
 // How long a request keeps its lock after its connection has closed. After a double click, the browser closes the first
-// request's connection, while that handler still runs. The second request waits 13 seconds for the lock. This time is
-// longer, so that the second request gives up before the first loses its lock.
+// request's connection, while that handler still runs. The second request waits 13 seconds for the lock. The time here
+// is longer than those 13 seconds, so that the second request fails instead of running beside the first.
 const CLOSED_GRACE_MS = 30_000;
 
 /**
@@ -41,7 +41,10 @@ function watchRequest(req, res, { isCaller, onEnd, onOverdue }) {
     else grace ??= setTimeout(onOverdue, CLOSED_GRACE_MS).unref();
   }
 
-  /** A route that reads from the socket has taken it over, for example with `handleUpgrade` of the package ws. */
+  /**
+   * Treats the request as ended if its route starts to read from the socket. Such a route has taken the socket over,
+   * for example with `handleUpgrade` of the package ws, and will never end its response.
+   */
   function onNewListener(event) {
     if (event === "data" && isCaller()) end();
   }
@@ -52,7 +55,7 @@ function watchRequest(req, res, { isCaller, onEnd, onOverdue }) {
     return destroy.apply(res, args);
   }
   res.destroy = endAndDestroy;
-  res.on("finish", () => res.writableEnded && end()); // HTTP/2 also emits it when the browser cancels
+  res.on("finish", () => res.writableEnded && end()); // HTTP/2 also emits "finish" when the browser cancels
   res.on("pipe", (stream) => {
     source = stream;
     if (closed) end();

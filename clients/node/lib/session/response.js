@@ -26,9 +26,9 @@ const EVENT_STREAM = /^text\/event-stream\s*(;|$)/i;
 const ATTACHMENT = /^attachment\s*(;|$)/i;
 
 // While the response waits for a save, its writes are queued, and `write` returns false once this many bytes are in the
-// queue. A route that gets false waits for "drain". This size is large enough to fill the real stream's buffer when the
-// queued writes are passed on, so that the real stream emits "drain" later. Emitting "drain" on the response would not
-// be enough, because middleware such as compression moves the listeners to its own stream.
+// queue. A route that gets false waits for "drain". Emitting that event on the response may not reach the route,
+// because middleware such as compression moves the listeners to its own stream. So this size is large enough that the
+// queued writes fill the buffer of the underlying stream, which later emits "drain" by itself.
 const HIGH_WATER_MARK = 64 * 1024;
 
 // After a failed save, the route's output is discarded, and the error handlers respond once the route has called `end`.
@@ -120,7 +120,10 @@ function holdResponse(res, prepare, onError) {
     return !failure && heldLength < HIGH_WATER_MARK;
   }
 
-  /** Gives up on a response that throws when it is sent. An unhandled rejection would end the process. */
+  /**
+   * Closes the connection if sending the queued output, or the error page, has thrown. Without this handler, the
+   * exception would be an unhandled rejection, which ends the process.
+   */
   function abort(error) {
     failure = error;
     res.destroy();
@@ -160,7 +163,8 @@ function holdResponse(res, prepare, onError) {
     const unseal = sealHeaders(res);
     for (const call of calls) intercept(...call);
     res.emit("drain");
-    // A stream that is piped through compression does not see that "drain", so resume it directly.
+    // If the route pipes a stream into the response, that stream may be paused until "drain". Behind the compression
+    // middleware, the stream does not get the event above, so resume it directly.
     source?.resume?.();
     return complete.finally(() => {
       clearTimeout(timer);
@@ -206,7 +210,7 @@ function ignoreSecondResponse(res, onError) {
     const method = res[name];
     res[name] = (...args) => (res.headersSent ? res : method.apply(res, args));
   }
-  res.on("error", onError); // for a write after the end
+  res.on("error", onError); // a second response's `write` or `end` emits "error", which would end the process
 }
 
 /** Reports whether a response is an event stream or a download. `headers` is the argument of `writeHead`, if any. */

@@ -4,18 +4,25 @@
 // kinds, and each kind changes independently of the others.
 
 /**
- * Who can still set the browser's cookies.
+ * Whether store.middleware can still set the browser's cookies.
+ *
+ * That matters to writes. The version cookie (`connect.sid.v`) has the version of the browser's last write, so that no
+ * node serves the next request an older session. If that cookie cannot be set, a write uses `?confirm` instead, and so
+ * waits until no node can serve the older session.
  *
  *     STOCK ──▶ OPEN ──▶ RESPONDED
  *       └───────────────────▲        a WebSocket's handshake
  */
 const ResponseState = Object.freeze({
-  // express-session sets the cookie, or there is no response. No version cookie tells the browser's next request about
-  // a write, so each write waits until the other nodes have confirmed it.
+  // store.middleware does not handle the response: the application uses plain `session({ store })`, or there is no
+  // response, as in a background job. In this state, no version cookie is set. The browser's next request could thus
+  // read an older session from another node, so each write waits until no node can serve that older session.
   STOCK: "stock",
-  // store.middleware will set the cookies, including the version cookie, so writes need no confirmation.
+  // store.middleware handles the response, and has not sent the headers yet. In this state, writes need not wait for
+  // other nodes, because the version cookie will make any node return them to the browser's next request.
   OPEN: "open",
-  // It is too late for cookies. The browser cannot get a new session ID, and writes wait for confirmation again.
+  // The headers have been sent, or the request is a WebSocket's handshake. In this state, the browser can get neither a
+  // new session ID nor a new version cookie, so each write waits until no node can serve the older session.
   RESPONDED: "responded",
 });
 
@@ -26,7 +33,8 @@ const ResponseState = Object.freeze({
  */
 const Progress = Object.freeze({
   NONE: 0,
-  // A save has begun, though it may have failed, or found nothing to write. The option `resave` causes no second save.
+  // The request has begun at least one save, which may have failed, or found nothing to write. express-session's option
+  // `resave` asks for one save even of an unchanged session. From this state on, that save counts as made.
   ATTEMPTED: 1,
   // A node has accepted a write, so the browser's version cookie is out of date.
   WRITTEN: 2,
@@ -35,22 +43,23 @@ const Progress = Object.freeze({
 });
 
 /**
- * Who the visitor is. This state decides whether a reload carries the Klatch-Proof of the request's earlier read. The
- * proof shows the node that the reload and the earlier read belong to one request. The state only moves forward.
+ * What the request knows about its visitor. This state decides whether a reload carries the Klatch-Proof of the
+ * request's earlier call, which shows the node that both calls belong to one request. The state only moves forward.
  *
  *     GUEST ──▶ NEW ──▶ USER
  *       └────────────────▲
  */
 const Visitor = Object.freeze({
-  // The request has read no user, so a reload needs no Klatch-Proof.
+  // The request has read no user, and has created no session. In this state, a reload is sent as if by a new request,
+  // without the Klatch-Proof of the earlier read.
   GUEST: 0,
-  // The request is creating the visitor's session. Until the response has sent the cookie, a reload needs the
-  // Klatch-Proof of the creation. The node would take a read without it for the visitor's return, and keep a crawler's
-  // session for its full lifetime.
+  // The request is creating the visitor's first session. If space is scarce, the node keeps that session only briefly,
+  // unless the visitor returns, which a crawler never does. A reload by this request must not look like a return. So
+  // until the cookie has been sent, a reload carries the creation's Klatch-Proof, which identifies this request.
   NEW: 1,
-  // The request has read a user, and may still have him in `req.user`. Every reload needs the Klatch-Proof of the
-  // earlier read. Suppose that another request logs the user out, and this one then reloads and logs him in again.
-  // Without the proof, the node would not know that this request had read the user, and would let it undo the logout.
+  // The request has read a user, say Ann, and may still have her in `req.user`. Suppose that another request logs Ann
+  // out, and this one then reloads and logs her in again. The node refuses that login only if the Klatch-Proof shows
+  // that this request read Ann before the logout. So in this state, every reload carries the earlier read's proof.
   USER: 2,
 });
 
@@ -97,7 +106,10 @@ class Identity {
     if (this.#state === "CURRENT") this.#become("USER_REMOVED");
   }
 
-  /** After a `regenerate`, `req.session` is already a new session, so a revocation leaves nothing to move. */
+  /**
+   * Records that the request has revoked its own session, so that values set from now on move to a new session. After a
+   * `regenerate`, `req.session` already is a new session, so the state stays REGENERATED.
+   */
   onRevoked(attributes) {
     if (this.#state !== "REGENERATED") this.#become("REVOKED", attributes);
   }

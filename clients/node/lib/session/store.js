@@ -36,11 +36,13 @@ class WebRequest {
   res; // undefined for a handshake that has no real response
   visit;
   upgraded = false; // the request has become a WebSocket, so its response never ends
-  // The result of holdResponse, once the store has wrapped the response. Calling it gives a function that reports an
-  // exception from one of the application's callbacks.
+  // Returns a function that passes an exception from one of the application's callbacks to Express's error handlers. It
+  // is set once the store has wrapped the response's methods; see holdResponse.
   newReporter;
   turns; // makes the request's locked blocks run one at a time; set at its first call of withLock
-  earlySave; // the promise of the save that #saveEarly has made before the response; `touch` returns its result
+  // The promise of the save that #saveEarly has made before the response. When express-session later calls the store's
+  // `touch`, that method returns this promise, and calls no node.
+  earlySave;
   savingEarly = false; // a save by #saveEarly is in flight
 
   constructor(req, res, visit, turns) {
@@ -98,8 +100,9 @@ class KlatchStore extends expressSession.Store {
   #origins = new HiddenProperty(); // the Origin of each session object
   #requests = new HiddenProperty(); // the WebRequest of each `req`
   #caller; // the WebRequest whose `req.sessionStore` is being called; set only until that call returns
-  // The WebRequest of the running code, for calls that do not come through `req.sessionStore`. It is used only if
-  // #caller is unset, because a callback from a connection pool can run in another request's context, or in none.
+  // The WebRequest of the running code, for calls that are made on the store itself, and not on `req.sessionStore`. It
+  // can be wrong, because a callback from a connection pool can run in another request's context, or in none. So
+  // #caller takes precedence.
   #context = new AsyncLocalStorage();
 
   constructor({
@@ -143,8 +146,9 @@ class KlatchStore extends expressSession.Store {
       // A real response has `destroyed` in HTTP/1, and `stream` in HTTP/2. The fake one of a handshake has neither.
       const isRealResponse = "destroyed" in res || "stream" in res;
       const request = new WebRequest(req, isRealResponse ? res : undefined, visit);
-      // A WebSocket takes no lock. So do not recognize one by its Upgrade header, which any visitor could send to avoid
-      // the lock. Node.js sets req.upgrade only if it has really handed the connection to a WebSocket server.
+      // A request that becomes a WebSocket is exempt from `lockPaths`. Any visitor could send an Upgrade header to get
+      // that exemption, so check req.upgrade instead. Node.js sets it only if it has really handed the connection to a
+      // WebSocket server.
       request.upgraded = Boolean(req.upgrade) && req.method === "GET";
       if (isRealResponse) return this.#serve(config, request, cookies, next);
       this.#serveHandshake(stock, request, res, next);
@@ -190,7 +194,7 @@ class KlatchStore extends expressSession.Store {
         if (!session) {
           this.generate(req);
         } else if (session.req === req) {
-          // Exchange.load has made this Session for the request.
+          // Exchange.load has already built a Session object for this request, so createSession is not needed.
           req.session = session;
           this.#origins.set(session, new Origin(session.id, visit, visit.stored));
         } else {
@@ -212,7 +216,10 @@ class KlatchStore extends expressSession.Store {
     return this.#generate;
   }
 
-  /** express-session assigns the function that gives a request a new session. */
+  /**
+   * express-session assigns `store.generate`, the function that gives a request a new session. This setter wraps that
+   * function, so that the store learns which request each new session belongs to.
+   */
   set generate(generate) {
     this.#generate = (req) => {
       const { visit } = this.#attach(req);
@@ -348,14 +355,17 @@ class KlatchStore extends expressSession.Store {
   async #get(id, request = {}) {
     const { req, res, visit = this.#directVisit(id) } = request;
     const peek = () => visit.peek(id, unlessEnded(res));
-    // `turns` exists once the request has called withLock.
+    // `request.turns`, the queue of the request's locked blocks, is set by the request's first call of withLock.
+    // Without that queue, no block can be running, so read at once.
     let stored = request.turns ? undefined : await peek();
     // A socket's next message may reload the session while an earlier message is in a locked block. That reload would
     // discard the block's changes, so it waits until the block has ended. If the request's first block began during the
     // read above, the session is read again here.
     if (request.turns) stored = await this.#turnsOf(request).take(peek);
-    // An explicit save has lost a race, but has reported success, and is to be repeated before the response. A reload
-    // would discard its changes, and the response would report success without them. So fail the reload.
+    // `visit.deferred` is set if the route's `req.session.save` has lost a race, but was told that it succeeded. The
+    // store repeats that save before the response, from the values in `req.session`. A reload would replace those
+    // values, so the repeated save would write nothing and succeed, and the visitor would never learn that his changes
+    // are lost. So the reload fails, with the error of the lost save.
     if (visit.deferred && id === req.sessionID && !res.writableEnded) throw visit.deferred;
     if (!stored.exists) return null;
     const data = stored.toSession();
@@ -366,10 +376,13 @@ class KlatchStore extends expressSession.Store {
 
   async #save({ id, visit, stored }, session) {
     const { req, res, upgraded, newReporter, savingEarly } = this.#requests.get(session.req) ?? {};
-    // Without store.middleware, express-session makes its own save after the headers have been sent. If that save
-    // reported a lost race, Express would reset the connection. So the error goes to onError instead.
+    // `responding` is true for the automatic save that plain `session({ store })` makes inside `res.end`, after the
+    // headers have been sent. express-session passes an error of that save to Express, which can no longer send an
+    // error page, and so resets the connection. If that save loses a race, the code below therefore reports success to
+    // express-session, and passes the error to onError.
     const responding = visit.status && !visit.reads && !savingEarly && res?.writableEnded === false;
-    // After a refused save, express-session saves again when the error page ends. That would only fail again.
+    // If the node has refused a save, plain express-session saves the same changes again at the end of the error page.
+    // Skip that second save, because the node would refuse it too.
     const wasRefused = !visit.reads && (visit.failure?.status === 409 || isLostRace(visit.failure));
     if (wasRefused && this.#caller?.res?.statusCode >= 400 && visit.hasFailed(session)) return;
     // A save is detached if no response waits for it, as on a WebSocket. express-ws never ends its responses, but marks
@@ -377,9 +390,10 @@ class KlatchStore extends expressSession.Store {
     const detached = !res || res.writableEnded || upgraded || Boolean(req.ws);
     const isCurrent = !detached && session === req.session;
     if (isCurrent && visit.continueAsGuest(req, !res.headersSent)) return visit.save(req.sessionID, req.session);
-    // If a deferrable save loses a race, it reports success, and the store repeats it just before the response. So the
-    // store must have wrapped the response, and the response must still be to come. A route that accepts a WebSocket
-    // itself never sends its response.
+    // A save is deferrable if the store can repeat it just before the response. If such a save loses a race, it reports
+    // success, and the repetition decides the response. That works only if the store has wrapped the response
+    // (`newReporter` is set), and the response is still to come (there is no `status` yet). A route that accepts a
+    // WebSocket itself never sends its response.
     const deferrable = isCurrent && !visit.status && Boolean(newReporter) && !asksForWebSocket(req);
     try {
       await visit.save(id, session, stored, { detached, deferrable });
@@ -402,8 +416,9 @@ class KlatchStore extends expressSession.Store {
     }
     const reporter = this.#newReporter(this.#callbackOwner());
     const callBack = (error, ...values) => {
-      // Outside a request, an exception in a callback ends the process, as with any store. But a visitor can provoke a
-      // lost race, so a callback that throws that error is only logged.
+      // Without a request, there is no `reporter`, so an exception in the callback ends the process, as with any store.
+      // But a visitor can make a save lose a race, and must not be able to end the process that way. So if the callback
+      // is given the error of a lost race, whatever it throws is only logged.
       const report = reporter ?? (isLostRace(error) && this.#logException);
       process.nextTick(report ? guard(callback, report) : callback, error, ...values);
     };
@@ -433,8 +448,10 @@ class KlatchStore extends expressSession.Store {
 
   /**
    * If `id` names the calling request's own session, ends the session through that request's Visit, and returns the
-   * promise. The call then carries the request's Klatch-Proof. From that, the node knows which request has logged out,
-   * and lets that request log in again. For any other `id`, this method does nothing, and returns undefined.
+   * promise. For any other `id`, this method does nothing, and returns undefined.
+   *
+   * The Visit's call carries the Klatch-Proof header, which tells the node which request is logging out. The node lets
+   * only that request log the user in again, and refuses the logins of the other requests that have read the session.
    */
   #destroyOwn(id) {
     const { req, visit } = this.#currentRequest() ?? {};
@@ -482,7 +499,7 @@ class KlatchStore extends expressSession.Store {
       if (mustSave(!started && status < 400)) await this.#saveEarly(request, status, last);
       if (visit.regenerated && !visit.failure) await visit.destroy(req.sessionID);
       const isRefused = isLostRace(visit.failure) && !isDropped(visit.failure);
-      // A save has lost a race, but the route has ignored the error, and is about to report success.
+      // If a save was refused, but the route has ignored the error and is about to report success, fail the request.
       if (isRefused && !started && status < 400) throw visit.failure;
     };
     function prepare({ status, last }) {
@@ -519,8 +536,8 @@ class KlatchStore extends expressSession.Store {
     const result = new Promise((resolve, reject) => req.session.save((error) => (error ? reject(error) : resolve())));
     try {
       await result;
-      // Let `touch` skip its call only if the response ends now. A stream may run for long, so the `touch` at its end
-      // must really reset the idle timeout.
+      // With `earlySave` set, express-session's `touch` at the end of the response calls no node. So set it only if the
+      // response ends now. A stream may run for long, so its `touch` must really reset the idle timeout.
       if (last) request.earlySave = result;
     } catch (error) {
       if (!isLostRace(error)) request.earlySave = result;
@@ -532,7 +549,8 @@ class KlatchStore extends expressSession.Store {
   }
 
   /**
-   * Returns the WebRequest for `req`, which it creates on first use. It also replaces `req.sessionStore`; see #viewFor.
+   * Returns the WebRequest for `req`, and creates it on first use. It also replaces `req.sessionStore` with a Proxy
+   * that tells the store which request is calling.
    */
   #attach(req) {
     let request = this.#requests.get(req);
@@ -574,7 +592,10 @@ class KlatchStore extends expressSession.Store {
     }
   }
 
-  /** Records where a new `req.session` came from. Under store.middleware, it also starts to observe its reads. */
+  /**
+   * Attaches its Origin to a new `req.session`, so that a later save finds the right Visit. Under store.middleware, it
+   * also wraps the session in the Proxy that records the application's reads and writes.
+   */
   #track(req, origin) {
     const { reads } = origin.visit;
     if (reads) req.session = observe(req.session, reads);

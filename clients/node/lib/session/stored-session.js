@@ -41,22 +41,24 @@ class StoredSession {
   id;
   publicId;
   version;
-  proof; // the last Klatch-Proof, which shows a node what this request has read, and when
+  proof; // the last Klatch-Proof received; it shows a node which session and user this request has read, and when
   user = "";
   idle; // the timeout in seconds
   expires; // the cookie's expiry time as it was loaded or last saved, to notice if the application changes it
   attributes = {}; // the session's values as this request last read or sent them, even if the node dropped that save
   unsaved = new Set(); // the names of the attributes that the request has written, but not yet saved successfully
-  conflicted = false; // the last save was dropped or refused
+  conflicted = false; // whether the last save was dropped or refused because of another request's changes
   lockError; // set once the lock is lost; all later saves from this snapshot fail with it
-  replaced = false; // a concurrent login has given the browser a newer cookie
+  replaced = false; // whether a concurrent login has replaced this ID, so that the browser has a newer cookie
   // "missing" at first, "stored" once a read or write has succeeded, and "ended" once this request has ended the
   // session.
   #state = "missing";
   #client;
   #lastAccess;
   #snapshot;
-  #lock = {}; // the lock's `token`, its timers `renewal` and `limit`, and an `error` once it is lost
+  // The session's lock, if this request has taken it: its `token`, the timer that extends it (`renewal`), the timer
+  // that gives it up after five minutes (`limit`), and an `error` once it has been given up.
+  #lock = {};
   // Whether the last write has timed out waiting for another request's lock. If so, the next write fails at once if the
   // session is still locked, so that the visitor does not wait twice.
   #lockedOut = false;
@@ -106,7 +108,10 @@ class StoredSession {
     return session;
   }
 
-  /** Returns the JSON of the session's cookie. `issuedAt` is when the browser was sent the cookie, if that is known. */
+  /**
+   * Returns the JSON for `req.session.cookie`, and records its expiry date in `this.expires`. `issuedAt` is when the
+   * browser was sent the cookie, if that is known.
+   */
   toCookie(issuedAt) {
     const cookie = { originalMaxAge: null, expires: null, ...this.attributes.cookie };
     if (Number.isFinite(cookie.originalMaxAge)) {
@@ -124,7 +129,8 @@ class StoredSession {
   async read() {
     const response = await this.#find("GET", "/v1/session");
     if (response) this.#load(response.proof, response.body);
-    // A concurrent `regenerate` has replaced this ID and cleared the session, so the old ID has no state left to read.
+    // Every stored session has the attribute `cookie`. If a replaced ID lacks it, another request's `regenerate` has
+    // cleared the session, so treat the session as missing.
     if (this.replaced && !this.attributes.cookie) this.#state = "missing";
   }
 
@@ -142,14 +148,14 @@ class StoredSession {
   async lock(onError) {
     const ttl = `${LOCK_TTL_MS}ms`;
     const response = await this.#find("POST", "/v1/session/lock", { body: { ttl } });
-    // The session has ended, or a login has replaced its ID. Do not fall back on a read without the lock. A replaced ID
-    // can still read its old state for ten seconds. So a visitor could log in, call a locked path with his old cookie,
-    // and spend the same credit any number of times.
+    // Without a response, the session has ended, or a login has replaced its ID. The request then has no session. Do
+    // not fall back on a read without the lock, because a replaced ID can still read its old values for ten seconds. A
+    // visitor could log in, call a locked path with his old cookie, and spend the same credit any number of times.
     if (!response) return;
     this.#load(response.proof, response.body.session);
     this.#lock.token = response.body.token;
     this.#lock.renewal = setInterval(() => {
-      // A failed renewal is ignored. If the lock is lost as a result, the request's save fails.
+      // Extend the lock's TTL, and ignore a failure. If the lock expires as a result, the request's save fails.
       this.#call("PUT", "/v1/session/lock", { body: { ttl } }).catch(() => {});
     }, LOCK_RENEWAL_MS).unref();
     this.#lock.limit = setTimeout(() => this.loseLock(HELD_TOO_LONG, onError), MAX_LOCK_MS).unref();
@@ -252,7 +258,10 @@ class StoredSession {
     );
   }
 
-  /** Makes the next save count as the first of a new request. A WebSocket does that for each of its saves. */
+  /**
+   * Makes the node validate the next save as the first of a new request. A request's later saves are merged only if
+   * nothing at all has changed since its first, which would be too strict for a long-lived WebSocket.
+   */
   forgetSaves() {
     if (this.#snapshot) this.#snapshot.saved = undefined;
     this.#lockedOut = false;
@@ -340,7 +349,10 @@ class StoredSession {
     return response.body;
   }
 
-  /** Updates the snapshot after a write. The response to a creation has no `snapshot`, so its version is used. */
+  /**
+   * Updates the snapshot from the node's response to a write. The response to a creation has no field `snapshot`, so
+   * the new session's version serves as both `version` and `saved`.
+   */
   #advance({ outcome, version, snapshot = { version, saved: version } }) {
     this.conflicted = outcome === "dropped";
     const attributes = this.conflicted ? this.#snapshot.attributes : this.attributes;
@@ -387,8 +399,8 @@ class StoredSession {
 }
 
 /**
- * Returns the snapshot for a write that depends on nothing that was read. It only has the request's method, route and
- * status, from which the node decides whether a request that loses a race is still served.
+ * Returns the field `snapshot` for a write that depends on nothing that the request has read. It has only the request's
+ * method, route and status. If the write loses a race, the node decides from those whether the page is still served.
  */
 function emptySnapshot({ request, status }) {
   return { version: "0", attributes: {}, ...request, status };

@@ -8,9 +8,9 @@ const TIMED_OUT =
   "a callback between the two has lost its asynchronous context, and needs AsyncResource.bind";
 
 /**
- * A queue that runs the locked blocks of one request one at a time. The session's lock cannot do that, because they all
- * share it. Each block has a queue of its own for the blocks nested in it. Nested blocks therefore wait for each other,
- * but not for the outer block.
+ * A queue that runs the locked blocks of one request one at a time. The session's lock cannot keep them apart, because
+ * it belongs to the whole request. Each block has a queue of its own for the blocks nested in it. Nested blocks
+ * therefore wait for each other, but not for the outer block.
  */
 class Turns {
   #parent;
@@ -23,8 +23,8 @@ class Turns {
 
   /** Calls `task` after the earlier tasks have ended, and passes it the queue for nested tasks. */
   async take(task) {
-    // A block has started a timer and ended, and the timer now calls withLock. That call is no longer nested in the
-    // block, so it waits in the outer queue.
+    // This queue is closed once the block that owns it has ended. A timer that the block has started may still call
+    // withLock. That call is no longer nested in the block, so it waits in the outer queue.
     if (this.#closed) return this.#parent.take(task);
     const previous = this.#last;
     let finish;

@@ -30,12 +30,14 @@ class Visit {
 
   // The session.
   stored; // the StoredSession, as the request last read or wrote it
-  reads; // which of the session's attributes the application has read; undefined without store.middleware
+  // Which of the session's attributes the application has read. Only store.middleware observes reads, so this field is
+  // undefined under plain `session({ store })`.
+  reads;
   // Maps a session ID to "issued" if this request has saved a new session under it, or to "replaced" if this request
   // has moved on to another ID with `regenerate`.
   #ids = new Map();
 
-  // The states. states.js has their meanings and transitions.
+  // Four independent states of the request. states.js explains their values and transitions.
   response = ResponseState.STOCK;
   #progress = Progress.NONE;
   #visitor = Visitor.GUEST;
@@ -44,19 +46,23 @@ class Visit {
   // The operations.
   pending = null; // a promise that resolves when all queued operations have ended; null if there are none
   failure; // the error of the last operation, if it has failed
-  deferred; // the error of an explicit save that has lost a race, but has reported success; see `save`
+  // Set if the application's `req.session.save` has lost a race, but was told that it succeeded. It is that save's
+  // error. Such a "deferred" save is repeated before the response; see `save`.
+  deferred;
 
-  // `status` and `onDryRun` are arguments of the next save. They are fields, because a save comes through
-  // express-session's `save` or `set`, which cannot pass them on.
-  status; // the response's status, if the response causes the save
+  // The next two fields are arguments of the next save. They are fields, because a save comes through express-session's
+  // `save` or `set`, which cannot pass them on.
+  status; // the response's HTTP status, for the automatic save before that response; 200 on entering a locked block
   onDryRun; // if set, the node only validates the save, and this function gets the result
 
-  // The parts of the request that need the session's lock: the Exchange of a locked path, and each running Block. Once
-  // the last of these holders has been removed, the next write releases the lock. The Map is undefined until the first
-  // holder is added. Until then, a save does not release the lock, because this Visit may only be sharing the lock of
-  // the calling request, as in `store.set(id, data)`.
+  // Several parts of one request can need the session's lock at once: its Exchange if the path is in `lockPaths`, and a
+  // Block for each running `withLock`. They share one lock, and this class calls each of them a holder. Once the last
+  // holder has been removed, the next write also releases the lock.
+  //
+  // The Map is undefined until the first holder is added, and no save releases the lock while it is undefined. The
+  // reason is that the Visit of a `store.set(id, data)` only borrows the lock of the calling request.
   #holders; // maps each holder to undefined, or to the holder's `onError` once `expire` has been called for it
-  #locking; // a promise that resolves when `readLocked` has its response
+  #locking; // set while `readLocked` waits for a node; a promise that resolves when that call has ended
 
   constructor(config, stored) {
     this.#config = config;
@@ -77,15 +83,15 @@ class Visit {
     return !this.pending && !this.failure && !this.deferred;
   }
 
-  /** Reports whether the request's saving has reached or passed the given state of Progress, such as WRITTEN. */
+  /** Reports whether the request's saves have got at least as far as `progress`, such as Progress.WRITTEN. */
   hasReached(progress) {
     return this.#progress >= progress;
   }
 
   /**
-   * Reads the session with the given ID, after the queued operations. `res` is the caller's response, or undefined if
-   * the response has ended or the caller is a socket. If `res` is undefined, the read carries no Klatch-Proof, so the
-   * node takes it for the read of a new request.
+   * Waits for the queued operations, and then reads the session `id` into a new StoredSession, as for a reload. `res`
+   * is the caller's response, or undefined if the response has ended or the caller is a socket. If `res` is undefined,
+   * the read omits the Klatch-Proof of the earlier read, so the node treats it as part of a new request.
    */
   async peek(id, res) {
     await this.pending;
@@ -95,11 +101,12 @@ class Visit {
   }
 
   /**
-   * Returns the session's latest state, and first takes its lock if the request does not have it. `res` is the caller's
-   * response, or undefined if the response has ended or the caller is a socket.
+   * Reads the latest version of the session, and returns it as a new StoredSession. If the request does not hold the
+   * session's lock yet, the same call takes the lock. `res` is the caller's response, or undefined if the response has
+   * ended or the caller is a socket.
    *
-   * Operations that begin during this call wait for it. A save that was sent meanwhile would lack the lock's token, so
-   * the node would make that save wait for its own request's lock.
+   * Operations that begin during this call, such as a save, wait until the call has ended. A save that was sent earlier
+   * would lack the lock's token, so the node would make that save wait for its own request's lock.
    */
   async readLocked(res, onError) {
     while (this.pending) await this.pending;
@@ -117,23 +124,28 @@ class Visit {
     throw new KlatchError(409, "session-gone", "the session has ended");
   }
 
-  /** Keeps the lock from being released while `holder` needs it. */
+  /**
+   * Records that one part of this request needs the session's lock, so that no other part releases it. `holder` is that
+   * part: the Exchange of a locked path, or the Block of a `withLock` call.
+   */
   addHolder(holder) {
     this.#holders ??= new Map();
     this.#holders.set(holder, undefined);
   }
 
   /**
-   * Removes a holder of the lock, without calling a node. If no holder is left, the next write also releases the lock,
-   * so that no separate call is needed.
+   * Records that one part of this request no longer needs the session's lock. `holder` is that part: the Exchange of a
+   * locked path, or the Block of a `withLock` call. This method calls no node. If no other part needs the lock, the
+   * request's next write also releases it, which saves a separate call.
    */
   removeHolder(holder) {
     this.#holders?.delete(holder);
   }
 
   /**
-   * Removes a holder once the queued operations have ended, and releases the lock if that holder was the last one. It
-   * may return a promise, which is never rejected.
+   * Waits for the queued operations, and then records that `holder`, a locked path's Exchange or a `withLock` Block, no
+   * longer needs the session's lock. If no other part of the request needs the lock, this method releases it. The
+   * result is undefined, or a promise that is never rejected.
    */
   unlock(holder) {
     if (!this.#holders) return;
@@ -143,9 +155,9 @@ class Visit {
   }
 
   /**
-   * Takes the lock away from a request on a locked path. It is called 30 seconds after the request's browser has
-   * disconnected. If a save or a locked block is still running, the request keeps the lock until that save or block has
-   * ended.
+   * Takes the lock away from a request on a locked path, 30 seconds after the browser has disconnected. `holder` is the
+   * request's Exchange, and `onError` gets the error that reports the loss. If a save or a locked block is still
+   * running, the request keeps the lock until that save or block has ended.
    */
   async expire(holder, onError) {
     while (this.pending) await this.pending;
@@ -168,13 +180,13 @@ class Visit {
    * Saves the values that `session` has at the time of this call. `stored` is the StoredSession from which `session`
    * was loaded, or undefined for a new session.
    *
-   * A save is `detached` if no response is waiting for it, as on a WebSocket or after the response has ended. Each such
-   * save counts as a request of its own.
+   * A save is `detached` if no response is waiting for it, as on a WebSocket or after the response has ended. The node
+   * validates each detached save as if it were the first save of a new request.
    *
    * On Redis, `req.session.save` fails only in an outage, so applications throw its error or ignore it. If a
-   * `deferrable` save loses a race outside a lock, it therefore reports success, and keeps the error in `deferred`.
-   * This is called a deferred save. It is repeated before the response, with the response's status. From that status,
-   * the node decides whether the request fails.
+   * `deferrable` save loses a race outside a lock, this method therefore reports success, and keeps the error in
+   * `deferred`. This is called a deferred save. The store repeats it before the response, with the response's status.
+   * From that status, the node decides whether the request fails, or is served without its changes.
    */
   async save(id, session, stored, { logoutOthers, detached, deferrable } = {}) {
     const state = this.#capture(session, stored ?? this.stored, detached);
@@ -224,7 +236,10 @@ class Visit {
     return this.#enqueue(() => this.#touch(this.stored, { ...lifetime, report }));
   }
 
-  /** Ends the request's session. After a `regenerate`, `id` is the new ID, and the node still has the old one. */
+  /**
+   * Ends the request's session. After a `regenerate` that has not been saved, `id` is the new ID, which the node does
+   * not know yet. In that case, this method deletes the session under its old ID.
+   */
   destroy(id) {
     return this.#enqueue(async () => {
       if (id === this.stored.id || this.regenerated) await this.#delete(this.stored);
@@ -240,7 +255,8 @@ class Visit {
    */
   regenerate({ session, sessionID }, generate, willSave) {
     return this.#enqueue(async () => {
-      // The session that is being replaced was never saved under its ID, so there is nothing to end.
+      // `req.session` has an ID under which this request has neither loaded nor saved a session, so there is nothing to
+      // end.
       if (this.stored.exists && this.stored.id !== sessionID && !this.regenerated) return generate();
       try {
         if (this.stored.exists && (!willSave || this.#identity.userRemoved)) await this.#delete(this.stored);
@@ -302,15 +318,21 @@ class Visit {
     this.#progress = Math.max(this.#progress, progress);
   }
 
-  /** Whether a write must wait until the other nodes have confirmed it. */
+  /**
+   * Whether a write must wait until no node can serve the session's earlier state (`?confirm`). That is needed unless
+   * the response can still set the version cookie, which makes any node return the write to this browser.
+   */
   get #confirm() {
     return this.response !== ResponseState.OPEN;
   }
 
   /**
-   * Returns a StoredSession for another read by this request, with the request's Klatch-Proof if the read needs it; see
-   * Visitor in states.js. `res` is the caller's response, or undefined if the response has ended or the caller is a
-   * socket.
+   * Returns an empty StoredSession into which this request can read the session again. `res` is the caller's response,
+   * or undefined if the response has ended or the caller is a socket.
+   *
+   * The Klatch-Proof of the request's earlier call tells the node that both calls belong to one request. The new
+   * StoredSession gets that proof only if the request has read a user, or has just created the session. Visitor in
+   * states.js has the reasons.
    */
   #fork(id, res) {
     const stored = this.stored.fork(id);
@@ -336,7 +358,10 @@ class Visit {
     return { attributes, report, user: userOf(attributes), cookie: session.cookie, ...lifetimeOf(session, ttl) };
   }
 
-  /** Runs an operation after the earlier ones, since applications do not always wait for the callbacks. */
+  /**
+   * Runs an operation once the earlier ones have ended. An application may call `save` and then `destroy`, for example,
+   * without waiting for the first callback.
+   */
   #enqueue(operation) {
     const earlier = this.pending ?? this.#locking;
     const result = earlier ? earlier.then(operation) : operation();
@@ -352,7 +377,7 @@ class Visit {
   /** Saves a session under the ID that it already has. With `clear`, its attributes replace all the stored ones. */
   async #update(stored, state, clear = this.regenerated) {
     const { attributes, report, user, idle, expires } = state;
-    // The application has not moved the cookie's expiry date, so the save leaves the idle timeout running.
+    // If the cookie's expiry date is unchanged, the save is `passive`: it does not reset the idle timeout.
     const passive = expires === stored.expires;
     if (idle <= 0 && !passive) return this.#delete(stored);
     const previousUser = this.#config.userOf(stored.attributes);
@@ -369,10 +394,10 @@ class Visit {
     // his `otpOk` to the next user, so a save that removes or replaces the user replaces the whole session. A guest's
     // login merges like any other save.
     const change = clear || endsLogin ? { clear: true, attributes } : toWrites(names, attributes);
-    // This save replaces the whole session. Report that the request has read every value, so that the node counts a
-    // conflict if the save overwrites another request's changes.
+    // A save that ends a login replaces the whole session. So report that the request has read every value. The node
+    // then counts a conflict if the save overwrites any change of another request.
     if (endsLogin && stored.user) report.listed = "values";
-    // The request has ended its session, and has only deleted attributes since. They are gone already.
+    // If the request has ended its session, and has only deleted attributes since, there is nothing to save.
     if (stored.ended && !change.clear && isEmpty(change.attributes)) return;
     if (state.onDryRun && !change.clear && !binds && !stored.unsaved.has("cookie")) {
       const { version, keep } = await stored.dryRun(change, report);
@@ -394,8 +419,8 @@ class Visit {
   }
 
   /**
-   * Saves a session under a new ID. After a `regenerate` or a login, the call to the node is a rotation of the old ID.
-   * In all other cases, it creates a session.
+   * Saves a session under a new ID. After a `regenerate` or a login, the call to the node is normally a rotation, which
+   * also ends the old ID. If there is no old ID to rotate, the call creates a session.
    */
   async #saveUnderNewId(id, state, logoutOthers) {
     const { attributes, user, idle } = state;
@@ -409,14 +434,16 @@ class Visit {
     if (rotates) {
       try {
         const fields = this.#rotation(state, logoutOthers);
-        // A login with `keepSessionInfo` has copied the old session, and so has read all of it. Report that to the
-        // node. If the node did not know, it would merge what other requests have saved meanwhile into the logged-in
-        // session.
+        // The rotation lacks `clear` only if it is a login that has copied the old session, as Passport does with
+        // `keepSessionInfo`. Report that such a login has read all values. The node merges another request's changes
+        // into the logged-in session only if the login has not read the changed attributes. So this report prevents
+        // such a merge, and the new session gets the values as the login has copied them.
         const report = fields.clear ? state.report : { ...state.report, listed: "values" };
         await stored.rotate(id, attributes, fields, report, { confirm: this.#confirm });
         this.#reach(Progress.ROTATED);
       } catch (error) {
-        // After a double click on "log out", the other request has ended the session. There is nothing left to save.
+        // Suppose that "log out" is clicked twice, and the first request has already ended the session. The node
+        // refuses the second request's rotation. If the new session would be empty, nothing is lost.
         if (error.code === "session-logged-out" && !isModified({}, attributes)) return;
         // Some applications log out with `regenerate`. So the old session must end even if the new one cannot be saved.
         if (!user && error.status !== 409) await this.#delete(stored);
@@ -435,9 +462,12 @@ class Visit {
   }
 
   /**
-   * Returns the fields of a rotation. A login may have copied the old session, as Passport does with `keepSessionInfo`.
-   * Its rotation deletes only the attributes that the copy lacks, so the visitor's other requests in flight can still
-   * save. Any other rotation clears the session, so that the saves of those requests are refused.
+   * Returns the fields for the body of `POST /v1/session/rotate`. They include either `clear` or `delete`, which
+   * matters to the visitor's other requests that are still in flight with the old ID. The node refuses all their saves
+   * if the rotation has cleared the session. If it has not, the node validates each save, and may accept it.
+   *
+   * A login that has copied the old session's values, as Passport does with `keepSessionInfo`, uses `delete`, with the
+   * old attributes that the new session lacks. Every other rotation uses `clear`.
    */
   #rotation({ attributes, user, idle, cookie }, logoutOthers) {
     if (!user) return { idle, clear: true, login: true };
@@ -455,8 +485,8 @@ class Visit {
   async #create(id, state, oldId) {
     let stored = new StoredSession(this.#config.client, oldId);
     stored.proof = this.stored.proof;
-    // If space is scarce, the node shortens the lifetime of a session that is marked as a first visit. A `regenerate`
-    // may be a login, so its session is not marked.
+    // A first visit may be a crawler's, so the node shortens its session's idle timeout while space is scarce. A
+    // `regenerate` may be a login, so the session that it creates is not marked as a first visit.
     const firstVisit = state.firstVisit && !this.regenerated;
     const options = { confirm: this.#confirm, firstVisit, report: state.report };
     try {
@@ -477,8 +507,9 @@ class Visit {
     if (idle <= 0) return this.#delete(stored);
     try {
       if (stored.conflicted) {
-        // The request's last save has lost a race, so a new timeout may have been computed from outdated values. Only
-        // reset the old timeout. The new one goes with the next save, which the node validates.
+        // The request's last save has lost a race, so the application may have chosen the new timeout from values that
+        // another request has since changed. So only restart the stored timeout. The new timeout is sent with the
+        // request's next save, if any, which the node checks for conflicts.
         await stored.touch();
         return;
       }

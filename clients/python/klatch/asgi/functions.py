@@ -1,6 +1,6 @@
 """What an application can do beyond request.session. Each function that needs a node can raise KlatchError.
 
-A user is the ID that the middleware's argument user finds.
+A parameter named user takes the user's ID, as SessionMiddleware finds it in the session through its own setting `user`.
 """
 
 from typing import Any
@@ -18,7 +18,8 @@ from .session import SCOPE_KEY, RequestBlock, RequestSession
 def lock(request: HTTPConnection) -> Block:
     """Return a context manager that holds the session's lock across all servers: `async with`, or `with` in a thread.
 
-    Entering brings the session up to date, so read it again inside. Leaving saves, even after an exception.
+    Entering brings the session up to date, so read its values again inside the block. Leaving saves, even after an
+    exception.
     """
     return RequestBlock(_session_of(request))
 
@@ -50,7 +51,7 @@ async def logout_session(request: HTTPConnection, user: User, session_id: str) -
 
 
 async def logout_everywhere(request: HTTPConnection, user: User) -> None:
-    """End all sessions of a user. If the request's own is among them, it goes on with an empty one."""
+    """End all sessions of a user. If that includes this request's session, the request goes on with an empty one."""
     caller = _caller(request)
     await run_to_end(lambda: caller.logout_everywhere(user))
 

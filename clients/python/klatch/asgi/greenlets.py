@@ -33,10 +33,12 @@ async def run_cancelable(function: Callable[[], T]) -> T:
 async def run_to_end(function: Callable[[], T]) -> T:
     """Run a function that may lock or write, and delay any cancellation until it has returned.
 
-    A node may already have granted the lock. If the request did not read that response, nobody would release the lock.
+    When the cancellation comes, a node may already have granted the lock. If the function were stopped before it read
+    that response, nobody would release the lock.
     """
     cancellation = None
-    # Without the shield, AnyIO would repeat its cancellation in a busy loop.
+    # AnyIO cancels a task again at each await until the task leaves the canceled scope. Without the shield, the loop
+    # below would catch those cancellations one after another, and keep the CPU busy.
     with anyio.CancelScope(shield=True), _Runner(function) as runner:
         try:
             while runner.advance():
@@ -54,9 +56,9 @@ async def run_to_end(function: Callable[[], T]) -> T:
 
 
 class _Runner(Generic[T]):
-    """Runs one function in a greenlet, and is the Waiter of its calls.
+    """Runs one function in a greenlet. As a waiting.Waiter, it suspends the greenlet wherever a call would block.
 
-    The task calls advance, awaits wakeup, and repeats that until the function has returned.
+    The request's task calls advance(), awaits the future in wakeup, and repeats that until the function has returned.
     """
 
     wakeup: asyncio.Future[None] | None = None  # done when the suspended function should go on
@@ -72,7 +74,7 @@ class _Runner(Generic[T]):
         return self
 
     def __exit__(self, *_: object) -> None:
-        """Unwind the function if it is still suspended, so that it gives up its place in the pool."""
+        """If the function is still suspended, raise GreenletExit in it, so that it frees its pooled connection."""
         while self._greenlet:
             self._greenlet.throw()
 
@@ -82,7 +84,7 @@ class _Runner(Generic[T]):
         return not self._greenlet.dead
 
     def wake(self) -> None:
-        with contextlib.suppress(RuntimeError):  # the request has ended, and its loop is closed
+        with contextlib.suppress(RuntimeError):  # raised if the event loop has been closed meanwhile
             self._loop.call_soon_threadsafe(self._end_wait)
 
     def _end_wait(self) -> None:
@@ -90,7 +92,10 @@ class _Runner(Generic[T]):
             self.wakeup.set_result(None)
 
     def _select(self, sock: socket.socket, event: int, timeout: float) -> None:
-        """Block this thread until the socket is ready. A canceled read may have closed it already."""
+        """Block this helper thread until the socket is ready, and then wake the greenlet.
+
+        Errors are ignored, because the call may have been canceled, and have closed the socket.
+        """
         with contextlib.suppress(OSError, ValueError), selectors.DefaultSelector() as selector:
             selector.register(sock, event)
             selector.select(timeout)
@@ -125,7 +130,8 @@ class _Runner(Generic[T]):
         try:
             watch(descriptor, self._end_wait)
         except NotImplementedError:
-            # Windows's default loop cannot watch a socket, so a thread does. The pool's limits bound their number.
+            # Windows's default loop cannot watch a socket, so a thread does. There is at most one such thread for each
+            # call in flight, and the connection pool limits those calls.
             # https://docs.python.org/3/library/asyncio-platforms.html#windows
             threading.Thread(target=self._select, args=[sock, event, timeout], name="klatch-wait", daemon=True).start()
             self.wait(timeout)

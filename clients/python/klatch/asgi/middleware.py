@@ -35,7 +35,10 @@ def _plain_page(error: KlatchError) -> Response:
 
 
 async def _application_page(request: Request, error: KlatchError) -> Response:
-    """Call the application's handler for the status. Starlette cannot, because middleware runs outside its handlers."""
+    """Return the page that the application's exception handler makes for the error's status.
+
+    The handler is called here, because Starlette does not apply such handlers to exceptions from middleware.
+    """
     handlers = getattr(request.scope.get("app"), "exception_handlers", {})
     handler = handlers.get(error.status) or handlers.get(HTTPException)
     if not handler:
@@ -52,8 +55,9 @@ async def _application_page(request: Request, error: KlatchError) -> Response:
 class SessionMiddleware:
     """Loads request.session before the handler, and saves it before the response starts. It needs asyncio.
 
-    The arguments up to partitioned are Starlette's, and the package's README describes the others. user has no
-    default, because a login that klatch cannot see keeps the session's ID. A wrong argument raises ValueError.
+    The arguments up to `partitioned` are those of Starlette's SessionMiddleware, and the package's README describes the
+    others. `user` says where the session has the user's ID. It has no default, because klatch rotates the session's ID
+    only at logins that it can see, and a wrong guess would allow session fixation. A wrong argument raises ValueError.
     """
 
     def __init__(
@@ -139,7 +143,8 @@ class SessionMiddleware:
                 scope["session"] = session.data
             await self.app(scope, receive, send_after_saving)
         except Exception as raised:
-            # Another middleware may have wrapped klatch's error, as in an ExceptionGroup, so ask the session too.
+            # Another middleware may have wrapped the KlatchError, as in an ExceptionGroup. So if the exception is of
+            # another type, use the error that the session has recorded, if any.
             error = raised if isinstance(raised, KlatchError) else session.error
             if started or not error or error.status == HTTPStatus.INTERNAL_SERVER_ERROR:
                 raise
@@ -185,7 +190,8 @@ async def _open(session: RequestSession, method: str, path: str) -> None:
 async def _save(session: RequestSession, scope: Scope, status: int) -> None:
     """Save the session and release its lock, before the response starts.
 
-    An error is raised from the application's send(), so that the response's stream and background tasks do not run.
+    This runs inside the application's call of send(). If the save fails, that call raises the error, so the response's
+    stream and background tasks do not run.
     """
     if scope.get("session") is not session.data:
         raise RuntimeError(_REPLACED)
@@ -197,15 +203,16 @@ async def _save(session: RequestSession, scope: Scope, status: int) -> None:
 
 def _route_path(scope: Scope) -> str:
     """Return the path as the application's routes name it."""
-    path = scope["path"].removesuffix("\n")  # the route /cart also matches /cart%0A, which must not avoid the lock
+    # Starlette's route /cart also matches /cart%0A. Remove that newline, or the request would avoid a lock on /cart.
+    path = scope["path"].removesuffix("\n")
     root = scope.get("root_path", "")
     return path.removeprefix(root) if f"{path}/".startswith(f"{root}/") else path
 
 
 def _pattern_of(path: str, scope: Scope) -> str:
-    """Turn /items/7 into /items/{id}, for the list of conflicts.
+    """Turn /items/7 into /items/{id}, the route under which the nodes list the request's conflicts.
 
-    The matched route's own pattern would lack a mount's prefix.
+    The pattern is rebuilt from the path, because that of the matched route lacks the prefix of an enclosing Mount.
     """
     names = {str(value): f"{{{name}}}" for name, value in scope.get("path_params", {}).items() if value != ""}
     return "/".join(names.get(segment, segment) for segment in path.split("/"))

@@ -24,10 +24,10 @@ MAX_WAITING_WORKERS = 1024
 
 
 class Workers:
-    """The threads in which Starlette runs `def` handlers.
+    """Enlarges the thread pool in which Starlette runs `def` handlers, while some of them wait for a session's lock.
 
-    There are 40 by default. If they all waited in `with lock(request)`, one visitor would stop all such handlers, even
-    that of the request that holds the lock.
+    The pool has 40 threads by default. One visitor could make them all wait in `with lock(request)`. No `def` handler
+    could then run, not even that of the request that holds the lock.
     """
 
     def __init__(self) -> None:
@@ -35,7 +35,7 @@ class Workers:
 
     @contextlib.contextmanager
     def replacing_one(self) -> Iterator[None]:
-        """Allow one more thread, while a handler waits for a lock. Use this on the event loop."""
+        """Add one thread to the pool's limit, in place of one that waits for a lock. Use this on the event loop."""
         if self._waiting >= MAX_WAITING_WORKERS:
             raise KlatchError("session-locked", "too many requests are waiting for a session's lock", 503)
         limiter = anyio.to_thread.current_default_thread_limiter()

@@ -35,7 +35,8 @@ def check_middleware(**kwargs: Any) -> list[checks.CheckMessage]:
 def check_sites(**kwargs: Any) -> list[checks.CheckMessage]:
     """Report a project with many sites that lacks KLATCH["SITE"].
 
-    Django's own engines keep the sites' sessions apart by schema or by cache key. In klatch, they would be shared.
+    Django's own engines can keep each site's sessions apart, by database schema or by cache key. Without
+    KLATCH["SITE"], klatch cannot, so all sites would share their sessions.
     """
     if not uses_klatch() or getattr(settings, "KLATCH", {}).get("SITE"):
         return []
@@ -59,7 +60,8 @@ def _derives_from(path: str, base: type) -> bool:
 def _check_at_first_request(**kwargs: Any) -> None:
     """Run the checks at the first request, and log their results.
 
-    Gunicorn runs no system checks, and manage.py may miss these unless klatch.django is in INSTALLED_APPS.
+    Gunicorn runs no system checks. manage.py does, but unless klatch.django is in INSTALLED_APPS, it may run them
+    before this module has been imported and has registered its own.
     """
     if request_started.disconnect(_check_at_first_request):
         for message in check_middleware() + check_sites():

@@ -1,7 +1,8 @@
 """The stored form of Django's sessions.
 
-With Django's default serializer, an item is plain JSON, which the console can show. Anything else is signed, because a
-custom serializer may run code on loading.
+With Django's default serializer, each value of a session is stored as plain JSON, which klatch's console can show. With
+any other serializer, or if a key or value does not fit the API, the two are serialized and signed together. The
+signature is needed because a custom serializer, such as pickle, may run code on loading.
 """
 
 import contextlib
@@ -61,14 +62,16 @@ class Codec(BaseCodec):
     def _is_same(self, value: Any, stored: Any) -> bool:
         if value == stored or not _looks_signed(stored):
             return super()._is_same(value, stored)
-        # Equal values can have different encodings. For example, the order of a pickled set depends on the process.
+        # The encodings differ, but the values may still be equal. For example, the order of a pickled set depends on
+        # the process. So decode the stored value, encode it again in this process, and compare with that.
         [item] = self._signer.unsign_object(stored[_SIGNED], self._serializer).items()
         return value == self._encode_item(*item)
 
     def _encode_item(self, key: Any, value: Any) -> Any:
         if is_valid_name(key):
-            # An application may log out by setting its user's item to None or False. Store these two values unsigned,
-            # so that the node can recognize them.
+            # Store None and False as plain JSON, whatever the serializer. An application may log out with
+            # session["user_id"] = None. The node treats a change to null or false as a removal, which a concurrent
+            # request's save may not overwrite. Inside signed text, the node could not see these values.
             if value is None or value is False:
                 return value
             if self._serializer is JSONSerializer and not _looks_signed(value):

@@ -113,7 +113,7 @@ def _start(**kwargs: Any) -> None:
     were probing a node during the fork, it could be holding a lock of OpenSSL or libc. The child would inherit that
     lock without the thread, so the lock would never be released.
     """
-    if _clients.in_use:  # the middleware has been loaded, in this process or before it was forked
+    if _clients.in_use:  # true once the middleware has made a client, in this process or in its parent
         get_client().start()
 
 

@@ -37,9 +37,10 @@ def import_sessions(
 ) -> ImportResult:
     """Copy the unexpired sessions of an engine to klatch, with their keys, users and remaining lifetimes.
 
-    An engine without a table cannot list its sessions, so it needs expiries, which maps each session key to the time
-    at which the old store would drop it. progress receives a line of text at the start, and after each batch.
-    With KLATCH["SITE"], call it once for each site, while that site is the current one.
+    An engine without a database table cannot list its sessions. For such an engine, pass expiries, which maps each
+    session key to the time at which the old store would drop the session. progress receives a line of text at the
+    start, and after each batch. With KLATCH["SITE"], call this function once for each site, while that site is the
+    current one.
 
     Raise KlatchError if klatch is unavailable. An import overwrites nothing, so it can be repeated, but only until the
     application uses klatch: after that, it would bring back the sessions of users who have logged out.
@@ -92,7 +93,7 @@ def _read_keys(store: type, expiries: Mapping[str, datetime]) -> Iterator[_OldSe
         data = source.load()
         if expiry.timestamp() <= timezone.now().timestamp():  # as timestamps, since either may be naive
             continue
-        # If load fails, even in an outage of the cache, it raises nothing, and only forgets the session key.
+        # load() raises nothing if it fails, even in an outage of the cache. It only resets session_key, so check that.
         if source.session_key != key:
             logger.warning("Cannot read a session: check its key, CACHES and SESSION_CACHE_ALIAS")
             data = None
@@ -104,7 +105,8 @@ def _change_for(old: _OldSession, codec: Codec, site: str) -> dict[str, Any] | N
         return None
     try:
         change = {"attributes": codec.encode(old.data)}
-    except Exception as error:  # the cache engine pickles its sessions, so they can hold what the serializer refuses
+    except Exception as error:
+        # Django's cache engine pickles its sessions, so they may hold values that SESSION_SERIALIZER refuses.
         logger.warning("SESSION_SERIALIZER cannot encode a session: %s", error)
         return None
     change["idle"] = idle_until(old.expiry)

@@ -27,8 +27,9 @@ from .conf import get_client, get_options
 from .request import current_request, is_on_locked_path, locks_of, origin_of
 from .store import SessionStore, UnlockedBlock, check_django
 
-# Seconds for which a view on a locked path may go on after its browser has disconnected. After a double click, the
-# second request waits 13 seconds for the lock. This time is longer, so that the two views never run together.
+# Seconds for which a view on a locked path may go on, and keep the lock, after its browser has disconnected. A double
+# click disconnects the first request, and the second then waits up to 13 seconds for the lock. This time is longer than
+# that wait, so if the first view is slow, the second request gives up, and the two never run together.
 DISCONNECT_GRACE = 30.0
 
 _VERSION = re.compile(r"[0-9]{1,18}")
@@ -42,7 +43,7 @@ def _scoped(call: Callable[..., Any]) -> Callable[..., Any]:
 
     @functools.wraps(call)
     def handle(self: "SessionMiddleware", request: HttpRequest) -> Any:
-        if current_request.get() is request:  # a subclass has called super()
+        if current_request.get() is request:  # already wrapped: a subclass's __call__ has called super()
             return call(self, request)
         if is_async or self.async_mode:
             return ahandle(self, request)
@@ -67,18 +68,19 @@ def _scoped(call: Callable[..., Any]) -> Callable[..., Any]:
         token = current_request.set(request)
         try:
             if locked:
-                # Django cancels a request whose browser has disconnected, as after a double click. Let this one finish
-                # and save: the view may have spent a one-time token, which the next request would otherwise find
-                # unused.
+                # Django cancels a request whose browser has disconnected, as after a double click. On a locked path,
+                # let the request finish and save instead. Its view may have spent a one-time token, and without the
+                # save, the next request would find that token unused.
                 return await uninterrupted(call(self, request), DISCONNECT_GRACE)
             return await call(self, request)
         except KlatchError as error:
             return await sync_to_async(_error_page)(request, error)
         finally:
             current_request.reset(token)
-            if locked or is_on_locked_path(request):  # a subclass may have rewritten the path or the method
-                # This runs in the request's own thread. So if the browser has disconnected, the lock is held until a
-                # synchronous view has finished.
+            # Check the path again, because a subclass may have rewritten it or the method before taking the lock.
+            if locked or is_on_locked_path(request):
+                # sync_to_async queues _unlock on the thread that runs this request's synchronous code. So even if the
+                # browser has disconnected, the lock is not released until a synchronous view has finished.
                 await uninterrupted(sync_to_async(self._unlock)(request))
 
     return handle
@@ -87,7 +89,7 @@ def _scoped(call: Callable[..., Any]) -> Callable[..., Any]:
 class SessionMiddleware(middleware.SessionMiddleware):
     """Django's SessionMiddleware with locks, the version cookie, and status 503 in an outage.
 
-    With another SESSION_ENGINE, as in tests, it only adds a request.session.lock() that excludes no other request.
+    With another SESSION_ENGINE, as in tests, it only adds request.session.lock(), which then takes no real lock.
     """
 
     def __init__(self, get_response: Callable[[HttpRequest], Any]) -> None:
@@ -98,9 +100,9 @@ class SessionMiddleware(middleware.SessionMiddleware):
             get_client()
 
     def __init_subclass__(cls, **kwargs: Any) -> None:
-        """Wrap the __call__ of each subclass too.
+        """Wrap the __call__ of each subclass in _scoped too, which releases the lock when the request ends.
 
-        A subclass may take the lock through process_request, and never call super().
+        A subclass's __call__ may call process_request, which takes the lock, without ever calling super().__call__.
         """
         super().__init_subclass__(**kwargs)
         cls.__call__ = _scoped(cls.__call__)
@@ -119,8 +121,9 @@ class SessionMiddleware(middleware.SessionMiddleware):
         session.in_request = True
         session.origin = origin_of(request)
         session.remote.locks = locks_of(request)
-        # The application may replace request.session and then log in. That login must send the Klatch-Proof of what the
-        # original session has read, so keep the object that has the proof; see SessionStore._choose_proof.
+        # Remember the original session's RemoteSession, whose Klatch-Proof shows the nodes what this request has read.
+        # If the application replaces request.session and then logs in, the login must still send that proof, so that it
+        # cannot undo another request's logout. See SessionStore._choose_proof.
         request._klatch_remote = session.remote
         if version := _VERSION.fullmatch(request.COOKIES.get(_version_cookie(), "")):
             session.remote.version = version[0]
@@ -149,12 +152,14 @@ class SessionMiddleware(middleware.SessionMiddleware):
             return super().process_response(request, response)
         failed = getattr(request, "_klatch_failed", False)
         error = session.error
-        # A view that has caught a conflict may go on, for example to log out.
+        # If a save got a conflict, but the response is not a 5xx, the view has caught the error. Treat the request as
+        # successful, because the view may have gone on to log out, for example.
         caught = error and error.is_conflict and response.status_code < HTTPStatus.INTERNAL_SERVER_ERROR
         if not failed and (not error or caught):
             return self._save(request, response, session)
         if not failed and response.status_code != error.status:
-            # Another middleware has raised the error, or a template has swallowed it and shown the user as logged out.
+            # A call to klatch has failed, but the response does not show that, so replace it. This happens if the error
+            # was raised in another middleware, or if a template has swallowed it and shown the user as logged out.
             response = _error_page(request, error)
         if error and error.is_conflict and session.remote.issued:
             _set_session_cookie(response, session)
@@ -190,10 +195,12 @@ class SessionMiddleware(middleware.SessionMiddleware):
 def _on_logout(request: HttpRequest | None = None, **kwargs: Any) -> None:
     """Let the response to a logout delete the cookie, even if another tab has just logged in.
 
-    The middleware normally sends no session cookie for a request whose key another request has replaced. Only logout()
-    lifts that rule, and flush() alone does not. Suppose that Ann changes her password, which gives her browser a new
-    cookie. Django flushes the session of a concurrent request that still has the old cookie. If that response deleted
-    the cookie, it would log Ann out.
+    While remote.replaced is set, because another request has replaced the session key, the response leaves the session
+    cookie alone. This receiver resets that flag for logout().
+
+    flush() alone must not reset it. Suppose that Ann changes her password, which gives her browser a new cookie. Django
+    flushes the session of a concurrent request that still has the old cookie. If that request's response deleted the
+    cookie, it would log Ann out.
     """
     session = getattr(request, "session", None)
     if isinstance(session, SessionStore):
@@ -209,9 +216,9 @@ def _warn_of_override(subclass: type) -> None:
 
 
 def _error_page(request: HttpRequest, error: KlatchError) -> HttpResponse:
-    """Return the site's page for 400 or 500, with the error's status, which is 409 or 503.
+    """Return the site's own error page, with the error's status: its 400 page for 409, or its 500 page for 503.
 
-    Raise any other error, such as a wrong token, so that Django reports it.
+    If the error's status is 500, as for a wrong token, raise it instead, so that Django reports it.
     """
     if error.status == HTTPStatus.INTERNAL_SERVER_ERROR:
         raise error
@@ -229,7 +236,8 @@ def _render_error(request: HttpRequest, error: KlatchError) -> HttpResponse:
     if settings.DEBUG:
         return debug.technical_500_response(request, type(error), error, error.__traceback__)
     resolver = get_resolver(get_urlconf())
-    # The site's own handler may use the session, and fail again. Django's default page for 500 never uses it.
+    # The site's own error handler may use the session, and so fail too. In that case, fall back to Django's default
+    # page for 500, which never uses the session.
     with contextlib.suppress(KlatchError):
         if error.status < HTTPStatus.INTERNAL_SERVER_ERROR:
             response = resolver.resolve_error_handler(400)(request, exception=error)
@@ -250,7 +258,8 @@ def _adjust_cookies(request: HttpRequest, response: HttpResponseBase, session: S
     the cookies of a concurrent login.
     """
     if session.remote.is_deleted and not session.session_key and settings.SESSION_COOKIE_NAME in response.cookies:
-        # The save was a logout that has ended the session, but Django sets the cookie after any save.
+        # The save was a logout, and the node has deleted the session. Django sets the cookie after any save, so turn
+        # that into a deletion.
         _delete_cookie(response, settings.SESSION_COOKIE_NAME)
     cookie = response.cookies.get(settings.SESSION_COOKIE_NAME)
     name = _version_cookie()

@@ -58,10 +58,11 @@ def origin_of(request: HttpRequest) -> dict[str, str]:
 
 
 def _route_of(request: HttpRequest) -> str:
-    """Return the route for the list of conflicts: the URL pattern, or else the path.
+    """Return the route under which the nodes list this request's conflicts: the URL pattern, or else the path.
 
-    People copy a route's beginning from that list into LOCK_PATHS. So the pattern is used only if its leading literal
-    segments, such as /cart in /cart/<id>, are a prefix of the request's path.
+    Operators copy the beginning of a route from the nodes' list of conflicts into LOCK_PATHS, which is matched against
+    paths. So the pattern is used only if its leading literal segments, such as /cart in /cart/<id>, are a prefix of the
+    request's path.
     """
     path = request.path_info or "/"
     if not request.resolver_match:

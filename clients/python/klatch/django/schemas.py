@@ -23,7 +23,7 @@ def refuse_shared_table(rows: QuerySet) -> None:
     """Raise ImproperlyConfigured if all sites share one table of sessions, whose rows do not name their site."""
     connection = connections[rows.db]
     schemas = set()
-    if hasattr(connection, "schema_name"):  # a router may keep the sessions in an ordinary database
+    if hasattr(connection, "schema_name"):  # false if a router keeps the sessions in a database without tenants
         with connection.cursor() as cursor:
             cursor.execute("SELECT schemaname FROM pg_tables WHERE tablename = %s", [rows.model._meta.db_table])
             schemas = {name for (name,) in cursor.fetchall()}

@@ -58,7 +58,7 @@ class _Interrupted(SessionInterrupted, UpdateError):
 
 
 class _RefusedSave(KlatchError, UpdateError):
-    """A conflict outside klatch's middleware.
+    """A save's conflict, raised when the SessionStore is used without klatch's middleware.
 
     It is an UpdateError too, so that Django's own middleware responds with 400 instead of 500.
     """
@@ -76,10 +76,12 @@ class SessionStore(BaseSession, SessionBase):
     def __init__(self, session_key: str | None = None) -> None:
         SessionBase.__init__(self, session_key)
         BaseSession.__init__(self, SiteSession(self.session_key, current_locks()))
-        # The request's method and route, for the list of conflicts. They are copied here because a streamed body or
-        # another thread may save when current_request is not set.
+        # The request's method and route, which a save sends so that the nodes can list conflicts by route. The
+        # middleware copies them here, because a streamed body or another thread may save when current_request is not
+        # set.
         self.origin: Fields = {}
-        # Set by the middleware when it returns a streaming response, whose status a later save can no longer change.
+        # Set by the middleware when it returns a streaming response. If a save during the stream gets a conflict, it is
+        # too late to change the status, so save() does not raise.
         self.streaming = False
         self._loads = Turns()
         self._site_checked = False
@@ -91,7 +93,8 @@ class SessionStore(BaseSession, SessionBase):
     async def aload(self) -> dict[str, Any]:
         was_loaded = self._is_loaded
         async with self._loading():
-            # Another task has loaded the session while this one waited. Loading it again would discard its changes.
+            # If another task has loaded the session while this one waited, use that data. Loading it again would
+            # discard the other task's changes.
             if self._is_loaded and not was_loaded:
                 return self._session_cache
             return await super().aload()
@@ -99,8 +102,9 @@ class SessionStore(BaseSession, SessionBase):
     def lock(self) -> Block:
         """Return a context manager, for `with` or `async with`, that holds the session's lock across all servers.
 
-        Entering brings the session up to date, so read it again inside. Leaving saves, even after an
-        exception. Both raise SessionInterrupted if another request has ended the session or replaced its key.
+        Entering brings the session up to date, so read its values again inside the block. Leaving saves, even after an
+        exception. Entering and leaving raise SessionInterrupted if another request has ended the session or replaced
+        its key.
         """
         return _LockedBlock(self)
 
@@ -138,9 +142,10 @@ class SessionStore(BaseSession, SessionBase):
         if not key:
             return
         if own := self._store_of_request(key):
-            # This is a second SessionStore for the request's own session. Delete through request.session, so that the
-            # call carries the request's Klatch-Proof. Without the proof, the nodes would take this for another
-            # request's logout, and refuse a login later in this request.
+            # This SessionStore is not request.session, but is deleting the same session. Delete through
+            # request.session, so that the call carries its Klatch-Proof, by which the nodes recognize this request.
+            # Without the proof, they would take the deletion for another request's logout, and refuse a login later in
+            # this request.
             own.delete(key)
             if key == self.remote.key:
                 self.remote = copy.copy(own.remote)
@@ -197,7 +202,8 @@ class SessionStore(BaseSession, SessionBase):
 
     def _record_error(self, error: KlatchError) -> None:
         if error.is_conflict and self._is_standalone:
-            # Load the session again on its next use. With the old snapshot, every later save would conflict too.
+            # A SessionStore outside a request, as in a WebSocket, may be used for hours. Make its next use load the
+            # session again, because with the old snapshot, every later save would conflict too.
             self._unload()
         super()._record_error(error)
 
@@ -247,8 +253,9 @@ class SessionStore(BaseSession, SessionBase):
     def _check_site(self) -> None:
         """Raise ImproperlyConfigured if the site has changed since the session was locked.
 
-        On a locked path, the middleware asks for the site before the view runs. If the middleware that selects the site
-        comes later, the lock may have been taken for the previous request's site.
+        On a locked path, klatch's middleware calls KLATCH["SITE"] when it takes the lock. If the middleware that
+        selects the site comes later in MIDDLEWARE, that call may have returned the site of the thread's previous
+        request.
         """
         if not self._site_checked and self.remote.site != current_site():
             raise ImproperlyConfigured(
@@ -265,9 +272,9 @@ class SessionStore(BaseSession, SessionBase):
         super()._prepare_read()
 
     def _decode(self, state: Fields, accesses: Accesses) -> dict[str, Any] | None:
-        """Return the data, or None if the session has ended. A corrupt session counts as cleared."""
-        # After a rotation, the old key can still read for ten seconds. If the rotation has cleared the session, that
-        # read finds no attributes at all, not even the signature that the Codec adds to each session.
+        """Return the data, or None if the session has ended. For corrupt data, act as if clear() had been called."""
+        # Treat a session without any attributes as ended. Each saved session has at least the attribute SIGNATURE. A
+        # read finds none if it uses the old key within ten seconds after a rotation that has cleared the session.
         if not state or not state["attributes"]:
             return None
         try:
@@ -277,7 +284,8 @@ class SessionStore(BaseSession, SessionBase):
             accesses.cleared = True
             return {}
         expiry = data.get(EXPIRY_KEY)
-        # A node may keep a session a tenth longer than its timeout, but a date from set_expiry() is exact.
+        # Check a date from set_expiry() here, because it must be exact, and a node may keep a session a tenth longer
+        # than its timeout.
         if expiry and _seconds_until(self.get_expiry_date(expiry=expiry)) <= 0:
             return None
         return data
@@ -314,19 +322,21 @@ class SessionStore(BaseSession, SessionBase):
         if self.remote.user not in ("", user_before) and self.in_request and not self.remote.issued:
             _warn_of_fixation()
         if self._is_standalone:
-            # The node drops some saves that lose a race, without an error. The snapshot then stays out of date, so a
-            # WebSocket could lose all its later saves in the same way. So raise if two saves in a row are dropped.
+            # This SessionStore is outside a request, as in a WebSocket. The node drops some saves that lose a race,
+            # without an error. The snapshot then stays out of date, so all later saves could be dropped in the same
+            # way, unnoticed. So after two dropped saves in a row, raise a conflict, which also reloads the session.
             if dropped_before and self._snapshot.dropped:
                 error = KlatchError("conflict", "another request has changed what this SessionStore has read", 409)
                 self._record_error(error)
                 raise error
-            # A request's second save conflicts with any change since its first. A WebSocket saves for hours, so each of
-            # its saves counts as a new request.
+            # The node does not merge a request's second save if anyone else has changed the session since its first. A
+            # WebSocket saves for hours, so present each of its saves as the first of a new request.
             self._snapshot.start_request()
         elif same_version and own._snapshot and not self._snapshot.dropped:
-            # The view has saved its own session through a second SessionStore. Update the snapshot of request.session,
-            # or the request would conflict with itself. As with the database engine, a later save of request.session
-            # replaces all data.
+            # The view has saved the request's session through this second SessionStore; own is request.session. Give
+            # own the new snapshot and version. With the old ones, the node would take this save for another request's,
+            # and own's next save could conflict with it. own's data lacks what was just saved, so also reset its record
+            # of reads and writes. Its next save then replaces all data, as with Django's database engine.
             own._snapshot = copy.copy(self._snapshot)
             own._accesses = Accesses()
             own.remote.version = self.remote.version
@@ -367,15 +377,15 @@ class _SessionBlock(Block):
         try:
             if isinstance(error, asyncio.CancelledError):
                 # The browser has disconnected, but code that the block has started with sync_to_async may still be
-                # running. Wait for that code by queuing an empty function on the same thread. Without the wait, a
-                # visitor could end the lock early by disconnecting.
+                # running. Wait for that code before unlocking, by queuing an empty function on the same thread. Without
+                # the wait, a visitor could disconnect to make that code run without the lock.
                 await uninterrupted(sync_to_async(lambda: None)())
         finally:
             await super().__aexit__(kind, error, traceback)
 
 
 class UnlockedBlock(_SessionBlock):
-    """What lock() returns with another engine, so that an application's tests need no node."""
+    """What session.lock() returns with another SESSION_ENGINE. It takes no real lock, so that tests need no node."""
 
     def __init__(self, session: SessionBase, locks: Locks) -> None:
         super().__init__(locks)
@@ -389,7 +399,8 @@ class UnlockedBlock(_SessionBlock):
             self.session.save()
 
     async def run(self, step: Callable[[], None]) -> None:
-        # A test's transaction belongs to one thread, so the database engine must run there.
+        # Use the request's thread, and not a new one as Block.run does. A test's database transaction belongs to one
+        # thread, and Django's database engine must run in that transaction.
         await sync_to_async(step)()
 
 
@@ -398,8 +409,8 @@ class _LockedBlock(_SessionBlock, LockedBlock):
 
     async def abegin(self) -> None:
         if get_options()["SITE"] and not self.session._site_checked:
-            # Check the site in the request's thread, because django-tenants keeps the current site per thread. The lock
-            # is taken in another thread.
+            # Check the site now, in the request's thread, because django-tenants keeps the current site per thread.
+            # super().abegin() takes the lock in a new thread, where no site is selected.
             await sync_to_async(self.session._check_site)()
         async with self.session._loading():
             await super().abegin()
@@ -416,10 +427,10 @@ def idle_until(date: datetime) -> int:
 
 
 def _share_first_proof(other: SiteSession) -> None:
-    """Prepare other to read a guest's session that the current request has just created.
+    """If other is about to read a guest's session that this request has just created, give it the request's proof.
 
-    If other has the key of that session, give it the Klatch-Proof of request.session. Without the proof, the nodes
-    would count the read as a second visit of the guest. A crawler's session would then get its full lifetime. See
+    That Klatch-Proof shows the nodes that the read comes from the request that created the session. Without it, they
+    would count the read as a second visit of the guest, and even a crawler's session would get its full lifetime. See
     "First visits" in docs/reference/clients.md.
     """
     own = getattr(current_request.get(), "session", None)

@@ -48,7 +48,11 @@ def logout_session(user: object, session_id: str) -> bool:
 
 
 def logout_everywhere(user: object) -> None:
-    """End all sessions of a user. Of the user's requests in flight, only the calling one can log in again."""
+    """End all sessions of a user.
+
+    Other requests in flight that have read one of those sessions can then no longer log in. The calling request can, so
+    that a user can stay logged in after changing her password.
+    """
     name = _name_of(user)
     if not uses_klatch():
         for session in _in_database(name).values():
@@ -59,7 +63,7 @@ def logout_everywhere(user: object) -> None:
 
 
 def logout_others(request: HttpRequest) -> None:
-    """End the other sessions of the request's user, and cycle the key of its own."""
+    """End the other sessions of the request's user, and give the request's own session a new key."""
     if isinstance(request.session, SessionStore):
         request.session.logout_others()
         return

@@ -18,8 +18,8 @@ from ..web.session import error_headers
 from .session import USER_KEY, RequestSession, Session
 
 _PREFIX = "KLATCH_"
-# The key of the RequestSession in the WSGI environment. The hooks look there, because using flask.session would mark
-# the session as accessed, and add Vary: Cookie to every response.
+# The key under which the WSGI environment holds the RequestSession. The request hooks in this module get it from there,
+# because using flask.session would mark the session as accessed, and add Vary: Cookie to every response.
 _STATE = "klatch.session"
 
 # If the save fails, an error page replaces the view's response, and keeps only these headers. Any other could belong to
@@ -39,7 +39,7 @@ class Klatch:
     def init_app(self, app: Flask) -> None:
         """Replace the session interface. Raise ValueError if a KLATCH_* setting of app.config is wrong.
 
-        The settings are read again on first use, so they may also follow this call.
+        The settings are read again on first use, so the application may also set them after this call.
         """
         _read_config(app)
         if "klatch" not in app.extensions:
@@ -58,7 +58,7 @@ class SessionInterface(sessions.SessionInterface):
 
     def open_session(self, app: Flask, request: Request) -> Session | None:
         if not app.secret_key:
-            # Flask then raises its own error about the missing key, at the first write
+            # Given None, Flask raises its own error about the missing secret key at the first write to the session.
             return None
         state = RequestSession(config_of(app), codec_of(app), self.get_cookie_name(app), app, request)
         request.environ.setdefault(_STATE, state)
@@ -72,7 +72,8 @@ class SessionInterface(sessions.SessionInterface):
                 _save(state, response)
         finally:
             state.unlock()
-        # A streamed body may read the session after the headers are sent, unless it is just a file.
+        # A streamed body may read the session after the headers are sent, so it needs Vary: Cookie in advance. A plain
+        # file, which has direct_passthrough set, never reads the session.
         may_load_later = response.is_streamed and not response.direct_passthrough
         if state.is_loaded or session.accessed or may_load_later:
             response.vary.add("Cookie")
@@ -104,15 +105,17 @@ class SessionInterface(sessions.SessionInterface):
 class _Unlocking:
     """WSGI middleware that releases a locked path's lock, however the request ends.
 
-    A teardown function would release it too early: Flask also runs those when a thread that uses
-    copy_current_request_context ends.
+    Releasing the lock in a Flask teardown function could be too early: Flask also runs teardown functions when a thread
+    that uses copy_current_request_context ends, while the view may still be running.
     """
 
     def __init__(self, app: WSGIApplication) -> None:
         self._app = app
 
     def __getattr__(self, name: str) -> Any:
-        return getattr(self._app, name)  # applications configure their middleware through app.wsgi_app
+        # An application may set up other WSGI middleware, and later reach its attributes through app.wsgi_app. This
+        # wrapper has taken that place, so it forwards the lookups.
+        return getattr(self._app, name)
 
     def __call__(self, environ: WSGIEnvironment, start_response: StartResponse) -> Iterable[bytes]:
         try:
@@ -152,14 +155,19 @@ def _start_request(app: Flask, **_: Any) -> None:
     if not state:
         return
     state.config.get_client().start()
-    # Trust the route, and not the Upgrade header, with which any visitor could avoid the lock.
+    # A WebSocket takes no lock. So recognize one by its route, and not by the Upgrade header, which any visitor could
+    # send to avoid the lock.
     state.is_websocket = bool(request.url_rule and request.url_rule.websocket)
     if not state.is_websocket and state.config.is_locked(request.method, request.path):
         state.open(locked=True)
 
 
 def _record_exception(app: Flask, exception: Exception, **_: Any) -> None:
-    """Let the error page and the after_request functions run, even if they use a session that cannot be loaded."""
+    """If a KlatchError has failed the request, record it in the session.
+
+    A session that could not be loaded then appears empty. So the error page and the after_request functions can use it
+    without raising the error again.
+    """
     state = flask.request.environ.get(_STATE)
     if state and isinstance(exception, KlatchError):
         state.fail(exception)
@@ -180,14 +188,15 @@ def _save(state: RequestSession, response: Response) -> None:
         response.response = page.response
         response.status_code = page.status_code
     if state.error:
-        # If a login was not saved, Flask-Login's remember cookie must not log the user in anyway.
+        # A call to klatch has failed, so remove the cookies that the application has set. If this request's login was
+        # not saved, Flask-Login's "remember me" cookie would otherwise log the user in despite the error.
         response.headers.remove("Set-Cookie")
 
 
 def _error_page(error: KlatchError) -> Response:
     """Return the application's page for 409 or 503.
 
-    Raise any other error, such as a wrong token, so that Flask logs it.
+    If the error's status is 500, as for a wrong token, raise it instead, so that Flask logs it.
     """
     app = flask.current_app
     if error.status == HTTPStatus.INTERNAL_SERVER_ERROR:

@@ -37,7 +37,8 @@ class LoginUser(Protocol):
 def lock() -> Block:
     """Return a context manager that holds the session's lock across all servers.
 
-    Entering brings the session up to date, so read it again inside. Leaving saves, even after an exception.
+    Entering brings the session up to date, so read its values again inside the block. Leaving saves, even after an
+    exception.
     """
     return WebBlock(_state_of(flask.session))
 
@@ -58,7 +59,7 @@ def logout_session(user: LoginUser | User, session_id: str) -> bool:
 
 
 def logout_everywhere(user: LoginUser | User) -> None:
-    """End all sessions of a user. If the request's own is among them, it goes on with an empty one."""
+    """End all sessions of a user. If that includes this request's session, the request goes on with an empty one."""
     _caller().logout_everywhere(_id_of(user))
 
 
@@ -133,7 +134,7 @@ def _read(source: sessions.SessionInterface, sid: str, cookie: str) -> dict[str,
 
 
 def _id_of(user: LoginUser | User) -> User:
-    """Return the ID that KLATCH_USER would find after login_user(user). Any other value is an ID already."""
+    """Return the ID that KLATCH_USER would find after login_user(user). A value without get_id is returned as is."""
     if not hasattr(user, "get_id"):
         return user
     name = config_of(current_app).user_of({USER_KEY: user.get_id()})

@@ -19,7 +19,9 @@ USER_KEY = "_user_id"  # where Flask-Login keeps the user's ID
 # Flask-Login sets this key to note that the response must set or delete the remember cookie. It removes the key again
 # before the request saves.
 REMEMBER_KEY = "_remember"
-FRESH_KEY = "_fresh"  # Flask-Login sets it to False for a guest whose session has any other key
+# Flask-Login sets this key to False for any guest whose session is not empty, so the key alone is no reason to store a
+# session.
+FRESH_KEY = "_fresh"
 PERMANENT_KEY = "_permanent"
 
 # An application with one of these settings has come from Flask-Session, so klatch follows that library's rules for
@@ -47,7 +49,10 @@ class RequestSession(WebSession):
         return self.data.get(PERMANENT_KEY, self._app.config.get("SESSION_PERMANENT", False))
 
     def set_permanent(self, value: bool) -> None:
-        """Set session.permanent without loading the session. Many applications set it even for a static file."""
+        """Set session.permanent without loading the session.
+
+        Many applications set it in every request, and a request for a static file should cost no call to a node.
+        """
         if self._is_loaded:
             self._data[PERMANENT_KEY] = value
         else:
@@ -57,7 +62,7 @@ class RequestSession(WebSession):
     def clear(self) -> None:
         """Empty the session.
 
-        Flask-Session's clear() keeps session.permanent. For an application with its settings, so does this one.
+        If the application has Flask-Session's settings, keep session.permanent, as Flask-Session's clear() does.
         """
         permanent = dict.get(self.data, PERMANENT_KEY)
         self._data.clear()
@@ -66,8 +71,8 @@ class RequestSession(WebSession):
 
     def last_step(self, status: int) -> Callable[[], None] | None:
         if self.modified and not self._is_loaded and not self.error:
-            # The request has only set `permanent` or `modified`, to extend the session. It needs no session for its
-            # response, so an outage must not fail it.
+            # The request has set `permanent` or `modified` to extend the session, but has never read it. Load the
+            # session now, for the save. Ignore a failure, because the response does not depend on the session.
             with contextlib.suppress(KlatchError):
                 self._get_data()
             self.error = None
@@ -90,8 +95,8 @@ class RequestSession(WebSession):
     def _can_set_cookies(self) -> bool:
         """Report whether a new cookie would reach the browser.
 
-        After an event, Flask-SocketIO saves the session, but discards the response. Its manual says that an event's
-        request has the attributes sid and namespace.
+        It would not in a Flask-SocketIO event, after which that library saves the session, but discards the response.
+        According to its manual, the request object of an event has the attributes sid and namespace.
         """
         is_event = hasattr(self._request, "sid") and hasattr(self._request, "namespace")
         return super()._can_set_cookies() and not is_event
@@ -107,7 +112,7 @@ class RequestSession(WebSession):
 class Session(SessionMixin):
     """A mapping that loads the session on first use."""
 
-    # Before Flask 3.1.3, this is True by default, which would add Vary: Cookie even to static files.
+    # Before Flask 3.1.3, SessionMixin sets this to True, which would add Vary: Cookie even to static files.
     accessed = False
 
     def __init__(self, state: RequestSession) -> None:
@@ -131,7 +136,9 @@ class Session(SessionMixin):
 
     def __contains__(self, key: object) -> bool:
         if key == REMEMBER_KEY and not self.state.is_loaded:
-            # Flask-Login looks for this key after every request. A static file must not load the session for that.
+            # Flask-Login looks for this key after every request, even one for a static file. The key only lasts for the
+            # request that sets it, and setting it loads the session. So if the session is not loaded, the key is
+            # absent.
             return False
         return key in self.state.data
 

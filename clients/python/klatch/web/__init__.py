@@ -1,1 +1,5 @@
-"""What klatch.flask and klatch.asgi share. Unlike Django, their frameworks offer only a dictionary in a cookie."""
+"""The code that klatch.flask and klatch.asgi share.
+
+Flask and Starlette only keep a dictionary in a signed cookie. So this package decides what Django decides itself: when
+to save, when to change the session key, and which cookies to set.
+"""

@@ -24,7 +24,10 @@ class Serializer(Protocol):
 
 
 class Codec(BaseCodec):
-    """Stores each item as its serializer's JSON. The first of secret_keys is the current one."""
+    """Stores each value of a session as the JSON that the serializer produces.
+
+    secret_keys has the application's current secret key, followed by older ones that are still accepted.
+    """
 
     def __init__(self, secret_keys: Sequence[str | bytes], serializer: Serializer = json) -> None:
         self._signatures = [_signature(key) for key in secret_keys]

@@ -17,7 +17,10 @@ UserSetting = str | Callable[[dict[str, Any]], User | None] | None
 
 
 class Config:
-    """An application's validated settings. label spells a setting for error messages, as in parse_options."""
+    """An application's validated settings.
+
+    label returns a setting's name as the framework's users write it, such as KLATCH_NODES, for error messages.
+    """
 
     get_client: Callable[[], Client]
 
@@ -45,8 +48,9 @@ class Config:
     def user_of(self, data: dict[str, Any]) -> str:
         """Return the API's name for the user who is logged in to a session, or an empty string.
 
-        Raise TypeError for a value that is no ID, such as Authlib's userinfo. If that counted as a guest, the login
-        would keep the session's key, and whoever had planted the cookie would be logged in too.
+        Raise TypeError if the value that should name the user is no ID, such as Authlib's userinfo dictionary. If such
+        a session counted as a guest's, the login would not rotate the session key, and whoever had planted the cookie
+        would be logged in too.
         """
         if self._user is None:
             return ""
@@ -54,7 +58,10 @@ class Config:
         return self.name_of(user) if user or is_user_id(user) else ""
 
     def name_of(self, user: User) -> str:
-        """Return the API's name for a user. Any other object's str() may change, or be the same for all users."""
+        """Return the API's name for a user's ID, which must be a non-empty str, an int or a UUID.
+
+        Raise TypeError for any other object, because its str() may change, or be the same for all users.
+        """
         if not is_user_id(user):
             raise TypeError(
                 f"klatch needs a user's ID as a non-empty str, an int or a UUID, but has got {type(user).__name__}. "

@@ -14,7 +14,10 @@ from ..snapshot import Fields, apply_change
 
 
 class MemoryClient(Client):
-    """Keeps sessions in a dictionary, for one request at a time: locks exclude nothing, and all saves merge."""
+    """Keeps sessions in a dictionary.
+
+    It does not model concurrent requests: each lock is granted at once, and no save ever conflicts.
+    """
 
     def __init__(self, settings: Settings) -> None:
         super().__init__(settings)

@@ -20,7 +20,8 @@ from .codec import Codec
 from .config import Config, User
 from .data import SessionDict
 
-# Seconds between renewals of an unchanged session's cookie, or a hundredth of its lifetime if that is less.
+# If a session is unchanged, its cookie is set again, to extend its expiry, at most once in this many seconds. A
+# hundredth of the session's lifetime is used instead if that is shorter.
 RENEWAL_INTERVAL = 60
 
 _VERSION_COOKIE = re.compile(r"([0-9]{1,18})\.([0-9]{1,12})")  # the version, and the Unix time at which it was set
@@ -29,7 +30,8 @@ _VERSION_COOKIE = re.compile(r"([0-9]{1,18})\.([0-9]{1,12})")  # the version, an
 class WebSession(BaseSession):
     """The session of a request to Flask or Starlette. After an error, it never saves, and the request must fail.
 
-    An adapter calls open, runs the handler, runs last_step, sets the cookies, and in any case calls unlock.
+    For each request, klatch.flask or klatch.asgi calls open() or lets the first use do so, and runs the handler. It
+    then runs the function that last_step() returns, sets what cookies() returns, and in any case calls unlock().
     """
 
     _codec: Codec
@@ -52,8 +54,10 @@ class WebSession(BaseSession):
         self._rotation_wanted = False
         self._has_saved = False
         self._has_deleted = False
-        self._has_logged_out = False  # the request has logged out a known user
-        self._is_key_confirmed = False  # the call before the response has shown that the session key is current
+        self._has_logged_out = False  # the request has removed the session's user, or ended its own session
+        # True once the request's last save, or _renew, has found that the session key is still valid. Setting the
+        # cookie without that check could overwrite the cookie of a login in another tab.
+        self._is_key_confirmed = False
         self._has_responded = False
         self._cookie_name = cookie_name
         self._cookie_time = 0
@@ -104,8 +108,8 @@ class WebSession(BaseSession):
     def last_step(self, status: int) -> Callable[[], None] | None:
         """Return the function that saves or renews the session before a response with that status, or None.
 
-        If a read, lock or save has failed earlier, raise its error, unless the response already has that error's
-        status. A handler that has swallowed the error could otherwise report a success.
+        If a read, lock or save has failed earlier, raise its error again, so that a handler that has swallowed the
+        error cannot report a success. That is not needed if the response already has the error's status.
         """
         self.status = status
         if self.error and self.error.status != status:
@@ -127,7 +131,8 @@ class WebSession(BaseSession):
         """
         self._has_responded = True
         name = self._cookie_name
-        # Another tab may have logged in meanwhile, and these cookies would overwrite that login's.
+        # If another request has replaced the session key, or the save was dropped, another tab may have logged in. Send
+        # no cookies in that case, because they would overwrite that login's.
         if self.remote.replaced or self.lost_race:
             return {}
         if self.session_key and (self._is_key_confirmed or self.remote.issued):
@@ -198,8 +203,9 @@ class WebSession(BaseSession):
         if accesses.cleared:
             return True
         if accesses.written and self.remote.user and self._has_written_user():
-            # The request has logged the same user in again. Ask the node, even though nothing differs: if the user has
-            # just logged out, this request must fail, or its response could set a remember cookie.
+            # The request has assigned the user, perhaps the one who was already logged in. Save even if nothing
+            # differs, because only the node knows whether that user has just logged out. If so, this request must fail,
+            # or its response could set a "remember me" cookie that undoes the logout.
             return True
         keys = accesses.written | used_objects(data, accesses).keys()
         if not keys:
@@ -214,9 +220,9 @@ class WebSession(BaseSession):
     def _must_delete(self) -> bool:
         """Report whether the save must delete the session.
 
-        It must after a logout with clear() or rotate(), or one that leaves no data, and after a guest's clear(). A
-        session that is empty only because its last flash message was shown stays, since another tab may be adding to
-        it.
+        A logout deletes the session if it calls clear() or rotate(), or if it leaves no data. Any other request deletes
+        the session only if it calls clear(), and adds nothing afterwards. So a session that is empty only because its
+        last flash message was shown is kept, since another tab may be adding to it.
         """
         if self._logs_out():
             return self._needs_new_key() or not self._has_content
@@ -225,8 +231,8 @@ class WebSession(BaseSession):
     def _needs_new_key(self) -> bool:
         """Report whether the save must rotate the session key.
 
-        At a login it must, or whoever has planted the cookie would be logged in too. clear() also rotates, because many
-        logins begin with it.
+        A login rotates the key, because whoever has planted the old cookie would otherwise be logged in too. rotate()
+        asks for a rotation. clear() counts as asking too, because many logins begin with it.
         """
         return self._rotation_wanted or self._accesses.cleared or self.user_name not in ("", self.remote.user)
 
@@ -246,16 +252,20 @@ class WebSession(BaseSession):
             self._check_rotatable()
             self._rotate({})
         else:
-            # A logout that only removes the user keeps the key too. After a double click, the browser ignores the
-            # first response, and the second request must still find its CSRF token with the old cookie.
+            # An ordinary save keeps the session key, and so does a logout that only removes the user. After a double
+            # click on "log out", the browser ignores the first response, and so would miss a new cookie. The second
+            # request must still find its CSRF token with the old cookie.
             self._update(status, ending)
 
     def _end_session(self) -> None:
-        """Delete the session. Keep the remaining data for a new session, unless another request has interfered.
+        """Delete the stored session, and decide whether the request's remaining data may move to a new one.
 
-        If the data were always kept, parallel logouts would each copy a credit, or bring back one that a locked request
-        is spending. A rotation would not do instead of the deletion: the nodes would take it for a login, and for ten
-        seconds respond with 409 to requests that try to start a session with the old cookie.
+        The data is kept only if the session still had the snapshot's version when it was deleted. The node reports no
+        version if another request had ended or locked the session. Without this check, parallel logouts would each copy
+        a credit to a new session, or bring back one that a locked request is spending.
+
+        Rotating the key would also move the data, but the nodes would take that for a login. For ten seconds, they
+        would then respond with 409 to requests that try to start a session with the old cookie.
         """
         version = self._snapshot.version
         last_version = self._delete()
@@ -265,7 +275,8 @@ class WebSession(BaseSession):
     def _start_session(self, ending: object) -> None:
         """Create a session for the data, if there is any.
 
-        If the data only remains from a logout, a failure is just logged, because the logout itself has succeeded.
+        If the request has logged out, and the data is just what is left over, a failure is only logged. The logout
+        itself has succeeded, so the request should not fail.
         """
         if not self._has_content:
             return
@@ -292,13 +303,15 @@ class WebSession(BaseSession):
         self._data.update(kept)
 
     def _delete(self) -> str:
-        """End the session, and return the result of RemoteSession.delete."""
+        """End the session, and return its last version, or "" if another request had ended, rotated or locked it."""
         earlier_error = self.error
         with self._calling():
             last_version = self.remote.delete()
         self.error = earlier_error
         self._record_deletion()
-        self.remote.replaced = False  # lets the response delete the cookie, even that of a concurrent login
+        # While `replaced` is set, the response leaves the cookie alone. A logout must delete the cookie, even if
+        # another tab has just logged in.
+        self.remote.replaced = False
         return last_version
 
     def _record_deletion(self) -> None:
@@ -331,8 +344,8 @@ class WebSession(BaseSession):
     def _renew(self) -> None:
         """Extend the session's lifetime, and check that its key is still current.
 
-        Ann may have logged in on another tab while this page was running. Setting the old cookie again would then
-        overwrite her login.
+        The response sets the cookie again only if that check succeeds. Ann may have logged in on another tab while this
+        page was running, and the old cookie would then overwrite her login.
         """
         try:
             if self._is_outdated():
@@ -363,7 +376,7 @@ class WebSession(BaseSession):
         self._is_loaded = True
 
     def _unload(self) -> None:
-        """Do nothing, because the error already prevents later saves."""
+        """Do nothing. This is called only after a failed save, whose error in self.error prevents all later saves."""
 
     def _set_key(self, key: str | None) -> None:
         self.session_key = key
@@ -372,12 +385,13 @@ class WebSession(BaseSession):
         return self._draw_key(lambda: secrets.token_urlsafe(32))
 
     def _decode(self, state: Fields, accesses: Accesses) -> dict[str, Any] | None:
-        # In its grace period, an old key may find a session without any attributes, not even the signature.
+        # Treat a session without any attributes as ended. Each saved session has at least the attribute SIGNATURE. A
+        # read finds none if it uses the old key within ten seconds after a rotation that has cleared the session.
         if not state or not state["attributes"]:
             return None
         data = self._codec.decode(state["attributes"])
-        # The session was saved with another secret key, perhaps by another application. Forget its key, so that this
-        # request neither changes nor deletes it.
+        # None means that the session was saved with another secret key, perhaps by another application. In that case,
+        # forget the session key from the cookie, so that this request neither changes nor deletes that session.
         if data is None:
             self.remote = RemoteSession(self.config.get_client, None, self.remote.locks)
         return data
@@ -396,8 +410,9 @@ class WebBlock(LockedBlock):
         session = self.session
         session._check_writable()
         if session.is_loaded and session.session_key and (session._needs_new_key() or session._logs_out()):
-            # Save a login first, because the lock must be on the new key. Save a logout first too, because it must not
-            # wait for the lock.
+            # The request has an unsaved login, rotation or logout, so save that before taking the lock. A login or
+            # rotation changes the session key, and the lock must be on the new key. A logout must not wait for the
+            # lock.
             session._save(HTTPStatus.OK, ending=None)
         super().begin()
 

@@ -73,7 +73,10 @@ public final class SessionNotes {
         return (String) session.getNote(qualify(name));
     }
 
-    /** Sets a note, which is saved with the request. */
+    /**
+     * Sets a note in the session of the current HTTP request, without a call to klatch. The note reaches klatch later,
+     * when that request saves the session's attributes.
+     */
     public void set(Session session, String name, String value) {
         session.setNote(qualify(name), value);
     }

@@ -189,9 +189,11 @@ final class StoredSession {
      * succeeded. It succeeds if there are such changes, and the session has not changed since the request loaded it.
      * After a result of false, the caller must call {@link #saveBeforeBlock} and {@link #restart}.
      *
-     * <p>Suppose that a filter has set a timestamp, and the block refreshes a token. If the timestamp were saved first,
-     * a POST could load the new timestamp with the old token, and set its own timestamp. Once the block has saved the
-     * new token, that POST would get 409. So the timestamp and the token both go in the block's save.
+     * <p>Suppose that a filter sets a timestamp in every request, and the block refreshes a token. A concurrent POST
+     * that has read the old token loses its race. klatch still serves that POST if it has changed only attributes that
+     * others have changed since it loaded them, and otherwise refuses it with 409. If the timestamp were saved before
+     * the block, the POST could load the session between the two saves. Nobody else would then have changed the
+     * timestamp since, so the POST would get 409. That is why the timestamp and the token both go in the block's save.
      */
     boolean lockWithChanges() {
         view.encode(false);

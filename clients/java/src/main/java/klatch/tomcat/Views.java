@@ -74,10 +74,15 @@ final class Views {
     }
 
     /**
-     * Moves outdated requests from the shared {@link State} to a copy of it, along with the objects that they have
-     * used. Any request that shares one of those objects moves too. The moved requests keep their old snapshot, and
-     * from now on count as requests on another server. Later requests deserialize new objects from the stored values.
-     * No save may be in flight.
+     * Moves some requests from the {@link State} that this server's requests share to a copy of it. The moved requests
+     * keep their old snapshot, so klatch checks their saves for conflicts as if they ran on another server. The caller
+     * must ensure that no save is in flight.
+     *
+     * <p>The attribute objects that these requests have used move to the copy, and so does any other running request
+     * that has used one of those objects. Later requests deserialize new objects from the stored values.
+     *
+     * @param outdated the requests to move: those that have used an attribute that another server has since changed, or
+     *     one whose save has lost a conflict
      */
     void detach(List<View> outdated) {
         if (outdated.isEmpty()) {
