@@ -12,7 +12,7 @@ from .address import Address
 from .cluster import Cluster
 from .connection import Request, Response
 from .errors import KlatchError, Problem
-from .waiting import current_waiter
+from .waiting import current_lag, current_waiter
 
 ATTEMPT_TIMEOUT = 3.0
 FIRST_BACKOFF = 0.05
@@ -63,7 +63,7 @@ class Call:
         self._cluster = cluster
         self._operation = operation
         self._may_retry = may_retry
-        self._deadline = self.began + timeout
+        self._deadline = _now() + timeout
         self._backoff = FIRST_BACKOFF
         self._tried: set[Address] = set()
         self._cause = ""  # why the last attempt has failed; empty if it has only found the session locked
@@ -91,7 +91,7 @@ class Call:
         address = next((other for other in candidates if other not in self._tried), None)
         if self._partial and not address:
             raise self._partial
-        self.timed_out = time.monotonic() >= self._deadline
+        self.timed_out = _now() >= self._deadline
         if not self.timed_out and not self._fails_fast(address):
             return address
         # The time has run out while another request held the lock. Report that, and not an outage.
@@ -108,7 +108,7 @@ class Call:
 
     def _attempt(self, address: Address) -> Response | None:
         """Return the successful response, or None if the call goes on."""
-        began = time.monotonic()
+        began = _now()
         left = self._deadline - began
         # Ask the node to wait for the session's lock only if the previous attempt got 423 (locked). If that attempt
         # failed instead, ask for an immediate response, because a hung node would look like one that is waiting.
@@ -122,7 +122,7 @@ class Call:
         except OSError as error:
             if self._partial:
                 raise self._partial from None
-            if waiting and time.monotonic() >= self._deadline:  # the node was still waiting for the lock
+            if waiting and _now() >= self._deadline:  # the node was still waiting for the lock
                 raise self._locked.error() from None
             self._cause = f"{address}: {error}"
             return None
@@ -157,19 +157,23 @@ class Call:
         has that time left to wait on another node.
         """
         self._cause = ""
-        if time.monotonic() - began >= self._wait_left:
+        if _now() - began >= self._wait_left:
             raise problem.error()
         if self._locked:
             self._back_off()
         else:
             self._deadline += self._wait_left
         self._locked = problem
-        self._wait_left = max(0, self._wait_left - (time.monotonic() - began))
+        self._wait_left = max(0, self._wait_left - (_now() - began))
 
     def _back_off(self) -> None:
-        pause = min(self._backoff * _random.uniform(0.5, 1), self._deadline - time.monotonic())
+        pause = min(self._backoff * _random.uniform(0.5, 1), self._deadline - _now())
         self._backoff = min(2 * self._backoff, MAX_BACKOFF)
         _sleep(max(0, pause))
+
+
+def _now() -> float:
+    return time.monotonic() - current_lag()
 
 
 def _sleep(seconds: float) -> None:

@@ -17,7 +17,7 @@ from typing import Any, NamedTuple
 
 import httptools
 
-from .waiting import current_waiter
+from .waiting import current_lag, current_waiter
 
 # The size of one recv. It must exceed a TLS record. With a smaller size, OpenSSL would keep the rest of the record in
 # its own buffer, and the event loop would wait on the socket for bytes that have already arrived.
@@ -81,7 +81,7 @@ class Dialer:
 
     def dial(self, timeout: float) -> "Connection":
         """Return a new connection, or raise OSError."""
-        deadline = time.monotonic() + timeout
+        deadline = call_time() + timeout
         sock = socket.create_connection(self._address, time_until(deadline))
         try:
             if os.getpid() != self._pid:
@@ -174,12 +174,20 @@ class Connection:
 
     def _receive(self, deadline: float, max_bytes: float) -> Response:
         received = 0
+        may_have_more = False
         while True:
-            self._wait(selectors.EVENT_READ, deadline)
+            if may_have_more and current_waiter():
+                # Read what has arrived before giving way to other requests. Over TLS, each recv returns one record, so
+                # a large response would otherwise take many turns of the event loop.
+                time_until(deadline)
+            else:
+                self._wait(selectors.EVENT_READ, deadline)
             try:
                 data = self._socket.recv(_READ_BYTES)
-            except _WOULD_BLOCK:  # the wait has ended early, or only a part of a TLS record has arrived
+            except _WOULD_BLOCK:
+                may_have_more = False
                 continue
+            may_have_more = True
             received += len(data)
             if received > max_bytes:
                 raise ConnectionError("the response is too large")
@@ -230,6 +238,7 @@ class _Reader:
             self._parser.feed_data(data)
         except httptools.HttpParserCallbackError as error:
             # A signal handler has raised an exception in one of the callbacks below, such as SystemExit. Pass it on.
+            # Inside an except clause, Python has replaced it with the exception that the clause is handling.
             raise (error.__context__ or error) from None
         except (httptools.HttpParserError, httptools.HttpParserUpgrade):
             raise ConnectionError("malformed response") from None
@@ -289,9 +298,14 @@ def is_printable_ascii(text: str) -> bool:
     return text.isascii() and text.isprintable()
 
 
+def call_time() -> float:
+    """Return the time for the deadlines of the running call. It stands still while the event loop is blocked."""
+    return time.monotonic() - current_lag()
+
+
 def time_until(deadline: float) -> float:
-    """Return the seconds that are left, or raise TimeoutError."""
-    left = deadline - time.monotonic()
+    """Return the seconds that are left until a deadline in call_time, or raise TimeoutError."""
+    left = deadline - call_time()
     if left <= 0:
         raise TimeoutError("no response in time")
     return left

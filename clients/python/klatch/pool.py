@@ -8,7 +8,7 @@ import threading
 import time
 from collections.abc import Callable
 
-from .connection import Connection, Dialer, Request, Response, time_until
+from .connection import Connection, Dialer, Request, Response, call_time, time_until
 from .waiting import current_waiter
 
 MAX_IN_FLIGHT = 64  # the most requests of each Kind that may be in flight at once
@@ -63,8 +63,8 @@ class _Claim:
         if not self._waiter:
             self._asleep.acquire(timeout=time_until(deadline))
             return
-        while self._asleep.locked() and time.monotonic() < deadline:
-            self._waiter.wait(deadline - time.monotonic())
+        while self._asleep.locked() and call_time() < deadline:
+            self._waiter.wait(deadline - call_time())
 
     def wake(self) -> None:
         """End the wait. The caller must hold the pool's lock."""
@@ -117,13 +117,13 @@ class Pool:
         out, and its connection would have to be closed.
         """
         data = request.encode()
-        began = time.monotonic()
+        began = call_time()
         while True:
             claim = _Claim(kind, request)
             try:
                 try:
                     if self._acquire(claim, began + min(QUEUE_TIMEOUT, limit)):
-                        return self._exchange(claim, data, min(time.monotonic() + timeout, began + limit), is_healthy)
+                        return self._exchange(claim, data, min(call_time() + timeout, began + limit), is_healthy)
                 finally:
                     self._release(claim)
             except BaseException:
@@ -184,23 +184,23 @@ class Pool:
     ) -> Response:
         connection = claim.connection
         is_probe = claim.kind is Kind.PROBE
-        healthy = False
         try:
             response = connection.exchange(data, deadline, MAX_PROBE_BYTES if is_probe else math.inf)
-            node = response.fields().get("node") if is_probe else None
-            connection.node = response.node or node or connection.node
-            healthy = is_healthy(response)
-            claim.reusable = healthy and connection.keep_alive
-            return response
         except OSError as error:
             self._close_idle_after(error)
-            raise
-        finally:
             with self._lock:
-                if healthy:
-                    self._resume_node(connection.node)
-                else:
-                    self._suspend_node(connection.node)
+                self._suspend_node(connection.node)
+            raise
+        node = response.fields().get("node") if is_probe else None
+        connection.node = response.node or node or connection.node
+        healthy = is_healthy(response)
+        claim.reusable = healthy and connection.keep_alive
+        with self._lock:
+            if healthy:
+                self._resume_node(connection.node)
+            else:
+                self._suspend_node(connection.node)
+        return response
 
     def _release(self, claim: _Claim) -> None:
         """Take a claim out of its queue, or take its connection back. Calling this twice does no harm."""

@@ -10,7 +10,7 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-from .client import Client, KlatchError, Response, SessionGone
+from .client import LOCK_WAIT, Client, KlatchError, Response, SessionGone
 from .locks import LOCK_TTL, REQUEST, Lock, Locks
 
 # Seconds for which a request can count on the nodes to remember that a logout was its own. They remember for a minute.
@@ -42,6 +42,7 @@ class RemoteSession:
     # In Django, the name that KLATCH["SITE"] returns. It is hashed into the secret, so that sites share no sessions.
     site = ""
     passive = True  # if True, only a save resets the session's idle timeout, and a read or a lock does not
+    lock_wait = LOCK_WAIT  # seconds for which a call waits if another request holds the session's lock
 
     def __init__(self, get_client: Callable[[], Client], key: str | None, locks: Locks | None = None) -> None:
         self.get_client = get_client  # a function, because a forked child needs a client of its own
@@ -278,10 +279,10 @@ class RemoteSession:
         headers |= {"Idempotency-Key": secrets.token_hex(16), "Prefer": prefer}
         logout = change.get("user") == "" or "logoutOthers" in change
         secret = headers.get("Klatch-Session") or change["secret"]
-        return self.get_client().call(route, secret, headers, change, logout=logout)
+        return self.get_client().call(route, secret, headers, change, wait=self.lock_wait, logout=logout)
 
     def _call(self, route: str, body: object = None, logout: bool = False) -> Response:
-        return self.get_client().call(route, self.secret, self._headers(), body, logout=logout)
+        return self.get_client().call(route, self.secret, self._headers(), body, wait=self.lock_wait, logout=logout)
 
     def _headers(self) -> dict[str, str | None]:
         lock = self.locks.get(self.secret)

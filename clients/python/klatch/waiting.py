@@ -13,6 +13,9 @@ from typing import Protocol
 class Waiter(Protocol):
     """Suspends one call, while the event loop serves other requests. Timeouts are in seconds."""
 
+    def lag(self) -> float:
+        """Return for how long other code has blocked the event loop since the call began."""
+
     def wait(self, timeout: float) -> None:
         """Wait until the timeout passes or wake() is called. This may return early, so the caller must check again."""
 
@@ -37,3 +40,13 @@ def current_waiter() -> Waiter | None:
 
 def set_current_waiter(waiter: Waiter | None) -> None:
     _running.waiter = waiter
+
+
+def current_lag() -> float:
+    """Return the seconds that do not count toward the timeouts of the call that this thread is running.
+
+    On an event loop, a call can take a step only between other requests' handlers. If a burst of logins keeps the loop
+    busy with bcrypt, the calls take long although the nodes are healthy, and must not fail as in an outage.
+    """
+    waiter = _running.waiter
+    return waiter.lag() if waiter else 0

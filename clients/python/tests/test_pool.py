@@ -45,7 +45,8 @@ class PoolTests(TestCase):
     def setUp(self):
         self.clock = Clock()
         self.waiting = threading.Semaphore(0)
-        self.enterContext(mock.patch.multiple("klatch.pool", time=self.clock, time_until=self.time_until))
+        clock = {"time": self.clock, "call_time": self.clock.monotonic, "time_until": self.time_until}
+        self.enterContext(mock.patch.multiple("klatch.pool", **clock))
         self.timeouts = []
         self.dial_time = 0
         self.results = queue.Queue()  # of dials
@@ -191,6 +192,12 @@ class PoolTests(TestCase):
         self.clock.now += 30
         self.pool.close_idle(expired_only=True)
         self.assertTrue(all(connection.closed for connection in connections))
+
+    def test_canceled_request_costs_only_its_own_connection(self):
+        connections = self.open("aa")
+        connections[0].error = KeyboardInterrupt()
+        self.assertRaises(KeyboardInterrupt, self.send)
+        self.assertEqual((self.send(limit=0), connections[0].closed), ("a", True))
 
     def test_reset_closes_the_idle_connections(self):
         connections = self.open("aab")

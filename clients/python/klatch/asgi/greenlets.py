@@ -18,8 +18,12 @@ import anyio
 from greenlet import greenlet
 
 from ..waiting import set_current_waiter
+from .lag import LagMeter
 
 T = TypeVar("T")
+
+# The most seconds by which a blocked event loop extends a function's timeouts. Calls to a hung node must still end.
+MAX_LAG = 30.0
 
 
 async def run_cancelable(function: Callable[[], T]) -> T:
@@ -69,12 +73,16 @@ class _Runner(Generic[T]):
         self._loop = asyncio.get_running_loop()
         self._greenlet = greenlet(self._run)
         self._greenlet.gr_context = contextvars.copy_context()
+        self._meter = LagMeter.of(self._loop)
+        self._lag_before = self._meter.total()
 
     def __enter__(self) -> "_Runner[T]":
+        self._meter.add_user()
         return self
 
     def __exit__(self, *_: object) -> None:
         """If the function is still suspended, raise GreenletExit in it, so that it frees its pooled connection."""
+        self._meter.remove_user()
         while self._greenlet:
             self._greenlet.throw()
 
@@ -109,6 +117,9 @@ class _Runner(Generic[T]):
             self.result = self._function()
         finally:
             set_current_waiter(None)
+
+    def lag(self) -> float:
+        return min(self._meter.total() - self._lag_before, MAX_LAG)
 
     def wait(self, timeout: float) -> None:
         self.wakeup = self._loop.create_future()

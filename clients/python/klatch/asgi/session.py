@@ -9,6 +9,7 @@ import anyio.to_thread
 import starlette
 from starlette.types import Scope
 
+from ..client import LOCK_WAIT
 from ..errors import KlatchError
 from ..session import valid_idle
 from ..snapshot import Fields
@@ -33,11 +34,14 @@ class Workers:
     def __init__(self) -> None:
         self._waiting = 0
 
+    @property
+    def are_exhausted(self) -> bool:
+        """Whether so many threads are waiting that no other may."""
+        return self._waiting >= MAX_WAITING_WORKERS
+
     @contextlib.contextmanager
     def replacing_one(self) -> Iterator[None]:
         """Add one thread to the pool's limit, in place of one that waits for a lock. Use this on the event loop."""
-        if self._waiting >= MAX_WAITING_WORKERS:
-            raise KlatchError("session-locked", "too many requests are waiting for a session's lock", 503)
         limiter = anyio.to_thread.current_default_thread_limiter()
         self._waiting += 1
         limiter.total_tokens += 1
@@ -136,5 +140,15 @@ class RequestBlock(WebBlock):
         await self.session.run(step)
 
     async def _begin_for_worker(self) -> None:
-        with self.session.workers.replacing_one():
+        workers = self.session.workers
+        if not workers.are_exhausted:
+            with workers.replacing_one():
+                await self.abegin()
+            return
+        # One visitor's requests may be all the waiters. Other users' sessions are not locked, so try without waiting.
+        remote = self.session.remote
+        remote.lock_wait = 0
+        try:
             await self.abegin()
+        finally:
+            remote.lock_wait = LOCK_WAIT

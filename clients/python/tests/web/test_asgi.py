@@ -23,6 +23,7 @@ from klatch.asgi import SessionMiddleware, health, lock, sessions_of
 from klatch.asgi.greenlets import _Runner
 from klatch.client import Client
 from klatch.locks import Lock
+from klatch.remote import RemoteSession
 from klatch.renewals import MAX_RENEWALS
 from klatch.waiting import current_waiter
 
@@ -238,6 +239,22 @@ class MiddlewareTests(TestCase):
 
         self.run_async(scenario)
         self.assertEqual(self.browser.data()["n"], 19)
+
+    @mock.patch("klatch.asgi.session.MAX_WAITING_WORKERS", 0)
+    def test_def_handler_that_may_not_wait_fails_only_if_its_session_is_locked(self):
+        @self.app.post("/def")
+        def in_thread(request: Request):
+            with lock(request):
+                increment(request)
+
+        @self.app.post("/locked/hold")
+        async def hold():
+            return (await asyncio.wait_for(self.start("/def"), MAX_WAIT)).status_code
+
+        with mock.patch.object(RemoteSession, "lock_wait", 2 * MAX_WAIT):
+            self.assertEqual(self.browser.visit(path="/locked/hold").json(), 503)
+        self.browser.visit(path="/def").raise_for_status()
+        self.assertEqual(self.browser.data()["n"], 1)
 
     def test_canceled_request_releases_the_lock(self):
         @self.app.post("/locked/cancel")

@@ -1,14 +1,17 @@
 """Calls that run on the event loop, in greenlets."""
 
 import asyncio
+import functools
 import os
 import queue
+import threading
 import time
 from unittest import mock
 
 import anyio
 
-from klatch.asgi.greenlets import run_cancelable, run_to_end
+from klatch.asgi.greenlets import MAX_LAG, _Runner, run_cancelable, run_to_end
+from klatch.connection import time_until
 from klatch.errors import KlatchError
 
 from .. import test_client
@@ -40,6 +43,7 @@ class CallTests(OnLoop, test_client.CallTests):
     def connect(self, *nodes, **options):
         super().connect(*nodes, **options)
         self.enterContext(mock.patch("klatch.call.current_waiter", lambda: None))  # a backoff moves the test's clock
+        self.enterContext(mock.patch("klatch.asgi.greenlets.MAX_LAG", 0))  # real lag must not shift that clock
         call = self.klatch.call
         self.klatch.call = lambda *args, **kwargs: self.run_async(run_to_end(lambda: call(*args, **kwargs)))
 
@@ -104,6 +108,46 @@ class WaitTests(OnLoop, test_client.FakeClusterCase):
 
         next_call = self.hold_calls()
         self.run_async(scenario())
+
+    def test_timeouts_leave_out_the_time_for_which_handlers_block_the_loop(self):
+        async def read_while_blocked(seconds):
+            first, queued = (asyncio.create_task(run_to_end(self.read)) for _ in range(2))
+            request = await next_call()
+            self.clock.sleep(seconds)
+            ok(request)
+            await first
+            return await queued
+
+        self.enterContext(mock.patch("klatch.pool.MAX_IN_FLIGHT", 1))
+        self.enterContext(mock.patch("klatch.asgi.lag.time", self.clock))
+        self.enterContext(mock.patch("klatch.connection.time_until", time_until))  # the exchange's timeout can expire
+        calls = queue.Queue()
+        self.connect(self.node("a", calls.put, ok, calls.put, hang))
+        next_call = functools.partial(asyncio.to_thread, calls.get, timeout=MAX_WAIT)
+        self.assertEqual(self.run_async(read_while_blocked(MAX_LAG)).status, 200)
+        with self.assertRaisesMessage(KlatchError, "in time"):
+            self.run_async(read_while_blocked(MAX_LAG + 10))
+
+    def test_tls_records_that_have_arrived_are_read_in_one_turn_of_the_loop(self):
+        def respond_and_signal(request):
+            respond(200, {"a": os.urandom(25_000).hex()})(request)
+            sent.set()
+
+        def wait_until_sent(runner, *args):
+            waits.append(args)
+            sent.wait(MAX_WAIT)
+            original(runner, *args)
+
+        sent = threading.Event()
+        waits = []
+        original = _Runner.wait_for_socket
+        tls, ca = self.certificate()
+        node = self.node("a", respond_and_signal, tls=tls)
+        self.fake_dns("127.0.0.1")
+        self.connect(f"https://seed.test:{node.server_port}", ca=ca)
+        with mock.patch.object(_Runner, "wait_for_socket", wait_until_sent):
+            self.run_async(run_to_end(self.read))
+        self.assertLess(len(waits), 4, "the response has at least four records")
 
     def test_response_of_many_tls_records_arrives(self):
         tls, ca = self.certificate()
