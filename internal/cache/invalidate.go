@@ -35,9 +35,7 @@ func (c *core) invalidate(ctx context.Context, scopes []string) error {
 	err := c.purge(ctx, scopes)
 	span.Fail(err)
 	if err != nil {
-		if c.opts.MaxStale > 0 { // or this node would serve the old values throughout an outage
-			c.purges.PurgeLater(c.space, scopes...)
-		}
+		c.purges.PurgeLater(c.space, scopes...)
 		return fmt.Errorf("cache %s: invalidate: %w", c.name, err)
 	}
 	return nil

@@ -46,7 +46,9 @@ func (n *Node) startServices(meta *proto.NodeMeta) error {
 	if err := s.startRecords(onStop); err != nil {
 		return err
 	}
-	s.purges = purge.New(s.records, purge.Options{Renew: s.raiseEpochs, Peers: n.cluster, Node: n.config.Name})
+	s.purges = purge.New(s.records, purge.Options{
+		Renew: s.raiseEpochs, Peers: n.cluster, Node: n.config.Name, Problems: n.problems,
+	})
 	onStop.pushFunc(s.purges.Close)
 	s.caches = cache.NewHub(n.config.Name, s.publisher, s.purges, n.logger.Named("cache"))
 

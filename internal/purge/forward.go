@@ -30,8 +30,9 @@ type writeRequest struct {
 	Scopes []string
 }
 
-// Register adds the RPC handler of r to mux.
+// Register adds the RPC handlers of r to mux.
 func (r *Register) Register(mux *cluster.Mux) {
+	cluster.Handle(mux, takeOverMethod, r.takeOver)
 	cluster.Handle(mux, writeMethod, func(ctx context.Context, req writeRequest) (outcome, error) {
 		if err := cluster.Detach(ctx); err != nil {
 			return outcome{}, err

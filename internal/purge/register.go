@@ -13,6 +13,7 @@ import (
 	"klatch/internal/concurrency/batch"
 	"klatch/internal/concurrency/task"
 	"klatch/internal/record"
+	"klatch/internal/telemetry/health"
 	"klatch/proto"
 	"klatch/store"
 )
@@ -29,10 +30,12 @@ type Options struct {
 	// epoch, even unpurged ones, so Renew should advance the tenant's valid objects to epoch. Default: those objects
 	// are refetched.
 	Renew func(tenant string, epoch uint64)
-	// Peers lets this node, named Node, forward purges to avoid write conflicts. The peers must have called
-	// [Register.Register]. Default: each node writes all of its own purges.
+	// Peers lets this node, named Node, forward purges to avoid write conflicts, and hand over those that have failed.
+	// The peers must have called [Register.Register]. Default: each node writes all of its own purges.
 	Peers cluster.Peers
 	Node  string
+	// Problems, if set, is told while the retries of [Register.PurgeLater] fail.
+	Problems *health.Problems
 }
 
 // DefaultLifetime is the default for Options.Lifetime.
@@ -63,6 +66,9 @@ type Register struct {
 
 	mu      sync.RWMutex // guards tenants
 	tenants map[string]*tenant
+
+	failingMu sync.Mutex      // guards failing
+	failing   map[string]bool // the tenants whose unstored purges have failed their last retry
 }
 
 // New returns an empty register. The caller must call Close.
@@ -72,7 +78,7 @@ type Register struct {
 func New(engine *record.Engine, opts Options) *Register {
 	opts.Lifetime = cmp.Or(opts.Lifetime, DefaultLifetime)
 	opts.MaxGenerations = cmp.Or(opts.MaxGenerations, 4096)
-	r := &Register{opts: opts, engine: engine, tenants: map[string]*tenant{}}
+	r := &Register{opts: opts, engine: engine, tenants: map[string]*tenant{}, failing: map[string]bool{}}
 	r.records = record.Uncached[proto.PurgeRecord]{Store: engine.Store, Decode: proto.DecodePurgeRecord, Corrupt: r.all}
 	r.life, r.cancel = context.WithCancel(context.Background())
 	return r

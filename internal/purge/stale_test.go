@@ -60,19 +60,3 @@ func TestRereadOverridesAllowStale(t *testing.T) {
 		p.wants(false, epoch, "tea")
 	})
 }
-
-func TestPurgeLaterRepeatsAPurgeThatFailsAgainDuringItsRetry(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		p, r := stalePeers(t)
-		before := p.request(0, "coffee").Epoch
-		p.store.Inject(fake.Put, func(op *fake.Op) error {
-			p.store.Inject(fake.Put, nil)
-			defer r.PurgeLater(shop, "tea")
-			return op.Apply()
-		})
-		r.PurgeLater(shop, "tea")
-		time.Sleep(3 * retryInterval)
-		p.wants(false, before+1, "tea")
-		p.wants(true, before+2, "tea")
-	})
-}

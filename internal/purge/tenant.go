@@ -40,8 +40,8 @@ type tenant struct {
 	droppedAt    uint64               // value of received when a notification was last dropped
 	catchUpEpoch uint64               // behind returns false until epoch reaches this value
 
-	unstored map[string]uint64 // scopes of Register.PurgeLater, each with the value of failures at its last call
-	failures uint64            // number of those calls
+	unstored map[string]unstoredPurge // failed purges, by scope; not nil while Register.retryUntilStored runs
+	failures uint64                   // number of calls that have added to unstored
 
 	queue *batch.Queue[*request] // pending purges
 
@@ -87,11 +87,11 @@ func (t *tenant) state() (epoch uint64, unsure bool) {
 func (t *tenant) alive(epoch uint64, scopes []string) bool {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
-	if epoch < t.floor || t.unstored[whole] > 0 {
+	if epoch < t.floor || t.unstored[whole].failure > 0 {
 		return false
 	}
 	for _, scope := range scopes {
-		if epoch < t.scopes[scope] || epoch < t.announced[scope].epoch || t.unstored[scope] > 0 {
+		if epoch < t.scopes[scope] || epoch < t.announced[scope].epoch || t.unstored[scope].failure > 0 {
 			return false
 		}
 	}

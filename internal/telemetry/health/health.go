@@ -70,6 +70,8 @@ var (
 	StoreRestoring = Kind{"store-restoring", true} // a backup is being restored
 	StoreLost      = Kind{"store-lost", true}      // the cluster's store is missing or empty
 	StoreKey       = Kind{"store-key", true}       // records are encrypted with a key that this node does not have
+
+	InvalidationsUnstored = Kind{"invalidations-unstored", false} // failed invalidations of a cache are being retried
 )
 
 // coreKinds lists the kinds above. Modules declare their own.
@@ -79,6 +81,7 @@ var coreKinds = []Kind{
 	StoreRestoring, StoreKey, StoreWaiting, StoreDegraded, DiskSlow, Isolated, StoreDown, StoreUnconfirmed,
 	MemberAway, NoQuorum, StoreReadOnly, StandbyMissing, StoreRolledBack, StoreCorrupt, StoreFull, MemberFailed,
 	QuotaFull, DiskLow, FilesLow, FileRefused, CPULow, NetworkFile, SettingsDiffer, StorePartial, StoreUnsafe,
+	InvalidationsUnstored,
 }
 
 // Problem is an active problem on a node.

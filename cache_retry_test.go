@@ -1,0 +1,149 @@
+package klatch
+
+import (
+	"context"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"klatch/internal/testkit/fake"
+	"klatch/internal/testkit/netsim"
+	"klatch/store"
+)
+
+// storeFaults are the ways in which a store can fail an invalidation.
+var storeFaults = []struct {
+	name   string
+	inject func(link *fake.Store)
+}{
+	{"down", func(link *fake.Store) { link.Inject(allMethods, fake.Fail(store.ErrUnavailable)) }},
+	{"hanging", func(link *fake.Store) { link.Inject(allMethods, hang) }},
+	{"read-only", func(link *fake.Store) { link.Inject(fake.Put|fake.Transact, fake.Fail(store.ErrUnavailable)) }},
+}
+
+// forEachFailedInvalidation runs a scenario for each fault, with another kind of invalidation each time, on three nodes
+// that have cached the price 0. fail applies the fault to some nodes' links to the store, changes the price to 1, and
+// lets the first node invalidate it.
+func forEachFailedInvalidation(t *testing.T, scenario func(t *testing.T, c retryCluster, fail func(nodes ...int))) {
+	for i, fault := range storeFaults {
+		t.Run(fault.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := retryCluster{source: new(source)}
+				c.network, c.nodes = simulatedCluster(t, newSharedStore(t), 3)
+				defer injectOnAllLinks(nil)
+				c.caches = caches(c.nodes, c.source, CacheOptions[string, price]{})
+				wantCents(t, "at first", 0, c.caches...)
+				scenario(t, c, func(nodes ...int) {
+					for _, node := range nodes {
+						fault.inject(shared.links[node].Store)
+					}
+					c.source.cents.Store(1)
+					ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+					defer cancel()
+					if invalidations[i](ctx, c.caches[0], "0") == nil {
+						t.Fatal("an invalidation succeeded without the store")
+					}
+				})
+			})
+		})
+	}
+}
+
+type retryCluster struct {
+	network *netsim.Network
+	nodes   []*Node
+	caches  []*Cache[string, price]
+	source  *source
+}
+
+// closeFirst closes the first node. That fails, because it cannot deregister, so the test's cleanup must not repeat it.
+func (c retryCluster) closeFirst() {
+	_ = c.nodes[0].Close()
+	c.nodes[0] = c.nodes[1]
+}
+
+// wantRecovery ends the outage, and checks that the caches have the new price, and keep it in memory again.
+func (c retryCluster) wantRecovery(t *testing.T, caches ...*Cache[string, price]) {
+	t.Helper()
+	injectOnAllLinks(nil)
+	time.Sleep(2 * time.Minute)
+	wantCents(t, "after the outage", 1, caches...)
+	c.source.cents.Store(2)
+	wantCents(t, "with the value cached again", 1, caches...)
+}
+
+// unstoredGauge is a metrics.Writer that looks for the problem invalidations-unstored.
+type unstoredGauge struct {
+	operationSum
+	active bool
+}
+
+func (g *unstoredGauge) Gauge(name, _ string, n float64, labels ...string) {
+	if name == "klatch_problem" && slices.Contains(labels, "invalidations-unstored") {
+		g.active = n > 0
+	}
+}
+
+func reportsUnstored(n *Node) bool {
+	var gauge unstoredGauge
+	nodeOf(n).WriteMetrics(&gauge)
+	return gauge.active
+}
+
+func TestFailedInvalidationOutlastsAnOutage(t *testing.T) {
+	forEachFailedInvalidation(t, func(t *testing.T, c retryCluster, fail func(...int)) {
+		fail(0, 1, 2)
+		wantCents(t, "after its own invalidation has failed", 1, c.caches[0])
+		time.Sleep(10 * time.Millisecond)
+		wantCents(t, "during the outage", 1, c.caches...)
+		time.Sleep(time.Minute)
+		for _, node := range c.nodes {
+			if !reportsUnstored(node) {
+				t.Errorf("%s reports no unstored invalidation during the outage", node.Name())
+			}
+		}
+		c.wantRecovery(t, c.caches...)
+		for _, node := range c.nodes {
+			if reportsUnstored(node) {
+				t.Errorf("%s still reports an unstored invalidation", node.Name())
+			}
+		}
+	})
+}
+
+func TestFailedInvalidationOutlivesItsNode(t *testing.T) {
+	for name, broken := range map[string][]int{"one link": {0}, "all links": {0, 1, 2}} {
+		t.Run(name+"/shutdown", func(t *testing.T) {
+			forEachFailedInvalidation(t, func(t *testing.T, c retryCluster, fail func(...int)) {
+				fail(broken...)
+				c.closeFirst()
+				c.wantRecovery(t, c.caches[1:]...)
+			})
+		})
+		t.Run(name+"/crash", func(t *testing.T) {
+			forEachFailedInvalidation(t, func(t *testing.T, c retryCluster, fail func(...int)) {
+				fail(broken...)
+				time.Sleep(10 * time.Millisecond)
+				c.network.Crash(netsim.Addr(1))
+				c.closeFirst()
+				c.wantRecovery(t, c.caches[1:]...)
+			})
+		})
+	}
+}
+
+func TestFailedInvalidationReachesThePeersAfterAPartition(t *testing.T) {
+	forEachFailedInvalidation(t, func(t *testing.T, c retryCluster, fail func(...int)) {
+		for _, peer := range []int{2, 3} {
+			c.network.Cut(netsim.Addr(1), netsim.Addr(peer))
+			c.network.Cut(netsim.Addr(peer), netsim.Addr(1))
+		}
+		fail(0)
+		time.Sleep(time.Minute)
+		wantCents(t, "during the partition", 0, c.caches[1:]...)
+		c.network.Heal()
+		time.Sleep(time.Minute)
+		wantCents(t, "while the first node still lacks the store", 1, c.caches...)
+	})
+}
