@@ -143,7 +143,9 @@ func (c *core) hit(ctx context.Context, hash uint64, now clock.Instant) *entry {
 // miss is like await, and counts the reads.
 func (c *core) miss(ctx context.Context, keys []any) ([]*entry, error) {
 	c.stats.misses.Add(uint64(len(keys)))
+	resume := whileWaiting(ctx)
 	loaded, err := c.await(ctx, keys, want{})
+	resume()
 	for _, found := range loaded {
 		if found != nil {
 			c.countStale(found)

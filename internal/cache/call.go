@@ -59,13 +59,13 @@ func (j *job) loadLocal(ctx context.Context, keys []any) {
 // call loads keys and finishes their flights within LoadTimeout. It takes over a slot, and holds it until the load
 // function returns or is abandoned.
 func (j *job) call(ctx context.Context, keys []any, succeeded func()) {
-	held := j.slots
-	defer func() { <-held }()
+	own := heldSlot(j.slots)
+	defer own.end()
 	keys = j.claim(keys)
 	if len(keys) == 0 {
 		return
 	}
-	results, running := j.supervise(ctx, keys)
+	results, running := j.supervise(context.WithValue(ctx, slotKey{}, own), keys)
 	if !results[0].failed() {
 		succeeded()
 	}
@@ -77,9 +77,9 @@ func (j *job) call(ctx context.Context, keys []any, succeeded func()) {
 	select {
 	case err = <-running:
 	case j.abandoned <- struct{}{}:
-		<-j.slots
-		held = j.abandoned
+		own.end()
 		err = <-running
+		<-j.abandoned
 	}
 	if crashed(err) {
 		j.report("load", slices.Repeat([]error{err}, len(keys)))
