@@ -55,8 +55,7 @@ type CacheOptions[K comparable, V any] struct {
 	// must lock or omit any data that may be changing.
 	//
 	// The codec must be lossless: json.Marshal, for example, drops unexported fields unless the type implements its own
-	// marshaling. A codec can be added or removed in a running cluster, but two different custom codecs must not be in
-	// use at the same time.
+	// marshaling. A new build may change the codec, because builds share no values.
 	Marshal   func(value any) ([]byte, error)
 	Unmarshal func(data []byte, value any) error
 
@@ -103,7 +102,7 @@ type Cache[K comparable, V any] struct{ cache cache.Cache[K, V] }
 //   - Each node loads its own values, unless you set [CacheOptions.Marshal]. So it does if V has unexported fields.
 //
 // Nodes share values only if K is self-contained and has no unexported fields. They share at most 200 KiB per call, and
-// nothing with a build of the program whose K or V differs.
+// only if they run the same executable. Other builds and programs with a cache of this name share its invalidations.
 //
 // NewCache panics if the node already has a cache with this name, if only one of Marshal and Unmarshal is set, if a
 // limit or timeout is negative, or if MaxBytes is set without the Weigher that it needs.

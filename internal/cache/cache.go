@@ -16,16 +16,21 @@ package cache
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
+	"net/url"
 	"sync"
 	"sync/atomic"
 	"time"
+	"unicode/utf8"
 
 	"klatch/internal/clock"
 	"klatch/internal/document"
 	"klatch/internal/purge"
 	"klatch/internal/telemetry/tracing"
+	"klatch/proto"
+	"klatch/store"
 )
 
 // A cache is limited by memory if it knows the sizes of its entries, and otherwise by their number.
@@ -77,7 +82,7 @@ type core struct {
 	hub    *Hub
 	purges *purge.Register
 	shares bool   // keys and values can be sent to peers
-	format string // fingerprint of the types and the codec; peers share values only if it matches
+	format string // names the program's build, the types and the codec; peers share values only if it matches
 	stats  *counters
 
 	// values holds the entries by the hash of their keys, so that a hit need not allocate an interface value for its
@@ -100,8 +105,16 @@ type core struct {
 // name.
 const spacePrefix = "cache:"
 
-// Space returns the name under which a cache stores its purge generations.
-func Space(name string) string { return spacePrefix + name }
+// Space returns the name under which a cache stores its purge generations. A name that cannot be part of a store key,
+// because it is long or has a slash, is replaced by its escaped beginning and its hash.
+func Space(name string) string {
+	space := spacePrefix + name
+	if utf8.ValidString(space) && store.CheckKey(proto.PurgesKey(space)) == nil {
+		return space
+	}
+	hash := sha256.Sum256([]byte(name))
+	return fmt.Sprintf("%s%.40s#%x", spacePrefix, url.PathEscape(name), hash[:16])
+}
 
 // open implements [New].
 func (h *Hub) open(d definition) untyped {
@@ -109,9 +122,9 @@ func (h *Hub) open(d definition) untyped {
 		panic(fmt.Sprintf("klatch: the cache %q %v", d.name, err))
 	}
 	d.applyDefaults()
-	format := fingerprint(d.keyType, d.valueType)
+	format := fmt.Sprintf("%s %s %s", h.build(), d.keyType, d.valueType)
 	if d.opts.Marshal == nil && portable(d.valueType) {
-		format += "msgpack"
+		format += " msgpack"
 		d.opts.Marshal, d.opts.Unmarshal = marshalValue, unmarshalValue
 	}
 	c := &core{

@@ -2,7 +2,6 @@ package cache
 
 import (
 	"bytes"
-	"crypto/sha256"
 	"errors"
 	"fmt"
 	"reflect"
@@ -11,45 +10,6 @@ import (
 
 	"github.com/vmihailenco/msgpack/v5"
 )
-
-// fingerprint hashes the structure of types. Two releases of a program may use the same cache name with different
-// types. They must not share values, or the new release would cache values that lack its new fields.
-func fingerprint(types ...reflect.Type) string {
-	hash, seen := sha256.New(), map[reflect.Type]bool{}
-	for i := 0; i < len(types); i++ { // types grows during the loop
-		t := types[i]
-		fmt.Fprintln(hash, t, t.Kind())
-		if seen[t] {
-			continue
-		}
-		seen[t] = true
-		types = append(types, partsOf(t)...)
-		switch t.Kind() {
-		case reflect.Array:
-			fmt.Fprintln(hash, t.Len())
-		case reflect.Struct:
-			for field := range t.Fields() {
-				fmt.Fprintln(hash, field.Name, field.Tag)
-			}
-		}
-	}
-	return string(hash.Sum(nil)[:8])
-}
-
-// partsOf returns t's field, key and element types.
-func partsOf(t reflect.Type) (parts []reflect.Type) {
-	switch t.Kind() {
-	case reflect.Map:
-		return []reflect.Type{t.Key(), t.Elem()}
-	case reflect.Pointer, reflect.Slice, reflect.Array:
-		return []reflect.Type{t.Elem()}
-	case reflect.Struct:
-		for field := range t.Fields() {
-			parts = append(parts, field.Type)
-		}
-	}
-	return parts
-}
 
 var errNotPortable = errors.New("the default codec does not support this type")
 

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -24,6 +23,7 @@ type Hub struct {
 	peers   cluster.Peers
 	purges  *purge.Register
 	logger  *zap.Logger
+	build   func() string   // see buildID; only programs with a cache pay for it
 	life    context.Context // canceled by Close
 	end     context.CancelFunc
 	serving sync.Map // *context.CancelFunc by ID, for the requests of peers that wait for a load
@@ -40,6 +40,7 @@ func NewHub(self string, peers cluster.Peers, purges *purge.Register, logger *za
 	h.logger = logger.WithOptions(zap.WrapCore(func(core zapcore.Core) zapcore.Core {
 		return zapcore.NewSamplerWithOptions(core, time.Minute, maxLogged, 0)
 	}))
+	h.build = sync.OnceValue(func() string { return buildID(logger) })
 	return h
 }
 
@@ -90,8 +91,8 @@ func (h *Hub) Register(mux *cluster.Mux) {
 
 // Renew implements purge.Options.Renew. It ignores a space that belongs to no cache.
 func (h *Hub) Renew(space string, epoch uint64) {
-	if name, ok := strings.CutPrefix(space, spacePrefix); ok {
-		if c, err := h.find(name); err == nil {
+	for _, c := range h.list() {
+		if c.space == space {
 			c.renew(epoch)
 		}
 	}

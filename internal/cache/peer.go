@@ -33,6 +33,10 @@ const (
 // errPending ends the wait for the loads of a peer's request, but not the loads.
 var errPending = errors.New("the reply is due")
 
+// errOtherBuild refuses a request with another core.format. The caller then asks the keys' next owners, so that each
+// build still loads a value only once.
+var errOtherBuild = errors.New("this node runs another build of the program")
+
 type loadRequest struct {
 	Name           string // cache name
 	Format         string // see core.format
@@ -76,11 +80,8 @@ func (c *core) request(keys ...any) loadRequest {
 	return req
 }
 
-// keysOf returns the keys of a request, or nil if the caller runs a different release.
+// keysOf returns the keys of a request, or nil if they cannot be decoded.
 func (c *core) keysOf(req loadRequest) []any {
-	if req.Format != c.format {
-		return nil
-	}
 	keys := make([]any, len(req.Keys))
 	for i, packed := range req.Keys {
 		var err error
@@ -195,6 +196,9 @@ func (j *job) decode(key any, remote peerValue, measured time.Time, epoch uint64
 // serve handles loadMethod. A stalled node leaves slow keys to the caller, whose database connection may be healthy. It
 // still loads them too, and so notices when it has recovered.
 func (c *core) serve(ctx context.Context, req loadRequest) (loadReply, error) {
+	if req.Format != c.format {
+		return loadReply{}, errOtherBuild
+	}
 	keys, arrived := c.keysOf(req), time.Now()
 	found := make([]*entry, len(keys))
 	wait, unfinished := req.Wait, kindPending

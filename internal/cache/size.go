@@ -1,9 +1,6 @@
 package cache
 
-import (
-	"reflect"
-	"slices"
-)
+import "reflect"
 
 // The application may be changing whatever a key or value refers to, under a lock that the cache knows nothing about.
 // Iterating over such a map is a fatal error, which no recover can catch. So the cache follows no pointer, map or slice
@@ -14,8 +11,15 @@ func selfContained(t reflect.Type) bool {
 	switch kind := t.Kind(); {
 	case t == timeType, isBytes(t), kind == reflect.String, isScalar(t):
 		return true
-	case kind == reflect.Struct, kind == reflect.Array:
-		return !slices.ContainsFunc(partsOf(t), func(part reflect.Type) bool { return !selfContained(part) })
+	case kind == reflect.Array:
+		return selfContained(t.Elem())
+	case kind == reflect.Struct:
+		for field := range t.Fields() {
+			if !selfContained(field.Type) {
+				return false
+			}
+		}
+		return true
 	default:
 		return false
 	}
