@@ -130,7 +130,8 @@ func (c *Cache[K, V]) GetMany(ctx context.Context, keys []K) (map[K]V, error) {
 //
 // Invalidate fails if the store does, or if ctx ends first. This node then still stops serving the values at once, and
 // asks its peers to do the same. They all retry in the background, and run load for these keys until one retry of their
-// own has succeeded. Other nodes may serve the old values meanwhile, if they cannot be reached.
+// own has succeeded. Other nodes may serve the old values meanwhile, if they cannot be reached. After
+// [Node.Close], an invalidation fails without any of this.
 //
 // With [CacheOptions.MaxStale], that promise covers only this node and the peers that acknowledge within a second. Any
 // other node may return the old value for MaxStale, or for three seconds if that is longer.

@@ -29,11 +29,7 @@ func forEachFailedInvalidation(t *testing.T, scenario func(t *testing.T, c retry
 	for i, fault := range storeFaults {
 		t.Run(fault.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c := retryCluster{source: new(source)}
-				c.network, c.nodes = simulatedCluster(t, newSharedStore(t), 3)
-				defer injectOnAllLinks(nil)
-				c.caches = caches(c.nodes, c.source, CacheOptions[string, price]{})
-				wantCents(t, "at first", 0, c.caches...)
+				c := newRetryCluster(t)
 				scenario(t, c, func(nodes ...int) {
 					for _, node := range nodes {
 						fault.inject(shared.links[node].Store)
@@ -55,6 +51,15 @@ type retryCluster struct {
 	nodes   []*Node
 	caches  []*Cache[string, price]
 	source  *source
+}
+
+func newRetryCluster(t *testing.T) retryCluster {
+	c := retryCluster{source: new(source)}
+	c.network, c.nodes = simulatedCluster(t, newSharedStore(t), 3)
+	t.Cleanup(func() { injectOnAllLinks(nil) })
+	c.caches = caches(c.nodes, c.source, CacheOptions[string, price]{})
+	wantCents(t, "at first", 0, c.caches...)
+	return c
 }
 
 // closeFirst closes the first node. That fails, because it cannot deregister, so the test's cleanup must not repeat it.
@@ -145,5 +150,47 @@ func TestFailedInvalidationReachesThePeersAfterAPartition(t *testing.T) {
 		c.network.Heal()
 		time.Sleep(time.Minute)
 		wantCents(t, "while the first node still lacks the store", 1, c.caches...)
+	})
+}
+
+func TestCloseHandsOverAnInvalidationInFlight(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newRetryCluster(t)
+		shared.links[0].Inject(allMethods, hang)
+		c.source.cents.Store(1)
+		go func() { _ = c.caches[0].Invalidate(t.Context(), "0") }() // it fails
+		synctest.Wait()
+		c.closeFirst()
+		c.wantRecovery(t, c.caches[1:]...)
+	})
+}
+
+// The third node is alive, but the first cannot reach it. Asking it again must not make the second purge again.
+func TestFailedInvalidationIsHandedToEachPeerOnce(t *testing.T) {
+	forEachFailedInvalidation(t, func(t *testing.T, c retryCluster, fail func(...int)) {
+		c.network.Cut(netsim.Addr(1), netsim.Addr(3))
+		defer c.network.Heal()
+		fail(0)
+		time.Sleep(10 * time.Second)
+		wantCents(t, "after the first node has told the second", 1, c.caches[1])
+		c.source.cents.Store(2)
+		time.Sleep(20 * time.Second)
+		wantCents(t, "with the value cached again", 1, c.caches[1])
+	})
+}
+
+func TestCanceledInvalidationStopsCachingOnlyUntilItIsStored(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newRetryCluster(t)
+		ctx, cancel := context.WithCancel(t.Context())
+		cancel()
+		for cents := 1; cents < 10; cents++ {
+			c.source.cents.Store(int64(cents))
+			_ = c.caches[0].Invalidate(ctx, "0") // it may fail
+			time.Sleep(50 * time.Millisecond)
+			wantCents(t, "after the invalidation", cents, c.caches...)
+			c.source.cents.Store(-1)
+			wantCents(t, "with the value cached again", cents, c.caches...)
+		}
 	})
 }

@@ -27,6 +27,8 @@ type Hub struct {
 	life    context.Context // canceled by Close
 	end     context.CancelFunc
 	serving sync.Map // *context.CancelFunc by ID, for the requests of peers that wait for a load
+	// invalidating is read-locked by each invalidation in flight, so that Close can wait for them.
+	invalidating sync.RWMutex
 
 	mu      sync.RWMutex // guards the fields below
 	caches  map[string]*core
@@ -98,8 +100,13 @@ func (h *Hub) Renew(space string, epoch uint64) {
 	}
 }
 
-// Close cancels the loads in flight. It does not wait for them, because a load function may ignore its context.
-func (h *Hub) Close() { h.end() }
+// Close cancels the loads and invalidations in flight. It does not wait for the loads, because a load function may
+// ignore its context. It does wait for the invalidations, so that the node still hands them over to its peers.
+func (h *Hub) Close() {
+	h.end()
+	h.invalidating.Lock()
+	defer h.invalidating.Unlock()
+}
 
 // nodes returns the nodes that can load values, always including this one.
 func (h *Hub) nodes() []string {

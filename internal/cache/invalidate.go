@@ -28,8 +28,13 @@ func (c *core) InvalidateAll(ctx context.Context) error {
 	return c.invalidate(ctx, []string{AllScope})
 }
 
-// invalidate calls purge in a span.
+// invalidate calls purge in a span, and has a failed purge retried.
 func (c *core) invalidate(ctx context.Context, scopes []string) error {
+	c.hub.invalidating.RLock()
+	defer c.hub.invalidating.RUnlock()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(c.hub.life, cancel)()
 	ctx, span := c.startSpan(ctx, "invalidate cache entries")
 	defer span.End()
 	err := c.purge(ctx, scopes)

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"klatch/cluster"
@@ -33,18 +34,20 @@ const (
 // takeOverMethod makes a peer retry a purge.
 var takeOverMethod = cluster.Method[writeRequest, struct{}]{Name: "purge.take-over"}
 
-// unstoredPurge is the state of one scope in tenant.unstored.
-type unstoredPurge struct {
-	failure    uint64 // the value of tenant.failures when the purge of the scope last failed
-	handedOver bool   // all live peers know of that failure
+// failure is one failed purge, which all of its scopes in tenant.unstored point to.
+type failure struct {
+	received bool            // a peer has handed it over, so this node tells nobody
+	told     map[string]bool // the peers that have taken it over; guarded by tenant.mu
 }
 
-// PurgeLater takes over a purge that has failed, and returns at once. From then on, no object in the scopes is alive on
-// this node, until a retry in the background has stored the purge. The peers are asked to do the same.
+// PurgeLater takes over a purge that has failed. From then on, no object in the scopes is alive on this node, until a
+// retry has stored the purge. The peers are asked to do the same. PurgeLater waits for neither, except during Close.
 func (r *Register) PurgeLater(tenant string, scopes ...string) {
 	t := r.tenant(tenant)
-	purges := r.addUnstored(t, scopes, false)
-	r.tasks.Go(func() { r.handOver(t, purges) })
+	purges := r.addUnstored(t, scopes, &failure{told: map[string]bool{}})
+	if !r.tasks.Go(func() { r.handOver(t, purges) }) {
+		r.handOver(t, purges)
+	}
 }
 
 // takeOver serves takeOverMethod.
@@ -52,30 +55,26 @@ func (r *Register) takeOver(_ context.Context, req writeRequest) (struct{}, erro
 	if err := validate(req.Scopes); err != nil {
 		return struct{}{}, err
 	}
-	if r.life.Err() != nil {
-		return struct{}{}, ErrClosed
-	}
-	r.addUnstored(r.tenant(req.Tenant), req.Scopes, true)
+	r.addUnstored(r.tenant(req.Tenant), req.Scopes, &failure{received: true})
 	return struct{}{}, nil
 }
 
 // addUnstored records a failed purge, and starts the retries unless they are running. It returns the new entries of
 // t.unstored.
-func (r *Register) addUnstored(t *tenant, scopes []string, handedOver bool) map[string]unstoredPurge {
+func (r *Register) addUnstored(t *tenant, scopes []string, f *failure) map[string]*failure {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.unstored == nil {
-		t.unstored = map[string]unstoredPurge{}
+		t.unstored = map[string]*failure{}
 		r.tasks.Go(func() { r.retryUntilStored(t) })
 	}
-	t.failures++
-	added := map[string]unstoredPurge{}
+	added := map[string]*failure{}
 	for _, scope := range scopes {
-		added[scope] = unstoredPurge{t.failures, handedOver}
+		added[scope] = f
 	}
 	maps.Copy(t.unstored, added)
 	if len(t.unstored) > maxUnstored {
-		added = map[string]unstoredPurge{whole: {failure: t.failures}}
+		added = map[string]*failure{whole: {told: map[string]bool{}}}
 		t.unstored = maps.Clone(added)
 	}
 	t.changed()
@@ -90,11 +89,10 @@ func (r *Register) retryUntilStored(t *tenant) {
 			return
 		}
 		r.reportUnstored(t, err != nil)
-		if err != nil {
-			maps.DeleteFunc(purges, func(_ string, p unstoredPurge) bool { return p.handedOver })
-			r.handOver(t, purges)
+		if err == nil {
+			continue
 		}
-		// Pause even after a success. Callers whose contexts keep expiring then cost one retry per interval together.
+		r.handOver(t, purges)
 		if clock.Sleep(r.life, retryInterval) != nil {
 			return
 		}
@@ -102,7 +100,7 @@ func (r *Register) retryUntilStored(t *tenant) {
 }
 
 // nextRetry returns a copy of the unstored purges. If there are none, it returns nil, and the retries must end.
-func (t *tenant) nextRetry() map[string]unstoredPurge {
+func (t *tenant) nextRetry() map[string]*failure {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if len(t.unstored) == 0 {
@@ -112,7 +110,7 @@ func (t *tenant) nextRetry() map[string]unstoredPurge {
 }
 
 // retry stores purges, and removes them from t.unstored.
-func (r *Register) retry(t *tenant, purges map[string]unstoredPurge) error {
+func (r *Register) retry(t *tenant, purges map[string]*failure) error {
 	for scopes := range slices.Chunk(slices.Collect(maps.Keys(purges)), MaxScopes) {
 		if _, err := r.Purge(r.life, t.name, scopes...); err != nil {
 			return err
@@ -124,7 +122,7 @@ func (r *Register) retry(t *tenant, purges map[string]unstoredPurge) error {
 		t.mu.Lock()
 		for _, scope := range scopes {
 			// A purge that has failed again meanwhile stays, because the data may have changed after the write.
-			if t.unstored[scope].failure == purges[scope].failure {
+			if t.unstored[scope] == purges[scope] {
 				delete(t.unstored, scope)
 			}
 		}
@@ -133,46 +131,39 @@ func (r *Register) retry(t *tenant, purges map[string]unstoredPurge) error {
 	return nil
 }
 
-// handOver asks all peers to retry purges. If they all agree, it notes that in t.unstored.
-func (r *Register) handOver(t *tenant, purges map[string]unstoredPurge) {
+// handOver asks each live peer to retry those of the purges that it has not taken over yet.
+func (r *Register) handOver(t *tenant, purges map[string]*failure) {
 	if r.opts.Peers == nil {
 		return
 	}
+	var sending sync.WaitGroup
+	for _, m := range r.opts.Peers.Members() {
+		if m.Alive && !m.Unregistered && m.Name != r.opts.Node {
+			sending.Go(func() { r.handOverTo(m.Name, t, maps.Clone(purges)) })
+		}
+	}
+	sending.Wait()
+}
+
+// handOverTo is handOver for one peer. It modifies purges.
+func (r *Register) handOverTo(peer string, t *tenant, purges map[string]*failure) {
+	t.mu.RLock()
+	maps.DeleteFunc(purges, func(_ string, f *failure) bool { return f.received || f.told[peer] })
+	t.mu.RUnlock()
+
 	// Close does not cancel this, but waits for it. A short-lived program may exit right after its purge has failed.
 	ctx, cancel := context.WithTimeout(context.Background(), handOverTimeout)
 	defer cancel()
 	for scopes := range slices.Chunk(slices.Collect(maps.Keys(purges)), MaxScopes) {
-		if !r.askPeers(ctx, writeRequest{t.name, scopes}) {
-			continue
+		if _, err := cluster.Call(ctx, r.opts.Peers, peer, takeOverMethod, writeRequest{t.name, scopes}); err != nil {
+			return // the next retry that fails asks again
 		}
-		t.mu.Lock()
-		for _, scope := range scopes {
-			if failure := purges[scope].failure; t.unstored[scope].failure == failure {
-				t.unstored[scope] = unstoredPurge{failure, true}
-			}
-		}
-		t.mu.Unlock()
 	}
-}
-
-// askPeers calls takeOverMethod on all live peers, and reports whether there are any, and all have agreed.
-func (r *Register) askPeers(ctx context.Context, req writeRequest) bool {
-	results := cluster.CallAll(ctx, others{r.opts.Peers, r.opts.Node}, takeOverMethod, req)
-	failed := slices.ContainsFunc(results, func(result cluster.Result[struct{}]) bool { return result.Err != nil })
-	return len(results) > 0 && !failed
-}
-
-// others is a cluster without this node, and without the members that use another store.
-type others struct {
-	cluster.Peers
-	self string
-}
-
-// Members implements cluster.Peers.
-func (o others) Members() []cluster.Member {
-	return slices.DeleteFunc(slices.Clone(o.Peers.Members()), func(m cluster.Member) bool {
-		return m.Name == o.self || m.Unregistered
-	})
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, f := range purges {
+		f.told[peer] = true
+	}
 }
 
 // reportUnstored notes whether the last retry of a tenant's purges has failed, and updates the node's problem.

@@ -40,8 +40,7 @@ type tenant struct {
 	droppedAt    uint64               // value of received when a notification was last dropped
 	catchUpEpoch uint64               // behind returns false until epoch reaches this value
 
-	unstored map[string]unstoredPurge // failed purges, by scope; not nil while Register.retryUntilStored runs
-	failures uint64                   // number of calls that have added to unstored
+	unstored map[string]*failure // failed purges, by scope; not nil while Register.retryUntilStored runs
 
 	queue *batch.Queue[*request] // pending purges
 
@@ -87,11 +86,11 @@ func (t *tenant) state() (epoch uint64, unsure bool) {
 func (t *tenant) alive(epoch uint64, scopes []string) bool {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
-	if epoch < t.floor || t.unstored[whole].failure > 0 {
+	if epoch < t.floor || t.unstored[whole] != nil {
 		return false
 	}
 	for _, scope := range scopes {
-		if epoch < t.scopes[scope] || epoch < t.announced[scope].epoch || t.unstored[scope].failure > 0 {
+		if epoch < t.scopes[scope] || epoch < t.announced[scope].epoch || t.unstored[scope] != nil {
 			return false
 		}
 	}
