@@ -37,8 +37,8 @@ type CacheOptions[K comparable, V any] struct {
 	// each key.
 	LoadMany func(ctx context.Context, keys []K) (map[K]V, error)
 	// MaxLoads limits the concurrent calls of load and LoadMany on each node, including refreshes and loads for other
-	// nodes. A call does not count while it waits for Get or GetMany of any cache, provided that it passes its ctx. The
-	// default is 16.
+	// nodes. The default is 16. If a load passes its ctx to Get or GetMany of any cache, the loads that it waits for
+	// have a separate limit of MaxLoads, and so on, for up to 32 levels.
 	MaxLoads int
 	// SoftTimeout is how long readers wait for the reload of an expired value before they get that value instead. The
 	// load continues. The default is three seconds.

@@ -89,7 +89,8 @@ type core struct {
 	// key. Keys with the same hash displace each other; the seed is random, so clients cannot provoke that.
 	values entryTable
 
-	slots     chan struct{} // has an element for each call that counts toward MaxLoads
+	// slots has a channel for each depth (see depth.go), with an element for each call that counts toward MaxLoads.
+	slots     [maxDepth]chan struct{}
 	abandoned chan struct{} // has an element for each call that has outlived LoadTimeout
 	stalled   atomic.Bool   // the latest load timed out, so peers should not depend on this node
 
@@ -130,8 +131,10 @@ func (h *Hub) open(d definition) untyped {
 	c := &core{
 		definition: d, space: Space(d.name), hub: h, purges: h.purges,
 		shares: portable(d.keyType) && d.opts.Marshal != nil, format: format, stats: new(counters),
-		slots: make(chan struct{}, d.opts.MaxLoads), abandoned: make(chan struct{}, maxAbandoned),
-		flights: map[any][]*flight{},
+		abandoned: make(chan struct{}, maxAbandoned), flights: map[any][]*flight{},
+	}
+	for depth := range c.slots {
+		c.slots[depth] = make(chan struct{}, d.opts.MaxLoads)
 	}
 	c.values = c.newValues()
 	if !h.add(d.name, c) {
@@ -156,9 +159,7 @@ func (c *core) hit(ctx context.Context, hash uint64, now clock.Instant) *entry {
 // miss is like await, and counts the reads.
 func (c *core) miss(ctx context.Context, keys []any) ([]*entry, error) {
 	c.stats.misses.Add(uint64(len(keys)))
-	resume := whileWaiting(ctx)
-	loaded, err := c.await(ctx, keys, want{})
-	resume()
+	loaded, err := c.await(ctx, keys, want{depth: depthOf(ctx)})
 	for _, found := range loaded {
 		if found != nil {
 			c.countStale(found)

@@ -30,6 +30,11 @@ func (j *job) loadLocal(ctx context.Context, keys []any) {
 	if len(keys) == 0 {
 		return
 	}
+	j.mu.Lock()
+	for _, key := range keys {
+		j.own[key].remote = false
+	}
+	j.mu.Unlock()
 	queued, cancel := context.WithCancelCause(j.hub.life)
 	defer cancel(nil)
 	timeout := time.AfterFunc(j.opts.LoadTimeout, func() { cancel(errNoSlot) })
@@ -46,7 +51,7 @@ func (j *job) loadLocal(ctx context.Context, keys []any) {
 			size = min(len(keys), maxBatch)
 		}
 		select {
-		case j.slots <- struct{}{}:
+		case j.slots[j.depth] <- struct{}{}:
 			go j.call(ctx, keys[:size], succeeded)
 			keys = keys[size:]
 		case <-wanted.Done():
@@ -59,13 +64,13 @@ func (j *job) loadLocal(ctx context.Context, keys []any) {
 // call loads keys and finishes their flights within LoadTimeout. It takes over a slot, and holds it until the load
 // function returns or is abandoned.
 func (j *job) call(ctx context.Context, keys []any, succeeded func()) {
-	own := heldSlot(j.slots)
-	defer own.end()
+	held := j.slots[j.depth]
+	defer func() { <-held }()
 	keys = j.claim(keys)
 	if len(keys) == 0 {
 		return
 	}
-	results, running := j.supervise(context.WithValue(ctx, slotKey{}, own), keys)
+	results, running := j.supervise(ctx, keys)
 	if !results[0].failed() {
 		succeeded()
 	}
@@ -77,9 +82,9 @@ func (j *job) call(ctx context.Context, keys []any, succeeded func()) {
 	select {
 	case err = <-running:
 	case j.abandoned <- struct{}{}:
-		own.end()
+		<-held
+		held = j.abandoned
 		err = <-running
-		<-j.abandoned
 	}
 	if crashed(err) {
 		j.report("load", slices.Repeat([]error{err}, len(keys)))
@@ -140,6 +145,7 @@ func (j *job) supervise(ctx context.Context, keys []any) (_ []*entry, running <-
 // query runs the application's code for keys.
 func (j *job) query(ctx context.Context, keys []any, began time.Time) (results []*entry, err error) {
 	ctx = sessionhttp.WithoutTenant(ctx) // the readers of all tenants get the result
+	ctx = context.WithValue(ctx, depthKey{}, j.depth+1)
 	values := map[any]any{}
 	if len(keys) == 1 {
 		values[keys[0]], err = j.load(ctx, keys[0])

@@ -180,8 +180,8 @@ func TestAbandonedCallsAreBounded(t *testing.T) {
 			t.Errorf("Get() after the calls have returned = %d, %v, want 1", got, err)
 		}
 		synctest.Wait()
-		if c := cache.core(); len(c.slots)+len(c.abandoned) > 0 {
-			t.Errorf("%d slots and %d abandoned calls remain, want none", len(c.slots), len(c.abandoned))
+		if c := cache.core(); len(c.slots[0])+len(c.abandoned) > 0 {
+			t.Errorf("%d slots and %d abandoned calls remain, want none", len(c.slots[0]), len(c.abandoned))
 		}
 	})
 }

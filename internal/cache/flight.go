@@ -20,9 +20,10 @@ const maxFlights = 4
 type flight struct {
 	singleflight.Call
 	serial uint64
-	remote bool // the key's owner is a peer
+	depth  int // see depth.go
 
 	// core.mu guards these fields.
+	remote  bool   // the flight may wait for a peer
 	result  *entry // set before Finish; nil if the flight was dropped for lack of readers
 	readers int
 	calling bool     // the load function has been called
@@ -50,6 +51,7 @@ func (f *flight) finish(result *entry) {
 // want specifies which loads a reader accepts.
 type want struct {
 	after   uint64 // the serial number must be higher
+	depth   int    // the flight must be at least this deep
 	refresh bool   // an entry that is due for a refresh counts as missing
 	again   bool   // the reader has given up on a flight that may still count it
 	forPeer bool   // the reader is a peer, so this node must load the value itself
@@ -65,6 +67,9 @@ func isNaN(key any) bool { return !slices.Contains([]any{key}, key) }
 func (c *core) await(ctx context.Context, keys []any, need want) (results []*entry, err error) {
 	if slices.ContainsFunc(keys, isNaN) {
 		return nil, errNaN
+	}
+	if need.depth >= maxDepth {
+		return nil, errTooDeep
 	}
 	arrived := c.serial.Load()
 	if c.inFlight(keys) {
@@ -149,7 +154,7 @@ func (c *core) begin(ctx context.Context, keys []any, need want) []*flight {
 	if c.shares && !need.forPeer {
 		nodes = c.hub.nodes()
 	}
-	j := &job{core: c, own: map[any]*flight{}, refresh: need.refresh}
+	j := &job{core: c, own: map[any]*flight{}, refresh: need.refresh, depth: need.depth}
 	loads := make([]*flight, len(keys))
 	var started []any
 	c.mu.Lock()
@@ -162,7 +167,7 @@ func (c *core) begin(ctx context.Context, keys []any, need want) []*flight {
 		if load == nil {
 			load = &flight{
 				Call: singleflight.Begin(time.Now()), serial: c.serial.Add(1),
-				remote: c.owner(nodes, key) != c.hub.self,
+				depth: need.depth, remote: c.owner(nodes, key) != c.hub.self,
 			}
 			j.again = j.again || slices.ContainsFunc(c.flights[key], (*flight).finished)
 			j.own[key] = load
@@ -190,8 +195,11 @@ func (c *core) joinable(key any, need want) *flight {
 	}
 	all := c.flights[key]
 	for _, load := range slices.Backward(all) {
+		if load.finished() || load.serial <= need.after || load.depth < need.depth {
+			continue
+		}
 		// A load for a peer must not wait for a peer: two nodes that disagree about the owner would deadlock.
-		if load.finished() || load.serial <= need.after || load.remote && need.forPeer {
+		if load.remote && need.forPeer {
 			continue
 		}
 		invalid := load.scopes != nil && !c.purges.Alive(c.space, load.epoch, load.scopes...)

@@ -70,8 +70,9 @@ func TestReadsNeverPrecedeAnAcknowledgedChange(t *testing.T) {
 		working.Wait()
 		time.Sleep(time.Minute)
 		for _, cache := range all {
-			if c := cache.core(); c.inFlight(box(sequence(keys))) || len(c.slots) > 0 || checked.Load() < 1000 {
-				t.Errorf("%d reads succeeded; flights %v and %d slots remain", checked.Load(), c.flights, len(c.slots))
+			c := cache.core()
+			if slots := len(c.slots[0]); c.inFlight(box(sequence(keys))) || slots > 0 || checked.Load() < 1000 {
+				t.Errorf("%d reads succeeded; flights %v and %d slots remain", checked.Load(), c.flights, slots)
 			}
 		}
 	})

@@ -17,6 +17,7 @@ type job struct {
 	*core
 	own            map[any]*flight
 	refresh, again bool // see want
+	depth          int  // of all its flights
 
 	epoch   uint64 // purge epoch before the job began
 	inSync  bool   // this node had seen all invalidations when the job began
@@ -98,6 +99,7 @@ func (j *job) loadRemote(ctx context.Context, nodes []string, owner string, keys
 	for wait := firstWait; len(keys) > 0; wait = min(2*wait, j.opts.LoadTimeout) {
 		req := j.request(keys...)
 		req.Refresh, req.Again = j.refresh, again
+		req.Depth = uint8(j.depth)
 		if len(keys) > 1 {
 			req.Wait = wait
 		}

@@ -34,7 +34,7 @@ const (
 var errPending = errors.New("the reply is due")
 
 // errOtherBuild refuses a request with another core.format. The caller then asks the keys' next owners, so that each
-// build still loads a value only once.
+// build still shares its loads.
 var errOtherBuild = errors.New("this node runs another build of the program")
 
 type loadRequest struct {
@@ -43,6 +43,7 @@ type loadRequest struct {
 	Keys           [][]byte
 	ID             uint64 // random
 	Refresh, Again bool   // see want
+	Depth          uint8  // see want
 
 	Wait time.Duration // if positive, when to reply even if some keys are still being loaded
 }
@@ -227,7 +228,8 @@ func (c *core) serve(ctx context.Context, req loadRequest) (loadReply, error) {
 			ctx, stop = context.WithTimeoutCause(ctx, wait, errPending)
 			defer stop()
 		}
-		loaded, err := c.await(ctx, missing, want{refresh: req.Refresh, again: req.Again, forPeer: true})
+		need := want{depth: int(req.Depth), refresh: req.Refresh, again: req.Again, forPeer: true}
+		loaded, err := c.await(ctx, missing, need)
 		if err != nil && !errors.Is(err, errPending) {
 			return loadReply{}, nil
 		}
