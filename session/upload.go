@@ -12,8 +12,8 @@ import (
 	"klatch/proto"
 )
 
-// This file keeps slow uploads from holding a session lock. A client may stall in the middle of a request, in a tunnel
-// for example, and must not block the session's other requests.
+// This file keeps slow uploads from holding a session lock. A browser may stall while it sends a request's body, as
+// when a phone loses its signal. That must not block the session's other requests.
 
 const (
 	// earlyBody is the largest request body, in bytes, that the middleware buffers before locking the session.
@@ -22,8 +22,9 @@ const (
 	maxStall = time.Second
 )
 
-// readEarly reads a small request body into memory before the session is locked, so that a slow client cannot hold the
-// lock. Bodies of unknown length are left alone, because the client may be waiting for a response before it sends more.
+// readEarly reads a small request body into memory before the session is locked, so that a browser that sends slowly
+// cannot hold the lock. A body of unknown length is not read, because it may be a stream whose sender waits for a
+// response before it sends more.
 func readEarly(r *http.Request) {
 	if _, done := r.Body.(*readBody); done || r.ContentLength <= 0 || r.ContentLength > earlyBody {
 		return
@@ -51,8 +52,8 @@ func (b *readBody) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// lockedUpload wraps the body of a request that holds its session lock, and releases the lock while the client is
-// stalled.
+// lockedUpload wraps the body of a request that holds its session's lock. It releases the lock while the browser has
+// stopped sending the body.
 type lockedUpload struct {
 	io.ReadCloser
 	ctx     context.Context
@@ -63,7 +64,7 @@ type lockedUpload struct {
 }
 
 // watchUpload wraps a body that is large or of unknown length in a lockedUpload, which releases the session's lock
-// while the client is stalled. A small body needs no wrapper, because readEarly has buffered it.
+// while the browser has stopped sending. A small body needs no wrapper, because readEarly has buffered it.
 func (c *requestState) watchUpload(r *http.Request) {
 	if r.ContentLength < 0 || r.ContentLength > earlyBody {
 		r.Body = &lockedUpload{ReadCloser: r.Body, ctx: r.Context(), current: c}

@@ -213,7 +213,7 @@ func (c *requestState) tokens(found []sessiondb.Token) []sessiondb.Token {
 	return found
 }
 
-// cookieID returns the session ID of the request's first cookie, or "" if it has none.
+// cookieID returns the session ID for the first well-formed session cookie in the request, or "" if there is none.
 func (c *requestState) cookieID() string {
 	if tokens := c.tokens(nil); len(tokens) > 0 {
 		return tokens[0].Secret.ID()

@@ -8,7 +8,8 @@ import (
 	"klatch/internal/sessiondb"
 )
 
-// This file tells the node about logins and logouts, which it detects by calling Store.User on a session's values.
+// This file detects logins and logouts, and reports them to the node. To detect them, the store calls Store.User on a
+// session's values when it loads the session and when it saves the session, and compares the two users.
 
 func (s *Store) userIn(values map[any]any) string {
 	if s.User == nil {

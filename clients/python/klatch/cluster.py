@@ -103,7 +103,11 @@ class Cluster:
         return sort_addresses(reachable or usable, key)
 
     def call_succeeded(self) -> None:
-        """If an outage is being timed, restart its clock: a node has served a call, before any probe saw it return."""
+        """Note that a node has served a call.
+
+        Calls fail fast once no probe has found a ready node for a while, counted from _down_since. A successful call
+        shows that a node is back, although no probe has noticed yet. So if that count is running, restart it.
+        """
         if self._down_since < math.inf:
             with self._lock:
                 self._down_since = max(self._down_since, time.monotonic())

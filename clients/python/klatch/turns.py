@@ -56,9 +56,10 @@ class Turns:
             end.set_result(None)
 
     def _try(self, owner: object, enclosing: Collection[object]) -> futures.Future[None] | None:
-        """Take the mutex for owner, and return None.
+        """Try to give owner a turn, without waiting. Return None if that succeeds.
 
-        If an owner that is not in enclosing holds the mutex, return a future that is done when that owner releases it.
+        enclosing has the locked blocks that owner is nested in. Their turns do not keep owner from getting one. If any
+        other owner has a turn, this attempt fails, and returns a future that is done when that turn ends.
         """
         with self._mutex:
             for other, end in self._owners.items():

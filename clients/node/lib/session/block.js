@@ -105,12 +105,21 @@ class Block {
   }
 
   /**
-   * Enters the block without saving the changes that the request has made before it. They go in the block's save.
+   * Prepares the locked block if the request has unsaved changes from before the block, and no other request has
+   * changed the session. Those changes stay in `req.session`, and are saved at the end of the block, together with the
+   * block's.
    *
-   * Suppose that a middleware sets a timestamp in every request, and the block refreshes a token. If the timestamp were
-   * saved first, a concurrent POST could load the new timestamp with the old token. That POST loses its race, because
-   * the token that it has read changes. The node still serves a losing POST if it has changed only attributes that
-   * others have changed since it loaded them. But the timestamp would not be one of those, so the POST would get 409.
+   * Saving them before the block could fail other requests. Suppose that a middleware sets a timestamp in every
+   * request, and the block refreshes a token:
+   *
+   * 1. This request saves its timestamp.
+   * 2. A POST loads that timestamp with the old token, reads the token, and sets its own timestamp.
+   * 3. The block saves the new token.
+   * 4. The POST's save loses, because the token that it has read has changed.
+   *
+   * The node still serves a losing POST if every attribute that it writes has also been changed by another request
+   * since the POST's load. Here the timestamp has not changed since step 2, so the POST gets 409. If the timestamp is
+   * saved in step 3 instead, the POST is served.
    */
   #keepEarlierChanges(latest) {
     latest.unsaved = this.#visit.stored.unsaved;

@@ -143,7 +143,8 @@ class KlatchStore extends expressSession.Store {
       if (!options.secret && !req.secret) return next(new Error("secret option required for sessions"));
       const cookies = new Cookies(req, options);
       const visit = this.#newVisit(cookies.id, cookies.id && cookies.version);
-      // A real response has `destroyed` in HTTP/1, and `stream` in HTTP/2. The fake one of a handshake has neither.
+      // For a WebSocket's opening request, Socket.IO and similar servers call the middleware with a fake `res`. A real
+      // response has the property `destroyed` in HTTP/1, and `stream` in HTTP/2. The fake one has neither.
       const isRealResponse = "destroyed" in res || "stream" in res;
       const request = new WebRequest(req, isRealResponse ? res : undefined, visit);
       // A request that becomes a WebSocket is exempt from `lockPaths`. Any visitor could send an Upgrade header to get

@@ -77,10 +77,12 @@ def _scoped(call: Callable[..., Any]) -> Callable[..., Any]:
             return await sync_to_async(_error_page)(request, error)
         finally:
             current_request.reset(token)
-            # Check the path again, because a subclass may have rewritten it or the method before taking the lock.
+            # `locked` was computed before the middleware ran. A subclass of the middleware may since have changed the
+            # request's path or method, and taken the session's lock for the new one. So check again.
             if locked or is_on_locked_path(request):
-                # sync_to_async queues _unlock on the thread that runs this request's synchronous code. So even if the
-                # browser has disconnected, the lock is not released until a synchronous view has finished.
+                # If the browser has disconnected, a synchronous view may still be running, and must keep the session's
+                # lock. sync_to_async runs _unlock on the same thread as that view, so _unlock has to wait until the
+                # view has finished.
                 await uninterrupted(sync_to_async(self._unlock)(request))
 
     return handle

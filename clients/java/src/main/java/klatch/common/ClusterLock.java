@@ -11,8 +11,9 @@ import klatch.client.Client;
 import klatch.client.KlatchException;
 
 /**
- * A request's lock on its session, which excludes the requests on all servers. The lock has a short TTL, so that it
- * ends soon after a crash. This class renews it until the request releases it, or has held it too long.
+ * A request's lock on its session, which keeps the session's other requests from locking or saving it, on all servers.
+ * The lock has a short TTL, so that it ends soon after a crash. This class renews the lock until the request releases
+ * it, or has held it too long.
  */
 public final class ClusterLock {
     /** How long a request may hold a lock. */
@@ -22,7 +23,10 @@ public final class ClusterLock {
     private static final int RENEW_MILLIS = 1500;
 
     public final String token;
-    /** The session's key. If the request changes the session's ID, it keeps the lock, and sets the new key here. */
+    /**
+     * The key of the locked session. The lock survives a change of the session's ID, so a request that changes the ID
+     * must store the new key here.
+     */
     public volatile Key key;
 
     private final Client client;
@@ -75,8 +79,9 @@ public final class ClusterLock {
     }
 
     /**
-     * Sends a call that renews or releases the lock. A failure is only logged, because the lock expires by itself. If
-     * another request has locked or changed the session after that, the node refuses a save with this lock's token.
+     * Sends a call that renews or releases the lock. A failure is only logged. If a release fails, the lock's TTL runs
+     * out. If renewals fail, the request may lose the lock, but cannot overwrite anything: the node refuses its save if
+     * another request has locked or changed the session since the lock was lost.
      */
     private void send(Call call) {
         try {

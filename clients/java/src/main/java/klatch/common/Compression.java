@@ -15,9 +15,9 @@ import java.util.zip.Inflater;
  */
 public final class Compression {
     /**
-     * The most that a stored value may grow when it is expanded. The cluster's limit on a session's size thus also
-     * limits its memory in this JVM. A value that compresses better than this is padded, because {@link #expand}
-     * refuses a value that would grow more.
+     * The largest allowed ratio of a value's plain size to its stored size. With this ratio, the cluster's limit on a
+     * session's stored size also limits the memory that the session takes in this JVM. {@link #expand} refuses a value
+     * above the ratio, so {@link #compress} pads a value that would shrink more.
      */
     public static final int MAX_RATIO = 16;
 

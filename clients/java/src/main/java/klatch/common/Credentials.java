@@ -5,12 +5,16 @@ import klatch.client.Reply;
 
 /**
  * What a request tells the node about its past: which session it came with, what it has read, and which session it has
- * deleted.
+ * deleted. The node needs those facts to keep a login from undoing a logout:
  *
- * <p>Suppose that a slow request reads Ann's session, Ann logs out in another tab, and the request then calls
- * {@code invalidate()} and logs her in again. This object outlasts {@code invalidate()}, so the login still tells the
- * node that the request has read the session from before the logout. The node can thus refuse the login, which would
- * undo Ann's logout.
+ * <ol>
+ *   <li>A slow request reads Ann's session.
+ *   <li>Ann logs out in another tab.
+ *   <li>The slow request calls {@code invalidate()}, and logs Ann in again.
+ * </ol>
+ *
+ * <p>This object outlasts {@code invalidate()}. So the login in step 3 still tells the node that its request has read
+ * the session before the logout, and the node refuses the login.
  */
 public final class Credentials {
     /** The key in the request's cookie, or null. */
@@ -30,9 +34,9 @@ public final class Credentials {
     }
 
     /**
-     * Makes the request continue as if its cookie had named no session, after an unreadable session has been deleted.
-     * The user has not logged out. So if this request goes on to log in, the node must not refuse that login as one
-     * that would undo a logout.
+     * Forgets that the request has read and deleted a session. It is called after klatch has deleted a session whose
+     * attributes cannot be deserialized. That deletion is not the user's logout. So if this request goes on to log in,
+     * the node must not refuse the login as one that would undo a logout.
      */
     public void forgetSession() {
         proof = null;
@@ -50,8 +54,9 @@ public final class Credentials {
     public Call creation(Key key, String user, boolean forVisitor) {
         Key previous = previousKey();
         if (previous != null && !user.isEmpty()) {
-            // A login names the browser's previous cookie, even if that session has ended. The node can then see that
-            // two overlapping logins, or a login and a logout, come from one browser.
+            // The new session has a user, so this is a login. Send it as a rotation of the browser's previous session,
+            // even if that session has ended. From the previous secret, the node can see that two overlapping logins,
+            // or a login and a logout, come from one browser.
             return new Call("POST /v1/session/rotate", previous.secret());
         }
         String deadSecret = replacesDeadCookie(user) ? previous.secret() : null;
@@ -60,12 +65,13 @@ public final class Credentials {
     }
 
     /**
-     * Reports whether a {@link #creation} starts a guest's session for a request that has sent a session cookie, but
-     * has found no session for it.
+     * Reports whether the {@link #creation} of a session could overwrite a concurrent login. That is so if the new
+     * session is a guest's, and the request has sent a session cookie for which it has found no session.
      *
-     * <p>Ann may just have logged in on another tab, and a new cookie would overwrite her login. The node then refuses
-     * the creation. The call must have a snapshot with the request's method, from which the node decides what the
-     * request gets: a page is still served, while an action gets 409.
+     * <p>Ann's cookie may have stopped working because she has just logged in on another tab. The cookie of a new guest
+     * session would then replace the cookie of her login, so the node refuses the creation. The caller must send a
+     * snapshot with the request's method, from which the node decides what a refused request gets: a GET or HEAD is
+     * still served, while an action, such as a POST, gets 409.
      */
     public boolean replacesDeadCookie(String user) {
         return user.isEmpty() && previousKey() != null && proof == null;

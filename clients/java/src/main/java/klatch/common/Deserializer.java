@@ -22,12 +22,21 @@ public final class Deserializer {
 
     private final ObjectInputFilter filter;
 
-    /** Takes a pattern in the syntax of jdk.serialFilter, or "". It throws IllegalArgumentException for a bad one. */
+    /**
+     * Takes the setting serialFilter: a pattern in the syntax of jdk.serialFilter, or "".
+     *
+     * @throws IllegalArgumentException if the pattern is malformed
+     */
     public Deserializer(String pattern) {
         filter = ObjectInputFilter.Config.createFilter(String.join(";", LIMITS, pattern, EXPLOITS));
     }
 
-    /** Parses the setting onUnreadable, which may be null. It throws IllegalArgumentException for an unknown action. */
+    /**
+     * Parses the setting onUnreadable, which says what to do with an attribute that cannot be deserialized. It returns
+     * true for "ignore", and false for "invalidate" or null.
+     *
+     * @throws IllegalArgumentException for any other value
+     */
     public static boolean ignoresUnreadable(String action) {
         if (action != null && !action.matches("invalidate|ignore")) {
             throw new IllegalArgumentException("onUnreadable must be invalidate or ignore, not " + action);
@@ -60,7 +69,8 @@ public final class Deserializer {
             if (rejected.get() == null) {
                 throw e;
             }
-            // The JDK's own message does not say which class to allow.
+            // A filter has rejected a class. Name that class, which the JDK's own exception does not do, so that the
+            // developer knows what to allow in serialFilter.
             throw new InvalidClassException(rejected.get().getName(), "rejected by serialFilter or jdk.serialFilter");
         }
     }

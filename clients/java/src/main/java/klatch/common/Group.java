@@ -7,12 +7,13 @@ import java.util.List;
  * The encoded form of attributes that refer to each other. If the attribute "order" contains the object in "cart", the
  * Tomcat manager serializes both into one stream, so that other servers also get a single cart object.
  *
- * <p>The stream is stored as an attribute of its own. Each member is stored as a reference to it:
+ * <p>The stream is stored as an attribute of its own. "cart" and "order" are each stored as a reference to the stream:
  * <code>{"Linked":["cart","order"]}</code>. A save that writes a reference also writes the stream. The stream is
  * deleted only by a save that replaces all references to it.
  *
- * <p>A reference can still lack its stream: if a save is dropped, the node still stores the independent attributes in
- * that save, but not the stream. An attribute whose stream is missing reads as absent.
+ * <p>A reference can still lack its stream. Suppose that "cart" is declared independent (session.independent), and a
+ * save loses a conflict. The node drops that save, including the stream, but still stores its independent attributes,
+ * and so the reference in "cart". An attribute whose stream is missing reads as absent.
  */
 public final class Group {
     public static final String TAG = "Linked";

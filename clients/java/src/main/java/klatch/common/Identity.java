@@ -24,9 +24,10 @@ public final class Identity {
         if (!user.equals(previousUser) || (hasNewKey && !user.isEmpty())) {
             fields.put("user", user);
         } else if (hasNewKey && storedKey != null) {
-            // The ID changes, and klatch knows no user. This may still be a login, if the application keeps its user in
-            // an attribute that klatch does not know. So mark the call as a login: unlike a plain rotation, a login
-            // succeeds if the form is submitted twice, and cannot undo a concurrent logout.
+            // A stored session gets a new ID, and klatch knows no user for it. This may still be a login, if the
+            // application keeps its user in an attribute that klatch does not know. So mark the call as a login. The
+            // node lets a login succeed if its form is submitted twice, whereas a second plain rotation would get 409.
+            // The node also refuses a login that would undo a concurrent logout.
             fields.put("login", true);
         }
         if (!hasNewKey && !user.equals(previousUser) && !user.isEmpty()) {

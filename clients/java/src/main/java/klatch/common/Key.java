@@ -9,9 +9,15 @@ import java.util.Base64;
 import klatch.client.Call;
 
 /**
- * The three names of one session: the cookie that the browser has, the secret that the client derives from it for its
- * calls, and the secret's hash, which is the session's ID in the cluster. For a session from a user's list of sessions,
- * only the hash is known, and the secret is null.
+ * The three names of one session:
+ *
+ * <ul>
+ *   <li>the cookie, which the browser has;
+ *   <li>the secret, which this library derives from the cookie, and sends with its calls to the cluster;
+ *   <li>the secret's hash, which is the session's ID in the cluster.
+ * </ul>
+ *
+ * <p>If a session was found by listing a user's sessions, only the hash is known, and the secret is null.
  */
 public final class Key {
     private final String cookie;
@@ -36,7 +42,10 @@ public final class Key {
         }
     }
 
-    /** Returns the value of the session cookie. Under the Tomcat manager, it includes this server's route, if any. */
+    /**
+     * Returns the value of the session cookie. Under the Tomcat manager, the value includes this server's jvmRoute, if
+     * one is set.
+     */
     public String cookie() {
         return cookie;
     }
@@ -75,9 +84,12 @@ public final class Key {
     }
 
     /**
-     * Returns a call that reads the session without restarting its idle timeout. The call names the session by its ID,
-     * not by its secret. If space is scarce, the node shortens the timeout of a guest who has come only once. A read
-     * with the secret would count as his return, and restore the full timeout.
+     * Returns a call that reads the session without counting as the visitor's activity. The call does not restart the
+     * idle timeout.
+     *
+     * <p>The call names the session by its ID, not by its secret. If the store is short of space, the node shortens the
+     * timeout of a guest who has come only once. A read with the secret would count as that guest's second visit, and
+     * restore the full timeout.
      */
     public Call inspection(String moreParameters) {
         return new Call("GET /v1/sessions/" + id + "?passive" + moreParameters, null)

@@ -10,9 +10,10 @@ import klatch.client.KlatchException;
 import klatch.client.Reply;
 
 /**
- * The cluster's queue of an application's ended sessions, for which the application's listeners must run. A server
- * claims sessions from it, runs the listeners, and acknowledges each claim. docs/reference/http-api.md describes that
- * under "Listeners". It is thread-safe.
+ * The cluster's queue of an application's ended sessions, for which the application's session listeners must run. A
+ * server first claims sessions from the queue, which hides them from other servers for a minute. It then runs the
+ * listeners, and acknowledges each claim, which takes the session off the queue. docs/reference/http-api.md has the
+ * details, under "Listeners". This class is thread-safe.
  */
 public final class ListenerQueue {
     /** The most session IDs that one call of {@link #claim} may name. */

@@ -16,8 +16,9 @@ public final class Names {
     public static final String PRINCIPAL = INTERNAL + "principal";
     public static final String AUTH_TYPE = INTERNAL + "authType";
     /**
-     * The maximum inactive interval. The client treats it as an attribute, but the node has a field for it, the idle
-     * timeout. So the interval is stored as an attribute only if it is negative, which the node's field cannot hold.
+     * The name under which this library handles a session's maximum inactive interval, as if the interval were an
+     * attribute. The node normally stores the interval in a field of its own, the idle timeout. Only a negative
+     * interval, which that field cannot hold, is really stored as an attribute.
      */
     public static final String TIMEOUT = INTERNAL + "timeout";
     /** The prefix of the attributes that hold the serialized stream of a {@link Group}. */
@@ -41,8 +42,8 @@ public final class Names {
     private Names() {}
 
     /**
-     * Returns the stored name of an application's attribute. A name that is empty, or that looks like one of the
-     * client's own, gets a prefix.
+     * Returns the stored name of an application's attribute. That is the name itself, unless the name is empty or
+     * begins with {@link #INTERNAL}. Such a name gets a prefix, so that it cannot collide with klatch's own attributes.
      */
     public static String escape(String name) {
         return name.isEmpty() || name.startsWith(INTERNAL) ? ESCAPED + name : name;
@@ -73,8 +74,8 @@ public final class Names {
     }
 
     /**
-     * Reports whether an attribute is {@link #TIMEOUT} or a stored session note. Changes of such attributes never count
-     * as conflicts.
+     * Reports whether changes of an attribute never count as conflicts. That is so for klatch's own bookkeeping:
+     * {@link #TIMEOUT}, and the Tomcat session notes that are stored in the cluster (see {@link #NOTE_PREFIX}).
      */
     public static boolean isBookkeeping(String stored) {
         return stored.equals(TIMEOUT) || stored.startsWith(NOTE);

@@ -13,7 +13,7 @@ import java.util.stream.Collectors;
 import klatch.client.Call;
 import klatch.client.Reply;
 
-/** One version of a session, as klatch returned it. */
+/** A session's attributes, user and times at one version, as a node has returned them. */
 public final class Revision {
     private final Map<String, Object> json;
     private final ByteBuffer trailer;
@@ -31,8 +31,8 @@ public final class Revision {
     }
 
     /**
-     * Reports whether another request, such as a login, has changed the session's ID. The browser may have that
-     * request's cookies by now, so this request must not overwrite them.
+     * Reports whether another request, such as a login, has changed the session's ID. If so, the browser may have the
+     * cookies for the new ID by now, and the current request's response must not overwrite those cookies.
      */
     public boolean isReplaced() {
         return json.containsKey("replaced");
@@ -59,8 +59,8 @@ public final class Revision {
     }
 
     /**
-     * Returns how long the session has at least been idle. The node does not record every request: only one per tenth
-     * of the idle timeout, and none if the session has no timeout.
+     * Returns a lower bound for the time since the session's last request. The exact time is unknown, because the node
+     * records only one request per tenth of the idle timeout, and none if the session has no timeout.
      */
     public long minIdleMillis() {
         long timeout = TimeUnit.SECONDS.toMillis(number("idleSeconds"));
@@ -83,16 +83,19 @@ public final class Revision {
     }
 
     /**
-     * Saves memory by sharing values with "known", the {@link #wire()} of an earlier version of the session. If an
-     * attribute is equal in both, this version takes the earlier object, so that a large value is in memory only once.
+     * Saves memory by sharing values with an earlier version of the session. If an attribute is equal in both versions,
+     * this version takes the earlier version's object, so that a large value is in memory only once.
+     *
+     * @param known the {@link #wire()} of the earlier version
      */
     public void deduplicate(Map<String, Object> known) {
         known.forEach((name, value) -> wire().replace(name, value, value));
     }
 
     /**
-     * Returns the attributes ready to be deserialized: expanded, under their original names, and with each
-     * {@link Group} resolved. The timeout is included as {@link Names#TIMEOUT}. It reverses {@link #toWire}.
+     * Returns the attributes ready to be deserialized, and thus reverses {@link #toWire}. Values are decompressed,
+     * hashed names are replaced by the original ones, and each reference to a {@link Group} is replaced by that group.
+     * The session's timeout is included as {@link Names#TIMEOUT}.
      */
     public Map<String, Object> attributes() {
         var attributes = new HashMap<>(wire());
@@ -158,8 +161,9 @@ public final class Revision {
     }
 
     /**
-     * Returns encoded values as they are sent to the node: compressed, and under names that it accepts. Compression
-     * takes a while, so the caller must not be synchronized on a session that other requests share.
+     * Returns encoded values as they are sent to the node: large values are compressed, and a name that the node would
+     * refuse is replaced by a hash. Compression takes a while, so the caller must not be synchronized on a session,
+     * where it would hold up the session's other requests.
      */
     public static Map<String, Object> toWire(Map<String, Object> values) {
         var wire = new HashMap<String, Object>();

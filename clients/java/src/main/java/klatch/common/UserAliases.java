@@ -14,17 +14,21 @@ import klatch.client.Client;
 import klatch.client.Reply;
 
 /**
- * Finds users by other names, such as the IDs in an OpenID Connect logout token. Each alias is a document in the
- * cluster, which lists the users who have that alias. The document expires later than their sessions do.
+ * Finds users by their aliases. An alias is another name for a user, such as the ID by which an OpenID Connect logout
+ * token refers to her. Each alias is a document in the cluster, which lists the users who have that alias. The document
+ * is made to expire later than those users' sessions do.
  */
 public final class UserAliases {
     private static final String PATH = "/v1/documents/tomcat-alias-";
-    /** How much longer than requested an alias lives, so that it needs a write only about twice a day. */
+    /**
+     * Extra lifetime that each write gives an alias, beyond the time that its caller has asked for. The alias of an
+     * active session thus needs a write only about twice a day, and not in each request.
+     */
     private static final Duration SLACK = Duration.ofHours(12);
 
     /**
-     * How long an alias must outlive its session. That allows for clock skew, and for an outage during which the alias
-     * cannot be extended.
+     * How long the document of an alias must outlive the session that was logged in with that alias. The margin allows
+     * for clock skew, and for an outage during which the document's lifetime cannot be extended.
      */
     private static final Duration MARGIN = Duration.ofHours(12);
 
@@ -38,7 +42,10 @@ public final class UserAliases {
         this.client = client;
     }
 
-    /** Returns the alias for a name with several parts. It is a hash without spaces. */
+    /**
+     * Returns the alias for a name with several parts, such as an issuer and an ID. The alias is a hash, and has no
+     * spaces.
+     */
     public static String of(String... parts) {
         return Key.hash(String.join("\0", parts));
     }
@@ -51,16 +58,20 @@ public final class UserAliases {
     }
 
     /**
-     * Returns until when the aliases of a session must last, if the session is not used again after now.
+     * Returns the time until which the cluster must keep the aliases of a session's user. That is when the session
+     * would expire if it got no further request, plus {@link #MARGIN}.
      *
-     * @param idleSeconds the session's idle timeout. Zero or less means that it has none.
+     * @param idleSeconds the session's idle timeout. Zero or less means that the session has none.
      */
     public static Instant neededUntil(long idleSeconds) {
         long lifetime = idleSeconds + idleSeconds / 10; // klatch expires a session at most a tenth late
         return Instant.now().plus(MARGIN).plus(idleSeconds > 0 ? Duration.ofSeconds(lifetime) : FOREVER);
     }
 
-    /** Gives a user the aliases until at least the given time, and returns when the first of them expires. */
+    /**
+     * Records in the cluster that a user has these aliases, and keeps those records at least until the given time. It
+     * returns the time at which the first of the records expires.
+     */
     public Instant add(List<String> aliases, String user, Instant until) {
         var expiries = new ArrayList<Instant>();
         for (String alias : aliases) {

@@ -20,7 +20,9 @@ public final class UserAttributes {
      */
     private static final List<String> GETTERS = List.of("getAuthentication", "getPrimaryPrincipal");
 
-    /** The attributes that may name the user. If several of them name a user, the first in this list counts. */
+    /**
+     * The attributes that may hold the logged-in user. If several of them hold a user, the first in this list counts.
+     */
     private final List<String> names = new ArrayList<>();
     /** The setting userAttribute, or null. */
     private final String configured;
@@ -78,8 +80,9 @@ public final class UserAttributes {
     }
 
     /**
-     * Follows the properties in userAttribute. For "login.account.id" and the attribute "login", it returns
-     * {@code getAccount().getId()}. It returns null if a property is null or cannot be read.
+     * Returns the part of an attribute's value that the setting userAttribute points to. For the setting
+     * "login.account.id" and the attribute "login", that is {@code value.getAccount().getId()}. The result is null if
+     * one of the properties is null or cannot be read.
      */
     private Object followProperties(String name, Object value) {
         String prefix = Names.unescape(name) + ".";
@@ -98,7 +101,10 @@ public final class UserAttributes {
         return found;
     }
 
-    /** Returns a map's entry, the result of a getter, or else a field, such as a record's component. */
+    /**
+     * Returns a property of an object. For a map, that is the entry with the property's name. For any other object, it
+     * is the result of the property's getter. If there is no getter, as in a record, it is the field of that name.
+     */
     private static Object propertyOf(Object owner, String property) throws ReflectiveOperationException {
         if (owner instanceof Map) {
             return ((Map<?, ?>) owner).get(property);

@@ -31,8 +31,9 @@ public final class Values {
     private Values() {}
 
     /**
-     * Reports whether a value is null, or an immutable string, boolean or number, which is stored as JSON. Any other
-     * value is serialized, and may have been changed in place.
+     * Reports whether a value is plain: null, a String, a Boolean, or one of the JDK's immutable numbers. A plain value
+     * is stored as JSON, and cannot change. Any other value is stored with Java serialization, and the application may
+     * change it in place.
      */
     public static boolean isPlain(Object value) {
         return value == null
@@ -43,9 +44,11 @@ public final class Values {
     }
 
     /**
-     * Reports whether it can matter that two references lead to the same object, because a change through one reference
-     * shows through the other. That is so for a list or an application's class, but not for a string, an enum or a
-     * Locale.
+     * Reports whether a value could be changed in place, so that sharing the object differs from having an equal copy.
+     * That is so for a list or an object of the application's own class, but not for a string, an enum or a Locale.
+     *
+     * <p>Callers ask before they draw a conclusion from {@code ==}. If two attributes hold the same list, for example,
+     * they must be serialized together. If they hold the same string, that means nothing.
      */
     public static boolean hasIdentity(Object value) {
         if (isPlain(value) || value instanceof Enum) {
@@ -60,8 +63,11 @@ public final class Values {
     }
 
     /**
-     * Guesses whether an object can change: it is a collection, or has a serialized field that is not final. That
-     * decides whether the manager warns about an object that two attributes share.
+     * Guesses whether an object can change, in order to avoid needless warnings. If two attributes contain the same
+     * object, other servers may get two copies of it. The Tomcat manager warns about that only if the object can
+     * change, since the copies could then diverge.
+     *
+     * <p>The guess is true for a collection or a map, and for an object with a serialized field that is not final.
      */
     public static boolean looksMutable(Object value) {
         int fixed = Modifier.FINAL | Modifier.STATIC | Modifier.TRANSIENT;
@@ -73,7 +79,7 @@ public final class Values {
         return value instanceof Collection || value instanceof Map;
     }
 
-    /** Encodes a {@linkplain #isPlain plain} value, which runs no application code. */
+    /** Encodes a {@linkplain #isPlain plain} value as JSON. Unlike serialization, this runs no application code. */
     public static Object encodePlain(Object value) {
         if (value instanceof Integer) {
             return BigDecimal.valueOf((Integer) value);

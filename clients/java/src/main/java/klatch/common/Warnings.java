@@ -9,8 +9,8 @@ import klatch.client.Client;
 /** Logs each warning about an application once. It is thread-safe. */
 public final class Warnings {
     /**
-     * Limits the log and the memory, because an application that generates attribute names could cause endless
-     * different warnings.
+     * The most warnings that are ever logged. An application that generates attribute names could cause endless
+     * different warnings, which would fill both the log and the set {@link #logged}.
      */
     private static final int MAX_WARNINGS = 1000;
 
@@ -56,8 +56,9 @@ public final class Warnings {
     }
 
     /**
-     * Returns a text that names the class that could not be deserialized, so that each class gets one warning. If the
-     * exception does not name that class, the result is the class that has thrown the exception.
+     * Returns the topic for a warning about a failed deserialization, so that each unreadable class gets one warning.
+     * The topic names the class that could not be deserialized, if the exception reveals that class. If it does not,
+     * the topic is the class whose code has thrown the exception.
      */
     private static String classBehind(Throwable cause) {
         if (cause instanceof InvalidClassException && ((InvalidClassException) cause).classname != null) {

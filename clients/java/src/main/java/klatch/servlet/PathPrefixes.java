@@ -23,8 +23,9 @@ public final class PathPrefixes {
     private static final Pattern DOT_SEGMENT = Pattern.compile("/(\\.|%2[eE]){1,2}([/;]|$)");
 
     /**
-     * The methods that a POST may turn into. Spring's HiddenHttpMethodFilter changes a form's method to its field
-     * _method, but runs only after the lock is taken.
+     * The methods that a POST may turn into, so that an entry for any of them also selects a POST. Spring's
+     * HiddenHttpMethodFilter replaces a form's method by the value of the form's field _method. That filter runs after
+     * klatch has decided whether to lock, so klatch sees only the POST.
      */
     private static final List<String> FORM_METHODS = List.of("POST", "PUT", "PATCH", "DELETE");
 
@@ -64,11 +65,12 @@ public final class PathPrefixes {
     }
 
     /**
-     * Reports whether a request is selected, and not exempt.
+     * Reports whether a request matches an entry of this list, and no entry of "exempt". For lockPaths, such a request
+     * takes the session's lock.
      *
-     * <p>A visitor could avoid the lock on "/cart" by sending "/cart/..", which the container takes for "/", but Spring
-     * MVC routes to "/cart/{name}". So a URI with a "." or ".." segment is selected if any entry covers its method.
-     * Browsers never send such a URI.
+     * <p>A URI with a "." or ".." segment is selected whatever its path, if any entry covers its method. Without that
+     * rule, a visitor could avoid the lock on "/cart" by sending "/cart/..": the container takes that URI for "/", but
+     * Spring MVC routes it to "/cart/{name}". Browsers never send such a URI.
      *
      * @param path decoded and normalized, and without the context path
      * @param uri the path as the visitor has sent it

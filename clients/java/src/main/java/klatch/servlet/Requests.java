@@ -17,8 +17,10 @@ public final class Requests {
     private Requests() {}
 
     /**
-     * Returns the route under which a request's conflicts are listed: Spring MVC's pattern, such as "/cart/{id}", or
-     * else the given path, with which the request has arrived.
+     * Returns the route under which a request's conflicts are listed. That is Spring MVC's pattern, such as
+     * "/cart/{id}", if the request has one, and "path" if not.
+     *
+     * @param path the path with which the request has arrived, before any forward
      */
     public static String routeOf(HttpServletRequest request, String path) {
         Object withinServlet = request.getAttribute(SPRING_PATTERN);
@@ -27,9 +29,9 @@ public final class Requests {
         }
         String servlet = request.getPathInfo() == null ? "" : request.getServletPath();
         String pattern = servlet + withinServlet;
-        // After a forward or an error, the pattern belongs to the path of the forward or of the error page. Do not
-        // report such a pattern: users lock the routes that have conflicts, and only a request's original path is
-        // locked.
+        // If the request was forwarded, or has gone to an error page, Spring's pattern describes that target.
+        // Developers copy the reported routes into lockPaths, which is compared only with a request's original path. So
+        // return the pattern only if the original path begins with the pattern's text before its first wildcard.
         String[] parts = pattern.split("[{*?]", 2);
         boolean coversPath = parts.length == 2 && parts[0].startsWith("/") && path.startsWith(parts[0]);
         return coversPath ? pattern : path;

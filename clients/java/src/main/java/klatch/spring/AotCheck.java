@@ -5,9 +5,10 @@ import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
 import org.springframework.core.env.Environment;
 
 /**
- * Stops the start if the properties call for other beans than the application has. Spring's ahead-of-time (AOT)
- * processing evaluates conditions during the build, so an application that gets klatch.nodes only at run time would
- * silently keep its sessions in memory. This bean depends on none of klatch's properties, so every build has it.
+ * Stops the start if klatch's properties at run time need other beans than the build has chosen. Spring's ahead-of-time
+ * (AOT) processing evaluates the conditions of beans during the build. So an application that gets klatch.nodes only at
+ * run time would lack klatch's beans, and silently keep its sessions in memory. This check itself has no condition on
+ * klatch's properties, so every build includes it.
  */
 final class AotCheck implements BeanFactoryPostProcessor {
     @Override

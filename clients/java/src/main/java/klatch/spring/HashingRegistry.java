@@ -3,13 +3,15 @@ package klatch.spring;
 import java.util.function.Function;
 
 /**
- * One of klatch's session registries. They list a session by its hash, because klatch stores no cookies. It is not for
- * applications, and may change in any release.
+ * One of klatch's implementations of Spring Security's SessionRegistry. klatch stores no cookies, so these registries
+ * list a session under its {@linkplain klatch.common.Key#id hash}, and not under the ID in its cookie. This interface
+ * is not for applications, and may change in any release.
  */
 public interface HashingRegistry {
     /**
-     * Calls a function with the hash of a session's ID. A registry normally lists the calling request's own session by
-     * its real ID. While the function runs, the registry lists that session by its hash too.
+     * Calls a function with the hash of a session's ID. While the function runs, the registry lists all sessions under
+     * their hashes. At other times, the registry makes an exception for the calling request's own session, and lists
+     * that one under the ID in its cookie.
      */
     <T> T withHashes(String sessionId, Function<String, T> function);
 }

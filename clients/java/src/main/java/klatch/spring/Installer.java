@@ -53,7 +53,8 @@ final class Installer implements ServletContextInitializer, LifecycleListener, H
                         && standard.getSessionAttributeValueClassNameFilter() == null,
                 "klatch replaces Tomcat's manager, whose limit or filters would be lost. Use klatch's properties");
         context.setManager(manager);
-        // setManager has made Spring Boot install an ID generator of its own. klatch's manager needs Tomcat's.
+        // Spring Boot reacts to setManager by giving the manager Spring Boot's own ID generator. Replace that
+        // generator, because klatch's manager needs Tomcat's standard one.
         manager.setSessionIdGenerator(new StandardSessionIdGenerator());
         context.addLifecycleListener(this);
     }

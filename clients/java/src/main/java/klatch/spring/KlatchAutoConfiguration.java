@@ -7,7 +7,7 @@ import org.springframework.context.annotation.Import;
 
 /**
  * Keeps the application's sessions in klatch if the property {@code klatch.nodes} is set, unless {@code klatch.enabled}
- * is false. Where that cannot work, the start fails with the reason.
+ * is false. If klatch cannot work in this application, the start fails with the reason.
  */
 @AutoConfiguration(
         beforeName = {

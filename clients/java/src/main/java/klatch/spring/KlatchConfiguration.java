@@ -21,9 +21,9 @@ import org.springframework.util.ClassUtils;
 @Import({Actuator.Boot3.class, Actuator.Boot4.class, Actuator.Metrics.class, KlatchConfiguration.Integration.class})
 class KlatchConfiguration {
     /**
-     * Chooses between Spring Session and the Tomcat manager. It names the classes to import as strings, because the
-     * application may lack Spring Session or Tomcat, and the jar for Tomcat 9 lacks the classes for Spring Session and
-     * OpenID Connect.
+     * Chooses between Spring Session and the Tomcat manager. The classes to import are named by strings, because some
+     * of them may be impossible to load. The application may lack Spring Session or Tomcat, and klatch's jar for Tomcat
+     * 9 lacks the classes for Spring Session and OpenID Connect.
      */
     static final class Integration implements ImportSelector {
         private static final String SPRING_SESSION = "klatch.spring.session.BootConfiguration";

@@ -17,18 +17,24 @@ import org.springframework.security.oauth2.client.oidc.session.OidcSessionInform
 import org.springframework.security.oauth2.client.oidc.session.OidcSessionRegistry;
 
 /**
- * Lets any server with the Tomcat manager handle an OpenID Connect back-channel logout. A login stores its
- * {@linkplain OidcAliases aliases} in the cluster and in its session, so that a logout token leads to that session.
+ * Lets any server with the Tomcat manager handle an OpenID Connect back-channel logout, in which the identity provider
+ * posts a logout token to the application. The token has only the provider's IDs for the user and the login. So each
+ * login stores those IDs, called {@linkplain OidcAliases aliases}, in the cluster and in its session, and a token's
+ * aliases then lead to that session.
  *
- * <p>Spring logs a session out by sending itself a request with the session's cookie, which klatch never stores. Only
- * the server that has handled the login knows the cookie. Any other server ends the session directly.
+ * <p>Spring logs a session out by sending itself a request with the session's cookie. klatch never stores cookies, so
+ * only the server that has handled the login can let Spring do that. Any other server ends the session directly.
  */
 @ConditionalOnMissingBean(OidcSessionRegistry.class)
 final class KlatchOidcSessionRegistry implements OidcSessionRegistry, ServletRequestListener {
-    /** The name of the {@linkplain SessionNotes note} that has the session's aliases, separated by spaces. */
+    /**
+     * The name of a {@linkplain SessionNotes note} in the session. The note has the identity provider's IDs for the
+     * session's login ({@link OidcAliases}), separated by spaces.
+     */
     private static final String ALIASES = "oidc";
-    // The names of two session notes that stay in this JVM. LOGIN has Spring's record of the login. RENEWED_UNTIL,
-    // followed by the user's name, has the time at which the aliases expire.
+    // The names of two Tomcat session notes that are not stored in the cluster. The note LOGIN has Spring's
+    // OidcSessionInformation for the login. The other note's name is RENEWED_UNTIL followed by the user's name. That
+    // note has the time at which the cluster forgets the login's aliases (see OidcAliases).
     private static final String LOGIN = "oidc.login";
     private static final String RENEWED_UNTIL = "oidc.until.";
 
@@ -46,8 +52,9 @@ final class KlatchOidcSessionRegistry implements OidcSessionRegistry, ServletReq
     public void saveSessionInformation(OidcSessionInformation login) {
         Session session = notes.current();
         if (session == null || !session.getId().equals(login.getSessionId())) {
-            // This call is not for a login. Spring also calls this method to register a session again after it has
-            // failed to log that session out. klatch has never removed the registration, so there is nothing to do.
+            // The session is not the calling request's, so this call is not for a login. Spring also calls this method
+            // after it has failed to log a session out, in order to register that session again. klatch has never
+            // removed the registration, so there is nothing to do.
             return;
         }
         notes.set(session, ALIASES, String.join(" ", OidcAliases.ofLogin(login)));
@@ -56,8 +63,8 @@ final class KlatchOidcSessionRegistry implements OidcSessionRegistry, ServletReq
     }
 
     /**
-     * Does nothing. The registration is stored in the session, so it survives a change of ID, and ends with the
-     * session.
+     * Does nothing. Spring calls this method when a session ends or changes its ID. But the OpenID Connect login is
+     * recorded in the session itself, so the record survives a change of ID, and ends with the session.
      */
     @Override
     public OidcSessionInformation removeSessionInformation(String sessionId) {
@@ -87,8 +94,8 @@ final class KlatchOidcSessionRegistry implements OidcSessionRegistry, ServletReq
     }
 
     /**
-     * Extends the aliases, if that is due, when a request begins. {@link #requestDestroyed} alone is not enough: an
-     * asynchronous request ends on another thread, where that method does not find the request's session.
+     * Calls {@link #renewIfDue} when a request begins. The call in {@link #requestDestroyed} is not enough: an
+     * asynchronous request ends on another thread, where the request's session cannot be found.
      */
     @Override
     public void requestInitialized(ServletRequestEvent event) {
@@ -96,8 +103,8 @@ final class KlatchOidcSessionRegistry implements OidcSessionRegistry, ServletReq
     }
 
     /**
-     * Extends the aliases, if that is due, when a request ends, because the request may have raised the session's
-     * timeout.
+     * Calls {@link #renewIfDue} when a request ends. The request may have raised the session's timeout, and the login's
+     * {@linkplain OidcAliases aliases} must not expire before the session does.
      */
     @Override
     public void requestDestroyed(ServletRequestEvent event) {
@@ -105,9 +112,10 @@ final class KlatchOidcSessionRegistry implements OidcSessionRegistry, ServletReq
     }
 
     /**
-     * Extends the lifetime of the login's aliases in the cluster, if they could expire before the session does. A
-     * logout token thus still finds a session that has been in use for days. This method calls the cluster about twice
-     * a day, and when a server first sees the session.
+     * Extends the lifetime of the {@linkplain OidcAliases aliases} by which a logout token finds the current session,
+     * if they could expire before the session does. A logout thus still ends a session that has been in use for days.
+     * For each session, this method calls the cluster when this server first sees the session, and then about twice a
+     * day.
      */
     private void renewIfDue() {
         Session session = notes.current();
@@ -122,7 +130,8 @@ final class KlatchOidcSessionRegistry implements OidcSessionRegistry, ServletReq
         try {
             renew(session, user);
         } catch (KlatchException e) {
-            // A page that only reads must still be served while writes fail. The next request tries again.
+            // Only log the failure, because a page that only reads must still be served while the cluster cannot write.
+            // The session's next request tries the renewal again.
             session.getManager().getContext().getLogger().debug("klatch: cannot renew an OIDC registration", e);
         }
     }

@@ -16,11 +16,12 @@ import org.springframework.security.core.session.SessionInformation;
 import org.springframework.security.core.session.SessionRegistry;
 
 /**
- * Makes {@code maximumSessions} hold across servers that use the Tomcat manager. A session is registered by a
- * {@linkplain SessionNotes note} that is stored in it. So the registration ends with the session, and a request can
+ * Makes {@code maximumSessions} hold across servers that use the Tomcat manager. To register a session, this class
+ * stores a {@linkplain SessionNotes note} in that session. So the registration ends with the session, and a request can
  * check the registration of its own session without a call to the cluster.
  *
- * <p>The calling request's session is listed by its {@code getId()}, and all others by their hash.
+ * <p>The registry lists the calling request's session under that session's {@code getId()}. klatch stores no cookies,
+ * so all other sessions are listed under the hashes of their IDs.
  */
 final class KlatchSessionRegistry implements SessionRegistry, HashingRegistry {
     /**
@@ -72,7 +73,10 @@ final class KlatchSessionRegistry implements SessionRegistry, HashingRegistry {
         }
     }
 
-    /** Returns null for an unregistered session. The result's principal is the user's name. */
+    /**
+     * Returns a session's entry in the registry, or null if the session is not registered. The entry's principal is the
+     * user's name as a string, and not the object that was registered.
+     */
     @Override
     public SessionInformation getSessionInformation(String sessionId) {
         UnaryOperator<String> note = notesOf(sessionId);
@@ -157,8 +161,9 @@ final class KlatchSessionRegistry implements SessionRegistry, HashingRegistry {
         }
 
         /**
-         * Marks the session as expired, and does not delete it. The session's next request then runs Spring's logout
-         * handlers. Without those handlers, a remember-me cookie would log the user in again.
+         * Marks the session as expired, but does not delete it. Spring finds the mark in the session's next request,
+         * and runs its logout handlers, which also delete the remember-me cookie. If the session were simply deleted,
+         * that cookie would log the user in again.
          */
         @Override
         public void expireNow() {

@@ -8,12 +8,17 @@ import org.springframework.security.oauth2.client.oidc.session.OidcSessionInform
 import org.springframework.security.oauth2.core.ClaimAccessor;
 
 /**
- * Derives the {@linkplain UserAliases aliases} that lead from an OpenID Connect logout token to its sessions. It is not
- * for applications, and may change in any release.
+ * Derives the aliases that lead from an OpenID Connect logout token to the sessions that the token ends. An alias is a
+ * hash of one of the identity provider's IDs: "sid" for the provider's session, or "sub" for the user. This class is
+ * not for applications, and may change in any release.
  *
- * <p>A logout token names the provider's session ("sid"), or else the provider's ID of the user ("sub"). klatch can
- * list sessions only by the user's name. So Ann's login stores both claims as aliases of her name, and also in her
- * session. A token then leads to Ann, and to those of her sessions that have the token's alias.
+ * <p>A logout token has only those IDs, but klatch can list sessions only by the user's name. So:
+ *
+ * <ol>
+ *   <li>Ann's login stores both aliases in her session, and records in {@link UserAliases} that they belong to Ann.
+ *   <li>A logout looks up its token's alias there, and finds Ann.
+ *   <li>The logout lists Ann's sessions, and ends each session that has the token's alias.
+ * </ol>
  */
 public final class OidcAliases {
     private OidcAliases() {}
@@ -28,7 +33,10 @@ public final class OidcAliases {
         return of(token, token.getSessionId() == null ? "sub" : "sid");
     }
 
-    /** Returns an alias of the claim for each client ID in the token's "aud", or none if the token lacks the claim. */
+    /**
+     * Returns the aliases for a claim, "sid" or "sub". An alias is a hash of the issuer, a client ID and the claim, so
+     * there is one for each client ID in the token's "aud". The list is empty if the token lacks the claim.
+     */
     private static List<String> of(ClaimAccessor token, String claim) {
         var names = new ArrayList<String>();
         if (token.hasClaim(claim) && token.hasClaim("aud")) {

@@ -9,13 +9,18 @@ import org.springframework.security.oauth2.server.authorization.oidc.authenticat
 import org.springframework.security.oauth2.server.authorization.oidc.authentication.OidcLogoutAuthenticationToken;
 
 /**
- * Makes the logout endpoint of Spring's authorization server use the same session ID as the token endpoint does: the
- * session's hash.
+ * Makes the logout endpoint of Spring's authorization server accept the ID tokens that its token endpoint has issued.
+ * Both endpoints compute the claim "sid" from a session ID, but with klatch they would use different IDs:
  *
- * <p>The token endpoint derives an ID token's "sid" from the session's ID in the registry. A token request has no
- * session cookie, and klatch stores no cookies, so the registry's ID is the session's hash. The logout endpoint would
- * derive a different "sid" from the browser's cookie, and refuse the ID token. So this class gives the logout endpoint
- * the hash in place of the cookie. That endpoint still refuses the ID token of another session.
+ * <ul>
+ *   <li>The token endpoint gets no session cookie, so it takes the ID from the SessionRegistry. klatch stores no
+ *       cookies, so the registry returns the session's hash.
+ *   <li>The logout endpoint takes the ID from the browser's cookie. It would compute another "sid", and refuse the ID
+ *       token.
+ * </ul>
+ *
+ * <p>So this class gives the logout endpoint the hash in place of the cookie. That endpoint still refuses the ID token
+ * of another session.
  */
 final class OidcLogoutPostProcessor implements BeanPostProcessor {
     private final BeanFactory beans;

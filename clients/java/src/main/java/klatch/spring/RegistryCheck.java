@@ -14,11 +14,12 @@ import org.springframework.util.Assert;
 import org.springframework.util.ClassUtils;
 
 /**
- * Stops the start if Spring Security would keep a session registry in one server's memory. It is not for applications,
- * and may change in any release. It refers to Spring Security's classes by name, because an application may lack them.
+ * Stops the start if Spring Security would keep a session registry in one server's memory. Such a registry misses the
+ * logins on other servers, so neither maximumSessions nor a back-channel logout reaches those sessions. It also misses
+ * the end of some sessions, which then count against their user's limit forever.
  *
- * <p>Such a registry misses the logins on other servers, so neither a limit nor a back-channel logout reaches those
- * sessions. The registry also misses the end of some sessions, which then count against their user's limit forever.
+ * <p>This class refers to Spring Security's classes by name, because an application may lack them. It is not for
+ * applications, and may change in any release.
  */
 public final class RegistryCheck implements BeanPostProcessor {
     private static final Set<String> IN_MEMORY = Set.of(
@@ -37,8 +38,9 @@ public final class RegistryCheck implements BeanPostProcessor {
     }
 
     /**
-     * Checks each object that Spring initializes. Bean definitions would not do: a registry is usually declared as its
-     * interface, and the filter of maximumSessions has no definition at all.
+     * Checks each object that Spring initializes. Checking the bean definitions would not be enough. A definition
+     * usually names only the interface SessionRegistry, and not the registry's class. And the filter that
+     * maximumSessions adds has no definition at all.
      */
     @Override
     public Object postProcessBeforeInitialization(Object bean, String name) {
@@ -56,10 +58,12 @@ public final class RegistryCheck implements BeanPostProcessor {
     }
 
     /**
-     * Stops the start if maximumSessions uses a registry that is not a bean, as with
-     * {@code sessionRegistry(new SessionRegistryImpl())}. The filter does not reveal its registry. But klatch's
-     * registry bean is lazy: it exists only once something has asked for it. If no registry bean exists by now, the
-     * filter cannot be using one.
+     * Stops the start if maximumSessions uses a registry that is not a bean, as with {@code sessionRegistry(new
+     * SessionRegistryImpl())}.
+     *
+     * <p>This method runs when Spring initializes the filter for maximumSessions. That filter does not reveal its
+     * registry, so the check is indirect. klatch's registry bean is lazy, and is created only when something asks for
+     * it. So if no registry bean has been created by now, the filter cannot be using one.
      */
     private void checkLimitUsesBean() {
         ConfigurableListableBeanFactory beans = application.getBeanFactory();
@@ -78,9 +82,9 @@ public final class RegistryCheck implements BeanPostProcessor {
     }
 
     /**
-     * Reports whether klatch takes a session's user from Spring Security, as it does without klatch.user-attribute.
-     * klatch's registries work only in that case, because they look up a user's sessions by Spring Security's name for
-     * the user.
+     * Reports whether klatch's session registries can work. They look up a user's sessions by Spring Security's name
+     * for the user, so klatch must store the sessions under that same name. klatch does so unless klatch.user-attribute
+     * points to something other than Spring's security context.
      */
     static boolean hasSpringsUsers(Environment environment) {
         String attribute = environment.getProperty("klatch.user-attribute", "");

@@ -25,8 +25,11 @@ public final class Settings {
     }
 
     /**
-     * Reports whether klatch is to be used. It throws if klatch.nodes has no URL although other klatch properties are
-     * set, unless klatch.enabled is false or klatch.in-memory is true.
+     * Reports whether klatch is to be used: klatch.enabled is not false, and either klatch.nodes has a URL or
+     * klatch.in-memory is true.
+     *
+     * @throws IllegalStateException if klatch.nodes seems to be forgotten: klatch is neither disabled nor in memory,
+     *     and has no URL, but some klatch property is set
      */
     boolean areEnabled() {
         if (!binder.bind("klatch.enabled", Boolean.class).orElse(true)) {
@@ -81,8 +84,9 @@ public final class Settings {
     }
 
     /**
-     * Returns the names of the properties that are set under a prefix. It leaves out environment variables: one such as
-     * KLATCH_PORT may come from Kubernetes, or be meant for a node, and must not stop the start.
+     * Returns the names of the properties that are set under a prefix. Callers stop the start if they find an unknown
+     * name. So environment variables are left out: a variable such as KLATCH_PORT may come from Kubernetes, or be meant
+     * for a node.
      */
     public Set<ConfigurationPropertyName> names(ConfigurationPropertyName root) {
         var names = new HashSet<ConfigurationPropertyName>();

@@ -38,8 +38,9 @@ final class Applications {
     }
 
     /**
-     * Throws IllegalArgumentException if another application of this Tomcat has the same name. The manager's getName
-     * must already include the name, so that of two applications that start in parallel, at least one sees the other.
+     * Throws IllegalArgumentException if another application of this Tomcat has the same name. Applications are
+     * compared by their managers' getName, so the given manager's getName must already include the name. If two
+     * applications with one name start in parallel, at least one of them then sees the other.
      */
     static void requireUnique(KlatchManager manager, String name) {
         String location = locationOf(manager.getContext());

@@ -24,25 +24,33 @@ final class Attribute {
     final String name;
 
     boolean decoded;
-    /** What the application sees, once it is decoded. Null means absent. */
+    /**
+     * The value that the application sees, or null if the attribute is absent. It is valid only if {@link #decoded} is
+     * true.
+     */
     Object value;
     /** Whether the value is null only because decoding has failed. */
     boolean unreadable;
-    /** Whether a setting such as sessionAttributeNameFilter keeps the value in this JVM. */
+    /**
+     * Whether a setting such as sessionAttributeNameFilter forbids storing the value in klatch, so that only this JVM
+     * has it.
+     */
     boolean excluded;
 
     /** The value in the form that klatch stores, as of its latest serialization. It may not be saved yet. */
     Object encoded;
-    /** The user that the encoded value names, as a security context does, or "". */
+    /**
+     * The name of the logged-in user if {@link #encoded} contains one, as a Spring Security context does, or else "".
+     */
     String user = "";
     /** The encoded value that a save in flight is sending to klatch, or null. */
     Object sending;
     /** The encoded value that klatch stores, as of this server's last read or save. */
     Object stored;
     /**
-     * The requests that may have made the value's unsaved changes: the one that has assigned the value, and all to
-     * which getAttribute has returned the object. Whichever request saves the value must also report to klatch what
-     * these requests have read.
+     * The requests that may have made the value's unsaved changes: the request that has assigned the value, and all
+     * requests that got the object from getAttribute. The changes may be based on anything that these requests have
+     * read. So whichever request saves the value must also report their reads to klatch.
      */
     final Set<View> writers = new HashSet<>(2);
 
@@ -53,23 +61,26 @@ final class Attribute {
     boolean changedInBackground;
     /**
      * Whether a background thread has removed the attribute, and no running request was going to save the removal.
-     * Unlike {@link #changedInBackground}, this stays set once a request or the manager has taken on the save.
+     * {@link #changedInBackground} is cleared as soon as a request or the manager becomes responsible for the save, but
+     * this flag stays set, so that {@link State#split} can still recognize the removal.
      */
     boolean removedInBackground;
     /**
-     * Whether the value may have unsaved changes of a request that has failed while it held the lock or changed the
-     * session's user. Other requests that share the object must not save those changes.
+     * Whether other requests must not save this value, because it may contain the changes of a failed request. The flag
+     * is set only if the failed request held the lock, or used this attribute to change the session's user.
      */
     boolean rejected;
 
     /**
-     * The stored value, deserialized and serialized again, or null. That round trip changes details such as a HashMap's
-     * capacity, which must not count as a change by the application.
+     * The bytes that resulted from deserializing the stored value and at once serializing it again, or null. That round
+     * trip alone can change the bytes, as with a HashMap's capacity. So a value whose serialized form equals these
+     * bytes counts as unchanged.
      */
     private Object baseline;
     /**
      * The {@linkplain Views#nextEncoding sequence number} of the serialization that has produced {@link #encoded}. If
-     * two requests serialize the value at once, the one that began later wins, because it has seen more changes.
+     * two requests serialize the value at once, the serialization that began later wins, because it includes more
+     * changes.
      */
     private long encoding;
     /** The cached result of {@link #placeholder()}, or null if its next call must generate a new placeholder. */
@@ -84,8 +95,9 @@ final class Attribute {
     }
 
     /**
-     * Returns the random placeholder that klatch stores in place of a value that is excluded or not serializable. Other
-     * servers read the attribute as absent, but can remove it, as in a logout.
+     * Returns the random placeholder that klatch stores in place of a value that is not serializable, or that a setting
+     * {@linkplain #excluded keeps in this JVM}. Other servers read the attribute as absent, but can remove it, as in a
+     * logout.
      *
      * <p>Assigning another such value keeps the placeholder, so that each server can have an object of its own. But a
      * value that is assigned after a removal gets a new placeholder. Suppose that Ann logs out on another server, and
@@ -121,8 +133,8 @@ final class Attribute {
     }
 
     /**
-     * Returns a copy without the unsaved changes, which deserializes the stored value again. If only this JVM has the
-     * value, there is nothing to deserialize, so the copy shares the Java object.
+     * Returns a copy of this attribute without the unsaved changes. The copy deserializes the stored value again when
+     * it is read. If only this JVM has the value, there is nothing to deserialize, so the copy shares the Java object.
      */
     Attribute reverted() {
         return isLocal() ? copy() : new Attribute(name, stored);
@@ -177,8 +189,9 @@ final class Attribute {
     }
 
     /**
-     * Chooses what a save sends. For an unchanged value, that is the stored form: serializing it again may give other
-     * bytes, which requests on other servers would take for a change.
+     * Sets {@link #sending} to the form that the save will send. An unchanged value is sent as the bytes that klatch
+     * already stores. A new serialization of that value may have other bytes, and requests on other servers would take
+     * those for a change.
      */
     void beginSave() {
         sending = isUnsaved() ? encoded : stored;
@@ -200,22 +213,25 @@ final class Attribute {
         return !decoded || value != null;
     }
 
-    /** Reports whether only this JVM has the value, because it is excluded or not serializable. */
+    /**
+     * Reports whether only this JVM has the value, while klatch stores a {@link #placeholder()} for it. That is the
+     * case if the value is not serializable, or if a setting such as sessionAttributeNameFilter forbids storing it.
+     */
     boolean isLocal() {
         return value != null && encoding > 0 && isPlaceholder(encoded) && encoded.equals(stored);
     }
 
     /**
-     * Reports whether the value is known to differ from the stored one. An object's change is known only once it has
-     * been serialized.
+     * Reports whether the value is known to differ from the stored one. A string, boolean or number is compared
+     * directly. A change to any other object shows only after a request has serialized the object.
      */
     boolean isModified() {
         return decoded && Values.isPlain(value) ? !Values.encodePlain(value).equals(stored) : isUnsaved();
     }
 
     /**
-     * Reports whether {@link #encoded} needs a save: it differs from the stored value, or from the value that a save in
-     * flight is about to store.
+     * Reports whether {@link #encoded} needs a save. It does if it differs from the stored value. It also does if a
+     * save in flight is about to store a different value.
      */
     boolean isUnsaved() {
         boolean isStored = encoded.equals(stored) || encoded.equals(baseline);

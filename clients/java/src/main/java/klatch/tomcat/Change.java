@@ -18,14 +18,17 @@ import klatch.common.UserAttributes;
 /** The body of one call that creates, saves or rotates a session. It is built under {@link KlatchSession#lock}. */
 final class Change {
     final Map<String, Object> fields = new HashMap<>();
-    /** What to write, by name: an encoded value, the bytes of linked attributes, or {@link Attribute#REMOVED}. */
+    /**
+     * What the call writes, by attribute name. Each entry is a value in its stored form, the serialized bytes of a
+     * {@link Group} of linked attributes, or {@link Attribute#REMOVED} for a deletion.
+     */
     final Map<String, Object> values = new HashMap<>();
 
     /**
-     * The values that this request's attributes had before another request on this server saved new ones. Suppose that
-     * a page reads the cart, a locked checkout empties it, and the page then assigns the cart. The snapshot that the
-     * two requests share already has the empty cart, so klatch would see no conflict. The page's save therefore puts
-     * the old cart from this map in its snapshot.
+     * The old stored values, by name, of the attributes that this request writes, and that another request on this
+     * server has saved meanwhile. Suppose that a page reads the cart, a locked checkout empties the cart, and the page
+     * then assigns the cart. The snapshot that the two requests share already has the empty cart, so klatch would see
+     * no conflict. The page's save therefore puts the old cart from this map in its snapshot.
      */
     final Map<String, Object> outdated = new HashMap<>();
 
@@ -57,8 +60,8 @@ final class Change {
     }
 
     /**
-     * Names the three largest values, for the error about an oversized session. The node cannot do that: it knows
-     * linked attributes only by a hash, and does not read a body that is too large.
+     * Names the three largest values, for the error about an oversized session. The node cannot name them: it does not
+     * read a body that is too large, and it knows a {@link Group} of linked attributes only by a hash.
      */
     String describeLargest() {
         var sizes = new HashMap<String, Integer>();
@@ -102,8 +105,9 @@ final class Change {
         if (view.state.hasReplaced(attribute) && !Names.isBookkeeping(attribute.name)) {
             putEncoded(outdated, attribute.name, attribute.stored);
             if (view.isPrivate(attribute) && !attribute.sendsChange()) {
-                // The request has assigned back the value that it read before a lock holder changed the attribute.
-                // Leave that value out of the save, or it would undo the holder's change.
+                // This request read the attribute, another request then changed it under the lock, and this request has
+                // assigned the old value again. Leave the old value out of the save, or it would undo the locked
+                // change.
                 return;
             }
         }

@@ -12,15 +12,16 @@ import org.apache.coyote.OutputBuffer;
 import org.apache.coyote.Response;
 
 /**
- * Runs an action before a response's headers are sent, and before it is closed.
+ * Runs an action, which saves the session, just before a response's headers are sent, and again just before the
+ * response is closed.
  *
- * <p>Tomcat has no callback for this. A response wrapper would have to predict when the buffers overflow, and the
- * container's own code bypasses it. So this class stands between the response and the connector.
+ * <p>Tomcat has no callback for these moments. A response wrapper would have to predict when the buffers overflow, and
+ * Tomcat's own code would bypass the wrapper. So this class inserts itself between the response and the connector.
  */
 final class CommitHook implements ActionHook, OutputBuffer {
     /**
-     * How long the application's output is silently discarded after {@link #replaceBody}. Then its writes fail, so that
-     * an endless stream stops.
+     * How long the application's output is silently discarded after {@link #replaceBody}. After that time, the
+     * application's writes throw IOException, so that an endless stream stops.
      */
     private static final long DISCARD_NANOS = TimeUnit.SECONDS.toNanos(1);
 
@@ -42,7 +43,10 @@ final class CommitHook implements ActionHook, OutputBuffer {
         private final Field hook;
         private final Field buffer;
 
-        /** Throws IllegalArgumentException if this Tomcat's response class lacks them. */
+        /**
+         * Looks up the two private fields in Tomcat's response class, and throws IllegalArgumentException if one is
+         * missing or not accessible.
+         */
         Fields(Class<?> response) {
             hook = find(response, "hook", ActionHook.class);
             buffer = find(response, "outputBuffer", OutputBuffer.class);
@@ -67,8 +71,9 @@ final class CommitHook implements ActionHook, OutputBuffer {
         this.stale = stale;
         var oldHook = (ActionHook) swap(fields.hook, this);
         var oldBuffer = (OutputBuffer) swap(fields.buffer, this);
-        // If Tomcat has recycled this response without completing its last request, that request's hook is still
-        // installed. Skip it, or such hooks would pile up.
+        // If Tomcat has recycled this response without completing its previous request, that request's CommitHook is
+        // still installed. Delegate to Tomcat's original hook and buffer instead, or the old CommitHooks would form an
+        // ever longer chain.
         hook = oldHook instanceof CommitHook ? ((CommitHook) oldHook).hook : oldHook;
         buffer = oldBuffer instanceof CommitHook ? ((CommitHook) oldBuffer).buffer : oldBuffer;
     }
@@ -79,8 +84,8 @@ final class CommitHook implements ActionHook, OutputBuffer {
     }
 
     /**
-     * Sends the headers with an error page, in place of the application's body. Throwing an exception would also end
-     * the response, but Tomcat would log a stack trace for every request of an outage.
+     * Sends the headers with an error page, in place of the application's body. Throwing an exception instead would
+     * also end the response, but Tomcat would then log a stack trace for every request during an outage of klatch.
      */
     void replaceBody(byte[] body) {
         replacedAt = System.nanoTime();
@@ -110,7 +115,8 @@ final class CommitHook implements ActionHook, OutputBuffer {
 
     @Override
     public int doWrite(ByteBuffer chunk) throws IOException {
-        // The AJP connector sends the headers on the first write, without calling this hook.
+        // The AJP connector sends the headers on the first write, without calling this hook's action method. So call
+        // that method here, to save the session first.
         if (!response.isCommitted()) {
             action(ActionCode.COMMIT, response);
         }

@@ -24,8 +24,8 @@ final class Compatibility {
 
     private static final int MIN_ID_BYTES = 16;
     /**
-     * A secret is the ID in hex, followed by the hash of the application's name. A longer ID would exceed klatch's
-     * limit.
+     * The largest sessionIdLength. The secret by which klatch finds a session is the ID in hex, followed by the hash of
+     * the application's name. With a longer ID, the secret would exceed klatch's length limit.
      */
     private static final int MAX_ID_BYTES = 50;
 

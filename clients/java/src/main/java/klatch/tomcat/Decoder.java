@@ -17,7 +17,10 @@ import org.apache.catalina.util.CustomObjectInputStream;
 
 /** Turns stored attributes into objects. It is the inverse of {@link Encoder}. */
 final class Decoder {
-    /** The classes of Tomcat's principal, and of the request that it saves during a FORM login, as a serial filter. */
+    /**
+     * A serial filter pattern that allows the classes of Tomcat's own session data: the principal, and the HTTP request
+     * that a FORM login has interrupted.
+     */
     private static final String TOMCAT = "org.apache.catalina.realm.GenericPrincipal;"
             + "org.apache.catalina.realm.GenericPrincipal$*;org.apache.catalina.connector.CoyotePrincipal;"
             + "org.apache.catalina.authenticator.SavedRequest;jakarta.servlet.http.Cookie;"
@@ -90,8 +93,9 @@ final class Decoder {
             members.forEach(member -> own.put(member, values.get(member.name)));
             members.forEach(member -> session.notifyActivationListener(
                     own.get(member), HttpSessionActivationListener::sessionDidActivate));
-            // Linked attributes are serialized together, so their bytes may include an attribute that has been removed
-            // since. Leave that attribute out when encoding the values again.
+            // Serialize the values again at once, as the baseline against which later changes are detected. Leave out
+            // any value that is still in the stored bytes of a Group, but whose attribute has since been removed from
+            // that group.
             var current = new HashMap<String, Object>();
             members.forEach(member -> current.put(member.name, own.get(member)));
             var encoder = new Encoder(manager, current);
@@ -108,7 +112,10 @@ final class Decoder {
         }
     }
 
-    /** Returns the values by name, or none if this version of the application cannot or may not read them. */
+    /**
+     * Decodes a stored value, and returns the result by attribute name. A {@link Group} yields several values. The map
+     * is empty if decoding fails, as when a class has changed, or the serial filter rejects it.
+     */
     private Map<String, Object> decode(String name, Object stored) {
         try {
             if (stored instanceof Group) {

@@ -29,9 +29,10 @@ import klatch.common.Values;
 final class Encoder {
     private static final int MAX_ATTEMPTS = 10;
     /**
-     * Part of the names under which Spring stores the destruction callbacks of session-scoped beans. These callbacks
-     * all refer to the same post-processors, so other servers get a copy of the post-processors for each callback. That
-     * is harmless, so {@link #warnAboutSharedObjects} skips these attributes.
+     * A substring of the attribute names under which Spring stores the destruction callbacks of session-scoped beans.
+     * These callbacks all refer to the same bean post-processors, so a server that deserializes them gets a separate
+     * copy of the post-processors for each callback. That is harmless, so {@link #warnAboutSharedObjects} skips these
+     * attributes.
      */
     static final String SPRING_CALLBACK = ".DESTRUCTION_CALLBACK.";
 
@@ -45,11 +46,12 @@ final class Encoder {
     /** For each serialized attribute, by name, all the objects that its serialization has written. */
     private final Map<String, List<Object>> contents = new TreeMap<>();
     /**
-     * For each serialized attribute, by name, the names of the attributes that are linked with it, including itself.
+     * For each serialized attribute, by name, the names of all attributes that must be serialized together with it,
+     * because one's value is or contains another's. The set includes the attribute's own name.
      */
     private final Map<String, Set<String>> groups = new HashMap<>();
 
-    /** Encodes the values, which runs application code. */
+    /** Encodes the given values into {@link #encoded}. Serialization runs application code, such as writeObject. */
     Encoder(KlatchManager manager, Map<String, Object> values) {
         this.manager = manager;
         this.values = values;
@@ -71,7 +73,7 @@ final class Encoder {
         }
     }
 
-    /** Returns the length of an encoded value that is serialized, and otherwise 0. */
+    /** Returns the length in bytes of a serialized value, or 0 for any other value, such as a string or number. */
     static int lengthOf(Object encoded) {
         Object bytes = encoded instanceof Group ? ((Group) encoded).bytes : encoded;
         return bytes instanceof ByteBuffer ? ((ByteBuffer) bytes).remaining() : 0;
@@ -117,9 +119,9 @@ final class Encoder {
 
     /**
      * Warns if two attributes, such as cart and order, refer to one mutable object that is not an attribute itself.
-     * Other servers get two copies of that object. Serializing the two attributes together would prevent that, but
-     * requests that change either of them would then conflict with each other. That is not worth it, because most such
-     * objects are constants.
+     * Other servers get two copies of that object. Serializing the two attributes together would keep it one object,
+     * but a request that changes cart would then conflict with one that changes order. Most such shared objects are
+     * constants, so the encoder accepts the copies, and only warns.
      */
     void warnAboutSharedObjects() {
         if (contents.size() < 2) {
@@ -165,7 +167,10 @@ final class Encoder {
                 name, new KlatchException(500, "Cannot serialize session attribute \"" + name + "\": " + cause, cause));
     }
 
-    /** Lists the objects that it writes. */
+    /**
+     * An ObjectOutputStream that also adds the objects that it writes to a list, except for strings, booleans and
+     * numbers.
+     */
     private static final class RecordingStream extends ObjectOutputStream {
         private final List<Object> objects;
 

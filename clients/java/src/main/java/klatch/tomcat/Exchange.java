@@ -26,7 +26,10 @@ import org.apache.catalina.connector.Request;
 import org.apache.catalina.connector.Response;
 import org.apache.coyote.ActionCode;
 
-/** One request and its response. It loads the session first, and saves it before the browser can see the response. */
+/**
+ * One HTTP request and its response. An Exchange loads the session before the application runs, and saves the session
+ * before the browser can see the response.
+ */
 final class Exchange implements AsyncListener {
     private static final ThreadLocal<Exchange> CURRENT = new ThreadLocal<>();
 
@@ -50,8 +53,8 @@ final class Exchange implements AsyncListener {
     /** The session IDs that the request has tried to load. A browser may send several session cookies. */
     private final Set<Key> tried = new HashSet<>();
     /**
-     * Whether the request has found no session because a login has replaced its ID. The browser may have that login's
-     * version cookie by now, so the response must not delete it.
+     * Whether the request has found no session because a concurrent login has replaced the session's ID. The browser
+     * may have that login's version cookie by now, so this request's response must not delete the version cookie.
      */
     private boolean replacedByLogin;
 
@@ -90,7 +93,10 @@ final class Exchange implements AsyncListener {
         CURRENT.set(exchange);
     }
 
-    /** Returns the Klatch-Proof of the calling thread's request, or null. */
+    /**
+     * Returns the latest Klatch-Proof header that the calling thread's request has received, or null. Sent with a call,
+     * the header tells klatch what the request has read.
+     */
     static String currentProof() {
         return current() == null ? null : current().credentials.proof;
     }
@@ -118,9 +124,10 @@ final class Exchange implements AsyncListener {
         } catch (RuntimeException e) {
             fail(e);
             if (locksPath && manager.lockWaiters.refusals() != refusalsBefore) {
-                // So many of Tomcat's threads are waiting for locks that a request was refused. After the error page,
-                // Tomcat would use this thread to read the rest of the request's body, which the visitor may never
-                // send. Close the connection instead, although the browser may then miss the error page.
+                // A request has just been refused because too many of Tomcat's threads are waiting for locks, so
+                // threads are scarce. After the error page, Tomcat would use this thread to read the rest of the
+                // request's body, and the visitor may never send that rest. Close the connection instead, although the
+                // browser may then miss the error page.
                 request.getCoyoteRequest().action(ActionCode.DISABLE_SWALLOW_INPUT, null);
             }
         }
@@ -149,14 +156,15 @@ final class Exchange implements AsyncListener {
 
     /**
      * Ends the loaded session if one of its attributes cannot be deserialized, and reports whether there is such an
-     * attribute. The other attributes are not safe to use alone: without "second factor pending", a user would count as
-     * logged in.
+     * attribute. The remaining attributes are not safe to use alone. For example, if the unreadable attribute says
+     * "second factor pending", the user would count as fully logged in without it.
      */
     private boolean endIfUnreadable() {
         if (manager.ignoresUnreadable || manager.decoder.decodeAll(stored.view.state, stored.session)) {
             return false;
         }
-        // With an ID that a login has just replaced, ending the session could end the logged-in one too.
+        // If a login has just replaced this request's session ID, do not end the session: a deletion by the old ID
+        // could also end the logged-in session under the new ID.
         if (!stored.replaced) {
             manager.runInApplication(stored.session::expire);
         }
@@ -166,8 +174,8 @@ final class Exchange implements AsyncListener {
 
     /**
      * Saves a session that another running request has just created or given a new ID, so that this request can load
-     * it. An application may create a session, and send an HTTP request with that ID to its own server before it
-     * responds. On a stock Tomcat, that second request finds the session.
+     * the session. An application may create a session and, before responding, send an HTTP request with the new ID to
+     * its own server. On a stock Tomcat, that second request finds the session.
      */
     private void saveNewId(Key key) {
         KlatchSession session = manager.cache.get(key);
@@ -181,8 +189,8 @@ final class Exchange implements AsyncListener {
 
     /**
      * Makes Tomcat's Request object look up and cache its session now. If the first lookup came from a background
-     * thread, the manager could not tell which request it is for. If a background thread or a valve has created another
-     * session for the request, this exchange switches to that session.
+     * thread, the manager could not tell which request the lookup is for. If the Request turns out to have another
+     * session, which a background thread or a valve has created, this exchange switches to that session.
      */
     private void followRequest() {
         Session session = request.getSessionInternal(false);
@@ -212,7 +220,10 @@ final class Exchange implements AsyncListener {
         return requested ? null : manager.cache.load(key);
     }
 
-    /** Continues with a session that the request has created. */
+    /**
+     * Makes a newly created session the one that this request saves. Any unsaved changes to the request's previous
+     * session are discarded.
+     */
     void adopt(KlatchSession session) {
         if (stored != null) {
             stored.close(true);
@@ -226,8 +237,9 @@ final class Exchange implements AsyncListener {
     }
 
     /**
-     * Reports whether the request is asynchronous and has not sent its headers, so that a background thread is probably
-     * working for it. An event stream or a download has sent them.
+     * Reports whether a background thread is probably working for this request: the request is asynchronous, and has
+     * not sent its response's headers. An event stream or a download has already sent its headers, and so does not
+     * count.
      */
     boolean isPendingAsync() {
         return request.getAsyncContextInternal() != null && !isCommitted() && !isRecycled();
@@ -264,8 +276,8 @@ final class Exchange implements AsyncListener {
     }
 
     /**
-     * Locks and reloads the session for a locked block. It returns false if the request already has the lock, or has no
-     * stored session to lock.
+     * Locks and reloads the session for a locked block, and reports whether this call has taken the lock. The result is
+     * false if the request already has the lock, or has no stored session to lock.
      */
     boolean beforeBlock() {
         if (finished.get() || isRecycled()) {
@@ -309,8 +321,8 @@ final class Exchange implements AsyncListener {
             return;
         }
         runForBlock(() -> {
-            // Throw a new exception. The block may already be throwing the one in the field failure, and
-            // try-with-resources cannot add an exception to itself as suppressed.
+            // Throw a new exception, not this.failure itself. The block may already be throwing this.failure, and the
+            // caller's try-with-resources cannot add an exception to itself as suppressed.
             if (failure != null) {
                 throw new KlatchException(failure.getStatus(), failure.getMessage(), failure);
             }
@@ -394,11 +406,17 @@ final class Exchange implements AsyncListener {
     }
 
     /**
-     * Fails this request if it is about to save a new session ID that was made for another request. Suppose that Ann's
-     * login calls changeSessionId in a background thread, while an attacker's request with her old cookie is running.
-     * The manager must guess which request the thread works for, and may move the attacker's request to the new ID. But
-     * Tomcat updates getRequestedSessionId only in the request on which changeSessionId was called, so that reveals a
-     * wrong guess.
+     * Fails this request if it is about to save a new session ID that was made for another request. That can happen as
+     * follows:
+     *
+     * <ol>
+     *   <li>Ann's login calls changeSessionId in a background thread, while an attacker's request with her old cookie
+     *       is running.
+     *   <li>The manager must guess which request the thread works for, and moves the attacker's request to the new ID.
+     * </ol>
+     *
+     * <p>Tomcat updates getRequestedSessionId only in the request on which changeSessionId was called. So if this
+     * request has the new ID, but getRequestedSessionId does not return it, the guess was wrong.
      */
     private void checkChangeOfId() {
         State state = stored.view.state;
@@ -439,9 +457,9 @@ final class Exchange implements AsyncListener {
     }
 
     /**
-     * Asks klatch whether the session still has this ID and user. After a failover, the response sets the session
-     * cookie again, with this server's route. If the user has logged in or out in another tab meanwhile, that would
-     * overwrite the browser's newer cookie with the old ID.
+     * Asks klatch whether the session still has this ID and user, so that it is safe to set the session cookie again.
+     * After a failover, the response sets that cookie to give it this server's route (jvmRoute). If the user has logged
+     * in or out in another tab meanwhile, the response would overwrite the browser's newer cookie with the old ID.
      */
     private boolean isStillCurrent(Key key) {
         try {
@@ -478,7 +496,10 @@ final class Exchange implements AsyncListener {
         }
     }
 
-    /** Saves the remaining changes. After a failure, it replaces or aborts the response. */
+    /**
+     * Ends the request, and saves its remaining changes. If loading or saving the session has failed, the response is
+     * replaced with an error page, or aborted if it has already begun.
+     */
     void finish() throws IOException {
         if (finished.getAndSet(true)) {
             return;
@@ -521,21 +542,22 @@ final class Exchange implements AsyncListener {
             }
         }
         if (failure != null || !hasSession()) {
-            // The access log asks for the request's session. Without a requested ID, Tomcat does not look the session
-            // up, which saves a call to klatch.
+            // The access log will ask for the request's session, and that lookup could cost a call to klatch. Without a
+            // requested ID, Tomcat skips the lookup.
             request.setRequestedSessionId(null);
         }
     }
 
     private void closeSession(boolean failed) {
         stored.close(failed);
-        // The session was never stored, because the request is an ignored one, or the save has failed. It ends here.
+        // If klatch has never stored the session, no later request can use it, so end it now. That happens if the
+        // request matches requestUriIgnorePattern, or if the session's first save has failed.
         if (stored.view.state.storedKey == null) {
             manager.listeners.end(stored.session, true);
         }
     }
 
-    /** Sets the status and the headers, and returns the body. */
+    /** Sets the status and headers of the error page for {@link #failure}, and returns the page's body. */
     private byte[] beginFailurePage() {
         FailurePage page = FailurePage.of(manager.getContext(), failure.getStatus());
         var head = response.getCoyoteResponse();

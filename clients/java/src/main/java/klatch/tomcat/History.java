@@ -9,22 +9,23 @@ import klatch.common.Names;
 import klatch.common.Revision;
 
 /**
- * What one request has read and saved so far. The request's next save sends this to klatch for validation, along with
- * the snapshot's attributes, which normally come from the shared {@link State}. It is guarded by
- * {@link KlatchSession#lock}.
+ * What one request has read and saved so far. The request's next save sends this history to klatch for validation,
+ * along with the snapshot's attributes. Those attributes normally come from the {@link State} that this server's
+ * requests share. A History is guarded by {@link KlatchSession#lock}.
  */
 final class History {
     final Reads reads = new Reads();
 
     /**
-     * The session's version after this request's previous save, or 0. If the very next save comes from a request that
-     * shares this one's {@link State}, the field advances to that save's version, so that klatch sees no conflict
-     * between the two requests.
+     * The session's version after this request's previous save, or 0 if it has not saved. klatch merges the request's
+     * next save only if the session has not changed since this version. Requests that share a {@link State} must not
+     * conflict with each other, so {@link #afterSharedSave} advances the field past their saves.
      */
     private long saved;
     /**
-     * The session's attributes from before another server changed them, as set aside by {@link #beforeRefresh}. It is
-     * null while the request uses the shared snapshot, {@link State#wire}.
+     * The snapshot that this request's saves send if another server has changed the session since the request's first
+     * save: the attributes from before that change. The field is null until {@link #beforeRefresh} sets it, and saves
+     * then send this snapshot instead of the shared {@link State#wire}.
      */
     private Map<String, Object> ownSnapshot;
     /** The version of the session that a save names when it sends {@link #ownSnapshot}. */
@@ -35,12 +36,12 @@ final class History {
     }
 
     /**
-     * Sets the current snapshot aside for this request, if the request has already saved, and the shared {@link State}
-     * is about to be updated with a later save of another server.
+     * Lets a request that has already saved keep its current snapshot. It is called just before the shared
+     * {@link State} is updated with a later save of another server.
      *
      * <p>A request's second save may merge only if nothing at all has changed since its first, because the other server
-     * may have acted on that first save. If the second save sent the updated snapshot, klatch would find it equal to
-     * the stored session, and miss the conflict.
+     * may have acted on that first save. If the second save sent the updated snapshot, klatch would find that snapshot
+     * equal to the stored session, and miss the conflict.
      */
     void beforeRefresh(State state, Revision latest) {
         if (ownSnapshot == null && saved != 0 && saved != latest.number("version")) {
@@ -71,8 +72,8 @@ final class History {
     }
 
     /**
-     * Reports whether a save's snapshot equals one stored version, so that the save can first try with only that
-     * version's number.
+     * Reports whether a save's snapshot is exactly some version of the stored session. If so, the save's first attempt
+     * can send only that version's number, instead of all attributes.
      */
     boolean equalsStoredVersion(State state, Change change) {
         return ownSnapshot == null && state.version != 0 && change.outdated.isEmpty();
@@ -92,8 +93,8 @@ final class History {
 
     private long version(State state, Change change) {
         if (!change.outdated.isEmpty()) {
-            // The snapshot mixes old values of some attributes with newer values of the others, so it equals no
-            // version.
+            // The snapshot has old values for the attributes in change.outdated, and newer values for the rest. No
+            // stored version ever had that mix, so send 0, which means "version unknown".
             return 0;
         }
         return ownSnapshot == null ? state.baseVersion() : ownSnapshotVersion;

@@ -164,22 +164,26 @@ public final class KlatchManager extends ManagerBase {
     }
 
     /**
-     * Sets the name that separates this application's sessions from others. A root application must have one. For
-     * others, the default is the context path, after the virtual host unless that is the default host.
+     * Sets the name that separates this application's sessions from those of other applications. A root application
+     * must set a name. For any other application, the default is the context path, such as "/shop". On a virtual host
+     * other than the default host, the host's name comes before that path.
      */
     public void setApplication(String application) {
         this.application = application;
     }
 
     /**
-     * Sets the attribute that names the user, in place of Spring Security's and Shiro's. Properties may follow it, as
-     * in "credential.account".
+     * Sets the session attribute that names the logged-in user, in place of Spring Security's and Shiro's attributes.
+     * The name may be followed by properties: "credential.account" calls getAccount() on the attribute "credential".
      */
     public void setUserAttribute(String userAttribute) {
         this.userAttribute = userAttribute;
     }
 
-    /** Restricts deserialization with a pattern in the syntax of jdk.serialFilter, which applies as well. */
+    /**
+     * Restricts deserialization with a pattern in the syntax of jdk.serialFilter. A JVM-wide jdk.serialFilter still
+     * applies in addition.
+     */
     public void setSerialFilter(String serialFilter) {
         this.serialFilter = serialFilter;
     }
@@ -243,7 +247,8 @@ public final class KlatchManager extends ManagerBase {
         jmx = new HealthRegistration(getContext(), client);
         valve = new KlatchValve(this);
         synchronized (host.getPipeline()) { // applications may start in parallel
-            // addValve makes a valve visible to running requests before it sets the next one, so set that first.
+            // addValve makes the new valve visible to running requests before it links the valve to its successor in
+            // the pipeline. So set the successor first, or such a request would find none.
             valve.setNext(host.getPipeline().getBasic());
             host.getPipeline().addValve(valve);
         }
@@ -307,9 +312,11 @@ public final class KlatchManager extends ManagerBase {
     public void unload() {}
 
     /**
-     * Returns the session with the given cookie value, or null. That takes a call, except for a request's own session.
+     * Returns the session with the given cookie value, or null. That takes a call to klatch, unless the calling
+     * thread's request has already loaded the session.
      *
-     * @throws KlatchException if the call fails. Tomcat would take an IOException for "no session".
+     * @throws KlatchException if the call fails. The method does not throw IOException, because Tomcat would take that
+     *     to mean "no session".
      */
     @Override
     public Session findSession(String cookie) {
@@ -325,10 +332,11 @@ public final class KlatchManager extends ManagerBase {
     }
 
     /**
-     * Reports whether Tomcat's connector is calling findSession, to choose among several session cookies, or among the
-     * versions of a parallel deployment. The connector does that even for requests that match requestUriIgnorePattern,
-     * which must cause no call to klatch. So findSession gives the connector only the sessions in memory. If the
-     * connector therefore chooses the wrong cookie, {@link Exchange#load} corrects that.
+     * Reports whether the caller of findSession is Tomcat's connector. The connector looks sessions up to choose among
+     * several session cookies, or among the versions of a parallel deployment. It does so even for requests that match
+     * requestUriIgnorePattern, and those requests must cause no call to klatch. So findSession gives the connector only
+     * the sessions in memory. If the connector therefore chooses the wrong cookie, {@link Exchange#load} corrects the
+     * choice.
      */
     private static boolean isChoosingContext() {
         return StackWalker.getInstance().walk(frames -> frames.map(StackWalker.StackFrame::getClassName)
@@ -431,8 +439,8 @@ public final class KlatchManager extends ManagerBase {
     }
 
     /**
-     * Returns a random key. If one of the store's servers is down, it draws again, to find a key that another server
-     * stores.
+     * Returns a random key for a new session ID. A store such as Couchbase spreads sessions over its servers by ID. If
+     * the key belongs to a server that is down, the method draws another, up to {@link #MAX_DRAWS} keys in all.
      */
     private Key newKey() {
         for (int draws = 1; ; draws++) {

@@ -33,15 +33,18 @@ import org.apache.catalina.session.StandardSession;
 import org.apache.catalina.session.StandardSessionFacade;
 
 /**
- * The one object that stands for a session in this JVM, shared by all its requests. Its superclass checks arguments and
- * calls listeners. The attributes are in {@link #views}.
+ * The one object that stands for a session in this JVM, shared by all the session's requests. The superclass, Tomcat's
+ * StandardSession, checks arguments and calls listeners. The attributes are kept in {@link Views#state}.
  */
 @SuppressWarnings("serial") // only its attributes are serialized
 final class KlatchSession extends StandardSession {
     private static final Set<String> SHARED_NOTES = Set.of(Constants.FORM_REQUEST_NOTE, Constants.SESSION_ID_NOTE);
 
     final KlatchManager klatch;
-    /** Guards the views, states and attributes. It is never held during I/O, or while application code runs. */
+    /**
+     * The monitor that guards this session's {@link View}, {@link State} and {@link Attribute} objects. It is not the
+     * cluster-wide lock, and is never held during I/O, or while application code runs.
+     */
     final Object lock = new Object();
     /**
      * Held during a save, and while the session is updated from the reply to a read. Saves thus reach klatch in order,
@@ -62,8 +65,8 @@ final class KlatchSession extends StandardSession {
     /** The number of the application's calls in flight, such as getAttribute. The session is not evicted during one. */
     private int calls;
     /**
-     * The pending valueUnbound events for objects that only this JVM has, and whose attributes another server has
-     * removed.
+     * The valueUnbound events that {@link #unbindDropped} has yet to deliver. Each is for an object that only this JVM
+     * has, such as an unserializable one, and whose attribute another server has removed.
      */
     private final Queue<HttpSessionBindingEvent> toUnbind = new ConcurrentLinkedQueue<>();
 
@@ -102,10 +105,10 @@ final class KlatchSession extends StandardSession {
     }
 
     /**
-     * Reports whether a running request has yet to send its headers, and so could still give the session a new ID. For
-     * example, a request that changes the password first logs its user out everywhere, which ends this session in
-     * klatch. It then calls changeSessionId to stay logged in. That would fail if this server ended the HttpSession in
-     * between.
+     * Reports whether a running request has yet to send its headers, and so could still give the session a new ID. This
+     * server must then keep the HttpSession, even if klatch has ended the session. For example, a request that changes
+     * the password first logs its user out everywhere, which ends this session in klatch. The request then calls
+     * changeSessionId to stay logged in, and that call would fail on an ended HttpSession.
      */
     boolean mayStillLogIn() {
         synchronized (lock) {
@@ -127,8 +130,8 @@ final class KlatchSession extends StandardSession {
     }
 
     /**
-     * Returns the running request that has created the session or changed its ID, and has yet to save that ID. It
-     * returns null if there is no such request.
+     * Returns the running request that has created the session or changed its ID, if klatch does not know the new ID
+     * yet. Returns null if there is no such request.
      */
     Exchange issuerOfUnsavedId() {
         if (!views.state.hasNewKey()) {
@@ -144,9 +147,10 @@ final class KlatchSession extends StandardSession {
     }
 
     /**
-     * Evicts the attributes from memory. This object keeps its ID and its times, which is enough to notice the
-     * session's end, or to load the session again. The result is a temporary session with the evicted attributes, on
-     * which the caller calls {@link #passivate}. The caller holds {@link #lock}.
+     * Evicts the attributes from memory. This object keeps its ID and timestamps, which are enough to notice the
+     * session's end, or to load the session again. The caller must hold {@link #lock}.
+     *
+     * @return a temporary session that has the evicted attributes. The caller must call {@link #passivate} on it.
      */
     KlatchSession unload() {
         State full = views.state;
@@ -185,8 +189,8 @@ final class KlatchSession extends StandardSession {
     }
 
     /**
-     * Updates the attributes and the times from a version of the session that klatch has returned. Unless the session
-     * has ended, the caller holds {@link #saving}.
+     * Updates the attributes and timestamps from a version of the session that klatch has returned. The caller must
+     * hold {@link #saving}, unless the version is the last state of an ended session.
      */
     void refresh(State state, Revision revision) {
         synchronized (lock) {
@@ -210,8 +214,8 @@ final class KlatchSession extends StandardSession {
     }
 
     private void dropped(State state, Attribute attribute) {
-        // Call valueUnbound only if the object has left the session's current State. An object that is removed under an
-        // old ID may still be in the session under the new ID.
+        // Call valueUnbound only if the object was removed from the session under its latest ID. An object that is
+        // removed under an old ID may still be in the session under the new ID.
         boolean current = state == views.state;
         if (current && attribute.isLocal() && attribute.value instanceof HttpSessionBindingListener) {
             toUnbind.add(new HttpSessionBindingEvent(getSession(), Names.unescape(attribute.name), attribute.value));
@@ -232,7 +236,7 @@ final class KlatchSession extends StandardSession {
         });
     }
 
-    /** Changes the ID. klatch learns of it with the next save. */
+    /** Changes the session's ID in this JVM. klatch learns the new ID with the next save. */
     void rotate(Key key) {
         State old;
         synchronized (lock) {
@@ -243,8 +247,8 @@ final class KlatchSession extends StandardSession {
     }
 
     /**
-     * Switches the session to a {@link State} with another ID, and files it under that ID in the cache. It does nothing
-     * if the session has ended, or another request has changed the ID first.
+     * Switches the session to a {@link State} with another ID, and files the session under that ID in the cache.
+     * Nothing happens if the session has ended, or if another request has changed the ID first.
      */
     void replaceState(State expected, State next) {
         if (key().equals(expected.key) && isValid) {
@@ -267,8 +271,8 @@ final class KlatchSession extends StandardSession {
     }
 
     /**
-     * Returns a value for the application. That counts as a read, and an object is serialized at the next save, in case
-     * it has changed in place.
+     * Returns an attribute's value for the application, and records the read for klatch's validation. If the value is a
+     * mutable object, the request's next save serializes it, in case the application has changed it in place.
      */
     private Object read(String name) {
         Attribute attribute;
@@ -282,8 +286,8 @@ final class KlatchSession extends StandardSession {
         Object value = klatch.decoder.valueOf(attribute, visibleState(), this);
         synchronized (lock) {
             if (!attribute.decoded) {
-                // This thread is in the middle of decoding the value, whose readObject or sessionDidActivate has asked
-                // for it.
+                // This thread is in the middle of deserializing this very value, and the value's readObject or
+                // sessionDidActivate has called getAttribute for it. Return what there is so far.
                 return value;
             }
         }
@@ -294,8 +298,9 @@ final class KlatchSession extends StandardSession {
 
     private Object handOut(Attribute attribute) {
         if (attribute.unreadable && !klatch.ignoresUnreadable && !expiring) {
-            // A request ends a session with an unreadable value before the application runs. So this value was loaded
-            // after the request began, or this is a background thread. The next request ends the session.
+            // Normally the application never meets a value that cannot be deserialized, because a request ends such a
+            // session before the application runs. Here, either the value was loaded after the request began, or the
+            // caller is a background thread. Throw, and leave it to the next request to end the session.
             throw new IllegalStateException("Session attribute \"" + attribute.name + "\" cannot be read");
         }
         if (!Values.isPlain(attribute.value)) {
@@ -340,8 +345,8 @@ final class KlatchSession extends StandardSession {
     }
 
     /**
-     * Calls sessionWillPassivate on the objects in memory, before this server forgets them. The values that stay in
-     * this JVM are removed, because no server can load them again.
+     * Calls sessionWillPassivate on the objects in memory, before this server forgets them. Values that klatch does not
+     * store, such as unserializable ones, are removed from the session, because no server could load them again.
      */
     @Override
     public void passivate() {
@@ -365,8 +370,8 @@ final class KlatchSession extends StandardSession {
     }
 
     /**
-     * Saves what was set outside an {@link Exchange}: by a valve that runs before klatch's, or through an
-     * HttpSession.Accessor.
+     * Saves the attributes that were set where no {@link Exchange} would save them: by a valve that runs before
+     * klatch's valve, or through an HttpSession.Accessor.
      */
     @Override
     public void endAccess() {
@@ -469,7 +474,9 @@ final class KlatchSession extends StandardSession {
     @Override
     public void setNote(String name, Object value) {
         if (name.equals(Constants.SESSION_ID_NOTE)) {
-            // FORM login remembers the cookie, which must not be stored, and whose route may change.
+            // Tomcat's FORM login keeps the session cookie's value in this note. Store the cookie's hash instead:
+            // klatch must not store cookies, and the cookie's route suffix may change. getNote turns the hash back into
+            // the cookie.
             write(Names.INTERNAL + name, klatch.keyOf((String) value).id());
         } else if (isShared(name)) {
             write(Names.INTERNAL + name, value);
@@ -487,8 +494,9 @@ final class KlatchSession extends StandardSession {
     }
 
     /**
-     * Ends the session in klatch, and then in this JVM. An application's synchronized (session) cannot block this
-     * method, because applications get only the facade, which is another object.
+     * Ends the session in klatch, and then in this JVM. The method is synchronized, but an application's
+     * {@code synchronized (session)} cannot block it: applications get only Tomcat's facade, which is a different
+     * object.
      */
     @Override
     public synchronized void expire(boolean notify) {
@@ -497,7 +505,8 @@ final class KlatchSession extends StandardSession {
         }
         State state = visibleState();
         if (state.hasListener && !isInUse()) {
-            // No request has just loaded the session, so it may be out of date, and the listeners need its last state.
+            // No request is using the session, so this server's copy may be out of date. Reload it, because the
+            // listeners must see the session's last attributes.
             klatch.cache.refresh(this);
         }
         Reply reply;
@@ -507,7 +516,8 @@ final class KlatchSession extends StandardSession {
         } finally {
             saving.unlock();
         }
-        // The session had already ended, perhaps through an earlier attempt of this very call.
+        // If klatch reports the session as gone, the session had already ended, perhaps through an earlier attempt of
+        // this very DELETE. Another server may then be calling the listeners, which endGone allows for.
         if (reply != null && reply.isGone()) {
             endGone(state, notify);
             return;
@@ -523,8 +533,8 @@ final class KlatchSession extends StandardSession {
 
     /**
      * Ends a session in this JVM after klatch has ended it. The application's listeners must run on only one server. So
-     * if the session has listeners, this server first tries to claim it from klatch's queue of ended sessions, and
-     * calls them only if the claim succeeds.
+     * if the session has listeners, this server first tries to claim the session from klatch's queue of ended sessions,
+     * and calls the listeners only if the claim succeeds.
      */
     synchronized void endGone(State state, boolean notify) {
         if (state.hasListener) {
@@ -538,9 +548,9 @@ final class KlatchSession extends StandardSession {
         synchronized (lock) {
             caller = views.caller();
         }
-        // klatch lets a request log in again after its own logout, which it recognizes by the request's Klatch-Proof.
-        // So if someone else, such as an administrator, ends the session, the call must not carry the proof of a
-        // request that happens to be running.
+        // Send a request's Klatch-Proof header only if that request is itself ending the session. klatch takes the
+        // header to mean that this is the request's own logout, and lets the request log in again afterwards. If an
+        // administrator ends the session, a request that merely happens to be running must not get that right.
         boolean own = caller != null
                 && (caller.exchange == Exchange.current()
                         || (Exchange.current() == null && caller.exchange.isPendingAsync()));
@@ -560,8 +570,9 @@ final class KlatchSession extends StandardSession {
     }
 
     /**
-     * Ends the session in this JVM. If notify is true, all listeners run. If it is false, this method does only what no
-     * other server can do: it unbinds the values that only this JVM has, and closes the WebSockets.
+     * Ends the session in this JVM. If notify is true, all listeners run. If notify is false, this method does only
+     * what no other server can do: it unbinds the values that only this JVM has, and closes this server's WebSockets of
+     * the session.
      */
     synchronized void end(boolean notify) {
         if (!isValid || expiring) {

@@ -8,8 +8,9 @@ import org.apache.catalina.connector.Response;
 import org.apache.catalina.valves.ValveBase;
 
 /**
- * Gives each request of one application an {@link Exchange}. It belongs to the host's pipeline, so that it also
- * surrounds the request listeners, the container's login and the error pages.
+ * Gives each request of one application an {@link Exchange}, which loads and saves the request's session. The valve is
+ * in the host's pipeline, not the context's, so that it also surrounds the request listeners, the container's login and
+ * the error pages.
  */
 final class KlatchValve extends ValveBase {
     private static final String NOTE = Exchange.class.getName();

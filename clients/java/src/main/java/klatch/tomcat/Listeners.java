@@ -23,26 +23,29 @@ import org.apache.catalina.Context;
 
 /**
  * Finds the sessions that have ended without invalidate(), as by a timeout, and calls the application's listeners.
- * klatch puts each such session in a queue that all the application's servers poll, and gives it to the one server that
- * claims it.
+ * klatch puts each such session in a queue that all the application's servers poll. The first server to claim a session
+ * from the queue gets it, and calls its listeners.
  *
  * <p>The listeners should run on a server that has the session in memory, because they often clean up a registry in
- * that JVM. So each server asks by ID for the sessions that it has in memory. It claims any other session only after a
- * delay, which gives the servers that have that session a head start.
+ * that JVM. So each server asks by ID for the sessions that it has in memory. A server claims any other session only
+ * after a delay, which gives the servers that have that session a head start.
  */
 final class Listeners {
     /**
-     * How often to poll klatch for ended sessions if the application declares no listener, and this server has seen no
-     * session with one. Polling is still needed, because another server may have stored a session with an
-     * HttpSessionBindingListener, and crashed since.
+     * How often to poll klatch for ended sessions while this server knows of no session listener: the application
+     * declares none, and no session seen here has had one. Polling is still needed, because another server may have
+     * stored a session with an HttpSessionBindingListener, and crashed since.
      */
     private static final long QUIET_NANOS = TimeUnit.MINUTES.toNanos(10);
-    /** How long one poll may occupy Tomcat's background thread with the sessions of other servers. */
+    /**
+     * How long one {@link #poll} may go on claiming the ended sessions that other servers have left in klatch's queue.
+     * The limit is needed because the poll runs in Tomcat's shared background thread.
+     */
     private static final long POLL_NANOS = TimeUnit.SECONDS.toNanos(3);
 
     /**
-     * How long an ended session is left to the servers that have it in memory. They check every ten seconds, when
-     * Tomcat's background thread runs.
+     * For how long after a session's end only the servers that have the session in memory may claim it and call its
+     * listeners. That is enough time, because each server checks its sessions every ten seconds.
      */
     volatile String headStart = "15s";
 
@@ -83,7 +86,11 @@ final class Listeners {
         return queue.name;
     }
 
-    /** Reports whether a session times out about now, unless another server has used it. */
+    /**
+     * Reports whether it is time to ask klatch if a session has expired: the session has been idle on this server for
+     * its whole timeout, and is not yet {@linkplain #isOverdue far past it}. Only klatch knows whether another server
+     * has used the session meanwhile.
+     */
     private static boolean isDue(KlatchSession session) {
         long timeout = TimeUnit.SECONDS.toMillis(session.getMaxInactiveInterval());
         return timeout > 0 && session.localIdleMillis() >= timeout && !isOverdue(session);
@@ -123,18 +130,20 @@ final class Listeners {
         try {
             check(manager.cache.select(session -> !session.socketIds.isEmpty()));
         } catch (RuntimeException | Error e) {
-            // If this were thrown, the executor would silently stop running the check.
+            // Log the error instead of throwing it. After an exception, the executor would silently stop running this
+            // periodic check.
             manager.getContext().getLogger().error("Cannot check the sessions of WebSockets", e);
         }
     }
 
     /**
-     * Ends a cached session in this JVM after a request has found that klatch no longer has it. Doing that at once
-     * makes its listeners run before those of any new session that the request creates.
+     * Ends a cached session in this JVM after a request has found that klatch no longer has the session. This does not
+     * wait for the next poll, so that the old session's listeners run before the request can create a new session.
      */
     void foundMissing(KlatchSession session, Key key) {
-        // Several requests may find the session missing at once, but klatch lets only one of them claim it and call the
-        // listeners. The other requests must not end the HttpSession before those listeners have run.
+        // Several requests may find the session missing at once, but klatch lets only one of them claim the session and
+        // call its listeners. The monitor makes the other requests wait, so that they do not end the HttpSession before
+        // those listeners have run.
         synchronized (session) {
             State state = session.views.state;
             if (!session.isValid() || !state.key.equals(key) || state.hasNewKey() || session.mayStillLogIn()) {
@@ -204,7 +213,10 @@ final class Listeners {
         }
     }
 
-    /** Returns the sessions by the ID that the console shows, without those whose ID is not saved yet. */
+    /**
+     * Returns the sessions by their hashed ID, as klatch knows them. A session is left out if its creation or its
+     * change of ID has not been saved yet.
+     */
     private static Map<String, KlatchSession> byId(Collection<KlatchSession> sessions) {
         var byId = new HashMap<String, KlatchSession>();
         for (KlatchSession session : sessions) {
@@ -217,8 +229,9 @@ final class Listeners {
     }
 
     /**
-     * Calls the listeners for an ended session that this server has claimed, with the session's last attributes. It
-     * then confirms that to klatch, and returns the session's ID.
+     * Calls the listeners for an ended session that this server has claimed from klatch's queue, with the session's
+     * last attributes. The method then tells klatch that the listeners have run, so that no other server gets the
+     * session. Returns the session's hashed ID.
      */
     private String deliver(Map<String, Object> claim, Map<String, KlatchSession> byId) {
         var last = new Revision(Reply.object(claim.get("session")), null);

@@ -29,7 +29,10 @@ final class LockWaiters {
         this.manager = manager;
     }
 
-    /** Reports whether a request of the connector may wait. If so, it must call {@link #remove} afterwards. */
+    /**
+     * Reports whether one more request on the given connector may wait for a lock. If the result is true, the request
+     * is counted, and the caller must call {@link #remove} after the wait.
+     */
     boolean tryAdd(Connector connector) {
         int limit = limitFor(connector);
         if (count.getAndUpdate(waiting -> waiting < limit ? waiting + 1 : waiting) < limit) {

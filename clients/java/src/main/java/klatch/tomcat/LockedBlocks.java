@@ -21,8 +21,8 @@ final class LockedBlocks implements SessionLock.Provider {
     private List<Runnable> deferred;
 
     /**
-     * One step of leaving a block. It runs in try-with-resources, so that its failure does not hide the block's own
-     * exception.
+     * A cleanup step at the end of a locked block, such as the save. It is an AutoCloseable so that try-with-resources
+     * runs it: if both the block and the step throw, the caller gets the block's exception.
      */
     private interface Exit extends AutoCloseable {
         @Override
@@ -53,9 +53,9 @@ final class LockedBlocks implements SessionLock.Provider {
     }
 
     /**
-     * Runs an action that releases the session's lock. If a block is running, the action is put off until the block
-     * ends. A visitor can end an asynchronous request by disconnecting, while a block still runs in another thread.
-     * That block must keep the lock.
+     * Runs an action that releases the session's lock: at once if no locked block is running, or else when the block
+     * ends. For example, a visitor can end an asynchronous request by disconnecting, while a block still runs in
+     * another thread. That block must keep the lock.
      */
     void whenIdle(Runnable action) {
         synchronized (this) {
@@ -85,8 +85,8 @@ final class LockedBlocks implements SessionLock.Provider {
     }
 
     /**
-     * Waits until no other thread of the request is in a block. The wait has a timeout, because that block may be
-     * waiting for this very thread.
+     * Waits until no other thread of the request is in a locked block. The wait has a timeout to prevent a deadlock,
+     * because the other thread's block may be waiting for this thread.
      */
     private boolean awaitTurn() {
         try {

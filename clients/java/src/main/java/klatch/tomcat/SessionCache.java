@@ -18,9 +18,9 @@ final class SessionCache {
     /** The map of sessions that KlatchManager inherits from Tomcat's ManagerBase. Its keys are the cookies' values. */
     private final Map<String, Session> sessions;
     /**
-     * The evicted sessions, by cookie. If the application still has a reference to such an HttpSession, the next
-     * request must get that same object. With a second object, the request and the holder of the reference would not
-     * see each other's changes.
+     * The evicted sessions, by cookie. If the application has kept a reference to such an HttpSession, the session's
+     * next request must get that same object. With a second object, the request and the code that kept the reference
+     * would not see each other's changes.
      */
     private final Map<String, WeakReference<KlatchSession>> evicted = new ConcurrentHashMap<>();
 
@@ -49,8 +49,8 @@ final class SessionCache {
     }
 
     /**
-     * Finds or creates this JVM's one object for a session, and registers the request as one of its users. The exchange
-     * is null if the manager itself uses the session. The caller must load and close the result.
+     * Finds or creates this JVM's one object for a session, and registers the request as using it. The exchange is null
+     * if the manager itself uses the session. The caller must call load on the result, and later close.
      */
     StoredSession open(Key key, Exchange exchange) {
         while (true) {
@@ -86,7 +86,7 @@ final class SessionCache {
         return null;
     }
 
-    /** Tries to bring a session up to date. */
+    /** Brings a cached session up to date from klatch. A failure is only logged. */
     void refresh(KlatchSession session) {
         var stored = new StoredSession(session, null);
         try {
@@ -99,8 +99,8 @@ final class SessionCache {
     }
 
     /**
-     * Saves what background threads have set, and with allObjects also what they have changed in place. It returns
-     * false if klatch is unavailable.
+     * Saves the attributes that background threads have set. If allObjects is true, it also serializes all the
+     * session's objects, to save changes made in place. Returns false if klatch is unavailable.
      */
     boolean flush(KlatchSession session, boolean allObjects) {
         if (!session.isValid()
@@ -137,11 +137,12 @@ final class SessionCache {
                 evict(session);
             }
         }
-        // A session that was created outside a request has no cookie, and nothing else would end it.
+        // Drop the timed-out sessions that klatch has never stored. Such a session was created outside a request, so no
+        // browser has its cookie, and nothing else would remove it from the cache.
         select(session -> session.views.state.storedKey == null && Listeners.isOverdue(session))
                 .forEach(KlatchSession::evictIfUnused);
-        // The application has used these sessions after their eviction, which has put them back in the cache, but
-        // loading their attributes has failed. Take them out of the cache again.
+        // If the application uses an evicted HttpSession, the session returns to the cache, and its attributes are
+        // loaded again. If that load has failed, the session is still without attributes, so evict it again.
         select(session -> session.unloaded && !session.views.state.hasListener).forEach(this::evict);
         evicted.values().removeIf(reference -> reference.get() == null);
     }
@@ -165,8 +166,9 @@ final class SessionCache {
                 return;
             }
             contents = session.unload();
-            // A session with listeners stays in the cache without its attributes. The listeners may call getId when the
-            // session ends, and klatch stores only a hash of that ID.
+            // A session with listeners stays in the cache, without its attributes. When the session ends, its listeners
+            // may call getId, which must return the cookie's value. This server could not get that value back from
+            // klatch, which stores only a hash.
             if (!session.views.state.hasListener) {
                 evicted.put(session.key().cookie(), new WeakReference<>(session));
                 remove(session);
@@ -175,7 +177,7 @@ final class SessionCache {
         contents.passivate();
     }
 
-    /** Saves and lets go of all sessions, which live on in klatch. */
+    /** Saves all cached sessions, and empties the cache. The sessions live on in klatch. */
     void close() {
         boolean available = true;
         for (KlatchSession session : select(KlatchSession::isValid)) {

@@ -16,7 +16,10 @@ import org.apache.tomcat.util.http.MimeHeaders;
 /** The session cookie and the version cookie of one request and its response. */
 final class SessionCookies {
     private static final Pattern VERSION = Pattern.compile("[0-9]{1,18}");
-    /** How many cookies of one name to try. A browser also sends those of the applications at shorter paths. */
+    /**
+     * How many cookies of one name to try. A browser can send several: a request to /shop also has the session cookie
+     * of an application at /.
+     */
     private static final int MAX_COOKIES = 3;
 
     private final Context context;
@@ -46,7 +49,10 @@ final class SessionCookies {
         return ids;
     }
 
-    /** Returns the version of the browser's last write, or 0. */
+    /**
+     * Returns the session's version from the browser's version cookie, such as JSESSIONID.v, or 0 if there is no valid
+     * one. That is the version after the browser's last change.
+     */
     long version() {
         return values(versionName).stream()
                 .filter(VERSION.asMatchPredicate())
@@ -84,8 +90,8 @@ final class SessionCookies {
 
     private void addVersion(Cookie cookie) {
         if (context.getServletContext().getEffectiveSessionTrackingModes().contains(SessionTrackingMode.COOKIE)) {
-            // Let Tomcat format this as the session cookie, and then change the name. It thus gets the same attributes,
-            // such as a SameSite that a CookieProcessor adds.
+            // Let Tomcat format the version cookie under the session cookie's name, and then change the name. The
+            // version cookie thus gets the same attributes, such as a SameSite that a CookieProcessor adds.
             String rest = response.generateCookieString(cookie).substring(name.length());
             response.getCoyoteResponse().addHeader("Set-Cookie", versionName + rest);
         }

@@ -27,7 +27,8 @@ public final class SessionNotes {
     }
 
     /**
-     * Returns the cluster's index for finding users by other names, such as the IDs in an OpenID Connect logout token.
+     * Returns the index, stored in the cluster, that maps other names of a user to that user. For example, an OpenID
+     * Connect logout token has only the identity provider's IDs, and the index says whose sessions to end.
      */
     public UserAliases aliases() {
         return new UserAliases(() -> manager.client);
@@ -46,8 +47,8 @@ public final class SessionNotes {
     }
 
     /**
-     * Returns the session's hashed ID, given either its cookie's value or that ID itself. It returns null for any other
-     * string.
+     * Returns a session's hashed ID. The argument may be the value of the session's cookie, or already the hashed ID.
+     * For any other string, the result is null.
      */
     public String idOf(String cookieOrId) {
         if (Key.isHash(cookieOrId)) {
@@ -81,7 +82,10 @@ public final class SessionNotes {
         session.setNote(qualify(name), value);
     }
 
-    /** Reads any session's notes, without keeping it alive. A session that has ended has none. */
+    /**
+     * Reads the notes of the session with the given ID from klatch, without resetting its idle timeout. The result is
+     * empty if the session has ended.
+     */
     public Map<String, String> load(String id) {
         var call = new Call("GET /v1/sessions/" + id + "?passive&consistency=latest", null);
         Reply reply = manager.client.send(call.affinity(id));
@@ -98,7 +102,10 @@ public final class SessionNotes {
         return notes;
     }
 
-    /** Saves a note of any session that has not ended, and waits until all nodes have it. */
+    /**
+     * Saves a note in the session with the given ID, and waits until all nodes have the note. If the session has ended,
+     * nothing is saved.
+     */
     public void store(String id, String name, String value) {
         var call = new Call("POST /v1/sessions/" + id + "/save?passive&confirm", null)
                 .change(Map.of(), Map.of(Names.INTERNAL + qualify(name), value));

@@ -16,18 +16,18 @@ import klatch.common.Names;
 import klatch.common.Revision;
 
 /**
- * A session's attributes, user and version under one ID, as far as this server knows them. It is guarded by
- * {@link KlatchSession#lock}.
+ * This server's copy of a session's attributes, user and version. A change of the session's ID creates a new State. A
+ * State is guarded by {@link KlatchSession#lock}.
  *
- * <p>Concurrent requests on this server normally share one State, and so one snapshot, to which each of their saves
- * adds its writes. To klatch they look like one request that saves several times, so they never conflict with each
- * other.
+ * <p>Concurrent requests on this server normally share one State, and so one snapshot. Each save adds its writes to
+ * that snapshot. To klatch, these requests look like one request that saves several times, so they never conflict with
+ * each other.
  */
 final class State {
     final Key key;
     /**
-     * The ID under which klatch stores the session. It is null before the first save, and remains the old ID until a
-     * change of ID is saved.
+     * The ID under which klatch stores the session, or null before the session's first save. After changeSessionId,
+     * {@link #key} is the new ID, while this field has the old ID until the change is saved.
      */
     volatile Key storedKey;
 
@@ -39,13 +39,17 @@ final class State {
     Map<String, Object> wire = Map.of();
 
     /**
-     * The version of the session whose attributes equal this object's stored values. The next request sends it in
-     * If-None-Match. It is 0 if no version is known to be equal, which makes the next request read the whole session.
+     * The version of the stored session that has exactly this State's {@link Attribute#stored} values, or 0 if no such
+     * version is known. The next request sends the version in If-None-Match, so that klatch can reply with 304. With 0,
+     * the next request reads the whole session.
      */
     volatile long version;
     /** The session's version after the latest save by a request that uses this object, or 0. */
     volatile long lastSaved;
-    /** The version of the session up to which this object includes all changes that other servers have saved. */
+    /**
+     * The latest version of the session of which this State is known to have all changes, including those of other
+     * servers.
+     */
     private volatile long lastRead;
 
     volatile String user = "";
@@ -57,8 +61,9 @@ final class State {
     }
 
     /**
-     * Returns a copy that has only the stored values, without unsaved changes. The copy deserializes its own objects.
-     * It shares only the objects that klatch does not store, because they are excluded or not serializable.
+     * Returns a copy of this State that has only the stored values, without unsaved changes. The copy deserializes its
+     * own objects. It shares only the objects that {@linkplain Attribute#isLocal klatch does not store}, such as those
+     * that are not serializable.
      */
     State fork(Key newKey) {
         var fork = new State(newKey, storedKey);
@@ -83,9 +88,9 @@ final class State {
             fork.attributes.put(attribute.name, attribute);
             Attribute rest = attribute.reverted();
             rest.writers.clear();
-            // A background thread has removed the attribute, perhaps to log the user out. The request that takes the
-            // copy may be an event stream that does not save for hours. So remove the attribute here too, where the
-            // next request or the manager will save the removal.
+            // If a background thread has removed the attribute, perhaps to log the user out, the removal must be saved
+            // soon. But the request that gets the copy may be an event stream that does not save for hours. So remove
+            // the attribute from this State too, so that the next request or the manager saves the removal.
             if (attribute.removedInBackground) {
                 rest.set(null, false);
                 rest.changedInBackground = true;
@@ -95,7 +100,10 @@ final class State {
         return fork;
     }
 
-    /** Reports whether the session is new, or its ID has changed, and klatch does not know that yet. */
+    /**
+     * Reports whether klatch does not know the session's ID yet, because the session's creation or its change of ID has
+     * not been saved.
+     */
     boolean hasNewKey() {
         return !key.equals(storedKey);
     }
@@ -112,7 +120,7 @@ final class State {
         return Math.max(version, lastRead);
     }
 
-    /** Returns an attribute, after adding an absent one if necessary. */
+    /** Returns the named attribute. If this State has no entry for the name, it first adds one without a value. */
     Attribute attribute(String name) {
         return attributes.computeIfAbsent(name, absent -> new Attribute(name, Attribute.REMOVED));
     }
@@ -133,7 +141,7 @@ final class State {
         return attributes.values().stream().filter(condition).collect(Collectors.toList());
     }
 
-    /** Returns an attribute and those that are linked with it. */
+    /** Returns an attribute, and the attributes that are serialized together with it in one {@link Group}. */
     List<Attribute> groupOf(Attribute attribute) {
         var group = new ArrayList<>(List.of(attribute));
         for (String name : Group.membersOf(attribute.encoded)) {
@@ -146,8 +154,8 @@ final class State {
     }
 
     /**
-     * Returns the reads with the names under which klatch stores the attributes. Reading one of several linked
-     * attributes counts as reading them all.
+     * Translates the names of the attributes that a request has read into the names under which klatch stores them.
+     * Attributes that are serialized together in a {@link Group} count as all read if one of them was.
      */
     Reads toWire(Reads reads) {
         var stored = new Reads();
@@ -185,8 +193,9 @@ final class State {
      * Reports whether the reply to a read is out of date, because another request on this server has read or saved a
      * newer version while the read was in flight.
      *
-     * <p>The result is false if the reply is even older than newestBefore. A node returns such a version only after the
-     * store was rolled back, so the reply must replace this server's newer values.
+     * <p>The result is false if the reply is older than a version that this server already had when the read began. A
+     * node returns so old a version only after the store was rolled back, and the reply must then replace this server's
+     * newer values.
      *
      * @param newestBefore the result of {@link #newest} when the read began
      */
@@ -200,9 +209,9 @@ final class State {
     }
 
     /**
-     * Compares a version of the session that klatch has returned with the stored values that this object has. It
-     * returns the attributes that differ, each with its value in the given version, or with {@link Attribute#REMOVED}
-     * if that version lacks the attribute.
+     * Compares a version of the session that klatch has returned with this State's stored values, and returns the
+     * attributes that differ. Each name maps to its value in the given version, or to {@link Attribute#REMOVED} if that
+     * version lacks the attribute.
      */
     Map<String, Object> changesIn(Revision revision) {
         revision.deduplicate(wire);
@@ -230,13 +239,15 @@ final class State {
         if (lastRead < lastSaved) { // the store was rolled back
             lastSaved = 0;
         }
-        // A 304 would not tell the next request that a login has replaced this ID, so it must read everything.
+        // If a login has replaced this session ID, the next request with the old ID must learn that from klatch's
+        // reply. A 304 would not say so. Version 0 makes that request read the whole session.
         version = revision.isReplaced() ? 0 : lastRead;
         String previousUser = user;
         readMetadata(revision);
         if (!changes.isEmpty() && !previousUser.isEmpty() && !previousUser.equals(user)) {
-            // Ann has logged out on another server. There, the values that only this JVM has read as absent, so the
-            // logout may not have removed them. Remove them now, or the session's next user would get them.
+            // The user has logged out on another server, or has been replaced there. That server sees the values that
+            // only this JVM has, such as unserializable objects, as absent, so the logout may not have removed them.
+            // Remove them now, or the session's next user would get them.
             for (Attribute local : select(Attribute::isLocal)) {
                 attributes.put(local.name, new Attribute(local.name, local.stored));
                 dropped.accept(local);
@@ -249,7 +260,8 @@ final class State {
      * too, {@link #version} becomes 0, so that the next request reads the whole session.
      */
     void saved(Revision result, Collection<Attribute> sent, Map<String, Object> written) {
-        // The versions that were read belong to the old ID.
+        // If this save has changed the session's ID, forget the versions that were read, because they belong to the old
+        // ID.
         if (hasNewKey()) {
             version = 0;
             lastRead = 0;
@@ -264,7 +276,10 @@ final class State {
         readMetadata(result);
     }
 
-    /** Hides an attribute's unsaved changes from later requests. */
+    /**
+     * Resets an attribute to its stored value for later requests. Running requests that already have the given
+     * Attribute object keep its unsaved changes.
+     */
     void revert(Attribute attribute) {
         attributes.replace(attribute.name, attribute, attribute.reverted());
         version = 0;

@@ -20,18 +20,18 @@ import klatch.tomcat.View.LockState;
 import klatch.tomcat.View.Stage;
 
 /**
- * Makes the calls that load, lock and save one session, for one request or for one task of the manager. It must be
- * closed.
+ * Makes the calls to klatch that load, lock and save one session, on behalf of one request or one task of the manager.
+ * Whoever creates a StoredSession must {@link #close} it.
  */
 final class StoredSession {
-    /** What a save sends of its snapshot. */
+    /** How a save describes its snapshot to klatch: by the version number alone, or with the attributes too. */
     private enum Form {
         VERSION,
         CONTENT,
         /**
-         * The snapshot's attributes, altered so that klatch finds a conflict, and the save loses. For example, a page
-         * has only displayed an old cart, which serializes differently each time and so looks changed. Its save must
-         * not overwrite the newer cart from another server.
+         * The snapshot's attributes, altered so that klatch finds a conflict, and the save loses on purpose. For
+         * example, a page has only displayed an old cart, but the cart serializes differently each time and so looks
+         * changed. The page's save must not overwrite a newer cart from another server.
          */
         LOSING
     }
@@ -39,7 +39,10 @@ final class StoredSession {
     private enum Outcome {
         /** The changes are saved or dropped, or there are none. */
         DONE,
-        /** klatch needs the snapshot's content, because another server may have changed the session. */
+        /**
+         * The save must be repeated with the snapshot's attributes, because another server may have changed the
+         * session.
+         */
         OUTDATED,
         /** Another request has the lock. */
         LOCKED
@@ -50,11 +53,14 @@ final class StoredSession {
 
     final KlatchSession session;
     final View view;
-    /** Whether another request has changed the ID, so that the browser may have newer cookies. */
+    /**
+     * Whether klatch has reported that another request has changed the session's ID, as in a login. The browser may
+     * have newer cookies by now, which this request's response must not overwrite.
+     */
     volatile boolean replaced;
     /**
-     * Whether the last save was that of a page, and has lost to a login, a logout or a lock. The page is still served,
-     * but without session cookies.
+     * Whether the request is a GET or HEAD whose latest save klatch has dropped, because another request has logged in,
+     * logged out or held the lock. The response is still sent, but without session cookies.
      */
     volatile boolean lostPage;
 
@@ -67,8 +73,8 @@ final class StoredSession {
     private volatile State confirmed;
 
     /**
-     * The lock that the request has taken, or null. The view's {@link LockState} says whether the request runs under
-     * it.
+     * The session's cluster-wide lock if the request has taken it, or else null. The request may have lost the lock
+     * since, or have taken it only for one save; the view's {@link LockState} tells these cases apart.
      */
     private volatile ClusterLock lock;
     /**
@@ -77,14 +83,18 @@ final class StoredSession {
      */
     private volatile long savedAtLoad;
     /**
-     * The version that was saved during this request before it reloaded the session for a locked block, or 0. The
-     * browser's version cookie needs it even if the block saves nothing.
+     * The version that was saved during this request before its latest locked block, or 0 if nothing was saved by then.
+     * A block that reloads the session gets a new StoredSession. This field carries the version over, so that the
+     * browser's version cookie gets it even if the block saves nothing.
      */
     private volatile long savedBeforeRestart;
 
     private volatile long lastCall = System.nanoTime();
 
-    /** Opens a view of the session. The exchange is null for the manager, whose calls do not reset the idle timeout. */
+    /**
+     * Registers a request as a user of the session, in a new {@link View}. The exchange is null if the manager itself
+     * uses the session. The manager's calls do not reset the session's idle timeout.
+     */
     StoredSession(KlatchSession session, Exchange exchange) {
         this.session = session;
         this.manager = session.klatch;
@@ -96,9 +106,9 @@ final class StoredSession {
     }
 
     /**
-     * Brings the session up to date, and reports whether it exists.
+     * Brings this server's copy of the session up to date from klatch, and reports whether the session exists.
      *
-     * @param after the oldest version that klatch may return, as from the browser's cookie, or 0
+     * @param after the oldest version that klatch may return, such as the one in the browser's version cookie, or 0
      * @param locks whether to take the lock too
      */
     boolean load(long after, boolean locks) {
@@ -112,9 +122,10 @@ final class StoredSession {
                 : send(newRead(state.key).header("If-None-Match", etag).after(oldest));
         if (reply.isError("session-replaced")) {
             replaced = true;
-            // A login has replaced the ID, and klatch does not lock a replaced ID. So the request gets no session. If
-            // it read the session without the lock instead, it would see the balance from before the login, and could
-            // not save a debit. A visitor could thus spend that balance again and again.
+            // A login has replaced the request's session ID, and klatch does not lock a replaced ID. So the request
+            // gets no session. Reading the session without the lock would be unsafe: the request would see, say, a
+            // credit balance from before the login, and klatch would not save its debit. A visitor could thus spend
+            // that balance again and again.
             return false;
         }
         replaced = Revision.of(reply).isReplaced();
@@ -130,9 +141,9 @@ final class StoredSession {
         }
         synchronized (session.lock) {
             if (replaced) {
-                // This request has arrived with the old ID after a login, so klatch will refuse its changes. Give it
-                // its own copy of the attributes. If it shared them, a request from before the login could save those
-                // changes for it.
+                // This request has arrived with the old ID after a login, so klatch will refuse its changes. Give the
+                // request its own copy of the attributes. If it shared their objects with a request that began before
+                // the login, that earlier request's save could store this request's changes.
                 view.state = state.fork(state.key);
             }
             if (locks) {
@@ -151,8 +162,8 @@ final class StoredSession {
     /**
      * Updates this server's copy of the session from the reply to a read, and reports whether the session exists.
      *
-     * @param newestBefore the result of {@link State#newest} when the read began. It shows whether other requests have
-     *     read or saved while the read was in flight.
+     * @param newestBefore the result of {@link State#newest} when the read began. If that result has grown since, other
+     *     requests on this server have read or saved a newer version while the read was in flight.
      */
     private boolean refresh(Revision read, long newestBefore) {
         State state = view.state;
@@ -161,8 +172,8 @@ final class StoredSession {
             if (!state.isNewerThan(read, newestBefore)) {
                 session.refresh(state, read);
             } else if (!state.includes(read)) {
-                // This server has saved while the read was in flight. The reply lacks that save, but may have another
-                // server's change that this server's copy lacks. Only a second read has both.
+                // Another request on this server has saved while the read was in flight. The reply lacks that save, and
+                // this server's copy may lack another server's change that the reply has. So read again, to get both.
                 Reply reply = send(state.key.inspection("").after(state.newest()));
                 replaced = Revision.of(reply).isReplaced();
                 if (reply.isGone()) {
@@ -176,7 +187,10 @@ final class StoredSession {
         }
     }
 
-    /** Hands a session that has been loaded or created to the request. */
+    /**
+     * Marks the loaded or newly created session as in use by the request. From now on, the request is also responsible
+     * for saving the changes that background threads have left unsaved.
+     */
     void join() {
         synchronized (session.lock) {
             view.advanceTo(Stage.IN_USE);
@@ -185,15 +199,24 @@ final class StoredSession {
     }
 
     /**
-     * Tries to enter a locked block without first saving the request's earlier changes, and reports whether it has
-     * succeeded. It succeeds if there are such changes, and the session has not changed since the request loaded it.
-     * After a result of false, the caller must call {@link #saveBeforeBlock} and {@link #restart}.
+     * Tries to enter a locked block while the request's earlier changes stay unsaved, so that they are saved together
+     * with the block's changes. Returns true if there are such changes, and the stored session has not changed since
+     * the request loaded it. After a result of false, the caller must call {@link #saveBeforeBlock} and
+     * {@link #restart}.
      *
-     * <p>Suppose that a filter sets a timestamp in every request, and the block refreshes a token. A concurrent POST
-     * that has read the old token loses its race. klatch still serves that POST if it has changed only attributes that
-     * others have changed since it loaded them, and otherwise refuses it with 409. If the timestamp were saved before
-     * the block, the POST could load the session between the two saves. Nobody else would then have changed the
-     * timestamp since, so the POST would get 409. That is why the timestamp and the token both go in the block's save.
+     * <p>Saving the earlier changes separately could make another request fail. Suppose that a filter sets a timestamp
+     * in every request:
+     *
+     * <ol>
+     *   <li>This request saves its timestamp, and enters the block.
+     *   <li>A POST loads the session, reads an access token, and sets its own timestamp.
+     *   <li>The block refreshes the token, and saves.
+     *   <li>The POST saves, and loses because the token has changed.
+     * </ol>
+     *
+     * <p>klatch serves a losing POST only if others have also changed every attribute that the POST has changed. Nobody
+     * else has changed the timestamp since step 2, so the POST gets 409. If step 3 saves the timestamp along with the
+     * token, the POST is served.
      */
     boolean lockWithChanges() {
         view.encode(false);
@@ -218,7 +241,10 @@ final class StoredSession {
         return true;
     }
 
-    /** Saves the changes from before a block, and releases the lock if {@link #lockWithChanges} has taken it. */
+    /**
+     * Saves the changes that the request has made before a locked block. If {@link #lockWithChanges} has taken the
+     * lock, the save also releases it.
+     */
     void saveBeforeBlock() {
         synchronized (session.lock) {
             view.advanceTo(Stage.ENTERING_BLOCK);
@@ -231,15 +257,16 @@ final class StoredSession {
     }
 
     /**
-     * Closes this object, and returns a new one for the same request, so that a locked block begins without the earlier
-     * reads. The caller then calls {@link #lockAfter} on the result.
+     * Closes this object, and returns a new one for the same request. A locked block reloads the session, so its save
+     * must not be validated against what the request read before the block. The caller then calls {@link #lockAfter} on
+     * the result.
      */
     StoredSession restart() {
         StoredSession next;
         synchronized (session.lock) {
             next = new StoredSession(session, view.exchange);
-            // Another request has changed the ID, as in a login. This request still has the old ID, and must not see
-            // the session under the new ID.
+            // If another request has changed the session's ID, as in a login, this request stays with the old ID. It
+            // must not see the session under the new ID.
             if (!session.key().equals(view.state.key)) {
                 next.view.state = view.state.fork(view.state.key);
             }
@@ -260,7 +287,10 @@ final class StoredSession {
         }
     }
 
-    /** Asks klatch for the lock. If another request has it, this waits, unless too many are waiting already. */
+    /**
+     * Asks klatch for the lock, and returns the reply. If another request holds the lock, this method waits for it. But
+     * if {@link LockWaiters} allows no more waiting requests, the method returns klatch's 423 at once.
+     */
     private Reply requestLock(Key key, long after) {
         Reply reply = send(ClusterLock.acquisition(key).after(after).withoutWaiting());
         if (!reply.isLocked() || !manager.lockWaiters.tryAdd(view.exchange.connector())) {
@@ -281,9 +311,10 @@ final class StoredSession {
         }
         lock = new ClusterLock(manager.client, manager::logForClient, credentials, state.storedKey, token);
         lock.keepAlive(manager.timers, manager.maxLockTime, this::loseOverdueLock);
-        // The previous holder may be on this server, and still be waiting for the reply to the save that released its
-        // lock. Wait until it has handled that reply, or the code below would take it for a request that has lost the
-        // lock, and discard its changes.
+        // The request that held the lock before may be on this server, and still be waiting for the reply to the save
+        // that released the lock. That request holds session.saving until it has handled the reply, so wait for
+        // session.saving. Without this wait, the code below would conclude that the request has lost the lock, and
+        // discard its changes.
         session.saving.lock();
         session.saving.unlock();
         synchronized (session.lock) {
@@ -304,7 +335,7 @@ final class StoredSession {
         manager.logForClient(Level.ERROR, String.format(message, session, manager.maxLockTime.toSeconds()), null);
     }
 
-    /** Hides the unsaved changes from later requests. */
+    /** Discards the request's unsaved changes, so that later requests get the stored values. */
     void discard() {
         synchronized (session.lock) {
             view.discard();
@@ -324,7 +355,10 @@ final class StoredSession {
         return version == savedAtLoad ? savedBeforeRestart : version;
     }
 
-    /** Saves the changes, if there are any. The last save also releases the lock. */
+    /**
+     * Saves the request's changes, if there are any. If {@code last} is true, this is the request's last save, which
+     * also releases the lock.
+     */
     void save(boolean last) {
         view.encode(last);
         if (!hasChanges()) {
@@ -336,7 +370,10 @@ final class StoredSession {
         }
     }
 
-    /** Saves the changes of a locked block, if there are any. That save can also release the lock. */
+    /**
+     * Saves the changes of a locked block, if there are any. If {@code release} is true, the same call to klatch
+     * releases the lock.
+     */
     void saveBlock(boolean release) {
         view.encode(false);
         sendSave(release, true);
@@ -357,18 +394,20 @@ final class StoredSession {
     }
 
     /**
-     * Saves for an unlocked request while another request has the lock. It waits by taking the lock itself, and only
-     * then serializes and saves. It does not reload the session, so its save can conflict like any unlocked one.
+     * Saves the changes of a request that runs without the lock, after finding that another request holds the lock. The
+     * method waits its turn by taking the lock, and only then serializes and saves. It does not reload the session, so
+     * the save can conflict like any unlocked one.
      *
-     * <p>The clients for other frameworks send the save at once, and the node makes it wait. Here, such a save would
-     * hold {@link KlatchSession#saving} all that time, so a lock holder on this server could not save and release the
-     * lock. Also, the shared objects may change during the wait.
+     * <p>The clients for other frameworks send the save at once, and the node holds the call until the lock is free.
+     * Here, such a call would hold {@link KlatchSession#saving} all that time. If the request with the lock ran on this
+     * server, it could then neither save nor release the lock. Also, other requests may change the shared objects
+     * during the wait.
      */
     private void saveAfterWaiting() {
         long deadline = System.nanoTime() + MAX_RETRY_NANOS;
         while (trySaveAfterWaiting(deadline) != Outcome.DONE) {
-            // A login has replaced the ID, so this request cannot take the lock. It tries again until its save finds
-            // the session unlocked.
+            // The session is still locked, and this request could not take the lock because a login has replaced its
+            // session ID. Repeat the save until the session is unlocked, or the deadline passes.
             LockSupport.parkNanos(RETRY_PAUSE_NANOS);
         }
         synchronized (session.lock) {
@@ -378,8 +417,8 @@ final class StoredSession {
     }
 
     /**
-     * Waits for the lock, and saves. It sends the save even if it could not take the lock, because only klatch's reply
-     * to a save says whether the request must fail, or is a page that is served without its changes.
+     * Waits for the lock, and saves. The save is sent even if the lock could not be taken. Only klatch's reply to a
+     * save says whether the request must fail, or may send its response with its changes dropped.
      */
     private Outcome trySaveAfterWaiting(long deadline) {
         Reply reply = tryLock();
@@ -389,8 +428,9 @@ final class StoredSession {
     }
 
     /**
-     * Waits for the lock and takes it, without reloading the session. {@link #lock} stays null if the wait times out or
-     * is refused, the session has ended, or its ID has been replaced.
+     * Waits for the lock and takes it, without reloading the session. {@link #lock} stays null in these cases: the wait
+     * times out, too many requests are waiting already, the session has ended, or a login has replaced the session's
+     * ID.
      */
     private Reply tryLock() {
         Reply reply = requestLock(view.state.storedKey, 0);
@@ -402,12 +442,13 @@ final class StoredSession {
     }
 
     /**
-     * Sends a save that names only the snapshot's version. If that version is outdated, it sends the save with the
-     * snapshot's attributes.
+     * Sends a save that names only the snapshot's version. If the stored session may have changed since that version,
+     * the method sends the save again with the snapshot's attributes, from which klatch decides whether there is a
+     * conflict.
      *
      * @param release whether the save also releases the lock
-     * @param mayWait what to do if another request has the lock: true returns LOCKED, so that the caller can wait, and
-     *     false treats the save as lost
+     * @param mayWait what to do if another request has the lock. If true, the result is LOCKED, so that the caller can
+     *     wait. If false, the save counts as having lost a conflict.
      */
     private Outcome sendSave(boolean release, boolean mayWait) {
         Outcome outcome = trySave(release, mayWait, Form.VERSION);
@@ -424,7 +465,8 @@ final class StoredSession {
         if (names.isEmpty()) {
             return false;
         }
-        // No save of this server may be in flight, or its changes would look like another server's.
+        // Wait for any save that this server has in flight. The read below could return that save's changes before this
+        // server has recorded them, and they would look like another server's.
         session.saving.lock();
         try {
             Reply reply = send(new Call("GET /v1/session?passive&consistency=latest", view.state.storedKey.secret()));
@@ -442,8 +484,9 @@ final class StoredSession {
 
     private boolean hasChanges() {
         if (lostPage && view.state.storedKey == null && view.exchange.isCommitted()) {
-            // The call that was to create this session has lost to a login, and the page went out without the session's
-            // cookie. No browser could use the session, so do not try again.
+            // klatch has refused to create this session, because a login in another tab had just replaced the browser's
+            // cookie. The response has gone out without the new session's cookie, so no browser could use the session.
+            // Do not try to create it again.
             return false;
         }
         synchronized (session.lock) {
@@ -517,17 +560,24 @@ final class StoredSession {
             manager.warnings.sessionFixation();
         }
         if (oldKey != null && !oldKey.equals(state.key) && !change.previousUser.isEmpty() && state.hasListener) {
-            // If the user has changed or was revoked, klatch has ended the session with the old ID, and would have a
-            // server call sessionDestroyed for it. But for the application, the same HttpSession goes on under the new
-            // ID. So take the old ID off klatch's queue of ended sessions.
+            // This save has changed the ID of a session that had a user. If that user was replaced or revoked, klatch
+            // has ended the session with the old ID, and queued it so that some server calls sessionDestroyed. But for
+            // the application, the same HttpSession goes on under the new ID. So take the old ID off klatch's queue of
+            // ended sessions.
             manager.listeners.queue.dismiss(oldKey);
         }
         return Outcome.DONE;
     }
 
     /**
-     * Reports whether a save can be {@linkplain Form#LOSING made to lose} on purpose. That is not possible under the
-     * lock, for a save that changes the user, or once the session's ID differs from the one in the request's cookie.
+     * Reports whether a save can be {@linkplain Form#LOSING made to lose} a conflict on purpose, which keeps unwanted
+     * changes out of the stored session. That is not possible in three cases:
+     *
+     * <ul>
+     *   <li>The request runs under the lock, or did so until it lost the lock.
+     *   <li>The session's ID is not the one in the request's cookie.
+     *   <li>The save changes the user.
+     * </ul>
      */
     private boolean mayLose(Change change) {
         boolean isLockedSave = view.holdsLock() || view.lockState() == LockState.LOST;
@@ -550,10 +600,10 @@ final class StoredSession {
     }
 
     /**
-     * Returns the snapshot for the call that creates a session, or null if the call needs none. It needs one if a guest
-     * has arrived with a cookie that leads to no session. A login in another tab may just have replaced that cookie,
-     * and klatch then refuses the creation. From the snapshot's method and status, klatch decides whether the request
-     * is still served.
+     * Returns the snapshot for the call that creates a session, or null if the call needs none. The call needs one if a
+     * guest has arrived with a cookie that leads to no session. A login in another tab may just have replaced that
+     * cookie, and klatch then refuses the creation. The snapshot has the request's HTTP method and response status,
+     * from which klatch decides whether the request is still served or gets 409.
      */
     private Snapshot creationSnapshot(Change change) {
         if (!credentials.replacesDeadCookie(change.user)) {
@@ -590,9 +640,13 @@ final class StoredSession {
     }
 
     /**
-     * Handles a save that has lost a conflict. It gives up the changes, and throws, so that the request fails. There
-     * are two exceptions: klatch may say that the request is a page, which is still served. Or the response may have
-     * begun, so that failing the request would only cut the response off.
+     * Handles a save that has lost a conflict: gives up the request's changes, and throws, so that the request fails.
+     * The method does not throw in two cases:
+     *
+     * <ul>
+     *   <li>klatch's reply says that the request is a page, which is served without its changes.
+     *   <li>The response has already begun, so failing the request would only cut the response off.
+     * </ul>
      */
     private void lost(Reply reply) {
         boolean mayGoOn = view.exchange != null && !view.state.hasNewKey();
@@ -608,8 +662,9 @@ final class StoredSession {
     }
 
     /**
-     * Ends the session in this JVM, as {@code invalidate()} does. The request's save was a logout that klatch could not
-     * apply at once, so klatch has deleted the whole session instead.
+     * Ends the session in this JVM, as {@code invalidate()} does, after klatch has deleted the session in reply to a
+     * save. klatch does that if the save removes the user but cannot be applied at once, as when another request holds
+     * the lock.
      */
     private void ended(State state) {
         credentials.deletedKey = state.storedKey;
@@ -630,8 +685,8 @@ final class StoredSession {
             }
             manager.conflicts.add(warning);
         } else if (reply.isLostPage() && reply.isLocked()) {
-            // The request has waited in a separate lock call, and not in the save, so the save's reply has no warning
-            // about the timeout.
+            // klatch adds a warning to its reply if a save times out waiting for the lock. This client waits in a
+            // separate lock call instead, and so gets no such warning. Log an equivalent one.
             manager.conflicts.add("a page has waited too long for its session's lock, and its changes were dropped");
         }
     }
@@ -644,8 +699,9 @@ final class StoredSession {
         synchronized (session.lock) {
             if (reply.isDropped()) {
                 view.drop();
-                // klatch has still saved the independent attributes, such as a flash message. The version cookie must
-                // cover those, or the next page might not see them.
+                // klatch has dropped the changes, but has still saved the independent attributes, such as a flash
+                // message. The browser's version cookie must have that save's version, or the next request could read
+                // an older version without those attributes.
                 view.state.lastSaved = result.number("version");
             } else {
                 view.saved(attributes);
@@ -665,8 +721,8 @@ final class StoredSession {
     }
 
     /**
-     * Saves what background threads have changed, unless another server has changed the same attribute. It does nothing
-     * while a running request may save the changes.
+     * Saves what background threads have changed, except for attributes that another server has changed too. If a
+     * running request may save those changes soon, the method leaves them to that request, and does nothing.
      *
      * @param allObjects whether also to serialize every object in memory, to find changes made in place
      */
@@ -704,9 +760,9 @@ final class StoredSession {
     }
 
     /**
-     * Restarts the idle timeout if the request's last call to klatch was over a tenth of that timeout ago. Tomcat
-     * counts idle time from the end of a request, but klatch counts it from the last call, so a slow request's session
-     * would expire early.
+     * Restarts the session's idle timeout at the end of a slow request: one whose last call to klatch was over a tenth
+     * of that timeout ago. Tomcat counts idle time from the end of a request, but klatch counts from the last call.
+     * Without this extra call, the session would expire earlier than on a stock Tomcat.
      */
     void touchIfSlow() {
         long timeout = TimeUnit.SECONDS.toNanos(session.getMaxInactiveInterval());
@@ -758,8 +814,8 @@ final class StoredSession {
     }
 
     /**
-     * Closes the view, and releases the lock. If the request has failed, its unsaved changes are discarded, including a
-     * change of ID.
+     * Ends the request's use of the session, and releases the lock. If the request has failed, its unsaved changes are
+     * discarded, including a change of the session's ID.
      */
     void close(boolean failed) {
         synchronized (session.lock) {

@@ -41,7 +41,10 @@ public final class UserSessions {
         return new UserSessions((KlatchManager) manager);
     }
 
-    /** Returns the user's live sessions, oldest first. A login appears once its response has begun. */
+    /**
+     * Returns the user's live sessions, oldest first. A new login is listed once it is saved, which is just before the
+     * login's response begins.
+     */
     public List<UserSession> list(String user) {
         Reply reply = send(new Call("GET " + Names.sessionsPath(user), null).affinity(user));
         String current = currentId();
@@ -56,7 +59,10 @@ public final class UserSessions {
         return sessions;
     }
 
-    /** Ends the session with a {@link UserSession#getId listed ID}, or returns false if it is not the user's. */
+    /**
+     * Ends one of the user's sessions, given its {@linkplain UserSession#getId ID} from {@link #list}. If the user has
+     * no session with that ID, the method ends nothing, and returns false.
+     */
     public boolean end(String user, String id) {
         if (list(user).stream().noneMatch(session -> session.getId().equals(id))) {
             return false;
@@ -68,8 +74,8 @@ public final class UserSessions {
     }
 
     /**
-     * Ends all of the user's sessions with one write. That includes the calling request's, unless the request goes on
-     * to call {@code changeSessionId()}, as after a password change.
+     * Ends all of the user's sessions with one write, including the session of the calling request. To stay logged in,
+     * as after a password change, that request must call {@code changeSessionId()} afterwards.
      */
     public void endAll(String user) {
         send(new Call("DELETE " + Names.sessionsPath(user) + "?confirm", null)

@@ -10,17 +10,17 @@ import klatch.client.KlatchException;
 /**
  * Holds Vaadin's own locks on the VaadinSessions that one thread is serializing.
  *
- * <p>Vaadin marks a click as processed before it runs the click's listeners. It writes responses outside its lock, so
- * one tab may save while another tab's click is running. Without Vaadin's lock, that save would store the mark without
- * the click's effects. After a crash, the browser would send the click again, and the next server would ignore it as a
- * duplicate.
+ * <p>Vaadin marks a click as processed before running the click's listeners. Vaadin also writes responses outside its
+ * lock, so one tab's request may save the session while another tab's click is running. If that save did not take
+ * Vaadin's lock, it would store the mark without the click's effects. After a crash, the browser would send the click
+ * again, and the next server would ignore the click as a duplicate.
  */
 final class VaadinLocks implements AutoCloseable {
     /** The class is given by name, because Vaadin is in the application, where klatch's class loader may not see it. */
     private static final String SESSION_CLASS = "com.vaadin.flow.server.VaadinSession";
     /**
-     * How long to wait for Vaadin's lock. There must be a limit, because its holder may be waiting for this very
-     * request.
+     * How long to wait for Vaadin's lock. The limit prevents a deadlock, because the thread that holds Vaadin's lock
+     * may be waiting for this request.
      */
     private static final int WAIT_SECONDS = 5;
 
@@ -35,7 +35,10 @@ final class VaadinLocks implements AutoCloseable {
         return value != null && sessionClass(value.getClass()) != null;
     }
 
-    /** Locks the VaadinSession in the named attribute. If the wait times out, it only warns. */
+    /**
+     * Takes Vaadin's lock on the VaadinSession in the named attribute. If the wait times out, the method logs a
+     * warning, and returns without the lock.
+     */
     void acquire(String name, Object session) {
         var lock = (Lock) call(session, "getLockInstance"); // null until Vaadin uses a deserialized session
         if (lock == null || held.containsKey(session)) {
@@ -65,10 +68,11 @@ final class VaadinLocks implements AutoCloseable {
     }
 
     /**
-     * Runs the tasks that UI.access has queued while this thread had Vaadin's lock. Vaadin expects the lock's holder to
-     * run them, through VaadinSession.unlock. That method also changes a timestamp in the session, which would cause a
-     * needless save, so it is called only if there are tasks. The tasks' changes and failures count as a background
-     * thread's, not as this request's.
+     * Runs the tasks that UI.access has queued while this thread had Vaadin's lock. Vaadin runs such tasks in
+     * VaadinSession.unlock, but {@link #close} releases the lock directly: VaadinSession.unlock also changes a
+     * timestamp in the session, and that would cause a needless save. So this method calls VaadinSession.unlock only if
+     * there are tasks. The tasks run as if in a background thread, so that their changes and failures do not count as
+     * this request's.
      */
     private void runQueuedTasks(Object session, Lock lock) {
         Exchange exchange = Exchange.current();

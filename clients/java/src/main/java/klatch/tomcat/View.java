@@ -19,17 +19,18 @@ import klatch.common.Revision;
 import klatch.common.Values;
 
 /**
- * One request's use of a session: which attributes it may have changed, and which of them it must save. It is guarded
- * by {@link KlatchSession#lock}, except for {@link #encode} and {@link #possiblyUnchanged}.
+ * One request's use of a session: which attributes the request may have changed, and which of them it must save. A View
+ * is guarded by {@link KlatchSession#lock}, but {@link #encode} and {@link #possiblyUnchanged} are called without that
+ * monitor.
  *
- * <p>Requests on one server share their objects, so nobody can tell which of them has changed one in place. Each
- * request therefore serializes all the objects that it has used. It may catch a cart that another request is halfway
- * through changing, but that request serializes the cart again when it saves.
+ * <p>Requests on one server share the attributes' Java objects, so nobody can tell which request has changed an object
+ * in place. Each request therefore serializes all the objects that it has used. Request A may thus save a cart that
+ * request B is halfway through changing, but B serializes and saves the finished cart afterwards.
  *
  * <p>Sharing must not undo a change made under the lock. A slow page reads the cart, a locked checkout on the same
- * server empties it, and the page then sets a repriced copy of the old cart. That assignment goes to a <em>private</em>
- * attribute, which other requests do not see. klatch validates it against the cart that the page has read, as if the
- * page ran on another server.
+ * server empties the cart, and the page then sets a repriced copy of the old cart. That assignment goes to a
+ * <em>private</em> attribute, which other requests do not see. klatch validates the page's save against the old cart,
+ * as if the page ran on another server.
  */
 final class View {
     /**
@@ -47,7 +48,7 @@ final class View {
     enum Stage {
         /** The session is being read or locked. The application does not have it yet. */
         LOADING,
-        /** The application has the session. Unless the request fails, it will serialize its objects once more. */
+        /** The application has the session. The request's last save is still to come, unless the request fails. */
         IN_USE,
         /**
          * Like IN_USE, but the application has called SessionLock.call, and the request is first saving its earlier
@@ -57,8 +58,8 @@ final class View {
         /** The request's last save has begun. It does not save what a background thread changes from now on. */
         FINISHING,
         /**
-         * The request no longer uses this view. {@link Attribute#writers} may still list it, because the save of the
-         * request's changes must report what the request had read.
+         * The request no longer uses this view. {@link Attribute#writers} may still list the view: if another request
+         * saves this request's changes to a shared object, that save must report what this request had read.
          */
         ENDED
     }
@@ -80,17 +81,20 @@ final class View {
         /** The request does not have the lock. */
         NONE,
         /**
-         * The request has the lock, but its snapshot may be from before the lock. A locked path or block moves on to
-         * HELD once its snapshot is up to date. An unlocked request that has taken the lock only to wait for its turn
-         * to save stays in TAKEN, and its save counts as an unlocked one.
+         * The request has the lock, but its snapshot may be from before the lock. A request on a lock path or in a
+         * locked block moves on to HELD once its snapshot is up to date. Any other request has taken the lock only to
+         * wait for its turn to save. Such a request stays in TAKEN, and klatch treats its save as an unlocked one.
          */
         TAKEN,
-        /** The request runs under the lock. Other requests leave the objects that it uses for it to save. */
+        /**
+         * The request runs under the lock. Other requests that have read the same objects leave those objects out of
+         * their saves.
+         */
         HELD,
         /**
-         * The request has run under the lock, but has failed, has held the lock too long, or has lost it to another
-         * request. Later requests do not get its unsaved changes. It still sends the lock's token, so that klatch
-         * refuses a late save.
+         * The request ran under the lock, and then failed, held the lock too long, or lost the lock to another request.
+         * Its unsaved changes have been discarded. Any later save of this request still sends the lock's token, so that
+         * klatch refuses the save if the lock is gone.
          */
         LOST
     }
@@ -99,8 +103,8 @@ final class View {
     final Exchange exchange;
     /**
      * The session's attributes as this request sees them. Normally that is the shared {@link Views#state}. The request
-     * has a separate State if another request has changed the ID, or if this request is outdated and has been
-     * {@linkplain Views#detach detached}.
+     * has a separate State if another request has changed the session's ID, or if a conflict has forced this request to
+     * go on with its old values; see {@link Views#detach}.
      */
     volatile State state;
 
@@ -116,15 +120,15 @@ final class View {
     /** The names that the request has set or removed since its last save. */
     private final Set<String> assigned = new HashSet<>();
     /**
-     * The encoded values that this request has sent in a save that lost a conflict. If the request saves again, these
-     * values alone must not cause another call.
+     * The serialized values that this request has sent in a save that lost a conflict. An attribute that still has such
+     * a value does not count as a reason to save again.
      */
     private final Map<Attribute, Object> dropped = new HashMap<>();
 
     /**
-     * Private copies of attributes, which receive this request's assignments in place of the shared attributes, so that
-     * it cannot undo a change made under the lock. A copy is added when a lock holder changes or uses an attribute that
-     * this request has read. The copy stays unused if this request never assigns the attribute.
+     * Copies of attributes, by name, that only this request sees. Its setAttribute changes the copy instead of the
+     * attribute that all requests share, and so cannot undo a change that another request has made under the lock. A
+     * copy is added when a request that holds the lock changes or uses an attribute that this request has read.
      */
     private final Map<String, Attribute> privateAttributes = new HashMap<>();
 
@@ -149,7 +153,7 @@ final class View {
         return stage;
     }
 
-    /** Moves to a later stage. It does nothing if the view is already there, or further. */
+    /** Moves the view to a later stage. If the view is already at that stage or beyond, nothing happens. */
     void advanceTo(Stage next) {
         if (next.compareTo(stage) > 0) {
             stage = next;
@@ -179,7 +183,10 @@ final class View {
         lockState = LockState.TAKEN;
     }
 
-    /** Lets the request run under the lock that it has taken. Its session must be up to date. */
+    /**
+     * Lets the request run under the lock that it has taken. The caller must have made sure that the request's snapshot
+     * equals the stored session.
+     */
     void holdLock() {
         privateAttributes.clear();
         lockState = LockState.HELD;
@@ -190,9 +197,9 @@ final class View {
     }
 
     /**
-     * Returns the attribute that the request sees, or null. Once the request has assigned a value or read a mutable
-     * object, it goes on seeing that value, even if another request fails and the shared attribute goes back to the
-     * stored value.
+     * Returns the attribute that this request sees, or null. Once the request has assigned a value or read a mutable
+     * object, it goes on seeing that value. That holds even if a concurrent request fails, which resets the shared
+     * attribute to the stored value.
      */
     Attribute find(String name) {
         Attribute own = used.get(name);
@@ -210,7 +217,8 @@ final class View {
     }
 
     /**
-     * Notes that the application has looked at an attribute. The argument is null if the session has no such attribute.
+     * Records that the application has read an attribute, so that klatch can validate the request's save against that
+     * read. The parameter {@code attribute} is null if the session has no attribute of that name.
      */
     void read(String name, Attribute attribute) {
         if (Names.isBookkeeping(name)) {
@@ -220,26 +228,31 @@ final class View {
             history.reads.add(name);
         }
         if (attribute != null && !attribute.writers.isEmpty() && attribute.isModified()) {
-            // Another request has computed total from cart, and has not saved yet. By reading that total, this request
-            // depends on cart too.
+            // Suppose that another request has computed the attribute total from the attribute cart, and has not saved
+            // yet. If this request reads that total, its result depends on cart too. So the other request's reads count
+            // as this request's.
             attribute.writers.forEach(writer -> history.reads.addAll(writer.history.reads));
         }
     }
 
     /**
-     * Returns the reads against which klatch must validate the next save. If that save includes other requests' changes
-     * to shared objects, it depends on their reads too.
+     * Returns the attribute reads that this request's next save reports to klatch for validation. If the save includes
+     * changes that other requests have made to shared objects, the result includes those requests' reads too.
      */
     Reads readsToValidate() {
         var reads = new Reads();
         reads.addAll(history.reads);
         otherWriters().forEach(writer -> reads.addAll(writer.history.reads));
-        // Linked attributes are stored together, so a save of one also writes back the others as they were read.
+        // Attributes that refer to each other are stored as one value, a Group. Saving one of them also writes back the
+        // old values of the others, so the whole group counts as read.
         toSave().filter(attribute -> attribute.stored instanceof Group).forEach(attribute -> reads.add(attribute.name));
         return reads;
     }
 
-    /** Returns the other requests whose changes this one's save would include. Some may have failed by now. */
+    /**
+     * Returns the other requests that may have changed a shared object that this request is about to save. The result
+     * can include requests that have failed since.
+     */
     Stream<View> otherWriters() {
         return toSave().filter(Attribute::isUnsaved)
                 .flatMap(attribute -> attribute.writers.stream())
@@ -247,9 +260,16 @@ final class View {
     }
 
     /**
-     * Reports whether another server's change to an attribute makes this request outdated. That is so if this request
-     * has used or read the attribute. It is also so if this request shares some object with a request that has read the
-     * attribute, and may have changed the object accordingly.
+     * Reports whether this request's work may be based on the old value of an attribute that another server has
+     * changed. If so, the request must keep its old snapshot, so that klatch sees the conflict. There are two cases:
+     *
+     * <ul>
+     *   <li>This request has read or assigned the attribute.
+     *   <li>Another request has read the attribute, and may have changed an object that this request also uses.
+     * </ul>
+     *
+     * @param addedOrRemoved whether the change has added or removed the attribute. If so, listing the attributes' names
+     *     counts as reading this one.
      */
     boolean dependsOn(String name, boolean addedOrRemoved) {
         return used.containsKey(name)
@@ -260,10 +280,10 @@ final class View {
     }
 
     /**
-     * Reports whether the request's snapshot and user still equal the stored session's, so that the request can enter a
-     * locked block without a reload.
+     * Reports whether the request's snapshot and user still equal those in the stored session, so that the request can
+     * enter a locked block without a reload.
      *
-     * @param latest the session as klatch has returned it with the lock
+     * @param latest the stored session, from klatch's reply to the lock request
      */
     boolean isUpToDate(Revision latest) {
         return savesLater()
@@ -279,7 +299,10 @@ final class View {
         return used.values().stream().anyMatch(other::uses);
     }
 
-    /** Notes that the request may change an attribute, and through it those that are linked with it. */
+    /**
+     * Notes that the request may change an attribute, so that its next save serializes the value. The same then applies
+     * to the attributes that are {@linkplain Group linked} with this one, because they share objects.
+     */
     void use(Attribute attribute) {
         attribute.writers.add(this);
         if (used.put(attribute.name, attribute) != attribute) {
@@ -297,13 +320,15 @@ final class View {
     }
 
     /**
-     * Gives this request a private copy of an attribute that it has read, because a lock holder is changing the
-     * attribute or may do so. The copy has the stored value from before that change. If this request assigns the
-     * attribute later, klatch validates its save against that old value, so the save cannot undo the holder's change.
+     * Gives this request a private copy of an attribute that it has read, because another request holds the lock, and
+     * has changed the attribute or may do so. The copy has the stored value from before that change. If this request
+     * assigns the attribute later, its snapshot has that old value. klatch then sees a conflict, and does not let the
+     * save undo the locked change.
      */
     void preparePrivateCopy(Attribute shared) {
-        // Two kinds of assignment are allowed to replace a change made under the lock, and so need no copy: one without
-        // an earlier read, and one to an attribute that names the user, as in a login or logout.
+        // Two kinds of assignment are allowed to replace a change made under the lock, and so need no copy:
+        // - The request assigns the attribute without having read it.
+        // - The attribute says who the user is, so the assignment is a login or logout.
         if (history.hasRead(shared.name, false) && !manager.users.isIdentifiedBy(shared.name)) {
             privateAttributes.putIfAbsent(shared.name, shared.reverted());
         }
@@ -314,8 +339,9 @@ final class View {
     }
 
     /**
-     * Returns the attribute that this request's setAttribute must change: the request's private copy if it needs one,
-     * or else the attribute that all requests share.
+     * Returns the Attribute object that this request's setAttribute must change. Normally that is the given one, which
+     * all requests share. If the assignment could undo another request's change under the lock, the result is a copy
+     * that only this request sees.
      */
     Attribute target(Attribute shared) {
         if (!holdsLock() && isUsedByHolder(shared)) {
@@ -334,17 +360,23 @@ final class View {
     }
 
     /**
-     * Reports whether the request has sent its headers, and has neither the lock nor an unsaved ID. It may be an event
-     * stream or a download, whose next save is hours away.
+     * Reports whether the request may be an event stream or a download, whose next save could be hours away. A
+     * background thread's changes must not be left waiting for such a request.
+     *
+     * <p>A running request counts as streaming once its response's headers are sent. There are two exceptions, in which
+     * the request must do the saving itself: it holds the lock, or the session has a new ID that klatch does not know
+     * yet.
      */
     boolean isStreaming() {
         return isRunning() && !holdsLock() && !state.hasNewKey() && exchange.isCommitted();
     }
 
     /**
-     * Reports whether the manager may save what a background thread has set, instead of leaving it for this request's
-     * next save, which may be hours away. A login is always left for the request: klatch needs the request's
-     * Klatch-Proof to refuse the login if the user has logged out since the request read the session.
+     * Reports whether the manager's periodic task may save an attribute that a background thread has set during this
+     * request. That is allowed if the request is a stream or download, whose own next save may be hours away.
+     *
+     * <p>A login is the exception, and waits for the request's save. Only that save has the Klatch-Proof header, which
+     * tells klatch what the request has read. klatch needs the header to refuse a login that would undo a later logout.
      */
     boolean letsManagerSave(Attribute attribute) {
         return isStreaming() && (attribute.value == null || !manager.users.isIdentifiedBy(attribute.name));
@@ -359,8 +391,11 @@ final class View {
     }
 
     /**
-     * Marks the objects that the request has read before a locked block as read and used in the block too, unless the
-     * reload has replaced them. The application may still have the cart in a variable, and change it in the block.
+     * Marks the objects that the request read before a locked block as read and used in the block too. The application
+     * may still have such an object in a variable, and change it in the block. An object is skipped if the block's
+     * reload of the session has replaced it.
+     *
+     * @param previous the view that the request had before the block
      */
     void adoptObjects(View previous) {
         for (Attribute attribute : state.select(previous::uses)) {
@@ -380,8 +415,9 @@ final class View {
     }
 
     /**
-     * Takes attributes out of the manager's save if the session no longer contains them: another server has replaced
-     * them meanwhile, or an outdated request has taken them along when it was {@linkplain Views#detach detached}.
+     * Takes the Attribute objects that are no longer in the session out of the manager's save of background changes.
+     * Either another server's value has replaced such an object, or {@link Views#detach} has moved the object to a
+     * running request's own copy of the session.
      */
     void forgetReplaced() {
         used.values().removeIf(attribute -> !state.contains(attribute));
@@ -396,10 +432,14 @@ final class View {
     }
 
     /**
-     * Returns the attributes whose serialized form has changed, although the request may only have read them. A page
-     * must not overwrite another server's change with such a value. There are two cases. In the first, the set of
-     * attributes that are linked with this one has changed. In the second, each serialization gives different bytes of
-     * the same length, as when writeObject adds the current time.
+     * Returns the names of the attributes that look changed, although the request may only have read them. A GET or
+     * HEAD must not overwrite another server's change with such a value. The serialized form can differ without a real
+     * change in two cases:
+     *
+     * <ul>
+     *   <li>The attribute is now serialized together with a different set of {@linkplain Group linked} attributes.
+     *   <li>Each serialization gives different bytes of the same length, as when writeObject adds the current time.
+     * </ul>
      *
      * <p>This method may serialize the objects again, so the caller must not hold {@link KlatchSession#lock}.
      */
@@ -443,17 +483,19 @@ final class View {
     }
 
     /**
-     * Encodes the values that the request may have changed. Serialization runs application code, so the caller must not
-     * hold {@link KlatchSession#lock}.
+     * Serializes the values that the request may have changed, into each one's {@link Attribute#encoded}. Serialization
+     * runs application code, so the caller must not hold {@link KlatchSession#lock}.
      *
-     * @param last whether this begins the request's last save
+     * @param last whether this call begins the request's last save
      */
     void encode(boolean last) {
         try (var locks = new VaadinLocks(manager)) {
             vaadinSessions().forEach(locks::acquire);
             if (locks.holdsAny()) {
                 // The VaadinSession that is about to be saved may record another tab's click as processed. So also save
-                // what that click has changed in other attributes, or a crash would lose those changes for good.
+                // the other attributes that the click's request has used. If this server crashed with only the
+                // VaadinSession saved, the next server would ignore the browser's repeat of the click, and the click's
+                // changes would be lost.
                 alsoSaveFor(() -> session.views.others(this));
             }
             encodeOnce(last);
@@ -479,8 +521,8 @@ final class View {
     }
 
     /**
-     * Adds the attributes that other requests have used to this request's save, as far as {@link #letsOthersSave}
-     * allows. It reports whether it has added any.
+     * Adds the attributes that the given requests have used to this request's save, as far as {@link #letsOthersSave}
+     * allows. Returns true if at least one attribute was added.
      */
     private boolean alsoSaveFor(Supplier<Stream<View>> others) {
         synchronized (session.lock) {
@@ -493,9 +535,14 @@ final class View {
     }
 
     /**
-     * Reports whether another request may save an attribute that this request has used. That is forbidden if this
-     * request holds the lock, has set the user through this attribute, or has assigned one of its
-     * {@link #privateAttributes}. klatch can validate such changes only in this request's own save.
+     * Reports whether another request may save an attribute that this request has used. The result is false in three
+     * cases, in which klatch can validate the change only as part of this request's own save:
+     *
+     * <ul>
+     *   <li>This request holds the lock.
+     *   <li>This request has logged a user in or out by assigning the attribute.
+     *   <li>This request has assigned one of its {@link #privateAttributes}.
+     * </ul>
      */
     private boolean letsOthersSave(Attribute attribute) {
         return attribute.decoded && uses(attribute) && !holdsLock() && !setsUser(attribute) && !hasPrivateChanges();
@@ -514,8 +561,8 @@ final class View {
             if (last) {
                 advanceTo(Stage.FINISHING);
             }
-            // Since this request read its objects, another request may have linked them with further attributes. Linked
-            // attributes must be serialized together, so add those.
+            // Since this request read its objects, another request may have made one of them refer to a further
+            // attribute's object. Such linked attributes must be serialized together, so add them to this save.
             List.copyOf(used.values()).forEach(this::useGroup);
             attributes = toSave().collect(Collectors.toList());
             attributes.forEach(attribute -> values.put(attribute.name, attribute.excluded ? null : attribute.value));
@@ -551,23 +598,25 @@ final class View {
         }
         if (changed && values.keySet().stream().anyMatch(manager.users::isIdentifiedBy)) {
             // Several attributes can name the user, such as Spring Security's and Shiro's. If this save clears one of
-            // them, the user comes from the next. So decode them all, for Change.userAfter.
+            // them, another may still name a user. So deserialize them all now, which lets Change.userAfter find the
+            // session's user.
             manager.users.names().forEach(name -> session.peek(state, name));
         }
     }
 
     /**
      * Handles an object that could not be serialized. Normally the object stays in this JVM, and the returned Runnable
-     * logs a warning. If the request must fail instead, as in a distributable application, this method throws the
-     * failure.
+     * logs a warning. If the request must fail instead, as when web.xml has {@code <distributable/>}, this method
+     * throws the failure.
      */
     private Runnable handleFailure(KlatchException failure, Attribute attribute, long number) {
         if (manager.users.isIdentifiedBy(attribute.name)) {
             throw failure;
         }
         boolean busy = failure.getCause() instanceof ConcurrentModificationException;
-        // For example, a page polls a job object that a background thread keeps changing. Failing the page would reset
-        // the job to its stored value, and the thread's work would be lost. So leave the job for a later save.
+        // Another thread has changed the object during its serialization. For example, a page polls a job object that a
+        // background thread keeps updating. Failing the page would reset the job to its stored value, and the thread's
+        // work would be lost. So leave the job for a later save.
         if (busy && !holdsLock() && isUnassignedObject(attribute)) {
             attribute.changedInBackground = true;
             return () -> manager.warnings.busy(attribute.name);
@@ -580,9 +629,9 @@ final class View {
     }
 
     /**
-     * Reports whether a failure to serialize can be ignored. Another request may have caused it by changing the object
-     * during the serialization, as by adding to a list. The failure is harmless if a later serialization of the object
-     * has succeeded, or another request is still going to serialize it.
+     * Reports whether a failure to serialize an object can be ignored. Another request may have caused the failure by
+     * changing the object during the serialization, as by adding to a list. Nothing is lost if a later serialization of
+     * the object has succeeded, or if another request is still going to serialize the object.
      */
     private boolean isCausedByOverlap(KlatchException failure, Attribute attribute, long number) {
         return failure.getCause() instanceof RuntimeException
@@ -597,8 +646,9 @@ final class View {
     }
 
     /**
-     * Returns the attributes that the request has used, without the shared objects that another request must save
-     * itself.
+     * Returns the attributes that this request is responsible for saving: all that it has used, with one exception. An
+     * object that this request has only read is left out if another request {@linkplain #mustSaveItself must save it},
+     * as when that request holds the lock.
      */
     private Stream<Attribute> toSave() {
         return used.values().stream()
@@ -607,9 +657,14 @@ final class View {
     }
 
     /**
-     * Reports whether other requests must leave an attribute for this request to save, because it holds the lock or has
-     * set the user. Only this request's save has the lock's token and the Klatch-Proof, with which klatch checks that
-     * the lock is still held, and that a login does not undo a logout.
+     * Reports whether other requests must leave an attribute for this request to save. There are two cases:
+     *
+     * <ul>
+     *   <li>This request holds the lock. Only its own save has the lock's token, with which klatch checks that the lock
+     *       is still held.
+     *   <li>This request has logged a user in or out by assigning the attribute. Only its own save has its Klatch-Proof
+     *       header, with which klatch checks that a login does not undo a logout.
+     * </ul>
      */
     private boolean mustSaveItself(Attribute attribute) {
         return uses(attribute) && ((holdsLock() && stage != Stage.FINISHING) || setsUser(attribute));
@@ -628,7 +683,9 @@ final class View {
     }
 
     private boolean needsSave(Attribute attribute) {
-        // JSP tags remove their variables from all scopes, so removing what is absent must not cost a call.
+        // After the request's first save, any assignment needs another save, even with an equal value. Removing an
+        // absent attribute does not, because JSP tags routinely remove their variables from all scopes, including the
+        // session.
         boolean setAgain = hasSaved && attribute.value != null && assigned.contains(attribute.name);
         return (setAgain || attribute.isUnsaved()) && !attribute.encoded.equals(dropped.get(attribute));
     }
@@ -648,8 +705,9 @@ final class View {
 
     /** Returns the attributes of the next save. */
     List<Attribute> beginSave() {
-        // A thief's request could change an object that the logout also uses, and then fail on purpose. That must not
-        // make the logout fail, so the logout is saved without that object.
+        // A request with a stolen cookie could change an object that the victim's logout also uses, and then fail on
+        // purpose. That marks the object as rejected, and a save with a rejected object fails. The logout must still
+        // succeed, so leave such objects out of its save.
         if (logsOut()) {
             used.values().removeIf(this::isRejected);
         }
@@ -659,15 +717,16 @@ final class View {
     }
 
     /**
-     * Reports whether the request's next save must be made to lose, because it includes changes that must not be
-     * stored, and klatch cannot see that. There are two cases.
+     * Reports whether the request's next save must be made to lose a conflict on purpose. That is needed if the save
+     * includes changes that must not be stored, but that klatch would accept. There are two cases:
      *
-     * <p>In the first, the request shares an object with another request that has failed while it held the lock or
-     * changed the user. The object may still have the failed request's changes.
-     *
-     * <p>In the second, a background thread has changed one of this request's attributes, but may be working for an
-     * outdated, {@linkplain Views#detach detached} request. The change may thus be computed from old values, while
-     * klatch would validate it against this request's newer snapshot.
+     * <ul>
+     *   <li>This request shares an object with another request, and the other request has failed while holding the lock
+     *       or changing the user. The object may still have the failed request's changes.
+     *   <li>A background thread has changed one of this request's attributes. The thread may be working for another
+     *       request, one that {@linkplain Views#detach still sees old values}. The change may thus be computed from
+     *       those old values, while klatch would validate it against this request's newer snapshot.
+     * </ul>
      */
     boolean mustLose() {
         if (logsOut()) {
@@ -694,9 +753,9 @@ final class View {
     }
 
     /**
-     * Undoes a change in place under the session's new ID too. Suppose that a page changes the cart object, a
-     * concurrent login moves that same object to a new ID, and the page's save then loses or fails. The logged-in
-     * session must not keep the page's change.
+     * Undoes this request's change to an object that a concurrent request has carried over to a new session ID. Suppose
+     * that a page changes the cart object in place, a login moves that same object to a new ID, and the page's save
+     * then loses or fails. The logged-in session must not keep the page's change.
      */
     private void revertAfterChangeOfId(Attribute attribute) {
         State latest = session.views.state;
@@ -710,9 +769,11 @@ final class View {
     }
 
     /**
-     * Removes the requests that have ended from the {@link Attribute#writers} of the attributes that this request has
-     * used. It skips an attribute with unsaved changes, and skips all if this request has failed. A request that shares
-     * the object may yet save those changes, and must then report what their writers had read.
+     * Cleans up when this request ends: removes all ended requests from the {@link Attribute#writers} of the attributes
+     * that this request has used.
+     *
+     * <p>The writers stay listed if the attribute has unsaved changes, or if this request has failed. Another request
+     * that shares the object may yet save the changes, and must then report what those writers had read.
      */
     void leave(boolean failed) {
         for (Attribute attribute : used.values()) {
@@ -722,7 +783,10 @@ final class View {
         }
     }
 
-    /** Notes a successful save. It must be called before {@link State#saved}, which replaces the old stored values. */
+    /**
+     * Notes a successful save. Call this method before {@link State#saved}, because it needs the attributes' stored
+     * values from before the save.
+     */
     void saved(List<Attribute> sent) {
         sent.stream().filter(Attribute::sendsChange).forEach(this::publish);
         dropped.clear();
@@ -731,9 +795,13 @@ final class View {
     }
 
     /**
-     * Makes a saved change visible to the other requests on this server. If the change is in this request's private
-     * copy of the attribute, the copy replaces the shared attribute. If it was made under the lock, each request that
-     * has read the old value gets a private copy with that value, so that its save cannot undo the change.
+     * Makes a saved change visible to the other requests on this server.
+     *
+     * <ul>
+     *   <li>If the change is in this request's private copy of the attribute, the copy replaces the shared attribute.
+     *   <li>If the change was made under the lock, each other request that has read the old value gets a private copy
+     *       with the old value. klatch then sees a conflict if such a request tries to overwrite the change.
+     * </ul>
      */
     private void publish(Attribute attribute) {
         if (privateAttributes.remove(attribute.name, attribute)) {
@@ -757,9 +825,10 @@ final class View {
     }
 
     /**
-     * Discards the unsaved changes of a request that has failed or lost its lock, so that later requests get the stored
-     * values. Running requests that share this request's objects still have the changes, and normally save them. But if
-     * the changes were made under the lock, or set the user, the saves of those requests {@linkplain #mustLose lose}.
+     * Discards the unsaved changes of this request, which has failed or lost its lock, so that later requests get the
+     * stored values. Running requests that share this request's objects still see the changes, and normally save them.
+     * But changes that were made under the lock, or that set the user, must not be stored: a save that includes them
+     * {@linkplain #mustLose is made to lose}.
      */
     void discard() {
         toSave().forEach(attribute -> {
@@ -777,8 +846,9 @@ final class View {
     }
 
     /**
-     * Keeps other requests from saving an attribute's object. A request that has changed the session's ID has the same
-     * object in a copy of the attribute, so that copy is marked too.
+     * Marks an attribute as {@link Attribute#rejected}, so that no other request saves this request's changes to its
+     * value. A request that has changed the session's ID has the same Java object in a copy of the Attribute, so that
+     * copy is marked too.
      */
     private void reject(Attribute attribute) {
         attribute.rejected = true;

@@ -11,12 +11,12 @@ import klatch.common.Revision;
 import klatch.common.Values;
 
 /**
- * The requests on this server that are using a session, and the session's current attributes. It is guarded by
+ * The requests on this server that are using a session, and the session's current attributes. This object is guarded by
  * {@link KlatchSession#lock}.
  *
  * <p>The application calls one HttpSession from many threads, so this class also decides which request a call belongs
- * to. A background thread does not say which request it works for, so its reads and changes count for every request
- * that it may be working for.
+ * to. For a background thread, that is unknown. So the thread's reads and changes count for every request that the
+ * thread may be working for.
  */
 final class Views {
     /** The session's content under its latest ID, which new requests get. */
@@ -56,10 +56,14 @@ final class Views {
     }
 
     /**
-     * Prepares the running requests for an update of the shared {@link State} with another server's changes. A request
-     * that has not looked at the changed attributes goes on with the new values, as if it had begun later. A request
-     * that has looked at them is {@linkplain #detach detached}, and so keeps its old snapshot. With the new snapshot,
-     * its save would claim to have seen the new values, and klatch would miss the conflict.
+     * Prepares the running requests for an update of the shared {@link State} with another server's changes.
+     *
+     * <ul>
+     *   <li>A request that has not looked at the changed attributes goes on with the new values, as if it had begun
+     *       later.
+     *   <li>A request that has looked at one of them {@linkplain #detach moves to a copy} with the old values. If its
+     *       save sent the new values as its snapshot, klatch would miss the conflict.
+     * </ul>
      */
     void beforeRefresh(State shared, Revision latest, Map<String, Object> changes) {
         changes.forEach((name, stored) -> {
@@ -104,7 +108,10 @@ final class Views {
         return view.state != state && view.state.key.equals(state.key);
     }
 
-    /** Numbers a serialization that is about to begin, so that a slow one cannot replace the result of a later one. */
+    /**
+     * Returns the sequence number for a serialization of attributes that is about to begin. If two requests serialize
+     * one attribute at once, the result with the higher number is kept, even if the other finishes later.
+     */
     long nextEncoding() {
         return ++encodings;
     }
@@ -135,9 +142,9 @@ final class Views {
                 return state;
             }
             if (view.isRunning() && (view.exchange.isPendingAsync() || (isDetached(view) && !view.isStreaming()))) {
-                // Unless another running request uses the session's latest State, the thread probably works for this
-                // request, and gets its older State. A request from before a login, or from before another server's
-                // change, must not see the newer values.
+                // This request has an older State, from before a change of ID or another server's change, and the
+                // calling thread may be working for it. Such a request must not see the newer values. So the thread
+                // gets the older State, unless the loop still finds a running request that uses the latest State.
                 visible = view.state;
             }
         }
@@ -169,7 +176,10 @@ final class Views {
         return own == null ? visibleState().attributes.get(name) : own.find(name);
     }
 
-    /** Notes that the calling thread has looked at the result of {@link #find}. */
+    /**
+     * Records that the calling thread has read an attribute, for each request that the thread may work for. The
+     * attribute is the result of {@link #find}, and may be null.
+     */
     void read(String name, Attribute attribute) {
         callers().forEach(view -> view.read(name, attribute));
     }
@@ -180,8 +190,9 @@ final class Views {
 
     void use(Attribute attribute) {
         callers().forEach(view -> view.use(attribute));
-        // A background thread may be working for an outdated asynchronous request, and change the object based on that
-        // request's old values. List such requests as writers, so that View.mustLose stops the save.
+        // A background thread may be working for an asynchronous request that still sees the values from before a
+        // conflict (see detach), and may change the object based on those old values. List such requests as the
+        // attribute's writers. View.mustLose then finds them, and keeps an up-to-date request from saving the change.
         if (own() == null) {
             open.stream()
                     .filter(view -> view.isRunning() && isDetached(view) && view.exchange.isPendingAsync())
@@ -193,8 +204,9 @@ final class Views {
     void set(String name, Object value, boolean excluded) {
         List<View> callers = callers();
         if (callers.stream().anyMatch(view -> view.holds(name, value))) {
-            // Frameworks assign back the objects that they have read. If that counted as a write, the save could undo
-            // another server's change to the attribute.
+            // The request already has this very object under this name, so ignore the assignment. Frameworks routinely
+            // assign back the objects that they have read. If that counted as a write, the save could undo another
+            // server's change to the attribute.
             return;
         }
         Attribute shared = visibleState().attribute(name);
@@ -216,10 +228,11 @@ final class Views {
     }
 
     /**
-     * Returns the {@link State} for the session's new ID, and moves the calling request to it. The other running
-     * requests keep the old State, because they may come from an attacker who knows the old ID. The attributes' objects
-     * move to the new State. The exception is an object that another request is using and the caller is not: the new
-     * State deserializes that attribute afresh.
+     * Returns the {@link State} for the session's new ID, and moves the calling request to that State. The other
+     * running requests keep the old State, because they may come from an attacker who knows the old ID.
+     *
+     * <p>The attributes' Java objects move to the new State too. The exception is an object that only other requests
+     * are using: they keep the object, and the new State deserializes the attribute afresh.
      */
     State rotate(Key key) {
         View caller = caller();

@@ -10,8 +10,8 @@ import org.apache.catalina.session.StandardSession;
  * Closes the authenticated WebSockets of an ended session, as the Jakarta WebSocket specification demands (7.2).
  *
  * <p>Up to 11.0.24, Tomcat closes them with a session listener. Later versions use a session attribute that is a
- * binding listener. Tomcat 9 and 10.1 have made the same change. The application's listeners run on only one server,
- * but these two must run on every server, because each can close only its own sockets.
+ * binding listener. Tomcat 9 and 10.1 have made the same change. The application's listeners run on only one server.
+ * But Tomcat's own listener, of either kind, must run on every server, because a server can close only its own sockets.
  */
 final class WebSockets {
     /** How often to ask klatch whether the sessions that have opened a WebSocket have ended. */
@@ -50,8 +50,8 @@ final class WebSockets {
             attribute.valueUnbound(new HttpSessionBindingEvent(session.getSession(), ATTRIBUTE, attribute));
         }
         for (String id : session.socketIds) {
-            // Tomcat's listener finds sockets by the ID that the session had at the handshake, which may have changed
-            // since.
+            // Tomcat's listener finds sockets by the ID that the session had when the WebSocket was opened. The
+            // session's ID may have changed since, so pass the listener a dummy session with the ID from that time.
             var named = new StandardSession(null);
             named.setId(id, false);
             Listeners.declaredIn(session.klatch.getContext())

@@ -13,12 +13,13 @@ import klatch.common.Values;
 import org.springframework.util.Assert;
 
 /**
- * One request's copy of the attributes, with a record of what it has read and written. All names are
- * {@linkplain Names#escape escaped}. It is thread-safe, and never calls the cluster, so WebFlux's event loop may use
- * it.
+ * One request's copy of a session's attributes, with a record of what the request has read and written. All names are
+ * {@linkplain Names#escape escaped}. This class is thread-safe, and never calls the cluster, so WebFlux's event loop
+ * may use it.
  *
- * <p>As in Spring's repositories, setAttribute only marks an attribute, and the next save serializes its value. So if a
- * handler assigns the cart and then adds an item, the item is saved. An item that it adds after that save is not.
+ * <p>As in Spring's repositories, setAttribute only marks an attribute, and the next save serializes the value. So if a
+ * handler assigns the cart and then adds an item, the item is saved. An item that the handler adds after that save
+ * needs another setAttribute, unless the {@link SavePolicy} saves changes in place.
  */
 final class Attributes {
     /** The prefix of the repository's own attributes, which the application does not see. */
@@ -26,14 +27,15 @@ final class Attributes {
 
     /** An attribute that has been decoded or assigned. */
     private static final class Entry {
-        /** Null if the attribute is absent. */
+        /** The attribute's current value, or null if the attribute is absent. */
         Object value;
         /** The object that the attribute had when it was deserialized, or when a save last serialized it. */
         Object original;
         /**
          * The encoding of {@link #original}, made when that object was deserialized or last serialized by a save. The
-         * next save encodes the value again, and compares the two to detect a change in place. Comparing with the
-         * stored bytes would not do: a HashMap may have another capacity after deserialization, and would look changed.
+         * next save encodes the value again, and compares the two encodings to detect a change in place. Comparing with
+         * the bytes in the cluster would find false changes: a HashMap, for example, may have another capacity after
+         * deserialization, and then encodes differently.
          */
         Object baseline;
     }
@@ -42,8 +44,9 @@ final class Attributes {
     private final SavePolicy policy;
     private final Map<String, Entry> entries = new HashMap<>();
     /**
-     * The previous entries of attributes for which a locked block has loaded another request's value. The application
-     * may still hold their objects, and assign them again; see {@link #ignorePutBack}.
+     * The entries that this request had before a locked block reloaded the session, for those attributes that another
+     * request had changed. The application may still hold the old objects, and assign them again, which
+     * {@link #ignorePutBack} detects.
      */
     private final Map<String, Entry> outdated = new HashMap<>();
     /** The names that have been set or removed since the last save. */
@@ -64,11 +67,12 @@ final class Attributes {
     }
 
     /**
-     * Loads a version of the session, and discards the unsaved writes, except those named in keptWrites.
+     * Replaces the attributes by a version from the cluster. The request's unsaved writes are discarded, except for the
+     * attributes in keptWrites.
      *
-     * <p>A handler may get the cart, enter a locked block, which reloads the session, and then add to that same object.
-     * So an object stays in the session if no other request has changed its attribute. Such an attribute counts as
-     * read, because the handler can use the object without getting it again.
+     * <p>A handler may get the cart, enter a locked block, which reloads the session, and then add to the cart object
+     * that it already has. So if no other request has changed an attribute, this method keeps the attribute's object. A
+     * kept attribute counts as read, because the handler can use the object without calling getAttribute again.
      */
     synchronized void load(Revision revision, Set<String> keptWrites) {
         var kept = new HashMap<String, Object>();
@@ -103,11 +107,12 @@ final class Attributes {
         reads = new Reads();
     }
 
-    /** Returns a value, or null. It decodes the value on first use. */
+    /** Returns an attribute's value, or null, and records the read. The value is deserialized on first use. */
     synchronized Object get(String name) throws Codec.UnreadableException {
         if (assigned.contains(name)) {
-            // Spring's setAttribute gets the old value before it replaces it. The application has not asked for that
-            // value, so record no read, and do not end the session if the value cannot be deserialized.
+            // The attribute is marked as written, so the caller may be Spring's setAttribute, which gets the old value
+            // before replacing it. The application has not asked for that value. So record no read, and return null
+            // instead of throwing if the value cannot be deserialized.
             return isReadable(name) ? entries.get(name).value : null;
         }
         if (!unsaved.containsKey(name)) {
@@ -141,8 +146,9 @@ final class Attributes {
     }
 
     /**
-     * Returns the value that the cluster will have once the writes found by {@link #collectWrites} are saved. A change
-     * in place that no save will write is ignored, such as an Authentication that a handler has set for one call. This
+     * Returns the value that an attribute will have in the cluster after the pending save, which has the writes that
+     * {@link #collectWrites} has found. If a handler has changed the stored object in place, and no save will write
+     * that change, the result lacks the change. An example is an Authentication that a handler sets for one call. This
      * method does not count as a read by the application.
      */
     synchronized Object peek(String name) throws Codec.UnreadableException {
@@ -169,8 +175,9 @@ final class Attributes {
     }
 
     /**
-     * Reports whether the application has got a value, listed the names, or assigned an attribute. Asking for an absent
-     * attribute does not count.
+     * Reports whether the application may already have acted on this session's attributes. If so, the request cannot
+     * safely continue with an empty session after an attribute turns out to be unreadable. Getting a value, listing the
+     * names and assigning an attribute all count. Asking for an absent attribute does not.
      */
     synchronized boolean areUsed() {
         return used;
@@ -206,9 +213,15 @@ final class Attributes {
     }
 
     /**
-     * Cancels the assignment of an outdated object that is unchanged. Suppose that a page gets the cart, and then
-     * enters a locked block, which loads another tab's checkout. {@code @SessionAttributes} puts the old cart back when
-     * the handler ends. That must not undo the checkout.
+     * Cancels an assignment that only puts back, unchanged, an object from before a locked block reloaded the session.
+     * For example:
+     *
+     * <ol>
+     *   <li>A handler gets the cart.
+     *   <li>The handler enters a locked block, which loads the empty cart from another tab's checkout.
+     *   <li>When the handler ends, {@code @SessionAttributes} assigns the cart from step 1. Saving that cart would undo
+     *       the checkout.
+     * </ol>
      */
     private void ignorePutBack(String name, Entry old) {
         Entry entry = entries.get(name);
@@ -226,8 +239,9 @@ final class Attributes {
 
     private void collect(String name, Entry entry) {
         Object encoded = Codec.encode(name, entry.value);
-        // Spring assigns each @SessionScope bean that a request has used. A page that has only shown the cart must not
-        // undo another tab's addition.
+        // Assigning the same object again, without changing it, does not count as a write. Spring does that for each
+        // @SessionScope bean that a request has used. If it counted, a page that has only shown the cart would write
+        // the old cart over an item that another tab has added.
         boolean isPutBack = entry.value == entry.original && Values.hasIdentity(entry.value);
         if (!encoded.equals(entry.baseline)) {
             unsaved.put(name, encoded);
@@ -244,8 +258,9 @@ final class Attributes {
     synchronized void saved(Map<String, Object> writes) {
         stored = Revision.apply(writes, stored);
         writes.forEach(unsaved::remove);
-        // A handler that has saved a cart still holds that object, and may add to it without getting it again. A later
-        // save then depends on the saved value, so it counts as read.
+        // Count each saved object as read, unless it is immutable. A handler that has saved a cart still holds that
+        // object, and may add to it without calling getAttribute. The request's next save then depends on the cart's
+        // value, just as if the handler had read it.
         entries.forEach((name, entry) -> {
             if (writes.containsKey(name) && !Values.isPlain(entry.value)) {
                 noteRead(name);

@@ -55,8 +55,9 @@ final class BootConfiguration {
                 .map(text -> DurationStyle.detectAndParse(text, ChronoUnit.SECONDS))
                 .findFirst()
                 .orElse(null);
-        // Create the settings before the check for unknown properties below. Both refuse a property such as
-        // spring.session.redis.save-mode, but only the constructor's error says what to use instead.
+        // Create the RepositorySettings before checking for unknown properties. Its constructor and that check both
+        // refuse a property such as spring.session.redis.save-mode, but only the constructor's error says which
+        // property to use instead.
         var bound = new RepositorySettings(settings::text, timeout);
 
         Set<ConfigurationPropertyName> unknown = settings.integrationNames();

@@ -14,7 +14,10 @@ import org.springframework.util.SerializationUtils;
 
 /** Converts between values and their stored form. As in Spring's repositories, each value is serialized alone. */
 final class Codec {
-    /** This version of the application cannot or may not read a stored value. The cause says why. */
+    /**
+     * A stored value cannot be deserialized, for example because its class has changed, or a serialization filter
+     * rejects the class. The exception's cause has the reason.
+     */
     static final class UnreadableException extends Exception {
         private static final long serialVersionUID = 1;
 
@@ -33,7 +36,10 @@ final class Codec {
         deserializer = new Deserializer(Objects.toString(settings.get("serial-filter"), ""));
     }
 
-    /** Returns JSON for a plain value, a ByteBuffer for a serialized one, and {@link Call#REMOVED} for null. */
+    /**
+     * Returns a value's stored form: JSON for a {@linkplain Values#isPlain string, boolean or number},
+     * {@link Call#REMOVED} for null, and a ByteBuffer with Java's serialization for anything else.
+     */
     static Object encode(String name, Object value) {
         if (Values.isPlain(value)) {
             return Values.encodePlain(value);

@@ -48,8 +48,9 @@ final class Compatibility implements BeanFactoryPostProcessor, BeanPostProcessor
     }
 
     /**
-     * Refuses a SpringSessionBackedSessionRegistry. It checks each bean's object, because the bean's declared type is
-     * often just SessionRegistry.
+     * Stops the start if the application declares Spring's SpringSessionBackedSessionRegistry, which cannot expire
+     * klatch's sessions. The check looks at each bean's object, because the bean's declared type is often just
+     * SessionRegistry.
      */
     @Override
     public Object postProcessBeforeInitialization(Object bean, String name) {
@@ -73,9 +74,10 @@ final class Compatibility implements BeanFactoryPostProcessor, BeanPostProcessor
     }
 
     /**
-     * Skips one of klatch's beans if another session repository has already declared a bean of that name. With two such
-     * beans, Spring Boot would fail before {@link Compatibility} runs, and advise allowing beans to be overridden. The
-     * right advice, which Compatibility gives, is to remove the other repository.
+     * Skips one of klatch's beans if another session repository has already declared a bean of that name. The start
+     * fails in either case, but this gives the better error. With two beans of one name, Spring Boot would fail first,
+     * and advise allowing beans to be overridden. With one, {@link Compatibility} gets to run, and advises removing the
+     * other repository.
      */
     static final class NameIsFree implements Condition {
         @Override

@@ -50,8 +50,9 @@ final class Events {
     }
 
     /**
-     * Finds out whether the application has listeners for ended sessions, and starts polling the {@link ListenerQueue}.
-     * Spring has created all listeners by the time it calls this method. The result is the polling task.
+     * Finds out whether the application has listeners for ended sessions, starts polling the {@link ListenerQueue}, and
+     * returns the polling task. This method runs when the application context starts, so Spring has already created all
+     * listeners.
      */
     Future<?> start() {
         Stream<ApplicationListener<?>> beans = context.getBeansOfType(ApplicationListener.class).values().stream()
@@ -74,8 +75,9 @@ final class Events {
     }
 
     /**
-     * Reports whether a bean is declared as a listener for ended sessions. This check finds listeners that are lambdas:
-     * only the bean's declaration has their type of event, so {@link #awaitsEnds} misses them.
+     * Reports whether a bean is declared with a type such as {@code ApplicationListener<SessionDeletedEvent>}. This
+     * check finds the listeners that are lambdas. A lambda's object does not reveal its type of event, so
+     * {@link #awaitsEnds}, which examines the object, misses such a listener.
      */
     private boolean hasTypedBean() {
         return Stream.of(

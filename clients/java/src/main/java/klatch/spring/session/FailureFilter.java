@@ -14,8 +14,8 @@ import org.springframework.web.server.WebFilterChain;
 import reactor.core.publisher.Mono;
 
 /**
- * Responds with 409, 500 or 503 if a WebFlux request's session cannot be loaded or saved. It also puts the request's
- * {@link Visit} into the Reactor context, from which the repository learns which request is calling it.
+ * Responds with 409, 500 or 503 if a WebFlux request's session cannot be loaded or saved. This filter also puts the
+ * request's {@link Visit} into the Reactor context. The repository reads it there, to learn which request is calling.
  */
 final class FailureFilter implements WebFilter, Ordered {
     private final SessionManager manager;
@@ -34,8 +34,9 @@ final class FailureFilter implements WebFilter, Ordered {
         ReactiveVisit visit = manager.visitOf(exchange);
         var response = new Response(exchange.getResponse(), visit);
         return chain.filter(exchange.mutate().response(response).build())
-                // Commit a response without a body here. The commit saves the session. If WebFlux committed the
-                // response after this filter, the filter could not handle a failed save.
+                // If the handler has written no body, the response is not committed yet. Commit it here, because the
+                // commit saves the session. If WebFlux committed the response after this filter had ended, the filter
+                // could not turn a failed save into an error response.
                 .then(Mono.defer(response::setComplete))
                 .onErrorResume(error -> respond(exchange.getResponse(), visit, error))
                 .doOnCancel(visit::canceled)
@@ -60,8 +61,8 @@ final class FailureFilter implements WebFilter, Ordered {
     }
 
     /**
-     * Empties all headers. HttpHeaders.clear fails with Spring 6 on Tomcat 11, and HttpHeaders.remove has another
-     * signature since Spring 7.
+     * Empties all headers, by giving each an empty list of values. The obvious methods do not work everywhere:
+     * HttpHeaders.clear fails with Spring 6 on Tomcat 11, and HttpHeaders.remove has another signature since Spring 7.
      */
     private static void clear(HttpHeaders headers) {
         var names = new ArrayList<String>();

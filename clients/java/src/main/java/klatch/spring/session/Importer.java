@@ -16,7 +16,7 @@ import klatch.client.KlatchException;
 import org.springframework.session.Session;
 import org.springframework.util.Assert;
 
-/** Copies the sessions of another repository, once. */
+/** Copies sessions from another repository, such as Redis, when an application moves to klatch. */
 final class Importer {
     private static final int THREADS = 16;
     private static final int SESSIONS_PER_REPORT = 1000;

@@ -73,7 +73,8 @@ public class KlatchHttpSessionConfiguration {
         try {
             cookie = container == null ? null : container.getSessionCookieConfig();
         } catch (UnsupportedOperationException e) {
-            // A container refuses that call if Spring was started by a listener that was added in code.
+            // The container refuses getSessionCookieConfig if Spring was started by a listener that was added in code,
+            // and not in web.xml. Keep Spring Session's default cookie settings in that case.
             return serializer;
         }
         if (cookie != null) {

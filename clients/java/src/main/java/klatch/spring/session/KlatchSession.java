@@ -33,8 +33,9 @@ public final class KlatchSession implements Session {
     }
 
     /**
-     * Returns the ID. A session from a user's list of sessions, or from an event, may return its hash instead, which
-     * does not work as a cookie or header.
+     * Returns the session's ID. If the session comes from findByIndexNameAndIndexValue or from an event, the result may
+     * be a hash of the ID, because klatch does not store the IDs themselves. A hash does not work as a cookie or
+     * header.
      */
     @Override
     public String getId() {
@@ -44,7 +45,8 @@ public final class KlatchSession implements Session {
     /**
      * Gives the session a new ID. The cluster keeps the old ID until the next save.
      *
-     * @throws IllegalStateException if the session is known only by its hash
+     * @throws IllegalStateException if {@link #getId} returns only a hash, as for a session that was found by listing a
+     *     user's sessions
      */
     @Override
     public String changeSessionId() {
@@ -55,11 +57,20 @@ public final class KlatchSession implements Session {
     }
 
     /**
-     * Returns an attribute, or null. If the attribute cannot be deserialized, the request's session ends, and this
-     * object continues as a new, empty session.
+     * Returns an attribute, or null.
      *
-     * @throws IllegalStateException if the attribute cannot be deserialized, and the request has already used other
-     *     attributes, or the caller is not the session's own request
+     * <p>If the attribute cannot be deserialized, the result depends on where the session comes from:
+     *
+     * <ul>
+     *   <li>The request's own session ends, and this object continues as a new, empty session. The method returns null
+     *       if the request has used no attribute yet, or if the unreadable attribute holds the user. In any other case
+     *       it throws.
+     *   <li>A session that was found by its ID outside its own request stays as it is, and the method throws.
+     *   <li>A session that has ended, or is known only by the hash of its ID, returns null. So does every session with
+     *       klatch.on-unreadable=ignore.
+     * </ul>
+     *
+     * @throws IllegalStateException if the attribute cannot be deserialized, as described above
      */
     @Override
     @SuppressWarnings("unchecked")
@@ -78,10 +89,12 @@ public final class KlatchSession implements Session {
             return;
         }
         if (stored.visit.isRequest()) {
-            // Returning null could be dangerous. Suppose that a request has read its user, and now asks for an
-            // unreadable "second factor pending". It would take null for a complete login. Null is safe if the request
-            // has used no attribute yet, or if the unreadable attribute is the one that names the user, as after an
-            // upgrade of Spring Security. In those two cases, the visitor just gets the login page.
+            // The request gets a new, empty session. It may go on with null for the attribute in two cases, in both of
+            // which the visitor just gets the login page:
+            // - The request has used no attribute yet.
+            // - The unreadable attribute is the one that holds the user, as after an upgrade of Spring Security.
+            // In any other case, null is dangerous. A request that has already read its user, and now asks for an
+            // unreadable "second factor pending", would take null to mean that the login is complete.
             boolean mayContinue = !attributes.areUsed() || sessions.users.isIdentifiedBy(Names.escape(name));
             startAfresh();
             if (mayContinue) {
@@ -92,9 +105,10 @@ public final class KlatchSession implements Session {
     }
 
     /**
-     * Reports whether unreadable attributes appear to be absent. They always do in a session from a user's list of
-     * sessions, or from an event. No visitor gets access through such a session, and the application must still be able
-     * to end it.
+     * Reports whether an attribute that cannot be deserialized reads as absent, instead of causing an error. That is so
+     * with klatch.on-unreadable=ignore. It is also so for a session that has ended, or was found by listing a user's
+     * sessions. No visitor gets access through such a session object, and the application must still be able to inspect
+     * or end the session.
      */
     private boolean ignoresUnreadable() {
         return sessions.codec.ignoresUnreadable || key.secret() == null || stored.ended;
@@ -141,8 +155,8 @@ public final class KlatchSession implements Session {
     }
 
     /**
-     * Returns the time of the last request. For a session from a user's list of sessions, that time may lag by a tenth
-     * of the timeout.
+     * Returns the time of the last request. If the session was found by listing a user's sessions, the time may be too
+     * early by a tenth of the timeout, because the node does not record every request.
      */
     @Override
     public Instant getLastAccessedTime() {

@@ -29,23 +29,28 @@ public class KlatchSessionRepository implements FindByIndexNameSessionRepository
     }
 
     /**
-     * Returns a session without restarting its idle timeout, or null. The hash under which a session is listed finds
-     * nothing here, so that it cannot serve as a cookie.
+     * Returns the session with an ID, or null. It does not restart the session's idle timeout. The hashes that
+     * {@link #findByIndexNameAndIndexValue} returns in place of IDs find nothing here, so that someone who has seen
+     * such a hash cannot use it as a cookie.
      */
     @Override
     public KlatchSession findById(String id) {
         return sessions.findById(id, sessions.current.get());
     }
 
-    /** Ends this application's session with an ID or a listed hash, whoever its user is. */
+    /**
+     * Ends a session of this application, whoever its user is. The argument is the session's ID, or the hash under
+     * which {@link #findByIndexNameAndIndexValue} has listed the session.
+     */
     @Override
     public void deleteById(String id) {
         sessions.delete(id, sessions.current.get());
     }
 
     /**
-     * Returns a user's sessions in this application, oldest first. There is no other index. The calling request's
-     * session has its ID, and the others have a hash.
+     * Returns a user's sessions in this application, oldest first. Only PRINCIPAL_NAME_INDEX_NAME is supported, and any
+     * other index finds nothing. The map's key is the session's ID for the calling request's own session. For all other
+     * sessions, the key is a hash of the ID, because klatch does not store the IDs themselves.
      */
     @Override
     public Map<String, KlatchSession> findByIndexNameAndIndexValue(String indexName, String indexValue) {
@@ -53,11 +58,13 @@ public class KlatchSessionRepository implements FindByIndexNameSessionRepository
     }
 
     /**
-     * Copies sessions with their IDs, users and remaining lifetimes, and logs its progress. Run it while no server
-     * serves requests: later, it would bring back the sessions of users who have logged out.
+     * Copies sessions from another repository, with their IDs, users and remaining lifetimes, and logs its progress.
+     * Run the import before any server serves requests with klatch. A user who logs out through klatch stays logged in
+     * in the old repository, so a later import would bring her session back.
      *
-     * @return the number of copies. Sessions that have expired, or that klatch already has, are skipped.
-     * @throws IllegalStateException at the end, if a session could not be copied, or the source has none of the IDs
+     * @return the number of sessions copied. Sessions that have expired, or that klatch already has, are skipped.
+     * @throws IllegalStateException after all IDs have been tried, if a session could not be copied, or if the source
+     *     has none of the IDs
      */
     public int importFrom(SessionRepository<?> source, Collection<String> ids) {
         return new Importer(sessions, source::findById, ids).run();

@@ -12,19 +12,24 @@ import klatch.common.UserAttributes;
 import org.springframework.util.Assert;
 
 /**
- * Lets any server handle an OpenID Connect back-channel logout. A login stores its
- * {@linkplain klatch.spring.OidcAliases aliases} in the cluster and in its session, so that a logout token leads to
- * that session. The methods may block.
+ * Lets any server handle an OpenID Connect back-channel logout, in which the identity provider posts a logout token to
+ * the application. The token has only the provider's IDs for the user and the login. So each login stores those IDs,
+ * called {@linkplain klatch.spring.OidcAliases aliases}, in the cluster and in its session, and a token's aliases then
+ * lead to that session. The methods may block.
  *
  * <p>Spring would log a session out by sending itself a request with the session's cookie. klatch stores no cookies, so
- * this class ends the sessions itself, and the registries return none to Spring.
+ * this class ends the sessions itself, and Spring is given no session to log out.
  */
 final class OidcLogins {
-    /** The session attribute with the login's aliases, separated by spaces. */
+    /**
+     * The name of the session attribute by which a logout token recognizes its session. The attribute has the identity
+     * provider's IDs for the login, as {@linkplain klatch.spring.OidcAliases hashes} separated by spaces.
+     */
     private static final String ALIASES = "klatch.oidc";
     /**
-     * The session attribute that records until when the cluster stores the login's aliases, and for which user. Its
-     * value is that time, a space, and the user's name.
+     * The name of the session attribute that tells {@link #renewIfDue} when to act. The cluster has records that map
+     * the identity provider's IDs to the session's user ({@link UserAliases}), and those records expire. The
+     * attribute's value is the time of that expiry, a space, and the user's name.
      */
     private static final String RENEWAL = "klatch.oidc.renewal";
 
@@ -38,8 +43,9 @@ final class OidcLogins {
     }
 
     /**
-     * Stores a login's aliases in the cluster, and sets the attributes {@link #ALIASES} and {@link #RENEWAL}, which are
-     * saved with the login. If the aliases cannot be stored, it throws, and the login fails.
+     * Registers a login, so that a logout token can find its session. This method stores the login's
+     * {@linkplain klatch.spring.OidcAliases aliases}, "names", in the cluster, and throws if it cannot, which fails the
+     * login. It also sets the attributes {@link #ALIASES} and {@link #RENEWAL}, which are saved with the login.
      */
     void register(Visit caller, String sessionId, String user, List<String> names) {
         Assert.state(caller != null && caller.owns(sessionId), "Only a session's own request can register its login");
@@ -48,7 +54,10 @@ final class OidcLogins {
         session.setAttribute(ALIASES, String.join(" ", names));
     }
 
-    /** Ends this application's sessions that have any of the aliases. */
+    /**
+     * Ends this application's sessions that a logout token refers to. "names" are the token's
+     * {@linkplain klatch.spring.OidcAliases aliases}.
+     */
     void end(Visit caller, List<String> names) {
         for (String user : aliases.find(names)) {
             Map<String, KlatchSession> listed =
@@ -62,9 +71,9 @@ final class OidcLogins {
     }
 
     /**
-     * Extends the lifetime of the login's aliases in the cluster, if they could expire before the session does. A
-     * logout token thus still finds a session that has been in use for days. An extension is due only about twice a
-     * day.
+     * Extends the lifetime of the {@linkplain klatch.spring.OidcAliases aliases} by which a logout token finds a
+     * session, if they could expire before the session does. A logout thus still ends a session that has been in use
+     * for days. An extension is due only about twice a day.
      */
     void renewIfDue(KlatchSession session, String user) {
         String names = note(session, ALIASES);
@@ -76,15 +85,16 @@ final class OidcLogins {
         }
         try {
             String renewal = renew(session, user, List.of(names.split(" ")));
-            // Store the aliases' new expiry in the session with a separate call. If it were one of the request's
-            // writes, a request that only reads would have to save, and could lose a race. If the node refuses the call
-            // because the session is locked, the next request tries again.
+            // Save the attribute RENEWAL with a call of its own. If it were saved with the application's changes, even
+            // a request that only reads would have to save, and could lose a race. This call does not wait for the
+            // session's lock. If the session is locked, the next request tries again.
             String id = session.stored.key.id();
             Call save = new Call("POST /v1/sessions/" + id + "/save?passive", null)
                     .change(Map.of(), Map.of(RENEWAL, renewal));
             sessions.client.send(save.affinity(id).withoutWaiting());
         } catch (KlatchException e) {
-            // A page that only reads must still be served while writes fail. The next request tries again.
+            // Only log the failure, because a page that only reads must still be served while the cluster cannot write.
+            // The session's next request tries the renewal again.
             sessions.report(e);
         }
     }
@@ -96,7 +106,10 @@ final class OidcLogins {
                 || Instant.parse(renewal[0]).isBefore(neededUntil(session));
     }
 
-    /** Stores or extends the aliases in the cluster, and returns the new value of {@link #RENEWAL}. */
+    /**
+     * Records in {@link UserAliases} that the identity provider's IDs, "names", belong to the user, for longer than the
+     * session can stay idle. It returns the new value for the attribute {@link #RENEWAL}.
+     */
     private String renew(KlatchSession session, String user, List<String> names) {
         return aliases.add(names, user, neededUntil(session)) + " " + user;
     }

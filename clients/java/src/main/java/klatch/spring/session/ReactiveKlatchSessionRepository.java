@@ -57,8 +57,9 @@ public class ReactiveKlatchSessionRepository
     }
 
     /**
-     * Imports from a blocking repository. Spring's blocking and reactive repositories for Redis use the same keys, so
-     * either can read a WebFlux application's sessions.
+     * Copies sessions from a blocking repository, as {@link KlatchSessionRepository#importFrom} describes. Spring's
+     * blocking and reactive repositories for Redis use the same keys, so the blocking one can also read the sessions
+     * that a WebFlux application has stored.
      */
     public Mono<Integer> importFrom(SessionRepository<?> source, Collection<String> ids) {
         return workers.call(() -> new Importer(sessions, source::findById, ids).run());

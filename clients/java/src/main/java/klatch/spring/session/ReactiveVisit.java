@@ -26,13 +26,16 @@ import reactor.util.context.Context;
 import reactor.util.context.ContextView;
 
 /**
- * One WebFlux request's use of its session. Spring's session manager does not tell a repository which request it is
- * serving. So each request gets its own manager, with this object as its repository.
+ * One WebFlux request's use of its session. Spring's session manager does not tell a repository which request is
+ * calling. So each request gets a manager of its own, and this object is that manager's repository.
  */
 final class ReactiveVisit extends Visit implements ReactiveSessionRepository<KlatchSession> {
     static final String ATTRIBUTE = ReactiveVisit.class.getName();
 
-    /** Whether {@link FailureFilter} is sending its error response, which must neither save nor set a cookie. */
+    /**
+     * Whether {@link FailureFilter} is sending its error response. Committing that response must neither save the
+     * session nor set a cookie.
+     */
     volatile boolean responding;
 
     private final Workers workers;
@@ -42,7 +45,10 @@ final class ReactiveVisit extends Visit implements ReactiveSessionRepository<Kla
     private volatile int status = NO_STATUS;
 
     private volatile boolean committed;
-    /** The session's new key from the last changeSessionId whose save was postponed, or null. See {@link #save}. */
+    /**
+     * The key that the session got in its last changeSessionId, or null. WebFlux saves the session inside
+     * changeSessionId, but {@link #save} postpones that one save, and records here that it has done so.
+     */
     private volatile Key deferredKey;
 
     ReactiveVisit(Sessions sessions, Workers workers, ServerWebExchange exchange) {
@@ -52,7 +58,10 @@ final class ReactiveVisit extends Visit implements ReactiveSessionRepository<Kla
         response = exchange.getResponse();
     }
 
-    /** Loads or creates the session. Spring's manager saves it before the response is committed. */
+    /**
+     * Loads or creates the session, through a manager of Spring's. That manager also saves the session, just before the
+     * response is committed.
+     */
     Mono<WebSession> open(WebSessionIdResolver resolver) {
         var manager = new DefaultWebSessionManager();
         var ids = new DeferredIds(resolver);
@@ -83,9 +92,10 @@ final class ReactiveVisit extends Visit implements ReactiveSessionRepository<Kla
     }
 
     /**
-     * Sets or deletes the version cookie, which needs the same path, domain and flags as the session cookie. Only the
-     * resolver knows those settings. So this method lets the resolver write a session cookie into a scratch response,
-     * and renames that cookie. If the application keeps its IDs in a header, no cookie is set.
+     * Sets or deletes the {@link VersionCookie}, which needs the same path, domain and flags as the session cookie.
+     * Only Spring's resolver of session IDs knows those settings. So this method lets the resolver write a session
+     * cookie into a scratch response, and sends a renamed copy of that cookie. If the application keeps its IDs in a
+     * header, the resolver writes no cookie, and no version cookie is sent.
      */
     private void sendVersion(WebSessionIdResolver resolver) {
         String value = newVersionCookie();
@@ -135,17 +145,19 @@ final class ReactiveVisit extends Visit implements ReactiveSessionRepository<Kla
     }
 
     /**
-     * Saves the session. WebFlux also calls this inside changeSessionId, and that save is postponed until the response
-     * is committed, as on servlets. Spring Security changes the ID before it checks maximumSessions. That check may
-     * still refuse the login or invalidate the session, so the node must not record the login yet.
+     * Saves the session, except when WebFlux calls this method from inside changeSessionId. That save is postponed
+     * until the response is committed, as on servlets. The reason is that Spring Security changes the ID before it
+     * checks maximumSessions. That check may still refuse the login or invalidate the session, so the node must not
+     * record the login yet.
      */
     @Override
     public Mono<Void> save(KlatchSession own) {
         return Mono.defer(() -> {
             if (status == NO_STATUS && own.hasChangedId && !own.key.equals(deferredKey)) {
                 deferredKey = own.key;
-                // Serialize the assigned values now. Spring's own repositories save at this point, and so miss a later
-                // change in place of those values. klatch must behave the same.
+                // Postpone the save, but serialize the assigned values now. Spring's own repositories do save at this
+                // point, so they do not store what the application later changes inside those objects. klatch must
+                // store the same values as they would.
                 own.stored.collectWrites();
                 return Mono.empty();
             }
@@ -169,9 +181,9 @@ final class ReactiveVisit extends Visit implements ReactiveSessionRepository<Kla
     }
 
     /**
-     * Runs a locked block after the request's earlier blocks have finished. A nested block runs at once, because it
-     * would wait forever for the block around it. To recognize a nested block, each outer block puts this object into
-     * its Reactor context, as a key.
+     * Runs a locked block after the request's earlier blocks have finished. A block that is nested in another runs at
+     * once, because the outer block cannot finish before it. To make nesting visible, the outer block puts this
+     * ReactiveVisit as a key into the Reactor context, which nested blocks inherit.
      */
     <T> Mono<T> locked(Supplier<? extends Mono<T>> block, ContextView context) {
         if (context.hasKey(this)) {
@@ -190,8 +202,8 @@ final class ReactiveVisit extends Visit implements ReactiveSessionRepository<Kla
     }
 
     /**
-     * Saves a logout that the request has made before its locked block. The block may have to wait for the lock, and a
-     * logout must never wait.
+     * If the request has logged its user out before entering a locked block, this saves the logout at once. Entering
+     * the block may mean waiting for the session's lock, and a logout must never wait for a lock.
      */
     private Mono<Void> saveLogout() {
         return Mono.defer(
@@ -204,8 +216,8 @@ final class ReactiveVisit extends Visit implements ReactiveSessionRepository<Kla
     }
 
     /**
-     * Reports whether it is too late to respond with an error. The response's own isCommitted() is already true during
-     * the save, although the response's status can still be replaced at that point.
+     * Reports whether it is too late to respond with an error. The response's own isCommitted() cannot tell that. It is
+     * already true while the session is being saved, when a failed save can still replace the response's status.
      */
     @Override
     boolean isCommitted() {
@@ -228,8 +240,9 @@ final class ReactiveVisit extends Visit implements ReactiveSessionRepository<Kla
     }
 
     /**
-     * Delays the session cookie until after the save. Spring's manager sets the cookie before it saves. But the save of
-     * a page may lose to a login in another tab, and the page's cookie would overwrite the cookie of that login.
+     * Delays the session cookie until the save has succeeded. Spring's manager sets the cookie before it saves. But a
+     * page's save may lose a race with a login in another tab, and the page is still served. If that page had already
+     * set its cookie, the cookie would replace the login's in the browser.
      */
     private final class DeferredIds implements WebSessionIdResolver {
         final WebSessionIdResolver resolver;

@@ -65,9 +65,9 @@ final class RepositorySettings {
     }
 
     /**
-     * Stops the start if the old store's save mode is still set, even in an environment variable. With such a mode, the
-     * application may change objects in place without calling setAttribute. klatch's default mode would silently lose
-     * those changes.
+     * Stops the start if the application still sets the save mode of one of Spring's own repositories, even in an
+     * environment variable. Such an application may change objects in place without calling setAttribute, because its
+     * old save mode stored those changes. klatch's default mode would silently lose them.
      */
     private void refuseStockSaveMode(String name) {
         Assert.state(text(name) == null, "Replace " + name + " with klatch.save-mode=" + text(name));

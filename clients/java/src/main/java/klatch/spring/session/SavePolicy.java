@@ -33,16 +33,20 @@ final class SavePolicy {
         if (fetched && (mode == SaveMode.ON_GET_ATTRIBUTE || isSessionBean(name))) {
             return true;
         }
-        // Under the lock, save changes in place. A handler may change the cart in a locked block, and call setAttribute
-        // only after the block, which would save the change without the lock. The security context is exempt: a handler
-        // may set another Authentication for one call, and that must not be saved.
+        // While the request has the lock, save changes in place in every mode. A handler may change the cart in a
+        // locked block, and call setAttribute only after the block. If the save waited for that setAttribute, the
+        // change would be stored after the lock was released.
+        //
+        // The security context is exempt. A handler may put another Authentication into it for one call, and that
+        // temporary login must not be saved.
         return locked && !isSecurityContext(name, value);
     }
 
     /**
-     * Reports whether an attribute is a {@code @SessionScope} bean. Spring assigns such a bean when the request ends,
-     * often after the response has been sent. Saving the bean before the response lets the visitor's next request see
-     * the change, and lets a failed save fail the response.
+     * Reports whether an attribute is a {@code @SessionScope} bean, whose changes klatch saves without waiting for
+     * setAttribute. Spring calls setAttribute for such a bean only when the request ends, often after the response has
+     * been sent. By then, the visitor's next request might have missed the change, and a failed save could not turn the
+     * response into an error.
      */
     private boolean isSessionBean(String name) {
         return beans.containsBeanDefinition(name)

@@ -21,8 +21,8 @@ final class ServletOidcRegistry implements OidcSessionRegistry {
     }
 
     /**
-     * Does nothing. The OpenID Connect login is recorded in the session's attributes, so the record survives a change
-     * of ID, and ends with the session.
+     * Does nothing. Spring calls this method when a session ends or changes its ID. But the OpenID Connect login is
+     * recorded in the session's attributes, so the record survives a change of ID, and ends with the session.
      */
     @Override
     public OidcSessionInformation removeSessionInformation(String sessionId) {

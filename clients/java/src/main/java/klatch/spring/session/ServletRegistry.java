@@ -7,9 +7,11 @@ import org.springframework.session.security.SpringSessionBackedSessionRegistry;
 
 /**
  * Makes {@code maximumSessions} hold across servers. Spring's registry lists a user's sessions, and passes each listed
- * ID to findById. klatch lists sessions by their hashes, and its findById refuses a hash, so that a hash cannot serve
- * as a cookie. This registry therefore has a private repository whose findById accepts hashes. That is safe because no
- * ID from a cookie or header is looked up through that repository to give a visitor a session.
+ * ID to findById. But klatch lists sessions under hashes of their IDs, and its public findById refuses a hash, so that
+ * a hash cannot serve as a cookie.
+ *
+ * <p>This registry therefore has a private repository whose findById accepts hashes. That is safe because only the
+ * registry uses the private repository. A visitor's session is never loaded through it.
  */
 final class ServletRegistry extends SpringSessionBackedSessionRegistry<KlatchSession> implements HashingRegistry {
     private final Sessions sessions;
@@ -26,12 +28,18 @@ final class ServletRegistry extends SpringSessionBackedSessionRegistry<KlatchSes
     }
 
     /**
-     * Returns the attributes with which Spring marks a session as expired. Their names are not public, so this method
-     * lets Spring expire a sample session.
+     * Returns the names of the attributes with which Spring marks a session as expired. The names are not public, so
+     * this method lets Spring expire a sample session, and looks at what Spring has set.
      *
-     * <p>These attributes must count as {@linkplain Sessions#bookkeeping bookkeeping}. Suppose that a slow request
-     * loads the session, a login elsewhere marks it as expired, and the slow request then changes the session's ID. The
-     * session could continue from that request's snapshot, and an ordinary attribute with the mark would be lost.
+     * <p>These attributes must count as {@linkplain Sessions#bookkeeping bookkeeping}, which the node never resets from
+     * an older snapshot. As an ordinary attribute, the mark could be lost:
+     *
+     * <ol>
+     *   <li>A slow request loads the session.
+     *   <li>A login elsewhere exceeds maximumSessions, and marks the session as expired.
+     *   <li>The slow request changes the session's ID. After a conflict, the node builds the session for the new ID
+     *       from that request's snapshot, which lacks the mark.
+     * </ol>
      */
     private Set<String> expiryMarks() {
         var sample = new KlatchSession(new Visit(sessions), sessions.keyOf("sample"));

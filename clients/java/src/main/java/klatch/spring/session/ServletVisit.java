@@ -23,8 +23,8 @@ import org.springframework.session.web.http.HttpSessionIdResolver;
 import org.springframework.util.Assert;
 
 /**
- * One servlet request's use of its session. Spring's filter does not tell a repository which request it is serving. So
- * each request gets its own filter, with this object as both its repository and its resolver of session IDs.
+ * One servlet request's use of its session. Spring's filter does not tell a repository which request is calling. So
+ * each request gets a filter of its own, and this object is that filter's repository and resolver of session IDs.
  */
 final class ServletVisit extends Visit
         implements SessionRepository<KlatchSession>, HttpSessionIdResolver, SessionLock.Provider, AsyncListener {
@@ -39,8 +39,9 @@ final class ServletVisit extends Visit
     /** Held during a locked block, so that the blocks on several threads of this request run one at a time. */
     private final ReentrantLock turn = new ReentrantLock();
     /**
-     * Whether the lock of a locked path can be released: the handler has finished, or has begun a stream or a download.
-     * If a locked block is still running, the lock is released when that block ends.
+     * Whether a request on a locked path no longer needs the session's lock, because its handler has finished, or has
+     * begun a stream or a download. If a locked block is still running on another thread, the lock is kept until that
+     * block ends.
      */
     private volatile boolean finishing;
     /**
@@ -132,8 +133,8 @@ final class ServletVisit extends Visit
     }
 
     /**
-     * Sets the session cookie, unless the save of the new ID has lost a race or has ended the session. Spring does not
-     * know of those outcomes, and calls this method anyway.
+     * Sets the session cookie, unless the save has lost a race, or has ended the session. In both cases the cluster has
+     * no session with the new ID. Spring does not know that, and calls this method anyway.
      */
     @Override
     public void setSessionId(HttpServletRequest current, HttpServletResponse target, String id) {
@@ -148,9 +149,10 @@ final class ServletVisit extends Visit
     }
 
     /**
-     * Sets or deletes the version cookie, which needs the same path, domain and flags as the session cookie. Only the
-     * resolver knows those settings. So this method lets the resolver write a session cookie into a wrapper, which
-     * renames the cookie. If the application keeps its IDs in a header, no cookie is set.
+     * Sets or deletes the {@link VersionCookie}, which needs the same path, domain and flags as the session cookie.
+     * Only Spring's resolver of session IDs knows those settings. So this method lets the resolver write a session
+     * cookie into a wrapper of the response, and the wrapper renames the cookie. If the application keeps its IDs in a
+     * header, the resolver writes no cookie, and no version cookie is sent.
      */
     private void sendVersion() {
         String value = isCommitted() ? null : newVersionCookie();
@@ -190,8 +192,8 @@ final class ServletVisit extends Visit
     }
 
     /**
-     * Waits for the locked block that another thread of this request is running. The wait has a timeout, because that
-     * block may in turn be waiting for this thread.
+     * Waits until no other thread of this request is in a locked block. The wait has a timeout, because the other
+     * thread's block may be waiting for this thread, which would be a deadlock.
      */
     private void awaitTurn() {
         try {
@@ -235,7 +237,8 @@ final class ServletVisit extends Visit
 
     /**
      * Sends klatch's error page if the request's session could not be loaded or saved. If the response has already
-     * started, it throws instead, so that the container closes the connection.
+     * started, this method throws instead. The container then closes the connection, so the browser does not take the
+     * response for a success.
      */
     void respondIfFailed() throws IOException {
         if (failure == null || responded) {

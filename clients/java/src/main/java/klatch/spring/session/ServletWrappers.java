@@ -69,8 +69,9 @@ final class ServletWrappers {
         @Override
         public void sendRedirect(String location) throws IOException {
             visit.throwIfFailed();
-            // Spring saves before it sets the redirect's status. The node needs that status: if a logout link loses a
-            // race, it must get 409, while an ordinary page would be served without its changes.
+            // Set the redirect's status early, because Spring's sendRedirect saves the session first, and the save
+            // tells the node the status. If a GET loses a race, the node normally lets it be served without its
+            // changes. But a GET that removes an attribute and redirects may be a logout link, and gets 409.
             setStatus(SC_FOUND);
             super.sendRedirect(location);
         }
@@ -184,9 +185,9 @@ final class ServletWrappers {
     }
 
     /**
-     * The request that the resolver gets while it writes the version cookie. Spring's resolver records each session ID
-     * that it sends in a request attribute. Here it is given the version in place of an ID, so this wrapper ignores
-     * setAttribute.
+     * The request that Spring's resolver of session IDs gets while it writes the {@link VersionCookie}. That resolver
+     * records each session ID that it sends in a request attribute. For the version cookie, it is given a version in
+     * place of an ID. This wrapper ignores setAttribute, so that the version is not recorded as the session's ID.
      */
     static final class ReadOnlyRequest extends HttpServletRequestWrapper {
         ReadOnlyRequest(HttpServletRequest request) {
@@ -198,7 +199,8 @@ final class ServletWrappers {
     }
 
     /**
-     * Sends the {@link VersionCookie} in place of a resolver's session cookie, and drops the resolver's other headers.
+     * The response that Spring's resolver of session IDs gets while it writes the {@link VersionCookie}. This wrapper
+     * turns the resolver's session cookie into the version cookie, and drops any other header that the resolver sets.
      */
     static final class VersionResponse extends HttpServletResponseWrapper {
         private final String value;

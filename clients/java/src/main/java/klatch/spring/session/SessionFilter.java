@@ -17,8 +17,9 @@ import org.springframework.session.web.http.HttpSessionIdResolver;
 import org.springframework.session.web.http.SessionRepositoryFilter;
 
 /**
- * Runs a filter of Spring Session for each request, with that request's {@link ServletVisit} as the repository. It
- * extends SessionRepositoryFilter because Spring Boot registers the bean of that type with the container.
+ * Creates and runs a new SessionRepositoryFilter for each request, with that request's {@link ServletVisit} as the
+ * filter's repository. This class itself extends SessionRepositoryFilter because Spring Boot registers the bean of that
+ * type with the container.
  */
 final class SessionFilter extends SessionRepositoryFilter<KlatchSession> {
     private static final String VISIT = ServletVisit.class.getName();
@@ -78,7 +79,7 @@ final class SessionFilter extends SessionRepositoryFilter<KlatchSession> {
 
     /**
      * Returns the request's {@link ServletVisit}. A request passes this filter again for an error page or an
-     * asynchronous dispatch. It gets the same object each time, and so keeps its session and its lock.
+     * asynchronous dispatch. The request gets the same ServletVisit each time, and so keeps its session and its lock.
      */
     private ServletVisit visitOf(HttpServletRequest request, HttpServletResponse response) {
         var visit = (ServletVisit) request.getAttribute(VISIT);
@@ -110,8 +111,8 @@ final class SessionFilter extends SessionRepositoryFilter<KlatchSession> {
     }
 
     /**
-     * The resolver of session IDs for an ignored path. It reads and sets no cookie, so a session that such a request
-     * starts cannot replace the browser's real one.
+     * The resolver of session IDs for a request that matches klatch.request-uri-ignore-pattern. It reads and sets no
+     * cookie. So if such a request starts a session, that temporary session cannot replace the browser's real one.
      */
     private static final class NoIds implements HttpSessionIdResolver {
         @Override

@@ -7,8 +7,8 @@ import org.springframework.web.server.session.DefaultWebSessionManager;
 import reactor.core.publisher.Mono;
 
 /**
- * Runs a session manager of WebFlux for each request, with that request's {@link ReactiveVisit} as the repository. It
- * extends DefaultWebSessionManager because Spring Security looks for a bean of that type.
+ * Gives each WebFlux request a session manager of its own, with that request's {@link ReactiveVisit} as the manager's
+ * repository. This class extends DefaultWebSessionManager because Spring Security looks for a bean of that type.
  */
 final class SessionManager extends DefaultWebSessionManager {
     private final ReactiveKlatchSessionRepository repository;

@@ -64,8 +64,9 @@ final class Sessions implements HealthSource, SmartLifecycle, AutoCloseable {
     final OidcLogins oidcLogins;
     final ScheduledThreadPoolExecutor timers = new ScheduledThreadPoolExecutor(TIMER_THREADS, threads("klatch-timer-"));
     /**
-     * The attributes that belong to the repository or to Spring's registry, and not to the application. Each save sends
-     * their names, so that the node neither counts them as conflicts nor resets them from an older snapshot.
+     * The names of the session attributes that belong to klatch or to Spring's session registry, and not to the
+     * application. Each save sends these names to the node. The node then never counts a change of such an attribute as
+     * a conflict, and never resets the attribute to its value in a request's older snapshot.
      */
     final Set<String> bookkeeping = new CopyOnWriteArraySet<>(StoredSession.BOOKKEEPING);
     /** The servlet request that the calling thread works for. */
@@ -113,9 +114,9 @@ final class Sessions implements HealthSource, SmartLifecycle, AutoCloseable {
     }
 
     /**
-     * Returns the key for a new, random ID. If one server of the store is down, a servlet request draws IDs until it
-     * finds one that is stored on a working server. WebFlux takes the first ID, because each check is a call to the
-     * cluster, which would block the event loop.
+     * Returns the key for a new, random ID. A Couchbase store spreads sessions over its servers by ID. So while one of
+     * those servers is down, a servlet request draws IDs until it finds one that belongs to a working server. WebFlux
+     * takes the first ID, because checking an ID is a call to the cluster, which would block the event loop.
      */
     Key newKey() {
         for (int draws = 1; ; draws++) {
@@ -165,8 +166,9 @@ final class Sessions implements HealthSource, SmartLifecycle, AutoCloseable {
     }
 
     /**
-     * Returns a session for a user's list of sessions or for an event, with its hash as its ID. Attributes that cannot
-     * be deserialized appear to be absent, so that the application can still end such a session.
+     * Returns a session object for a session whose ID is unknown, as when a user's sessions are listed, or a session
+     * has expired. Its getId() returns the ID's hash. Attributes that cannot be deserialized appear to be absent, so
+     * that the application can still end such a session.
      */
     KlatchSession listed(Revision revision) {
         String hash = revision.text("id");
@@ -238,8 +240,9 @@ final class Sessions implements HealthSource, SmartLifecycle, AutoCloseable {
     }
 
     /**
-     * Starts this bean before the web server. {@link #start} finds out whether the application has listeners, and even
-     * the first request needs that answer: a new session names the listeners' queue only if there are listeners.
+     * Returns an early phase, so that Spring calls {@link #start} before it starts the web server. That method finds
+     * out whether the application has session listeners. Even the first request needs the answer: when it creates a
+     * session, it must tell the node whether to queue that session for the listeners once the session ends.
      */
     @Override
     public int getPhase() {
@@ -253,8 +256,8 @@ final class Sessions implements HealthSource, SmartLifecycle, AutoCloseable {
     }
 
     /**
-     * Logs a failed call. An outage or a conflict is logged at the level DEBUG only, because the client reports those
-     * itself, without an entry for each request.
+     * Logs a failed call. An outage or a conflict is logged at the level DEBUG only, because the {@link Client} and the
+     * {@link ConflictLog} already report those, without flooding the log with an entry for each request.
      */
     void report(KlatchException e) {
         log(e.isLogged() ? Level.DEBUG : Level.WARNING, e.getMessage(), e.getCause());

@@ -20,8 +20,8 @@ import klatch.common.Revision;
 
 /**
  * What the cluster has stored of a {@link KlatchSession}, and the calls that load, save, lock and end that session. A
- * method that calls the cluster must run inside {@link Visit#call}, so that two threads of one request never do so at
- * once.
+ * method that calls the cluster must run inside {@link Visit#call}, which keeps two threads of one request from calling
+ * the cluster at once.
  */
 final class StoredSession {
     /**
@@ -30,13 +30,14 @@ final class StoredSession {
      */
     static final String APPLICATION = Attributes.BOOKKEEPING + "application";
     /**
-     * The attribute with an imported session's full timeout. If a session had 5 of its 30 minutes left, the import
-     * stores it with an idle timeout of 5. Its first request restores the 30, and removes this attribute.
+     * The attribute with the full timeout of a session that was imported from another repository. If a session had 5 of
+     * its 30 minutes left, the import stores it with an idle timeout of 5 minutes, and puts the 30 here. The session's
+     * first request sets the idle timeout back to 30 minutes, and removes this attribute.
      */
     private static final String TIMEOUT = Attributes.BOOKKEEPING + "timeout";
     /**
-     * The attribute with the creation time that the application sees. The node's own creation time would change at an
-     * import, or when the session gets another user.
+     * The attribute with the creation time that the application sees. The node's own creation time cannot serve for
+     * that, because it starts anew when a session is imported, or gets another user.
      */
     private static final String CREATED = Attributes.BOOKKEEPING + "created";
 
@@ -57,13 +58,14 @@ final class StoredSession {
      */
     volatile boolean abandoned;
     /**
-     * Whether another request, such as a login, has changed the session's ID. The browser may have that request's
-     * cookies by now, so this request must not overwrite them.
+     * Whether another request, such as a login, has changed the session's ID. If so, the browser may have the cookies
+     * for the new ID by now, and this request's response must not overwrite those cookies.
      */
     volatile boolean replaced;
     /**
-     * Whether the request is a page whose last save has {@linkplain Reply#isLostPage lost} to a login, a logout or a
-     * lock. The page is still served, but sets no cookie.
+     * Whether the request is a GET or HEAD whose last save has {@linkplain Reply#isLostPage lost a race} with a login,
+     * a logout or a lock. The response is still served, but must set no cookie, because the browser may have a login's
+     * cookie by now.
      */
     volatile boolean lostPage;
 
@@ -75,9 +77,9 @@ final class StoredSession {
     private volatile ClusterLock lock;
     private volatile Duration timeout;
     /**
-     * The request's writes that the node has not saved, because they have lost a conflict. Spring saves several times
-     * in one request, and the same writes would only lose again. So they are sent again only if the request has changed
-     * something else since.
+     * The request's writes that have lost a conflict, and that the node has therefore not saved. Spring saves several
+     * times in one request, and the same writes would only lose again. So a later save is skipped if it has exactly
+     * these writes.
      */
     private volatile Map<String, Object> dropped = Map.of();
 
@@ -152,8 +154,8 @@ final class StoredSession {
     }
 
     /**
-     * Gives an imported session its full {@link #TIMEOUT}. If that call fails, this request is still served, and the
-     * next request tries again.
+     * Gives a session that was imported with only its remaining lifetime its full timeout again; see {@link #TIMEOUT}.
+     * If the call fails, this request is still served, and the session's next request tries again.
      */
     private void restoreTimeout() {
         Call call = newWrite(user, false)
@@ -195,21 +197,24 @@ final class StoredSession {
         return session.attributes.collectWrites(hasLock());
     }
 
-    /** Collects the writes, and reports whether there is anything to save. */
+    /** Reports whether there is anything to save. To find out, it serializes the changed attributes. */
     boolean needsSave() {
         return !ended && needsSave(collectWrites());
     }
 
-    /** Collects the writes, and reports whether they remove the session's user, which makes the save a logout. */
+    /**
+     * Reports whether the next save is a logout, because the request has removed the session's user. To find out, it
+     * serializes the changed attributes.
+     */
     boolean logsOut() {
         return !ended && !user.isEmpty() && userAfter(collectWrites()).isEmpty();
     }
 
     private boolean needsSave(Map<String, Object> writes) {
         if (lostPage && key == null) {
-            // A page has tried to start a session while the visitor was logging in on another tab, and has lost. A
-            // second try could overwrite the cookie of that login. So save again only if this request itself logs a
-            // user in.
+            // This request is a GET or HEAD that has tried to create a session. The node has refused, because the
+            // visitor has just logged in on another tab. If a second try succeeded, its cookie would overwrite the
+            // cookie of that login. So try again only if this request itself logs a user in.
             return !userAfter(writes).isEmpty();
         }
         return !session.key.equals(key)
@@ -264,8 +269,8 @@ final class StoredSession {
     }
 
     /**
-     * Restarts the idle timeout without a write. Code outside a request, such as a WebSocket's handler, asks for that
-     * with setLastAccessedTime.
+     * Restarts the idle timeout, by reading the session from the cluster. This is needed when code outside a request,
+     * such as a WebSocket's handler, has called setLastAccessedTime, but has changed nothing that a save would write.
      */
     private void touch() {
         if (wire.containsKey(TIMEOUT)) {
@@ -294,8 +299,8 @@ final class StoredSession {
             written.put(APPLICATION, sessions.application);
         }
         if (hasNewKey && Identity.endsLogin(user, newUser)) {
-            // When a user is logged out or replaced, the node starts an empty session. Spring's applications expect to
-            // keep the other attributes, so write them all again.
+            // When a new ID comes with a logout or a change of user, the node starts an empty session. But Spring's
+            // applications expect a change of ID to keep the attributes. So send the unchanged attributes too.
             wire.forEach(written::putIfAbsent);
         }
 
@@ -319,8 +324,9 @@ final class StoredSession {
         wire = Revision.apply(written, wire);
         continueAs(newKey, newUser);
         timeout = newTimeout;
-        // The save may have raised the timeout or changed the user, so the aliases of an OpenID Connect login may have
-        // to be extended, or given to the new user.
+        // If the session has an OpenID Connect login, the cluster has records by which a logout token finds the
+        // session's user (see OidcAliases). Update those records if this save has raised the timeout or changed the
+        // user.
         sessions.oidcLogins.renewIfDue(session, user);
     }
 
@@ -353,8 +359,9 @@ final class StoredSession {
     }
 
     /**
-     * Returns the snapshot to send with the creation of a session, or null if none is needed.
-     * {@link Credentials#replacesDeadCookie} says when a creation can lose a race.
+     * Returns the snapshot to send with the creation of a session, or null if none is needed. A creation needs one only
+     * if it could {@linkplain Credentials#replacesDeadCookie lose a race with a login}. The snapshot has the request's
+     * method and status, from which the node decides whether a losing request is still served.
      */
     private Snapshot creationSnapshot(String newUser, int status) {
         if (!visit.credentials.replacesDeadCookie(newUser)) {
@@ -368,9 +375,10 @@ final class StoredSession {
     }
 
     /**
-     * Returns the snapshot with its attributes and the names that the request has read. The node asks for those if
-     * another request has saved first. It normally merges Spring Session's saves by attribute, but uses the reads under
-     * session.conflict=strict, and across a login or rotation.
+     * Returns the full form of the snapshot, with its attributes and the names that the request has read. A save first
+     * sends only the snapshot's version, and the node asks for the full form if another request has saved meanwhile.
+     * The node normally merges Spring Session's saves attribute by attribute. It still needs the reads under
+     * session.conflict=strict, and after another request's locked save, login or rotation.
      */
     private Snapshot snapshotWithContent(int status) {
         return withStatus(
@@ -397,8 +405,10 @@ final class StoredSession {
 
     private String query(boolean release) {
         if (!visit.isRequest() && session.key.equals(key)) {
-            // An administrator or a job is changing someone else's session, whose browser gets no version cookie.
-            // "confirm" waits until all nodes know of the write, so that the browser's next request sees it.
+            // An administrator or a job is changing someone else's session. That session's browser gets no version
+            // cookie for this write, so its next request could read the older state on another node. "confirm" prevents
+            // that: the node replies only when no node can serve the older state. "passive" keeps the write from
+            // restarting the idle timeout.
             return session.touched ? "?confirm" : "?confirm&passive";
         }
         return lock != null && release ? "?release" : "";
@@ -419,15 +429,15 @@ final class StoredSession {
             return false;
         }
         if (reply.hasEndedSession()) {
-            // A logout could not be saved, so the node has ended the session. The class Events publishes the deletion
-            // later, when it polls the cluster.
+            // The save was a logout that the node could not store, so the node has ended the whole session instead. The
+            // SessionDeletedEvent is published later, when the class Events polls the cluster for ended sessions.
             forget();
             return false;
         }
         if (reply.isGone() && !visit.isRequest()) {
-            // The session has ended, but it is not the calling request's own. For example, Ann logs in, and
-            // maximumSessions marks her other session as expired just after she has logged out of that one. The failed
-            // save must not fail her login.
+            // The session has ended, but it is not the calling request's own, so do not throw. For example, Ann logs
+            // in, and maximumSessions marks her older session as expired, but she has just logged out of that session.
+            // The failure to save the mark must not fail her login.
             ended = true;
             return false;
         }
@@ -447,9 +457,10 @@ final class StoredSession {
     private void continueAs(Key newKey, String newUser) {
         Key oldKey = key;
         if (oldKey != null && !oldKey.equals(newKey) && !user.isEmpty() && hasListener) {
-            // If the user has changed along with the ID, the node has ended the old session, and queued it for the
-            // application's listeners. For the application, the session goes on. So take the old session off that queue
-            // before a listener is told that it has ended.
+            // If the user has changed along with the ID, the node has ended the old session, and has put it into the
+            // ListenerQueue of ended sessions. But the application has only changed the ID, and expects no
+            // SessionDeletedEvent. So take the old session off that queue. If the user is the same, the session is not
+            // in the queue, and this call has no effect.
             sessions.events.queue.dismiss(oldKey);
         }
         key = newKey;
@@ -481,7 +492,8 @@ final class StoredSession {
             }
             return "";
         } catch (Codec.UnreadableException e) {
-            // This server cannot deserialize the attribute, but a newer one may. So keep the session's user.
+            // This server cannot deserialize an attribute that may hold the user, but a server with a newer version of
+            // the application might. So do not treat the save as a logout, and keep the session's user.
             return user;
         }
     }
@@ -491,8 +503,8 @@ final class StoredSession {
     }
 
     /**
-     * Ends the session, and publishes the event. If another request has ended the session first, this request publishes
-     * nothing.
+     * Ends the session, and publishes a SessionDeletedEvent. If another request has ended the session first, this
+     * method publishes nothing.
      */
     void delete() {
         if (key != null && !ended) {
@@ -517,8 +529,9 @@ final class StoredSession {
     }
 
     /**
-     * Takes the lock for a locked block, and shows the application the latest session. It returns false if the request
-     * already has the lock, or has no stored session to lock. docs/reference/clients.md has the steps, under "Locking".
+     * Takes the lock for a locked block, and brings the request's copy of the session up to date. It returns false if
+     * the request already has the lock, or has no stored session to lock. docs/reference/clients.md has the steps,
+     * under "Locking".
      */
     boolean lock() {
         if (key == null || ended || lock != null) {
@@ -542,7 +555,9 @@ final class StoredSession {
         } else if (userAfter(writes).equals(user)) {
             reloadKeeping(writes, latest);
         } else {
-            // The node cannot validate a change of user without saving it. So save now, and read the result.
+            // The request has changed the user before the block. A dry run, in which the node checks writes for
+            // conflicts without storing them, cannot include a change of user. So really save the writes now, and load
+            // the result.
             save(200, false);
             show(Revision.of(send(key.inspection("&consistency=latest")).orThrow()));
         }
@@ -550,12 +565,12 @@ final class StoredSession {
     }
 
     /**
-     * Reloads the session for a locked block, but keeps the request's earlier writes that the node would accept. They
-     * are saved together with the block's writes.
+     * Reloads the session for a locked block, when the request has unsaved writes from before the block. This method
+     * sends those writes as a dry run, in which the node checks them for conflicts, but stores nothing. The writes that
+     * the node would accept stay in the request's copy of the session, and are saved at the end of the block.
      *
-     * <p>Suppose that a request sets a timestamp, and then refreshes a token in a block. If the timestamp were saved
-     * ahead of the block, a POST could load the new timestamp with the old token, and set its own timestamp. That POST
-     * would get 409 once the block has saved the new token.
+     * <p>Other requests thus see the earlier writes only together with the block's. If a request sets a timestamp, and
+     * then refreshes a token in a block, nobody loads the new timestamp beside the old token.
      */
     private void reloadKeeping(Map<String, Object> writes, Revision latest) {
         Snapshot snapshot = snapshotWithContent(200).dryRun();

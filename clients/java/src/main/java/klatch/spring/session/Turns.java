@@ -9,7 +9,10 @@ import klatch.client.KlatchException;
 import reactor.core.publisher.Mono;
 import reactor.core.scheduler.Schedulers;
 
-/** Runs the steps with the same key one after another. A step that waits for its turn takes no thread. */
+/**
+ * Runs Monos, here called steps, one after another if they have the same key, such as a session's ID. A step that waits
+ * for its turn occupies no thread.
+ */
 final class Turns {
     /** For each key, a future that completes when its running and waiting steps have all ended. */
     private final Map<Object, CompletableFuture<Void>> last = new ConcurrentHashMap<>();
@@ -32,8 +35,9 @@ final class Turns {
             CompletableFuture<T> result = Mono.fromFuture(earlier, true)
                     .timeout(maxWait, overdue)
                     .then(step)
-                    // Start the next step on another thread. On this thread, a long line of steps that have timed out
-                    // would pass the turn along in nested calls, and overflow the stack.
+                    // When this step and the earlier ones have ended, let the next step start, on another thread. If a
+                    // long line of waiting steps has timed out, each of them passes the turn on at once. On one thread,
+                    // those would be nested calls, and overflow the stack.
                     .doOnTerminate(() -> earlier.thenRunAsync(pass, Schedulers.parallel()::schedule))
                     .contextWrite(context)
                     .toFuture();

@@ -5,11 +5,12 @@ import java.util.stream.Stream;
 import klatch.common.Key;
 
 /**
- * The cookie, such as SESSION.v, with the version of a browser's last write. The next request sends that version to its
- * node, which then returns nothing older.
+ * The cookie, such as SESSION.v, that has the session's version after the browser's last write. When the browser's next
+ * request loads the session, it passes that version to the node, and the node returns no older state.
  *
- * <p>A browser may send the version cookies of several applications, and Spring does not reveal the name of its session
- * cookie. To show to which session the cookie belongs, its value ends with the first characters of that session's hash.
+ * <p>A browser may send the version cookies of several applications. This class cannot pick the right one by name,
+ * because Spring does not reveal the name of its session cookie. So the value also says to which session it belongs: it
+ * is the version, a dot, and the first characters of the session's {@linkplain Key#id hash}.
  */
 final class VersionCookie {
     /** What follows the name of the session cookie. */

@@ -14,16 +14,18 @@ import klatch.common.Credentials;
 import klatch.common.Key;
 
 /**
- * One HTTP request's use of its session. {@link ServletVisit} and {@link ReactiveVisit} extend it. An instance of this
- * class itself stands for work outside a request, such as a job that changes a listed session. It is thread-safe.
+ * One HTTP request's use of its session. A real request has one of the subclasses, {@link ServletVisit} or
+ * {@link ReactiveVisit}. A plain Visit stands for work on a session outside that session's own requests, as when a job
+ * or an administrator changes the session. This class is thread-safe.
  */
 class Visit {
     /** Stands for the response's status when that is not known yet, as when a handler saves explicitly. */
     static final int NO_STATUS = 0;
 
     /**
-     * How many session IDs one request may look up. A request for /shop also has the session cookie of an application
-     * at /, so one is not enough. The limit keeps a request with forged cookies from causing many calls.
+     * How many session IDs one request may look up. A request can have several session cookies of the same name: a
+     * browser sends an application at /shop also the cookie of an application at /. The limit keeps a request with many
+     * forged cookies from causing many calls.
      */
     private static final int MAX_IDS = 5;
 
@@ -32,8 +34,9 @@ class Visit {
     /** The last session that the request has loaded or created, or null. */
     volatile KlatchSession session;
     /**
-     * The error that has failed the request, or null. The browser gets this error's status even if the application
-     * catches the exception. With a normal response, the visitor would believe that an unsaved change had succeeded.
+     * The error with which loading, locking or saving the session has failed, or null. The browser gets this error's
+     * status even if the application catches the exception. If the application's normal response were sent, the visitor
+     * would believe that an unsaved change had succeeded.
      */
     volatile KlatchException failure;
 
@@ -41,8 +44,9 @@ class Visit {
     private final Queue<Runnable> events = new ConcurrentLinkedQueue<>();
     private final Set<String> tried = new HashSet<>();
     /**
-     * Whether the request's cookie was outdated by a login in another tab. The browser's version cookie may belong to
-     * that login by now, so the response must not delete it.
+     * Whether another request, such as a login in another tab, has replaced the session ID in this request's cookie. If
+     * so, the browser's {@link VersionCookie} may belong to the new ID by now, and this response must not delete that
+     * cookie.
      */
     private volatile boolean overtaken;
 
@@ -170,16 +174,17 @@ class Visit {
     }
 
     /**
-     * Reports whether the request is a page whose save has {@linkplain klatch.client.Reply#isLostPage lost} to a login,
-     * a logout or a lock. Its response must set no cookie.
+     * Reports whether the response must leave the cookies alone. That is so for a GET or HEAD whose save has
+     * {@linkplain klatch.client.Reply#isLostPage lost a race} with a login, a logout or a lock. Such a request is still
+     * served, but the browser may have a login's cookie by now.
      */
     final boolean isLostPage() {
         return session != null && session.stored.lostPage;
     }
 
     /**
-     * Reports whether the request's session has ended. Besides invalidate(), a save can end it: the node ends a session
-     * if it cannot save a logout.
+     * Reports whether the request's session has ended. invalidate() ends a session, but so can a save: if a save logs
+     * the user out, and the node cannot store it, the node ends the whole session.
      */
     final boolean hasEnded() {
         return session != null && session.isExpired();
@@ -227,7 +232,7 @@ class Visit {
         }
     }
 
-    /** Returns the new value of the version cookie, "" to delete it, or null to leave it. */
+    /** Returns the new value of the {@link VersionCookie}, "" to delete that cookie, or null to leave it unchanged. */
     final String newVersionCookie() {
         if (isLostPage()) {
             return null;

@@ -18,9 +18,9 @@ import org.springframework.web.socket.WebSocketSession;
 
 /**
  * Closes a user's WebSockets when their session ends, if the application uses Spring Session's support for WebSockets.
- * Spring closes them when it receives an event with the session's ID. But klatch publishes each event on only one
- * server, and the event often has only the session's hash. So each server regularly asks the cluster which of its
- * sockets' sessions are gone.
+ * Spring itself closes a socket only if the socket's server receives an event with the session's ID. But klatch
+ * publishes each event on only one server, and the event often has only a hash of the ID. So each server regularly asks
+ * the cluster which of its sockets' sessions are gone.
  */
 final class WebSockets implements ApplicationListener<SessionConnectEvent> {
     private static final int CHECK_SECONDS = 5;
@@ -47,9 +47,9 @@ final class WebSockets implements ApplicationListener<SessionConnectEvent> {
         try {
             sockets.keySet().removeIf(socket -> !socket.isOpen());
             List<String> hashes = List.copyOf(Set.copyOf(sockets.values()));
-            // The node does not report an ended session as gone while that session waits in the ListenerQueue. This
-            // check takes such a session off the queue and publishes its event. The next check finds the session gone,
-            // and closes its sockets.
+            // Ask about the sessions with a claim on the ListenerQueue, whose reply lists the missing sessions under
+            // "gone". An ended session that still waits in that queue is not listed there. The claim publishes such a
+            // session's event and takes the session off the queue, so the next run of this method finds it gone.
             var gone = new HashSet<Object>();
             for (int i = 0; i < hashes.size(); i += ListenerQueue.MAX_IDS) {
                 List<String> batch = hashes.subList(i, Math.min(i + ListenerQueue.MAX_IDS, hashes.size()));

@@ -15,15 +15,15 @@ import reactor.core.publisher.Mono;
 
 /**
  * The threads that call the cluster for WebFlux, whose event loop must not block. Calls that may wait for a session's
- * lock have a pool of their own. With a single pool, those calls could take all threads, and the lock's holder could
- * not save and release it.
+ * lock have a pool of their own. With a single pool, the waiting calls could take all threads, and the request that has
+ * the lock would find no thread on which to save and release it.
  */
 final class Workers implements AutoCloseable {
     private static final int MAX_THREADS = 200;
     private static final int MAX_QUEUED = 10_000;
     /**
-     * How long a save or a lock request may queue behind earlier ones for the same session. This equals a call's
-     * longest wait for a lock.
+     * How long a save or a lock request may wait in this JVM for the same session's earlier calls; see
+     * {@link #callWaiting}. It is the same time for which a call waits at the node for a session's lock.
      */
     private static final Duration MAX_WAIT = Duration.ofSeconds(13);
 
@@ -54,8 +54,9 @@ final class Workers implements AutoCloseable {
     }
 
     /**
-     * Runs a step that may wait for a session's lock. The steps of one session run one at a time, and so take only one
-     * thread. Thus a thousand requests for one locked session leave the other threads to other users.
+     * Runs a step that may wait for a session's lock, such as a save. Such steps run one at a time for each session,
+     * and so occupy only one thread. A thousand requests for one locked session thus leave the other threads to other
+     * users. A step that cannot have to wait, as when its request already has the lock, runs at once.
      */
     <T> Mono<T> callWaiting(StoredSession session, Supplier<T> step) {
         return Mono.defer(() -> {
@@ -67,8 +68,8 @@ final class Workers implements AutoCloseable {
     }
 
     /**
-     * Runs a session's save. A logout waits for no lock, so it must not queue behind the session's other saves, which
-     * may be waiting for the lock.
+     * Runs a session's save. An ordinary save queues behind the session's other saves, which may be waiting for the
+     * session's lock. A logout skips that queue, because a logout must never wait for a lock.
      */
     Mono<Void> save(StoredSession session, Runnable save) {
         return Mono.defer(() -> session.logsOut() ? run(save) : callWaiting(session, withoutResult(save)));

@@ -11,10 +11,13 @@ import org.springframework.web.server.WebSession;
 import reactor.core.publisher.Mono;
 
 /**
- * The session that a WebFlux application gets. Spring's put gets the old value first. A filter that only stores a
- * timestamp would thus seem to have read the previous timestamp, and could lose to a locked save. Like
- * {@link ServletWrappers.WriteAware}, this wrapper marks the attribute as written before it calls Spring, so that no
- * read is recorded. A remove still counts as a read, because applications use the value that it returns.
+ * The session that a WebFlux application gets. Spring's {@code getAttributes().put} gets the old value before it stores
+ * the new one. This wrapper marks the attribute as written before it calls Spring, so that getting the old value does
+ * not count as a read by the application. {@link ServletWrappers.WriteAware} does the same on servlets.
+ *
+ * <p>The difference matters because the node rejects a write if its request has read the attribute, and a locked save
+ * has changed the attribute since. A filter that only stores a timestamp must not lose in that way. {@code remove}
+ * still counts as a read, because applications use the value that it returns.
  */
 final class WriteAwareWebSession implements WebSession {
     private final WebSession delegate;
@@ -144,7 +147,10 @@ final class WriteAwareWebSession implements WebSession {
             return delegate.entrySet();
         }
 
-        /** Shows no values, since logging the map must not read them. */
+        /**
+         * Returns Spring's text for the map, which has no values. AbstractMap's toString would get every value, so
+         * merely logging the map would count as reading all attributes.
+         */
         @Override
         public String toString() {
             return delegate.toString();
