@@ -77,10 +77,6 @@ class Visit {
         return method() != null;
     }
 
-    final boolean isPage() {
-        return "GET".equals(method()) || "HEAD".equals(method());
-    }
-
     /**
      * Runs a step that may call the cluster, such as a load or a save. A request's steps run one at a time. Once one
      * has failed, all later steps of that request throw the same exception.
